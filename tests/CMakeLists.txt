@@ -1,8 +1,8 @@
-# tests/unit/<room>/*.cpp make one program per room; tests/support is what they share.
+# tests/unit/<module>/*.cpp make one program per module; tests/support is what they share.
 find_package(Catch2 3 REQUIRED)
-get_property(rooms GLOBAL PROPERTY SKIFF_ROOMS)
+get_property(modules GLOBAL PROPERTY SKIFF_MODULES)
 
-# Tests link the rooms as they are shipped; their own code is compiled without optimisation, which takes
+# Tests link the modules as they are shipped; their own code is compiled without optimisation, which takes
 # half the time.
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
   set(CMAKE_CXX_FLAGS_RELEASE "-O0 -g1")
@@ -11,10 +11,10 @@ add_library(skiff_test_pch OBJECT pch.cpp)
 target_link_libraries(skiff_test_pch PRIVATE skiff_base)
 target_precompile_headers(skiff_test_pch PRIVATE ${CMAKE_SOURCE_DIR}/src/base/pch.hpp)
 
-# What unit tests share stands on the client room and nothing above it, so that a room's tests need no
-# room above the room.
+# What unit tests share stands on the client module and nothing above it, so that a module's tests need no
+# module above the module.
 file(GLOB support CONFIGURE_DEPENDS support/*.cpp)
-# Checkers of histories and watches know no room: unit/store and sim share them.
+# Checkers of histories and watches know no module: unit/store and sim share them.
 set(checkers ${CMAKE_CURRENT_SOURCE_DIR}/support/linearizability.cpp ${CMAKE_CURRENT_SOURCE_DIR}/support/watch_checker.cpp)
 list(REMOVE_ITEM support ${checkers})
 add_library(skiff_support_store STATIC ${checkers})
@@ -27,32 +27,32 @@ if(support AND TARGET skiff_client)
   target_link_libraries(skiff_test_support PUBLIC skiff_client)
   target_precompile_headers(skiff_test_support REUSE_FROM skiff_test_pch)
 endif()
-set(rooms_on_client client registry apiserver scheduler controllers network kubelet proxy dns ingress simulated cli web app)
+set(modules_on_client client registry apiserver scheduler controllers network kubelet proxy dns ingress simulated kubectl dashboard app)
 
-foreach(room IN LISTS rooms)
-  # A room links whole into an empty program with only the libraries below it.
-  add_executable(link_${room} unit/link.cpp)
-  target_link_libraries(link_${room} PRIVATE "$<LINK_LIBRARY:WHOLE_ARCHIVE,skiff_${room}>")
-  add_test(NAME link.${room} COMMAND link_${room})
-  set_tests_properties(link.${room} PROPERTIES LABELS link)
+foreach(module IN LISTS modules)
+  # A module links whole into an empty program with only the libraries below it.
+  add_executable(link_${module} unit/link.cpp)
+  target_link_libraries(link_${module} PRIVATE "$<LINK_LIBRARY:WHOLE_ARCHIVE,skiff_${module}>")
+  add_test(NAME link.${module} COMMAND link_${module})
+  set_tests_properties(link.${module} PROPERTIES LABELS link)
 
-  file(GLOB sources CONFIGURE_DEPENDS unit/${room}/*.cpp)
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS unit/${module}/*.cpp)
   if(NOT sources)
     continue()
   endif()
-  add_executable(test_${room} ${sources})
-  target_include_directories(test_${room} PRIVATE ${CMAKE_SOURCE_DIR}/src/${room} ${CMAKE_SOURCE_DIR}/tests)
-  target_link_libraries(test_${room} PRIVATE skiff_${room} Catch2::Catch2WithMain)
-  if(TARGET skiff_test_support AND room IN_LIST rooms_on_client)
-    target_link_libraries(test_${room} PRIVATE skiff_test_support)
+  add_executable(test_${module} ${sources})
+  target_include_directories(test_${module} PRIVATE ${CMAKE_SOURCE_DIR}/src/${module} ${CMAKE_SOURCE_DIR}/tests)
+  target_link_libraries(test_${module} PRIVATE skiff_${module} Catch2::Catch2WithMain)
+  if(TARGET skiff_test_support AND module IN_LIST modules_on_client)
+    target_link_libraries(test_${module} PRIVATE skiff_test_support)
   endif()
-  if(room STREQUAL "store")
-    target_link_libraries(test_${room} PRIVATE skiff_support_store)
+  if(module STREQUAL "store")
+    target_link_libraries(test_${module} PRIVATE skiff_support_store)
   endif()
-  target_compile_definitions(test_${room} PRIVATE SKIFF_TESTDATA="${CMAKE_SOURCE_DIR}/tests/unit/${room}/testdata")
-  target_precompile_headers(test_${room} REUSE_FROM skiff_test_pch)
-  add_test(NAME unit.${room} COMMAND test_${room})
-  set_tests_properties(unit.${room} PROPERTIES LABELS unit)
+  target_compile_definitions(test_${module} PRIVATE SKIFF_TESTDATA="${CMAKE_SOURCE_DIR}/tests/unit/${module}/testdata")
+  target_precompile_headers(test_${module} REUSE_FROM skiff_test_pch)
+  add_test(NAME unit.${module} COMMAND test_${module})
+  set_tests_properties(unit.${module} PROPERTIES LABELS unit)
 endforeach()
 
 foreach(kind integration tidy e2e bench fuzz sim)

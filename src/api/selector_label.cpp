@@ -2,9 +2,9 @@
 #include <charconv>
 #include <optional>
 
-#include "label_checks.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/text.hpp"
+#include "validation/label_checks.hpp"
 
 namespace skiff::api {
 namespace {

@@ -1,6 +1,6 @@
 #include "skiff/apiserver/apiserver.hpp"
 
-#include "service.hpp"
+#include "request_handler.hpp"
 
 namespace skiff::apiserver {
 

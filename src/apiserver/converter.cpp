@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "skiff/api/codec.hpp"
-#include "skiff/api/custom_kind.hpp"
+#include "skiff/api/crd.hpp"
 
 namespace skiff::apiserver {
 namespace {

@@ -2,7 +2,7 @@
 // webhook of their definition (apiextensions.k8s.io ConversionReview).
 #pragma once
 
-#include "admission_review.hpp"
+#include "admission/admission_review.hpp"
 #include "webhook_client.hpp"
 
 namespace skiff::apiserver {

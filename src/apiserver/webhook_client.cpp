@@ -1,6 +1,6 @@
 #include "webhook_client.hpp"
 
-#include "service_route.hpp"
+#include "proxy/service_resolver.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver {

@@ -1,13 +1,13 @@
 #include "skiff/controllers/controllers.hpp"
 
-#include "device_claims.hpp"
-#include "device_taints.hpp"
-#include "ephemeral_volume.hpp"
-#include "network.hpp"
-#include "policy_types.hpp"
-#include "runtime_class.hpp"
-#include "service_account_token.hpp"
-#include "storage_migration.hpp"
+#include "apimachinery/policy_types.hpp"
+#include "apimachinery/storage_migration.hpp"
+#include "auth/service_account_token.hpp"
+#include "dra/device_taint_eviction.hpp"
+#include "dra/resource_claim.hpp"
+#include "network/network.hpp"
+#include "node/runtime_class.hpp"
+#include "storage/ephemeral_volume.hpp"
 
 namespace skiff::controllers {
 namespace {

@@ -1,6 +1,6 @@
 #include "kinds.hpp"
 
-#include "custom_kinds.hpp"
+#include "custom_resources.hpp"
 #include "skiff/api/schema.hpp"
 
 namespace skiff::controllers {

@@ -1,7 +1,7 @@
 // The file that upstream's kubelet is configured with.
 #include "configuration.hpp"
 
-#include "pressure.hpp"
+#include "eviction/pressure.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/value.hpp"

@@ -5,16 +5,16 @@
 #include <set>
 #include <string>
 
-#include "devices.hpp"
-#include "image_puller.hpp"
-#include "ledger.hpp"
-#include "objects.hpp"
-#include "resource_claims.hpp"
+#include "devices/device_plugins.hpp"
+#include "devices/resource_claims.hpp"
+#include "images/image_puller.hpp"
+#include "object_cache.hpp"
+#include "pod/allocation_manager.hpp"
+#include "pod/status_writer.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/kubelet/kubelet.hpp"
-#include "status_writer.hpp"
-#include "volumes.hpp"
+#include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
 

@@ -1,15 +1,15 @@
 #include "skiff/kubelet/kubelet.hpp"
 
-#include "csi_volumes.hpp"
-#include "devices.hpp"
-#include "evictor.hpp"
-#include "local_volumes.hpp"
-#include "neighbours.hpp"
+#include "devices/device_plugins.hpp"
+#include "eviction/evictor.hpp"
+#include "images/peer_mirror.hpp"
 #include "node.hpp"
-#include "node_api.hpp"
-#include "plugins.hpp"
-#include "pod_worker.hpp"
-#include "static_pods.hpp"
+#include "plugin_watcher.hpp"
+#include "pod/static_pods.hpp"
+#include "pod/worker.hpp"
+#include "server/node_api.hpp"
+#include "volumes/csi_volumes.hpp"
+#include "volumes/local_volumes.hpp"
 
 namespace skiff::kubelet {
 

@@ -7,10 +7,10 @@
 #include <fstream>
 
 #include <filesystem>
-#include "pressure.hpp"
+#include "eviction/pressure.hpp"
+#include "pod/status_writer.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/linux/cgroup.hpp"
-#include "status_writer.hpp"
 
 namespace skiff::kubelet {
 namespace {

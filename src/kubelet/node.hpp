@@ -5,7 +5,7 @@
 #include <set>
 #include <string>
 
-#include "devices.hpp"
+#include "devices/device_plugins.hpp"
 #include "skiff/client/client.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 

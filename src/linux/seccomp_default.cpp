@@ -4,7 +4,7 @@
 
 #include <cerrno>
 
-#include "seccomp_body.hpp"
+#include "seccomp_impl.hpp"
 
 namespace skiff::sys {
 namespace {

@@ -6,7 +6,7 @@
 
 #include "addresses.hpp"
 #include "busy.hpp"
-#include "plumbing.hpp"
+#include "links.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::network {

@@ -17,7 +17,7 @@
 
 #include "policy_model.hpp"
 #include "skiff/linux/ip_header.hpp"
-#include "skiff/linux/nft_ledger.hpp"
+#include "skiff/linux/nft_state.hpp"
 
 namespace skiff::network {
 

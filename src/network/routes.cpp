@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "plumbing.hpp"
+#include "links.hpp"
 #include "route_plan.hpp"
 #include "skiff/base/log.hpp"
 #include "wireguard_link.hpp"

@@ -1,6 +1,6 @@
 #include "wireguard_link.hpp"
 
-#include "plumbing.hpp"
+#include "links.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::network {

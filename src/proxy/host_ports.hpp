@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "model.hpp"
-#include "ruleset.hpp"
+#include "nftables/ruleset.hpp"
 
 namespace skiff::proxy {
 

@@ -5,10 +5,10 @@
 #include <algorithm>
 #include <set>
 
-#include "balancer.hpp"
+#include "nftables/table.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/nftables.hpp"
-#include "table.hpp"
+#include "userspace/balancer.hpp"
 
 namespace skiff::proxy {
 

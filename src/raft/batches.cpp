@@ -1,5 +1,5 @@
 // A batch as bytes, and what it does to what is known.
-#include "segments.hpp"
+#include "storage/segments.hpp"
 
 namespace skiff::raft {
 namespace {

@@ -5,8 +5,8 @@
 #include <optional>
 
 #include "engine.h"
-#include "entry_window.hpp"
 #include "skiff/raft/raft.hpp"
+#include "storage/entry_window.hpp"
 
 namespace skiff::raft {
 

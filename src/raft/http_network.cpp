@@ -4,8 +4,8 @@
 #include <deque>
 #include <map>
 
-#include "complaints.hpp"
 #include "posts.hpp"
+#include "throttled_log.hpp"
 
 namespace skiff::raft {
 

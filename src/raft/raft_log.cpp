@@ -1,6 +1,6 @@
 #include "raft_log.hpp"
 
-#include "segments.hpp"
+#include "storage/segments.hpp"
 
 #include "skiff/base/log.hpp"
 

@@ -18,14 +18,14 @@
 #pragma once
 
 #include "core.hpp"
-#include "disk_queue.hpp"
-#include "entry_window.hpp"
 #include "frames.hpp"
-#include "inner_log.hpp"
 #include "leadership_rounds.hpp"
 #include "own_appends.hpp"
 #include "peers.hpp"
 #include "requests.hpp"
+#include "storage/disk_queue.hpp"
+#include "storage/entry_window.hpp"
+#include "storage/inner_log.hpp"
 #include "transfers.hpp"
 
 namespace skiff::raft {

@@ -2,9 +2,9 @@
 
 #include <set>
 
-#include "old_checksum.hpp"
 #include "skiff/http/message.hpp"
 #include "skiff/store/checksum.hpp"
+#include "storage/old_checksum.hpp"
 
 namespace skiff::raft {
 

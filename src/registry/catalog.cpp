@@ -1,6 +1,6 @@
 #include "skiff/registry/catalog.hpp"
 
-#include "skiff/api/custom_kind.hpp"
+#include "skiff/api/crd.hpp"
 #include "skiff/registry/registry.hpp"
 
 namespace skiff::registry {

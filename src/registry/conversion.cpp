@@ -1,10 +1,10 @@
 #include "conversion.hpp"
 
-#include "encode.hpp"
 #include "keys.hpp"
-#include "skiff/api/custom_kind.hpp"
+#include "skiff/api/crd.hpp"
 #include "skiff/registry/registry.hpp"
 #include "skiff/registry/scan.hpp"
+#include "write/encode.hpp"
 
 namespace skiff::registry {
 namespace {

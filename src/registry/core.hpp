@@ -7,15 +7,15 @@
 #include <unordered_map>
 #include <vector>
 
+#include "admission/event_rate_limit.hpp"
+#include "admission/quota_usage.hpp"
 #include "event_expiry.hpp"
-#include "event_rate.hpp"
-#include "key_locks.hpp"
-#include "quota_book.hpp"
-#include "service_allocator.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/registry/admission.hpp"
 #include "skiff/registry/admission_settings.hpp"
 #include "skiff/registry/registry.hpp"
+#include "strategy/service_allocator.hpp"
+#include "write/key_locks.hpp"
 
 namespace skiff::registry {
 

@@ -1,12 +1,12 @@
 #include "custom_versions.hpp"
 
-#include "current_kind.hpp"
-#include "encode.hpp"
 #include "errors.hpp"
-#include "read.hpp"
-#include "selection.hpp"
-#include "skiff/api/custom_kind.hpp"
+#include "read/current_kind.hpp"
+#include "read/read.hpp"
+#include "read/selection.hpp"
+#include "skiff/api/crd.hpp"
 #include "skiff/registry/scan.hpp"
+#include "write/encode.hpp"
 
 namespace skiff::registry {
 namespace {

@@ -1,6 +1,6 @@
 #include "event_expiry.hpp"
 
-#include "encode.hpp"
+#include "write/encode.hpp"
 
 namespace skiff::registry {
 namespace {

@@ -1,6 +1,6 @@
 #include "keys.hpp"
 
-#include "skiff/api/custom_kind.hpp"
+#include "skiff/api/crd.hpp"
 
 namespace skiff::registry::keys {
 namespace {

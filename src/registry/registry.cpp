@@ -1,12 +1,12 @@
 #include "skiff/registry/registry.hpp"
 
-#include "allocations.hpp"
-#include "bootstrap.hpp"
+#include "bootstrap/bootstrap.hpp"
 #include "custom_versions.hpp"
 #include "errors.hpp"
-#include "read.hpp"
+#include "read/read.hpp"
 #include "skiff/registry/scan.hpp"
-#include "write.hpp"
+#include "write/allocations.hpp"
+#include "write/write.hpp"
 
 namespace skiff::registry {
 

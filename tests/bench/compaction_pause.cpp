@@ -10,7 +10,7 @@
 #include <thread>
 
 #include "bench_loop.hpp"
-#include "sqlite_log.hpp"
+#include "sqlite/sqlite_log.hpp"
 #include "timed_vfs.hpp"
 
 namespace skiff::bench {

@@ -10,13 +10,13 @@ import subprocess
 import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
 import harness  # noqa: E402
 from harness import wait_for  # noqa: E402
 
 harness.fetch_kubectl()
 harness.enter_namespace()
-from lab import Lab  # noqa: E402
+from multinode import Lab  # noqa: E402
 
 PODS = "/api/v1/namespaces/default/pods"
 SIZE = 300  # MB of logs, and through port-forward

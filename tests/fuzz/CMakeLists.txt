@@ -9,10 +9,10 @@ function(skiff_fuzz name)
   set_tests_properties(fuzz.${name} PROPERTIES LABELS fuzz)
 endfunction()
 
-# skiff_fuzz_inside(NAME ROOM): a target that calls what the room keeps to itself.
-function(skiff_fuzz_inside name room)
-  skiff_fuzz(${name} skiff_${room})
-  target_include_directories(fuzz_${name} PRIVATE ${CMAKE_SOURCE_DIR}/src/${room})
+# skiff_fuzz_inside(NAME MODULE): a target that calls what the module keeps to itself.
+function(skiff_fuzz_inside name module)
+  skiff_fuzz(${name} skiff_${module})
+  target_include_directories(fuzz_${name} PRIVATE ${CMAKE_SOURCE_DIR}/src/${module})
 endfunction()
 
 if(TARGET skiff_api)
@@ -44,7 +44,7 @@ skiff_fuzz_inside(protobuf apiserver)
 skiff_fuzz_inside(schedule controllers)
 skiff_fuzz_inside(images runtime)
 skiff_fuzz_inside(shim runtime)
-skiff_fuzz_inside(cli cli)
+skiff_fuzz_inside(kubectl kubectl)
 skiff_fuzz_inside(kubelet kubelet)
 skiff_fuzz_inside(history_block store)
 skiff_fuzz_inside(snapshot store)

@@ -5,8 +5,8 @@
 
 #include <string>
 
-#include "connection.hpp"
 #include "fuzz.hpp"
+#include "server/connection.hpp"
 
 using namespace skiff;
 using namespace skiff::http;

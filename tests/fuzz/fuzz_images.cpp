@@ -7,10 +7,10 @@
 #include <filesystem>
 
 #include "fuzz.hpp"
-#include "image_archive.hpp"
-#include "image_documents.hpp"
-#include "image_index.hpp"
-#include "image_registry.hpp"
+#include "image/archive.hpp"
+#include "image/documents.hpp"
+#include "image/index.hpp"
+#include "image/registry.hpp"
 
 using namespace skiff;
 using namespace skiff::runtime;

@@ -1,12 +1,12 @@
 // What a node reads that others wrote: probes' answers, files in volumes, settings.
-#include "cdi.hpp"
-#include "environment.hpp"
+#include "devices/cdi.hpp"
+#include "eviction/pressure.hpp"
 #include "fuzz.hpp"
-#include "grpc_health.hpp"
-#include "node_usage.hpp"
-#include "pressure.hpp"
+#include "pod/environment.hpp"
+#include "pod/static_pods.hpp"
+#include "prober/grpc_health.hpp"
 #include "skiff/grpc/message.hpp"
-#include "static_pods.hpp"
+#include "stats/node_usage.hpp"
 
 using namespace skiff;
 using namespace skiff::kubelet;

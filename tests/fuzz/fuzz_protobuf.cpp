@@ -1,6 +1,6 @@
 // Request bodies in protobuf.
 #include "fuzz.hpp"
-#include "protobuf.hpp"
+#include "serializer/protobuf.hpp"
 
 using namespace skiff;
 using namespace std::string_view_literals;

@@ -2,8 +2,8 @@
 #include "frames.hpp"
 #include "fuzz.hpp"
 #include "posts.hpp"
-#include "segments.hpp"
 #include "skiff/store/checksum.hpp"
+#include "storage/segments.hpp"
 
 using namespace skiff;
 using namespace skiff::raft;

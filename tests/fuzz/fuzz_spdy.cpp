@@ -2,7 +2,7 @@
 #include <string>
 
 #include "fuzz.hpp"
-#include "spdy_frames.hpp"
+#include "streaming/spdy_frames.hpp"
 
 using namespace skiff;
 using namespace skiff::http;

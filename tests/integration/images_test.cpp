@@ -13,10 +13,10 @@
 #include "network_lab.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/runtime/images.hpp"
-#include "unit/runtime/image_fixture.hpp"
+#include "unit/runtime/image/fixture.hpp"
 
 // Private to the room, but a registry wants digests.
-#include "image_digest.hpp"
+#include "image/digest.hpp"
 
 using namespace skiff;
 using namespace skiff::runtime;

@@ -1,5 +1,5 @@
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
-add_test(NAME tidy.house COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/tidy.py)
-set_tests_properties(tidy.house PROPERTIES LABELS tidy)
+add_test(NAME tidy.sources COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/tidy.py)
+set_tests_properties(tidy.sources PROPERTIES LABELS tidy)
 add_test(NAME tidy.documents COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/documents.py)
 set_tests_properties(tidy.documents PROPERTIES LABELS tidy)

@@ -85,8 +85,7 @@ def untested_commands(text, tests):
 
 
 def known_tests():
-    listed = (ROOT / "tests/e2e/CMakeLists.txt").read_text()
-    return {"e2e." + name for name in re.findall(r"^    (\w+)$", listed, re.M)}
+    return {"e2e." + path.stem for path in ROOT.glob("tests/e2e/*/*.py") if path.parent.name != "lib"}
 
 
 def wrong_translations(flags):

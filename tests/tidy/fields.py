@@ -3,20 +3,20 @@ src/api/schema. Checked where documents of the API are read and written; what el
 import collections
 import re
 
-PLACES = ("api/defaults", "api/validation", "apiserver/node_", "apiserver/printers", "controllers/", "dns/", "kubelet/",
+PLACES = ("api/defaults", "api/validation", "apiserver/authz/node_", "apiserver/admission/node_", "apiserver/printers", "controllers/", "dns/", "kubelet/",
           "network/", "proxy/", "registry/", "scheduler/", "simulated/")
 
 # Documents of other shapes in those places.
 OTHERS = (
-    "kubelet/stats.cpp",  # the kubelet's summary
-    "kubelet/configz.cpp",  # KubeletConfiguration
-    "controllers/helm_",  # k3s' HelmChart
-    "kubelet/credential_",  # what credential plug-ins are configured with, asked and answer
-    "kubelet/cdi.cpp",  # specifications of the Container Device Interface
-    "kubelet/csi_files.cpp", "kubelet/devices.cpp", "kubelet/resource_claims_state.cpp",  # what a node writes down for its next start
-    "controllers/gateway.",  # the Gateway API
-    "controllers/storage_migration.",  # configs/storage-migration.yaml
-    "registry/admission_settings.cpp",  # AdmissionConfiguration
+    "kubelet/stats/stats.cpp",  # the kubelet's summary
+    "kubelet/server/configz.cpp",  # KubeletConfiguration
+    "controllers/addons/helm_",  # k3s' HelmChart
+    "kubelet/images/credential_",  # what credential plug-ins are configured with, asked and answer
+    "kubelet/devices/cdi.cpp",  # specifications of the Container Device Interface
+    "kubelet/volumes/csi_checkpoint.cpp", "kubelet/devices/device_plugins.cpp", "kubelet/devices/resource_claims_checkpoint.cpp",  # what a node writes down for its next start
+    "controllers/network/gateway.",  # the Gateway API
+    "controllers/apimachinery/storage_migration.",  # configs/storage-migration.yaml
+    "registry/admission/settings.cpp",  # AdmissionConfiguration
     "simulated/rules.cpp",  # how simulated pods go
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
     "scheduler/extender.cpp",  # what scheduler extenders are asked and answer

@@ -16,26 +16,26 @@ MAX_LINE = 100
 
 
 def arrows():
-    """room -> rooms it may see, directly or through others."""
+    """module -> modules it may see, directly or through others."""
     text = (ROOT / "CMakeLists.txt").read_text()
     direct = {}
-    for match in re.finditer(r"skiff_room\((\w+)\s+([^)]*)\)", text):
+    for match in re.finditer(r"skiff_module\((\w+)\s+([^)]*)\)", text):
         words = match.group(2).split()
-        rooms = []
-        if "ROOMS" in words:
-            start = words.index("ROOMS") + 1
+        modules = []
+        if "MODULES" in words:
+            start = words.index("MODULES") + 1
             end = words.index("LIBS") if "LIBS" in words else len(words)
-            rooms = words[start:end]
-        direct[match.group(1)] = set(rooms)
+            modules = words[start:end]
+        direct[match.group(1)] = set(modules)
     reach = {}
-    for room in direct:
-        seen, todo = set(), [room]
+    for module in direct:
+        seen, todo = set(), [module]
         while todo:
             for below in direct[todo.pop()]:
                 if below not in seen:
                     seen.add(below)
                     todo.append(below)
-        reach[room] = seen | {room, "base"}
+        reach[module] = seen | {module, "base"}
     return reach
 
 
@@ -46,7 +46,7 @@ def sources():
                 yield path
 
 
-def room_of(path):
+def module_of(path):
     parts = path.relative_to(ROOT).parts
     if parts[0] == "src":
         return parts[1]
@@ -55,11 +55,11 @@ def room_of(path):
     return None
 
 
-def check_includes(path, room, text, reach, out):
+def check_includes(path, module, text, reach, out):
     for number, line in enumerate(text.splitlines(), 1):
         match = re.match(r'#include "skiff/(\w+)/', line)
-        if match and match.group(1) not in reach.get(room, set()):
-            out.append(f"{path}:{number}: room {room} may not see {match.group(1)}")
+        if match and match.group(1) not in reach.get(module, set()):
+            out.append(f"{path}:{number}: module {module} may not see {match.group(1)}")
 
 
 FORBIDDEN = [
@@ -109,11 +109,11 @@ def main():
         text = path.read_text()
         shown = path.relative_to(ROOT)
         lines = text.splitlines()
-        room = room_of(path)
+        module = module_of(path)
         if len(lines) > MAX_FILE:
             breaches.append(f"{shown}: {len(lines)} lines, at most {MAX_FILE}")
-        if room and room != "base":
-            check_includes(shown, room, text, reach, breaches)
+        if module and module != "base":
+            check_includes(shown, module, text, reach, breaches)
             check_words(shown, text, breaches)
         check_functions(shown, lines, breaches)
         breaches += [f"{shown}:{number}: {what}" for number, what in fields.problems(schema, str(shown), text)]

@@ -17,7 +17,7 @@
 // transaction is followed by a rebuild, with back-off.
 //
 // Where the kernel has no nftables, or skiff no right to them, skiff's own loop leads clients to
-// the same endpoints (Options::userspace; src/proxy/balancer.hpp says what differs then).
+// the same endpoints (Options::userspace; src/proxy/userspace/balancer.hpp says what differs then).
 //
 // Threading: belongs to the loop; netlink runs in env.blocking.
 #pragma once

@@ -4,8 +4,8 @@
 #include <array>
 #include <optional>
 
-#include "managers.hpp"
-#include "typed.hpp"
+#include "apply/managers.hpp"
+#include "apply/typed.hpp"
 
 namespace skiff::api {
 namespace {

@@ -1,6 +1,6 @@
 #include <algorithm>
 
-#include "typed.hpp"
+#include "apply/typed.hpp"
 
 namespace skiff::api {
 namespace {

@@ -1,10 +1,10 @@
-#include "field_set.hpp"
+#include "apply/field_set.hpp"
 
 #include <algorithm>
 #include <charconv>
 #include <cstring>
 
-#include "json_text.hpp"
+#include "codec/json_text.hpp"
 
 namespace skiff::api {
 namespace {

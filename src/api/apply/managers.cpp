@@ -1,4 +1,4 @@
-#include "managers.hpp"
+#include "apply/managers.hpp"
 
 #include <algorithm>
 #include <tuple>

@@ -5,7 +5,7 @@
 #include <string_view>
 #include <vector>
 
-#include "field_set.hpp"
+#include "apply/field_set.hpp"
 
 namespace skiff::api {
 

@@ -1,8 +1,8 @@
 // What upstream's typed values complain of, worded as they word it.
 #include <set>
 
-#include "../go_text.hpp"
-#include "typed.hpp"
+#include "apply/typed.hpp"
+#include "codec/go_text.hpp"
 
 namespace skiff::api {
 namespace {

@@ -1,4 +1,4 @@
-#include "shape.hpp"
+#include "apply/shape.hpp"
 
 #include <algorithm>
 

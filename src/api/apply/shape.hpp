@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "field_set.hpp"
+#include "apply/field_set.hpp"
 #include "skiff/api/schema.hpp"
 
 namespace skiff::api {

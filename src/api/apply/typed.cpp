@@ -1,4 +1,4 @@
-#include "typed.hpp"
+#include "apply/typed.hpp"
 
 #include <algorithm>
 

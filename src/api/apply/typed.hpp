@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "field_set.hpp"
-#include "shape.hpp"
+#include "apply/field_set.hpp"
+#include "apply/shape.hpp"
 
 namespace skiff::api {
 

@@ -5,8 +5,8 @@
 #include <cstring>
 
 #include "cel/functions.hpp"
-#include "custom/custom.hpp"
-#include "formats.hpp"
+#include "crd/custom.hpp"
+#include "validation/formats.hpp"
 
 namespace skiff::api::cel {
 namespace {

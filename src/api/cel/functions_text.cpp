@@ -2,9 +2,9 @@
 #include <re2/re2.h>
 
 #include "cel/functions.hpp"
-#include "custom/custom.hpp"
-#include "formats.hpp"
+#include "crd/custom.hpp"
 #include "skiff/base/text.hpp"
+#include "validation/formats.hpp"
 
 namespace skiff::api::cel {
 namespace {

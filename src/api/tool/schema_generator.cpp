@@ -50,7 +50,7 @@ class Generator {
     std::string resources = resources_table();
     std::string out =
         "// Made by schema_compiler from src/api/schema; not to be edited.\n"
-        "#include \"schema_tables.hpp\"\n\n"
+        "#include \"schema/schema_tables.hpp\"\n\n"
         "namespace skiff::api::tables {\n"
         "using namespace std::string_view_literals;\n"
         "extern const Field kFields[" +

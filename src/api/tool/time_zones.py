@@ -59,7 +59,7 @@ def main():
         sys.exit(f"no time zones in {root}: install the package tzdata")
     lines = [f'    {{"{name}", {literal(zones[name])}}},' for name in sorted(zones)]
     pathlib.Path(sys.argv[1]).write_text(
-        "// Made by src/api/tool/time_zones.py.\n#include \"time_zone_table.hpp\"\n\nnamespace skiff::api {\nnamespace {\n"
+        "// Made by src/api/tool/time_zones.py.\n#include \"helpers/time_zone_table.hpp\"\n\nnamespace skiff::api {\nnamespace {\n"
         "using namespace std::string_view_literals;\nconstexpr TimeZoneFile kFiles[] = {\n" + "\n".join(lines)
         + "\n};\n}  // namespace\n\nstd::span<const TimeZoneFile> time_zone_files() { return kFiles; }\n\n"
         "}  // namespace skiff::api\n")

@@ -1,4 +1,4 @@
-#include "access_log.hpp"
+#include "proxy/access_log.hpp"
 
 #include <fmt/format.h>
 #include <unistd.h>

@@ -1,4 +1,4 @@
-#include "backends.hpp"
+#include "proxy/backends.hpp"
 
 #include <algorithm>
 

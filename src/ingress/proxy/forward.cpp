@@ -1,11 +1,11 @@
-#include "forward.hpp"
+#include "proxy/forward.hpp"
 
 #include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/redirect_error.hpp>
 #include <charconv>
 
-#include "headers.hpp"
+#include "proxy/headers.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::ingress {

@@ -4,8 +4,8 @@
 
 #include <memory>
 
-#include "access_log.hpp"
-#include "backends.hpp"
+#include "proxy/access_log.hpp"
+#include "proxy/backends.hpp"
 #include "router.hpp"
 #include "skiff/http/h2c_client.hpp"
 

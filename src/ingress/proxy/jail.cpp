@@ -1,4 +1,4 @@
-#include "jail.hpp"
+#include "proxy/jail.hpp"
 
 #include <linux/filter.h>
 #include <linux/seccomp.h>

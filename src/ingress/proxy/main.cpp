@@ -6,9 +6,9 @@
 #include <cstdio>
 #include <map>
 
-#include "forward.hpp"
 #include "frames.hpp"
-#include "jail.hpp"
+#include "proxy/forward.hpp"
+#include "proxy/jail.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/ingress/ingress.hpp"

@@ -1,4 +1,4 @@
-#include "codec.hpp"
+#include "cri/codec.hpp"
 
 namespace skiff::runtime {
 namespace {

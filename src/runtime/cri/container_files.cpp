@@ -5,12 +5,12 @@
 
 #include <cerrno>
 
-#include "../spec/oci_config.hpp"
-#include "../spec/seccomp_json.hpp"
-#include "codec.hpp"
-#include "files.hpp"
+#include "cri/codec.hpp"
+#include "cri/files.hpp"
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/users.hpp"
+#include "spec/oci_config.hpp"
+#include "spec/seccomp_json.hpp"
 
 namespace skiff::runtime {
 namespace {

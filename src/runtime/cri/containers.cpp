@@ -2,8 +2,8 @@
 #include <cerrno>
 #include <csignal>
 
-#include "body.hpp"
-#include "codec.hpp"
+#include "cri/codec.hpp"
+#include "cri/runtime_impl.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::runtime {

@@ -7,7 +7,7 @@
 #include <cerrno>
 #include <csignal>
 
-#include "body.hpp"
+#include "cri/runtime_impl.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -1,4 +1,4 @@
-#include "files.hpp"
+#include "cri/files.hpp"
 
 #include <fcntl.h>
 #include <sys/stat.h>

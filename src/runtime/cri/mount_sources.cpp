@@ -6,8 +6,8 @@
 
 #include <cerrno>
 
-#include "files.hpp"
-#include "shim_client.hpp"
+#include "cri/files.hpp"
+#include "cri/shim_client.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -5,8 +5,8 @@
 
 #include <cerrno>
 
-#include "body.hpp"
-#include "codec.hpp"
+#include "cri/codec.hpp"
+#include "cri/runtime_impl.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::runtime {

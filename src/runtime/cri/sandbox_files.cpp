@@ -7,11 +7,11 @@
 
 #include <cerrno>
 
-#include "../protocol.hpp"
-#include "../steps.hpp"
-#include "codec.hpp"
-#include "files.hpp"
+#include "cri/codec.hpp"
+#include "cri/files.hpp"
+#include "protocol.hpp"
 #include "skiff/linux/users.hpp"
+#include "steps.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -3,7 +3,7 @@
 #include <cerrno>
 #include <csignal>
 
-#include "body.hpp"
+#include "cri/runtime_impl.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/linux/users.hpp"

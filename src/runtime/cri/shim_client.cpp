@@ -1,4 +1,4 @@
-#include "shim_client.hpp"
+#include "cri/shim_client.hpp"
 
 #include <fcntl.h>
 #include <sys/socket.h>

@@ -9,7 +9,7 @@
 
 #include <boost/asio/local/stream_protocol.hpp>
 
-#include "../protocol.hpp"
+#include "protocol.hpp"
 #include "skiff/base/task.hpp"
 
 namespace skiff::runtime {

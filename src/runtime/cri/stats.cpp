@@ -1,4 +1,4 @@
-#include "body.hpp"
+#include "cri/runtime_impl.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -9,8 +9,8 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "shim.hpp"
-#include "step_runner.hpp"
+#include "shim/shim.hpp"
+#include "shim/step_runner.hpp"
 
 namespace skiff::runtime::shim {
 namespace {

@@ -1,4 +1,4 @@
-#include "log_splitter.hpp"
+#include "shim/log_splitter.hpp"
 
 #include <ctime>
 

@@ -5,7 +5,7 @@
 #include <cerrno>
 #include <ctime>
 
-#include "shim.hpp"
+#include "shim/shim.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::runtime::shim {

@@ -12,9 +12,9 @@
 #include <cerrno>
 #include <csignal>
 
-#include "shim.hpp"
+#include "shim/shim.hpp"
+#include "shim/step_runner.hpp"
 #include "skiff/runtime/shim.hpp"
-#include "step_runner.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -1,4 +1,4 @@
-#include "shim.hpp"
+#include "shim/shim.hpp"
 
 #include <fcntl.h>
 #include <netinet/in.h>

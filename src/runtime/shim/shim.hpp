@@ -10,9 +10,9 @@
 #include <string>
 #include <vector>
 
-#include "../protocol.hpp"
-#include "log_file.hpp"
-#include "log_splitter.hpp"
+#include "protocol.hpp"
+#include "shim/log_file.hpp"
+#include "shim/log_splitter.hpp"
 
 namespace skiff::runtime::shim {
 

@@ -9,7 +9,7 @@
 
 #include <cerrno>
 
-#include "step_runner.hpp"
+#include "shim/step_runner.hpp"
 
 namespace skiff::runtime::shim {
 namespace {

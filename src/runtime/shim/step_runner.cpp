@@ -1,4 +1,4 @@
-#include "step_runner.hpp"
+#include "shim/step_runner.hpp"
 
 #include <fcntl.h>
 #include <linux/filter.h>

@@ -6,8 +6,8 @@
 #include <string>
 #include <string_view>
 
-#include "../steps.hpp"
 #include "skiff/linux/system.hpp"
+#include "steps.hpp"
 
 namespace skiff::runtime::shim {
 

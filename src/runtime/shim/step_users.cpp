@@ -11,7 +11,7 @@
 #include <cerrno>
 #include <csignal>
 
-#include "step_runner.hpp"
+#include "shim/step_runner.hpp"
 
 namespace skiff::runtime::shim {
 namespace {

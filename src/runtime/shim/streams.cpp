@@ -4,8 +4,8 @@
 
 #include <cerrno>
 
-#include "shim.hpp"
-#include "step_runner.hpp"
+#include "shim/shim.hpp"
+#include "shim/step_runner.hpp"
 
 namespace skiff::runtime::shim {
 

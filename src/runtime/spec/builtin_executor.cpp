@@ -4,13 +4,13 @@
 #include <sys/mount.h>
 #include <sys/resource.h>
 
-#include "../steps.hpp"
-#include "mount_options.hpp"
-#include "root_steps.hpp"
-#include "seccomp_json.hpp"
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/selinux.hpp"
 #include "skiff/runtime/executor.hpp"
+#include "spec/mount_options.hpp"
+#include "spec/root_steps.hpp"
+#include "spec/seccomp_json.hpp"
+#include "steps.hpp"
 
 namespace skiff::runtime {
 namespace {

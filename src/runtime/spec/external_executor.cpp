@@ -6,8 +6,8 @@
 
 #include <algorithm>
 
-#include "root_steps.hpp"
 #include "skiff/api/value.hpp"
+#include "spec/root_steps.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -1,9 +1,9 @@
-#include "mount_options.hpp"
+#include "spec/mount_options.hpp"
 
 #include <sys/mount.h>
 
-#include "../steps.hpp"
 #include "skiff/api/value.hpp"
+#include "steps.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -1,4 +1,4 @@
-#include "oci_config.hpp"
+#include "spec/oci_config.hpp"
 
 #include <sys/stat.h>
 

@@ -8,7 +8,7 @@
 #include "skiff/api/value.hpp"
 #include "skiff/linux/selinux.hpp"
 #include "skiff/runtime/runtime.hpp"
-#include "users.hpp"
+#include "spec/users.hpp"
 
 namespace skiff::runtime {
 

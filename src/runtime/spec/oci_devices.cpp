@@ -4,7 +4,7 @@
 
 #include <cerrno>
 
-#include "oci_config.hpp"
+#include "spec/oci_config.hpp"
 
 namespace skiff::runtime {
 namespace {

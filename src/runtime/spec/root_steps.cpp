@@ -1,4 +1,4 @@
-#include "root_steps.hpp"
+#include "spec/root_steps.hpp"
 #include "skiff/linux/selinux.hpp"
 
 namespace skiff::runtime {

@@ -1,8 +1,8 @@
 // The steps that mount a container's root file system at its place in the host's.
 #pragma once
 
-#include "../steps.hpp"
 #include "skiff/runtime/executor.hpp"
+#include "steps.hpp"
 
 namespace skiff::runtime {
 

@@ -1,4 +1,4 @@
-#include "seccomp_json.hpp"
+#include "spec/seccomp_json.hpp"
 
 namespace skiff::runtime {
 namespace {

@@ -1,4 +1,4 @@
-#include "users.hpp"
+#include "spec/users.hpp"
 
 #include <fcntl.h>
 #include <linux/openat2.h>

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "devices/ledger.hpp"
+#include "devices/allocated_devices.hpp"
 
 namespace skiff::scheduler {
 

@@ -1,4 +1,4 @@
-#include "dynamic_resources.hpp"
+#include "plugins/dynamic_resources.hpp"
 
 #include "skiff/api/schedule.hpp"
 

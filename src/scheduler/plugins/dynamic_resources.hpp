@@ -1,7 +1,7 @@
 // DynamicResources: pods run where their claims get devices, or have them already (KEP-4381).
 #pragma once
 
-#include "../devices/devices.hpp"
+#include "devices/devices.hpp"
 #include "skiff/scheduler/plugin.hpp"
 
 namespace skiff::scheduler::plugins {

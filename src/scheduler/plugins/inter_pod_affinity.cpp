@@ -1,6 +1,6 @@
 // InterPodAffinity: required terms filter, preferred terms score; existing pods' terms count too.
-#include "domain_counts.hpp"
-#include "plugins.hpp"
+#include "plugins/domain_counts.hpp"
+#include "plugins/plugins.hpp"
 
 namespace skiff::scheduler::plugins {
 namespace {

@@ -1,5 +1,5 @@
 // Plug-ins that look at a node's own properties.
-#include "plugins.hpp"
+#include "plugins/plugins.hpp"
 
 namespace skiff::scheduler::plugins {
 namespace {

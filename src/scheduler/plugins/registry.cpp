@@ -1,8 +1,8 @@
 // The built-in plug-ins by name.
-#include "../storage.hpp"
-#include "dynamic_resources.hpp"
-#include "plugins.hpp"
-#include "volumes.hpp"
+#include "plugins/dynamic_resources.hpp"
+#include "plugins/plugins.hpp"
+#include "plugins/volumes.hpp"
+#include "storage.hpp"
 
 namespace skiff::scheduler::plugins {
 namespace {

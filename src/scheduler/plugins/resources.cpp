@@ -2,7 +2,7 @@
 #include <cmath>
 #include <set>
 
-#include "plugins.hpp"
+#include "plugins/plugins.hpp"
 #include "skiff/api/quantity.hpp"
 
 namespace skiff::scheduler::plugins {

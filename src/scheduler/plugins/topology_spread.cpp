@@ -2,8 +2,8 @@
 // (defaults).
 #include <cmath>
 
-#include "domain_counts.hpp"
-#include "plugins.hpp"
+#include "plugins/domain_counts.hpp"
+#include "plugins/plugins.hpp"
 
 namespace skiff::scheduler::plugins {
 namespace {

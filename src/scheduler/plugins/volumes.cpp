@@ -1,4 +1,4 @@
-#include "volumes.hpp"
+#include "plugins/volumes.hpp"
 
 #include <set>
 

@@ -1,7 +1,7 @@
 // Plug-ins about what pods' claims and volumes allow.
 #pragma once
 
-#include "../storage.hpp"
+#include "storage.hpp"
 
 namespace skiff::scheduler::plugins {
 

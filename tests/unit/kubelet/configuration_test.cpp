@@ -1,8 +1,8 @@
 #include <catch2/catch_test_macros.hpp>
 
-#include "cdi.hpp"
+#include "devices/cdi.hpp"
+#include "eviction/storage_limits.hpp"
 #include "skiff/kubelet/kubelet.hpp"
-#include "storage_limits.hpp"
 
 using namespace skiff;
 using namespace skiff::kubelet;

@@ -3,10 +3,10 @@
 #include <filesystem>
 #include <fstream>
 
-#include "logs.hpp"
-#include "node_api.hpp"
+#include "server/logs.hpp"
+#include "server/node_api.hpp"
 #include "support/loop.hpp"
-#include "volumes.hpp"
+#include "volumes/volumes.hpp"
 
 using namespace skiff;
 using namespace skiff::kubelet;

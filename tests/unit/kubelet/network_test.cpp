@@ -1,7 +1,7 @@
 // What crosses the wire for probes.
 #include <catch2/catch_test_macros.hpp>
 
-#include "grpc_health.hpp"
+#include "prober/grpc_health.hpp"
 
 using namespace skiff;
 using namespace skiff::kubelet;

@@ -8,7 +8,7 @@
 #include <cerrno>
 #include <cstddef>
 
-#include "seccomp_body.hpp"
+#include "seccomp_impl.hpp"
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/system.hpp"
 

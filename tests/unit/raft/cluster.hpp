@@ -6,8 +6,8 @@
 #include <map>
 #include <set>
 
-#include "segments.hpp"
 #include "skiff/raft/raft.hpp"
+#include "storage/segments.hpp"
 #include "support/loop.hpp"
 
 namespace skiff::raft::test {

@@ -5,10 +5,10 @@
 #include <fstream>
 
 #include "frames.hpp"
-#include "old_checksum.hpp"
 #include "posts.hpp"
-#include "segments.hpp"
 #include "skiff/base/random.hpp"
+#include "storage/old_checksum.hpp"
+#include "storage/segments.hpp"
 
 using namespace skiff;
 using namespace skiff::raft;

@@ -6,13 +6,13 @@
 #include <csignal>
 
 #include "core.hpp"
-#include "disk_queue.hpp"
-#include "entry_window.hpp"
-#include "inner_log.hpp"
 #include "leadership_rounds.hpp"
 #include "own_appends.hpp"
 #include "peers.hpp"
 #include "requests.hpp"
+#include "storage/disk_queue.hpp"
+#include "storage/entry_window.hpp"
+#include "storage/inner_log.hpp"
 #include "support/loop.hpp"
 #include "transfers.hpp"
 

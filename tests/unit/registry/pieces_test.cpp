@@ -1,14 +1,14 @@
 // The small pure parts.
 #include <catch2/catch_test_macros.hpp>
 
-#include "continue_token.hpp"
 #include "conversion.hpp"
-#include "encode.hpp"
 #include "fixture.hpp"
 #include "keys.hpp"
-#include "selection.hpp"
-#include "service_allocator.hpp"
+#include "read/continue_token.hpp"
+#include "read/selection.hpp"
 #include "skiff/registry/scan.hpp"
+#include "strategy/service_allocator.hpp"
+#include "write/encode.hpp"
 
 namespace skiff::registry {
 

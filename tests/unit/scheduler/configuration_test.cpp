@@ -1,7 +1,7 @@
 #include <catch2/catch_test_macros.hpp>
 
+#include "builders.hpp"
 #include "framework.hpp"
-#include "made.hpp"
 
 using namespace skiff;
 using namespace skiff::scheduler;

@@ -7,7 +7,7 @@
 #include <catch2/catch_test_macros.hpp>
 #include <random>
 
-#include "made.hpp"
+#include "builders.hpp"
 #include "preemption.hpp"
 
 namespace skiff::scheduler {

@@ -2,8 +2,8 @@
 // clusters; then the scheduler with what it writes.
 #include <catch2/catch_test_macros.hpp>
 
+#include "builders.hpp"
 #include "devices/allocator.hpp"
-#include "made.hpp"
 #include "skiff/base/random.hpp"
 #include "skiff/scheduler/scheduler.hpp"
 #include "support/fake_client.hpp"

@@ -1,6 +1,6 @@
 #include <catch2/catch_test_macros.hpp>
 
-#include "made.hpp"
+#include "builders.hpp"
 
 using namespace skiff;
 using namespace skiff::scheduler;

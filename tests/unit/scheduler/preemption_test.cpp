@@ -2,7 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "made.hpp"
+#include "builders.hpp"
 #include "skiff/base/random.hpp"
 
 using namespace skiff;

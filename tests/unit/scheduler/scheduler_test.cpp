@@ -1,6 +1,6 @@
 #include <catch2/catch_test_macros.hpp>
 
-#include "made.hpp"
+#include "builders.hpp"
 #include "skiff/scheduler/scheduler.hpp"
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"

@@ -7,8 +7,8 @@
 #include <fstream>
 
 #include "fixture.hpp"
-#include "sqlite_file.hpp"
-#include "sqlite_log.hpp"
+#include "sqlite/sqlite_file.hpp"
+#include "sqlite/sqlite_log.hpp"
 
 namespace skiff::store::testing {
 

@@ -6,7 +6,7 @@
 
 #include "crash_vfs.hpp"
 #include "skiff/base/log.hpp"
-#include "sqlite_file.hpp"
+#include "sqlite/sqlite_file.hpp"
 
 namespace skiff::store::testing {
 namespace {

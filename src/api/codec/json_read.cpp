@@ -1,0 +1,375 @@
+// JSON text to Value (RFC 8259). RapidJSON reads; what stands here builds the document from its
+// events and turns its errors into those of Go's encoding/json, which clients see: they name the
+// character and where it stood.
+#include <rapidjson/reader.h>
+
+#include <algorithm>
+#include <charconv>
+
+#include "codec/json_text.hpp"
+#include "skiff/api/value.hpp"
+
+namespace skiff::api {
+namespace {
+
+constexpr std::size_t kLinearDuplicates = 16;
+// Room from the start for what most documents have open at a time.
+constexpr std::size_t kUsualMembers = 16;
+constexpr std::size_t kUsualDepth = 8;
+constexpr std::size_t kUsualBytes = 16 << 10;
+constexpr std::size_t kAhead = 8;  // how far skip_plain() looks
+constexpr std::size_t kMaxDuplicates = 100;
+
+using Stream = rapidjson::InsituStringStream;
+
+// UTF-8 for RapidJSON: checked by the run instead of by the character.
+struct Utf8 : rapidjson::UTF8<> {
+  using UTF8::Encode;
+  using UTF8::Validate;
+  static void Encode(Stream& out, unsigned codepoint) {
+    // Half a surrogate pair has no encoding: U+FFFD, as in Go.
+    UTF8::Encode(out, codepoint >= 0xD800 && codepoint < 0xE000 ? 0xFFFD : codepoint);
+  }
+  // Takes all up to a quote, a backslash or a control character, as which the zeros after the text
+  // count. False where the text is not UTF-8. Both streams are the same one.
+  static bool Validate(Stream& text, Stream& /*out*/) {
+    char* start = text.src_;
+    const char* end = skip_plain(start);
+    while (static_cast<signed char>(*end) < 0) {
+      const std::size_t n = utf8_length(end, end + 4);
+      if (n == 0) break;
+      end = skip_plain(end + n);
+    }
+    const auto size = static_cast<std::size_t>(end - start);
+    if (text.dst_ != start) std::memmove(text.dst_, start, size);
+    text.dst_ += size;
+    text.src_ += size;
+    return size != 0;
+  }
+};
+
+// Receives RapidJSON's events; false stops it.
+class Builder {
+ public:
+  Builder(std::size_t max_depth, std::vector<std::string>* duplicates)
+      : max_depth_(max_depth), duplicates_(duplicates) {
+    members_.reserve(kUsualMembers);
+    frames_.reserve(kUsualDepth);
+  }
+
+  bool Null() { return add(Value()); }
+  bool Bool(bool b) { return add(Value(b)); }
+  bool String(const char* text, unsigned size, bool) {
+    return add(Value(std::string_view(text, size)));
+  }
+  bool RawNumber(const char* text, unsigned size, bool) { return number({text, size}); }
+  bool Key(const char* text, unsigned size, bool);
+  bool StartObject() { return open(true); }
+  bool EndObject(unsigned) { return close(); }
+  bool StartArray() { return open(false); }
+  bool EndArray(unsigned) { return close(); }
+  // Never called: numbers come as text.
+  bool Int(int) { return false; }
+  bool Uint(unsigned) { return false; }
+  bool Int64(std::int64_t) { return false; }
+  bool Uint64(std::uint64_t) { return false; }
+  bool Double(double) { return false; }
+
+  Value root;
+
+ private:
+  struct Frame {
+    bool is_object;
+    std::size_t start;   // of its children in members_ or values_
+    std::size_t target;  // object: the member whose value is being read
+  };
+
+  bool open(bool is_object);
+  bool close();
+  bool number(std::string_view text);
+  void drop_duplicates(std::size_t start);
+  void report_duplicate(std::string_view name, std::size_t parents);
+
+  // Puts a value into the container that is open.
+  bool add(Value&& v) {
+    if (frames_.empty()) {
+      root = std::move(v);
+    } else if (frames_.back().is_object) {
+      members_[frames_.back().target].value = std::move(v);
+    } else {
+      values_.push_back(std::move(v));
+    }
+    return true;
+  }
+
+  std::size_t max_depth_;
+  std::vector<std::string>* duplicates_;
+  // Children of the containers still open; moved out, exactly sized, when their container closes.
+  std::vector<Member> members_;
+  std::vector<Value> values_;
+  std::vector<Frame> frames_;
+};
+
+bool Builder::open(bool is_object) {
+  if (frames_.size() >= max_depth_) return false;
+  frames_.push_back({is_object, is_object ? members_.size() : values_.size(), 0});
+  return true;
+}
+
+bool Builder::Key(const char* text, unsigned size, bool) {
+  Frame& frame = frames_.back();
+  Name name(std::string_view(text, size));
+  frame.target = members_.size();
+  if (members_.size() - frame.start <= kLinearDuplicates) {
+    for (std::size_t i = frame.start; i < members_.size(); ++i) {
+      if (members_[i].name != name) continue;
+      frame.target = i;
+      if (duplicates_ != nullptr) report_duplicate(name, frames_.size() - 1);
+      return true;
+    }
+  }
+  members_.push_back({std::move(name), Value()});
+  return true;
+}
+
+// The last children, from `start` on, as a container's own.
+template <class T>
+std::vector<T> take_from(std::vector<T>& all, std::size_t start) {
+  const auto first = all.begin() + static_cast<std::ptrdiff_t>(start);
+  std::vector<T> own(std::make_move_iterator(first), std::make_move_iterator(all.end()));
+  all.erase(first, all.end());
+  return own;
+}
+
+bool Builder::close() {
+  const Frame frame = frames_.back();
+  frames_.pop_back();
+  if (!frame.is_object) return add(Value::array(take_from(values_, frame.start)));
+  if (members_.size() - frame.start > kLinearDuplicates) drop_duplicates(frame.start);
+  return add(Value::object(take_from(members_, frame.start)));
+}
+
+// Large objects: sorted once instead of compared pairwise; of equal names the last survives.
+void Builder::drop_duplicates(std::size_t start) {
+  std::vector<std::size_t> order(members_.size() - start);
+  for (std::size_t i = 0; i < order.size(); ++i) order[i] = start + i;
+  std::sort(order.begin(), order.end(), [&](std::size_t a, std::size_t b) {
+    const int c = members_[a].name.compare(members_[b].name);
+    return c != 0 ? c < 0 : a < b;
+  });
+  std::vector<std::size_t> dead;
+  for (std::size_t i = 0; i + 1 < order.size(); ++i) {
+    if (members_[order[i]].name != members_[order[i + 1]].name) continue;
+    dead.push_back(order[i]);
+    if (duplicates_ != nullptr) report_duplicate(members_[order[i]].name, frames_.size());
+  }
+  if (dead.empty()) return;
+  std::sort(dead.begin(), dead.end());
+  std::size_t write = dead.front();
+  auto next = dead.begin();
+  for (std::size_t read = write; read < members_.size(); ++read) {
+    if (next != dead.end() && *next == read) {
+      ++next;
+    } else {
+      members_[write++] = std::move(members_[read]);
+    }
+  }
+  members_.erase(members_.begin() + static_cast<std::ptrdiff_t>(write), members_.end());
+}
+
+// `parents`: how many of the open frames lie around the object that holds `name`.
+void Builder::report_duplicate(std::string_view name, std::size_t parents) {
+  if (duplicates_->size() >= kMaxDuplicates) return;
+  std::string path;
+  for (std::size_t i = 0; i < parents; ++i) {
+    const Frame& f = frames_[i];
+    if (f.is_object) {
+      if (!path.empty()) path += '.';
+      path += members_[f.target].name;
+    } else {
+      path += "[" + std::to_string(values_.size() - f.start) + "]";
+    }
+  }
+  if (!path.empty()) path += '.';
+  path += name;
+  duplicates_->push_back(std::move(path));
+}
+
+// RapidJSON 1.1.0 can read past a number's end when it is asked for full precision, so the digits
+// are converted here.
+bool Builder::number(std::string_view text) {
+  const char* end = text.data() + text.size();
+  std::int64_t integer = 0;
+  const auto whole = std::from_chars(text.data(), end, integer);
+  if (whole.ec == std::errc() && whole.ptr == end) return add(Value(integer));
+  double value = 0;
+  if (std::from_chars(text.data(), end, value).ec == std::errc::result_out_of_range) {
+    // Too small reads as zero, too large is an error, as in Go.
+    const std::size_t e = text.find_first_of("eE");
+    if (e == std::string_view::npos || text[e + 1] != '-') return false;
+    value = 0;
+  }
+  return add(Value(value == 0 ? 0.0 : value));  // -0 would come back as the integer 0
+}
+
+// `\uXXXX` at `at` as a number; 0 where there is something else.
+unsigned unit_at(std::string_view text, std::size_t at) {
+  if (at > text.size() || text.size() - at < 6 || text.substr(at, 2) != "\\u") return 0;
+  const char* digits = text.data() + at + 2;
+  unsigned unit = 0;
+  return std::from_chars(digits, digits + 4, unit, 16).ptr == digits + 4 ? unit : 0;
+}
+
+// RapidJSON refuses the first half of a surrogate pair without the second, Go reads U+FFFD: the
+// same text with that in its place.
+std::string without_half_pairs(std::string_view text) {
+  std::string out(text);
+  for (std::size_t i = out.find('\\'); i != std::string::npos; i = out.find('\\', i)) {
+    const unsigned unit = unit_at(out, i);
+    if (unit < 0xD800 || unit >= 0xDC00) {
+      i += 2;
+      continue;
+    }
+    const unsigned second = unit_at(out, i + 6);
+    if (second >= 0xDC00 && second < 0xE000) {
+      i += 12;
+    } else {
+      out.replace(i, 6, "\\ufffd");
+      i += 6;
+    }
+  }
+  return out;
+}
+
+// `invalid character 'x' looking for ...`, or that the input ended.
+std::string unexpected(std::string_view rest, std::string_view context) {
+  if (rest.empty()) return "unexpected end of JSON input";
+  return "invalid character " + quote_byte(rest[0]) + " " + std::string(context);
+}
+
+// The same inside a token, where Go's scanner takes the end of the input for a blank.
+std::string unexpected_in(std::string_view rest, std::string_view context) {
+  return unexpected(rest.empty() ? " " : rest, context);
+}
+
+// What is wrong where a value should be: RapidJSON has one error for all of it.
+std::string invalid_value(std::string_view before, std::string_view rest) {
+  const std::string_view begun = before.substr(before.find_last_not_of("aeflnrstu") + 1);
+  for (const std::string_view word : {"true", "false", "null"}) {
+    if (begun.empty() || !word.starts_with(begun)) continue;
+    return unexpected_in(
+        rest, "in literal " + std::string(word) + " (expecting '" + word[begun.size()] + "')");
+  }
+  if (before.ends_with('-')) return unexpected_in(rest, "in numeric literal");
+  return unexpected(rest, "looking for beginning of value");
+}
+
+// Go's words for an error of the token at `at`; `here` is the character that was not expected.
+std::string explain(rapidjson::ParseErrorCode code, std::string_view text, std::size_t at,
+                    std::size_t here) {
+  const std::string_view rest = text.substr(here);
+  switch (code) {
+    case rapidjson::kParseErrorDocumentRootNotSingular:
+      return unexpected(rest, "after top-level value");
+    case rapidjson::kParseErrorObjectMissName:
+      return unexpected(rest, "looking for beginning of object key string");
+    case rapidjson::kParseErrorObjectMissColon:
+      return unexpected(rest, "after object key");
+    case rapidjson::kParseErrorObjectMissCommaOrCurlyBracket:
+      return unexpected(rest, "after object key:value pair");
+    case rapidjson::kParseErrorArrayMissCommaOrSquareBracket:
+      return unexpected(rest, "after array element");
+    case rapidjson::kParseErrorStringMissQuotationMark:
+      return unexpected(rest, "in string literal");
+    case rapidjson::kParseErrorStringEscapeInvalid:
+      // Also said of a control character, which should have been escaped.
+      if (at == here) return unexpected(rest, "in string literal");
+      return unexpected_in(rest, "in string escape code");
+    case rapidjson::kParseErrorStringUnicodeEscapeInvalidHex:
+      return unexpected_in(rest, "in \\u hexadecimal character escape");
+    case rapidjson::kParseErrorStringInvalidEncoding:
+      return "invalid UTF-8 in string literal";
+    case rapidjson::kParseErrorNumberMissFraction:
+      return unexpected_in(rest, "after decimal point in numeric literal");
+    case rapidjson::kParseErrorNumberMissExponent:
+      return unexpected_in(rest, "in exponent of numeric literal");
+    default:
+      return invalid_value(text.substr(0, here), rest);
+  }
+}
+
+// Why the builder or RapidJSON would not take a well-formed `token`, to which the text's rest
+// belongs.
+std::string refused(std::string_view token) {
+  if (token[0] == '{' || token[0] == '[') return "exceeded max depth";
+  double ignored = 0;
+  const char* end = std::from_chars(token.data(), token.data() + token.size(), ignored).ptr;
+  const std::string_view number(token.data(), static_cast<std::size_t>(end - token.data()));
+  return "json: cannot unmarshal number " + std::string(number.substr(0, 64)) +
+         " into Go value of type float64";
+}
+
+Error error_of(const rapidjson::ParseResult& result, std::string_view text, std::size_t here) {
+  const bool refusal = result.Code() == rapidjson::kParseErrorTermination ||
+                       result.Code() == rapidjson::kParseErrorNumberTooBig;
+  const std::size_t at = refusal ? result.Offset() : here;
+  const std::string message =
+      refusal ? refused(text.substr(at)) : explain(result.Code(), text, result.Offset(), here);
+  return Error{Code::bad_request, message + " (offset " + std::to_string(at) + ")"};
+}
+
+Result<Value> read(std::string_view text, std::size_t max_depth,
+                   std::vector<std::string>* duplicates) {
+  constexpr unsigned kFlags = rapidjson::kParseIterativeFlag | rapidjson::kParseInsituFlag |
+                              rapidjson::kParseValidateEncodingFlag |
+                              rapidjson::kParseNumbersAsStringsFlag;
+  // RapidJSON wants a zero at the end and decodes strings where they stand, so it gets a copy: on
+  // the stack, as one large allocation among the many small ones of a document slows all of them
+  // down.
+  char usual[kUsualBytes];  // NOLINT: filled before it is read
+  std::string large;
+  char* copy = usual;
+  if (text.size() + kAhead > kUsualBytes) {
+    large.resize(text.size() + kAhead);
+    copy = large.data();
+  }
+  std::fill_n(std::copy(text.begin(), text.end(), copy), kAhead, '\0');
+  Stream stream(copy);
+  Builder builder(max_depth, duplicates);
+  rapidjson::GenericReader<Utf8, Utf8> reader;
+  rapidjson::ParseResult result = reader.Parse<kFlags>(stream, builder);
+  const std::size_t here = stream.Tell();
+  if (!result.IsError()) {
+    if (here == text.size()) return std::move(builder.root);
+    result.Set(rapidjson::kParseErrorDocumentRootNotSingular, here);  // a zero in the text
+  }
+  if (result.Code() == rapidjson::kParseErrorStringUnicodeSurrogateInvalid) {
+    if (duplicates != nullptr) duplicates->clear();
+    return read(without_half_pairs(text), max_depth, duplicates);
+  }
+  return error_of(result, text, here);
+}
+
+}  // namespace
+
+bool is_utf8(std::string_view text) noexcept {
+  const char* p = text.data();
+  const char* end = p + text.size();
+  while (p != end) {
+    const std::size_t n = utf8_length(p, end);
+    if (n == 0) return false;
+    p += n;
+  }
+  return true;
+}
+
+Result<Value> parse_json(std::string_view text, ParseLimits limits,
+                         std::vector<std::string>* duplicate_fields) {
+  if (text.size() > limits.max_bytes) {
+    return Error{Code::too_large,
+                 "Request entity too large: limit is " + std::to_string(limits.max_bytes)};
+  }
+  return read(text, limits.max_depth, duplicate_fields);
+}
+
+}  // namespace skiff::api

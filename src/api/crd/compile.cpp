@@ -1,0 +1,265 @@
+#include <deque>
+
+#include "crd/custom.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::api {
+namespace {
+
+constexpr std::uint16_t kAllVerbs =
+    kGet | kList | kWatch | kCreate | kUpdate | kPatch | kDelete | kDeleteCollection;
+constexpr std::uint16_t kPartVerbs = kGet | kUpdate | kPatch;
+constexpr std::string_view kSchema = "openAPIV3Schema";
+
+// Everything that the resources of one definition point into. Deques, since what stands in them
+// must not move.
+struct Definition {
+  Value document;  // without descriptions
+  ObjectPtr source;
+  std::deque<std::string> texts;
+  std::deque<std::vector<std::string_view>> names;
+  std::deque<std::vector<Column>> columns;
+  std::deque<std::vector<Subresource>> subresources;
+  std::deque<Type> types;
+  std::deque<CustomKind> kinds;
+  std::deque<Resource> resources;
+
+  std::string_view keep(std::string text) { return texts.emplace_back(std::move(text)); }
+  std::span<const std::string_view> keep_names(const Value& list) {
+    std::vector<std::string_view>& out = names.emplace_back();
+    for (const Value& v : list.items()) out.emplace_back(v.as_string());
+    return out;
+  }
+};
+
+// What decoding and checking objects needs of a schema, in exactly the memory that takes.
+Value without_descriptions(const Value& schema) {
+  if (!schema.is_object()) return schema;
+  std::vector<Member> out;
+  out.reserve(schema.size());
+  for (const Member& m : schema.members()) {
+    if (m.name == "description") continue;
+    if (m.name == "properties") {
+      std::vector<Member> properties;
+      properties.reserve(m.value.size());
+      for (const Member& p : m.value.members()) {
+        properties.push_back({p.name, without_descriptions(p.value)});
+      }
+      out.push_back({m.name, Value::object(std::move(properties))});
+    } else if (m.name == "items" || m.name == "additionalProperties") {
+      out.push_back({m.name, without_descriptions(m.value)});
+    } else {
+      out.push_back(m);
+    }
+  }
+  return Value::object(std::move(out));
+}
+
+// What the tables point into, and nothing else: annotations may hold the whole definition again.
+Value essence(const Value& definition) {
+  Value out = Value::object();
+  Value& metadata = out.set("metadata", Value::object());
+  for (const std::string_view name :
+       {"uid", "resourceVersion", "generation", "deletionTimestamp"}) {
+    if (const Value* value = definition["metadata"].find(name)) metadata.set(name, *value);
+  }
+  Value& spec = out.set("spec", Value::object());
+  for (const Member& m : definition["spec"].members()) {
+    if (m.name != "versions") {
+      spec.set(m.name, m.value);
+      continue;
+    }
+    Value& versions = spec.set(m.name, Value::array());
+    for (const Value& given : m.value.items()) {
+      Value& version = versions.push_back(Value::object());
+      for (const Member& part : given.members()) {
+        if (part.name != "schema") version.set(part.name, part.value);
+      }
+      if (const Value* schema = given["schema"].find(kSchema)) {
+        version.member("schema").set(kSchema, without_descriptions(*schema));
+      }
+    }
+  }
+  return out;
+}
+
+const Value& anything() {
+  static const Value kAnything =
+      Value::object({{"type", "object"}, {"x-kubernetes-preserve-unknown-fields", true}});
+  return kAnything;
+}
+
+std::span<const Field> header_fields() {
+  static const Field fields[] = {
+      {.name = "apiVersion", .kind = Kind::string},
+      {.name = "kind", .kind = Kind::string},
+      {.name = "metadata",
+       .kind = Kind::object,
+       .type = find_type("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta")}};
+  return fields;
+}
+
+std::vector<std::string> members_of(const Value& path) {
+  const auto parsed = JsonPath::parse(path.as_string());
+  return parsed ? parsed->members() : std::vector<std::string>();
+}
+
+std::span<const Column> columns_of(Definition& d, const Value& version) {
+  std::vector<Column>& out = d.columns.emplace_back();
+  out.push_back({.name = "Name",
+                 .type = "string",
+                 .format = "name",
+                 .description = "Name must be unique within a namespace."});
+  for (const Value& c : version["additionalPrinterColumns"].items()) {
+    const std::string& path = c["jsonPath"].as_string();
+    std::string_view description = c["description"].as_string();
+    if (description.empty()) {
+      description = d.keep("Custom resource definition column (in JSONPath format): " + path);
+    }
+    out.push_back({.name = c["name"].as_string(),
+                   .type = c["type"].as_string(),
+                   .format = c["format"].as_string(),
+                   .description = description,
+                   .priority = static_cast<int>(c["priority"].as_int()),
+                   .json_path = path});
+  }
+  if (out.size() == 1) {
+    out.push_back({.name = "Age",
+                   .type = "date",
+                   .description = "How long ago the object was created.",
+                   .json_path = ".metadata.creationTimestamp"});
+  }
+  return out;
+}
+
+std::span<const Subresource> subresources_of(Definition& d, const Value& version,
+                                             std::string_view kind) {
+  std::vector<Subresource>& out = d.subresources.emplace_back();
+  const Value& asked = version["subresources"];
+  if (asked.has("status")) {
+    out.push_back({.name = "status", .kind = kind, .type = &d.types.back(), .verbs = kPartVerbs});
+  }
+  if (asked.has("scale")) {
+    out.push_back({.name = "scale",
+                   .group = "autoscaling",
+                   .version = "v1",
+                   .kind = "Scale",
+                   .type = find_type("io.k8s.api.autoscaling.v1.Scale"),
+                   .verbs = kPartVerbs});
+  }
+  return out;
+}
+
+void add_kind(Definition& d, const Value& version) {
+  const Value& spec = d.document["spec"];
+  const Value& names = spec["names"];
+  CustomKind& k = d.kinds.emplace_back();
+  k.list_kind = names["listKind"].as_string();
+  if (k.list_kind.empty()) k.list_kind = d.keep(names["kind"].as_string() + "List");
+  k.definition = d.source;
+  const Value& metadata = d.document["metadata"];
+  k.spec_version =
+      metadata["uid"].as_string() + "/" + std::to_string(metadata["generation"].as_int());
+  const std::string& revision = metadata["resourceVersion"].as_string();
+  std::from_chars(revision.data(), revision.data() + revision.size(), k.revision);
+  k.one_schema = std::ranges::all_of(spec["versions"].items(), [&](const Value& other) {
+    return other["schema"] == version["schema"];
+  });
+  k.terminating = !metadata["deletionTimestamp"].is_null();
+  if (version["deprecated"].as_bool()) {
+    k.deprecation_warning = version["deprecationWarning"].as_string();
+    if (k.deprecation_warning.empty()) {
+      k.deprecation_warning = spec["group"].as_string() + "/" + version["name"].as_string() + " " +
+                              names["kind"].as_string() + " is deprecated";
+    }
+  }
+  const Value& scale = version["subresources"]["scale"];
+  k.spec_replicas = members_of(scale["specReplicasPath"]);
+  k.status_replicas = members_of(scale["statusReplicasPath"]);
+  k.label_selector = members_of(scale["labelSelectorPath"]);
+  for (const Value& f : version["selectableFields"].items()) {
+    const std::string& path = f["jsonPath"].as_string();
+    k.selectable.push_back({path.substr(path.starts_with('.') ? 1 : 0), members_of(f["jsonPath"])});
+  }
+  if (spec["conversion"]["strategy"].as_string() == "Webhook") k.conversion = &spec["conversion"];
+}
+
+void add_version(Definition& d, const Value& version) {
+  const Value& spec = d.document["spec"];
+  const Value& names = spec["names"];
+  const std::string& group = spec["group"].as_string();
+  const std::string& kind = names["kind"].as_string();
+  const Value* schema = version["schema"].find(kSchema);
+
+  Type& type = d.types.emplace_back();
+  type.name = d.keep(definition_name(group, version["name"].as_string(), kind));
+  type.fields = header_fields();
+  type.schema = schema ? schema : &anything();
+  add_kind(d, version);
+
+  Resource& r = d.resources.emplace_back();
+  r.group = group;
+  r.version = version["name"].as_string();
+  r.plural = names["plural"].as_string();
+  r.singular = names["singular"].as_string();
+  if (r.singular.empty()) r.singular = d.keep(lower(kind));
+  r.kind = kind;
+  r.namespaced = spec["scope"].as_string() == "Namespaced";
+  r.short_names = d.keep_names(names["shortNames"]);
+  r.categories = d.keep_names(names["categories"]);
+  r.verbs = kAllVerbs;
+  r.type = &type;
+  r.columns = columns_of(d, version);
+  r.subresources = subresources_of(d, version, kind);
+  r.storage_group = group;
+  r.custom = &d.kinds.back();
+}
+
+}  // namespace
+
+std::string definition_name(std::string_view group, std::string_view version,
+                            std::string_view kind) {
+  std::string out;
+  while (!group.empty()) {
+    const auto dot = group.rfind('.');
+    out += group.substr(dot == std::string_view::npos ? 0 : dot + 1);
+    out += '.';
+    group = dot == std::string_view::npos ? std::string_view() : group.substr(0, dot);
+  }
+  return out + std::string(version) + "." + std::string(kind);
+}
+
+Value described_schema(const Resource& custom) {
+  const ObjectPtr& source = custom.custom->definition;
+  if (!source) return *custom.type->schema;
+  const auto definition = parse_json(source->json(), {.max_bytes = SIZE_MAX});
+  if (!definition) return *custom.type->schema;
+  for (const Value& version : (*definition)["spec"]["versions"].items()) {
+    if (version["name"].as_string() != custom.version) continue;
+    const Value* schema = version["schema"].find(kSchema);
+    if (schema) return *schema;
+  }
+  return *custom.type->schema;
+}
+
+std::vector<ResourcePtr> compile_custom_kind(const Value& document, const ObjectPtr& definition) {
+  auto d = std::make_shared<Definition>();
+  d->document = essence(document);
+  d->source = definition;
+  const auto versions = d->document["spec"]["versions"].items();
+  const Resource* stored = nullptr;
+  for (const Value& v : versions) {
+    add_version(*d, v);
+    if (v["storage"].as_bool()) stored = &d->resources.back();
+  }
+  std::vector<ResourcePtr> out;
+  for (std::size_t i = 0; i < versions.size(); ++i) {
+    d->kinds[i].stored = stored;
+    if (stored) d->resources[i].storage_version = stored->version;
+    if (versions[i]["served"].as_bool()) out.emplace_back(&d->resources[i], d);
+  }
+  return out;
+}
+
+}  // namespace skiff::api

@@ -1,0 +1,159 @@
+// What a custom object goes through on its way in, and when it is read back. Semantics: KEP-1693
+// (structural schemas, pruning, defaulting, nullable).
+#include "crd/custom.hpp"
+
+namespace skiff::api::custom {
+namespace {
+
+constexpr std::size_t kMaxUnknown = 100;  // reported, as for built-in kinds
+constexpr std::string_view kUnknown = "unknown field \"";
+
+bool is_header(std::string_view member) {
+  return member == "apiVersion" || member == "kind" || member == "metadata";
+}
+
+const Type& object_meta() {
+  static const Type* type = find_type("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
+  return *type;
+}
+
+class Pruner {
+ public:
+  explicit Pruner(std::vector<std::string>* unknown) : unknown_(unknown) {}
+
+  // `schema` may be null: then nothing is known and everything goes.
+  Result<void> prune(Value& value, const Value* schema, bool root) {
+    if (value.is_object()) return object(value, schema, root);
+    if (!value.is_array()) return {};
+    const Value* items = schema ? schema->find("items") : nullptr;
+    const std::size_t length = path_.size();
+    std::size_t index = 0;
+    for (Value& item : value.mutable_items()) {
+      path_ += '[' + std::to_string(index++) + ']';
+      if (items || !schema || !keeps_unknown(*schema)) {
+        SKIFF_CHECK(prune(item, items, false));
+      }
+      path_.resize(length);
+    }
+    return {};
+  }
+
+ private:
+  Result<void> object(Value& value, const Value* schema, bool root) {
+    const bool resource = root || (schema && is_embedded(*schema));
+    const bool keeps = schema && keeps_unknown(*schema);
+    const std::size_t length = path_.size();
+    std::vector<Member>& members = value.mutable_members();
+    for (std::size_t i = 0; i < members.size();) {
+      Member& m = members[i];
+      const std::string_view name = m.name;
+      if (!path_.empty()) path_ += '.';
+      path_ += name;
+      bool stays = true;
+      if (resource && is_header(name)) {
+        SKIFF_CHECK(header(name, m.value));
+      } else if (const Value* known = schema ? schema_of_member(*schema, name) : nullptr) {
+        SKIFF_CHECK(prune(m.value, known, false));
+      } else if (!keeps) {
+        report(path_);
+        stays = false;
+      }
+      path_.resize(length);
+      if (stays) {
+        ++i;
+      } else {
+        members.erase(members.begin() + static_cast<std::ptrdiff_t>(i));
+      }
+    }
+    return {};
+  }
+
+  Result<void> header(std::string_view name, Value& value) {
+    if (value.is_null()) return {};
+    if (name != "metadata") {
+      if (value.is_string()) return {};
+      return Error{Code::bad_request, path_ + " must be a string"};
+    }
+    std::vector<std::string> unknown;
+    if (auto done = api::decode(object_meta(), value, &unknown); !done) return done.error();
+    for (const std::string& u : unknown) {
+      // `unknown field "labelz"` becomes `unknown field "metadata.labelz"`.
+      report(path_ + "." + u.substr(kUnknown.size(), u.size() - kUnknown.size() - 1));
+    }
+    return {};
+  }
+
+  void report(const std::string& path) {
+    if (unknown_ && unknown_->size() < kMaxUnknown) {
+      unknown_->push_back(std::string(kUnknown) + path + '"');
+    }
+  }
+
+  std::vector<std::string>* unknown_;
+  std::string path_;
+};
+
+bool may_be_null(const Value& schema) { return schema["nullable"].as_bool(); }
+
+// Nulls where none may be, unless a default will take their place.
+void drop_nulls(Value& value, const Value* schema) {
+  if (value.is_object()) {
+    std::vector<Member>& members = value.mutable_members();
+    std::erase_if(members, [&](Member& m) {
+      const Value* known = schema ? schema_of_member(*schema, m.name) : nullptr;
+      if (m.value.is_null()) return known && !may_be_null(*known) && !known->has("default");
+      drop_nulls(m.value, known);
+      return false;
+    });
+  } else if (value.is_array()) {
+    const Value* items = schema ? schema->find("items") : nullptr;
+    for (Value& item : value.mutable_items()) drop_nulls(item, items);
+  }
+}
+
+bool wants_default(const Value* value, const Value& schema) {
+  return schema.has("default") && (!value || (value->is_null() && !may_be_null(schema)));
+}
+
+}  // namespace
+
+const Value* schema_of_member(const Value& schema, std::string_view name) {
+  if (const Value* property = schema["properties"].find(name)) return property;
+  const Value* additional = schema.find("additionalProperties");
+  if (!additional || additional->is_object()) return additional;
+  // `additionalProperties: true`: anything, of which nothing inside is known to be wrong.
+  static const Value anything = Value::object({{"x-kubernetes-preserve-unknown-fields", true}});
+  return additional->as_bool() ? &anything : nullptr;
+}
+
+Result<void> decode(const Value& schema, Value& doc, std::vector<std::string>* unknown) {
+  if (!doc.is_object()) return Error{Code::bad_request, "the document is not a JSON object"};
+  SKIFF_CHECK(Pruner(unknown).prune(doc, &schema, true));
+  drop_nulls(doc, &schema);
+  return {};
+}
+
+void apply_defaults(const Value& schema, Value& value) {
+  if (value.is_object()) {
+    for (const Member& property : schema["properties"].members()) {
+      if (wants_default(value.find(property.name), property.value)) {
+        value.set(property.name, property.value["default"]);
+      }
+    }
+    for (Member& m : value.mutable_members()) {
+      const Value* known = schema_of_member(schema, m.name);
+      if (!known) continue;
+      if (wants_default(&m.value, *known)) m.value = (*known)["default"];
+      apply_defaults(*known, m.value);
+    }
+  } else if (value.is_array()) {
+    const Value* items = schema.find("items");
+    if (!items) return;
+    for (Value& item : value.mutable_items()) {
+      if (wants_default(&item, *items)) item = (*items)["default"];
+      apply_defaults(*items, item);
+    }
+  }
+}
+
+}  // namespace skiff::api::custom

@@ -1,0 +1,185 @@
+#include "crd/rules.hpp"
+
+#include <unordered_map>
+
+#include "crd/custom.hpp"
+#include "skiff/api/cel.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::api::custom {
+namespace {
+
+using cel::Program;
+
+// Ten expressions at their limit, as upstream has it for one object.
+constexpr std::uint64_t kObjectBudget = 10 * cel::kExpressionBudget;
+constexpr std::size_t kMostPrograms = 8192;
+
+const std::set<std::string>& variables() {
+  static const std::set<std::string> names = {"self", "oldSelf"};
+  return names;
+}
+
+// Rules are compiled once for each thread and used again and again.
+const Result<Program>& compiled(const std::string& text) {
+  static thread_local std::unordered_map<std::string, Result<Program>> known;
+  if (const auto at = known.find(text); at != known.end()) return at->second;
+  if (known.size() >= kMostPrograms) known.clear();
+  return known.emplace(text, Program::compile(text, variables())).first->second;
+}
+
+std::string_view type_of(const Value& schema) {
+  const std::string& type = schema["type"].as_string();
+  return type.empty() ? std::string_view("object") : std::string_view(type);
+}
+
+class RuleWalk {
+ public:
+  explicit RuleWalk(FieldErrors& errors) : errors_(errors) {}
+
+  // `unchanged`: so is a list around it whose elements cannot be told apart.
+  void walk(const Value& schema, const Value& value, const Value* old, const std::string& path,
+            bool unchanged) {
+    if (value.is_null()) return;
+    if (old && old->is_null()) old = nullptr;
+    for (const Value& rule : schema["x-kubernetes-validations"].items()) {
+      if (!over_) check(rule, {schema, value, old, path, unchanged});
+    }
+    for (const Member& m : value.members()) {
+      const Value* known = schema_of_member(schema, m.name);
+      if (!known) continue;
+      const std::string name(m.name);
+      const std::string here =
+          schema["properties"].has(name) ? path + "." + name : path + "[" + name + "]";
+      walk(*known, m.value, old ? old->find(name) : nullptr, here, unchanged);
+    }
+    if (const Value* items = schema.find("items")) {
+      unchanged = unchanged || (old && *old == value);
+      std::size_t index = 0;
+      for (const Value& item : value.items()) {
+        walk(*items, item, counterpart(schema, item, old),
+             path + "[" + std::to_string(index++) + "]", unchanged);
+      }
+    }
+  }
+
+ private:
+  struct Place {
+    const Value& schema;
+    const Value& value;
+    const Value* old;
+    const std::string& path;  // with a dot before it
+    bool unchanged;
+  };
+
+  void check(const Value& rule, const Place& at) {
+    const Result<Program>& program = compiled(rule["rule"].as_string());
+    const auto broken = [&](std::string why) {
+      errors_.invalid(shown(at.path), type_of(at.schema), std::move(why));
+    };
+    if (!program) return broken("rule compile error: " + program.error().message);
+    // A rule about a change says nothing of what is new, unless it asks for an optional old value.
+    const bool transition = program->uses("oldSelf"), optional = rule["optionalOldSelf"].as_bool();
+    if (transition && !at.old && !optional) return;
+    cel::Bindings bindings;
+    bindings.schema = &at.schema;
+    bindings.documents["self"] = &at.value;
+    bindings.documents["oldSelf"] = at.old;
+    if (optional) bindings.optional.insert("oldSelf");
+    const auto verdict = program->evaluate(bindings, budget_);
+    if (!verdict) return broken(why_no_verdict(rule, verdict.error()));
+    if (verdict->as_bool()) return;
+    Cause cause = cause_of(rule, at, message_of(rule, bindings));
+    // Ratcheting (KEP-4008): what was stored before the rule came may stay as it is.
+    if (!transition && (at.unchanged || is_unchanged(at.schema, at.value, at.old))) {
+      return errors_.warn(cause.field + ": " + cause.message);
+    }
+    errors_.add(cause.reason, std::move(cause.field), std::move(cause.message));
+  }
+
+  std::string why_no_verdict(const Value& rule, const Error& error) {
+    const std::string name(trim(rule[rule.has("message") ? "message" : "rule"].as_string()));
+    const std::string quoted = "'" + error.message + "': ";
+    over_ = error.code == Code::too_large;
+    if (over_ && budget_ == 0)
+      return "validation failed due to running out of cost budget, no further validation rules "
+             "will be run";
+    if (over_)
+      return quoted +
+             "no further validation rules will be run due to call cost exceeds limit for rule: " +
+             name;
+    if (error.message.starts_with("no such overload"))
+      return quoted +
+             "call arguments did not match a supported operator, function or macro signature for "
+             "rule: " +
+             name;
+    return error.message + " evaluating rule: " + name;
+  }
+
+  std::string message_of(const Value& rule, const cel::Bindings& bindings) {
+    const std::string& expression = rule["messageExpression"].as_string();
+    if (!expression.empty()) {
+      const Result<Program>& program = compiled(expression);
+      std::string said = program ? cel::as_message(program->evaluate(bindings, budget_)) : "";
+      if (!said.empty()) return said;
+    }
+    const std::string message(trim(rule["message"].as_string()));
+    return message.empty() ? "failed rule: " + std::string(trim(rule["rule"].as_string()))
+                           : message;
+  }
+
+  static std::string shown(const std::string& path) {
+    if (path.empty()) return "<nil>";
+    return path.substr(path.starts_with('.') ? 1 : 0);
+  }
+
+  static Cause cause_of(const Value& rule, const Place& at, const std::string& why) {
+    Cause out{std::string(rule["reason"].as_string_or("FieldValueInvalid")), "",
+              shown(at.path + rule["fieldPath"].as_string())};
+    const std::string value =
+        at.value.is_object() || at.value.is_array() ? "" : ": " + to_json(at.value);
+    out.message = "Invalid value" + value + ": " + why;
+    if (out.reason == "FieldValueRequired") out.message = "Required value: " + why;
+    if (out.reason == "FieldValueForbidden") out.message = "Forbidden: " + why;
+    if (out.reason == "FieldValueDuplicate") out.message = "Duplicate value" + value;
+    return out;
+  }
+
+  FieldErrors& errors_;
+  std::uint64_t budget_ = kObjectBudget;
+  bool over_ = false;  // the budget is used up
+};
+
+}  // namespace
+
+void check_rules(const std::string& path, const Value& rules, FieldErrors& errors) {
+  std::size_t index = 0;
+  for (const Value& rule : rules.items()) {
+    const std::string here = path + "[" + std::to_string(index++) + "]";
+    const std::string& text = rule["rule"].as_string();
+    const std::string& message = rule["message"].as_string();
+    if (text.find_first_not_of(" \t\r\n") == std::string::npos) {
+      errors.required(here + ".rule", "rule is not specified");
+      continue;
+    }
+    if (text.find('\n') != std::string::npos && message.empty()) {
+      errors.required(here + ".message", "message must be specified if rule contains line breaks");
+    }
+    if (message.find('\n') != std::string::npos) {
+      errors.invalid(here + ".message", message, "must not contain line breaks");
+    }
+    for (const char* field : {"rule", "messageExpression"}) {
+      const std::string& expression = rule[field].as_string();
+      if (expression.empty()) continue;
+      if (const auto& program = compiled(expression); !program) {
+        errors.invalid(here + "." + field, rule, "compilation failed: " + program.error().message);
+      }
+    }
+  }
+}
+
+void validate_rules(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors) {
+  RuleWalk(errors).walk(schema, doc, old, "", false);
+}
+
+}  // namespace skiff::api::custom

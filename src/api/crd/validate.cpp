@@ -1,0 +1,429 @@
+// Values against the rules of a custom kind's schema. What is said of them is what kube-openapi's
+// validation says.
+#include <cmath>
+#include <set>
+
+#include "crd/custom.hpp"
+
+namespace skiff::api::custom {
+namespace {
+
+// One thing that is wrong. Kept apart from FieldErrors, since what is wrong with one alternative of
+// anyOf or oneOf may turn out not to matter.
+struct Problem {
+  enum class Type : std::uint8_t { required, enumeration, too_long, too_many, type, other };
+  Type type = Type::other;
+  std::string path;
+  Value value;
+  std::string detail;
+  std::vector<std::string> allowed;
+  std::size_t size = 0;
+  std::size_t most = 0;
+};
+
+struct Verdict {
+  std::vector<Problem> problems;
+  int checks = 0;  // how much was looked at: the alternative that came closest explains a failure
+
+  bool good() const { return problems.empty(); }
+  void merge(Verdict other) {
+    checks += other.checks;
+    std::move(other.problems.begin(), other.problems.end(), std::back_inserter(problems));
+  }
+};
+
+// Problems of alternatives belong to no field of their own; upstream's path prints as this.
+constexpr std::string_view kNoPath = "<nil>";
+
+std::string_view json_type(const Value& v) {
+  switch (v.type()) {
+    case Value::Type::null:
+      return "null";
+    case Value::Type::boolean:
+      return "boolean";
+    case Value::Type::integer:
+      return "integer";
+    case Value::Type::number:
+      return "number";
+    case Value::Type::string:
+      return "string";
+    case Value::Type::array:
+      return "array";
+    case Value::Type::object:
+      return "object";
+  }
+  return "";
+}
+
+std::string child(const std::string& path, std::string_view name) {
+  return path.empty() ? std::string(name) : path + "." + std::string(name);
+}
+
+bool is_whole(const Value& v) {
+  return v.is_int() || (v.is_number() && std::nearbyint(v.as_double()) == v.as_double());
+}
+
+std::size_t characters(const std::string& text) {
+  return static_cast<std::size_t>(
+      std::count_if(text.begin(), text.end(), [](char c) { return (c & 0xc0) != 0x80; }));
+}
+
+class Validator {
+ public:
+  Verdict check(const Value& schema, const Value& value, const Value* old,
+                const std::string& path) {
+    Verdict out;
+    if (is_unchanged(schema, value, old)) return out;
+    if (!type_fits(schema, value, path, out) || value.is_null()) {
+      if (value.is_null()) enumeration(schema, value, path, out);
+      return out;
+    }
+    alternatives(schema, value, old, path, out);
+    if (value.is_string()) string(schema, value, path, out);
+    if (value.is_number()) number(schema, value, path, out);
+    if (value.is_array()) array(schema, value, old, path, out);
+    enumeration(schema, value, path, out);
+    if (value.is_object()) object(schema, value, old, path, out);
+    return out;
+  }
+
+ private:
+  static void complain(Verdict& out, const std::string& path, const Value& value,
+                       const std::string& why) {
+    out.problems.push_back({Problem::Type::other, path, value, path + " in body " + why, {}, 0, 0});
+  }
+
+  static bool type_fits(const Value& schema, const Value& value, const std::string& path,
+                        Verdict& out) {
+    ++out.checks;
+    const std::string& wanted = schema["type"].as_string();
+    const bool either = is_int_or_string(schema);
+    if (wanted.empty() && !either) return true;
+    const std::string_view have = json_type(value);
+    bool fits = false;
+    if (value.is_null()) {
+      fits = schema["nullable"].as_bool();
+    } else if (either) {
+      fits = value.is_string() || is_whole(value);
+    } else if (wanted == "integer") {
+      fits = is_whole(value);
+    } else if (wanted == "number") {
+      fits = value.is_number();
+    } else {
+      fits = wanted == have;
+    }
+    if (fits) return true;
+    const std::string name = either ? "integer,string" : wanted;
+    out.problems.push_back(
+        {Problem::Type::type,
+         path,
+         have,
+         path + " in body must be of type " + name + ": \"" + std::string(have) + "\"",
+         {},
+         0,
+         0});
+    return false;
+  }
+
+  void alternatives(const Value& schema, const Value& value, const Value* old,
+                    const std::string& path, Verdict& out) {
+    const auto say = [&](const std::string& why) {
+      out.problems.push_back(
+          {Problem::Type::other, std::string(kNoPath), "", '"' + path + "\" " + why, {}, 0, 0});
+    };
+    if (const auto any = schema["anyOf"].items(); !any.empty()) {
+      Verdict best;
+      if (count(any, value, old, path, true, best) == 0) {
+        say("must validate at least one schema (anyOf)");
+        out.merge(std::move(best));
+      }
+    }
+    if (const auto one = schema["oneOf"].items(); !one.empty()) {
+      Verdict best;
+      const std::size_t fitting = count(one, value, old, path, false, best);
+      if (fitting != 1) {
+        say("must validate one and only one schema (oneOf). " +
+            (fitting == 0 ? "Found none valid"
+                          : "Found " + std::to_string(fitting) + " valid alternatives"));
+        if (fitting == 0) out.merge(std::move(best));
+      }
+    }
+    if (const auto all = schema["allOf"].items(); !all.empty()) {
+      std::size_t fitting = 0;
+      for (const Value& s : all) {
+        Verdict verdict = check(s, value, old, path);
+        if (verdict.good()) ++fitting;
+        out.merge(std::move(verdict));
+      }
+      if (fitting != all.size()) {
+        say(std::string("must validate all the schemas (allOf)") +
+            (fitting == 0 ? ". None validated" : ""));
+      }
+    }
+    if (const Value* other = schema.find("not"); other && other->is_object()) {
+      if (check(*other, value, old, path).good()) say("must not validate the schema (not)");
+    }
+    ++out.checks;
+  }
+
+  // How many of the schemas fit; `best` is what is wrong with the one that came closest.
+  std::size_t count(std::span<const Value> schemas, const Value& value, const Value* old,
+                    const std::string& path, bool one_will_do, Verdict& best) {
+    std::size_t fitting = 0;
+    for (const Value& s : schemas) {
+      Verdict verdict = check(s, value, old, path);
+      if (verdict.good()) {
+        ++fitting;
+        if (one_will_do) break;
+      } else if (best.good() || verdict.checks > best.checks) {
+        best = std::move(verdict);
+      }
+    }
+    return fitting;
+  }
+
+  static void string(const Value& schema, const Value& value, const std::string& path,
+                     Verdict& out) {
+    ++out.checks;
+    const std::string& text = value.as_string();
+    if (const Value& most = schema["maxLength"]; most.is_int()) {
+      const auto limit = static_cast<std::size_t>(std::max<std::int64_t>(most.as_int(), 0));
+      if (characters(text) > limit) {
+        out.problems.push_back({Problem::Type::too_long, path, value, "", {}, 0, limit});
+      }
+    }
+    if (const Value& least = schema["minLength"]; least.is_int()) {
+      if (static_cast<std::int64_t>(characters(text)) < least.as_int()) {
+        complain(out, path, value,
+                 "should be at least " + std::to_string(least.as_int()) + " chars long");
+      }
+    }
+    if (const std::string& pattern = schema["pattern"].as_string();
+        !pattern.empty() && !matches(pattern, text)) {
+      complain(out, path, value, "should match '" + pattern + "'");
+    }
+    const std::string& format = schema["format"].as_string();
+    if (!format.empty() && !is_int_or_string(schema) && !has_format(format, text)) {
+      out.problems.push_back({Problem::Type::type,
+                              path,
+                              value,
+                              path + " in body must be of type " + format + ": " + to_json(value),
+                              {},
+                              0,
+                              0});
+    }
+  }
+
+  static void number(const Value& schema, const Value& value, const std::string& path,
+                     Verdict& out) {
+    ++out.checks;
+    const double n = value.as_double();
+    const std::string& format = schema["format"].as_string();
+    if (format == "int32" && schema["type"].as_string() == "integer" &&
+        (n < INT32_MIN || n > INT32_MAX)) {
+      out.problems.push_back({Problem::Type::other,
+                              std::string(kNoPath),
+                              "",
+                              "Checked value must be of type integer with format int32 in " + path,
+                              {},
+                              0,
+                              0});
+    }
+    if (const Value& limit = schema["maximum"]; limit.is_number()) {
+      const bool exclusive = schema["exclusiveMaximum"].as_bool();
+      if (exclusive ? n >= limit.as_double() : n > limit.as_double()) {
+        complain(out, path, value,
+                 (exclusive ? "should be less than " : "should be less than or equal to ") +
+                     to_json(limit));
+      }
+    }
+    if (const Value& limit = schema["minimum"]; limit.is_number()) {
+      const bool exclusive = schema["exclusiveMinimum"].as_bool();
+      if (exclusive ? n <= limit.as_double() : n < limit.as_double()) {
+        complain(out, path, value,
+                 (exclusive ? "should be greater than " : "should be greater than or equal to ") +
+                     to_json(limit));
+      }
+    }
+    if (const Value& factor = schema["multipleOf"]; factor.is_number() && factor.as_double() > 0) {
+      const double times = n / factor.as_double();
+      if (std::abs(times - std::nearbyint(times)) > 1e-9) {
+        complain(out, path, value, "should be a multiple of " + to_json(factor));
+      }
+    }
+  }
+
+  static void enumeration(const Value& schema, const Value& value, const std::string& path,
+                          Verdict& out) {
+    const auto allowed = schema["enum"].items();
+    ++out.checks;
+    if (allowed.empty() || std::find(allowed.begin(), allowed.end(), value) != allowed.end()) {
+      return;
+    }
+    std::vector<std::string> texts;
+    for (const Value& a : allowed) texts.push_back(a.is_string() ? a.as_string() : to_json(a));
+    out.problems.push_back({Problem::Type::enumeration, path, value, "", std::move(texts), 0, 0});
+  }
+
+  static void size(const Value& schema, std::string_view what, std::size_t size,
+                   const std::string& path, Verdict& out) {
+    const Value& least = schema["min" + std::string(what)];
+    const Value& most = schema["max" + std::string(what)];
+    const auto n = static_cast<std::int64_t>(size);
+    if (most.is_int() && n > most.as_int()) {
+      out.problems.push_back({Problem::Type::too_many,
+                              path,
+                              n,
+                              "",
+                              {},
+                              size,
+                              static_cast<std::size_t>(std::max<std::int64_t>(most.as_int(), 0))});
+    }
+    if (least.is_int() && n < least.as_int()) {
+      complain(out, path, n,
+               "should have at least " + std::to_string(least.as_int()) +
+                   (what == "Items" ? " items" : " properties"));
+    }
+  }
+
+  void array(const Value& schema, const Value& value, const Value* old, const std::string& path,
+             Verdict& out) {
+    if (const Value* items = schema.find("items"); items && items->is_object()) {
+      std::size_t index = 0;
+      for (const Value& item : value.items()) {
+        const std::string here = path + "[" + std::to_string(index++) + "]";
+        out.merge(check(*items, item, counterpart(schema, item, old), here));
+      }
+    }
+    size(schema, "Items", value.size(), path, out);
+    ++out.checks;
+  }
+
+  void object(const Value& schema, const Value& value, const Value* old, const std::string& path,
+              Verdict& out) {
+    size(schema, "Properties", value.size(), path, out);
+    for (const Member& m : value.members()) {
+      const Value* known = schema["properties"].find(m.name);
+      if (!known) {
+        const Value& additional = schema["additionalProperties"];
+        if (!additional.is_object()) continue;
+        known = &additional;
+      }
+      const Value* before = old ? old->find(m.name) : nullptr;
+      out.merge(check(*known, m.value, before, child(path, m.name)));
+    }
+    for (const char* name : {"apiVersion", "kind"}) {
+      if (!is_embedded(schema) || !value[name].as_string().empty()) continue;
+      out.problems.push_back({Problem::Type::required, child(path, name), {}, "", {}, 0, 0});
+    }
+    for (const Value& name : schema["required"].items()) {
+      if (value.has(name.as_string())) continue;
+      out.problems.push_back(
+          {Problem::Type::required, child(path, name.as_string()), {}, "", {}, 0, 0});
+    }
+    ++out.checks;
+  }
+};
+
+void report(Problem p, FieldErrors& errors) {
+  switch (p.type) {
+    case Problem::Type::required:
+      return errors.required(std::move(p.path));
+    case Problem::Type::enumeration:
+      return errors.not_supported(std::move(p.path), p.value, std::move(p.allowed));
+    case Problem::Type::too_long:
+      return errors.too_long(std::move(p.path), p.most);
+    case Problem::Type::too_many:
+      return errors.too_many(std::move(p.path), p.size, p.most);
+    case Problem::Type::type:
+      return errors.type_invalid(std::move(p.path), p.value, std::move(p.detail));
+    case Problem::Type::other:
+      return errors.invalid(std::move(p.path), p.value, std::move(p.detail));
+  }
+}
+
+// The elements that appear a second time, each once.
+void report_duplicates(const std::string& path, const std::vector<Value>& keys,
+                       FieldErrors& errors) {
+  std::map<std::string, int> seen;
+  for (std::size_t i = 0; i < keys.size(); ++i) {
+    if (++seen[to_json(keys[i])] == 2) {
+      errors.duplicate(path + "[" + std::to_string(i) + "]", keys[i]);
+    }
+  }
+}
+
+void list_types(const Value& schema, const Value& value, const std::string& path,
+                FieldErrors& errors) {
+  if (value.is_object()) {
+    for (const Member& m : value.members()) {
+      const Value* known = schema["properties"].find(m.name);
+      if (known) {
+        list_types(*known, m.value, child(path, m.name), errors);
+      } else if (const Value& additional = schema["additionalProperties"]; additional.is_object()) {
+        list_types(additional, m.value, path + "[" + std::string(m.name) + "]", errors);
+      }
+    }
+    return;
+  }
+  if (!value.is_array()) return;
+  const std::string& type = schema["x-kubernetes-list-type"].as_string();
+  if (type == "set") {
+    report_duplicates(path, {value.items().begin(), value.items().end()}, errors);
+  } else if (type == "map") {
+    std::vector<Value> keys;
+    for (const Value& item : value.items()) {
+      Value key = Value::object();
+      for (const Value& name : schema["x-kubernetes-list-map-keys"].items()) {
+        if (item.has(name.as_string())) key.set(name.as_string(), item[name.as_string()]);
+      }
+      keys.push_back(std::move(key));
+    }
+    report_duplicates(path, keys, errors);
+  }
+  const Value& items = schema["items"];
+  std::size_t index = 0;
+  for (const Value& item : value.items()) {
+    list_types(items, item, path + "[" + std::to_string(index++) + "]", errors);
+  }
+}
+
+}  // namespace
+
+const Value* counterpart(const Value& schema, const Value& item, const Value* old) {
+  if (!old || schema["x-kubernetes-list-type"].as_string() != "map") return nullptr;
+  const auto keys = schema["x-kubernetes-list-map-keys"].items();
+  for (const Value& candidate : old->items()) {
+    const bool same = std::all_of(keys.begin(), keys.end(), [&](const Value& key) {
+      return candidate[key.as_string()] == item[key.as_string()];
+    });
+    if (same) return &candidate;
+  }
+  return nullptr;
+}
+
+bool is_unchanged(const Value& schema, const Value& value, const Value* old) {
+  if (!old || old->size() != value.size()) return false;
+  if (*old == value) return true;
+  return value.is_array() && !value.empty() &&
+         std::ranges::all_of(value.items(), [&](const Value& item) {
+           const Value* before = counterpart(schema, item, old);
+           return before && *before == item;
+         });
+}
+
+void validate(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors) {
+  Verdict verdict = Validator().check(schema, doc, old, "");
+  for (Problem& p : verdict.problems) report(std::move(p), errors);
+}
+
+void validate_list_types(const Value& schema, const Value& doc, const Value* old,
+                         FieldErrors& errors) {
+  FieldErrors now, before;
+  list_types(schema, doc, "", now);
+  if (old && !now.empty()) list_types(schema, *old, "", before);
+  if (!before.empty()) return;
+  for (const Cause& cause : now.causes()) errors.add(cause.reason, cause.field, cause.message);
+}
+
+}  // namespace skiff::api::custom

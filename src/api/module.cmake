@@ -1,0 +1,43 @@
+# The schema files become C++ tables. Their order is the order of discovery.
+set(schema_groups meta core apiregistration apps events authentication authorization autoscaling batch
+    certificates networking policy rbac storage admissionregistration apiextensions scheduling coordination
+    node discovery flowcontrol resource metrics)
+list(TRANSFORM schema_groups PREPEND ${CMAKE_SOURCE_DIR}/src/api/schema/ OUTPUT_VARIABLE schema_files)
+list(TRANSFORM schema_files APPEND .schema)
+
+set(schema_compiler_sources src/api/tool/schema_compiler.cpp src/api/tool/schema_parser.cpp
+    src/api/tool/schema_generator.cpp)
+set(schema_tables ${CMAKE_BINARY_DIR}/generated/api/schema_tables.cpp)
+file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api)
+if(CMAKE_CROSSCOMPILING)
+  # It runs here, while the program is for another processor.
+  find_program(SKIFF_HOST_CXX NAMES c++ g++ REQUIRED)
+  set(schema_compiler ${CMAKE_BINARY_DIR}/schema_compiler)
+  list(TRANSFORM schema_compiler_sources PREPEND ${CMAKE_SOURCE_DIR}/)
+  add_custom_command(OUTPUT ${schema_compiler}
+    COMMAND ${SKIFF_HOST_CXX} -std=c++20 -O1 -o ${schema_compiler} ${schema_compiler_sources}
+    DEPENDS ${schema_compiler_sources} ${CMAKE_SOURCE_DIR}/src/api/tool/schema_compiler.hpp
+    COMMENT "Building the schema compiler for this machine")
+else()
+  add_executable(skiff_schema_compiler ${schema_compiler_sources})
+  set(schema_compiler skiff_schema_compiler)
+endif()
+add_custom_command(OUTPUT ${schema_tables}
+  COMMAND ${schema_compiler} ${schema_tables} ${schema_files}
+  DEPENDS ${schema_compiler} ${schema_files}
+  COMMENT "Compiling the API schema")
+target_sources(skiff_api PRIVATE ${schema_tables})
+
+# One binary on any machine: the time zones of CronJobs are built in.
+find_package(Python3 REQUIRED COMPONENTS Interpreter)
+set(time_zones ${CMAKE_BINARY_DIR}/generated/api/time_zones.cpp)
+add_custom_command(OUTPUT ${time_zones}
+  COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/src/api/tool/time_zones.py ${time_zones}
+  DEPENDS ${CMAKE_SOURCE_DIR}/src/api/tool/time_zones.py
+  COMMENT "Compiling the time zones")
+target_sources(skiff_api PRIVATE ${time_zones})
+
+# RapidJSON is templates all the way down: inlined generously it reads a tenth faster. The precompiled header
+# was made for the other level and cannot serve here.
+set_source_files_properties(src/api/codec/json_read.cpp PROPERTIES
+  COMPILE_OPTIONS $<$<CONFIG:Release>:-O3> SKIP_PRECOMPILE_HEADERS ON)

@@ -1,0 +1,52 @@
+// What the rules for claims and for the devices that drivers offer share.
+#pragma once
+
+#include <cstdint>
+#include <set>
+#include <string>
+
+#include "validation/validation.hpp"
+
+namespace skiff::api::devices {
+
+inline constexpr std::size_t kMostConditions = 4;  // that a device waits for
+
+// False: too many, and not worth a closer look.
+inline bool limited(FieldErrors& errors, const Path& path, const Value& list, std::size_t most) {
+  if (list.size() <= most) return true;
+  errors.too_many(path, list.size(), most);
+  return false;
+}
+
+// Calls `each(path, item)` for the elements of a list that is not too long, and refuses what
+// `key_of` says twice.
+template <class Key, class Each>
+void each_once(FieldErrors& errors, const Path& path, const Value& list, std::size_t most,
+               Key&& key_of, Each&& each) {
+  if (!limited(errors, path, list, most)) return;
+  std::set<std::string> seen;
+  std::size_t index = 0;
+  for (const Value& item : list.items()) {
+    const Path here = at(path, index++);
+    each(here, item);
+    const std::string key = key_of(item);
+    if (!seen.insert(key).second) errors.duplicate(here, key);
+  }
+}
+inline std::string itself(const Value& text) { return text.as_string(); }
+inline std::string name_of(const Value& item) { return item["name"].as_string(); }
+
+void check_driver(FieldErrors& errors, const Path& path, const Value& name);
+void check_pool_name(FieldErrors& errors, const Path& path, const Value& name);
+// Of an attribute or a capacity: "cores", "gpu.example.com/cores".
+void check_qualified_name(FieldErrors& errors, const Path& path, std::string_view name);
+// bindingConditions and bindingFailureConditions of `device`.
+void check_binding_conditions(FieldErrors& errors, const Path& path, const Value& device);
+
+// spec.resourceClaims of a pod, and what its containers are given of them.
+void validate_pod_claims(FieldErrors& errors, const Path& path, const Value& spec);
+
+std::span<const KindRule> claim_rules();
+std::span<const KindRule> slice_rules();
+
+}  // namespace skiff::api::devices

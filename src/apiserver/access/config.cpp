@@ -1,0 +1,213 @@
+// AuthenticationConfiguration and AuthorizationConfiguration, and the flags that say the same.
+#include <charconv>
+
+#include "access/state.hpp"
+#include "skiff/api/schedule.hpp"
+#include "skiff/base/files.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+using Authority = Access::State::Authority;
+
+constexpr std::size_t kMostIssuers = 64;
+constexpr std::string_view kGroup = "apiserver.config.k8s.io/";
+
+Error wrong(const std::string& why) { return {Code::bad_request, why}; }
+
+Result<Value> read_document(const std::string& path, const char* kind) {
+  SKIFF_TRY(const std::string text, files::read(path));
+  auto document = api::parse_yaml(text);
+  if (!document) return annotate(document.error(), path);
+  const std::string& version = (*document)["apiVersion"].as_string();
+  const bool known = version.starts_with(kGroup) && (*document)["kind"].as_string() == kind;
+  if (!known) return wrong(path + ": want a " + kind + " of apiserver.config.k8s.io/v1");
+  return document;
+}
+
+// "5m", "1h30m", "2.5s", "500ms" as Go writes durations.
+Result<Duration> parse_duration(const Value& value, Duration fallback) {
+  if (value.is_null()) return fallback;
+  const auto parsed = api::parse_go_duration(value.as_string());
+  if (parsed && *parsed >= Duration{}) return parsed;
+  return wrong("\"" + value.as_string() + "\" is no duration such as 30s or 5m");
+}
+
+Result<void> add_issuer(Access::State& state, const Value& entry,
+                        std::vector<std::string> algorithms) {
+  SKIFF_TRY(auto issuer, JwtIssuer::make(state.env, entry, std::move(algorithms)));
+  for (const auto& other : state.issuers) {
+    if (other->url() == issuer->url()) return wrong("issuer " + issuer->url() + " stands twice");
+  }
+  state.issuers.push_back(std::move(issuer));
+  return {};
+}
+
+Result<AccessWebhookOptions> webhook_options(const Value& authorizer) {
+  const Value& w = authorizer["webhook"];
+  AccessWebhookOptions out;
+  out.name = authorizer["name"].as_string();
+  out.version = w["subjectAccessReviewVersion"].as_string();
+  if (out.version != "v1" && out.version != "v1beta1") {
+    return wrong("subjectAccessReviewVersion: must be v1 or v1beta1");
+  }
+  SKIFF_TRY(out.timeout, parse_duration(w["timeout"], Duration()));
+  if (out.timeout <= Duration() || out.timeout > 30s) {
+    return wrong("timeout: must be more than 0s and at most 30s");
+  }
+  SKIFF_TRY(out.keep_allowed, parse_duration(w["authorizedTTL"], 5min));
+  SKIFF_TRY(out.keep_refused, parse_duration(w["unauthorizedTTL"], 30s));
+  if (!w["cacheAuthorizedRequests"].as_bool(true)) out.keep_allowed = Duration();
+  if (!w["cacheUnauthorizedRequests"].as_bool(true)) out.keep_refused = Duration();
+  const std::string& policy = w["failurePolicy"].as_string();
+  if (policy != "NoOpinion" && policy != "Deny") {
+    return wrong("failurePolicy: must be NoOpinion or Deny");
+  }
+  out.deny_on_error = policy == "Deny";
+  for (const Value& condition : w["matchConditions"].items()) {
+    const std::string& text = condition["expression"].as_string();
+    auto program = api::cel::Program::compile(text, {"request"});
+    if (!program) return wrong("matchConditions: " + program.error().message);
+    out.conditions.push_back(std::move(*program));
+  }
+  return out;
+}
+
+Result<Authority> builtin(const std::string& type) {
+  Authority out;
+  if (type == "Node" || type == "RBAC") return out;
+  if (type == "AlwaysAllow") out.kind = Authority::Kind::everything;
+  if (type == "AlwaysDeny") out.kind = Authority::Kind::nothing;
+  if (out.kind != Authority::Kind::roles) return out;
+  return wrong("authorization mode \"" + type +
+               "\" is not supported: use Node, RBAC, Webhook, AlwaysAllow or AlwaysDeny");
+}
+
+// Roles decide for nodes and all others in one step: where the first of the two stands.
+void add_builtin(Access::State& state, Authority authority) {
+  for (const Authority& known : state.authorities) {
+    if (known.kind == authority.kind && known.kind != Authority::Kind::webhook) return;
+  }
+  state.authorities.push_back(std::move(authority));
+}
+
+Task<Result<void>> add_webhook(Access::State* state, std::string kubeconfig,
+                               AccessWebhookOptions options) {
+  auto access = co_await client::load_kubeconfig(state->env, kubeconfig);
+  if (!access) co_return access.error();
+  Authority authority;
+  authority.kind = Authority::Kind::webhook;
+  authority.webhook =
+      std::make_unique<AccessWebhook>(state->env, std::move(*access), std::move(options));
+  state->authorities.push_back(std::move(authority));
+  co_return Result<void>();
+}
+
+}  // namespace
+
+Task<Result<void>> read_authentication(Access::State* state, AuthenticationSettings settings) {
+  if (!settings.jwt.is_null()) {
+    const auto added = add_issuer(*state, settings.jwt, settings.algorithms);
+    if (!added) co_return annotate(added.error(), "--oidc-...");
+  }
+  if (!settings.config_file.empty()) {
+    if (!settings.jwt.is_null()) {
+      co_return wrong("--authentication-config and --oidc-... flags: give one of them");
+    }
+    SKIFF_CO_TRY(const Value document,
+                 read_document(settings.config_file, "AuthenticationConfiguration"));
+    const Value& entries = document["jwt"];
+    if (entries.size() > kMostIssuers) co_return wrong("more than 64 issuers");
+    if (!document["anonymous"].is_null()) {
+      co_return wrong(settings.config_file +
+                      ": anonymous is not supported: without credentials only /healthz, /livez, "
+                      "/readyz and /version answer");
+    }
+    for (std::size_t i = 0; i < entries.size(); ++i) {
+      const auto added = add_issuer(
+          *state, entries[i],
+          {"RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"});
+      if (added) continue;
+      co_return annotate(added.error(), settings.config_file + ": jwt[" + std::to_string(i) + "]");
+    }
+  }
+  if (settings.webhook_config.empty()) co_return Result<void>();
+  auto access = co_await client::load_kubeconfig(state->env, settings.webhook_config);
+  if (!access) co_return annotate(access.error(), "--authentication-token-webhook-config-file");
+  state->tokens = std::make_unique<TokenWebhook>(state->env, std::move(*access),
+                                                 settings.webhook_version, settings.webhook_keep);
+  co_return Result<void>();
+}
+
+Task<Result<void>> read_authorization(Access::State* state, AuthorizationSettings settings) {
+  if (settings.config_file.empty()) {
+    for (const std::string& mode : settings.modes) {
+      if (mode != "Webhook") {
+        SKIFF_CO_TRY(Authority authority, builtin(mode));
+        add_builtin(*state, std::move(authority));
+        continue;
+      }
+      AccessWebhookOptions options;
+      options.name = "default";
+      options.version = settings.webhook_version;
+      options.keep_allowed = settings.webhook_keep_allowed;
+      options.keep_refused = settings.webhook_keep_refused;
+      std::string kubeconfig = settings.webhook_config;
+      const auto added = co_await add_webhook(state, std::move(kubeconfig), std::move(options));
+      if (!added) co_return annotate(added.error(), "--authorization-webhook-config-file");
+    }
+  } else {
+    SKIFF_CO_TRY(const Value document,
+                 read_document(settings.config_file, "AuthorizationConfiguration"));
+    for (const Value& authorizer : document["authorizers"].items()) {
+      const std::string& type = authorizer["type"].as_string();
+      if (type != "Webhook") {
+        SKIFF_CO_TRY(Authority authority, builtin(type));
+        add_builtin(*state, std::move(authority));
+        continue;
+      }
+      const Value& place = authorizer["webhook"]["connectionInfo"];
+      if (place["type"].as_string() != "KubeConfigFile") {
+        co_return wrong(settings.config_file + ": connectionInfo.type: only KubeConfigFile");
+      }
+      auto options = webhook_options(authorizer);
+      if (!options) co_return annotate(options.error(), settings.config_file);
+      std::string kubeconfig = place["kubeConfigFile"].as_string();
+      const auto added = co_await add_webhook(state, std::move(kubeconfig), std::move(*options));
+      if (!added) co_return annotate(added.error(), settings.config_file);
+    }
+    if (state->authorities.empty()) co_return wrong(settings.config_file + ": no authorizers");
+  }
+  // Roles alone are what there is anyway, and need nobody to wait.
+  const bool usual =
+      state->authorities.size() == 1 && state->authorities.front().kind == Authority::Kind::roles;
+  if (usual) state->authorities.clear();
+  co_return Result<void>();
+}
+
+Task<Result<registry::UserPtr>> Access::State::authenticate(std::string token) {
+  constexpr Duration kKeep = 10s;  // as long as tokens of service accounts
+  const Error nobody{Code::unauthorized, "Unauthorized"};
+  if (const auto* known = known_tokens.find(token, env.clock->now())) co_return *known;
+  const auto parsed = ParsedToken::parse(token);
+  const std::string issuer = parsed ? parsed->claims["iss"].as_string() : "";
+  Result<registry::User> user = nobody;
+  for (const auto& one : issuers) {
+    if (!parsed || one->url() != issuer) continue;
+    std::string copy = token;
+    user = co_await one->authenticate(std::move(copy));
+    if (!user) log::info("apiserver", "a token is refused", {{"why", user.error()}});
+  }
+  if (!user && tokens) {
+    std::string copy = token;
+    user = co_await tokens->authenticate(std::move(copy));
+  }
+  if (!user || user->name.empty()) co_return nobody;
+  user->groups.emplace_back("system:authenticated");
+  registry::UserPtr out = std::make_shared<const registry::User>(std::move(*user));
+  known_tokens.add(token, env.clock->now() + kKeep, out);
+  co_return out;
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,38 @@
+// What Access holds, for the API server's own use.
+#pragma once
+
+#include "access/webhooks.hpp"
+#include "audit/audit.hpp"
+#include "authn/jwt_issuer.hpp"
+#include "skiff/apiserver/access.hpp"
+
+namespace skiff::apiserver {
+
+struct Access::State {
+  explicit State(Env e) : env(e) {}
+
+  // One after the other is asked until one decides.
+  struct Authority {
+    enum class Kind : std::uint8_t { roles, webhook, everything, nothing };
+    Kind kind = Kind::roles;
+    std::unique_ptr<AccessWebhook> webhook;
+  };
+
+  // Whether somebody else has a say, so that a request may have to wait.
+  bool asks_others() const { return !issuers.empty() || tokens || !authorities.empty(); }
+  // Who a token speaks for that is none of this cluster's own. unauthorized when nobody knows.
+  Task<Result<registry::UserPtr>> authenticate(std::string token);
+
+  Env env;
+  std::unique_ptr<Audit> audit;  // null: nothing is noted
+  std::vector<std::unique_ptr<JwtIssuer>> issuers;
+  std::unique_ptr<TokenWebhook> tokens;
+  AnswerCache<registry::UserPtr> known_tokens;
+  std::vector<Authority> authorities;  // empty: roles decide
+};
+
+// access_config.cpp: reads what the settings name into `state`.
+Task<Result<void>> read_authentication(Access::State* state, AuthenticationSettings settings);
+Task<Result<void>> read_authorization(Access::State* state, AuthorizationSettings settings);
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,160 @@
+#include "access/webhooks.hpp"
+
+#include "skiff/base/log.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+
+constexpr std::size_t kMaxAnswer = 1U << 20U;
+constexpr std::size_t kMaxKey = 10'000;  // longer questions are not remembered
+
+std::vector<std::string> strings(const Value& list) {
+  std::vector<std::string> out;
+  for (const Value& v : list.items()) out.push_back(v.as_string());
+  return out;
+}
+
+Value list_of(const std::vector<std::string>& items) {
+  Value out = Value::array();
+  for (const std::string& i : items) out.push_back(i);
+  return out;
+}
+
+// Posts `document` to where the kubeconfig leads; a second time when nobody answered the first.
+Task<Result<Value>> post(client::HttpClient* client, Value document, Duration timeout) {
+  Error why;
+  const std::string body = api::to_json(document);
+  for (int attempt = 0; attempt < 2; ++attempt) {
+    http::ClientRequest request;
+    request.method = http::Method::post;
+    request.headers.add("Content-Type", "application/json");
+    request.headers.add("Accept", "application/json");
+    request.body = body;
+    request.timeout = timeout;
+    request.max_body = kMaxAnswer;
+    const auto answer = co_await client->request(std::move(request));
+    if (answer && answer->status / 100 == 2) co_return api::parse_json(answer->body);
+    why = answer ? Error{Code::unavailable, "status " + std::to_string(answer->status)}
+                 : answer.error();
+    if (answer && answer->status < 500) break;
+  }
+  co_return why;
+}
+
+Value question(const registry::User& user, const Attributes& a) {
+  Value spec = Value::object();
+  if (a.is_resource) {
+    Value r = Value::object();
+    const auto set = [&](const char* name, const std::string& value) {
+      if (!value.empty()) r.set(name, value);
+    };
+    set("namespace", a.ns);
+    set("verb", a.verb);
+    set("group", a.group);
+    r.set("version", "*");
+    set("resource", a.resource);
+    set("subresource", a.subresource);
+    set("name", a.name);
+    spec.set("resourceAttributes", std::move(r));
+  } else {
+    spec.set("nonResourceAttributes", Value::object({{"path", a.path}, {"verb", a.verb}}));
+  }
+  spec.set("user", user.name);
+  if (!user.groups.empty()) spec.set("groups", list_of(user.groups));
+  if (!user.uid.empty()) spec.set("uid", user.uid);
+  for (const auto& [key, values] : user.extra) spec.member("extra").set(key, list_of(values));
+  return spec;
+}
+
+}  // namespace
+
+TokenWebhook::TokenWebhook(Env env, client::ClusterAccess access, std::string version,
+                           Duration keep)
+    : env_(env), client_(env, std::move(access)), version_(std::move(version)), keep_(keep) {}
+
+Task<Result<registry::User>> TokenWebhook::authenticate(std::string token) {
+  const std::string key = pki::sha256(token);  // secrets are not kept
+  if (const auto* known = known_.find(key, env_.clock->now())) co_return *known;
+  Value review = Value::object({{"kind", "TokenReview"}, {"metadata", Value::object()}});
+  review.set("apiVersion", "authentication.k8s.io/" + version_);
+  review.set("spec", Value::object({{"token", token}}));
+  const auto answer = co_await post(&client_, std::move(review), 30s);
+  if (!answer) {
+    log::warn("apiserver", "the token webhook does not answer", {{"error", answer.error()}});
+    co_return Error{Code::unauthorized, "the token webhook does not answer"};
+  }
+  const Value& status = (*answer)["status"];
+  if (!status["authenticated"].as_bool()) {
+    co_return Error{Code::unauthorized, status["error"].as_string()};
+  }
+  registry::User user;
+  const Value& info = status["user"];
+  user.name = info["username"].as_string();
+  user.uid = info["uid"].as_string();
+  user.groups = strings(info["groups"]);
+  for (const api::Member& m : info["extra"].members()) {
+    user.extra.emplace_back(m.name, strings(m.value));
+  }
+  if (keep_ > Duration::zero()) known_.add(key, env_.clock->now() + keep_, user);
+  co_return user;
+}
+
+AccessWebhook::AccessWebhook(Env env, client::ClusterAccess access, AccessWebhookOptions options)
+    : env_(env), client_(env, std::move(access)), options_(std::move(options)) {}
+
+// False anywhere: it is not asked. What cannot be evaluated counts as the webhook failing.
+std::optional<Decision> AccessWebhook::before_asking(const Value& spec) const {
+  api::cel::Bindings bindings;
+  bindings.documents.emplace("request", &spec);
+  bool failed = false;
+  for (const api::cel::Program& condition : options_.conditions) {
+    const auto verdict = condition.evaluate(bindings);
+    if (!verdict) failed = true;
+    if (verdict && !verdict->as_bool()) return Decision::no_opinion;
+  }
+  if (!failed) return std::nullopt;
+  return options_.deny_on_error ? Decision::deny : Decision::no_opinion;
+}
+
+Task<Result<Value>> AccessWebhook::ask(Value spec) {
+  if (options_.version == "v1beta1" && spec.has("groups")) {
+    spec.set("group", spec["groups"]);  // what the field was called then
+    spec.erase("groups");
+  }
+  Value review = Value::object({{"kind", "SubjectAccessReview"}, {"metadata", Value::object()}});
+  review.set("apiVersion", "authorization.k8s.io/" + options_.version);
+  review.set("spec", std::move(spec));
+  return post(&client_, std::move(review), options_.timeout);
+}
+
+Task<Decision> AccessWebhook::decide(registry::UserPtr user, Attributes attributes,
+                                     std::string* reason) {
+  Value spec = question(*user, attributes);
+  if (const auto decided = before_asking(spec)) co_return *decided;
+  const std::string key = api::to_json(spec);
+  if (const auto* known = known_.find(key, env_.clock->now())) {
+    *reason = known->second;
+    co_return known->first;
+  }
+  const auto answer = co_await ask(std::move(spec));
+  if (!answer) {
+    log::warn("apiserver", "an authorization webhook does not answer",
+              {{"webhook", options_.name}, {"error", answer.error()}});
+    co_return options_.deny_on_error ? Decision::deny : Decision::no_opinion;
+  }
+  const Value& status = (*answer)["status"];
+  const bool allowed = status["allowed"].as_bool();
+  Decision decision = allowed ? Decision::allow : Decision::no_opinion;
+  if (status["denied"].as_bool()) decision = Decision::deny;
+  *reason = status["reason"].as_string();
+  const Duration keep = allowed ? options_.keep_allowed : options_.keep_refused;
+  if (keep > Duration::zero() && key.size() <= kMaxKey) {
+    known_.add(key, env_.clock->now() + keep, std::pair(decision, *reason));
+  }
+  co_return decision;
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,77 @@
+// Servers that are asked who a token speaks for ("Webhook Token Authentication") and what somebody
+// may do ("Webhook Mode"). A kubeconfig says where they are; answers are remembered for a while.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "authz/rbac.hpp"
+#include "skiff/api/cel.hpp"
+#include "skiff/client/http_client.hpp"
+
+namespace skiff::apiserver {
+
+// Answers by what was asked, each for a time; at most kMost, then all are forgotten.
+template <class T>
+class AnswerCache {
+ public:
+  static constexpr std::size_t kMost = 4096;
+  const T* find(const std::string& key, TimePoint now) const {
+    const auto at = answers_.find(key);
+    return at != answers_.end() && now < at->second.first ? &at->second.second : nullptr;
+  }
+  void add(const std::string& key, TimePoint until, T answer) {
+    if (answers_.size() >= kMost) answers_.clear();
+    answers_.insert_or_assign(key, std::pair(until, std::move(answer)));
+  }
+
+ private:
+  std::map<std::string, std::pair<TimePoint, T>> answers_;
+};
+
+class TokenWebhook {
+ public:
+  // `version`: of authentication.k8s.io, "v1" or "v1beta1".
+  TokenWebhook(Env env, client::ClusterAccess access, std::string version, Duration keep);
+  Task<Result<registry::User>> authenticate(std::string token);
+
+ private:
+  Env env_;
+  client::HttpClient client_;
+  std::string version_;
+  Duration keep_;
+  AnswerCache<registry::User> known_;
+};
+
+enum class Decision : std::uint8_t { no_opinion, allow, deny };
+
+struct AccessWebhookOptions {
+  std::string name;
+  std::string version = "v1";  // of authorization.k8s.io
+  Duration timeout = 30s;
+  Duration keep_allowed = 5min;  // 0: ask again
+  Duration keep_refused = 30s;
+  bool deny_on_error = false;
+  std::vector<api::cel::Program> conditions;  // over `request`, a SubjectAccessReviewSpec
+};
+
+class AccessWebhook {
+ public:
+  AccessWebhook(Env env, client::ClusterAccess access, AccessWebhookOptions options);
+  // `reason` receives what the webhook says.
+  Task<Decision> decide(registry::UserPtr user, Attributes attributes, std::string* reason);
+
+ private:
+  // Empty: it has no say in this.
+  std::optional<Decision> before_asking(const api::Value& spec) const;
+  Task<Result<api::Value>> ask(api::Value spec);
+
+  Env env_;
+  client::HttpClient client_;
+  AccessWebhookOptions options_;
+  AnswerCache<std::pair<Decision, std::string>> known_;
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,223 @@
+#include "admission/admission.hpp"
+
+#include <algorithm>
+
+#include "authz/resource_claim_status.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+using registry::AdmissionRequest;
+using registry::Plugin;
+
+// Signers may be allowed one by one or by domain ("example.com/*").
+bool may_use_signer(Authorizer& authorizer, const User& user, std::string_view verb,
+                    const std::string& signer) {
+  Attributes a{.verb = std::string(verb),
+               .group = "certificates.k8s.io",
+               .resource = "signers",
+               .name = signer};
+  if (authorizer.allows(user, a)) return true;
+  a.name = signer.substr(0, signer.find('/')) + "/*";
+  return authorizer.allows(user, a);
+}
+
+// PUT and PATCH were allowed as such; where they make an object, that needs its own permission.
+Result<void> permit_creation(Authorizer& authorizer, const AdmissionRequest& request) {
+  const registry::Target& target = *request.target;
+  const bool by_name = !target.name.empty() && target.subresource.empty();
+  if (request.operation != registry::Operation::create || !by_name) return {};
+  const Attributes a{.verb = "create",
+                     .group = std::string(target.resource->group),
+                     .resource = std::string(target.resource->plural),
+                     .ns = target.ns,
+                     .name = target.name};
+  if (authorizer.allows(*request.context->user, a)) return {};
+  return Authorizer::refusal(*request.context->user, a);
+}
+
+Error refuse(const AdmissionRequest& request, const std::string& why) {
+  return refusal(request, Code::forbidden, why);
+}
+
+// A client certificate with this group would be an administrator's, whatever RBAC says.
+Result<void> restrict_subject(const AdmissionRequest& request) {
+  constexpr std::string_view kSigner = "kubernetes.io/kube-apiserver-client";
+  constexpr const char* kMasters = "system:masters";
+  const Value& spec = (*request.object)["spec"];
+  if (spec["signerName"].as_string() != kSigner) return {};
+  const auto pem = pki::base64_decode(spec["request"].as_string());
+  const auto asked =
+      pem ? pki::SigningRequest::from_pem(*pem) : Result<pki::SigningRequest>(pem.error());
+  if (!asked) return refuse(request, "failed to parse CSR: " + asked.error().message);
+  const auto& groups = asked->subject.organizations;
+  if (std::find(groups.begin(), groups.end(), kMasters) == groups.end()) return {};
+  return refuse(request, "use of " + std::string(kSigner) +
+                             " signer with system:masters group is not allowed");
+}
+
+// What the garbage collector does to a role grants nothing.
+bool only_for_collection(const AdmissionRequest& request) {
+  const auto rest = [](Value doc) {
+    for (const char* field : {"ownerReferences", "finalizers"}) doc.member("metadata").erase(field);
+    return doc;
+  };
+  return request.old && rest(*request.object) == rest(*request.old);
+}
+
+// Owners that would wait for this object, and did not before.
+std::vector<const Value*> newly_blocked(const AdmissionRequest& request) {
+  const Value none;
+  const Value& before = request.old ? (*request.old)["metadata"]["ownerReferences"] : none;
+  std::vector<const Value*> out;
+  for (const Value& owner : (*request.object)["metadata"]["ownerReferences"].items()) {
+    if (!owner["blockOwnerDeletion"].as_bool()) continue;
+    const auto old = before.items();
+    const bool known = std::any_of(old.begin(), old.end(), [&](const Value& o) {
+      return o["uid"] == owner["uid"] && o["blockOwnerDeletion"].as_bool();
+    });
+    if (!known) out.push_back(&owner);
+  }
+  return out;
+}
+
+}  // namespace
+
+Result<void> AdmissionChain::authorize(const User& user, std::string_view verb,
+                                       const registry::Target& target,
+                                       const registry::ListOptions& options) {
+  Attributes a{.verb = std::string(verb),
+               .group = std::string(target.resource->group),
+               .resource = std::string(target.resource->plural),
+               .subresource = target.subresource,
+               .ns = target.ns,
+               .name = target.name};
+  a.narrow(options.label_selector, options.field_selector);
+  if (authorizer_.allows(user, a)) return {};
+  return Authorizer::refusal(user, a);
+}
+
+Result<void> AdmissionChain::permit_certificate(const AdmissionRequest& request) {
+  const std::string& subresource = request.target->subresource;
+  if (!request.old && has(Plugin::certificate_subject_restriction)) {
+    return restrict_subject(request);
+  }
+  if (!request.old || subresource.empty()) return {};
+  const Value& old = *request.old;
+  const bool approves = subresource == "approval";
+  const bool signs = subresource == "status" &&
+                     !(old["status"]["certificate"] == (*request.object)["status"]["certificate"]);
+  const Plugin plugin = approves ? Plugin::certificate_approval : Plugin::certificate_signing;
+  if ((!approves && !signs) || !has(plugin)) return {};
+  const std::string_view verb = approves ? "approve" : "sign";
+  const std::string& signer = old["spec"]["signerName"].as_string();
+  if (may_use_signer(authorizer_, *request.context->user, verb, signer)) return {};
+  return Error{Code::forbidden, "certificatesigningrequests.certificates.k8s.io \"" +
+                                    request.target->name +
+                                    "\" is forbidden: user not permitted to " + std::string(verb) +
+                                    " requests with signerName \"" + signer + "\""};
+}
+
+// OwnerReferencesPermissionEnforcement: an owner reference lets the garbage collector delete the
+// object, and may keep its owner from going.
+Result<void> AdmissionChain::permit_owners(const AdmissionRequest& request) {
+  const registry::Target& target = *request.target;
+  const User& user = *request.context->user;
+  const Value none;
+  const Value& before = request.old ? (*request.old)["metadata"]["ownerReferences"] : none;
+  const Value& owners = (*request.object)["metadata"]["ownerReferences"];
+  const bool status_of_pod = request.resource->is("", "pods") && target.subresource == "status";
+  if (status_of_pod || owners == before || (owners.empty() && before.empty())) return {};
+  if (request.old) {
+    const Attributes a{.verb = "delete",
+                       .group = std::string(target.resource->group),
+                       .resource = std::string(target.resource->plural),
+                       .subresource = target.subresource,
+                       .ns = target.ns,
+                       .name = target.name};
+    if (!authorizer_.allows(user, a)) {
+      return refuse(request, "cannot set an ownerRef on a resource you can't delete");
+    }
+  }
+  for (const Value* owner : newly_blocked(request)) {
+    const std::string& version = (*owner)["apiVersion"].as_string();
+    const std::size_t slash = version.find('/');
+    const std::string group = slash == std::string::npos ? "" : version.substr(0, slash);
+    const api::ResourcePtr kind = registry_.catalog().find_kind(
+        group, slash == std::string::npos ? version : version.substr(slash + 1),
+        (*owner)["kind"].as_string());
+    const std::string what = version + ' ' + (*owner)["kind"].as_string();
+    if (!kind) {
+      return refuse(request,
+                    "cannot set blockOwnerDeletion in this case because there is no " + what);
+    }
+    const Attributes a{.verb = "update",
+                       .group = group,
+                       .resource = std::string(kind->plural),
+                       .subresource = "finalizers",
+                       .ns = kind->namespaced ? target.ns : "",
+                       .name = (*owner)["name"].as_string()};
+    if (!authorizer_.allows(user, a)) {
+      return refuse(request,
+                    "cannot set blockOwnerDeletion if an ownerReference refers to a resource you "
+                    "can't set finalizers on");
+    }
+  }
+  return {};
+}
+
+Result<void> AdmissionChain::permit(const AdmissionRequest& request) {
+  if (!request.context->user) return {};
+  const std::string node = NodeAccess::node_of(*request.context->user);
+  if (!node.empty() && has(Plugin::node_restriction)) {
+    SKIFF_CHECK(NodeAccess::permit(registry_.store(), node, request, node == own_node_));
+  }
+  if (!request.object) return {};
+  const api::Resource& resource = *request.resource;
+  SKIFF_CHECK(permit_creation(authorizer_, request));
+  if (has(Plugin::owner_references_permission_enforcement)) SKIFF_CHECK(permit_owners(request));
+  if (resource.group == "rbac.authorization.k8s.io" && !only_for_collection(request)) {
+    return authorizer_.check_escalation(*request.context->user, resource, request.target->ns,
+                                        *request.object);
+  }
+  if (resource.group == "certificates.k8s.io") return permit_certificate(request);
+  if (resource.group == "resource.k8s.io") return permit_claim_status(authorizer_, request);
+  return {};
+}
+
+bool AdmissionChain::asks(registry::Operation operation, const registry::Target& target) {
+  return policies_.any(operation, target) || webhooks_.any(operation, target);
+}
+
+Task<Result<void>> AdmissionChain::mutate(AdmissionRequest request) {
+  if (!request.context->user) co_return Result<void>();
+  MutationRounds rounds;
+  for (;;) {
+    if (has(Plugin::mutating_admission_policy))
+      SKIFF_CO_CHECK(co_await policies_.mutate(&request, &rounds));
+    if (has(Plugin::mutating_admission_webhook))
+      SKIFF_CO_CHECK(co_await webhooks_.mutate(&request, &rounds));
+    if (!rounds.next()) co_return Result<void>();
+    if (!request.readmit) continue;
+    const Value before = *request.object;
+    SKIFF_CO_CHECK(request.readmit());
+    if (*request.object != before) rounds.note_change();
+  }
+}
+
+Task<Result<std::vector<Value>>> AdmissionChain::convert(api::ResourcePtr to,
+                                                         std::vector<Value> documents) {
+  return converter_.by_webhook(std::move(to), std::move(documents));
+}
+
+Task<Result<void>> AdmissionChain::validate(AdmissionRequest request) {
+  if (!request.context->user) co_return Result<void>();
+  if (has(Plugin::validating_admission_policy))
+    SKIFF_CO_CHECK(co_await policies_.validate(&request));
+  if (!has(Plugin::validating_admission_webhook)) co_return Result<void>();
+  co_return co_await webhooks_.validate(&request);
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,80 @@
+// A write as admission.k8s.io/v1 describes it: to webhooks in a review, to expressions as
+// `request`.
+#pragma once
+
+#include "authz/rbac.hpp"
+#include "skiff/api/cel.hpp"
+#include "skiff/registry/admission.hpp"
+
+namespace skiff::apiserver {
+
+// The documents of a write, in the version that a rule has asked for. Null where there is none.
+struct ShownWrite {
+  api::ResourcePtr asked;
+  api::Value object;
+  api::Value old;
+
+  // Takes what a webhook or a policy has made of the object, decoded and defaulted: they are no
+  // more to be trusted with its shape than the caller. It may not become another object.
+  Result<void> change(api::Value next);
+};
+
+// Mutating admission has a second round if the first has changed the object. Only those take part
+// that want to (reinvocationPolicy), and find the object otherwise than they left it.
+class MutationRounds {
+ public:
+  int round() const { return round_; }
+  bool is_due(const std::string& who) const {
+    const auto at = changes_seen_.find(who);
+    return round_ == 0 || (at != changes_seen_.end() && at->second != changes_);
+  }
+  void note_change() { ++changes_; }
+  void may_return(const std::string& who) { changes_seen_[who] = changes_; }
+  // False: there is no further round.
+  bool next() { return ++round_ == 1 && changes_ > 0; }
+
+ private:
+  int round_ = 0;
+  int changes_ = 0;
+  std::map<std::string, int> changes_seen_;
+};
+
+// `pods "web" is forbidden: WHY`, with `why` as its cause.
+Error refusal(const registry::AdmissionRequest& request, Code code, const std::string& why);
+
+// The AdmissionRequest without its objects. `asked` is the version that a rule wants it in.
+api::Value request_document(const api::Resource& asked, const registry::AdmissionRequest& request);
+// The namespace a write is in; null for what is in none.
+api::ObjectPtr namespace_of(registry::Registry& registry,
+                            const registry::AdmissionRequest& request);
+
+// What expressions about a write are evaluated with. `shown` outlives this.
+class RequestExpressions {
+ public:
+  RequestExpressions(registry::Registry& registry, Authorizer& authorizer, const ShownWrite& shown,
+                     const registry::AdmissionRequest& request);
+  RequestExpressions(const RequestExpressions&) = delete;
+  RequestExpressions& operator=(const RequestExpressions&) = delete;
+
+  // Further variables: the pointees must outlive the evaluations.
+  void set(std::string name, const api::Value* document) {
+    bindings_.documents[std::move(name)] = document;
+  }
+  // Also forgets what they have yielded.
+  void set_variables(std::span<const api::cel::Variable> variables) {
+    bindings_.variables = variables;
+    bindings_.known.reset();
+  }
+  // Errors name the expression.
+  Result<api::Value> evaluate(const api::cel::Program& program);
+  // Whether every condition holds. An error unless one that does not hold settles it.
+  Result<bool> all_hold(const std::vector<api::cel::Program>& conditions);
+
+ private:
+  api::Value request_;
+  api::ObjectPtr namespace_;
+  api::cel::Bindings bindings_;
+  std::uint64_t budget_ = 10 * api::cel::kExpressionBudget;
+};
+
+}  // namespace skiff::apiserver

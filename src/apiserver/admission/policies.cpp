@@ -1,0 +1,359 @@
+#include "admission/policies.hpp"
+
+#include "admission/admission_review.hpp"
+#include "skiff/api/apply.hpp"
+#include "skiff/api/patch.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+using api::cel::Program;
+using registry::AdmissionRequest;
+
+constexpr std::string_view kGroup = kAdmissionRules;
+
+std::string_view resource_in(std::string_view key) {
+  key.remove_prefix(kGroup.size());
+  return key.substr(0, key.find('/'));
+}
+
+std::set<std::string> variables_of(const Value& spec) {
+  std::set<std::string> out = {"object",    "oldObject",       "request", "authorizer",
+                               "variables", "namespaceObject", "Object",  "JSONPatch"};
+  if (spec["paramKind"].is_object()) out.insert("params");
+  return out;
+}
+
+Code code_of(std::string_view reason) {
+  if (reason == "Unauthorized") return Code::unauthorized;
+  if (reason == "Forbidden") return Code::forbidden;
+  if (reason == "RequestEntityTooLarge") return Code::too_large;
+  return Code::invalid;
+}
+
+Result<Value> mutated(const ShownWrite& shown, Value change, bool json_patch) {
+  Value next = shown.object;
+  if (json_patch) {
+    if (!change.is_array()) return Error{Code::invalid, "type mismatch: a JSON patch is a list"};
+    for (const Value& operation : change.items()) {
+      const Result<void> done = api::json_patch(next, Value::array({operation}));
+      // A test that fails says that the patch is not for this object.
+      if (!done && operation["op"].as_string() == "test") return shown.object;
+      if (!done) return annotate(done.error(), "JSON Patch");
+    }
+    return next;
+  }
+  if (!change.is_object())
+    return Error{Code::invalid, "type mismatch: an apply configuration is an Object"};
+  change.set("apiVersion", next["apiVersion"]);
+  change.set("kind", next["kind"]);
+  api::FieldWrite write;
+  write.type = shown.asked->type;
+  write.kind = next["kind"].as_string();
+  for (const api::Subresource& sub : shown.asked->subresources) {
+    if (sub.type && sub.kind == write.kind) write.type = sub.type;
+  }
+  write.api_version = next["apiVersion"].as_string();
+  write.manager = "policy";
+  write.now = "1970-01-01T00:00:00Z";  // who owns the fields was settled before admission
+  SKIFF_TRY(api::Applied applied, api::apply_configuration(write, &next, "", change, true));
+  return std::move(applied.document);
+}
+
+}  // namespace
+
+// Expressions were checked when the policy was written: what does not compile was never stored.
+Policies::Policy Policies::compile(const Value& doc, bool mutating) {
+  const Value& spec = doc["spec"];
+  const std::set<std::string> variables = variables_of(spec);
+  const auto program = [&](const Value& text) {
+    auto made = Program::compile(text.as_string(), variables);
+    return made ? std::optional<Program>(std::move(*made)) : std::nullopt;
+  };
+  Policy p;
+  p.name = doc["metadata"]["name"].as_string();
+  p.mutating = mutating;
+  p.fails_closed = spec["failurePolicy"].as_string() != "Ignore";
+  p.reinvoked = spec["reinvocationPolicy"].as_string() == "IfNeeded";
+  p.param_version = spec["paramKind"]["apiVersion"].as_string();
+  p.param_kind = spec["paramKind"]["kind"].as_string();
+  p.rules = WriteRule::parse(spec["matchConstraints"]["resourceRules"]);
+  p.excluded = WriteRule::parse(spec["matchConstraints"]["excludeResourceRules"]);
+  p.select_by(spec["matchConstraints"]);
+  for (const Value& c : spec["matchConditions"].items()) {
+    if (auto made = program(c["expression"])) p.conditions.push_back(std::move(*made));
+  }
+  for (const Value& v : spec["variables"].items()) {
+    if (auto made = program(v["expression"])) {
+      p.variables.push_back({v["name"].as_string(), std::move(*made)});
+    }
+  }
+  for (const Value& v : spec["validations"].items()) {
+    auto made = program(v["expression"]);
+    if (!made) continue;
+    Validation one{std::move(*made), v["message"].as_string(), std::nullopt,
+                   v["reason"].as_string()};
+    if (!v["messageExpression"].as_string().empty()) {
+      one.message_program = program(v["messageExpression"]);
+    }
+    p.validations.push_back(std::move(one));
+  }
+  for (const Value& a : spec["auditAnnotations"].items()) {
+    if (auto made = program(a["valueExpression"]))
+      p.audit_annotations.push_back({a["key"].as_string(), std::move(*made)});
+  }
+  for (const Value& m : spec["mutations"].items()) {
+    const bool patch = m["patchType"].as_string() == "JSONPatch";
+    auto made = program(m[patch ? "jsonPatch" : "applyConfiguration"]["expression"]);
+    if (made) p.mutations.push_back({std::move(*made), patch});
+  }
+  return p;
+}
+
+void Policies::apply(const store::Item& item, bool erased) {
+  const std::string_view resource = resource_in(item.key);
+  const bool mutating = resource.starts_with("mutating");
+  const bool binding = resource.ends_with("policybindings");
+  if (!binding && !resource.ends_with("policies")) return;
+  policies_.erase(item.key);
+  bindings_.erase(item.key);
+  if (erased) return;
+  const auto parsed = api::parse_json(item.value);
+  if (!parsed) return;
+  if (!binding) {
+    policies_.emplace(item.key, std::make_shared<const Policy>(compile(*parsed, mutating)));
+    return;
+  }
+  const Value& spec = (*parsed)["spec"];
+  Binding b;
+  b.name = (*parsed)["metadata"]["name"].as_string();
+  b.policy = spec["policyName"].as_string();
+  b.mutating = mutating;
+  b.rules = WriteRule::parse(spec["matchResources"]["resourceRules"]);
+  if (b.rules.empty())
+    b.rules.push_back({{"*"}, {"*"}, {"*"}, {"*/*"}});  // all that the policy names
+  b.excluded = WriteRule::parse(spec["matchResources"]["excludeResourceRules"]);
+  b.select_by(spec["matchResources"]);
+  b.params = spec["paramRef"];
+  b.actions = spec["validationActions"];
+  bindings_.emplace(item.key, std::make_shared<const Binding>(std::move(b)));
+}
+
+void Policies::refresh() {
+  const auto clear = [&] {
+    policies_.clear();
+    bindings_.clear();
+  };
+  rules_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
+}
+
+bool Policies::any(registry::Operation operation, const registry::Target& target) {
+  refresh();
+  if (bindings_.empty() || !target.resource || is_beyond_admission(*target.resource)) return false;
+  return std::any_of(policies_.begin(), policies_.end(), [&](const auto& p) {
+    return p.second->concerns(operation, target, registry_.catalog());
+  });
+}
+
+// The objects that a binding hands to its policy; one null where it needs none.
+Result<std::vector<api::ObjectPtr>> Policies::parameters(const Policy& policy,
+                                                         const Binding& binding,
+                                                         const AdmissionRequest& request) const {
+  std::vector<api::ObjectPtr> out;
+  if (policy.param_kind.empty() || binding.params.is_null()) {
+    out.push_back(nullptr);
+    return out;
+  }
+  SKIFF_TRY(const api::GroupVersion gv, api::GroupVersion::parse(policy.param_version));
+  const api::ResourcePtr resource =
+      registry_.catalog().find_kind(gv.group, gv.version, policy.param_kind);
+  if (!resource) {
+    return Error{Code::internal,
+                 "failed to configure policy: failed to find resource referenced by "
+                 "paramKind: '" +
+                     policy.param_version + ", Kind=" + policy.param_kind + "'"};
+  }
+  std::string ns = binding.params["namespace"].as_string();
+  if (ns.empty() && resource->namespaced) ns = request.target->ns;
+  if (ns.empty() == resource->namespaced) {
+    const std::string why =
+        ns.empty() ? "cannot use namespaced paramRef in policy binding that matches cluster-scoped "
+                     "resources"
+                   : "paramRef.namespace must not be provided for a cluster-scoped `paramKind`";
+    return Error{Code::internal, "failed to configure binding: " + why};
+  }
+  if (const std::string& name = binding.params["name"].as_string(); !name.empty()) {
+    const auto item = registry_.get({resource, ns, name, ""});
+    if (item) out.push_back(registry::object_of(*item));
+  } else if (binding.params["selector"].is_object()) {
+    SKIFF_TRY(const auto selector, api::LabelSelector::from(binding.params["selector"]));
+    registry::ListOptions matching;
+    matching.label_selector = selector.to_string();
+    SKIFF_TRY(const auto found, registry_.list({resource, ns, "", ""}, matching));
+    for (const registry::ItemPtr& item : found.items) out.push_back(registry::object_of(item));
+  }
+  if (out.empty() && binding.params["parameterNotFoundAction"].as_string() != "Allow") {
+    return Error{Code::internal,
+                 "failed to configure binding: no params found for policy binding with `Deny` "
+                 "parameterNotFoundAction"};
+  }
+  return out;
+}
+
+std::string Policies::Bound::title() const {
+  return (policy->mutating ? "policy '" : "ValidatingAdmissionPolicy '") + policy->name +
+         "' with binding '" + binding->name + "'";
+}
+
+Error Policies::Bound::denial(const AdmissionRequest& request, Code code,
+                              const std::string& why) const {
+  return refusal(request, code, title() + " denied request: " + why);
+}
+
+Result<std::vector<Policies::Bound>> Policies::bound_to(const AdmissionRequest& request,
+                                                        bool mutating) {
+  refresh();
+  std::vector<Bound> out;
+  for (const auto& [policy_key, policy] : policies_) {
+    if (policy->mutating != mutating) continue;
+    const api::ResourcePtr asked = policy->asked_as(registry_, request);
+    if (!asked) continue;
+    for (const auto& [binding_key, binding] : bindings_) {
+      if (binding->mutating != mutating || binding->policy != policy->name) continue;
+      if (!binding->asked_as(registry_, request)) continue;
+      const auto params = parameters(*policy, *binding, request);
+      if (!params && policy->fails_closed)
+        return Bound{policy, binding}.denial(request, Code::invalid, params.error().message);
+      if (!params) continue;
+      for (const api::ObjectPtr& p : *params) out.push_back({policy, binding, asked, p});
+    }
+  }
+  return out;
+}
+
+Result<bool> Policies::mutate_by(const Bound& bound, ShownWrite& shown,
+                                 const AdmissionRequest& request) {
+  const Policy& policy = *bound.policy;
+  RequestExpressions expressions(registry_, authorizer_, shown, request);
+  expressions.set("params", bound.params ? &bound.params->root() : nullptr);
+  expressions.set_variables(policy.variables);
+  SKIFF_TRY(const bool wanted, expressions.all_hold(policy.conditions));
+  if (!wanted) return false;
+  for (const Mutation& m : policy.mutations) {
+    expressions.set_variables(policy.variables);  // the mutation before has changed the object
+    Result<Value> next = expressions.evaluate(m.program);
+    if (next) next = mutated(shown, std::move(*next), m.json_patch);
+    const Result<void> done = next ? shown.change(std::move(*next)) : next.error();
+    if (!done && policy.fails_closed) return done.error();
+  }
+  return true;
+}
+
+Task<Result<void>> Policies::mutate(const AdmissionRequest* request, MutationRounds* rounds) {
+  if (!request->object) co_return Result<void>();
+  SKIFF_CO_TRY(const std::vector<Bound> all, bound_to(*request, true));
+  for (const Bound& bound : all) {
+    const std::string who = bound.title() + (bound.params ? bound.params->uid() : "");
+    if (!rounds->is_due(who)) continue;
+    SKIFF_CO_TRY(ShownWrite shown, co_await converter_.show(bound.asked, request));
+    const Value before = shown.object;
+    const Result<bool> applied = mutate_by(bound, shown, *request);
+    if (!applied && bound.policy->fails_closed)
+      co_return bound.denial(*request, Code::invalid, applied.error().message);
+    if (!applied || !*applied) continue;
+    if (shown.object != before) {
+      SKIFF_CO_CHECK(co_await converter_.take_back(std::move(shown), request));
+      rounds->note_change();
+    }
+    if (bound.policy->reinvoked) rounds->may_return(who);
+  }
+  co_return Result<void>();
+}
+
+// What all validating policies have to say of one write.
+struct Policies::Findings {
+  const AdmissionRequest& request;
+  Result<void> verdict;  // the first denial
+  Value failures;        // of bindings with the action Audit
+  std::map<std::string, std::vector<std::string>> annotations;
+
+  void fail(const Bound& bound, std::size_t index, Code code, const std::string& why) {
+    for (const Value& action : bound.binding->actions.items()) {
+      if (action.as_string() == "Deny" && verdict) verdict = bound.denial(request, code, why);
+      if (action.as_string() == "Warn")
+        request.context->warn("Validation failed for " + bound.title() + ": " + why);
+      if (action.as_string() != "Audit") continue;
+      failures.push_back(Value::object({{"message", why},
+                                        {"policy", bound.policy->name},
+                                        {"binding", bound.binding->name},
+                                        {"expressionIndex", index},
+                                        {"validationActions", bound.binding->actions}}));
+    }
+  }
+
+  void annotate(const std::string& key, std::string_view value) {
+    constexpr std::size_t kLongest = 10 * 1024;
+    value = trim(value).substr(0, kLongest);
+    while (!api::is_utf8(value)) value.remove_suffix(1);
+    if (!value.empty() && std::ranges::count(annotations[key], value) == 0)
+      annotations[key].emplace_back(value);
+  }
+
+  void publish() const {
+    for (const auto& [key, values] : annotations)
+      request.context->annotate(key, join(values, ", "));
+    if (failures.empty()) return;
+    request.context->annotate("validation.policy.admission.k8s.io/validation_failure",
+                              api::to_json(failures));
+  }
+};
+
+void Policies::validate_by(const Bound& bound, const ShownWrite& shown, Findings& findings) {
+  const Policy& policy = *bound.policy;
+  const auto broken = [&](std::size_t index, const Error& error) {
+    if (policy.fails_closed) findings.fail(bound, index, Code::invalid, error.message);
+  };
+  RequestExpressions expressions(registry_, authorizer_, shown, findings.request);
+  expressions.set("params", bound.params ? &bound.params->root() : nullptr);
+  expressions.set_variables(policy.variables);
+  const auto wanted = expressions.all_hold(policy.conditions);
+  if (!wanted) return broken(0, wanted.error());
+  if (!*wanted) return;
+  for (std::size_t i = 0; i < policy.validations.size(); ++i) {
+    const Validation& v = policy.validations[i];
+    const auto verdict = expressions.evaluate(v.program);
+    if (!verdict) broken(i, verdict.error());
+    if (!verdict || verdict->as_bool()) continue;
+    std::string why;
+    if (v.message_program) why = api::cel::as_message(expressions.evaluate(*v.message_program));
+    if (why.empty()) why = trim(v.message);
+    if (why.empty()) why = "failed expression: " + std::string(trim(v.program.text()));
+    findings.fail(bound, i, code_of(v.reason), why);
+  }
+  for (const auto& [key, program] : policy.audit_annotations) {
+    const auto value = expressions.evaluate(program);
+    if (value) {
+      findings.annotate(policy.name + "/" + key, value->as_string());
+    } else if (policy.fails_closed && findings.verdict) {
+      findings.verdict = bound.denial(findings.request, Code::invalid, value.error().message);
+    }
+  }
+}
+
+Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
+  SKIFF_CO_TRY(const std::vector<Bound> all, bound_to(*request, false));
+  Findings findings{*request};
+  ShownWrite shown;
+  for (const Bound& bound : all) {
+    if (shown.asked.get() != bound.asked.get()) {
+      SKIFF_CO_TRY(shown, co_await converter_.show(bound.asked, request));
+    }
+    validate_by(bound, shown, findings);
+  }
+  findings.publish();
+  co_return findings.verdict;
+}
+
+}  // namespace skiff::apiserver

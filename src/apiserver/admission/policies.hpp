@@ -1,0 +1,94 @@
+// Admission policies: expressions that change or refuse writes, bound to where they apply
+// ("Validating Admission Policy", "Mutating Admission Policy"). Evaluated in this process, from
+// memory; kept up to date from the store's own changes.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "admission/write_matcher.hpp"
+#include "authz/rbac.hpp"
+#include "converter.hpp"
+#include "skiff/api/cel.hpp"
+
+namespace skiff::apiserver {
+
+class Policies {
+ public:
+  Policies(registry::Registry& registry, Authorizer& authorizer, Converter& converter)
+      : registry_(registry),
+        authorizer_(authorizer),
+        converter_(converter),
+        rules_(registry.store(), kAdmissionRules) {}
+
+  bool any(registry::Operation operation, const registry::Target& target);
+  // One round. Both wait only where a conversion webhook has to be asked.
+  Task<Result<void>> mutate(const registry::AdmissionRequest* request, MutationRounds* rounds);
+  Task<Result<void>> validate(const registry::AdmissionRequest* request);
+
+ private:
+  struct Validation {
+    api::cel::Program program;
+    std::string message;
+    std::optional<api::cel::Program> message_program;
+    std::string reason;
+  };
+  struct Mutation {
+    api::cel::Program program;
+    bool json_patch = false;
+  };
+  struct Policy : WriteMatcher {
+    std::string name;
+    bool mutating = false;
+    bool fails_closed = true;
+    bool reinvoked = false;
+    std::string param_version;  // apiVersion and kind of parameters; empty: none
+    std::string param_kind;
+    std::vector<api::cel::Program> conditions;
+    std::vector<api::cel::Variable> variables;
+    std::vector<api::cel::Variable> audit_annotations;  // by key
+    std::vector<Validation> validations;
+    std::vector<Mutation> mutations;
+  };
+  struct Binding : WriteMatcher {
+    std::string name;
+    std::string policy;
+    bool mutating = false;
+    api::Value params;   // paramRef
+    api::Value actions;  // validationActions
+  };
+  // A policy that is about a write, by one of its bindings and with one of that one's parameters.
+  struct Bound {
+    std::shared_ptr<const Policy> policy;
+    std::shared_ptr<const Binding> binding;
+    api::ResourcePtr asked;
+    api::ObjectPtr params;
+
+    std::string title() const;  // as messages name it
+    Error denial(const registry::AdmissionRequest& request, Code code,
+                 const std::string& why) const;
+  };
+  struct Findings;
+
+  void refresh();
+  void apply(const store::Item& item, bool erased);
+  static Policy compile(const api::Value& doc, bool mutating);
+  Result<std::vector<Bound>> bound_to(const registry::AdmissionRequest& request, bool mutating);
+  Result<std::vector<api::ObjectPtr>> parameters(const Policy& policy, const Binding& binding,
+                                                 const registry::AdmissionRequest& request) const;
+  // False: its conditions do not hold.
+  Result<bool> mutate_by(const Bound& bound, ShownWrite& shown,
+                         const registry::AdmissionRequest& request);
+  void validate_by(const Bound& bound, const ShownWrite& shown, Findings& findings);
+
+  registry::Registry& registry_;
+  Authorizer& authorizer_;
+  Converter& converter_;
+  Followed rules_;
+  std::map<std::string, std::shared_ptr<const Policy>> policies_;  // by store key
+  std::map<std::string, std::shared_ptr<const Binding>> bindings_;
+};
+
+}  // namespace skiff::apiserver

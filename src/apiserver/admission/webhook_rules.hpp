@@ -1,0 +1,50 @@
+// Which writes the configured admission webhooks want to hear of ("Dynamic Admission Control").
+// Compiled from the MutatingWebhookConfigurations and ValidatingWebhookConfigurations of the store,
+// kept up to date from the store's own changes.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "admission/write_matcher.hpp"
+#include "skiff/api/cel.hpp"
+
+namespace skiff::apiserver {
+
+struct Webhook : WriteMatcher {
+  std::string name;
+  std::string configuration;
+  bool fails_closed = true;  // failurePolicy
+  bool reinvoked = false;    // reinvocationPolicy IfNeeded
+  bool dry_run = false;      // has no side effects then
+  Duration timeout = std::chrono::seconds(10);
+  api::Value client;  // clientConfig
+  std::string review_version;
+  std::vector<api::cel::Program> conditions;
+};
+
+using WebhookPtr = std::shared_ptr<const Webhook>;
+
+class WebhookRules {
+ public:
+  explicit WebhookRules(registry::Registry& registry)
+      : registry_(registry), rules_(registry.store(), kAdmissionRules) {}
+
+  // Whether any webhook's rules match; selectors are looked at when the object is known.
+  bool any(registry::Operation operation, const registry::Target& target);
+  // In the order of their configurations' names.
+  std::vector<WebhookPtr> mutating();
+  std::vector<WebhookPtr> validating();
+
+ private:
+  void refresh();
+  void apply(const store::Item& item, bool erased);
+
+  registry::Registry& registry_;
+  Followed rules_;
+  std::map<std::string, std::vector<WebhookPtr>> by_key_;  // store key: mutating ones come first
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,223 @@
+#include "admission/webhooks.hpp"
+
+#include <fmt/format.h>
+#include "admission/admission_review.hpp"
+#include "skiff/api/patch.hpp"
+#include "skiff/base/text.hpp"
+#include "status.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+using registry::AdmissionRequest;
+
+constexpr std::string_view kReview = "AdmissionReview";
+
+Code code_of(const Value& status) {
+  std::optional<Code> found;
+  for (int i = 0; i < static_cast<int>(Code::canceled); ++i) {
+    const auto code = static_cast<Code>(i);
+    if (http_status(code) != status["code"].as_int()) continue;
+    found = code;
+    if (reason_of(code) == status["reason"].as_string()) break;
+  }
+  return found.value_or(Code::bad_request);
+}
+
+// Clients show an invalid object by these, not by the message.
+std::shared_ptr<const ErrorDetails> details_of(const Value& said) {
+  if (!said.is_object()) return nullptr;
+  auto out = std::make_shared<ErrorDetails>();
+  out->group = said["group"].as_string();
+  out->kind = said["kind"].as_string();
+  out->name = said["name"].as_string();
+  for (const Value& cause : said["causes"].items()) {
+    out->causes.push_back(
+        {cause["reason"].as_string(), cause["message"].as_string(), cause["field"].as_string()});
+  }
+  return out;
+}
+
+Error denied(const Webhook& hook, const Value& response) {
+  const Value& status = response["status"];
+  const std::string& message = status["message"].as_string();
+  const std::string& reason = status["reason"].as_string();
+  std::string text = "admission webhook \"" + hook.name + "\" denied the request";
+  if (!message.empty()) {
+    text += ": " + message;
+  } else if (!reason.empty()) {
+    text += ": " + reason;
+  } else {
+    text += " without explanation";
+  }
+  return {code_of(status), std::move(text), details_of(status["details"])};
+}
+
+Error failed(const Webhook& hook, const std::string& why) {
+  return {Code::internal,
+          "Internal error occurred: failed calling webhook \"" + hook.name + "\": " + why};
+}
+
+// The answer's part that counts, once it is an answer to this question.
+Result<Value> response_in(const Value& review, const Webhook& hook, const std::string& uid,
+                          bool mutating) {
+  const auto wrong = [](const std::string& why) {
+    return Error{Code::internal, "received invalid webhook response: " + why};
+  };
+  const Value& response = review["response"];
+  if (!response.is_object()) return wrong("webhook response was absent");
+  if (hook.review_version != "v1") return response;  // nothing more was asked of v1beta1
+  if (response["uid"].as_string() != uid) {
+    return wrong(
+        fmt::format(R"(expected response.uid="{}", got "{}")", uid, response["uid"].as_string()));
+  }
+  const std::string &kind = review["kind"].as_string(), &version = review["apiVersion"].as_string();
+  if (kind != kReview || version != "admission.k8s.io/v1") {
+    return wrong("expected webhook response of admission.k8s.io/v1, Kind=AdmissionReview, got " +
+                 version + ", Kind=" + kind);
+  }
+  if (response["patch"].as_string().empty()) return response;
+  if (!mutating) return wrong("validating webhook may not return response.patch");
+  const std::string& type = response["patchType"].as_string();
+  if (type.empty()) return wrong("webhook returned response.patch but not response.patchType");
+  if (type != "JSONPatch") return wrong("unsupported patch type \"" + type + '"');
+  return response;
+}
+
+Value review_of(const Webhook& hook, const ShownWrite& shown, const AdmissionRequest& request,
+                const std::string& uid) {
+  Value out = request_document(*shown.asked, request);
+  out.set("uid", uid);
+  out.set("object", shown.object);
+  out.set("oldObject", shown.old);
+  return Value::object({{"kind", kReview},
+                        {"apiVersion", "admission.k8s.io/" + hook.review_version},
+                        {"request", std::move(out)}});
+}
+
+}  // namespace
+
+struct Webhooks::Question {
+  WebhookPtr hook;
+  const AdmissionRequest* request = nullptr;
+  bool mutating = false;
+  int round = 0;
+  std::size_t index = 0;  // among all webhooks of its sort
+
+  bool asked = false;
+  ShownWrite shown;
+  Value response;  // null where a failure was ignored
+  bool changed = false;
+
+  void annotate(std::string_view what, std::string value) const {
+    request->context->annotate(
+        fmt::format("{}.webhook.admission.k8s.io/round_{}_index_{}", what, round, index),
+        std::move(value));
+  }
+  Value about_hook() const {
+    return Value::object({{"configuration", hook->configuration}, {"webhook", hook->name}});
+  }
+};
+
+Task<Result<void>> Webhooks::ask(Question* q) {
+  const Webhook& hook = *q->hook;
+  const AdmissionRequest& request = *q->request;
+  const api::ResourcePtr asked = hook.asked_as(registry_, request);
+  if (!asked) co_return Result<void>();
+  SKIFF_CO_TRY(q->shown, co_await converter_.show(asked, &request));
+  if (!hook.conditions.empty()) {
+    const auto wanted =
+        RequestExpressions(registry_, authorizer_, q->shown, request).all_hold(hook.conditions);
+    if (!wanted && hook.fails_closed)
+      co_return refusal(request, Code::forbidden, wanted.error().message);
+    if (!wanted || !*wanted) co_return Result<void>();
+  }
+  if (request.dry_run() && !hook.dry_run) {
+    co_return Error{Code::bad_request,
+                    "admission webhook \"" + hook.name + "\" does not support dry run"};
+  }
+  q->asked = true;
+  const std::string uid = env_.random->uuid();
+  Value review = review_of(hook, q->shown, request, uid);
+  Result<Value> answer = co_await client_.call(hook.client, std::move(review), hook.timeout);
+  if (answer) answer = response_in(*answer, hook, uid, q->mutating);
+  if (!answer) {
+    if (hook.fails_closed) co_return failed(hook, answer.error().message);
+    log::warn("apiserver", "an admission webhook failed and is ignored, as its policy says",
+              {{"webhook", hook.name}, {"why", answer.error()}});
+    q->annotate(q->mutating ? "failed-open.mutation" : "failed-open.validating", hook.name);
+    co_return Result<void>();
+  }
+  q->response = std::move(*answer);
+  for (const Value& w : q->response["warnings"].items()) request.context->warn(w.as_string());
+  for (const api::Member& m : q->response["auditAnnotations"].members()) {
+    request.context->annotate(hook.name + "/" + std::string(m.name), m.value.as_string());
+  }
+  if (!q->response["allowed"].as_bool()) co_return denied(hook, q->response);
+  co_return Result<void>();
+}
+
+Task<Result<void>> Webhooks::take_patch(Question* q) {
+  const std::string& encoded = q->response["patch"].as_string();
+  if (encoded.empty()) co_return Result<void>();
+  SKIFF_CO_TRY(const std::string text, base64_decode(encoded));
+  SKIFF_CO_TRY(const Value patch, api::parse_json(text));
+  if (patch.empty() || !q->request->object) co_return Result<void>();
+  const Value before = q->shown.object;
+  Value next = before;
+  SKIFF_CO_CHECK(api::json_patch(next, patch));
+  SKIFF_CO_CHECK(q->shown.change(std::move(next)));
+  Value note = q->about_hook();
+  note.set("patch", patch);
+  note.set("patchType", "JSONPatch");
+  q->annotate("patch", api::to_json(note));
+  if (q->shown.object == before) co_return Result<void>();
+  SKIFF_CO_CHECK(co_await converter_.take_back(std::move(q->shown), q->request));
+  q->changed = true;
+  co_return Result<void>();
+}
+
+Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, MutationRounds* rounds) {
+  const std::vector<WebhookPtr> hooks = rules_.mutating();
+  for (std::size_t i = 0; i < hooks.size(); ++i) {
+    const std::string who = "webhook/" + hooks[i]->configuration + "/" + hooks[i]->name;
+    if (!rounds->is_due(who)) continue;
+    Question q{hooks[i], request, true, rounds->round(), i};
+    Result<void> verdict = co_await ask(&q);
+    if (verdict) {
+      const Result<void> patched = co_await take_patch(&q);
+      if (!patched && q.hook->fails_closed) verdict = failed(*q.hook, patched.error().message);
+    }
+    if (q.changed) rounds->note_change();
+    if (q.asked) {
+      Value note = q.about_hook();
+      note.set("mutated", q.changed);
+      q.annotate("mutation", api::to_json(note));
+      if (q.hook->reinvoked) rounds->may_return(who);
+    }
+    SKIFF_CO_CHECK(verdict);
+  }
+  co_return Result<void>();
+}
+
+Task<void> Webhooks::ask_into(Question* question, Result<void>* verdict) {
+  *verdict = co_await ask(question);
+}
+
+Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {
+  std::vector<Question> questions;
+  for (const WebhookPtr& hook : rules_.validating())
+    questions.push_back({hook, request, false, 0, questions.size()});
+  std::vector<Result<void>> verdicts(questions.size());
+  TaskGroup group(env_.executor);
+  for (Question& q : questions)
+    group.spawn("webhook " + q.hook->name, ask_into(&q, &verdicts[q.index]));
+  co_await group.join();
+  for (const Result<void>& v : verdicts) {
+    if (!v) co_return v;
+  }
+  co_return Result<void>();
+}
+
+}  // namespace skiff::apiserver

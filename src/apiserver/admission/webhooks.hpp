@@ -1,0 +1,44 @@
+// Admission webhooks: AdmissionReview requests and what is made of the answers ("Dynamic Admission
+// Control", admission.k8s.io/v1).
+#pragma once
+
+#include "admission/webhook_rules.hpp"
+#include "authz/rbac.hpp"
+#include "converter.hpp"
+
+namespace skiff::apiserver {
+
+class Webhooks {
+ public:
+  Webhooks(Env env, registry::Registry& registry, Authorizer& authorizer, WebhookClient& client,
+           Converter& converter)
+      : env_(env),
+        registry_(registry),
+        authorizer_(authorizer),
+        rules_(registry),
+        client_(client),
+        converter_(converter) {}
+
+  bool any(registry::Operation operation, const registry::Target& target) {
+    return rules_.any(operation, target);
+  }
+  // One round of the mutating webhooks, one after the other; each sees what those before it made.
+  Task<Result<void>> mutate(const registry::AdmissionRequest* request, MutationRounds* rounds);
+  // Asks the validating webhooks all at once.
+  Task<Result<void>> validate(const registry::AdmissionRequest* request);
+
+ private:
+  struct Question;
+  Task<Result<void>> ask(Question* question);
+  Task<void> ask_into(Question* question, Result<void>* verdict);
+  Task<Result<void>> take_patch(Question* question);
+
+  Env env_;
+  registry::Registry& registry_;
+  Authorizer& authorizer_;
+  WebhookRules rules_;
+  WebhookClient& client_;
+  Converter& converter_;
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,143 @@
+#include "admission/write_matcher.hpp"
+
+#include "admission/admission_review.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+using registry::Operation;
+
+std::vector<std::string> strings(const Value& list) {
+  std::vector<std::string> out;
+  for (const Value& v : list.items()) out.push_back(v.as_string());
+  return out;
+}
+
+bool has_or_all(const std::vector<std::string>& list, std::string_view wanted) {
+  return std::any_of(list.begin(), list.end(),
+                     [&](const std::string& s) { return s == "*" || s == wanted; });
+}
+
+std::string_view name_of(Operation operation) {
+  switch (operation) {
+    case Operation::create:
+      return "CREATE";
+    case Operation::update:
+      return "UPDATE";
+    case Operation::remove:
+      return "DELETE";
+    case Operation::connect:
+      return "CONNECT";
+  }
+  return "";
+}
+
+// "pods" is the resource alone, "pods/*" every subresource, "*/*" everything, "*" all but
+// subresources.
+bool resource_matches(std::string_view rule, std::string_view plural, std::string_view sub) {
+  const auto slash = rule.find('/');
+  const std::string_view wanted = rule.substr(0, slash);
+  const std::string_view wanted_sub =
+      slash == std::string_view::npos ? std::string_view() : rule.substr(slash + 1);
+  if (wanted != "*" && wanted != plural) return false;
+  return wanted_sub == sub || wanted_sub == "*";
+}
+
+}  // namespace
+
+bool is_beyond_admission(const api::Resource& r) {
+  return r.group == "admissionregistration.k8s.io" || r.group == "authentication.k8s.io" ||
+         r.group == "authorization.k8s.io";
+}
+
+std::vector<WriteRule> WriteRule::parse(const Value& rules) {
+  std::vector<WriteRule> out;
+  for (const Value& r : rules.items()) {
+    WriteRule rule;
+    rule.operations = strings(r["operations"]);
+    rule.groups = strings(r["apiGroups"]);
+    rule.versions = strings(r["apiVersions"]);
+    rule.resources = strings(r["resources"]);
+    rule.names = strings(r["resourceNames"]);
+    rule.scope = r["scope"].as_string_or("*");
+    out.push_back(std::move(rule));
+  }
+  return out;
+}
+
+bool WriteRule::matches(Operation operation, const api::Resource& resource,
+                        std::string_view subresource, const std::string* name) const {
+  if (!has_or_all(operations, name_of(operation))) return false;
+  if (!has_or_all(groups, resource.group) || !has_or_all(versions, resource.version)) return false;
+  if (scope == "Cluster" && resource.namespaced) return false;
+  if (scope == "Namespaced" && !resource.namespaced) return false;
+  if (name && !names.empty() && std::ranges::count(names, *name) == 0) return false;
+  return std::any_of(resources.begin(), resources.end(), [&](const std::string& r) {
+    return resource_matches(r, resource.plural, subresource);
+  });
+}
+
+void WriteMatcher::select_by(const Value& from) {
+  equivalent = from["matchPolicy"].as_string() != "Exact";
+  const auto select = [&](std::string_view field, api::LabelSelector& into) {
+    if (!from[field].is_object()) return;  // everything
+    if (auto s = api::LabelSelector::from(from[field])) into = std::move(*s);
+  };
+  select("namespaceSelector", namespaces);
+  select("objectSelector", objects);
+}
+
+api::ResourcePtr WriteMatcher::first_match(const std::vector<WriteRule>& list, Operation operation,
+                                           const registry::Target& target, const std::string* name,
+                                           registry::Catalog& catalog) const {
+  const auto any = [&](const api::Resource& r) {
+    return std::ranges::any_of(list, [&](const WriteRule& rule) {
+      return rule.matches(operation, r, target.subresource, name);
+    });
+  };
+  if (any(*target.resource)) return target.resource;
+  if (!equivalent || list.empty()) return {};
+  for (const api::ResourcePtr& other : catalog.same_objects(*target.resource)) {
+    if (any(*other)) return other;
+  }
+  return {};
+}
+
+bool WriteMatcher::concerns(Operation operation, const registry::Target& target,
+                            registry::Catalog& catalog) const {
+  return bool(first_match(rules, operation, target, nullptr, catalog));
+}
+
+api::ResourcePtr WriteMatcher::asked_as(registry::Registry& registry,
+                                        const registry::AdmissionRequest& request) const {
+  const auto match = [&](const std::vector<WriteRule>& list) {
+    return first_match(list, request.operation, *request.target, &request.name(),
+                       registry.catalog());
+  };
+  api::ResourcePtr asked = match(rules);
+  if (!asked || match(excluded) || !selects(registry, request)) return {};
+  return asked;
+}
+
+bool WriteMatcher::selects(registry::Registry& registry,
+                           const registry::AdmissionRequest& request) const {
+  const auto labels = [](const Value* doc) -> const Value& {
+    static const Value none;
+    return doc ? (*doc)["metadata"]["labels"] : none;
+  };
+  if (!objects.empty() && !(request.object && objects.matches(labels(request.object))) &&
+      !(request.old && objects.matches(labels(request.old)))) {
+    return false;
+  }
+  if (namespaces.empty()) return true;
+  const api::Resource& resource = *request.target->resource;
+  if (resource.is("", "namespaces")) {
+    return namespaces.matches(labels(request.object ? request.object : request.old));
+  }
+  if (!resource.namespaced) return true;
+  const api::ObjectPtr ns = namespace_of(registry, request);
+  return ns && namespaces.matches(ns->labels());
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,131 @@
+#include "aggregator/aggregator.hpp"
+
+#include "proxy/service_resolver.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+
+constexpr Duration kPatience = 5s;
+constexpr std::string_view kOwnGroup = "apiregistration.k8s.io";
+
+bool is_available(const Value& doc) {
+  for (const Value& c : doc["status"]["conditions"].items()) {
+    if (c["type"].as_string() == "Available") return c["status"].as_string() == "True";
+  }
+  return false;
+}
+
+}  // namespace
+
+std::shared_ptr<http::Client> Aggregator::connect(const Value& spec) const {
+  const Value& service = spec["service"];
+  http::ClientOptions options;
+  options.tls.identity = front_proxy_;
+  options.tls.insecure_skip_verify = spec["insecureSkipTLSVerify"].as_bool();
+  options.tls.server_name =
+      service["name"].as_string() + "." + service["namespace"].as_string() + ".svc";
+  if (const auto pem = pki::base64_decode(spec["caBundle"].as_string())) options.tls.ca_pem = *pem;
+  return std::make_shared<http::Client>(env_, std::move(options));
+}
+
+void Aggregator::apply(const store::Item& item, bool erased) {
+  const std::string name = item.key.substr(item.key.rfind('/') + 1);
+  const auto before = by_name_.find(name);
+  const ApiServicePtr old = before == by_name_.end() ? nullptr : before->second;
+  auto next = std::make_shared<ApiService>();
+  if (!erased) {
+    const auto parsed = api::parse_json(item.value);
+    if (!parsed) return;
+    next->name = name;
+    next->spec = (*parsed)["spec"];
+    next->available = is_available(*parsed);
+  }
+  const Value& spec = next->spec;
+  const bool same_spec = old && old->spec == spec;
+  if (same_spec && old->available == next->available) return;
+  ++generation_;
+  if (old && old->client) --remotes_;
+  if (erased) {
+    by_name_.erase(name);
+    return;
+  }
+  next->group = spec["group"].as_string();
+  next->version = spec["version"].as_string();
+  next->group_priority = static_cast<int>(spec["groupPriorityMinimum"].as_int());
+  next->version_priority = static_cast<int>(spec["versionPriority"].as_int());
+  const bool own = next->group.empty() || next->group == kOwnGroup;
+  if (!spec["service"].is_null() && !own) {
+    next->client = same_spec ? old->client : connect(spec);
+    ++remotes_;
+  }
+  by_name_.insert_or_assign(name, std::move(next));
+}
+
+void Aggregator::refresh() {
+  const auto clear = [&] {
+    by_name_.clear();
+    remotes_ = 0;
+    ++generation_;
+  };
+  changes_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
+}
+
+ApiServicePtr Aggregator::find(std::string_view group, std::string_view version) {
+  refresh();
+  const auto at = by_name_.find(std::string(version) + "." + std::string(group));
+  return at == by_name_.end() ? nullptr : at->second;
+}
+
+ApiServicePtr Aggregator::remote(std::string_view group, std::string_view version) {
+  refresh();
+  if (remotes_ == 0) return nullptr;
+  ApiServicePtr found = find(group, version);
+  return found && found->client ? found : nullptr;
+}
+
+std::vector<ApiServicePtr> Aggregator::remotes() {
+  refresh();
+  std::vector<ApiServicePtr> out;
+  if (remotes_ == 0) return out;
+  for (const auto& [name, service] : by_name_) {
+    if (service->client) out.push_back(service);
+  }
+  return out;
+}
+
+std::uint64_t Aggregator::generation() {
+  refresh();
+  return generation_;
+}
+
+Result<std::string> Aggregator::url_of(const ApiService& service) const {
+  SKIFF_TRY(const std::string endpoint, endpoint_of(registry_, service.spec["service"]));
+  return "https://" + endpoint;
+}
+
+Task<Result<http::ClientResponse>> Aggregator::ask(ApiServicePtr service, std::string path,
+                                                   std::string accept) {
+  SKIFF_CO_TRY(const std::string url, url_of(*service));
+  http::ClientRequest request;
+  request.url = url + path;
+  request.timeout = kPatience;
+  request.headers.add("Accept", std::move(accept));
+  request.headers.add("X-Remote-User", "system:kube-aggregator");
+  request.headers.add("X-Remote-Group", "system:masters");
+  co_return co_await service->client->request(std::move(request));
+}
+
+void Aggregator::set_front_proxy(http::TlsIdentity identity) {
+  front_proxy_ = std::move(identity);
+  for (auto& [name, service] : by_name_) {
+    if (!service->client) continue;
+    auto next = std::make_shared<ApiService>(*service);
+    next->client = connect(next->spec);
+    service = std::move(next);
+  }
+}
+
+}  // namespace skiff::apiserver

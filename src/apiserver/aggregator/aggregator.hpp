@@ -1,0 +1,71 @@
+// The cluster's other API servers: which groups and versions they answer for, and how they are
+// reached ("Kubernetes API Aggregation Layer"). Read from the APIServices of the store, kept up to
+// date from its changes, looked at when somebody asks.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "skiff/http/client.hpp"
+#include "skiff/registry/registry.hpp"
+#include "store_mirror.hpp"
+
+namespace skiff::apiserver {
+
+// One APIService.
+struct ApiService {
+  std::string name;  // "v1beta1.metrics.k8s.io"
+  std::string group;
+  std::string version;
+  int group_priority = 0;
+  int version_priority = 0;
+  bool available = false;
+  api::Value spec;
+  // Speaks to the server behind it as this cluster's front proxy; null: this server answers itself.
+  std::shared_ptr<http::Client> client;
+};
+using ApiServicePtr = std::shared_ptr<const ApiService>;
+
+class Aggregator {
+ public:
+  Aggregator(Env env, registry::Registry& registry, http::TlsIdentity front_proxy)
+      : env_(env),
+        registry_(registry),
+        front_proxy_(std::move(front_proxy)),
+        changes_(registry.store(), "/apiregistration.k8s.io/apiservices/") {}
+
+  // Null when there is none, or this server answers for the group-version itself. The core group
+  // and that of the APIServices are always its own.
+  ApiServicePtr remote(std::string_view group, std::string_view version);
+  ApiServicePtr find(std::string_view group, std::string_view version);
+  // Those that others answer for.
+  std::vector<ApiServicePtr> remotes();
+  // Counts changes of everything above.
+  std::uint64_t generation();
+
+  // Where a request for `service` is to go: "https://10.42.0.7:443". Another pod each time.
+  Result<std::string> url_of(const ApiService& service) const;
+  // GET `path` in the aggregator's own name.
+  Task<Result<http::ClientResponse>> ask(ApiServicePtr service, std::string path,
+                                         std::string accept);
+
+  // New connections show this certificate.
+  void set_front_proxy(http::TlsIdentity identity);
+
+ private:
+  void refresh();
+  void apply(const store::Item& item, bool erased);
+  std::shared_ptr<http::Client> connect(const api::Value& spec) const;
+
+  Env env_;
+  registry::Registry& registry_;
+  http::TlsIdentity front_proxy_;
+  Followed changes_;
+  std::map<std::string, ApiServicePtr, std::less<>> by_name_;
+  std::size_t remotes_ = 0;
+  std::uint64_t generation_ = 1;
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,102 @@
+#include "aggregator/front_proxy_trust.hpp"
+
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+
+constexpr const char* kNamespace = "kube-system";
+constexpr const char* kName = "extension-apiserver-authentication";
+constexpr std::string_view kEnd = "-----END CERTIFICATE-----\n";
+
+// `bundle` without what has expired, and `own` at its end unless it is there.
+std::string with_certificate(std::string_view bundle, const std::string& own, WallTime now) {
+  std::string out;
+  bool known = false;
+  while (!bundle.empty()) {
+    const std::size_t end = std::min(bundle.find(kEnd), bundle.size() - kEnd.size());
+    if (bundle.size() < kEnd.size()) break;
+    const std::string one(bundle.substr(0, end + kEnd.size()));
+    bundle.remove_prefix(one.size());
+    const auto certificate = pki::Certificate::from_pem(one);
+    if (!certificate || certificate->not_after() < now) continue;
+    known = known || one == own;
+    out += one;
+  }
+  return known ? out : out + own;
+}
+
+registry::Target target(const std::string& name) {
+  return {api::find_resource("", "v1", "configmaps"), kNamespace, name, ""};
+}
+
+Task<Result<void>> publish(registry::Registry* registry, const FrontProxyTrust* trust,
+                           WallTime now) {
+  registry::WriteContext context;
+  context.user = std::make_shared<registry::User>(
+      registry::User{.name = "system:apiserver", .groups = {"system:masters"}});
+  const auto item = registry->get(target(kName));
+  Value doc;
+  if (item) {
+    doc = registry::object_of(*item)->root();
+  } else {
+    doc = Value::object({{"kind", "ConfigMap"}, {"apiVersion", "v1"}});
+    doc.set("metadata", Value::object({{"name", kName}, {"namespace", kNamespace}}));
+  }
+  Value data = with_trust(doc["data"], *trust, now);
+  if (data == doc["data"]) co_return Result<void>();
+  doc.set("data", std::move(data));
+  registry::Target at = target(item ? kName : "");
+  Result<registry::Written> written{Error{}};
+  if (item) {
+    written = co_await registry->update(std::move(at), std::move(doc), std::move(context));
+  } else {
+    written = co_await registry->create(std::move(at), std::move(doc), std::move(context));
+  }
+  if (!written) co_return written.error();
+  co_return Result<void>();
+}
+
+}  // namespace
+
+Value with_trust(const Value& data, const FrontProxyTrust& trust, WallTime now) {
+  Value out = data.is_object() ? data : Value::object();
+  const auto add = [&](const char* key, const std::string& pem) {
+    if (!pem.empty()) out.set(key, with_certificate(data[key].as_string(), pem, now));
+  };
+  add("client-ca-file", trust.client_ca_pem);
+  add("requestheader-client-ca-file", trust.front_proxy_ca_pem);
+  out.set("requestheader-allowed-names", R"(["front-proxy-client"])");
+  out.set("requestheader-username-headers", R"(["X-Remote-User"])");
+  out.set("requestheader-uid-headers", R"(["X-Remote-Uid"])");
+  out.set("requestheader-group-headers", R"(["X-Remote-Group"])");
+  out.set("requestheader-extra-headers-prefix", R"(["X-Remote-Extra-"])");
+  return out;
+}
+
+Task<void> keep_front_proxy_trusted(Env env, registry::Registry* registry, FrontProxyTrust trust) {
+  constexpr Duration kFirstRetry = 1s;
+  constexpr Duration kLongestRetry = 1min;
+  store::WatchOptions options;
+  options.range = store::Range::key(std::string("/core/configmaps/") + kNamespace + "/" + kName);
+  auto watch = registry->store().watch(std::move(options));
+  Duration retry = kFirstRetry;
+  while (watch) {
+    const auto done = co_await publish(registry, &trust, env.clock->wall());
+    if (!done) {
+      // Another server was faster, or nobody decides just now.
+      log::debug("apiserver", "the front proxy's authority is not published yet",
+                 {{"why", done.error()}});
+      co_await env.clock->sleep_for(retry);
+      retry = std::min(retry * 2, kLongestRetry);
+      continue;
+    }
+    retry = kFirstRetry;
+    const auto events = co_await (*watch)->next();
+    if (!events) co_return;  // the store was closed
+  }
+}
+
+}  // namespace skiff::apiserver

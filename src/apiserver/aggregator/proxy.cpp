@@ -1,0 +1,96 @@
+// Requests that another API server of the cluster answers: passed on in the name of whoever asks,
+// which that server believes because this one shows the front proxy's certificate ("Configure the
+// Aggregation Layer").
+#include "proxy/headers.hpp"
+#include "request_handler.hpp"
+#include "skiff/http/websocket.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+constexpr Duration kDiscoveryPatience = 5s;
+constexpr Duration kPatience = 1h;  // for the first word of an answer: some wait for events
+
+// A user's extra keys as parts of header names: what may not stand there is percent-encoded.
+std::string header_key(std::string_view key) { return http::percent_encode(key, "!#$&'*+^`|"); }
+
+void identify_as(const User& user, http::Headers& headers) {
+  headers.add("X-Remote-User", user.name);
+  if (!user.uid.empty()) headers.add("X-Remote-Uid", user.uid);
+  for (const std::string& group : user.groups) headers.add("X-Remote-Group", group);
+  for (const auto& [key, values] : user.extra) {
+    for (const std::string& value : values) {
+      headers.add("X-Remote-Extra-" + header_key(key), value);
+    }
+  }
+}
+
+// "apis/GROUP/VERSION", the last two.
+std::pair<std::string_view, std::string_view> group_version(std::string_view path) {
+  constexpr std::string_view kApis = "/apis/";
+  constexpr std::string_view kOpenApi = "/openapi/v3";
+  if (path.starts_with(kOpenApi)) path.remove_prefix(kOpenApi.size());
+  while (path.ends_with('/')) path.remove_suffix(1);
+  if (!path.starts_with(kApis)) return {};
+  path.remove_prefix(kApis.size());
+  const std::size_t slash = path.find('/');
+  if (slash == std::string_view::npos) return {};
+  return {path.substr(0, slash), path.substr(slash + 1)};
+}
+
+}  // namespace
+
+ApiServicePtr Service::answered_elsewhere(const RequestInfo& info) {
+  if (info.is_resource) return aggregator_.remote(info.group, info.version);
+  const auto [group, version] = group_version(info.path);
+  return group.empty() ? nullptr : aggregator_.remote(group, version);
+}
+
+Task<void> Service::pass_on(std::unique_ptr<Context> c, http::Exchange* exchange,
+                            ApiServicePtr service) {
+  FlowControl::Seat seat;
+  if (c->info.verb != "watch" && !http::asks_for_upgrade(c->request)) {
+    auto taken = co_await take_seat(c.get());
+    if (!taken) co_return co_await refuse(std::move(c), exchange, taken.error());
+    seat = std::move(*taken);
+  }
+  const Result<void> done = co_await delegate(&c, exchange, std::move(service));
+  if (done || exchange->answered()) co_return;
+  // As upstream says it: no Status, so that clients say "currently unable to handle the request".
+  http::Response refusal = http::Response::text(503, done.error().message + "\n");
+  if (c) finish(*c, refusal);
+  exchange->respond(std::move(refusal));
+}
+
+Task<Result<void>> Service::delegate(std::unique_ptr<Context>* context, http::Exchange* exchange,
+                                     ApiServicePtr service) {
+  Context& c = **context;
+  const TimePoint begin = env_.clock->now();
+  const auto base = aggregator_.url_of(*service);
+  if (!service->available || !base) co_return Error{Code::unavailable, "service unavailable"};
+  http::ClientRequest request;
+  request.method = c.request.method;
+  // Written anew from what was authorized: the other server must not read it differently.
+  request.url = *base + http::percent_encode(c.request.path, "/:@!$&'()*+,;=");
+  if (!c.request.query.empty()) request.url += "?" + c.request.query.to_string();
+  request.headers = passed_on(c.request);
+  request.headers.set("Audit-ID", c.audit_id);
+  identify_as(*c.user, request.headers);
+  request.body = std::move(c.request.body);
+  request.timeout = c.info.is_resource ? kPatience : kDiscoveryPatience;
+  const std::shared_ptr<http::Client> client = service->client;
+  auto answer = co_await client->stream(std::move(request));
+  if (!answer) {
+    co_return Error{Code::unavailable, "error trying to reach service: " + answer.error().message};
+  }
+  if ((*answer)->status() == 101) {
+    co_return co_await join_upgrade(context, std::move(*answer), exchange);
+  }
+  http::Response head = passed_back(**answer);
+  finish(c, head);
+  if (env_.metrics) measure(head.status, c, env_.clock->now() - begin);
+  context->reset();  // a watch may last for days
+  co_return co_await pass_answer(std::move(*answer), std::move(head), ProxyPlace(), exchange);
+}
+
+}  // namespace skiff::apiserver

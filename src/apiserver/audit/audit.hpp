@@ -1,0 +1,89 @@
+// Audit events (audit.k8s.io/v1 Event): what was asked, by whom, and how it was answered.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "audit/log_backend.hpp"
+#include "audit/policy.hpp"
+#include "audit/webhook_backend.hpp"
+#include "skiff/http/bodies.hpp"
+
+namespace skiff::apiserver {
+
+// What of a request an event tells, gathered while it is being authorized.
+struct AuditedRequest {
+  const http::Request* request = nullptr;
+  const RequestInfo* info = nullptr;
+  const registry::User* user = nullptr;          // who really asks; null: nobody was recognized
+  const registry::User* impersonated = nullptr;  // null: himself
+  std::string id;
+  bool allowed = false;
+  std::string reason;  // why
+};
+
+// The events of one request. Lives until it is answered.
+class AuditEntry {
+ public:
+  AuditEntry(class Audit& audit, AuditPolicy::Verdict verdict, const AuditedRequest& about);
+
+  void received();
+  registry::AuditAnnotations& annotations() noexcept { return annotations_; }
+  // The answer's head, and its body where the whole of it is known.
+  void answered(const http::Response& response, bool whole);
+  void completed();
+
+ private:
+  void emit(AuditStage stage);
+  void take_status(const http::Response& response);
+
+  class Audit& audit_;
+  AuditPolicy::Verdict verdict_;
+  api::Value event_;
+  registry::AuditAnnotations annotations_;
+  bool completed_ = false;
+};
+
+class Audit {
+ public:
+  // Either may be null.
+  Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLog> log,
+        std::unique_ptr<AuditSender> sender);
+
+  // Null: nothing is to be noted.
+  std::unique_ptr<AuditEntry> begin(const AuditedRequest& about);
+  AuditSender* sender() const noexcept { return sender_.get(); }
+
+ private:
+  friend class AuditEntry;
+  void keep(const api::Value& event);
+
+  Env env_;
+  AuditPolicy policy_;
+  std::unique_ptr<AuditLog> log_;
+  std::unique_ptr<AuditSender> sender_;
+  metrics::Counter* events_ = nullptr;
+};
+
+// Passes everything on and tells the entry of it.
+class AuditedExchange final : public http::Exchange, public http::BodyReader {
+ public:
+  AuditedExchange(http::Exchange& inner, AuditEntry& entry)
+      : inner_(inner), body_(dynamic_cast<http::BodyReader*>(&inner)), entry_(entry) {}
+
+  void respond(http::Response response) override;
+  Task<Result<void>> start(http::Response response) override;
+  Task<Result<void>> write(http::Buffers part) override;
+  void abort() noexcept override;
+  Task<Result<http::ByteStream*>> upgrade(http::Headers headers) override;
+  bool answered() const noexcept override;
+  bool body_follows() const noexcept override { return body_ != nullptr && body_->body_follows(); }
+  Task<Result<std::string>> read_body() override { return body_->read_body(); }
+
+ private:
+  http::Exchange& inner_;
+  http::BodyReader* body_;  // null: nobody reads requests bit by bit
+  AuditEntry& entry_;
+};
+
+}  // namespace skiff::apiserver

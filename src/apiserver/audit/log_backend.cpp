@@ -1,0 +1,155 @@
+#include "audit/log_backend.hpp"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <vector>
+
+#include "skiff/base/log.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr std::size_t kMostUnwritten = 64U << 20U;
+constexpr std::size_t kMegabyte = 1U << 20U;
+
+void write_all(int fd, std::string_view bytes) {
+  while (!bytes.empty()) {
+    const ssize_t n = ::write(fd, bytes.data(), bytes.size());
+    if (n < 0 && errno == EINTR) continue;
+    if (n <= 0) return;  // the disk is full: events are lost, requests go on
+    bytes.remove_prefix(static_cast<std::size_t>(n));
+  }
+}
+
+}  // namespace
+
+// Belongs to the writing thread once it is open.
+struct AuditLog::File {
+  fs::path path;
+  AuditSettings settings;
+  const Clock* clock = nullptr;
+  int fd = -1;
+  std::size_t size = 0;
+
+  ~File() {
+    if (fd > STDERR_FILENO) ::close(fd);
+  }
+
+  Result<void> open() {
+    fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+    if (fd < 0) return errno_error(errno, "--audit-log-path " + path.string());
+    std::error_code ec;
+    size = fs::file_size(path, ec);
+    if (ec) size = 0;
+    return {};
+  }
+
+  void write(std::string_view lines) {
+    const auto limit = static_cast<std::size_t>(settings.max_size) * kMegabyte;
+    if (limit != 0 && size != 0 && size + lines.size() > limit) put_aside();
+    write_all(fd, lines);
+    size += lines.size();
+  }
+
+  // "audit.log" becomes "audit-2026-12-17T11-55-53.123456Z.log".
+  void put_aside() {
+    std::string time = format_micro_time(clock->wall());
+    std::replace(time.begin(), time.end(), ':', '-');
+    fs::path aside = path;
+    aside.replace_filename(path.stem().string() + "-" + time + path.extension().string());
+    std::error_code ec;
+    fs::rename(path, aside, ec);
+    ::close(fd);
+    if (const auto opened = open(); !opened) {
+      log::error("apiserver", "no audit log", {{"error", opened.error()}});
+    }
+    remove_old();
+  }
+
+  void remove_old() const {
+    const std::string begin = path.stem().string() + "-";
+    std::vector<fs::path> kept;
+    std::error_code ec;
+    for (const auto& entry : fs::directory_iterator(path.parent_path(), ec)) {
+      const std::string name = entry.path().filename();
+      if (name.starts_with(begin) && entry.path().extension() == path.extension()) {
+        kept.push_back(entry.path());
+      }
+    }
+    std::sort(kept.rbegin(), kept.rend());  // the newest first: names are times
+    for (std::size_t i = 0; i < kept.size(); ++i) {
+      const bool many = settings.max_backups > 0 && i >= std::size_t(settings.max_backups);
+      if (many || too_old(kept[i].stem().string().substr(begin.size()))) fs::remove(kept[i], ec);
+    }
+  }
+
+  bool too_old(std::string time) const {
+    if (settings.max_age <= 0) return false;
+    const std::size_t clock_part = time.find('T');
+    if (clock_part == std::string::npos) return false;
+    std::replace(time.begin() + static_cast<std::ptrdiff_t>(clock_part), time.end(), '-', ':');
+    const auto then = parse_time(time);
+    return then && clock->wall() - *then > std::chrono::hours(24 * settings.max_age);
+  }
+};
+
+Result<std::unique_ptr<AuditLog>> AuditLog::open(Env env, const AuditSettings& settings) {
+  auto file = std::make_shared<File>();
+  file->settings = settings;
+  file->clock = env.clock;
+  if (settings.log_path == "-") {
+    file->fd = STDOUT_FILENO;
+    file->settings.max_size = 0;
+  } else {
+    file->path = fs::absolute(settings.log_path);
+    std::error_code ec;
+    fs::create_directories(file->path.parent_path(), ec);
+    SKIFF_CHECK(file->open());
+  }
+  return std::unique_ptr<AuditLog>(new AuditLog(env, std::move(file)));
+}
+
+AuditLog::AuditLog(Env env, std::shared_ptr<File> file)
+    : env_(env), file_(std::move(file)), unwritten_(std::make_shared<std::atomic<std::size_t>>(0)) {
+  if (env_.metrics) {
+    lost_ = &env_.metrics->counter("apiserver_audit_error_total",
+                                   "Audit events that could not be kept.");
+  }
+}
+
+AuditLog::~AuditLog() {
+  *alive_ = false;
+  flush();
+  writer_.join();
+}
+
+void AuditLog::write(std::string_view line) {
+  if (*unwritten_ > kMostUnwritten) {
+    if (lost_) lost_->add();
+    return;
+  }
+  const bool first = pending_.empty();
+  pending_ += line;
+  pending_ += '\n';
+  if (!first) return;
+  asio::post(env_.executor, [this, alive = alive_] {
+    if (*alive) flush();
+  });
+}
+
+void AuditLog::flush() {
+  if (pending_.empty()) return;
+  *unwritten_ += pending_.size();
+  writer_.post([file = file_, unwritten = unwritten_, lines = std::move(pending_)] {
+    file->write(lines);
+    *unwritten -= lines.size();
+  });
+  pending_.clear();
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,178 @@
+#include "audit/policy.hpp"
+
+#include <algorithm>
+#include <array>
+
+#include "skiff/apiserver/access.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+
+constexpr std::array<std::string_view, 4> kLevels = {"None", "Metadata", "Request",
+                                                     "RequestResponse"};
+constexpr std::array<std::string_view, 4> kStages = {"RequestReceived", "ResponseStarted",
+                                                     "ResponseComplete", "Panic"};
+
+std::vector<std::string> strings(const Value& list) {
+  std::vector<std::string> out;
+  for (const Value& v : list.items()) out.push_back(v.as_string());
+  return out;
+}
+
+bool has(const std::vector<std::string>& list, std::string_view what) {
+  return std::find(list.begin(), list.end(), what) != list.end();
+}
+
+Error wrong(const std::string& what) { return {Code::bad_request, "audit policy: " + what}; }
+
+Result<std::uint8_t> read_stages(const Value& list) {
+  unsigned out = 0;
+  for (const Value& stage : list.items()) {
+    const auto at = std::find(kStages.begin(), kStages.end(), stage.as_string());
+    if (at == kStages.end()) return wrong("unknown stage \"" + stage.as_string() + "\"");
+    out |= 1U << static_cast<unsigned>(at - kStages.begin());
+  }
+  return static_cast<std::uint8_t>(out);
+}
+
+bool resource_matches(const std::vector<std::string>& wanted, const RequestInfo& r) {
+  const std::string whole = r.subresource.empty() ? r.resource : r.resource + "/" + r.subresource;
+  return std::any_of(wanted.begin(), wanted.end(), [&](const std::string& one) {
+    if (one == "*" || one == whole || one == r.resource + "/*") return true;
+    return !r.subresource.empty() && one == "*/" + r.subresource;
+  });
+}
+
+bool url_matches(const std::vector<std::string>& wanted, std::string_view path) {
+  return std::any_of(wanted.begin(), wanted.end(), [&](const std::string& one) {
+    if (one == "*" || one == path) return true;
+    return one.ends_with('*') && path.starts_with(std::string_view(one).substr(0, one.size() - 1));
+  });
+}
+
+constexpr std::string_view kDefault = R"(
+apiVersion: audit.k8s.io/v1
+kind: Policy
+omitStages: [RequestReceived]
+omitManagedFields: true
+rules:
+# What the cluster's own parts do all the time, and what says how it is.
+- level: None
+  resources:
+  - {group: "", resources: [events]}
+  - {group: events.k8s.io, resources: [events]}
+  - {group: coordination.k8s.io, resources: [leases]}
+- level: None
+  userGroups: [system:nodes]
+  verbs: [get, list, watch, update, patch]
+  resources:
+  - {group: "", resources: [nodes, nodes/status, pods, pods/status, configmaps, secrets]}
+# Who has read what is secret, and who has entered pods.
+- level: Metadata
+  resources:
+  - {group: "", resources: [secrets, serviceaccounts/token]}
+  - {group: authentication.k8s.io}
+- level: Metadata
+  resources:
+  - {group: "", resources: [pods/exec, pods/attach, pods/portforward, pods/proxy,
+      pods/ephemeralcontainers]}
+  - {group: "", resources: [services/proxy, nodes/proxy]}
+# Who has changed what.
+- level: Metadata
+  verbs: [create, update, patch, delete, deletecollection]
+  resources: [{group: "*"}]
+- level: None
+)";
+
+}  // namespace
+
+std::string_view default_audit_policy() noexcept { return kDefault; }
+
+std::string_view name_of(AuditLevel level) noexcept {
+  return kLevels[static_cast<std::size_t>(level)];
+}
+std::string_view name_of(AuditStage stage) noexcept {
+  return kStages[static_cast<std::size_t>(stage)];
+}
+
+Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::uint8_t omitted,
+                                                  bool managed) {
+  Rule rule;
+  const auto level = std::find(kLevels.begin(), kLevels.end(), document["level"].as_string());
+  if (level == kLevels.end()) {
+    return wrong("level \"" + document["level"].as_string() +
+                 "\": want None, Metadata, Request or RequestResponse");
+  }
+  rule.verdict.level = static_cast<AuditLevel>(level - kLevels.begin());
+  SKIFF_TRY(const std::uint8_t own, read_stages(document["omitStages"]));
+  rule.verdict.omitted = own | omitted;
+  rule.verdict.omit_managed_fields = document["omitManagedFields"].as_bool(managed);
+  rule.users = strings(document["users"]);
+  rule.groups = strings(document["userGroups"]);
+  rule.verbs = strings(document["verbs"]);
+  rule.namespaces = strings(document["namespaces"]);
+  rule.urls = strings(document["nonResourceURLs"]);
+  for (const Value& r : document["resources"].items()) {
+    if (!r["resourceNames"].empty() && r["resources"].empty()) {
+      return wrong("resourceNames need resources beside them");
+    }
+    rule.resources.push_back(
+        {r["group"].as_string(), strings(r["resources"]), strings(r["resourceNames"])});
+  }
+  if (!rule.urls.empty() && (!rule.resources.empty() || !rule.namespaces.empty())) {
+    return wrong("a rule is about resources or about nonResourceURLs, not about both");
+  }
+  for (const std::string& url : rule.urls) {
+    const std::size_t star = url.find('*');
+    const bool good = url == "*" || (url.starts_with('/') &&
+                                     (star == std::string::npos || star == url.size() - 1));
+    if (!good) return wrong("nonResourceURL \"" + url + "\": want /PATH, or * at its end");
+  }
+  return rule;
+}
+
+Result<AuditPolicy> AuditPolicy::parse(const Value& document) {
+  const std::string& version = document["apiVersion"].as_string();
+  if (document["kind"].as_string() != "Policy" || version != "audit.k8s.io/v1") {
+    return wrong("want a document of kind Policy in audit.k8s.io/v1");
+  }
+  if (document["rules"].empty()) return wrong("it has no rules: nothing would be noted");
+  SKIFF_TRY(const std::uint8_t omitted, read_stages(document["omitStages"]));
+  const bool managed = document["omitManagedFields"].as_bool();
+  AuditPolicy out;
+  for (const Value& rule : document["rules"].items()) {
+    SKIFF_TRY(Rule one, parse_rule(rule, omitted, managed));
+    out.rules_.push_back(std::move(one));
+  }
+  return out;
+}
+
+bool AuditPolicy::Rule::matches(const registry::User& user, const RequestInfo& r) const {
+  if (!users.empty() && !has(users, user.name)) return false;
+  const bool grouped = std::any_of(user.groups.begin(), user.groups.end(),
+                                   [&](const std::string& g) { return has(groups, g); });
+  if (!groups.empty() && !grouped) return false;
+  if (!verbs.empty() && !has(verbs, r.verb)) return false;
+  if (!urls.empty()) return !r.is_resource && url_matches(urls, r.path);
+  if (resources.empty() && namespaces.empty()) return true;
+  if (!r.is_resource) return false;
+  if (!namespaces.empty() && !has(namespaces, r.ns)) return false;
+  if (resources.empty()) return true;
+  return std::any_of(resources.begin(), resources.end(), [&](const Resources& one) {
+    if (one.group != r.group && one.group != "*") return false;
+    if (one.resources.empty()) return true;
+    return resource_matches(one.resources, r) && (one.names.empty() || has(one.names, r.name));
+  });
+}
+
+AuditPolicy::Verdict AuditPolicy::judge(const registry::User& user,
+                                        const RequestInfo& request) const {
+  for (const Rule& rule : rules_) {
+    if (rule.matches(user, request)) return rule.verdict;
+  }
+  return {};
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,66 @@
+#include "audit/webhook_backend.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+constexpr std::size_t kMostWaiting = 10'000;  // events; upstream's buffer
+constexpr std::size_t kMostInBatch = 400;
+constexpr Duration kGather = 1s;
+constexpr Duration kFirstRetry = 1s;
+constexpr int kAttempts = 5;
+
+}  // namespace
+
+AuditSender::AuditSender(Env env, client::ClusterAccess access)
+    : env_(env), client_(env, access), url_(access.server), arrived_(env.executor) {
+  if (env_.metrics) {
+    lost_ = &env_.metrics->counter("apiserver_audit_error_total",
+                                   "Audit events that could not be kept.");
+  }
+}
+
+void AuditSender::send(std::string event) {
+  if (waiting_.size() >= kMostWaiting) {
+    if (lost_) lost_->add();
+    return;
+  }
+  waiting_.push_back(std::move(event));
+  if (waiting_.size() == 1) arrived_.notify_all();
+}
+
+Task<bool> AuditSender::deliver(std::string body) {
+  Duration wait = kFirstRetry;
+  for (int attempt = 1;; ++attempt) {
+    http::ClientRequest request;
+    request.method = http::Method::post;
+    request.headers.add("Content-Type", "application/json");
+    request.body = body;
+    const auto answer = co_await client_.request(std::move(request));
+    if (answer && answer->status / 100 == 2) co_return true;
+    const std::string why = answer ? std::to_string(answer->status) : answer.error().message;
+    log::warn("apiserver", "audit events not delivered", {{"to", url_}, {"why", why}});
+    if (attempt == kAttempts) co_return false;
+    co_await env_.clock->sleep_for(wait);
+    wait *= 2;
+  }
+}
+
+Task<void> AuditSender::run() {
+  for (;;) {
+    while (waiting_.empty()) co_await arrived_.wait();
+    if (waiting_.size() < kMostInBatch) co_await env_.clock->sleep_for(kGather);
+    const std::size_t count = std::min(waiting_.size(), kMostInBatch);
+    std::string body =
+        R"({"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":[)";
+    for (std::size_t i = 0; i < count; ++i) {
+      if (i != 0) body += ',';
+      body += waiting_[i];
+    }
+    body += "]}";
+    waiting_.erase(waiting_.begin(), waiting_.begin() + static_cast<std::ptrdiff_t>(count));
+    const bool delivered = co_await deliver(std::move(body));
+    if (!delivered && lost_) lost_->add(static_cast<double>(count));
+  }
+}
+
+}  // namespace skiff::apiserver

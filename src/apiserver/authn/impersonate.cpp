@@ -1,0 +1,129 @@
+// kubectl --as: whoever may impersonate is taken for somebody else from here on ("User
+// impersonation" in the Kubernetes documentation).
+#include "request_handler.hpp"
+
+#include "skiff/base/text.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+constexpr std::string_view kExtra = "impersonate-extra-";
+constexpr const char* kGroup = "authentication.k8s.io";
+constexpr std::string_view kNode = "system:node:";
+constexpr std::string_view kAccount = "system:serviceaccount:";
+
+// Impersonate-Extra-KEY: VALUE, repeated for more values. KEY is percent-encoded.
+Result<void> read_extra(const http::Headers& headers, User& user) {
+  std::map<std::string, std::vector<std::string>> extra;
+  for (const http::Headers::Field& field : headers) {
+    const std::string name = lower(field.name);
+    if (!name.starts_with(kExtra)) continue;
+    SKIFF_TRY(const std::string key, http::percent_decode(name.substr(kExtra.size())));
+    extra[lower(key)].push_back(field.value);
+  }
+  user.extra.assign(extra.begin(), extra.end());
+  return {};
+}
+
+// The account "system:serviceaccount:NS:NAME" as an object that access is granted to.
+Result<Attributes> account_of(std::string_view user) {
+  const std::string_view rest = user.substr(kAccount.size());
+  const auto colon = rest.find(':');
+  if (colon == std::string_view::npos) {
+    return Error{Code::bad_request, "malformed service account name to impersonate"};
+  }
+  return Attributes{.resource = "serviceaccounts",
+                    .ns = std::string(rest.substr(0, colon)),
+                    .name = std::string(rest.substr(colon + 1))};
+}
+
+// Every name, group, uid and extra value is a grant of its own.
+Result<std::vector<Attributes>> grants_for(const User& user) {
+  std::vector<Attributes> out;
+  if (user.name.starts_with(kAccount)) {
+    SKIFF_TRY(Attributes account, account_of(user.name));
+    out.push_back(std::move(account));
+  } else {
+    out.push_back({.resource = "users", .name = user.name});
+  }
+  for (const std::string& group : user.groups) out.push_back({.resource = "groups", .name = group});
+  if (!user.uid.empty()) out.push_back({.group = kGroup, .resource = "uids", .name = user.uid});
+  for (const auto& [key, values] : user.extra) {
+    for (const std::string& value : values) {
+      out.push_back({.group = kGroup, .resource = "userextras", .subresource = key, .name = value});
+    }
+  }
+  for (Attributes& a : out) a.verb = "impersonate";
+  return out;
+}
+
+bool has(const std::vector<std::string>& names, std::string_view name) {
+  return std::ranges::find(names, name) != names.end();
+}
+
+bool runs_on(const User& user, const std::string& node) {
+  return std::ranges::any_of(user.extra, [&](const auto& extra) {
+    return extra.first == "authentication.kubernetes.io/node-name" &&
+           extra.second == std::vector{node};
+  });
+}
+
+// Constrained impersonation (KEP-5284) takes two rights: to be somebody of a sort, and to make this
+// very request as such a one.
+bool may_for_request(Authorizer& authorizer, const User& real, const User& wanted,
+                     std::vector<Attributes> grants, const Attributes& request) {
+  const auto may_as = [&](const std::string& sort) {
+    Attributes action = request;
+    action.verb = "impersonate-on:" + sort + ":" + request.verb;
+    return authorizer.allows(real, action) && std::ranges::all_of(grants, [&](Attributes a) {
+             a.verb = "impersonate:" + sort;
+             a.group = kGroup;
+             return !a.name.empty() && authorizer.allows(real, a);
+           });
+  };
+  const bool only_a_name = grants.size() == 1;
+  if (wanted.name.starts_with(kAccount)) return only_a_name && may_as("serviceaccount");
+  if (!wanted.name.starts_with(kNode))
+    return !has(wanted.groups, "system:masters") && may_as("user-info");
+  if (!only_a_name) return false;
+  const std::string node = wanted.name.substr(kNode.size());
+  grants.front() = {.resource = "nodes", .name = node};
+  return may_as("arbitrary-node") || (runs_on(real, node) && may_as("associated-node"));
+}
+
+}  // namespace
+
+Result<UserPtr> Service::impersonate(const Context& c, const UserPtr& real) {
+  const http::Headers& headers = c.request.headers;
+  auto user = std::make_shared<User>();
+  user->name = headers.get("Impersonate-User");
+  user->uid = headers.get("Impersonate-Uid");
+  for (const std::string_view group : headers.all("Impersonate-Group")) {
+    user->groups.emplace_back(group);
+  }
+  SKIFF_CHECK(read_extra(headers, *user));
+  if (user->name.empty()) {
+    if (user->groups.empty() && user->uid.empty() && user->extra.empty()) return real;
+    return Error{Code::bad_request,
+                 "requested a group, uid or extra to impersonate without a user"};
+  }
+  SKIFF_TRY(const std::vector<Attributes> grants, grants_for(*user));
+  if (may_for_request(authorizer_, *real, *user, grants, attributes_of(c))) {
+    if (user->name.starts_with(kNode)) user->groups = {"system:nodes"};
+  } else {
+    for (const Attributes& a : grants) {
+      if (!authorizer_.allows(*real, a)) return Authorizer::refusal(*real, a);
+    }
+  }
+  if (user->groups.empty() && user->name.starts_with(kAccount)) {
+    user->groups = {"system:serviceaccounts", "system:serviceaccounts:" + grants.front().ns};
+  }
+  const bool anonymous = user->name == "system:anonymous";
+  const char* everyone = anonymous ? "system:unauthenticated" : "system:authenticated";
+  if (!has(user->groups, everyone) && !has(user->groups, "system:unauthenticated")) {
+    user->groups.emplace_back(everyone);
+  }
+  return UserPtr(std::move(user));
+}
+
+}  // namespace skiff::apiserver

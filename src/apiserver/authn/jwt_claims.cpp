@@ -1,0 +1,221 @@
+// Users made of claims, by the rules of an AuthenticationConfiguration.
+#include "authn/jwt_issuer.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+using api::cel::Program;
+
+Error wrong(const std::string& field, const std::string& why) {
+  return {Code::bad_request, field + ": " + why};
+}
+Error refused(std::string why) { return {Code::unauthorized, "oidc: " + std::move(why)}; }
+
+Result<Program> compile(const std::string& text, const std::string& field, const char* variable) {
+  auto program = Program::compile(text, {variable});
+  if (!program) return wrong(field, program.error().message);
+  return program;
+}
+
+Result<Value> evaluate(const Program& program, const char* variable, const Value& document) {
+  api::cel::Bindings bindings;
+  bindings.documents.emplace(variable, &document);
+  return program.evaluate(bindings);
+}
+
+// A text, or a list of texts; nothing and null are none.
+Result<std::vector<std::string>> texts(const Value& value, const std::string& what) {
+  std::vector<std::string> out;
+  if (value.is_null()) return out;
+  if (value.is_string()) {
+    if (!value.as_string().empty()) out.push_back(value.as_string());
+    return out;
+  }
+  if (!value.is_array()) return refused(what + " is neither a text nor a list of texts");
+  for (const Value& one : value.items()) {
+    if (!one.is_string()) return refused(what + " has something in it that is no text");
+    if (!one.as_string().empty()) out.push_back(one.as_string());
+  }
+  return out;
+}
+
+Value as_document(const registry::User& user) {
+  Value groups = Value::array();
+  for (const std::string& group : user.groups) groups.push_back(group);
+  Value extra = Value::object();
+  for (const auto& [key, values] : user.extra) {
+    Value list = Value::array();
+    for (const std::string& value : values) list.push_back(value);
+    extra.set(key, std::move(list));
+  }
+  Value out = Value::object({{"username", user.name}, {"uid", user.uid}});
+  out.set("groups", std::move(groups));
+  out.set("extra", std::move(extra));
+  return out;
+}
+
+}  // namespace
+
+Result<ClaimRules::Mapping> ClaimRules::Mapping::parse(const Value& document,
+                                                       const std::string& field) {
+  Mapping out;
+  out.claim = document["claim"].as_string();
+  out.prefix = document["prefix"].as_string();
+  const std::string& text = document["expression"].as_string();
+  if (!out.claim.empty() && !text.empty()) {
+    return wrong(field, "claim and expression cannot both be set");
+  }
+  if (!out.claim.empty() && !document["prefix"].is_string() && field != "claimMappings.uid") {
+    return wrong(field + ".prefix", "required when claim is set; it may be \"\"");
+  }
+  if (!text.empty() && !out.prefix.empty()) {
+    return wrong(field + ".prefix", "an expression puts its prefix there itself");
+  }
+  if (!text.empty()) {
+    SKIFF_TRY(out.expression, compile(text, field + ".expression", "claims"));
+  }
+  return out;
+}
+
+Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules,
+                                                              const std::string& field,
+                                                              const char* variable) {
+  std::vector<Rule> out;
+  for (std::size_t i = 0; i < rules.size(); ++i) {
+    const Value& one = rules[i];
+    const std::string place = field + "[" + std::to_string(i) + "]";
+    Rule rule;
+    rule.claim = one["claim"].as_string();
+    rule.value = one["requiredValue"].as_string();
+    rule.text = one["expression"].as_string();
+    rule.message = one["message"].as_string();
+    if (rule.claim.empty() == rule.text.empty()) {
+      return wrong(place, "exactly one of claim and expression is wanted");
+    }
+    if (!rule.text.empty()) {
+      SKIFF_TRY(rule.expression, compile(rule.text, place + ".expression", variable));
+    }
+    out.push_back(std::move(rule));
+  }
+  return out;
+}
+
+// An address that nobody has verified is anybody's.
+static Result<void> check_email(const Value& document) {
+  const std::string& text = document["claimMappings"]["username"]["expression"].as_string();
+  const bool uses = text.find("claims.email") != std::string::npos;
+  if (!uses || api::to_json(document).find("claims.email_verified") != std::string::npos) return {};
+  return wrong("claimMappings.username.expression",
+               "claims.email is used, so claims.email_verified must be looked at too, there, in "
+               "claimMappings.extra or in claimValidationRules");
+}
+
+Result<ClaimRules> ClaimRules::parse(const Value& document) {
+  const Value& mappings = document["claimMappings"];
+  ClaimRules out;
+  SKIFF_TRY(out.username_, Mapping::parse(mappings["username"], "claimMappings.username"));
+  if (out.username_.claim.empty() && !out.username_.expression) {
+    return wrong("claimMappings.username", "claim or expression is required");
+  }
+  SKIFF_TRY(out.groups_, Mapping::parse(mappings["groups"], "claimMappings.groups"));
+  SKIFF_TRY(out.uid_, Mapping::parse(mappings["uid"], "claimMappings.uid"));
+  SKIFF_CHECK(check_email(document));
+  for (const Value& extra : mappings["extra"].items()) {
+    const std::string& key = extra["key"].as_string();
+    const std::string field = "claimMappings.extra[" + key + "]";
+    const std::size_t slash = key.find('/');
+    if (slash == std::string::npos || slash == 0 || slash + 1 == key.size()) {
+      return wrong(field, "want a key with a domain before it, such as example.org/team");
+    }
+    const std::string domain = key.substr(0, slash);
+    if (domain == "kubernetes.io" || domain == "k8s.io" || domain.ends_with(".kubernetes.io") ||
+        domain.ends_with(".k8s.io")) {
+      return wrong(field, "k8s.io and kubernetes.io are not for configurations");
+    }
+    SKIFF_TRY(Program program, compile(extra["valueExpression"].as_string(), field, "claims"));
+    out.extra_.emplace_back(key, std::move(program));
+  }
+  SKIFF_TRY(out.claim_rules_,
+            parse_rules(document["claimValidationRules"], "claimValidationRules", "claims"));
+  SKIFF_TRY(out.user_rules_,
+            parse_rules(document["userValidationRules"], "userValidationRules", "user"));
+  return out;
+}
+
+Result<void> ClaimRules::check(const std::vector<Rule>& rules, const char* variable,
+                               const Value& document) {
+  for (const Rule& rule : rules) {
+    if (!rule.expression) {
+      const Value* claim = document.find(rule.claim);
+      if (!claim) return refused("required claim " + rule.claim + " not present in ID token");
+      if (!claim->is_string() || claim->as_string() != rule.value) {
+        return refused("required claim " + rule.claim + " value does not match");
+      }
+      continue;
+    }
+    const auto verdict = evaluate(*rule.expression, variable, document);
+    if (!verdict) return refused("validation expression failed: " + verdict.error().message);
+    if (verdict->as_bool()) continue;
+    return refused(rule.message.empty() ? "validation expression '" + rule.text + "' failed"
+                                        : rule.message);
+  }
+  return {};
+}
+
+Result<std::string> ClaimRules::username(const Value& claims) const {
+  if (username_.expression) {
+    const auto name = evaluate(*username_.expression, "claims", claims);
+    if (!name) return refused("username expression: " + name.error().message);
+    if (name->as_string().empty()) return refused("the username expression gives no name");
+    return name->as_string();
+  }
+  const Value& claim = claims[username_.claim];
+  if (!claim.is_string() || claim.as_string().empty()) {
+    return refused("claim " + username_.claim + " holds no username");
+  }
+  const Value* verified = claims.find("email_verified");
+  if (username_.claim == "email" && verified && !verified->as_bool()) {
+    return refused("email not verified");
+  }
+  return username_.prefix + claim.as_string();
+}
+
+Result<std::vector<std::string>> ClaimRules::groups(const Value& claims) const {
+  if (groups_.expression) {
+    const auto found = evaluate(*groups_.expression, "claims", claims);
+    if (!found) return refused("group expression: " + found.error().message);
+    return texts(*found, "the group expression's result");
+  }
+  if (groups_.claim.empty()) return std::vector<std::string>();
+  SKIFF_TRY(auto out, texts(claims[groups_.claim], "claim " + groups_.claim));
+  for (std::string& group : out) group.insert(0, groups_.prefix);
+  return out;
+}
+
+Result<registry::User> ClaimRules::user_of(const Value& claims) const {
+  registry::User user;
+  SKIFF_TRY(user.name, username(claims));
+  SKIFF_TRY(user.groups, groups(claims));
+  if (!uid_.claim.empty()) user.uid = claims[uid_.claim].as_string();
+  if (uid_.expression) {
+    const auto uid = evaluate(*uid_.expression, "claims", claims);
+    if (!uid) return refused("uid expression: " + uid.error().message);
+    user.uid = uid->as_string();
+  }
+  if (const std::string& jti = claims["jti"].as_string(); !jti.empty()) {
+    user.extra.emplace_back("authentication.kubernetes.io/credential-id",
+                            std::vector<std::string>{"JTI=" + jti});
+  }
+  for (const auto& [key, program] : extra_) {
+    const auto value = evaluate(program, "claims", claims);
+    if (!value) return refused("extra " + key + ": " + value.error().message);
+    SKIFF_TRY(auto list, texts(*value, "extra " + key));
+    if (!list.empty()) user.extra.emplace_back(key, std::move(list));
+  }
+  SKIFF_CHECK(check(claim_rules_, "claims", claims));
+  if (!user_rules_.empty()) SKIFF_CHECK(check(user_rules_, "user", as_document(user)));
+  return user;
+}
+
+}  // namespace skiff::apiserver

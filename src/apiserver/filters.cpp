@@ -1,0 +1,103 @@
+// Requests about which others have to be asked before they go on, and those that are noted.
+#include "access/state.hpp"
+#include "request_handler.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+constexpr std::string_view kBearer = "Bearer ";
+
+std::string bearer_token(const http::Request& request) {
+  const std::string_view header = request.headers.get("Authorization");
+  if (header.size() <= kBearer.size()) return "";
+  for (std::size_t i = 0; i < kBearer.size(); ++i) {
+    if ((header[i] | 0x20) != (kBearer[i] | 0x20)) return "";
+  }
+  return std::string(header.substr(kBearer.size()));
+}
+
+bool is_master(const User& user) {
+  return std::find(user.groups.begin(), user.groups.end(), "system:masters") != user.groups.end();
+}
+
+}  // namespace
+
+// The cluster's own credentials count first: nobody outside is told of them.
+Task<Result<void>> Service::identify_by_others(Context* c) {
+  const Result<void> known = identify(*c);
+  std::string token = bearer_token(c->request);
+  if (known || known.error().code != Code::unauthorized || token.empty()) co_return known;
+  SKIFF_CO_TRY(c->real_user, co_await options_.access->state().authenticate(std::move(token)));
+  SKIFF_CO_TRY(c->user, impersonate(*c, c->real_user));
+  co_return Result<void>();
+}
+
+Task<Result<void>> Service::authorize_by_others(const UserPtr* user, Attributes a,
+                                                std::string* reason) {
+  using Kind = Access::State::Authority::Kind;
+  if (is_master(**user)) co_return Result<void>();  // nothing can lock an administrator out
+  const auto& authorities = options_.access->state().authorities;
+  if (authorities.empty() && authorizer_.allows(**user, a)) co_return Result<void>();
+  for (const auto& authority : authorities) {
+    if (authority.kind == Kind::everything) co_return Result<void>();
+    if (authority.kind == Kind::nothing) break;
+    if (authority.kind == Kind::roles) {
+      if (authorizer_.allows(**user, a)) co_return Result<void>();
+      continue;
+    }
+    UserPtr who = *user;
+    Attributes what = a;
+    const Decision decision =
+        co_await authority.webhook->decide(std::move(who), std::move(what), reason);
+    if (decision == Decision::allow) co_return Result<void>();
+    if (decision == Decision::deny) break;
+  }
+  Error refusal = Authorizer::refusal(**user, a);
+  if (!reason->empty()) refusal.message += ": " + *reason;
+  co_return refusal;
+}
+
+Task<void> Service::ask_others(std::unique_ptr<Context> context, http::Exchange* exchange,
+                               TimePoint begin) {
+  Context& c = *context;
+  Result<void> allowed = co_await identify_by_others(&c);
+  if (allowed && !is_public_path(c.info.path)) {
+    Attributes a = attributes_of(c);
+    allowed = co_await authorize_by_others(&c.user, std::move(a), &c.reason);
+  }
+  auto entry = audit(c, allowed);
+  if (entry) {
+    co_await noted(std::move(context), exchange, begin, std::move(allowed), std::move(entry));
+  } else {
+    co_await proceed(std::move(context), exchange, begin, std::move(allowed));
+  }
+}
+
+std::unique_ptr<AuditEntry> Service::audit(const Context& c, const Result<void>& allowed) const {
+  Audit* audit = options_.access ? options_.access->state().audit.get() : nullptr;
+  if (!audit) return nullptr;
+  AuditedRequest about;
+  about.request = &c.request;
+  about.info = &c.info;
+  about.user = c.real_user.get();
+  if (c.user && c.user != c.real_user) about.impersonated = c.user.get();
+  about.id = c.audit_id;
+  about.allowed = allowed.has_value();
+  about.reason = c.reason;
+  return audit->begin(about);
+}
+
+Task<void> Service::noted(std::unique_ptr<Context> context, http::Exchange* exchange,
+                          TimePoint begin, Result<void> allowed,
+                          std::unique_ptr<AuditEntry> entry) {
+  // Also when the client leaves a stream, which ends this task.
+  struct End {
+    AuditEntry& entry;
+    ~End() { entry.completed(); }
+  } end{*entry};
+  context->audit = &entry->annotations();
+  AuditedExchange through(*exchange, *entry);
+  co_await proceed(std::move(context), &through, begin, std::move(allowed));
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,89 @@
+#include "flowcontrol/fair_queues.hpp"
+
+#include <algorithm>
+
+namespace skiff::apiserver {
+
+FairQueues::FairQueues(Shape shape) : shape_(shape) {
+  shape_.queues = std::max<std::size_t>(shape_.queues, 1);
+  shape_.hand_size = std::clamp<std::size_t>(shape_.hand_size, 1, shape_.queues);
+  queues_.resize(shape_.queues);
+}
+
+// Each card is one of those that are left: the hash is read as digits of shrinking bases.
+std::vector<std::size_t> FairQueues::hand(std::uint64_t flow) const {
+  std::vector<std::size_t> cards;
+  cards.reserve(shape_.hand_size);
+  for (std::size_t i = 0; i < shape_.hand_size; ++i) {
+    const std::uint64_t left = shape_.queues - i;
+    std::size_t card = flow % left;
+    flow /= left;
+    std::vector<std::size_t> taken = cards;
+    std::sort(taken.begin(), taken.end());
+    for (const std::size_t t : taken) {
+      if (card >= t) ++card;
+    }
+    cards.push_back(card);
+  }
+  return cards;
+}
+
+bool FairQueues::push(Waiting* one, bool force) {
+  std::size_t best = 0;
+  bool first = true;
+  for (const std::size_t q : hand(one->flow)) {
+    if (first || queues_[q].seats < queues_[best].seats) best = q;
+    first = false;
+  }
+  Queue& queue = queues_[best];
+  if (queue.waiting.size() >= shape_.length && !force) return false;
+  // A queue that was idle has no claim on the time that has passed.
+  if (queue.waiting.empty()) queue.start = std::max(queue.start, now_);
+  one->queue = best;
+  queue.waiting.push_back(one);
+  queue.seats += one->seats;
+  ++size_;
+  return true;
+}
+
+// Whoever would be finished first.
+std::size_t FairQueues::next_queue() const {
+  std::size_t best = queues_.size();
+  std::int64_t best_end = 0;
+  for (std::size_t i = 1; i <= queues_.size(); ++i) {
+    const std::size_t at = (last_ + i) % queues_.size();
+    const Queue& queue = queues_[at];
+    if (queue.waiting.empty()) continue;
+    const std::int64_t end = queue.start + queue.waiting.front()->seats;
+    if (best != queues_.size() && end >= best_end) continue;
+    best = at;
+    best_end = end;
+  }
+  return best;
+}
+
+Waiting* FairQueues::next() const {
+  return size_ == 0 ? nullptr : queues_[next_queue()].waiting.front();
+}
+
+void FairQueues::pop() {
+  last_ = next_queue();
+  Queue& queue = queues_[last_];
+  const Waiting* one = queue.waiting.front();
+  queue.waiting.pop_front();
+  now_ = std::max(now_, queue.start);
+  queue.start += one->seats;
+  queue.seats -= one->seats;
+  --size_;
+}
+
+void FairQueues::remove(Waiting* one) {
+  Queue& queue = queues_[one->queue];
+  const auto at = std::find(queue.waiting.begin(), queue.waiting.end(), one);
+  if (at == queue.waiting.end()) return;
+  queue.waiting.erase(at);
+  queue.seats -= one->seats;
+  --size_;
+}
+
+}  // namespace skiff::apiserver

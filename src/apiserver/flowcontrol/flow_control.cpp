@@ -1,0 +1,344 @@
+#include "flowcontrol/flow_control.hpp"
+
+#include <algorithm>
+#include <cmath>
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+
+constexpr const char* kPrefix = "/flowcontrol.apiserver.k8s.io/";
+constexpr std::string_view kSchemas = "/flowcontrol.apiserver.k8s.io/flowschemas/";
+constexpr const char* kCatchAll = "catch-all";
+constexpr std::size_t kBytesPerSeat = 100'000;
+constexpr int kMostSeats = 10;
+// A turn of the loop that lasts longer than this has too much in it.
+constexpr Duration kLongTurn = 10ms;
+constexpr int kMany = 16;         // requests after which the loop is looked at
+constexpr int kPlenty = 1 << 12;  // an allowance that has grown so far is no limit
+
+int percent(int of, int percent) {
+  return static_cast<int>(std::lround(static_cast<double>(of) * percent / 100));
+}
+
+}  // namespace
+
+PriorityLevel PriorityLevel::parse(const Value& doc) {
+  PriorityLevel out;
+  const Value& spec = doc["spec"];
+  out.name = doc["metadata"]["name"].as_string();
+  out.uid = doc["metadata"]["uid"].as_string();
+  out.exempt = spec["type"].as_string() == "Exempt";
+  const Value& limits = spec[out.exempt ? "exempt" : "limited"];
+  out.shares = static_cast<int>(limits["nominalConcurrencyShares"].as_int(out.exempt ? 0 : 30));
+  out.lendable_percent = static_cast<int>(limits["lendablePercent"].as_int());
+  out.borrowing_percent = static_cast<int>(limits["borrowingLimitPercent"].as_int(-1));
+  const Value& response = limits["limitResponse"];
+  out.queues = response["type"].as_string() == "Queue";
+  FairQueues::Shape shape;
+  if (out.queues) {
+    const Value& queuing = response["queuing"];
+    shape.queues = static_cast<std::size_t>(queuing["queues"].as_int(64));
+    shape.hand_size = static_cast<std::size_t>(queuing["handSize"].as_int(8));
+    shape.length = static_cast<std::size_t>(queuing["queueLengthLimit"].as_int(50));
+  }
+  out.waiting = std::make_unique<FairQueues>(shape);
+  return out;
+}
+
+void Seats::divide(int total, std::vector<PriorityLevel*> levels) {
+  total_ = 0;
+  spoken_for_ = 0;
+  double shares = 0;
+  for (const PriorityLevel* l : levels) shares += l->shares;
+  for (PriorityLevel* l : levels) {
+    l->nominal = shares == 0 ? 0 : static_cast<int>(std::ceil(total * l->shares / shares));
+    l->guaranteed = l->nominal - percent(l->nominal, l->lendable_percent);
+    l->most = l->borrowing_percent < 0 ? l->nominal + total
+                                       : l->nominal + percent(l->nominal, l->borrowing_percent);
+    l->there = true;
+    total_ += l->nominal;
+    spoken_for_ += std::max(l->in_use, l->guaranteed);
+  }
+}
+
+// One that has nothing under way may always begin, however wide it is.
+bool Seats::available(const PriorityLevel& level, int seats) const {
+  if (level.exempt || level.in_use == 0) return true;
+  const int wanted = level.in_use + seats;
+  if (wanted > level.most) return false;
+  const int others = spoken_for_ - std::max(level.in_use, level.guaranteed);
+  return wanted <= level.guaranteed || others + wanted <= total_;
+}
+
+void Seats::take(PriorityLevel& level, int seats) {
+  if (level.there) spoken_for_ -= std::max(level.in_use, level.guaranteed);
+  level.in_use += seats;
+  if (level.there) spoken_for_ += std::max(level.in_use, level.guaranteed);
+}
+
+void Seats::give_back(PriorityLevel& level, int seats) { take(level, -seats); }
+
+// One that waits. Lives in the frame of enter().
+struct FlowControl::Ticket : Waiting {
+  Ticket(Executor executor, const Schema* s) : schema(s), called(executor) {}
+  const Schema* schema;
+  Signal called;
+  bool admitted = false;  // has its seat
+  bool seated = false;    // and has said so to whoever gives it back
+};
+
+// Counts one that waits, and puts everything right when the wait is cancelled.
+class FlowControl::Waits {
+ public:
+  Waits(FlowControl* self, Ticket* ticket) : self_(self), ticket_(ticket) {
+    ++self_->waiting_;
+    if (ticket_->schema->queued) ticket_->schema->queued->add(1);
+  }
+  Waits(const Waits&) = delete;
+  Waits& operator=(const Waits&) = delete;
+  ~Waits() {
+    --self_->waiting_;
+    if (ticket_->schema->queued) ticket_->schema->queued->add(-1);
+    if (!ticket_->admitted) {
+      ticket_->schema->level->waiting->remove(ticket_);
+    } else if (!ticket_->seated) {
+      self_->leave(*ticket_->schema, ticket_->seats);
+    }
+  }
+
+ private:
+  FlowControl* self_;
+  Ticket* ticket_;
+};
+
+FlowControl::FlowControl(Env env, registry::Registry& registry, Options options)
+    : env_(env), options_(options), changes_(registry.store(), kPrefix), many_(env.executor) {}
+
+FlowControl::~FlowControl() = default;
+
+void FlowControl::apply(const store::Item& item, bool erased) {
+  stale_ = true;
+  documents_.erase(item.key);
+  if (erased) return;
+  auto parsed = api::parse_json(item.value);
+  if (parsed) documents_.emplace(item.key, std::move(*parsed));
+}
+
+// Levels that stay keep their seats and those that wait in them.
+void FlowControl::rebuild() {
+  stale_ = false;
+  std::map<std::string, std::shared_ptr<PriorityLevel>, std::less<>> levels;
+  const auto add = [&](PriorityLevel&& level) {
+    const std::string name = level.name;
+    const auto before = levels_.find(name);
+    std::shared_ptr<PriorityLevel> keeps = before == levels_.end() ? nullptr : before->second;
+    if (!keeps) {
+      levels.emplace(name, std::make_shared<PriorityLevel>(std::move(level)));
+      return;
+    }
+    const bool same_queues = keeps->waiting->shape() == level.waiting->shape();
+    if (same_queues || !keeps->waiting->empty()) level.waiting = std::move(keeps->waiting);
+    level.in_use = keeps->in_use;
+    level.turns = keeps->turns;
+    *keeps = std::move(level);
+    levels.emplace(name, std::move(keeps));
+  };
+  std::vector<FlowSchema> schemas;
+  for (const auto& [key, doc] : documents_) {
+    if (key.starts_with(kSchemas)) {
+      schemas.push_back(FlowSchema::parse(doc));
+    } else {
+      add(PriorityLevel::parse(doc));
+    }
+  }
+  // There is always one for everybody, also in the moment before the defaults are written.
+  if (!levels.contains(kCatchAll)) {
+    PriorityLevel level;
+    level.name = kCatchAll;
+    level.shares = 5;
+    level.waiting = std::make_unique<FairQueues>(FairQueues::Shape());
+    add(std::move(level));
+  }
+  std::vector<PriorityLevel*> all;
+  for (const auto& [name, level] : levels) all.push_back(level.get());
+  seats_.divide(options_.seats, all);
+  std::swap(levels_, levels);
+  for (const auto& [name, level] : levels) {
+    if (levels_.contains(name)) continue;
+    level->there = false;
+    while (!level->waiting->empty()) admit(*level);  // nobody would call them any more
+  }
+  std::sort(schemas.begin(), schemas.end(), [](const FlowSchema& a, const FlowSchema& b) {
+    return a.precedence == b.precedence ? a.name < b.name : a.precedence < b.precedence;
+  });
+  FlowSchema last;
+  last.name = last.level = kCatchAll;
+  schemas.push_back(std::move(last));
+  schemas_.clear();
+  for (FlowSchema& rules : schemas) {
+    // Those whose level does not exist match nothing.
+    if (levels_.contains(rules.level)) schemas_.push_back(connect(std::move(rules)));
+  }
+  if (!env_.metrics) return;
+  for (const PriorityLevel* l : all) {
+    env_.metrics
+        ->gauge("apiserver_flowcontrol_nominal_limit_seats",
+                "Seats of a priority level before lending.", {"priority_level"}, {l->name})
+        .set(l->nominal);
+  }
+}
+
+FlowControl::SchemaPtr FlowControl::connect(FlowSchema rules) const {
+  auto schema = std::make_shared<Schema>();
+  schema->level = levels_.find(rules.level)->second;
+  schema->rules = std::move(rules);
+  if (!env_.metrics) return schema;
+  const std::vector<std::string> names{"priority_level", "flow_schema"};
+  const metrics::LabelValues values{schema->rules.level, schema->rules.name};
+  schema->dispatched = &env_.metrics->counter("apiserver_flowcontrol_dispatched_requests_total",
+                                              "Requests that got a seat.", names, values);
+  schema->executing = &env_.metrics->gauge("apiserver_flowcontrol_current_executing_requests",
+                                           "Requests that have seats now.", names, values);
+  schema->queued = &env_.metrics->gauge("apiserver_flowcontrol_current_inqueue_requests",
+                                        "Requests that wait for a seat.", names, values);
+  return schema;
+}
+
+void FlowControl::refresh() {
+  const auto clear = [&] {
+    documents_.clear();
+    stale_ = true;
+  };
+  changes_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
+  if (stale_) rebuild();
+}
+
+FlowControl::SchemaPtr FlowControl::classify(const registry::User& user, const RequestInfo& info) {
+  refresh();
+  const auto fits = [&](const SchemaPtr& s) { return s->rules.matches(user, info); };
+  const auto at = std::find_if(schemas_.begin(), schemas_.end(), fits);
+  return at == schemas_.end() ? schemas_.back() : *at;
+}
+
+void FlowControl::begin(const Schema& schema, int seats) {
+  seats_.take(*schema.level, seats);
+  if (++begun_ == kMany) many_.notify_all();
+  if (!schema.dispatched) return;
+  schema.dispatched->add();
+  schema.executing->add(1);
+}
+
+FlowControl::Seat FlowControl::try_enter(const SchemaPtr& schema, int seats) {
+  PriorityLevel& level = *schema->level;
+  if (!level.exempt) {
+    const bool turn = !level.queues || allowance_ == 0 || begun_ < allowance_;
+    if (!turn || !level.waiting->empty() || !seats_.available(level, seats)) return {};
+  }
+  begin(*schema, seats);
+  return Seat(this, schema, seats);
+}
+
+Error FlowControl::refuse(const Schema& schema, std::string_view reason) {
+  if (env_.metrics) {
+    env_.metrics
+        ->counter("apiserver_flowcontrol_rejected_requests_total", "Requests that got no seat.",
+                  {"priority_level", "flow_schema", "reason"},
+                  {schema.level->name, schema.rules.name, std::string(reason)})
+        .add();
+  }
+  auto details = std::make_shared<ErrorDetails>();
+  details->retry_after_seconds = 1;
+  return {Code::too_many_requests, "Too many requests, please try again later.", details};
+}
+
+Task<Result<FlowControl::Seat>> FlowControl::enter(SchemaPtr schema, std::uint64_t flow,
+                                                   int seats) {
+  const std::shared_ptr<PriorityLevel> level = schema->level;
+  if (!level->queues) co_return refuse(*schema, "concurrency-limit");
+  Ticket ticket(env_.executor, schema.get());
+  ticket.flow = flow;
+  ticket.seats = seats;
+  // A queue may only be full when the level has no seat: time is short for a moment at most.
+  const bool only_time = seats_.available(*level, seats);
+  if (!level->waiting->push(&ticket, only_time)) co_return refuse(*schema, "queue-full");
+  if (level->waiting->size() == 1) level->turns = std::max(level->turns, turns_);
+  const Waits waits(this, &ticket);
+  const auto called = [](Ticket* t) -> Task<void> {
+    while (!t->admitted) co_await t->called.wait();
+  };
+  Task<void> turn = called(&ticket);
+  Task<void> patience = env_.clock->sleep_for(options_.patience);
+  co_await race(std::move(turn), std::move(patience));
+  if (!ticket.admitted) co_return refuse(*schema, "time-out");
+  ticket.seated = true;
+  co_return Seat(this, schema, seats);
+}
+
+void FlowControl::leave(const Schema& schema, int seats) {
+  seats_.give_back(*schema.level, seats);
+  if (schema.executing) schema.executing->add(-1);
+  if (waiting_ != 0) dispatch();
+}
+
+// Of the levels that could begin something, the one that had the fewest turns for its shares.
+PriorityLevel* FlowControl::next_level() {
+  PriorityLevel* best = nullptr;
+  for (const auto& [name, level] : levels_) {
+    const Waiting* one = level->waiting->next();
+    if (!one || !seats_.available(*level, one->seats)) continue;
+    if (!best || level->turns < best->turns) best = level.get();
+  }
+  return best;
+}
+
+void FlowControl::admit(PriorityLevel& level) {
+  constexpr std::int64_t kTurn = 1'000'000;
+  auto* ticket = static_cast<Ticket*>(level.waiting->next());
+  level.waiting->pop();
+  turns_ = level.turns;
+  level.turns += kTurn * ticket->seats / std::max(level.shares, 1);
+  ticket->admitted = true;
+  begin(*ticket->schema, ticket->seats);
+  ticket->called.notify_all();
+}
+
+void FlowControl::dispatch() {
+  while (allowance_ == 0 || begun_ < allowance_) {
+    PriorityLevel* level = next_level();
+    if (!level) return;
+    admit(*level);
+  }
+}
+
+int FlowControl::seats_of_list(const Schema& schema, const std::string& resource) const {
+  const auto at = weights_.find(resource);
+  if (at == weights_.end()) return 1;
+  const int wide = static_cast<int>(std::min<std::size_t>(at->second / kBytesPerSeat, kMostSeats));
+  return std::clamp(wide, 1, std::max(schema.level->nominal / 6, 1));
+}
+
+void FlowControl::note_list(const std::string& resource, std::size_t bytes) {
+  weights_[resource] = bytes;
+}
+
+// A turn is all that runs while this task goes once through the loop's queue.
+Task<void> FlowControl::pace() {
+  for (;;) {
+    while (allowance_ == 0 && begun_ < kMany) co_await many_.wait();
+    begun_ = 0;
+    dispatch();
+    const TimePoint before = env_.clock->now();
+    co_await yield();
+    const Duration turn = env_.clock->now() - before;
+    if (turn > kLongTurn) {
+      allowance_ = std::max(1, static_cast<int>(begun_ * (kLongTurn / 2) / turn));
+    } else {
+      allowance_ = allowance_ >= kPlenty ? 0 : allowance_ * 2;
+    }
+    if (allowance_ == 0) dispatch();
+  }
+}
+
+}  // namespace skiff::apiserver

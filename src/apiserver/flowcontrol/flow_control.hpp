@@ -1,0 +1,149 @@
+// API priority and fairness (KEP-1040): FlowSchemas sort requests into priority levels; each level
+// has its share of the server's seats, and those that find none wait in queues where every flow has
+// its turns. So one client that runs wild starves nobody.
+//
+// Two things are shared out. Seats: how many requests may be under way, waiting for the disk or for
+// webhooks. And the loop's time: when its turns grow long because more comes in than it can
+// compute, only so many requests begin in a turn, and the queues decide which.
+//
+// As long as neither is short nobody waits, and a request costs a look at the FlowSchemas. Levels
+// lend what they do not use (lendablePercent, borrowingLimitPercent), from one request to the next.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "flowcontrol/fair_queues.hpp"
+#include "flowcontrol/flow_schema.hpp"
+#include "store_mirror.hpp"
+
+namespace skiff::apiserver {
+
+struct PriorityLevel {
+  std::string name;
+  std::string uid;
+  bool exempt = false;
+  bool queues = false;  // else: what finds no seat is refused
+  int shares = 0;
+  int lendable_percent = 0;
+  int borrowing_percent = -1;  // of its own seats; -1: no limit
+  // In seats; of all servers' levels together as many as the server has.
+  int nominal = 0;
+  int guaranteed = 0;  // never lent
+  int most = 0;        // with what it borrows
+
+  bool there = false;  // one that was deleted lives on until its last request is done
+  int in_use = 0;
+  std::int64_t turns = 0;  // begun while others waited, by shares: the lowest is next
+  std::unique_ptr<FairQueues> waiting;
+
+  static PriorityLevel parse(const api::Value& doc);
+};
+
+// The seats of all levels together. Pure.
+class Seats {
+ public:
+  // Divides `total` by the levels' shares and takes over what is in use.
+  void divide(int total, std::vector<PriorityLevel*> levels);
+  // Whether `level` may have so many more: what the others are guaranteed stays free for them.
+  bool available(const PriorityLevel& level, int seats) const;
+  void take(PriorityLevel& level, int seats);
+  void give_back(PriorityLevel& level, int seats);
+
+ private:
+  int total_ = 0;
+  int spoken_for_ = 0;  // by each level what it uses, or what it is guaranteed if that is more
+};
+
+class FlowControl {
+ public:
+  struct Options {
+    int seats = 600;
+    Duration patience = std::chrono::seconds(15);  // longer nobody waits
+  };
+  FlowControl(Env env, registry::Registry& registry, Options options);
+  ~FlowControl();
+
+  // Where a request belongs; kept together with the request.
+  struct Schema {
+    FlowSchema rules;
+    std::shared_ptr<PriorityLevel> level;
+    metrics::Counter* dispatched = nullptr;
+    metrics::Gauge* executing = nullptr;
+    metrics::Gauge* queued = nullptr;
+  };
+  using SchemaPtr = std::shared_ptr<const Schema>;
+  SchemaPtr classify(const registry::User& user, const RequestInfo& info);
+
+  // Given back when it dies.
+  class Seat {
+   public:
+    Seat() = default;
+    Seat(FlowControl* owner, SchemaPtr schema, int seats)
+        : owner_(owner), schema_(std::move(schema)), seats_(seats) {}
+    Seat(Seat&& other) noexcept
+        : owner_(std::exchange(other.owner_, nullptr)),
+          schema_(std::move(other.schema_)),
+          seats_(other.seats_) {}
+    Seat& operator=(Seat&& other) noexcept {
+      std::swap(owner_, other.owner_);
+      std::swap(schema_, other.schema_);
+      std::swap(seats_, other.seats_);
+      return *this;
+    }
+    ~Seat() {
+      if (owner_) owner_->leave(*schema_, seats_);
+    }
+    explicit operator bool() const noexcept { return owner_ != nullptr; }
+
+   private:
+    FlowControl* owner_ = nullptr;
+    SchemaPtr schema_;
+    int seats_ = 0;
+  };
+  // At once, or nothing: somebody waits already, or there is no seat.
+  Seat try_enter(const SchemaPtr& schema, int seats);
+  // After waiting for a turn; too_many_requests when there is no room to wait, or it took too long.
+  Task<Result<Seat>> enter(SchemaPtr schema, std::uint64_t flow, int seats);
+
+  // How many seats a list of `resource` takes: by what the last one weighed.
+  int seats_of_list(const Schema& schema, const std::string& resource) const;
+  void note_list(const std::string& resource, std::size_t bytes);
+
+  // Watches how long the loop's turns are. Until cancelled; waits while little is asked.
+  Task<void> pace();
+
+ private:
+  struct Ticket;
+  class Waits;
+  void refresh();
+  void apply(const store::Item& item, bool erased);
+  void rebuild();
+  SchemaPtr connect(FlowSchema rules) const;
+  void leave(const Schema& schema, int seats);
+  void dispatch();
+  void admit(PriorityLevel& level);
+  PriorityLevel* next_level();
+  void begin(const Schema& schema, int seats);
+  Error refuse(const Schema& schema, std::string_view reason);
+
+  Env env_;
+  Options options_;
+  Followed changes_;
+  std::map<std::string, api::Value> documents_;  // by store key
+  bool stale_ = true;
+  std::map<std::string, std::shared_ptr<PriorityLevel>, std::less<>> levels_;
+  std::vector<SchemaPtr> schemas_;  // in the order in which they are tried
+  Seats seats_;
+  std::map<std::string, std::size_t, std::less<>> weights_;  // bytes of the last list, by resource
+
+  std::size_t waiting_ = 0;
+  std::int64_t turns_ = 0;  // of the level that was last served
+  int begun_ = 0;           // requests since the loop was last looked at
+  int allowance_ = 0;       // how many may begin in its turn; 0: no limit
+  Signal many_;             // have begun: time to look
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,39 @@
+// Which groups, versions and resources there are: the legacy documents and the aggregated one
+// (KEP-3352). Made from the catalog and from what other API servers serve, anew whenever either has
+// changed.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+
+#include "aggregator/remote_discovery.hpp"
+#include "skiff/http/message.hpp"
+#include "skiff/registry/catalog.hpp"
+
+namespace skiff::apiserver {
+
+class Discovery {
+ public:
+  Discovery(registry::Catalog& catalog, Aggregator& aggregator, RemoteDiscovery& remote)
+      : catalog_(catalog), aggregator_(aggregator), remote_(remote) {}
+
+  // /api, /apis, /apis/GROUP, /api/v1, /apis/GROUP/VERSION; empty for other paths.
+  std::optional<http::Response> answer(const http::Request& request);
+
+ private:
+  struct Document {
+    http::Buffer json;
+    std::string etag;
+  };
+  void refresh();
+
+  registry::Catalog& catalog_;
+  Aggregator& aggregator_;
+  RemoteDiscovery& remote_;
+  std::uint64_t generation_ = 0;  // of all that the documents were made from
+  std::map<std::string, Document, std::less<>> documents_;   // by path
+  std::map<std::string, Document, std::less<>> aggregated_;  // "/api v2", "/apis v2", ...
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,84 @@
+#include "handlers/kubelet_client.hpp"
+
+#include "request_handler.hpp"
+#include "skiff/api/simulated_node.hpp"
+
+namespace skiff::apiserver {
+
+using api::Value;
+
+bool is_connected(std::string_view subresource) {
+  return subresource == "exec" || subresource == "attach" || subresource == "portforward" ||
+         subresource == "proxy";
+}
+
+Result<std::string> choose_container(const Value& pod, std::string_view asked) {
+  const std::string& name = pod["metadata"]["name"].as_string();
+  const Value& spec = pod["spec"];
+  const auto containers = spec["containers"].items();
+  if (asked.empty() && containers.size() == 1) return containers.front()["name"].as_string();
+  std::string names;
+  for (const std::string_view list : {"initContainers", "containers", "ephemeralContainers"}) {
+    for (const Value& c : spec[list].items()) {
+      const std::string& container = c["name"].as_string();
+      if (!asked.empty() && container == asked) return container;
+      names += (names.empty() ? "" : " ") + container;
+    }
+  }
+  if (asked.empty()) {
+    return Error{Code::bad_request, "a container name must be specified for pod " + name +
+                                        ", choose one of: [" + names + "]"};
+  }
+  return Error{Code::bad_request,
+               "container " + std::string(asked) + " is not valid for pod " + name};
+}
+
+Result<std::string> node_address(const Value& node) {
+  for (const std::string_view type : {"InternalIP", "ExternalIP", "Hostname"}) {
+    for (const Value& a : node["status"]["addresses"].items()) {
+      const std::string& address = a["address"].as_string();
+      if (a["type"].as_string() != type || address.empty()) continue;
+      return address.find(':') == std::string::npos ? address : "[" + address + "]";
+    }
+  }
+  return Error{Code::unavailable,
+               "node " + node["metadata"]["name"].as_string() + " has no address yet"};
+}
+
+std::int64_t kubelet_port(const Value& node) {
+  constexpr std::int64_t kUsual = 10250;
+  return node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_int(kUsual);
+}
+
+Result<std::string> Service::kubelet_url(const std::string& node_name) const {
+  if (!options_.nodes) return Error{Code::unavailable, "this server cannot reach the nodes"};
+  SKIFF_TRY(const registry::ItemPtr item,
+            registry_.get({api::find_resource("", "v1", "nodes"), "", node_name, ""}));
+  const registry::ObjectPtr node = registry::object_of(item);
+  if (api::is_simulated(node->root())) {
+    return Error{Code::bad_request, "node " + node_name +
+                                        " is simulated: its pods have no processes, and so no "
+                                        "logs, ports or shells"};
+  }
+  const std::string port = std::to_string(kubelet_port(node->root()));
+  if (node_name == options_.own_node && !options_.own_node_address.empty()) {
+    const std::string& own = options_.own_node_address;
+    const std::string host = own.find(':') == std::string::npos ? own : "[" + own + "]";
+    return "https://" + host + ":" + port;
+  }
+  const std::string way = options_.way ? options_.way(node_name, "") : "";
+  if (!way.empty()) return "https://" + way;
+  SKIFF_TRY(const std::string address, node_address(node->root()));
+  return "https://" + address + ":" + port;
+}
+
+Result<std::string> Service::kubelet_url_of(const Value& pod) const {
+  const std::string& node = pod["spec"]["nodeName"].as_string();
+  if (node.empty()) {
+    return Error{Code::bad_request,
+                 "pod " + pod["metadata"]["name"].as_string() + " does not have a host assigned"};
+  }
+  return kubelet_url(node);
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,119 @@
+// pods/log: found here, read by the pod's node, passed through.
+#include "handlers/kubelet_client.hpp"
+#include "proxy/bodies.hpp"
+#include "request_handler.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/http/channels.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+constexpr std::string_view kParameters[] = {"follow",    "previous",   "timestamps",
+                                            "tailLines", "limitBytes", "sinceSeconds",
+                                            "sinceTime", "stream",     "pretty"};
+
+Result<void> check_parameters(const http::Query& q) {
+  api::FieldErrors problems;
+  if (q.has("sinceSeconds") && q.has("sinceTime")) {
+    problems.forbidden("", "at most one of `sinceTime` or `sinceSeconds` may be specified");
+  }
+  for (const auto& [name, least] :
+       {std::pair("tailLines", 0), std::pair("limitBytes", 1), std::pair("sinceSeconds", 1)}) {
+    const std::string* text = q.find(name);
+    if (!text) continue;
+    std::int64_t value = 0;
+    const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
+    if (error != std::errc() || end != text->data() + text->size()) {
+      return Error{Code::bad_request,
+                   "strconv.ParseInt: parsing \"" + *text + "\": invalid syntax (" + name + ")"};
+    }
+    if (value < least) {
+      problems.invalid(
+          name, value,
+          least == 0 ? "must be greater than or equal to 0" : "must be greater than 0");
+    }
+  }
+  if (problems.empty()) return {};
+  return problems.to_error("", "PodLogOptions", "");
+}
+
+// Each piece as it is, or as text in base64; an empty message first says that the server is there.
+constexpr http::MessageForm kForms[] = {
+    {"", false, false}, {"binary.k8s.io", false, false}, {"base64.binary.k8s.io", true, false}};
+
+Task<void> send_messages(http::ResponseStream* log, http::WebSocket* socket, bool base64) {
+  std::string piece;
+  for (;;) {
+    http::Buffers message;
+    message.emplace_back(base64 ? pki::base64_encode(piece) : std::move(piece));
+    const Result<void> sent = co_await socket->write(std::move(message), base64);
+    if (!sent) co_return;
+    auto next = co_await log->read();
+    if (!next || next->empty()) break;
+    piece = std::move(*next);
+  }
+  co_await socket->close();
+}
+
+}  // namespace
+
+Task<Result<void>> Service::log_in_messages(Context* c, http::ResponseStream* log,
+                                            http::Exchange* exchange) {
+  SKIFF_CO_TRY(const http::MessageForm form, http::choose_form(c->request, kForms));
+  auto socket = co_await http::WebSocket::accept(env_, std::move(c->request), exchange,
+                                                 std::string(form.protocol));
+  if (!socket) co_return socket.error();
+  // Nothing is expected of the client but its goodbye.
+  auto listen = [](http::WebSocket* from) -> Task<void> {
+    char ignored[128];
+    while (co_await from->read_some(ignored)) {
+    }
+  };
+  auto listening = listen(socket->get());
+  auto sending = send_messages(log, socket->get(), form.base64);
+  co_await race(std::move(listening), std::move(sending));
+  co_return Result<void>();
+}
+
+Task<Result<void>> Service::pod_log(Context* c, http::Exchange* exchange) {
+  const http::Query& q = c->request.query;
+  SKIFF_CO_TRY(const registry::ItemPtr item,
+               registry_.get({c->resource, c->info.ns, c->info.name, ""}));
+  const registry::ObjectPtr pod = registry::object_of(item);
+  SKIFF_CO_TRY(const std::string container, choose_container(pod->root(), q.get("container")));
+  SKIFF_CO_CHECK(check_parameters(q));
+  SKIFF_CO_TRY(const std::string base, kubelet_url_of(pod->root()));
+  http::Query passed;
+  for (const std::string_view name : kParameters) {
+    if (const std::string* value = q.find(name)) passed.add(std::string(name), *value);
+  }
+  http::ClientRequest request;
+  request.url = base + "/containerLogs/" + c->info.ns + "/" + c->info.name + "/" + container;
+  if (!passed.empty()) request.url += "?" + passed.to_string();
+  request.headers.add("Audit-ID", c->audit_id);
+  auto stream = co_await options_.nodes->stream(std::move(request));
+  if (!stream) {
+    co_return Error{Code::internal, "Get \"" + base + "\": " + stream.error().message};
+  }
+  http::ResponseStream& log = **stream;
+  if (log.status() != 200) {
+    auto text = co_await log.read_all(64 * 1024);
+    std::string message = text ? std::move(*text) : text.error().message;
+    while (!message.empty() && message.back() == '\n') message.pop_back();
+    const Code code = log.status() == 404   ? Code::not_found
+                      : log.status() == 400 ? Code::bad_request
+                                            : Code::internal;
+    co_return Error{code, std::move(message)};
+  }
+  if (http::asks_for_websocket(c->request)) {
+    co_return co_await log_in_messages(c, &log, exchange);
+  }
+  http::Response head = http::Response::make(200, "text/plain", {});
+  head.compressible = false;
+  head.patient = true;
+  finish(*c, head);
+  SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
+  co_return co_await send_rest(&log, exchange);
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,197 @@
+#include "handlers/resource_metrics.hpp"
+
+#include <set>
+
+#include "skiff/api/codec.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Value;
+using registry::ObjectPtr;
+
+// Readings older than this are not "now".
+constexpr Duration kFresh = 5s;
+// Between the first two readings. Shorter ones would tell little.
+constexpr Duration kFirstWindow = 1s;
+// Nobody has asked for so long: an average over all that time would say little about now.
+constexpr Duration kForgotten = 2min;
+constexpr std::size_t kMaxSummary = 16 << 20;
+
+Reading parse_reading(const Value& v, WallTime at) {
+  return {at, v["cpu"]["usageCoreNanoSeconds"].as_int(), v["memory"]["workingSetBytes"].as_int()};
+}
+
+// As Go prints a duration of whole milliseconds: "15.022s", "1m0.5s".
+std::string window_text(Duration window) {
+  const auto millis = std::chrono::duration_cast<std::chrono::milliseconds>(window).count();
+  std::string out = millis >= 60'000 ? std::to_string(millis / 60'000) + "m" : "";
+  out += std::to_string(millis % 60'000 / 1000);
+  if (const auto rest = millis % 1000; rest != 0) {
+    std::string digits = std::to_string(1000 + rest).substr(1);
+    while (digits.back() == '0') digits.pop_back();
+    out += "." + digits;
+  }
+  return out + "s";
+}
+
+Value frame(std::string_view kind, const Value& labels, const std::string& ns,
+            const std::string& name, const Reading& before, const Reading& after) {
+  Value metadata = Value::object({{"name", name}});
+  if (!ns.empty()) metadata.set("namespace", ns);
+  metadata.set("creationTimestamp", format_time(after.at));
+  if (!labels.empty()) metadata.set("labels", labels);
+  Value out = Value::object({{"kind", kind}, {"apiVersion", "metrics.k8s.io/v1beta1"}});
+  out.set("metadata", std::move(metadata));
+  out.set("timestamp", format_time(after.at));
+  out.set("window", window_text(after.at - before.at));
+  return out;
+}
+
+const Reading* find(const std::map<std::string, Reading>& all, const std::string& name) {
+  const auto at = all.find(name);
+  return at == all.end() ? nullptr : &at->second;
+}
+
+// Null unless every container has both readings: half a pod would look idle.
+Value pod_metrics(const api::Object& pod, const std::map<std::string, Reading>& before,
+                  const std::map<std::string, Reading>& after) {
+  Value containers = Value::array();
+  const Reading* first = nullptr;
+  const Reading* last = nullptr;
+  for (const auto& [name, reading] : after) {
+    const Reading* previous = find(before, name);
+    auto usage = previous == nullptr ? std::nullopt : usage_between(*previous, reading);
+    if (!usage) return {};
+    containers.push_back(Value::object({{"name", name}, {"usage", std::move(*usage)}}));
+    first = previous;
+    last = &reading;
+  }
+  if (last == nullptr) return {};
+  Value out = frame("PodMetrics", pod.labels(), pod.ns(), pod.name(), *first, *last);
+  out.set("containers", std::move(containers));
+  return out;
+}
+
+}  // namespace
+
+NodeReading NodeReading::parse(const Value& summary, WallTime at) {
+  NodeReading out;
+  out.node = parse_reading(summary["node"], at);
+  for (const Value& pod : summary["pods"].items()) {
+    const Value& ref = pod["podRef"];
+    auto& containers = out.pods[ref["namespace"].as_string() + "/" + ref["name"].as_string()];
+    for (const Value& c : pod["containers"].items()) {
+      containers[c["name"].as_string()] = parse_reading(c, at);
+    }
+  }
+  return out;
+}
+
+std::optional<Value> usage_between(const Reading& before, const Reading& after) {
+  const auto window = std::chrono::duration_cast<std::chrono::nanoseconds>(after.at - before.at);
+  const std::int64_t used = after.cpu_nanoseconds - before.cpu_nanoseconds;
+  if (window.count() <= 0 || used < 0) return std::nullopt;
+  const double cores = static_cast<double>(used) / static_cast<double>(window.count());
+  const auto nanocores = static_cast<std::int64_t>(cores * 1e9);
+  constexpr std::int64_t kKibi = 1024;
+  return Value::object({{"cpu", std::to_string(nanocores) + (nanocores == 0 ? "" : "n")},
+                        {"memory", std::to_string(after.memory_bytes / kKibi) + "Ki"}});
+}
+
+bool Usage::is_fresh(const Node& node) const {
+  return node.latest && env_.clock->wall() - node.latest->node.at < kFresh;
+}
+
+Task<void> Usage::read(std::string name) {
+  const auto url = kubelet_url_(name);
+  if (!url) co_return;  // it is gone, or has just come and has no address yet
+  http::ClientRequest request;
+  request.url = *url + "/stats/summary?only_cpu_and_memory=true";
+  request.timeout = 5s;
+  request.max_body = kMaxSummary;
+  const auto answer = co_await nodes_->request(std::move(request));
+  if (!answer || answer->status != 200) {
+    const std::string why = answer ? std::to_string(answer->status) : answer.error().message;
+    log::debug("apiserver", "a node's usage is not known", {{"node", name}, {"why", why}});
+    co_return;
+  }
+  const auto summary = api::parse_json(answer->body);
+  if (!summary) co_return;
+  Node& node = by_name_[name];
+  node.before = std::exchange(node.latest, NodeReading::parse(*summary, env_.clock->wall()));
+}
+
+Task<void> Usage::refresh(std::vector<std::string> names) {
+  if (nodes_ == nullptr) co_return;
+  const WallTime now = env_.clock->wall();
+  std::erase_if(by_name_, [&](const auto& entry) {
+    return !entry.second.latest || now - entry.second.latest->node.at > kForgotten;
+  });
+  std::erase_if(names,
+                [&](const std::string& n) { return is_fresh(by_name_[n]) && by_name_[n].before; });
+  for (int round = 0; round < 2 && !names.empty(); ++round) {
+    if (round > 0) co_await env_.clock->sleep_for(kFirstWindow);
+    TaskGroup asking(env_.executor);
+    for (const std::string& name : names) asking.spawn("usage of a node", read(name));
+    co_await asking.join();
+    std::erase_if(names, [&](const std::string& n) {
+      return !by_name_[n].latest || by_name_[n].before.has_value();
+    });
+  }
+}
+
+Task<std::vector<Value>> Usage::of_nodes(std::string name) {
+  std::map<std::string, ObjectPtr> wanted;
+  const auto listing = registry_.list({api::find_resource("", "v1", "nodes"), "", "", ""}, {});
+  std::vector<std::string> names;
+  for (const auto& item : listing ? listing->items : std::vector<registry::ItemPtr>()) {
+    const ObjectPtr node = registry::object_of(item);
+    if (!name.empty() && node->name() != name) continue;
+    names.push_back(node->name());
+    wanted[node->name()] = node;
+  }
+  co_await refresh(std::move(names));
+  std::vector<Value> out;
+  for (const auto& [node_name, node] : wanted) {
+    const Node& known = by_name_[node_name];
+    if (!known.before || !known.latest) continue;
+    const Reading& before = known.before->node;
+    const Reading& after = known.latest->node;
+    auto usage = usage_between(before, after);
+    if (!usage) continue;
+    out.push_back(frame("NodeMetrics", node->labels(), "", node_name, before, after));
+    out.back().set("usage", std::move(*usage));
+  }
+  co_return out;
+}
+
+Task<std::vector<Value>> Usage::of_pods(std::string ns, std::string name) {
+  const auto listing = registry_.list({api::find_resource("", "v1", "pods"), ns, "", ""}, {});
+  std::vector<ObjectPtr> pods;
+  std::set<std::string> names;
+  for (const auto& item : listing ? listing->items : std::vector<registry::ItemPtr>()) {
+    ObjectPtr pod = registry::object_of(item);
+    const std::string& node = (*pod)["spec"]["nodeName"].as_string();
+    if (node.empty() || (!name.empty() && pod->name() != name)) continue;
+    if ((*pod)["status"]["phase"].as_string() != "Running") continue;
+    names.insert(node);
+    pods.push_back(std::move(pod));
+  }
+  std::vector<std::string> nodes(names.begin(), names.end());
+  co_await refresh(std::move(nodes));
+  std::vector<Value> out;
+  for (const ObjectPtr& pod : pods) {
+    const Node& node = by_name_[(*pod)["spec"]["nodeName"].as_string()];
+    if (!node.before || !node.latest) continue;
+    const std::string key = pod->key().to_string();
+    const auto before = node.before->pods.find(key);
+    const auto after = node.latest->pods.find(key);
+    if (before == node.before->pods.end() || after == node.latest->pods.end()) continue;
+    Value metrics = pod_metrics(*pod, before->second, after->second);
+    if (!metrics.is_null()) out.push_back(std::move(metrics));
+  }
+  co_return out;
+}
+
+}  // namespace skiff::apiserver

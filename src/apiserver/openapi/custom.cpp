@@ -1,0 +1,128 @@
+// OpenAPI definitions of custom kinds: the schema as its definition gives it, with what every
+// object has.
+#include "openapi/schema.hpp"
+#include "skiff/api/crd.hpp"
+
+namespace skiff::apiserver::openapi {
+namespace {
+
+using api::Value;
+
+constexpr std::string_view kObjectMeta = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
+constexpr std::string_view kListMeta = "io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta";
+constexpr std::string_view kKeeps = "x-kubernetes-preserve-unknown-fields";
+constexpr std::string_view kEmbedded = "x-kubernetes-embedded-resource";
+
+Value text_property(std::string_view description) {
+  return Value::object({{"type", "string"}, {"description", description}});
+}
+
+Value described_reference(Dialect dialect, std::string_view type, std::string_view description) {
+  Value out = reference(dialect, type);
+  if (dialect == Dialect::v3) out = Value::object({{"allOf", Value::array({std::move(out)})}});
+  out.set("description", description);
+  return out;
+}
+
+void add_header(Dialect dialect, Value& properties, std::string_view metadata) {
+  properties.set(
+      "apiVersion",
+      text_property(
+          "APIVersion defines which schema this object follows: a group and its version."));
+  properties.set("kind", text_property("Kind says what sort of object this is, in CamelCase."));
+  properties.set("metadata",
+                 described_reference(dialect, metadata,
+                                     "Standard object's metadata: name, labels and the like."));
+}
+
+void for_each_child(Value& schema, const std::function<void(Value&)>& f) {
+  if (Value* properties = schema.find("properties")) {
+    for (api::Member& m : properties->mutable_members()) f(m.value);
+  }
+  for (const std::string_view part : {"items", "additionalProperties"}) {
+    if (Value* child = schema.find(part); child && child->is_object()) f(*child);
+  }
+}
+
+// What OpenAPI v2 cannot say is left out, and where kubectl would refuse what is allowed, all is.
+void reduce_to_v2(Value& schema) {
+  for (const std::string_view name : {"allOf", "anyOf", "oneOf", "not"}) schema.erase(name);
+  const bool nullable = schema["nullable"].as_bool();
+  const bool keeps = schema[kKeeps].as_bool();
+  if (nullable || keeps) {
+    for (const std::string_view name : {"items", "properties"}) schema.erase(name);
+    if (nullable || schema["type"].as_string() == "object") schema.erase("type");
+    schema.erase("nullable");
+  }
+  if (schema["type"].as_string() == "array" && !schema.has("items")) schema.erase("type");
+  if (Value* required = schema.find("required")) {
+    std::erase_if(required->mutable_items(), [&](const Value& name) {
+      return schema["properties"][name.as_string()]["nullable"].as_bool();
+    });
+    if (required->empty()) schema.erase("required");
+  }
+  for_each_child(schema, reduce_to_v2);
+}
+
+void add_embedded_headers(Dialect dialect, Value& schema) {
+  for_each_child(schema, [&](Value& child) { add_embedded_headers(dialect, child); });
+  if (!schema[kEmbedded].as_bool() || (dialect == Dialect::v2 && schema[kKeeps].as_bool())) return;
+  add_header(dialect, schema.member("properties"), kObjectMeta);
+  Value& required = schema.member("required");
+  for (const std::string_view name : {"kind", "apiVersion"}) {
+    const auto have = required.items();
+    if (std::find(have.begin(), have.end(), Value(name)) == have.end()) required.push_back(name);
+  }
+}
+
+Value kind_mark(const api::Resource& r, std::string_view kind) {
+  return Value::array(
+      {Value::object({{"group", r.group}, {"kind", kind}, {"version", r.version}})});
+}
+
+Value object_schema(Dialect dialect, const api::Resource& r) {
+  Value out = api::described_schema(r);
+  if (dialect == Dialect::v2 && out[kKeeps].as_bool()) {
+    out = Value::object({{"type", "object"}});  // anything said here would forbid the rest
+  } else {
+    if (dialect == Dialect::v2) reduce_to_v2(out);
+    add_embedded_headers(dialect, out);
+    add_header(dialect, out.member("properties"), kObjectMeta);
+  }
+  out.set("x-kubernetes-group-version-kind", kind_mark(r, r.kind));
+  Value selectable = Value::array();
+  for (const auto& s : r.custom->selectable) {
+    selectable.push_back(Value::object({{"fieldPath", s.label}}));
+  }
+  if (!selectable.empty()) {
+    out.set("x-kubernetes-selectable-fields", std::move(selectable));
+  }
+  return out;
+}
+
+Value list_schema(Dialect dialect, const api::Resource& r) {
+  Value items = Value::object({{"type", "array"}, {"items", reference(dialect, r.type->name)}});
+  items.set("description", "List of " + std::string(r.plural) + ".");
+  Value properties = Value::object();
+  add_header(dialect, properties, kListMeta);
+  properties.set("items", std::move(items));
+  Value out = Value::object({{"type", "object"}, {"required", Value::array({"items"})}});
+  out.set("description", std::string(r.custom->list_kind) + " is a list of " + std::string(r.kind));
+  out.set("properties", std::move(properties));
+  out.set("x-kubernetes-group-version-kind", kind_mark(r, r.custom->list_kind));
+  return out;
+}
+
+}  // namespace
+
+void add_custom_definitions(Dialect dialect, std::span<const api::ResourcePtr> resources,
+                            Value& definitions) {
+  for (const api::ResourcePtr& r : resources) {
+    if (!r->custom) continue;
+    definitions.set(r->type->name, object_schema(dialect, *r));
+    definitions.set(api::definition_name(r->group, r->version, r->custom->list_kind),
+                    list_schema(dialect, *r));
+  }
+}
+
+}  // namespace skiff::apiserver::openapi

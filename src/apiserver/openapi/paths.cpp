@@ -1,0 +1,336 @@
+// The operations of every resource. Clients look here for kinds (`kubectl explain`) and for the
+// query parameters a server understands (`kubectl --dry-run=server`).
+#include "openapi/schema.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/registry/deletion.hpp"
+
+namespace skiff::apiserver::openapi {
+namespace {
+
+using api::Value;
+
+struct Operation {
+  std::string_view method;
+  std::string_view action;  // x-kubernetes-action
+  api::Verb verb;
+};
+
+constexpr Operation kCollection[] = {{"get", "list", api::kList},
+                                     {"post", "post", api::kCreate},
+                                     {"delete", "deletecollection", api::kDeleteCollection}};
+constexpr Operation kItem[] = {{"get", "get", api::kGet},
+                               {"put", "put", api::kUpdate},
+                               {"patch", "patch", api::kPatch},
+                               {"delete", "delete", api::kDelete}};
+constexpr Operation kSub[] = {{"get", "get", api::kGet},
+                              {"post", "post", api::kCreate},
+                              {"put", "put", api::kUpdate},
+                              {"patch", "patch", api::kPatch}};
+
+// Subresources that join the client to a pod, a node or a service.
+constexpr Operation kConnect[] = {{"get", "connect", api::kGet},
+                                  {"post", "connect", api::kCreate},
+                                  {"put", "connect", api::kUpdate},
+                                  {"patch", "connect", api::kPatch},
+                                  {"delete", "connect", api::kDelete}};
+
+struct Parameter {
+  std::string_view name;
+  std::string_view type;
+  std::string_view description;
+};
+
+constexpr Parameter kListParameters[] = {
+    {"allowWatchBookmarks", "boolean", "Ask for bookmark events in a watch."},
+    {"continue", "string", "The token of the page before."},
+    {"fieldSelector", "string",
+     "Restricts the list of returned objects to those whose fields match."},
+    {"labelSelector", "string",
+     "Restricts the list of returned objects to those whose labels match."},
+    {"limit", "integer", "At most so many objects."},
+    {"resourceVersion", "string", "Which state to read."},
+    {"resourceVersionMatch", "string", "How resourceVersion is meant."},
+    {"sendInitialEvents", "boolean", "Begin a watch with the present state."},
+    {"timeoutSeconds", "integer", "End the request after so many seconds."},
+    {"watch", "boolean", "Watch for changes to the described resources instead of listing them."}};
+constexpr Parameter kWriteParameters[] = {
+    {"dryRun", "string", "All: compute the answer but store nothing."},
+    {"fieldManager", "string", "Who makes the change."},
+    {"fieldValidation", "string", "What to do about unknown fields: Ignore, Warn or Strict."}};
+constexpr Parameter kDeleteParameters[] = {
+    {"dryRun", "string", "All: compute the answer but store nothing."},
+    {"gracePeriodSeconds", "integer", "How long the object has to end."},
+    {"orphanDependents", "boolean", "Superseded by propagationPolicy."},
+    {"propagationPolicy", "string", "What happens to dependents."}};
+
+constexpr Parameter kPretty[] = {{"pretty", "string", "true: indent the answer for people."}};
+constexpr Parameter kLogParameters[] = {
+    {"container", "string", "Whose log; may be left out when there is only one container."},
+    {"follow", "boolean", "Go on as the log grows."},
+    {"insecureSkipTLSVerifyBackend", "boolean", "Do not check the node's certificate."},
+    {"limitBytes", "integer", "End after so many bytes."},
+    {"previous", "boolean", "The log of the container before the last restart."},
+    {"sinceSeconds", "integer", "Only what was written in the last so many seconds."},
+    {"stream", "string", "All, Stdout or Stderr."},
+    {"tailLines", "integer", "Only so many lines from the end."},
+    {"timestamps", "boolean", "Begin each line with its time."}};
+constexpr Parameter kExecParameters[] = {
+    {"command", "string", "The program and its arguments, each a parameter of its own."},
+    {"container", "string", "Where; may be left out when there is only one container."},
+    {"stderr", "boolean", "Join its standard error."},
+    {"stdin", "boolean", "Join its standard input."},
+    {"stdout", "boolean", "Join its standard output."},
+    {"tty", "boolean", "Give it a terminal."}};
+constexpr Parameter kPortParameters[] = {{"ports", "integer", "Which ports are forwarded."}};
+constexpr Parameter kProxyParameters[] = {{"path", "string", "What to ask for there."}};
+
+// What a path understands, whatever the method.
+std::span<const Parameter> path_parameters(std::string_view sub) {
+  if (sub == "log") return kLogParameters;
+  if (sub == "exec") return kExecParameters;
+  if (sub == "attach") return std::span<const Parameter>(kExecParameters).subspan(1);
+  if (sub == "portforward") return kPortParameters;
+  if (sub == "proxy") return kProxyParameters;
+  return kPretty;
+}
+
+Value parameter(Dialect dialect, std::string_view name, std::string_view in, std::string_view type,
+                std::string_view description) {
+  Value out = Value::object({{"name", name}, {"in", in}});
+  if (!description.empty()) out.set("description", description);
+  if (in == "path") out.set("required", true);
+  if (dialect == Dialect::v2) {
+    out.set("type", type);
+    out.set("uniqueItems", true);
+  } else {
+    out.set("schema", Value::object({{"type", type}, {"uniqueItems", true}}));
+  }
+  return out;
+}
+
+Value query_parameters(Dialect dialect, const Operation& op) {
+  Value out = Value::array();
+  const auto add = [&](std::span<const Parameter> list) {
+    for (const Parameter& p : list) {
+      out.push_back(parameter(dialect, p.name, "query", p.type, p.description));
+    }
+  };
+  if (op.action == "list" || op.action == "deletecollection") add(kListParameters);
+  if (op.action == "post" || op.action == "put" || op.action == "patch") add(kWriteParameters);
+  if (op.action == "patch") {
+    out.push_back(parameter(dialect, "force", "query", "boolean", "Take over conflicting fields."));
+  }
+  if (op.action == "delete" || op.action == "deletecollection") add(kDeleteParameters);
+  return out;
+}
+
+Value media(Dialect dialect, std::string_view type) {
+  return Value::object({{"schema", reference(dialect, type)}});
+}
+
+// `schema`: of what is answered.
+void add_responses(Dialect dialect, Value& operation, std::string_view action,
+                   const Value& schema) {
+  const bool makes = action == "post";
+  const auto answer = [&](std::string_view description) {
+    Value out = Value::object({{"description", description}});
+    if (dialect == Dialect::v2) {
+      out.set("schema", schema);
+      return out;
+    }
+    Value content = Value::object();
+    const Value form = Value::object({{"schema", schema}});
+    if (action == "connect") {
+      content.set("*/*", form);
+    } else {
+      for (const std::string_view t : {"application/json", "application/yaml"}) {
+        content.set(t, form);
+      }
+    }
+    out.set("content", std::move(content));
+    return out;
+  };
+  Value responses = Value::object({{"200", answer("OK")}});
+  if (makes || action == "put" || action == "patch") responses.set("201", answer("Created"));
+  if (makes || action == "delete") responses.set("202", answer("Accepted"));
+  responses.set("401", Value::object({{"description", "Unauthorized"}}));
+  operation.set("responses", std::move(responses));
+}
+
+// What an operation answers with; `type` is what its path speaks.
+Value answer_schema(Dialect dialect, const api::Resource& r, const Operation& op,
+                    const api::Subresource* sub, const api::Type* type) {
+  constexpr std::string_view kStatus = "io.k8s.apimachinery.pkg.apis.meta.v1.Status";
+  if (op.action == "connect" || (sub && sub->name == "log") || !type) {
+    return Value::object({{"type", "string"}});
+  }
+  if (op.action == "list") {
+    const api::Type* list = api::list_type(r);
+    return reference(dialect, list ? std::string(list->name)
+                                   : api::definition_name(r.group, r.version, r.custom->list_kind));
+  }
+  const bool gone = op.action == "deletecollection" ||
+                    (op.action == "delete" && !registry::answers_with_object(r));
+  return reference(dialect, gone ? kStatus : type->name);
+}
+
+// What a patch may be. kubectl looks here before it applies a change: a custom kind has no
+// strategic merge patch.
+std::vector<std::string_view> patch_types(const api::Resource& r) {
+  std::vector<std::string_view> out{"application/json-patch+json", "application/merge-patch+json",
+                                    "application/apply-patch+yaml"};
+  if (!r.custom) out.push_back("application/strategic-merge-patch+json");
+  return out;
+}
+
+void add_body(Dialect dialect, Value& operation, const Operation& op, const api::Resource& r,
+              const api::Type* type) {
+  if (op.method == "get" || op.action == "connect" || !type) return;
+  static const api::Type* delete_options =
+      api::find_type("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions");
+  if (op.method == "delete") type = delete_options;
+  if (!type) return;
+  const bool patch = op.method == "patch";
+  if (dialect == Dialect::v2) {
+    Value body = Value::object({{"name", "body"}, {"in", "body"}});
+    body.set("schema",
+             patch ? Value::object({{"type", "object"}}) : reference(dialect, type->name));
+    if (op.method != "delete") body.set("required", true);
+    if (patch) {
+      Value& consumes = operation.set("consumes", Value::array());
+      for (const std::string_view t : patch_types(r)) consumes.push_back(t);
+    }
+    operation.member("parameters").push_back(std::move(body));
+    return;
+  }
+  Value content = Value::object();
+  if (patch) {
+    for (const std::string_view t : patch_types(r)) {
+      content.set(t, Value::object({{"schema", Value::object({{"type", "object"}})}}));
+    }
+  } else {
+    content.set("application/json", media(dialect, type->name));
+  }
+  operation.set("requestBody", Value::object({{"content", std::move(content)}}));
+}
+
+std::string capitalized(std::string_view text) {
+  std::string out;
+  bool up = true;
+  for (const char c : text) {
+    if (c == '.' || c == '-' || c == '/') {
+      up = true;
+      continue;
+    }
+    out += up && c >= 'a' && c <= 'z' ? static_cast<char>(c - 'a' + 'A') : c;
+    up = false;
+  }
+  return out;
+}
+
+// "rbac.authorization.k8s.io" is known as rbacAuthorization.
+std::string group_word(std::string_view group) {
+  if (group.empty()) return "core";
+  const auto suffix = group.find(".k8s.io");
+  return std::string(group.substr(0, suffix));
+}
+
+std::string operation_id(const api::Resource& r, const Operation& op, std::string_view sub,
+                         bool all_namespaces) {
+  std::string_view verb = op.action;
+  if (verb == "get") verb = "read";
+  if (verb == "put") verb = "replace";
+  if (verb == "post") verb = "create";
+  std::string out = verb == "deletecollection" ? "delete" : std::string(verb);
+  out += capitalized(group_word(r.group)) + capitalized(r.version);
+  if (verb == "connect") out += capitalized(op.method);
+  if (verb == "deletecollection") out += "Collection";
+  if (r.namespaced && !all_namespaces) out += "Namespaced";
+  out += r.kind;
+  if (!sub.empty()) out += capitalized(sub);
+  if (all_namespaces) out += "ForAllNamespaces";
+  return out;
+}
+
+Value operation(Dialect dialect, const api::Resource& r, const Operation& op,
+                const api::Subresource* sub, bool all_namespaces) {
+  const api::Type* type = sub ? sub->type : r.type;
+  Value out = Value::object({{"description", std::string(op.action) + " " + std::string(r.kind)}});
+  out.set("operationId", operation_id(r, op, sub ? sub->name : "", all_namespaces));
+  std::string tag = group_word(r.group) + "_" + std::string(r.version);
+  out.set("tags", Value::array({std::move(tag)}));
+  Value parameters = query_parameters(dialect, op);
+  if (!parameters.empty()) out.set("parameters", std::move(parameters));
+  add_body(dialect, out, op, r, type);
+  add_responses(dialect, out, op.action, answer_schema(dialect, r, op, sub, type));
+  if (dialect == Dialect::v2) {
+    out.set("schemes", Value::array({"https"}));
+    if (!out.has("consumes")) out.set("consumes", Value::array({"*/*"}));
+    out.set("produces", op.action == "connect"
+                            ? Value::array({"*/*"})
+                            : Value::array({"application/json", "application/yaml"}));
+  }
+  out.set("x-kubernetes-action", op.action);
+  const bool own = !sub || sub->version.empty();
+  out.set("x-kubernetes-group-version-kind",
+          Value::object({{"group", own ? r.group : sub->group},
+                         {"kind", sub ? sub->kind : r.kind},
+                         {"version", own ? r.version : sub->version}}));
+  return out;
+}
+
+Value path_item(Dialect dialect, const api::Resource& r, std::span<const Operation> operations,
+                std::uint16_t verbs, const api::Subresource* sub, bool named, bool everywhere) {
+  Value out = Value::object();
+  for (const Operation& op : operations) {
+    if ((verbs & op.verb) == 0 || (everywhere && op.verb != api::kList)) continue;
+    out.set(op.method, operation(dialect, r, op, sub, everywhere));
+  }
+  if (out.empty()) return out;
+  Value parameters = Value::array();
+  if (named) {
+    const std::string whose = "name of the " + std::string(sub ? sub->kind : r.kind);
+    parameters.push_back(parameter(dialect, "name", "path", "string", whose));
+  }
+  if (r.namespaced && !everywhere) {
+    parameters.push_back(
+        parameter(dialect, "namespace", "path", "string", "which namespace it is in"));
+  }
+  for (const Parameter& p : path_parameters(sub ? sub->name : "")) {
+    parameters.push_back(parameter(dialect, p.name, "query", p.type, p.description));
+  }
+  out.set("parameters", std::move(parameters));
+  return out;
+}
+
+}  // namespace
+
+Value paths(Dialect dialect, std::span<const api::ResourcePtr> resources) {
+  std::map<std::string, Value> all;
+  const auto add = [&](std::string path, Value item) {
+    if (!item.empty()) all.emplace(std::move(path), std::move(item));
+  };
+  for (const api::ResourcePtr& resource : resources) {
+    const api::Resource& r = *resource;
+    const std::string root = (r.group.empty() ? "/api/" : "/apis/" + std::string(r.group) + "/") +
+                             std::string(r.version) + "/";
+    const std::string plural(r.plural);
+    const std::string base =
+        r.namespaced ? root + "namespaces/{namespace}/" + plural : root + plural;
+    if (r.namespaced) {
+      add(root + plural, path_item(dialect, r, kCollection, r.verbs, nullptr, false, true));
+    }
+    add(base, path_item(dialect, r, kCollection, r.verbs, nullptr, false, false));
+    add(base + "/{name}", path_item(dialect, r, kItem, r.verbs, nullptr, true, false));
+    for (const api::Subresource& s : r.subresources) {
+      add(base + "/{name}/" + std::string(s.name),
+          s.type ? path_item(dialect, r, kSub, s.verbs, &s, true, false)
+                 : path_item(dialect, r, kConnect, s.verbs, &s, true, false));
+    }
+  }
+  std::vector<api::Member> members;
+  for (auto& [path, item] : all) members.push_back({api::Name(path), std::move(item)});
+  return Value::object(std::move(members));
+}
+
+}  // namespace skiff::apiserver::openapi

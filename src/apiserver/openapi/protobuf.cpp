@@ -1,0 +1,212 @@
+#include "openapi/protobuf.hpp"
+
+#include <span>
+
+#include "serializer/protobuf_writer.hpp"
+
+namespace skiff::apiserver::openapi {
+namespace {
+
+using api::Member;
+using api::Value;
+
+enum class Form : std::uint8_t {
+  text,
+  boolean,
+  integer,
+  number,
+  any,            // any JSON, as text (which is YAML, too)
+  message,        // also a list of them
+  named,          // an object whose members are messages of one sort
+  schema_or_flag  // additionalProperties
+};
+
+struct Message;
+
+// A member of a JSON object and where it goes. Lists are repeated fields.
+struct Row {
+  std::string_view name;
+  std::uint32_t number;
+  Form form = Form::text;
+  const Message* message = nullptr;
+  std::uint32_t inside = 0;  // the value sits in a message of its own, in this field
+  std::uint32_t value = 0;   // of named: the same for each member
+};
+
+struct Message {
+  std::span<const Row> rows;
+  std::uint32_t extensions = 0;  // where members called x-... go
+};
+
+extern const Message kSchema;
+constexpr Row kSchemaRows[] = {
+    {"$ref", 1},
+    {"format", 2},
+    {"title", 3},
+    {"description", 4},
+    {"default", 5, Form::any},
+    {"multipleOf", 6, Form::number},
+    {"maximum", 7, Form::number},
+    {"exclusiveMaximum", 8, Form::boolean},
+    {"minimum", 9, Form::number},
+    {"exclusiveMinimum", 10, Form::boolean},
+    {"maxLength", 11, Form::integer},
+    {"minLength", 12, Form::integer},
+    {"pattern", 13},
+    {"maxItems", 14, Form::integer},
+    {"minItems", 15, Form::integer},
+    {"uniqueItems", 16, Form::boolean},
+    {"maxProperties", 17, Form::integer},
+    {"minProperties", 18, Form::integer},
+    {"required", 19},
+    {"enum", 20, Form::any},
+    {"additionalProperties", 21, Form::schema_or_flag},
+    {"type", 22, Form::text, nullptr, 1},
+    {"items", 23, Form::message, &kSchema, 1},
+    {"allOf", 24, Form::message, &kSchema},
+    {"properties", 25, Form::named, &kSchema, 1},
+    {"readOnly", 27, Form::boolean},
+    {"example", 30, Form::any},
+};
+const Message kSchema{kSchemaRows, 31};
+
+constexpr Row kBodyRows[] = {{"description", 1},
+                             {"name", 2},
+                             {"in", 3},
+                             {"required", 4, Form::boolean},
+                             {"schema", 5, Form::message, &kSchema}};
+constexpr Message kBody{kBodyRows, 6};
+constexpr Row kQueryRows[] = {
+    {"required", 1, Form::boolean},    {"in", 2}, {"description", 3}, {"name", 4}, {"type", 6},
+    {"uniqueItems", 21, Form::boolean}};
+constexpr Message kQuery{kQueryRows, 23};
+constexpr Row kPathRows[] = {
+    {"required", 1, Form::boolean},    {"in", 2}, {"description", 3}, {"name", 4}, {"type", 5},
+    {"uniqueItems", 19, Form::boolean}};
+constexpr Message kPath{kPathRows, 22};
+
+constexpr Row kResponseRows[] = {{"description", 1}, {"schema", 2, Form::message, &kSchema, 1}};
+constexpr Message kResponse{kResponseRows, 5};
+constexpr Row kOperationRows[] = {
+    {"tags", 1},        {"summary", 2},
+    {"description", 3}, {"operationId", 5},
+    {"produces", 6},    {"consumes", 7},
+    {"schemes", 10},    {"responses", 9, Form::named, &kResponse, 1, 1},
+};
+constexpr Message kOperation{kOperationRows, 13};
+constexpr Row kItemRows[] = {
+    {"get", 2, Form::message, &kOperation},     {"put", 3, Form::message, &kOperation},
+    {"post", 4, Form::message, &kOperation},    {"delete", 5, Form::message, &kOperation},
+    {"options", 6, Form::message, &kOperation}, {"head", 7, Form::message, &kOperation},
+    {"patch", 8, Form::message, &kOperation}};
+constexpr Message kItem{kItemRows, 10};
+
+constexpr Row kInfoRows[] = {{"title", 1}, {"version", 2}, {"description", 3}};
+constexpr Message kInfo{kInfoRows, 7};
+constexpr Row kSecurityRows[] = {{"type", 1}, {"name", 2}, {"in", 3}, {"description", 4}};
+constexpr Message kSecurity{kSecurityRows, 5};
+constexpr Row kDocumentRows[] = {{"swagger", 1},
+                                 {"info", 2, Form::message, &kInfo},
+                                 {"paths", 8, Form::named, &kItem, 2},
+                                 {"definitions", 9, Form::named, &kSchema, 1},
+                                 {"securityDefinitions", 13, Form::named, &kSecurity, 1, 2}};
+constexpr Message kDocument{kDocumentRows, 16};
+
+// Recursion follows documents that this server made, or schemas whose depth it has bounded.
+class DocumentWriter {
+ public:
+  void message(const Message& m, const Value& v) {
+    for (const Row& row : m.rows) {
+      if (const Value* value = v.find(row.name)) member(row, *value);
+    }
+    if (&m == &kOperation || &m == &kItem) {
+      for (const Value& p : v["parameters"].items()) parameter(&m == &kItem ? 9 : 8, p);
+    }
+    for (const Member& extra : v.members()) {
+      if (!extra.name.starts_with("x-")) continue;
+      out_.message(m.extensions, [&] {
+        out_.bytes(1, extra.name);
+        any(2, extra.value);
+      });
+    }
+  }
+  std::string take() { return out_.take(); }
+
+ private:
+  void member(const Row& row, const Value& v) {
+    if (row.inside == 0) return values(row, row.number, v);
+    out_.message(row.number, [&] { values(row, row.inside, v); });
+  }
+
+  void values(const Row& row, std::uint32_t number, const Value& v) {
+    if (row.form == Form::named) {
+      for (const Member& m : v.members()) {
+        out_.message(number, [&] {
+          out_.bytes(1, m.name);
+          out_.message(2, [&] {
+            if (row.value == 0) return message(*row.message, m.value);
+            out_.message(row.value, [&] { message(*row.message, m.value); });
+          });
+        });
+      }
+    } else if (v.is_array()) {
+      for (const Value& item : v.items()) value(row, number, item);
+    } else {
+      value(row, number, v);
+    }
+  }
+
+  void value(const Row& row, std::uint32_t number, const Value& v) {
+    switch (row.form) {
+      case Form::text:
+        return out_.bytes(number, v.as_string());
+      case Form::boolean:
+        return out_.integer(number, v.as_bool() ? 1 : 0);
+      case Form::integer:
+        return out_.integer(number, static_cast<std::uint64_t>(v.as_int()));
+      case Form::number:
+        return out_.real(number, v.as_double());
+      case Form::any:
+        return any(number, v);
+      case Form::message:
+        return out_.message(number, [&] { message(*row.message, v); });
+      case Form::schema_or_flag:
+        return out_.message(number, [&] {
+          if (v.is_bool()) return out_.integer(2, v.as_bool() ? 1 : 0);
+          out_.message(1, [&] { message(kSchema, v); });
+        });
+      case Form::named:
+        return;  // done by values()
+    }
+  }
+
+  void any(std::uint32_t number, const Value& v) {
+    out_.message(number, [&] { out_.bytes(2, api::to_json(v)); });
+  }
+
+  // Which message a parameter is depends on where it stands in the request.
+  void parameter(std::uint32_t number, const Value& v) {
+    const std::string& in = v["in"].as_string();
+    out_.message(number, [&] {
+      out_.message(1, [&] {
+        if (in == "body") return out_.message(1, [&] { message(kBody, v); });
+        out_.message(2, [&] {
+          const bool path = in == "path";
+          out_.message(path ? 4 : 3, [&] { message(path ? kPath : kQuery, v); });
+        });
+      });
+    });
+  }
+
+  protobuf::Writer out_;
+};
+
+}  // namespace
+
+std::string to_protobuf(const Value& document) {
+  DocumentWriter writer;
+  writer.message(kDocument, document);
+  return writer.take();
+}
+
+}  // namespace skiff::apiserver::openapi

@@ -1,0 +1,56 @@
+#include "proxy/headers.hpp"
+
+#include "skiff/base/text.hpp"
+#include "skiff/http/websocket.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+bool is_one_of(std::string_view name, std::initializer_list<std::string_view> names) {
+  return std::find(names.begin(), names.end(), name) != names.end();
+}
+
+bool is_hop_by_hop(std::string_view name) {
+  return is_one_of(name, {"connection", "keep-alive", "proxy-authenticate", "proxy-authorization",
+                          "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade",
+                          "content-length"});
+}
+
+}  // namespace
+
+http::Headers passed_on(const http::Request& request) {
+  http::Headers out;
+  for (const http::Headers::Field& f : request.headers) {
+    const std::string name = lower(f.name);
+    const bool ours =
+        is_one_of(name, {"authorization", "x-forwarded-uri", "x-forwarded-for", "expect"}) ||
+        name.starts_with("impersonate-") || name.starts_with("x-remote-");
+    if (!ours && !is_hop_by_hop(name)) out.add(f.name, f.value);
+  }
+  std::string through(request.headers.get("X-Forwarded-For"));
+  if (!through.empty()) through += ", ";
+  out.add("X-Forwarded-For", through + request.connection->peer_address);
+  if (http::asks_for_upgrade(request)) {
+    out.add("Upgrade", std::string(request.headers.get("Upgrade")));
+  }
+  return out;
+}
+
+http::Response passed_back(const http::ResponseStream& answer) {
+  http::Response out;
+  out.status = answer.status();
+  out.compressible = false;
+  out.patient = true;
+  for (const http::Headers::Field& f : answer.headers()) {
+    const std::string name = lower(f.name);
+    // Whom a browser may ask across sites is the API server's to say.
+    const bool ours =
+        is_one_of(name, {"date", "audit-id", "access-control-allow-credentials",
+                         "access-control-allow-headers", "access-control-allow-methods",
+                         "access-control-allow-origin"});
+    if (!ours && !is_hop_by_hop(name)) out.headers.add(f.name, f.value);
+  }
+  return out;
+}
+
+}  // namespace skiff::apiserver

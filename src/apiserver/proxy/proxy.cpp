@@ -1,0 +1,249 @@
+// The proxy subresources: any HTTP request to a pod, a service's pods or a node, through the API.
+#include <boost/asio/ip/address.hpp>
+
+#include "handlers/kubelet_client.hpp"
+#include "proxy/bodies.hpp"
+#include "proxy/headers.hpp"
+#include "request_handler.hpp"
+#include "skiff/apiserver/bodies.hpp"
+#include "skiff/http/websocket.hpp"
+
+namespace skiff::apiserver {
+
+using api::Value;
+
+namespace {
+
+// For the first word of an answer: some wait for events.
+constexpr Duration kPatience = 1h;
+
+// "NAME", "NAME:PORT" or "SCHEME:NAME:PORT".
+struct Whereto {
+  std::string scheme = "http";
+  std::string name;
+  std::string port;
+
+  static Result<Whereto> parse(const std::string& text, std::string_view kind) {
+    std::vector<std::string> parts(1);
+    for (const char c : text) {
+      if (c == ':') {
+        parts.emplace_back();
+      } else {
+        parts.back() += c;
+      }
+    }
+    Whereto out;
+    if (parts.size() == 3 && !parts[0].empty()) out.scheme = parts[0];
+    out.name = parts[parts.size() == 3 ? 1 : 0];
+    if (parts.size() > 1) out.port = parts.back();
+    const bool known = out.scheme == "http" || out.scheme == "https";
+    if (parts.size() > 3 || out.name.empty() || !known) {
+      return Error{Code::bad_request, "invalid " + std::string(kind) + " request \"" + text + "\""};
+    }
+    return out;
+  }
+  std::string url(const std::string& address) const {
+    const bool bare = address.find(':') != std::string::npos && !address.starts_with('[');
+    return scheme + "://" + (bare ? "[" + address + "]" : address) + (port.empty() ? "" : ":") +
+           port;
+  }
+};
+
+// Where a pod on `node` is reached.
+std::string url_of(const Options& options, const Whereto& to, const std::string& address,
+                   const std::string& node) {
+  const std::string port = !to.port.empty() ? to.port : to.scheme == "https" ? "443" : "80";
+  const std::string way = options.way ? options.way(node, address + ":" + port) : "";
+  return way.empty() ? to.url(address) : to.scheme + "://" + way;
+}
+
+// Nobody gets at what only this machine itself should reach.
+Result<void> check_address(const std::string& text) {
+  boost::system::error_code bad;
+  const auto address = asio::ip::make_address(text, bad);
+  const bool local =
+      !bad &&
+      (address.is_loopback() || address.is_unspecified() || address.is_multicast() ||
+       (address.is_v4() && address.to_v4().to_uint() >> 16U == 0xa9fe) ||
+       (address.is_v6() && (address.to_v6().is_link_local() || address.to_v6().is_v4_mapped())));
+  if (bad || local) return Error{Code::bad_request, "address not allowed"};
+  return {};
+}
+
+// How many bytes of the request's target lead up to the end of "/proxy". The target is taken as it
+// was sent: decoding it would change what the backend sees.
+std::size_t prefix_length(std::string_view target, const RequestInfo& info) {
+  int segments = (info.group.empty() ? 2 : 3) + (info.ns.empty() ? 3 : 5);
+  std::size_t at = 0;
+  while (segments > 0 && at < target.size()) {
+    at = std::min(target.find_first_not_of('/', at), target.size());
+    at = std::min(target.find('/', at), target.size());
+    --segments;
+  }
+  return std::min({at, target.find('?'), target.size()});
+}
+
+}  // namespace
+
+Result<std::string> Service::pod_url(const Context& c) const {
+  SKIFF_TRY(Whereto to, Whereto::parse(c.info.name, "pod"));
+  SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, to.name, ""}));
+  const registry::ObjectPtr pod = registry::object_of(item);
+  for (const Value& container : (*pod)["spec"]["containers"].items()) {
+    const auto ports = container["ports"].items();
+    if (!to.port.empty()) break;
+    if (!ports.empty()) to.port = std::to_string(ports.front()["containerPort"].as_int());
+  }
+  const std::string& address = (*pod)["status"]["podIP"].as_string();
+  SKIFF_CHECK(check_address(address));
+  return url_of(options_, to, address, (*pod)["spec"]["nodeName"].as_string());
+}
+
+// Endpoints can be written by anybody: only addresses that pods of the namespace have are gone to.
+bool Service::is_pods_address(const std::string& ns, const Value& address) const {
+  const Value& target = address["targetRef"];
+  if (target["namespace"].as_string() != ns) return false;
+  const auto item =
+      registry_.get({api::find_resource("", "v1", "pods"), ns, target["name"].as_string(), ""});
+  if (!item) return false;
+  const registry::ObjectPtr pod = registry::object_of(*item);
+  for (const Value& ip : (*pod)["status"]["podIPs"].items()) {
+    if (ip["ip"].as_string() == address["ip"].as_string()) return true;
+  }
+  return false;
+}
+
+Result<std::string> Service::service_url(const Context& c) const {
+  SKIFF_TRY(Whereto to, Whereto::parse(c.info.name, "service"));
+  const auto unavailable = [](const std::string& what, const std::string& name) {
+    return Error{Code::unavailable, what + " for service \"" + name + "\""};
+  };
+  std::int64_t number = 0;
+  const char* end = to.port.data() + to.port.size();
+  if (!to.port.empty() && std::from_chars(to.port.data(), end, number).ptr == end) {
+    SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, to.name, ""}));
+    const registry::ObjectPtr service = registry::object_of(item);
+    const auto ports = (*service)["spec"]["ports"].items();
+    const auto port = std::find_if(ports.begin(), ports.end(),
+                                   [&](const Value& p) { return p["port"].as_int() == number; });
+    if (port == ports.end()) return unavailable("no service port " + to.port + " found", to.name);
+    to.port = (*port)["name"].as_string();
+  }
+  SKIFF_TRY(const registry::ItemPtr item,
+            registry_.get({api::find_resource("", "v1", "endpoints"), c.info.ns, to.name, ""}));
+  const registry::ObjectPtr endpoints = registry::object_of(item);
+  for (const Value& subset : (*endpoints)["subsets"].items()) {
+    const auto addresses = subset["addresses"].items();
+    for (const Value& port : subset["ports"].items()) {
+      if (port["name"].as_string() != to.port || addresses.empty()) continue;
+      const std::size_t first = env_.random->below(addresses.size());
+      for (std::size_t i = 0; i < addresses.size(); ++i) {
+        const Value& address = addresses[(first + i) % addresses.size()];
+        if (!is_pods_address(c.info.ns, address)) continue;
+        to.port = std::to_string(port["port"].as_int());
+        return url_of(options_, to, address["ip"].as_string(), address["nodeName"].as_string());
+      }
+    }
+  }
+  return unavailable("no endpoints available", c.info.name);
+}
+
+Result<std::string> Service::node_url(const Context& c, http::Client** client) {
+  SKIFF_TRY(const Whereto to, Whereto::parse(c.info.name, "node"));
+  SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, "", to.name, ""}));
+  const registry::ObjectPtr node = registry::object_of(item);
+  if (to.port.empty() || to.port == std::to_string(kubelet_port(node->root()))) {
+    *client = options_.nodes;
+    return kubelet_url(to.name);
+  }
+  SKIFF_TRY(const std::string address, node_address(node->root()));
+  SKIFF_CHECK(check_address(address));
+  return to.url(address);
+}
+
+// Pods show certificates of their own making, and a connection that is kept may be a dead pod's.
+http::Client& Service::pod_client() {
+  if (!pod_client_) {
+    http::ClientOptions options;
+    options.tls.insecure_skip_verify = true;
+    options.max_kept_per_host = 0;
+    pod_client_ = std::make_unique<http::Client>(env_, std::move(options));
+  }
+  return *pod_client_;
+}
+
+Task<Result<void>> Service::proxy(std::unique_ptr<Context>* context, http::Exchange* exchange) {
+  Context& c = **context;
+  http::Client* client = &pod_client();
+  Result<std::string> base = c.resource->is("", "nodes")      ? node_url(c, &client)
+                             : c.resource->is("", "services") ? service_url(c)
+                                                              : pod_url(c);
+  if (!base) co_return base.error();
+  const std::string_view target = c.request.target;
+  const std::size_t length = prefix_length(target, c.info);
+  std::string rest(target.substr(length));
+  const http::Method method = c.request.method;
+  const bool upgrade = http::asks_for_upgrade(c.request);
+  ProxyPlace place;
+  place.prefix = target.substr(0, length);
+  place.backend = base->substr(base->find("://") + 3);
+  place.host = c.request.headers.get("Host");
+  if (!rest.starts_with('/')) {
+    rest.insert(0, "/");
+    // Relative links only work below a path that ends with a slash.
+    if (!upgrade && (method == http::Method::get || method == http::Method::head)) {
+      http::Response moved = http::Response::text(301, "");
+      moved.headers.add("Location", place.prefix + rest);
+      finish(c, moved);
+      exchange->respond(std::move(moved));
+      co_return Result<void>();
+    }
+  }
+  http::ClientRequest request;
+  request.method = method;
+  request.url = *base + rest;
+  request.headers = passed_on(c.request);
+  request.headers.erase("Accept-Encoding");  // links in compressed pages could not be changed
+  request.headers.set("Audit-ID", c.audit_id);
+  request.headers.add("X-Forwarded-Uri", place.prefix + rest.substr(0, rest.find('?')));
+  const HeadOf head_of = [&](const http::ResponseStream& answer) {
+    http::Response head = passed_back(answer);
+    if (const std::string* moved = head.headers.find("Location")) {
+      head.headers.set("Location", visible_url(*moved, place));
+    }
+    finish(c, head);
+    return head;
+  };
+  const auto* body = dynamic_cast<http::BodyReader*>(exchange);
+  if (body != nullptr && body->body_follows()) {
+    const std::string_view length = c.request.headers.get("Content-Length");
+    if (!length.empty()) request.headers.add("Content-Length", std::string(length));
+    auto passing = pass_upload(env_.executor, client, std::move(request), head_of, place, exchange);
+    co_return co_await std::move(passing);
+  }
+  request.body = std::move(c.request.body);
+  request.timeout = kPatience;
+  auto answer = co_await client->stream(std::move(request));
+  if (!answer) {
+    co_return Error{Code::unavailable, "error trying to reach service: " + answer.error().message};
+  }
+  if ((*answer)->status() == 101) {
+    co_return co_await join_upgrade(context, std::move(*answer), exchange);
+  }
+  http::Response head = head_of(**answer);
+  co_return co_await send_answer(answer->get(), std::move(head), std::move(place), exchange);
+}
+
+Task<Result<void>> Service::pass_answer(std::unique_ptr<http::ResponseStream> answer,
+                                        http::Response head, ProxyPlace place,
+                                        http::Exchange* exchange) {
+  co_return co_await send_answer(answer.get(), std::move(head), std::move(place), exchange);
+}
+
+bool passes_body_on(const http::Request& header) {
+  if (header.path.find("/proxy") == std::string::npos) return false;
+  const RequestInfo info = parse_request(header);
+  return info.subresource == "proxy" && info.group.empty() && !http::asks_for_upgrade(header);
+}
+
+}  // namespace skiff::apiserver

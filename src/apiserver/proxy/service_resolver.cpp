@@ -1,0 +1,42 @@
+#include "proxy/service_resolver.hpp"
+
+#include "skiff/client/endpoints.hpp"
+
+namespace skiff::apiserver {
+
+using api::Value;
+
+constexpr std::int64_t kHttps = 443;
+
+Result<std::string> endpoint_of(registry::Registry& registry, const Value& reference) {
+  const std::string& ns = reference["namespace"].as_string();
+  const std::string& name = reference["name"].as_string();
+  const std::int64_t port = reference["port"].as_int(kHttps);
+  const auto service = registry.get({api::find_resource("", "v1", "services"), ns, name, ""});
+  if (!service) return Error{Code::unavailable, "service \"" + name + "\" not found"};
+  const registry::ObjectPtr object = registry::object_of(*service);
+  const Value& doc = object->root();
+  if (doc["spec"]["type"].as_string() == "ExternalName") {
+    return client::host_and_port(doc["spec"]["externalName"].as_string(), port);
+  }
+  const auto wanted = client::port_name(doc, port);
+  if (!wanted) {
+    return Error{Code::unavailable,
+                 "no service port " + std::to_string(port) + " found for service \"" + name + "\""};
+  }
+  registry::ListOptions of_service;
+  of_service.label_selector = "kubernetes.io/service-name=" + name;
+  const registry::Target slices{api::find_resource("discovery.k8s.io", "v1", "endpointslices"), ns,
+                                "", ""};
+  SKIFF_TRY(const registry::Listing found, registry.list(slices, of_service));
+  std::vector<std::string> ready;
+  for (const registry::ItemPtr& item : found.items) {
+    client::append_ready(registry::object_of(item)->root(), *wanted, ready);
+  }
+  if (ready.empty()) {
+    return Error{Code::unavailable, "no endpoints available for service \"" + name + "\""};
+  }
+  return ready[registry.env().random->below(ready.size())];
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,203 @@
+// What all handlers share, and the handlers by what they answer.
+#pragma once
+
+#include <map>
+
+#include "admission/admission.hpp"
+#include "aggregator/aggregator.hpp"
+#include "aggregator/remote_discovery.hpp"
+#include "authn/authenticate.hpp"
+#include "authz/rbac.hpp"
+#include "flowcontrol/flow_control.hpp"
+#include "handlers/discovery.hpp"
+#include "handlers/resource_metrics.hpp"
+#include "handlers/watch_pace.hpp"
+#include "openapi/openapi.hpp"
+#include "proxy/links.hpp"
+#include "request_info.hpp"
+#include "serializer/event_cache.hpp"
+#include "serializer/negotiation.hpp"
+#include "serializer/response_encoder.hpp"
+#include "skiff/apiserver/apiserver.hpp"
+#include "status.hpp"
+
+namespace skiff::apiserver {
+
+// One request on its way. Gone as soon as a watch has begun: that may last for days.
+struct Context {
+  http::Request request;
+  RequestInfo info;
+  UserPtr user;        // on whose behalf
+  UserPtr real_user;   // who asks: another one only with Impersonate-User
+  std::string reason;  // why it is allowed, where somebody said so
+  api::ResourcePtr resource;
+  FlowControl::SchemaPtr flow;  // null: it is not classified
+  std::vector<std::string> warnings;
+  std::string audit_id;
+  registry::AuditAnnotations* audit = nullptr;  // null: the request is not noted
+};
+
+class AuditEntry;    // audit.hpp
+class WatchSession;  // watch_stream.cpp
+
+class Service {
+ public:
+  Service(Env env, registry::Registry& registry, ServiceAccountTokens* tokens, Options options);
+  ~Service();
+  Service(const Service&) = delete;
+  Service& operator=(const Service&) = delete;
+
+  Task<void> handle(http::Request request, http::Exchange& exchange);
+  void set_ready(bool ready) noexcept { ready_ = ready; }
+  void start(TaskGroup& group);
+  void set_front_proxy(http::TlsIdentity identity) {
+    aggregator_.set_front_proxy(std::move(identity));
+  }
+
+ private:
+  // service.cpp
+  Task<http::Response> answer(Context* c);
+  Result<void> identify(Context& c);
+  Result<void> authorize(const Context& c);
+  // The request goes on, allowed or not.
+  Task<void> proceed(std::unique_ptr<Context> context, http::Exchange* exchange, TimePoint begin,
+                     Result<void> allowed);
+  // Waits for a seat for the request, if it has to.
+  Task<Result<FlowControl::Seat>> take_seat(Context* c);
+  Task<void> answer_plainly(std::unique_ptr<Context> c, http::Exchange* exchange, TimePoint begin);
+  void measure(int status, const Context& c, Duration took);
+  bool is_streamed(const Context& c) const;
+  void warn_of_deprecation(Context& c) const;
+  Task<void> stream(std::unique_ptr<Context> c, http::Exchange* exchange);
+  Task<void> refuse(std::unique_ptr<Context> c, http::Exchange* exchange, Error why);
+  void finish(Context& c, http::Response& response);
+  Attributes attributes_of(const Context& c) const;
+  Result<UserPtr> impersonate(const Context& c, const UserPtr& real);
+
+  // gate.cpp
+  Task<void> ask_others(std::unique_ptr<Context> context, http::Exchange* exchange,
+                        TimePoint begin);
+  Task<Result<void>> identify_by_others(Context* c);
+  Task<Result<void>> authorize_by_others(const UserPtr* user, Attributes a, std::string* reason);
+  std::unique_ptr<AuditEntry> audit(const Context& c, const Result<void>& allowed) const;
+  Task<void> noted(std::unique_ptr<Context> context, http::Exchange* exchange, TimePoint begin,
+                   Result<void> allowed, std::unique_ptr<AuditEntry> entry);
+
+  // plain_paths.cpp
+  // `documents`: OpenAPI v2 of other API servers.
+  Result<http::Response> plain_path(Context& c, std::vector<api::Value> documents);
+  http::Response version(const Context& c) const;
+  http::Response health(const Context& c, std::string_view kind) const;
+
+  // resources.cpp
+  Task<http::Response> resource_request(Context* c);
+  Task<Result<http::Response>> read(Context* c);
+  Task<Result<http::Response>> write(Context* c);
+  Task<Result<http::Response>> remove(Context* c);
+  Result<http::Response> respond(Context& c, const registry::Written& written) const;
+  Result<Presentation> presentation(const Context& c) const;
+  Result<registry::WriteContext> write_context(Context& c, std::string_view options_kind) const;
+  registry::Target target_of(const Context& c) const;
+  Result<http::Response> component_statuses(Context& c) const;
+
+  // usage_api.cpp
+  Task<Result<http::Response>> usage(Context* c);
+
+  // reviews.cpp
+  bool is_review(const api::Resource& resource) const;
+  Task<Result<http::Response>> review(Context* c);
+  Task<Result<api::Value>> token_review(api::Value doc);
+  Task<Result<api::Value>> access_review(const Context* c, api::Value doc);
+  Result<api::Value> rules_review(const Context& c, api::Value doc);
+
+  // watch_stream.cpp
+  // The head is sent, run_watch() is to follow; null: that was all.
+  Task<Result<std::shared_ptr<WatchSession>>> begin_watch(Context* c, http::Exchange* exchange);
+  static Task<void> run_watch(WatchSession* session);
+  // own_paths.cpp, own_state.cpp
+  Task<void> own_path(Context* c, http::Exchange* exchange);
+  Task<Result<http::Response>> history(Context* c);
+  http::Response store_status() const;
+  Task<Result<http::Response>> snapshots(Context* c);
+  Task<Result<void>> stream_snapshot(Context* c, http::Exchange* exchange);
+  Task<Result<void>> stream_state(Context* c, http::Exchange* exchange);
+  // pod_log.cpp
+  Task<Result<void>> pod_log(Context* c, http::Exchange* exchange);
+  Task<Result<void>> log_in_messages(Context* c, http::ResponseStream* log,
+                                     http::Exchange* exchange);
+
+  // nodes.cpp
+  // https://ADDRESS:PORT of a node's kubelet, and of the one that has this pod.
+  Result<std::string> kubelet_url(const std::string& node_name) const;
+  Result<std::string> kubelet_url_of(const api::Value& pod) const;
+
+  // connect.cpp
+  // Ends `context` when it is no longer needed.
+  Task<Result<void>> connect(std::unique_ptr<Context>* context, http::Exchange* exchange);
+  Task<Result<void>> admit_connection(Context* c);
+  Result<std::string> connect_url(const Context& c) const;
+  Task<Result<void>> pass_refusal(Context* c, http::ResponseStream* answer,
+                                  http::Exchange* exchange);
+  Task<Result<void>> join_upgrade(std::unique_ptr<Context>* context,
+                                  std::unique_ptr<http::ResponseStream> answer,
+                                  http::Exchange* exchange);
+
+  // aggregated.cpp
+  // Who answers the request when this server does not; else null.
+  ApiServicePtr answered_elsewhere(const RequestInfo& info);
+  Task<void> pass_on(std::unique_ptr<Context> context, http::Exchange* exchange,
+                     ApiServicePtr service);
+  Task<Result<void>> delegate(std::unique_ptr<Context>* context, http::Exchange* exchange,
+                              ApiServicePtr service);
+
+  // proxy.cpp
+  Task<Result<void>> proxy(std::unique_ptr<Context>* context, http::Exchange* exchange);
+  Task<Result<void>> pass_answer(std::unique_ptr<http::ResponseStream> answer, http::Response head,
+                                 ProxyPlace place, http::Exchange* exchange);
+  // "http://10.42.0.7:80": where the request for a pod, a service or a node is to go.
+  Result<std::string> pod_url(const Context& c) const;
+  Result<std::string> service_url(const Context& c) const;
+  Result<std::string> node_url(const Context& c, http::Client** client);
+  bool is_pods_address(const std::string& ns, const api::Value& address) const;
+  http::Client& pod_client();
+
+  Env env_;
+  registry::Registry& registry_;
+  ServiceAccountTokens* tokens_;
+  Options options_;
+  Authenticator authenticator_;
+  Authorizer authorizer_;
+  AdmissionChain admission_;
+  FlowControl flow_control_;
+  Aggregator aggregator_;
+  RemoteDiscovery remote_discovery_;
+  Discovery discovery_;
+  OpenApi openapi_;
+  Usage usage_;
+  bool ready_ = false;
+  WatchPace watch_pace_;
+  EventCache protobuf_events_;
+  struct Measured {
+    metrics::Histogram* durations = nullptr;
+    std::map<int, metrics::Counter*> requests;  // by status
+  };
+  std::map<std::string, Measured> measured_;  // by verb
+  metrics::Gauge* watchers_ = nullptr;
+  std::unique_ptr<http::Client> pod_client_;  // made when it is first needed
+};
+
+// Whether anybody may ask for `path`, also without credentials.
+bool is_public_path(std::string_view path);
+// Whether `path` is one of skiff's own.
+bool is_own_path(std::string_view path);
+// What history() asks the authorizer.
+void history_attributes(const http::Query& query, Attributes& out);
+// Who writes, for history: ?fieldManager, or what the User-Agent begins with. Checked as upstream
+// checks it.
+Result<std::string> manager_of(const http::Request& request, std::string_view options_kind);
+
+// Reads the body as JSON or YAML. `kind` is named in the complaint about a body that is neither.
+Result<api::Value> parse_body(const http::Request& request, std::string_view kind,
+                              std::vector<std::string>* duplicates);
+
+}  // namespace skiff::apiserver

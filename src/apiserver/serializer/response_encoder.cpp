@@ -1,0 +1,251 @@
+#include "serializer/response_encoder.hpp"
+
+#include "printers/printers.hpp"
+#include "serializer/protobuf.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/registry/scan.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+namespace scan = registry::scan;
+using api::Value;
+using registry::ItemPtr;
+
+std::string list_metadata(const registry::Listing& listing) {
+  Value metadata = Value::object({{"resourceVersion", std::to_string(listing.revision)}});
+  if (!listing.continue_token.empty()) metadata.set("continue", listing.continue_token);
+  if (listing.remaining) metadata.set("remainingItemCount", *listing.remaining);
+  return api::to_json(metadata);
+}
+
+std::string head(std::string_view kind, std::string_view api_version, std::string_view metadata) {
+  std::string out = R"({"kind":")";
+  out += kind;
+  out += R"(","apiVersion":")";
+  out += api_version;
+  out += R"(","metadata":)";
+  out += metadata;
+  return out;
+}
+
+std::string api_version_of(const api::Resource& resource) {
+  return api::GroupVersion{std::string(resource.group), std::string(resource.version)}.to_string();
+}
+
+std::string list_kind(const api::Resource& resource) {
+  if (resource.custom) return std::string(resource.custom->list_kind);
+  return std::string(resource.kind) + "List";
+}
+
+// How an object in a list begins that need not be repeated: kind and apiVersion, which encode()
+// writes first and the list says already. Custom kinds repeat them, as upstream's do.
+std::string opening_of(const api::Resource& resource) {
+  if (resource.custom) return "{";
+  return R"({"kind":")" + std::string(resource.kind) + R"(","apiVersion":")" +
+         api_version_of(resource) + R"(",)";
+}
+
+void append_partial(std::string& out, const Form& form, std::string_view object) {
+  const std::string_view metadata = scan::find(object, {"metadata"});
+  out += head("PartialObjectMetadata", form.meta_version, metadata.empty() ? "{}" : metadata);
+  out += '}';
+}
+
+void append_columns(std::string& out, const api::Resource& resource) {
+  out += R"("columnDefinitions":[)";
+  bool first = true;
+  for (const api::Column& c : columns_of(resource)) {
+    if (!first) out += ',';
+    first = false;
+    Value column = Value::object({{"name", c.name}, {"type", c.type}, {"format", c.format}});
+    column.set("description", c.description);
+    column.set("priority", c.priority);
+    api::append_json(out, column);
+  }
+  out += "],";
+}
+
+void append_row(std::string& out, const Presentation& p, const ItemPtr& item) {
+  Cells cells = cells_of(*p.resource, registry::object_of(item)->root(), p.now);
+  cells.resize(columns_of(*p.resource).size());
+  out += R"({"cells":[)";
+  for (std::size_t i = 0; i < cells.size(); ++i) {
+    if (i != 0) out += ',';
+    api::append_json(out, cells[i]);
+  }
+  out += ']';
+  if (p.include != IncludeObject::none) {
+    out += R"(,"object":)";
+    if (p.include == IncludeObject::object) {
+      out += item->value;
+    } else {
+      append_partial(out, p.form, item->value);
+    }
+  }
+  out += '}';
+}
+
+std::string table(const Presentation& p, std::string_view metadata,
+                  const std::vector<ItemPtr>& items, bool columns) {
+  std::string out = head("Table", p.form.meta_version, metadata);
+  out += ',';
+  if (columns) append_columns(out, *p.resource);
+  if (!columns) out += R"("columnDefinitions":null,)";
+  out += R"("rows":[)";
+  for (std::size_t i = 0; i < items.size(); ++i) {
+    if (i != 0) out += ',';
+    append_row(out, p, items[i]);
+  }
+  out += "]}";
+  return out;
+}
+
+std::string object_table(const Presentation& p, const ItemPtr& item, bool columns) {
+  const std::string revision = scan::text(scan::find(item->value, {"metadata", "resourceVersion"}));
+  const std::string metadata = api::to_json(Value::object({{"resourceVersion", revision}}));
+  return table(p, metadata, {item}, columns);
+}
+
+http::Buffers whole(std::string text) {
+  http::Buffers out;
+  out.emplace_back(std::move(text));
+  return out;
+}
+
+http::Buffers shared(const ItemPtr& item) {
+  http::Buffers out;
+  out.emplace_back(item, item->value);
+  return out;
+}
+
+// Answers end their line, so that a shell's prompt does not stand behind them.
+http::Buffers line(http::Buffers body) {
+  body.push_back(http::Buffer::literal("\n"));
+  return body;
+}
+
+std::string_view without_kind(std::string_view object, std::string_view opening) {
+  return object.starts_with(opening) ? object.substr(opening.size()) : object.substr(1);
+}
+
+Error wrong_shape() {
+  return {Code::not_acceptable,
+          "only the following media types are accepted: application/json, application/yaml, "
+          "application/json;as=Table;g=meta.k8s.io;v=v1, "
+          "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"};
+}
+
+}  // namespace
+
+std::string_view content_type(const Form& form) noexcept { return form.content_type(); }
+
+http::Buffers encode_as(const Form& form, http::Buffers json) {
+  if (form.encoding == Encoding::json && !form.pretty) return json;
+  const auto parsed = api::parse_json(http::join(json), {.max_bytes = SIZE_MAX});
+  if (!parsed) return json;
+  if (form.encoding == Encoding::yaml) return whole(api::to_yaml(*parsed));
+  if (form.encoding == Encoding::protobuf) {
+    const api::Type* type =
+        protobuf::type_of((*parsed)["apiVersion"].as_string(), (*parsed)["kind"].as_string());
+    return type ? whole(protobuf::write_body(*type, *parsed)) : http::Buffers();
+  }
+  return whole(api::to_json(*parsed, 2) + "\n");
+}
+
+Result<http::Buffers> present(const Presentation& p, const ItemPtr& item) {
+  switch (p.form.shape) {
+    case Shape::object:
+      return encode_as(p.form, line(shared(item)));
+    case Shape::table:
+      if (!p.resource) return wrong_shape();
+      return encode_as(p.form, whole(object_table(p, item, true)));
+    case Shape::partial: {
+      std::string out;
+      append_partial(out, p.form, item->value);
+      return encode_as(p.form, whole(std::move(out)));
+    }
+    case Shape::partial_list:
+      return wrong_shape();
+  }
+  return wrong_shape();
+}
+
+namespace {
+
+// Object by object, so that a long list is never in memory as one document.
+http::Buffers protobuf_list(const Presentation& p, const registry::Listing& listing,
+                            std::string_view metadata) {
+  const bool partial = p.form.shape != Shape::object;
+  const std::string api_version =
+      partial ? std::string(p.form.meta_version) : api_version_of(*p.resource);
+  const std::string kind = partial ? "PartialObjectMetadata" : std::string(p.resource->kind);
+  const api::Type* type = partial ? protobuf::type_of(api_version, kind) : p.resource->type;
+  std::vector<std::string> items;
+  items.reserve(listing.items.size());
+  for (const ItemPtr& item : listing.items) {
+    const auto doc = api::parse_json(item->value, {.max_bytes = SIZE_MAX});
+    if (doc) items.push_back(protobuf::write_message(*type, *doc));
+  }
+  const auto list_meta = api::parse_json(metadata);
+  return whole(protobuf::write_list(api_version, kind + "List", *list_meta, items));
+}
+
+}  // namespace
+
+Result<http::Buffers> present(const Presentation& p, const registry::Listing& listing) {
+  const std::string metadata = list_metadata(listing);
+  if (p.form.encoding == Encoding::protobuf) return protobuf_list(p, listing, metadata);
+  if (p.form.shape == Shape::table) {
+    return encode_as(p.form, whole(table(p, metadata, listing.items, true)));
+  }
+  if (p.form.shape == Shape::partial_list || p.form.shape == Shape::partial) {
+    std::string out = head("PartialObjectMetadataList", p.form.meta_version, metadata);
+    out += R"(,"items":[)";
+    for (std::size_t i = 0; i < listing.items.size(); ++i) {
+      if (i != 0) out += ',';
+      append_partial(out, p.form, listing.items[i]->value);
+    }
+    out += "]}";
+    return encode_as(p.form, whole(std::move(out)));
+  }
+  http::Buffers out;
+  out.reserve(2 * listing.items.size() + 2);
+  out.emplace_back(head(list_kind(*p.resource), api_version_of(*p.resource), metadata) +
+                   R"(,"items":[)");
+  const std::string opening = opening_of(*p.resource);
+  for (std::size_t i = 0; i < listing.items.size(); ++i) {
+    out.push_back(http::Buffer::literal(i == 0 ? "{" : ",{"));
+    out.emplace_back(listing.items[i], without_kind(listing.items[i]->value, opening));
+  }
+  out.push_back(http::Buffer::literal("]}\n"));
+  return encode_as(p.form, std::move(out));
+}
+
+http::Buffers present_event(const Presentation& p, const registry::WatchEvent& event,
+                            bool columns) {
+  const bool bookmark = event.type == registry::WatchEvent::Type::bookmark;
+  if (p.form.shape == Shape::table) {
+    if (!bookmark) return whole(object_table(p, event.item, columns));
+    // A bookmark's object may not be printable: only its version counts.
+    const std::string_view metadata = scan::find(event.item->value, {"metadata"});
+    std::string out = head("Table", p.form.meta_version, metadata);
+    out += R"(,"columnDefinitions":null,"rows":[{"cells":null,"object":)";
+    append_partial(out, p.form, event.item->value);
+    return whole(out + "}]}");
+  }
+  if (p.form.shape == Shape::object) return shared(event.item);
+  std::string out;
+  append_partial(out, p.form, event.item->value);
+  return whole(std::move(out));
+}
+
+Result<IncludeObject> parse_include(std::string_view text) {
+  if (text.empty() || text == "Metadata") return IncludeObject::metadata;
+  if (text == "None") return IncludeObject::none;
+  if (text == "Object") return IncludeObject::object;
+  return Error{Code::bad_request, "unrecognized includeObject value: \"" + std::string(text) +
+                                      "\"; it must be None, Metadata or Object"};
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,233 @@
+#include "agent/identity.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "cluster/join.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::app {
+namespace {
+
+using api::Value;
+
+const client::Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
+constexpr const char* kNodeClient = "kubernetes.io/kube-apiserver-client-kubelet";
+constexpr const char* kNodeServer = "kubernetes.io/kubelet-serving";
+// Every server's certificate says it, whatever address it is reached by.
+constexpr const char* kServerName = "kubernetes";
+constexpr Duration kPatience = 20s;  // then the log says what is waited for
+
+std::string pki_dir(const ServerOptions& options) { return options.data_dir + "/pki"; }
+std::string settings_file(const ServerOptions& options) { return options.data_dir + "/agent.json"; }
+std::string user_name(const ServerOptions& options) { return "system:node:" + options.node_name; }
+
+// What is to be signed, by whom.
+struct Wish {
+  const char* signer;
+  const char* purpose;
+  std::vector<std::string> dns_names;
+  std::vector<std::string> addresses;
+};
+
+Value request_for(const Wish& wish, const std::string& csr_pem) {
+  Value spec =
+      Value::object({{"request", pki::base64_encode(csr_pem)}, {"signerName", wish.signer}});
+  spec.set("usages", Value::array({"digital signature", wish.purpose}));
+  Value doc = Value::object(
+      {{"apiVersion", "certificates.k8s.io/v1"}, {"kind", "CertificateSigningRequest"}});
+  doc.set("metadata", Value::object({{"generateName", "node-csr-"}}));
+  doc.set("spec", std::move(spec));
+  return doc;
+}
+
+// The certificate once it is there; empty when nobody has decided yet.
+Result<std::string> certificate_in(const api::Object& request) {
+  const Value& status = request["status"];
+  for (const Value& c : status["conditions"].items()) {
+    const std::string& type = c["type"].as_string();
+    if (type != "Denied" && type != "Failed") continue;
+    return Error{Code::forbidden, "the cluster refuses this node a certificate (" + type + ", " +
+                                      request.name() + "): " + c["message"].as_string()};
+  }
+  return pki::base64_decode(status["certificate"].as_string());
+}
+
+Task<Result<std::string>> await_certificate(Env env, client::Client* client, std::string name) {
+  constexpr Duration kFirst = 50ms;
+  constexpr Duration kLongest = 5s;
+  const TimePoint begin = env.clock->now();
+  bool told = false;
+  for (Duration pause = kFirst;; pause = std::min(pause * 2, kLongest)) {
+    co_await env.clock->sleep_for(pause);
+    SKIFF_CO_TRY(const client::ObjectPtr request, co_await client->get(kRequests.at("", name)));
+    SKIFF_CO_TRY(std::string certificate, certificate_in(*request));
+    if (!certificate.empty()) co_return certificate;
+    if (told || env.clock->now() - begin < kPatience) continue;
+    told = true;
+    log::warn("app", "nobody has approved this node's certificate yet",
+              {{"with", "kubectl certificate approve " + name}});
+  }
+}
+
+// A certificate with a new key.
+Task<Result<pki::KeyPair>> obtain(Env env, client::Client* client, std::string user, Wish wish) {
+  const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
+  const pki::Subject subject{std::move(user), {"system:nodes"}};
+  Value request =
+      request_for(wish, pki::make_signing_request(key, subject, wish.dns_names, wish.addresses));
+  SKIFF_CO_TRY(const client::ObjectPtr made,
+               co_await client->create(kRequests, std::move(request)));
+  const std::string name = made->name();
+  SKIFF_CO_TRY(std::string certificate, co_await await_certificate(env, client, name));
+  co_return pki::KeyPair{std::move(certificate), key.to_pem()};
+}
+
+// Loopback is for skiff image on the node itself.
+std::vector<std::string> addresses_of(const ServerOptions& options) {
+  if (options.node_ip == "127.0.0.1") return {options.node_ip};
+  std::vector<std::string> out{options.node_ip, "127.0.0.1"};
+  if (!options.second_node_ip.empty()) out.push_back(options.second_node_ip);
+  return out;
+}
+
+Wish client_wish() { return {kNodeClient, "client auth", {}, {}}; }
+
+Wish serving_wish(const ServerOptions& options) {
+  return {kNodeServer, "server auth", {options.node_name}, addresses_of(options)};
+}
+
+bool due(const pki::KeyPair& pair, WallTime now) {
+  const auto certificate = pki::Certificate::from_pem(pair.certificate_pem);
+  return !certificate || certificate->renew_at() <= now;
+}
+
+bool serves(const pki::KeyPair& pair, const ServerOptions& options) {
+  const auto certificate = pki::Certificate::from_pem(pair.certificate_pem);
+  return certificate && certificate->ip_addresses() == addresses_of(options);
+}
+
+// For a node that was away for longer than its certificate is good: the key that it speaks of still
+// tells who this is, and gets a certificate for an hour, which asks for the next ones.
+Task<Result<pki::KeyPair>> revive(Env env, std::string server, NodeIdentity old) {
+  SKIFF_CO_TRY(const auto key, pki::PrivateKey::from_pem(old.client.key_pem));
+  SKIFF_CO_TRY(const auto certificate, pki::Certificate::from_pem(old.client.certificate_pem));
+  http::ClientOptions options;
+  options.tls.ca_pem = old.ca_pem;
+  options.tls.server_name = kServerName;
+  http::Client client(env, std::move(options));
+  http::ClientRequest request;
+  request.method = http::Method::post;
+  request.url = server + "/skiff/v1/node-certificate";
+  request.headers.add("Content-Type", "application/json");
+  request.body = api::to_json(
+      Value::object({{"certificate", old.client.certificate_pem},
+                     {"request", pki::make_signing_request(key, certificate.subject())}}));
+  SKIFF_CO_TRY(const auto answer, co_await client.request(std::move(request)));
+  if (answer.status != 200) {
+    co_return annotate(client::error_from_answer(answer.status, answer.body),
+                       "this node's certificate has expired, and the cluster gives it no other");
+  }
+  SKIFF_CO_TRY(const Value document, api::parse_json(answer.body));
+  log::info("app", "this node was away for long: the cluster knows it again");
+  co_return pki::KeyPair{document["certificate"].as_string(), old.client.key_pem};
+}
+
+}  // namespace
+
+WallTime NodeIdentity::renew_at() const {
+  WallTime first = WallTime::max();
+  for (const pki::KeyPair* pair : {&client, &serving}) {
+    const auto certificate = pki::Certificate::from_pem(pair->certificate_pem);
+    first = std::min(first, certificate ? certificate->renew_at() : WallTime::min());
+  }
+  return first;
+}
+
+bool NodeIdentity::good_at(WallTime when) const {
+  const auto certificate = pki::Certificate::from_pem(client.certificate_pem);
+  return certificate && certificate->not_before() <= when && when < certificate->not_after();
+}
+
+client::ClusterAccess NodeIdentity::access(const std::string& server) const {
+  client::ClusterAccess out;
+  out.server = server;
+  out.tls.ca_pem = ca_pem;
+  out.tls.server_name = kServerName;
+  out.tls.identity = {client.certificate_pem, client.key_pem};
+  return out;
+}
+
+Result<NodeIdentity> load_node_identity(const ServerOptions& options) {
+  const std::string directory = pki_dir(options);
+  std::error_code ec;
+  if (std::filesystem::exists(directory + "/ca.key", ec)) {
+    return Error{Code::conflict, options.data_dir +
+                                     " is the data directory of a server: start the agent with "
+                                     "another --data-dir"};
+  }
+  NodeIdentity out;
+  SKIFF_TRY(out.client, pki::load_key_pair(directory, "node"));
+  SKIFF_TRY(out.ca_pem, files::read(directory + "/ca.crt"));
+  SKIFF_TRY(const std::string text, files::read(settings_file(options)));
+  SKIFF_TRY(out.settings, api::parse_json(text));
+  SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(out.client.certificate_pem));
+  if (certificate.subject().common_name != user_name(options)) {
+    return Error{Code::conflict, options.data_dir + " belongs to the node " +
+                                     certificate.subject().common_name.substr(12) +
+                                     ": start with --node-name of that, or with another "
+                                     "--data-dir"};
+  }
+  // One that is missing is asked for anew.
+  if (auto serving = pki::load_key_pair(directory, "kubelet")) out.serving = std::move(*serving);
+  return out;
+}
+
+Task<Result<NodeIdentity>> renew_node_identity(Env env, ServerOptions options, NodeIdentity old,
+                                               bool all) {
+  const WallTime now = env.clock->wall();
+  if (!old.good_at(now)) {
+    SKIFF_CO_TRY(old.client, co_await revive(env, options.server, old));
+    all = true;
+  }
+  client::HttpClient client(env, old.access(options.server));
+  const std::string directory = pki_dir(options);
+  NodeIdentity out = old;
+  if (all || due(old.client, now)) {
+    SKIFF_CO_TRY(out.client, co_await obtain(env, &client, user_name(options), client_wish()));
+    SKIFF_CO_CHECK(pki::save_key_pair(directory, "node", out.client));
+  }
+  if (all || due(old.serving, now) || !serves(old.serving, options)) {
+    SKIFF_CO_TRY(out.serving,
+                 co_await obtain(env, &client, user_name(options), serving_wish(options)));
+    SKIFF_CO_CHECK(pki::save_key_pair(directory, "kubelet", out.serving));
+  }
+  co_return out;
+}
+
+Task<Result<NodeIdentity>> join_as_node(Env env, ServerOptions options, Value words) {
+  SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options.token));
+  NodeIdentity out;
+  out.ca_pem = words["ca"].as_string();
+  out.settings = words["settings"];
+  client::ClusterAccess access = out.access(options.server);
+  access.tls.identity = {};
+  access.token = token.id + "." + token.secret;
+  client::HttpClient client(env, std::move(access));
+  auto pair = co_await obtain(env, &client, user_name(options), client_wish());
+  if (!pair && pair.error().code == Code::unauthorized) {
+    co_return Error{Code::unauthorized,
+                    "cannot join: the token is not known there, or has expired: make a new one "
+                    "with skiff token create --agent"};
+  }
+  if (!pair) co_return annotate(pair.error(), "cannot join");
+  out.client = std::move(*pair);
+  const std::string directory = pki_dir(options);
+  SKIFF_CO_CHECK(files::write_public(directory + "/ca.crt", out.ca_pem));
+  SKIFF_CO_CHECK(files::write_private(settings_file(options), api::to_json(out.settings)));
+  SKIFF_CO_CHECK(pki::save_key_pair(directory, "node", out.client));
+  co_return co_await renew_node_identity(env, options, std::move(out), false);
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,61 @@
+// Which of the cluster's servers an agent speaks to, and what time it is there.
+//
+// The servers are those named by --server, and those that the cluster itself lists (the endpoints
+// of the Service `kubernetes`), remembered in DATA_DIR/servers. When the one in use does not
+// answer, the next that does takes its place.
+//
+// A board without a battery starts in 1970. Certificates could not be checked then, and what the
+// node reports would be said to have happened before the cluster was made. So the cluster's clock
+// counts as long as the machine's own is more than kMaxClockSkew off.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "skiff/api/value.hpp"
+#include "skiff/base/offset_clock.hpp"
+#include "skiff/client/client.hpp"
+#include "skiff/http/client.hpp"
+
+namespace skiff::app {
+
+class AgentServers {
+ public:
+  // `env.clock` is `clock`, which outlives this. `file` remembers what the cluster lists.
+  AgentServers(Env env, SteeredClock& clock, std::vector<std::string> given, std::string file);
+
+  const std::string& current() const noexcept { return current_; }
+  const std::vector<std::string>& all() const noexcept { return all_; }
+
+  // Waits for a server of the cluster whose authority's certificate has the SHA-256 `cluster_id`,
+  // as long as it takes, and gives what it tells everybody (ask_authority). Its time counts from
+  // now on. unauthorized: one answers that is of another cluster.
+  Task<Result<api::Value>> first_words(std::string cluster_id);
+
+  struct Callbacks {
+    std::function<void()> moved;     // current() is another one
+    std::function<void()> learned;   // all() has more or fewer
+    std::function<void()> time_set;  // calendar time jumped
+  };
+  // Until cancelled. `ca_pem` is the cluster's; `client` asks it for its servers.
+  Task<void> follow(std::string ca_pem, client::Client* client, Callbacks callbacks);
+
+ private:
+  Task<Result<void>> check(http::Client* http, std::string url, std::string cluster_id);
+  Task<Result<void>> ask_time(http::Client* http, std::string url);
+  Task<bool> move_on(http::Client* http, std::string cluster_id);
+  Task<void> learn(client::Client* client);
+  void take_time(const api::Value& words);
+  void merge(const std::vector<std::string>& listed);
+
+  Env env_;
+  SteeredClock& clock_;
+  std::vector<std::string> given_;
+  std::vector<std::string> all_;  // the given ones first
+  std::string file_;
+  std::string current_;
+  Callbacks callbacks_;
+};
+
+}  // namespace skiff::app

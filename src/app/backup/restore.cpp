@@ -1,0 +1,339 @@
+#include "backup/restore.hpp"
+
+#include <termios.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <filesystem>
+
+#include "backup/encrypted_snapshot.hpp"
+#include "backup/s3_upload.hpp"
+#include "backup/snapshot.hpp"
+#include "cluster/certificates.hpp"
+#include "cluster/encryption.hpp"
+#include "cluster/join.hpp"
+#include "options/snapshot_options.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::app {
+namespace {
+
+namespace fs = std::filesystem;
+using store::Revision;
+using store::SnapshotInfo;
+
+// How far a server may have gone on after a snapshot, when nobody can tell any more.
+constexpr Revision kUnknownWay = 1'000'000'000;
+
+Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
+
+// Where everything is made ready. Nothing of it stays, nor a data directory that was made for it.
+class Stage {
+ public:
+  explicit Stage(const std::string& data_dir)
+      : data_dir_(data_dir), path_(data_dir + "/restoring") {}
+  ~Stage() {
+    std::error_code ec;
+    fs::remove_all(path_, ec);
+    if (made_) fs::remove(data_dir_, ec);  // only when it is empty
+  }
+  Stage(const Stage&) = delete;
+  Stage& operator=(const Stage&) = delete;
+
+  Result<void> make() {
+    std::error_code ec;
+    made_ = fs::create_directories(data_dir_, ec);
+    if (ec) return errno_error(ec.value(), data_dir_);
+    fs::permissions(data_dir_, fs::perms::owner_all, ec);
+    fs::remove_all(path_, ec);  // of one that was killed
+    fs::create_directory(path_, ec);
+    if (ec) return errno_error(ec.value(), path_);
+    fs::permissions(path_, fs::perms::owner_all, ec);
+    return {};
+  }
+  const std::string& path() const noexcept { return path_; }
+
+ private:
+  std::string data_dir_;
+  std::string path_;
+  bool made_ = false;
+};
+
+// A snapshot that was found whole, ready to be used.
+struct Found {
+  SnapshotInfo info;
+  std::string snapshot;  // the file with its records
+  std::string pki;       // the cluster's keys that came with it; "": none did
+  api::Value settings;
+};
+
+Result<ServerOptions> options_of(const RestoreRequest& r, const std::string& data_dir) {
+  std::vector<std::string> flags{"--data-dir", data_dir};
+  if (!r.encryption_keys.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys", r.encryption_keys});
+  }
+  if (!r.encryption_keys_command.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys-command", r.encryption_keys_command});
+  }
+  return parse_server_options(flags);
+}
+
+// Whether there are keys to be opened; where there are none, they would be made.
+bool has_keys(const RestoreRequest& r, const std::string& pki) {
+  std::error_code ec;
+  return !r.encryption_keys.empty() || !r.encryption_keys_command.empty() ||
+         fs::exists(pki + "/encryption.keys", ec);
+}
+
+// Where the database that is replaced had come to; also whether a server holds it.
+Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
+  const std::string path = r.data_dir + "/state.db";
+  std::error_code ec;
+  if (!fs::exists(path, ec)) co_return kUnknownWay;
+  SKIFF_CO_TRY(const ServerOptions options, options_of(r, r.data_dir));
+  store::SqliteOptions sqlite;
+  sqlite.path = path;
+  if (has_keys(r, r.data_dir + "/pki")) {
+    const auto encryption = Encryption::open(env, options);
+    if (encryption) sqlite.sealer = (*encryption)->sealer();
+  }
+  auto log = store::open_sqlite_log(env, std::move(sqlite));
+  if (!log) {
+    if (log.error().code == Code::conflict || log.error().code == Code::unavailable) {
+      co_return annotate(log.error(), "stop the server first");
+    }
+    std::printf("the present database cannot be read (%s); it is put aside unread\n",
+                log.error().message.c_str());
+    co_return kUnknownWay;
+  }
+  std::function<void(store::Record)> nothing = [](const store::Record&) {};
+  const auto recovered = co_await (*log)->replay(nothing);
+  SKIFF_CO_CHECK(co_await (*log)->close());
+  co_return recovered ? recovered->revision : kUnknownWay;
+}
+
+Result<void> check_fits(const SnapshotInfo& info, const RestoreRequest& r) {
+  std::error_code ec;
+  if (fs::exists(r.data_dir + "/server.json", ec)) {
+    return bad(r.data_dir +
+               " belongs to a cluster of several servers, whose log is elsewhere: restore into an "
+               "empty data directory and let the others join it anew");
+  }
+  const auto pem = files::read(r.data_dir + "/pki/ca.crt");
+  const auto own = pem ? pki::Certificate::from_pem(*pem) : pem.error();
+  const bool other = own && !info.cluster.empty() && own->fingerprint() != info.cluster;
+  if (other && !r.force) {
+    return bad(r.from + " is of another cluster than " + r.data_dir +
+               ": --force restores it all the same");
+  }
+  return {};
+}
+
+// The newest of `names`, which may not be of several clusters.
+Result<std::string> newest(std::vector<std::string> names, const std::string& where) {
+  std::erase_if(names, [](const std::string& name) { return !SnapshotName::parse(name); });
+  std::sort(names.begin(), names.end());
+  if (names.empty()) return Error{Code::not_found, "there is no snapshot of skiff in " + where};
+  const auto cluster = [](const std::string& name) {
+    const std::string owner = SnapshotName::parse(name)->owner;
+    return owner.substr(owner.rfind('-') + 1);
+  };
+  for (const std::string& name : names) {
+    if (cluster(name) == cluster(names.back()) || cluster(name).empty()) continue;
+    return bad(where + " holds snapshots of several clusters: name the one you want (" + name +
+               ", " + names.back() + ", ...)");
+  }
+  return names.back();
+}
+
+// A file of this machine, fetched into `stage` when it was none.
+Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
+  std::error_code ec;
+  if (!s3::Place::is_one(r.from)) {
+    if (!fs::is_directory(r.from, ec)) co_return r.from;
+    SKIFF_CO_TRY(const std::string name, newest(kept_snapshots(r.from), r.from));
+    co_return r.from + "/" + name;
+  }
+  SKIFF_CO_TRY(s3::Place place, s3::Place::parse(r.from));
+  SKIFF_CO_CHECK(r.s3.complete(s3::process_environment()));
+  s3::Bucket bucket(env, place.bucket, r.s3);
+  if (!names_file(place)) {
+    const std::string prefix = folder_prefix(place);
+    std::string asked = prefix;
+    SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(asked)));
+    std::vector<std::string> names;
+    for (const s3::Object& o : objects) names.push_back(o.key.substr(prefix.size()));
+    SKIFF_CO_TRY(const std::string name, newest(std::move(names), r.from));
+    place.key = prefix + name;
+  }
+  std::printf("fetching %s\n", place.to_string().c_str());
+  const std::string file = stage + "/fetched";
+  std::string key = place.key;
+  std::string to = file;
+  SKIFF_CO_CHECK(co_await bucket.get(std::move(key), std::move(to)));
+  co_return file;
+}
+
+// What somebody types, unseen. Ctrl-C is a letter like others meanwhile: as a signal it would leave
+// the terminal silent, and what was made ready on the disk.
+Result<std::string> type_passphrase() {
+  termios before{};
+  if (::tcgetattr(STDIN_FILENO, &before) != 0) {
+    return bad("it is sealed: give --passphrase-file FILE");
+  }
+  std::fputs("passphrase: ", stderr);
+  termios silent = before;
+  silent.c_lflag &= ~static_cast<tcflag_t>(ECHO | ICANON | ISIG);
+  ::tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent);
+  std::string out;
+  char c = 0;
+  while (::read(STDIN_FILENO, &c, 1) == 1 && c != '\n') {
+    const auto is = [&](int which) { return static_cast<cc_t>(c) == before.c_cc[which]; };
+    if (is(VINTR) || is(VKILL)) out.clear();
+    if (is(VINTR) || is(VEOF)) break;
+    if (is(VERASE) && !out.empty()) out.pop_back();
+    if (!is(VKILL) && !is(VERASE)) out += c;
+  }
+  ::tcsetattr(STDIN_FILENO, TCSAFLUSH, &before);
+  std::fputs("\n", stderr);
+  if (out.empty()) return bad("no passphrase was given");
+  return out;
+}
+
+Result<Found> open_file(const RestoreRequest& r, const std::string& file,
+                        const std::string& stage) {
+  Found out;
+  out.snapshot = file;
+  if (!is_sealed(file)) {
+    SKIFF_TRY(out.info, store::check_snapshot(file));
+    return out;
+  }
+  SKIFF_TRY(const std::string passphrase, r.passphrase_file.empty()
+                                              ? type_passphrase()
+                                              : read_passphrase(r.passphrase_file, false));
+  SKIFF_TRY(SealedSnapshot sealed, unseal_snapshot(file, passphrase, stage));
+  out.snapshot = stage + "/state.snapshot";
+  out.pki = stage + "/pki";
+  SKIFF_TRY(out.info, store::check_snapshot(out.snapshot));
+  out.settings = std::move(sealed.settings);
+  return out;
+}
+
+struct Sealers {
+  std::shared_ptr<const store::Sealer> opens;  // the snapshot's values
+  std::shared_ptr<const store::Sealer> seals;  // the database's
+};
+
+Result<Sealers> find_sealers(Env env, const RestoreRequest& r, const Found& found,
+                             const std::string& stage) {
+  Sealers out;
+  const bool given = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
+  const std::string pki = found.pki.empty() ? r.data_dir + "/pki" : found.pki;
+  if (!has_keys(r, pki)) {
+    // The server encrypts at its first start what is to be.
+    if (found.pki.empty()) return out;
+    return bad(
+        "this cluster's encryption keys are printed by a command and not in its snapshots: give "
+        "--encryption-keys-command as its server has it");
+  }
+  const std::string came = found.pki + "/encryption.keys";
+  std::error_code ec;
+  if (!found.pki.empty() && fs::exists(came, ec)) {
+    SKIFF_TRY(const std::string text, files::read(came));
+    SKIFF_TRY(pki::SealKeys keys, pki::SealKeys::parse(text));
+    out.opens = std::make_shared<KeySealer>(*env.random, std::vector<std::string>(), keys);
+    if (given) fs::remove(came, ec);  // they lie elsewhere from now on
+  }
+  SKIFF_TRY(const ServerOptions options, options_of(r, found.pki.empty() ? r.data_dir : stage));
+  SKIFF_TRY(const auto encryption, Encryption::open(env, options));
+  out.seals = encryption->sealer();
+  if (!out.opens) out.opens = out.seals;
+  return out;
+}
+
+// Of the flags that say what a cluster's addresses are, those that are not the defaults.
+std::string flags_of(const api::Value& settings) {
+  const api::Value usual = cluster_settings(ServerOptions());
+  std::string out;
+  for (const api::Member& m : settings.members()) {
+    const std::string flag{std::string_view(m.name)};
+    if (usual[flag].as_string() == m.value.as_string()) continue;
+    out += " --" + flag + " " + m.value.as_string();
+  }
+  return out;
+}
+
+// The last step: what was there goes aside, what was made ready takes its place.
+Result<std::string> put_in_place(const Found& found, const RestoreRequest& r,
+                                 const std::string& fresh, WallTime now) {
+  std::error_code ec;
+  const std::string pki = r.data_dir + "/pki";
+  const std::string database = r.data_dir + "/state.db";
+  std::string kept;
+  if (!found.pki.empty()) {
+    if (fs::exists(pki, ec)) {
+      SKIFF_TRY(kept, set_aside(pki, now));
+    }
+    fs::rename(found.pki, pki, ec);
+    if (ec) return errno_error(ec.value(), "cannot put " + pki + " in place");
+  }
+  // The server looks at its first start whether all that is to be encrypted on disk is.
+  fs::remove(pki + "/encryption.json", ec);
+  if (fs::exists(database, ec)) {
+    SKIFF_TRY(const std::string old, set_aside(database, now));
+    kept = old + (kept.empty() ? "" : " and " + kept);
+  }
+  for (const char* part : {"-mark", "-wal", ""}) {
+    if (!fs::exists(fresh + part, ec)) continue;
+    fs::rename(fresh + part, database + part, ec);
+    if (ec) return errno_error(ec.value(), "cannot put " + database + " in place");
+  }
+  return kept;
+}
+
+}  // namespace
+
+bool names_file(const s3::Place& place) { return place.key.ends_with(".age"); }
+
+Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
+  if (r.from.empty()) co_return bad("which one? skiff snapshot restore FILE");
+  SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
+  Stage stage(r.data_dir);
+  SKIFF_CO_CHECK(stage.make());
+  std::string staged = stage.path();
+  SKIFF_CO_TRY(const std::string file, co_await fetch(env, r, std::move(staged)));
+  SKIFF_CO_TRY(const Found found, open_file(r, file, stage.path()));
+  SKIFF_CO_CHECK(check_fits(found.info, r));
+  SKIFF_CO_TRY(const Sealers sealers, find_sealers(env, r, found, stage.path()));
+  store::SnapshotOptions how;
+  how.sealer = sealers.opens;
+  std::vector<store::Record> records;
+  std::function<void(store::Record)> each = [&](store::Record record) {
+    records.push_back(std::move(record));
+  };
+  const auto loaded = store::load_snapshot(found.snapshot, how, each);
+  if (!loaded && !sealers.opens) {
+    co_return bad(loaded.error().message + ". They are in the pki directory of its server: copy " +
+                  "that into " + r.data_dir + ", or restore a sealed snapshot, which has them");
+  }
+  if (!loaded) co_return loaded.error();
+  const std::string fresh = stage.path() + "/state.db";
+  store::SqliteOptions sqlite;
+  sqlite.path = fresh;
+  sqlite.sealer = sealers.seals;
+  const Revision above = last == kUnknownWay ? found.info.revision + kUnknownWay : last;
+  SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), above));
+  SKIFF_CO_TRY(const std::string kept, put_in_place(found, r, fresh, env.clock->wall()));
+  std::printf("restored %s: revision %lld, %llu keys%s\n", r.from.c_str(),
+              static_cast<long long>(found.info.revision),
+              static_cast<unsigned long long>(found.info.keys),
+              found.pki.empty() ? "" : ", and the cluster's keys");
+  if (!kept.empty()) std::printf("what was there is kept as %s\n", kept.c_str());
+  std::printf("start the server to use it%s%s\n", flags_of(found.settings).empty() ? "" : ", with",
+              flags_of(found.settings).c_str());
+  co_return Result<void>();
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,124 @@
+#include "backup/server_snapshots.hpp"
+
+#include "backup/encrypted_snapshot.hpp"
+#include "cluster/join.hpp"
+
+namespace skiff::app {
+namespace {
+
+constexpr const char* kHere = "directory";
+constexpr const char* kThere = "s3";
+
+Result<KeeperOptions> keeper_options(Env env, const ServerOptions& options,
+                                     const Identity& identity, const Encryption& encryption) {
+  KeeperOptions o;
+  o.directory =
+      options.snapshot_dir.empty() ? options.data_dir + "/snapshots" : options.snapshot_dir;
+  o.every = options.snapshot_every;
+  o.keep = static_cast<std::size_t>(options.snapshot_retention);
+  const std::string& file = options.snapshots.passphrase_file;
+  if (file.empty()) return o;
+  SKIFF_CHECK(read_passphrase(file, true));
+  o.owner = snapshot_owner(options.node_name, identity.cluster_id);
+  ClusterKeys keys;
+  keys.directory = options.data_dir + "/pki";
+  keys.settings = cluster_settings(options);
+  // The file is read each time: a new passphrase counts from the next snapshot on.
+  o.seal = [env, file, keys, &encryption](const std::string& snapshot,
+                                          const std::string& sealed) -> Result<void> {
+    SKIFF_TRY(const std::string passphrase, read_passphrase(file, true));
+    ClusterKeys now = keys;
+    now.encryption = encryption.keys_to_keep();
+    return seal_snapshot(*env.random, passphrase, now, snapshot, sealed);
+  };
+  return o;
+}
+
+}  // namespace
+
+ServerSnapshots::ServerSnapshots(Env env, const ServerOptions& options, KeeperOptions keeper,
+                                 SnapshotKeeper::Save save, store::Store& store)
+    : env_(env),
+      node_(options.node_name),
+      keeper_(env, std::move(keeper), std::move(save), [&store] { return store.revision(); }) {}
+
+Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(Env env,
+                                                               const ServerOptions& options,
+                                                               const Identity& identity,
+                                                               const Encryption& encryption,
+                                                               store::Store& store) {
+  SKIFF_TRY(KeeperOptions keeper, keeper_options(env, options, identity, encryption));
+  store::SnapshotOptions how;
+  how.cluster = identity.cluster_id;
+  how.sealer = encryption.sealer();
+  auto save = [env, &store, how](std::string path) {
+    return store::save_snapshot(env, store, std::move(path), how);
+  };
+  SnapshotCopies::Options copies;
+  copies.directory = keeper.directory;
+  copies.owner = keeper.owner;
+  std::unique_ptr<ServerSnapshots> out(
+      new ServerSnapshots(env, options, std::move(keeper), std::move(save), store));
+  ServerSnapshots* self = out.get();
+  const SnapshotPlaces& places = options.snapshots;
+  if (!places.bucket.empty()) {
+    SKIFF_TRY(copies.place, s3::Place::parse(places.bucket));
+    copies.keep = static_cast<std::size_t>(places.bucket_keeps > 0 ? places.bucket_keeps
+                                                                   : options.snapshot_retention);
+    s3::Settings settings = places.s3;
+    SKIFF_CHECK(settings.complete(s3::process_environment()));
+    out->copies_ = std::make_unique<SnapshotCopies>(
+        env, std::move(settings), std::move(copies),
+        [self](const std::string& trouble) { self->tell(kThere, trouble); });
+  }
+  out->keeper_.told = [self](const std::string& trouble) {
+    self->tell(kHere, trouble);
+    if (trouble.empty() && self->copies_) self->copies_->kick();
+  };
+  return out;
+}
+
+void ServerSnapshots::start(TaskGroup& group, registry::Registry& registry) {
+  client_ =
+      std::make_unique<registry::DirectClient>(registry, registry::master_user("skiff:snapshots"));
+  events_ = std::make_unique<client::EventRecorder>(env_, *client_, "snapshots", node_);
+  events_->start(group);
+  group.spawn("snapshots", keeper_.run());
+  if (copies_) group.spawn("copies of snapshots", copies_->run());
+}
+
+void ServerSnapshots::tell(const char* place, const std::string& trouble) {
+  if (trouble.empty()) {
+    const auto since = env_.clock->wall().time_since_epoch();
+    env_.metrics
+        ->gauge("skiff_snapshot_last_success_timestamp_seconds",
+                "When a snapshot was last written or copied, and all was well.", {"place"}, {place})
+        .set(std::chrono::duration<double>(since).count());
+    return;
+  }
+  env_.metrics
+      ->counter("skiff_snapshot_failures_total", "Snapshots that could not be written or copied.",
+                {"place"}, {place})
+      .add();
+  if (!events_) return;
+  api::Value node = api::Value::object({{"apiVersion", "v1"}, {"kind", "Node"}});
+  node.set("metadata", api::Value::object({{"name", node_}, {"uid", node_}}));
+  events_->event(node, "Warning", "SnapshotFailed", trouble);
+}
+
+std::vector<std::string> ServerSnapshots::troubles() const {
+  std::vector<std::string> out;
+  if (!keeper_.trouble().empty()) out.push_back("no snapshot is taken: " + keeper_.trouble());
+  if (copies_ && !copies_->trouble().empty()) {
+    out.push_back("snapshots are not copied: " + copies_->trouble());
+  }
+  return out;
+}
+
+Task<Result<api::Value>> ServerSnapshots::report() {
+  SKIFF_CO_TRY(api::Value doc, co_await keeper_.report());
+  if (copies_) doc.set("copies", copies_->report());
+  co_return doc;
+}
+
+}  // namespace skiff::app

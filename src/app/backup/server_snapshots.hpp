@@ -1,0 +1,45 @@
+// What a server does about its snapshots: takes them on schedule, seals them, copies them to a
+// bucket, and says where people look when one of these fails.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "backup/s3_upload.hpp"
+#include "backup/snapshot.hpp"
+#include "cluster/certificates.hpp"
+#include "cluster/encryption.hpp"
+#include "skiff/client/reconcile.hpp"
+#include "skiff/registry/direct_client.hpp"
+
+namespace skiff::app {
+
+class ServerSnapshots final : public apiserver::Backups {
+ public:
+  // Reads the passphrase, and what the bucket needs. Blocks. Everything given outlives this.
+  static Result<std::unique_ptr<ServerSnapshots>> make(Env env, const ServerOptions& options,
+                                                       const Identity& identity,
+                                                       const Encryption& encryption,
+                                                       store::Store& store);
+
+  Task<Result<store::SnapshotInfo>> take(bool aside) override { return keeper_.take(aside); }
+  Task<Result<api::Value>> report() override;
+  // What keeps snapshots from being taken or copied, a sentence each; for `skiff status`.
+  std::vector<std::string> troubles() const;
+
+  void start(TaskGroup& group, registry::Registry& registry);
+
+ private:
+  ServerSnapshots(Env env, const ServerOptions& options, KeeperOptions keeper,
+                  SnapshotKeeper::Save save, store::Store& store);
+  void tell(const char* place, const std::string& trouble);
+
+  Env env_;
+  std::string node_;
+  SnapshotKeeper keeper_;
+  std::unique_ptr<SnapshotCopies> copies_;  // null: no bucket
+  std::unique_ptr<registry::DirectClient> client_;
+  std::unique_ptr<client::EventRecorder> events_;
+};
+
+}  // namespace skiff::app

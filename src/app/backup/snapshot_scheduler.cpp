@@ -1,0 +1,237 @@
+// Scheduled snapshots, and those that are asked for.
+#include <algorithm>
+#include <filesystem>
+
+#include "backup/encrypted_snapshot.hpp"
+#include "backup/snapshot.hpp"
+
+namespace skiff::app {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+using store::SnapshotInfo;
+
+constexpr std::string_view kAside = ".aside-";
+constexpr Duration kRetry = 10min;
+
+Result<void> make_directory(const std::string& path, bool first) {
+  std::error_code ec;
+  fs::create_directories(path, ec);
+  if (ec) return errno_error(ec.value(), "cannot make the snapshot directory " + path);
+  fs::permissions(path, fs::perms::owner_all, ec);
+  if (!first) return {};
+  // What a process that was killed left behind.
+  for (const auto& entry : fs::directory_iterator(path, ec)) {
+    if (entry.path().filename().string().starts_with(kAside)) fs::remove(entry.path(), ec);
+  }
+  return {};
+}
+
+// Deletes what is beyond `keep`, now that the newest has been read to its end. What somebody sealed
+// by hand stays.
+void retire(const std::string& newest, const std::string& directory, const std::string& owner,
+            std::size_t keep) {
+  std::vector<std::string> files = kept_snapshots(directory);
+  std::erase_if(files, [&](const std::string& file) {
+    const std::string whose = SnapshotName::parse(file)->owner;
+    return !whose.empty() && whose != owner;
+  });
+  for (std::size_t i = 0; i + keep < files.size(); ++i) {
+    std::error_code ec;
+    const fs::path old = fs::path(directory) / files[i];
+    if (old != fs::path(newest)) fs::remove(old, ec);
+  }
+}
+
+void describe(Value& one, const SnapshotInfo& info) {
+  one.set("revision", info.revision);
+  one.set("time", format_time(info.time));
+  one.set("keys", static_cast<std::int64_t>(info.keys));
+  one.set("bytes", static_cast<std::int64_t>(info.bytes));
+  one.set("cluster", info.cluster);
+}
+
+Value describe_file(const fs::path& path, const std::string& passphrase) {
+  const std::string name = path.filename();
+  const bool sealed = name.ends_with(kSealedSuffix);
+  Value one = Value::object({{"file", name}, {"sealed", sealed}});
+  if (sealed && passphrase.empty()) {
+    std::error_code ec;
+    const auto parsed = SnapshotName::parse(name);
+    one.set("bytes", static_cast<std::int64_t>(fs::file_size(path, ec)));
+    if (parsed) one.set("revision", parsed->revision);
+    if (parsed) one.set("time", format_time(parsed->time));
+    return one;
+  }
+  Result<SnapshotInfo> info;
+  if (sealed) {
+    const auto opened = check_sealed(path, passphrase);
+    info = opened ? Result<SnapshotInfo>(opened->info) : opened.error();
+  } else {
+    info = store::check_snapshot(path);
+  }
+  one.set("whole", info.has_value());
+  if (info) {
+    describe(one, *info);
+  } else {
+    one.set("problem", info.error().message);
+  }
+  return one;
+}
+
+}  // namespace
+
+std::vector<std::string> kept_snapshots(const std::string& directory) {
+  std::vector<std::string> out;
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator(directory, ec)) {
+    const std::string name = entry.path().filename();
+    if (SnapshotName::parse(name)) out.push_back(name);
+  }
+  std::sort(out.begin(), out.end());
+  return out;
+}
+
+Result<Value> describe_snapshots(const std::string& directory, const std::string& passphrase) {
+  std::error_code ec;
+  std::vector<std::string> names;
+  for (const auto& entry : fs::directory_iterator(directory, ec)) {
+    const std::string name = entry.path().filename();
+    const bool is_one = name.ends_with(kSnapshotSuffix) || name.ends_with(kSealedSuffix);
+    if (is_one && !name.starts_with('.')) names.push_back(name);
+  }
+  if (ec) return errno_error(ec.value(), directory);
+  std::sort(names.begin(), names.end());
+  Value list = Value::array();
+  for (const std::string& name : names) {
+    list.push_back(describe_file(fs::path(directory) / name, passphrase));
+  }
+  return list;
+}
+
+SnapshotKeeper::SnapshotKeeper(Env env, KeeperOptions options, Save save, Newest newest)
+    : env_(env),
+      options_(std::move(options)),
+      save_(std::move(save)),
+      newest_(std::move(newest)),
+      idle_(env.executor) {
+  options_.keep = std::max<std::size_t>(options_.keep, 1);
+}
+
+std::string SnapshotKeeper::path_of(const SnapshotName& name) const {
+  return options_.directory + "/" + name.to_string();
+}
+
+Task<Result<SnapshotInfo>> SnapshotKeeper::take_one(std::string path, bool kept) {
+  const std::string directory = options_.directory;
+  const bool first = std::exchange(first_, false);
+  std::function<Result<void>()> prepare = [=] { return make_directory(directory, first); };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(prepare));
+  const bool sealed = kept && options_.seal;
+  std::string plain = path;
+  if (sealed) {
+    plain = directory + "/" + std::string(kAside) + env_.random->uuid();
+  }
+  SKIFF_CO_TRY(SnapshotInfo info, co_await save_(plain));
+  if (!kept) co_return info;
+  const std::size_t keep = options_.keep;
+  const std::string owner = options_.owner;
+  const auto seal = options_.seal;
+  std::function<Result<void>()> finish = [=]() -> Result<void> {
+    std::error_code ec;
+    if (sealed) {
+      const Result<void> done = seal(plain, path);
+      fs::remove(plain, ec);
+      if (!done) return done.error();
+    } else {
+      SKIFF_CHECK(store::check_snapshot(path));
+    }
+    retire(path, directory, owner, keep);
+    return {};
+  };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(finish));
+  info.path = path;
+  last_ = info.revision;
+  last_time_ = info.time;
+  co_return info;
+}
+
+Task<Result<SnapshotInfo>> SnapshotKeeper::take(bool aside) {
+  while (busy_) co_await idle_.wait();
+  busy_ = true;
+  // Freed however this ends, also by cancellation.
+  const auto release = [this](void*) {
+    busy_ = false;
+    idle_.notify_all();
+  };
+  const std::unique_ptr<void, decltype(release)> held(this, release);
+  std::string path =
+      options_.directory + "/" + std::string(kAside) + env_.random->uuid() + ".snapshot";
+  if (!aside) {
+    SnapshotName name;
+    name.time = env_.clock->wall();
+    name.revision = newest_();
+    if (options_.seal) name.owner = options_.owner;
+    path = path_of(name);
+  }
+  Result<SnapshotInfo> done = co_await take_one(std::move(path), !aside);
+  if (aside) co_return done;
+  trouble_ = done ? "" : done.error().message;
+  if (told) told(trouble_);
+  co_return done;
+}
+
+Task<Result<Value>> SnapshotKeeper::report() {
+  const std::string directory = options_.directory;
+  std::function<Result<Value>()> look = [directory]() -> Result<Value> {
+    std::error_code ec;
+    if (!fs::exists(directory, ec)) return Value::array();
+    return describe_snapshots(directory, "");
+  };
+  SKIFF_CO_TRY(Value items, co_await env_.blocking->run(look));
+  const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.every).count();
+  Value doc = Value::object({{"directory", options_.directory}, {"everySeconds", seconds}});
+  doc.set("keep", static_cast<std::int64_t>(options_.keep));
+  if (last_time_ != WallTime{}) doc.set("last", format_time(last_time_));
+  if (!trouble_.empty()) doc.set("trouble", trouble_);
+  doc.set("items", std::move(items));
+  co_return doc;
+}
+
+Task<Duration> SnapshotKeeper::first_wait() {
+  const std::string directory = options_.directory;
+  std::function<std::vector<std::string>()> look = [directory] {
+    return kept_snapshots(directory);
+  };
+  std::vector<std::string> files = co_await env_.blocking->run(look);
+  // After a change of the flags the first of the new kind comes at once.
+  std::erase_if(files, [this](const std::string& file) {
+    return SnapshotName::parse(file)->owner != options_.owner;
+  });
+  if (files.empty()) co_return Duration::zero();
+  last_time_ = SnapshotName::parse(files.back())->time;
+  // A clock that was wrong must not put it off for ever.
+  const Duration age = env_.clock->wall() - last_time_;
+  co_return std::clamp(options_.every - age, Duration::zero(), options_.every);
+}
+
+Task<void> SnapshotKeeper::run() {
+  if (options_.every <= Duration::zero()) co_return;
+  Duration wait = co_await first_wait();
+  while (true) {
+    co_await env_.clock->sleep_for(wait);
+    wait = options_.every;
+    if (newest_() == last_) continue;
+    const Result<SnapshotInfo> done = co_await take(false);
+    if (done) {
+      log::info("app", "snapshot taken",
+                {{"file", done->path}, {"revision", done->revision}, {"bytes", done->bytes}});
+    } else {
+      wait = std::min(options_.every, kRetry);
+      log::error("app", "no snapshot was taken; it will be tried again", {{"error", done.error()}});
+    }
+  }
+}
+
+}  // namespace skiff::app

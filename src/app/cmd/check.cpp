@@ -1,0 +1,130 @@
+#include <fmt/format.h>
+
+#include <cstdio>
+
+#include "cmd/commands.hpp"
+#include "diagnostics/check_security.hpp"
+#include "options/options.hpp"
+#include "skiff/base/program.hpp"
+#include "skiff/client/http_client.hpp"
+#include "skiff/kubectl/flags.hpp"
+#include "skiff/linux/check.hpp"
+#include "skiff/network/network.hpp"
+#include "skiff/proxy/proxy.hpp"
+#include "skiff/store/log.hpp"
+
+namespace skiff::app {
+namespace {
+
+sys::Finding finding(const char* what, const Result<void>& result, const char* lost) {
+  sys::Finding f;
+  f.what = what;
+  f.ok = result.has_value();
+  f.detail = result ? "works" : result.error().message;
+  if (!result) f.advice = lost;
+  return f;
+}
+
+std::string human(std::uint64_t bytes) {
+  const auto n = static_cast<double>(bytes);
+  if (n < 1e6) return fmt::format("{:.1f} kB", n / 1e3);
+  return n < 1e9 ? fmt::format("{:.1f} MB", n / 1e6) : fmt::format("{:.1f} GB", n / 1e9);
+}
+
+// What the server of this data directory says of itself; empty when none runs.
+Task<void> read_metrics(Env env, std::string data_dir, std::string* out) {
+  auto access = co_await client::load_kubeconfig(env, data_dir + "/kubeconfig", "");
+  if (!access) co_return;
+  client::HttpClient client(env, std::move(*access));
+  http::ClientRequest request;
+  request.url = "/metrics";
+  request.timeout = 5s;
+  auto answer = co_await client.request(std::move(request));
+  if (answer && answer->status == 200) *out = std::move(answer->body);
+}
+
+void print_writes(const std::string& data_dir) {
+  std::string text;
+  run_alone([&](Env env) { return read_metrics(env, data_dir, &text); });
+  if (text.empty()) {
+    std::printf("\nNo server runs on %s: what it writes is not known.\n", data_dir.c_str());
+    return;
+  }
+  constexpr std::size_t kShown = 8;
+  const store::WriteSummary writes = store::summarize_writes(text, RealClock().wall());
+  // Starting writes much at once: what a minute of that would make a day says nothing.
+  constexpr std::uint64_t kHoursOfADay = 24;
+  const bool an_hour_old = writes.per_day > 0 && writes.per_day <= kHoursOfADay * writes.bytes;
+  std::printf("\nThe server has written %s to its database since it started",
+              human(writes.bytes).c_str());
+  if (an_hour_old) {
+    std::printf("; at this rate %s a day.\n", human(writes.per_day).c_str());
+  } else {
+    std::printf(". What that makes a day can be told after an hour.\n");
+  }
+  std::uint64_t rest = 0;
+  for (std::size_t i = 0; i < writes.records.size(); ++i) {
+    const auto& [what, bytes] = writes.records[i];
+    if (i < kShown) std::printf("  %-40s %s\n", what.c_str(), human(bytes).c_str());
+    if (i >= kShown) rest += bytes;
+  }
+  if (rest > 0) std::printf("  %-40s %s\n", "all else", human(rest).c_str());
+}
+
+}  // namespace
+
+int check_network_main(std::vector<std::string> args);  // check_network.cpp
+
+int check_main(std::vector<std::string> args) {
+  if (!args.empty() && args.front() == "network") {
+    args.erase(args.begin());
+    return check_network_main(std::move(args));
+  }
+  std::string data_dir = default_data_dir();
+  bool help = false;
+  kubectl::Flags flags;
+  flags.add("data-dir", &data_dir, "DIR", "of the server whose writes are shown", 'd');
+  flags.add("help", &help, "", "show this", 'h');
+  const auto rest = flags.parse(args);
+  const bool security = rest && *rest == std::vector<std::string>{"security"};
+  if (!rest || (!rest->empty() && !security)) {
+    std::fprintf(stderr, "skiff check: %s\n",
+                 rest ? "takes no argument but security" : rest.error().message.c_str());
+    return 1;
+  }
+  if (help) {
+    std::printf(
+        "usage: skiff check              what this machine can do, and what a server writes\n"
+        "       skiff check network      what reaches what in a cluster, and why not\n"
+        "       skiff check security     what of the CIS Kubernetes Benchmark holds\n\n%s",
+        flags.help().c_str());
+    return 0;
+  }
+  if (security) return check_security(data_dir);
+  std::vector<sys::Finding> findings = sys::check_host();
+  findings.push_back(
+      finding("pod network", network::check(), "only pods with hostNetwork will run"));
+  findings.push_back(finding(
+      "services", proxy::check(),
+      "skiff itself leads clients to services, which see the node's address; pods leave the "
+      "cluster with their own addresses, and none that a NetworkPolicy selects runs here"));
+  findings.push_back(sys::check_firewall());
+  std::size_t missing = 0;
+  for (const sys::Finding& f : findings) {
+    std::printf("%-5s %s: %s\n", f.ok ? "ok" : "MISS", f.what.c_str(), f.detail.c_str());
+    if (!f.ok) {
+      ++missing;
+      std::printf("      %s\n", f.advice.c_str());
+    }
+  }
+  if (missing == 0) {
+    std::printf("\nThis machine can do everything skiff needs.\n");
+  } else {
+    std::printf("\n%zu of %zu things are missing; what that costs stands beside each.\n", missing,
+                findings.size());
+  }
+  print_writes(data_dir);
+  return missing == 0 ? 0 : 1;
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,274 @@
+// `skiff install` and `skiff uninstall`: a service of this machine.
+#include <unistd.h>
+
+#include <cstdio>
+#include <filesystem>
+#include <fstream>
+
+#include "cmd/commands.hpp"
+#include "cmd/connection.hpp"
+#include "node/cleanup.hpp"
+#include "options/options.hpp"
+#include "options/yaml_file.hpp"
+#include "process/process.hpp"
+#include "process/service_manager.hpp"
+#include "skiff/kubectl/flags.hpp"
+
+namespace skiff::app {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+constexpr const char* kProgram = "/usr/local/bin/skiff";
+constexpr const char* kPrevious = "/usr/local/bin/skiff.previous";
+constexpr const char* kConfig = "/etc/skiff.yaml";
+constexpr Duration kPatience = 60s;
+
+Error failed(const std::string& what, const std::error_code& why) {
+  return {Code::unavailable, "cannot " + what + ": " + why.message()};
+}
+
+// "--https-port 7443 --cluster-init" as the file has it.
+Value as_settings(const std::vector<std::string>& flags) {
+  Value out = Value::object();
+  for (std::size_t i = 0; i < flags.size(); ++i) {
+    const std::string word = flags[i].substr(flags[i].find_first_not_of('-'));
+    const std::size_t equals = word.find('=');
+    if (equals != std::string::npos) {
+      out.set(word.substr(0, equals), word.substr(equals + 1));
+    } else if (i + 1 < flags.size() && !flags[i + 1].starts_with('-')) {
+      out.set(word, flags[++i]);
+    } else {
+      out.set(word, true);
+    }
+  }
+  return out;
+}
+
+// What an earlier installation was told stays, unless it is said anew.
+Result<void> write_config(const std::vector<std::string>& flags) {
+  std::error_code ec;
+  const bool there = fs::exists(kConfig, ec);
+  if (there && flags.empty()) return {};
+  Value settings = Value::object();
+  if (there) {
+    SKIFF_TRY(settings, read_yaml_file(kConfig));
+  }
+  const Value said = as_settings(flags);
+  for (const api::Member& m : said.members()) settings.set(m.name, m.value);
+  std::ofstream out(kConfig);
+  fs::permissions(kConfig, fs::perms::owner_read | fs::perms::owner_write, ec);  // it has tokens
+  out << "# Every flag of `skiff server` (or `skiff agent`) can stand here, without its dashes.\n";
+  if (!settings.empty()) out << api::to_yaml(settings);
+  out.close();
+  if (!out) return Error{Code::unavailable, std::string("cannot write ") + kConfig};
+  return {};
+}
+
+// Puts this program in its place; what was there is kept. Whether there was anything.
+Result<bool> place_program() {
+  std::error_code ec;
+  const fs::path own = fs::read_symlink("/proc/self/exe", ec);
+  if (own == kProgram) return false;
+  const bool upgrade = fs::exists(kProgram, ec);
+  const std::string fresh = std::string(kProgram) + ".new";
+  fs::create_directories(fs::path(kProgram).parent_path(), ec);
+  fs::copy_file(own, fresh, fs::copy_options::overwrite_existing, ec);
+  if (ec) return failed("copy this program to " + fresh, ec);
+  if (upgrade) fs::rename(kProgram, kPrevious, ec);
+  if (!ec) fs::rename(fresh, kProgram, ec);
+  if (ec) return failed("put " + std::string(kProgram) + " in its place", ec);
+  return upgrade;
+}
+
+Task<bool> becomes_ready(Env env, const ServiceManager* service, ServerOptions options) {
+  const TimePoint end = env.clock->now() + kPatience;
+  while (env.clock->now() < end) {
+    co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
+    if (!service->active()) continue;
+    if (options.agent) co_return true;
+    const auto client = co_await connect_remote(env, "", options.data_dir + "/kubeconfig");
+    if (!client) continue;
+    http::ClientRequest request;
+    request.url = "/readyz";
+    request.timeout = 5s;
+    const auto answer = co_await (*client)->request(std::move(request));
+    if (answer && answer->status == 200) co_return true;
+  }
+  co_return false;
+}
+
+// A newer version may change how the state is written, and the one before could not read that. So
+// the state from before an upgrade is kept until the new version is ready.
+class StateCopy {
+ public:
+  explicit StateCopy(const fs::path& data_dir)
+      : from_(data_dir), copy_(data_dir / "before-upgrade") {}
+  ~StateCopy() {
+    std::error_code ec;
+    fs::remove_all(copy_, ec);
+  }
+  StateCopy(const StateCopy&) = delete;
+  StateCopy& operator=(const StateCopy&) = delete;
+
+  // While no server runs.
+  Result<void> take() {
+    std::error_code ec;
+    fs::remove_all(copy_, ec);
+    fs::create_directory(copy_, ec);
+    return copy(from_, copy_);
+  }
+  Result<void> put_back() { return copy(copy_, from_); }
+
+ private:
+  static Result<void> copy(const fs::path& from, const fs::path& to) {
+    std::error_code ec;
+    for (const char* name : {"state.db", "state.db-wal", "state.db-mark"}) {
+      fs::remove(to / name, ec);
+      if (!fs::exists(from / name, ec)) continue;
+      fs::copy_file(from / name, to / name, ec);
+      if (ec) return failed("copy " + (from / name).string() + " to " + to.string(), ec);
+    }
+    return {};
+  }
+  fs::path from_;
+  fs::path copy_;
+};
+
+struct Installation {
+  bool agent = false;
+  std::vector<std::string> flags;
+};
+
+Result<ServerOptions> parse_options(bool agent, const std::vector<std::string>& flags) {
+  return agent ? parse_agent_options(flags) : parse_server_options(flags);
+}
+
+Task<Result<void>> install(Env env, Installation asked) {
+  SKIFF_CO_TRY(const auto service, ServiceManager::find());
+  SKIFF_CO_CHECK(write_config(asked.flags));
+  const std::vector<std::string> by_file{"--config", kConfig};
+  SKIFF_CO_TRY(const ServerOptions options, parse_options(asked.agent, by_file));
+  SKIFF_CO_TRY(const bool upgrade, place_program());
+  const std::string command = std::string(kProgram) + (asked.agent ? " agent" : " server");
+  SKIFF_CO_CHECK(service->install(command + " --config " + kConfig));
+  // One of several servers must not forget what it has told the others: its state only goes on.
+  std::error_code ec;
+  const bool alone = !asked.agent && !fs::exists(options.data_dir + "/server.json", ec);
+  StateCopy state(options.data_dir);
+  if (upgrade && alone) {
+    SKIFF_CO_CHECK(service->stop());
+    SKIFF_CO_CHECK(state.take());
+  }
+  const Result<void> started = service->restart();
+  const bool ready = started && co_await becomes_ready(env, service.get(), options);
+  if (!ready && upgrade) {
+    SKIFF_CO_CHECK(service->stop());
+    if (alone) SKIFF_CO_CHECK(state.put_back());
+    fs::rename(kPrevious, kProgram, ec);
+    const Result<void> again = service->restart();
+    const bool back = again && co_await becomes_ready(env, service.get(), options);
+    co_return Error{Code::unavailable,
+                    back ? "this version does not become ready here; the one before runs again"
+                         : "neither this version nor the one before becomes ready here; their log "
+                           "says why (journalctl -u skiff)"};
+  }
+  if (!ready) {
+    co_return Error{Code::unavailable,
+                    "it does not become ready; its log says why (journalctl -u skiff)"};
+  }
+  std::printf("skiff runs, by %s, now and after every boot. Its settings: %s\n",
+              std::string(service->name()).c_str(), kConfig);
+  if (!asked.agent) {
+    std::printf("\n  export KUBECONFIG=%s\n  kubectl get nodes\n", options.kubeconfig().c_str());
+  }
+  co_return Result<void>();
+}
+
+// An empty directory is left where a disk is mounted there.
+Result<void> remove_data(const fs::path& data_dir) {
+  std::error_code ec;
+  for (fs::directory_iterator it(data_dir, ec), end; !ec && it != end; it.increment(ec)) {
+    fs::remove_all(it->path(), ec);
+    if (ec) return failed("remove " + it->path().string(), ec);
+  }
+  fs::remove(data_dir, ec);
+  return {};
+}
+
+Task<Result<void>> uninstall(Env env, bool keep_data) {
+  SKIFF_CO_TRY(const auto service, ServiceManager::find());
+  SKIFF_CO_CHECK(service->remove());
+  std::string data_dir = default_data_dir();
+  if (const auto settings = read_yaml_file(kConfig); settings && settings->has("data-dir")) {
+    data_dir = (*settings)["data-dir"].as_string();
+  }
+  if (!co_await wait_for_predecessor(env.clock, data_dir)) {
+    co_return Error{Code::conflict, "a skiff that was started by hand runs on " + data_dir +
+                                        ": stop it, and try again"};
+  }
+  SKIFF_CO_CHECK(co_await remove_node_traces(env, data_dir));
+  std::error_code ec;
+  for (const char* file : {kProgram, kPrevious, kConfig}) fs::remove(file, ec);
+  if (!keep_data) SKIFF_CO_CHECK(remove_data(data_dir));
+  std::printf(keep_data ? "skiff is gone; its data are still in %s.\n"
+                        : "skiff is gone, and what it had in %s.\n",
+              data_dir.c_str());
+  co_return Result<void>();
+}
+
+int complain(const char* command, const std::string& why) {
+  std::fprintf(stderr, "skiff %s: %s\n", command, why.c_str());
+  return 1;
+}
+
+}  // namespace
+
+int install_main(std::vector<std::string> args) {
+  Installation asked;
+  bool help = false;
+  kubectl::Flags flags;
+  flags.add("agent", &asked.agent, "", "a further node of a cluster, not a server");
+  flags.add("help", &help, "", "show this", 'h');
+  auto rest = flags.parse(args);
+  if (!rest) return complain("install", rest.error().message);
+  if (help) {
+    std::printf(
+        "usage: skiff install [-- FLAGS OF skiff server]\n"
+        "       skiff install --agent -- --server URL --token TOKEN\n\n"
+        "Runs skiff as a service, now and after every boot. Called again by a newer skiff it is "
+        "the upgrade:\npods keep running, and where the new version does not become ready the old "
+        "one comes back.\n\n%s",
+        flags.help().c_str());
+    return 0;
+  }
+  if (::geteuid() != 0) return complain("install", "only root can do that");
+  asked.flags = std::move(*rest);
+  const auto options = parse_options(asked.agent, asked.flags);
+  if (!options) return complain("install", options.error().message);
+  return run_command("install", [asked](Env env) { return install(env, asked); });
+}
+
+int uninstall_main(std::vector<std::string> args) {
+  bool keep_data = false;
+  bool help = false;
+  kubectl::Flags flags;
+  flags.add("keep-data", &keep_data, "", "leave the cluster's state and volumes");
+  flags.add("help", &help, "", "show this", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest || !rest->empty()) {
+    return complain("uninstall", rest ? "takes no arguments" : rest.error().message);
+  }
+  if (help) {
+    std::printf(
+        "usage: skiff uninstall\n\nStops the service and every pod, and removes all that skiff "
+        "has on this machine.\n\n%s",
+        flags.help().c_str());
+    return 0;
+  }
+  if (::geteuid() != 0) return complain("uninstall", "only root can do that");
+  return run_command("uninstall", [keep_data](Env env) { return uninstall(env, keep_data); });
+}
+
+}  // namespace skiff::app

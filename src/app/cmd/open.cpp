@@ -1,0 +1,209 @@
+// `skiff open`: the cluster in a browser, as the user of a kubeconfig.
+#include <spawn.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <boost/asio/posix/stream_descriptor.hpp>
+#include <boost/asio/signal_set.hpp>
+#include <csignal>
+#include <cstdio>
+
+#include "cmd/commands.hpp"
+#include "cmd/connection.hpp"
+#include "cmd/why.hpp"
+#include "localcluster/local_cluster.hpp"
+#include "skiff/dashboard/dashboard.hpp"
+#include "skiff/kubectl/flags.hpp"
+#include "skiff/kubectl/history.hpp"
+#include "skiff/kubectl/kubeconfig_file.hpp"
+
+namespace skiff::app {
+namespace {
+
+using api::Value;
+
+struct Asked {
+  std::string kubeconfig;
+  std::string context;
+  std::string data_dir;
+  std::string scheduler_config;
+  std::string address = "127.0.0.1";
+  std::int64_t port = 0;
+  bool no_browser = false;
+};
+
+Value document_of(const scheduler::Explanation& e, const api::NamespacedName& pod) {
+  Value nodes = Value::array();
+  for (const scheduler::NodeReport& node : e.nodes) {
+    Value one = Value::object({{"node", node.node}, {"total", node.total}});
+    Value& refusals = one.member("refusals") = Value::array();
+    for (const auto& refusal : node.refusals) {
+      Value reasons = Value::array();
+      for (const std::string& reason : refusal.reasons) reasons.push_back(reason);
+      Value r = Value::object({{"plugin", refusal.plugin}, {"advice", refusal.advice}});
+      r.set("reasons", std::move(reasons));
+      refusals.push_back(std::move(r));
+    }
+    Value& scores = one.member("scores") = Value::array();
+    for (const auto& [plugin, score] : node.scores) {
+      scores.push_back(Value::object({{"plugin", plugin}, {"score", score}}));
+    }
+    nodes.push_back(std::move(one));
+  }
+  Value out = Value::object({{"verdict", verdict_of(e, pod)}, {"scheduler", e.scheduler}});
+  out.set("node", e.node);
+  out.set("heldBy", e.held_by);
+  out.set("nodes", std::move(nodes));
+  return out;
+}
+
+// What the page asks that no API server answers.
+class Answers {
+ public:
+  Answers(Env env, client::HttpClient* client, std::string scheduler_config)
+      : env_(env), client_(client), scheduler_config_(std::move(scheduler_config)) {}
+
+  Task<Result<Value>> answer(std::string name, Value question) {
+    if (name == "why") co_return co_await why(std::move(question));
+    if (name == "undo") co_return co_await undo(std::move(question));
+    co_return Error{Code::not_found, "the page has no such path"};
+  }
+
+ private:
+  Task<Result<Value>> why(Value question) {
+    const api::NamespacedName pod{question["namespace"].as_string(), question["name"].as_string()};
+    SKIFF_CO_TRY(scheduler::Options options, load_scheduler_options(scheduler_config_));
+    SKIFF_CO_TRY(const scheduler::Explanation e,
+                 co_await explain_pod(env_, client_, std::move(options), pod));
+    co_return document_of(e, pod);
+  }
+
+  Task<Result<Value>> undo(Value question) {
+    kubectl::UndoQuestion q;
+    q.resource = question["resource"].as_string();
+    q.name = question["name"].as_string();
+    q.ns = question["namespace"].as_string();
+    q.to_revision = question["revision"].as_int();
+    q.dry_run = question["dryRun"].as_bool();
+    SKIFF_CO_TRY(const kubectl::UndoReport report,
+                 co_await kubectl::undo(env_, client_->access(), std::move(q)));
+    Value refusals = Value::array();
+    for (const std::string& refusal : report.refusals) refusals.push_back(refusal);
+    Value out = Value::object({{"text", report.text}, {"changes", report.changes}});
+    out.set("refusals", std::move(refusals));
+    co_return out;
+  }
+
+  Env env_;
+  client::HttpClient* client_;
+  std::string scheduler_config_;
+};
+
+// Whatever this desktop opens links with; nothing where there is no desktop.
+void start_browser(std::string link) {
+  if (std::getenv("DISPLAY") == nullptr && std::getenv("WAYLAND_DISPLAY") == nullptr) return;
+  char program[] = "xdg-open";
+  char* argv[] = {program, link.data(), nullptr};
+  posix_spawn_file_actions_t files;
+  posix_spawn_file_actions_init(&files);
+  posix_spawn_file_actions_addopen(&files, 1, "/dev/null", O_WRONLY, 0);
+  posix_spawn_file_actions_adddup2(&files, 1, 2);
+  pid_t pid = 0;
+  ::posix_spawnp(&pid, program, &files, nullptr, argv, environ);
+  posix_spawn_file_actions_destroy(&files);
+}
+
+// Each Enter makes another link: for a second browser, or when the first was used up.
+Task<void> more_links(Env env, dashboard::Page* page) {
+  asio::posix::stream_descriptor in(env.executor, ::dup(STDIN_FILENO));
+  std::array<char, 256> line{};
+  boost::system::error_code ec;
+  for (;;) {
+    co_await in.async_read_some(asio::buffer(line), asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) co_return;
+    std::printf("%s\n", page->new_link().c_str());
+    std::fflush(stdout);
+  }
+}
+
+Task<Result<void>> serve(Env env, Asked asked) {
+  const std::string own = asked.data_dir.empty() ? "" : asked.data_dir + "/kubeconfig";
+  const std::string file =
+      kubectl::find_kubeconfig(asked.kubeconfig.empty() ? own : asked.kubeconfig);
+  SKIFF_CO_TRY(auto access, co_await client::load_kubeconfig(env, file, asked.context));
+  client::HttpClient client(env, std::move(access), "skiff-page");
+  SKIFF_CO_TRY(const Value version, co_await ask_remote(&client, "/version"));
+  Answers answers(env, &client, asked.scheduler_config);
+  dashboard::PageOptions options;
+  options.address = asked.address;
+  options.port = static_cast<std::uint16_t>(asked.port);
+  options.cluster = &client;
+  options.answer = [&answers](std::string name, Value question) {
+    return answers.answer(std::move(name), std::move(question));
+  };
+  dashboard::Page page(env, std::move(options));
+  SKIFF_CO_CHECK(page.listen());
+  const std::string link = page.new_link();
+  std::printf("The page of %s (%s), good for one browser:\n\n  %s\n\n",
+              client.access().server.c_str(), version["gitVersion"].as_string().c_str(),
+              link.c_str());
+  const bool terminal = ::isatty(STDIN_FILENO) != 0;
+  std::printf("%sCtrl-C ends it.\n", terminal ? "Enter makes another link, " : "");
+  std::fflush(stdout);
+  if (!asked.no_browser) start_browser(link);
+  TaskGroup tasks(env.executor);
+  if (terminal) tasks.spawn("more links", more_links(env, &page));
+  asio::signal_set signals(env.executor, SIGINT, SIGTERM);
+  co_await signals.async_wait(asio::use_awaitable);
+  tasks.cancel();
+  co_await tasks.join();
+  co_await page.stop();
+  co_return Result<void>();
+}
+
+int complain(const std::string& message) {
+  std::fprintf(stderr, "skiff open: %s\n", message.c_str());
+  return 1;
+}
+
+}  // namespace
+
+int open_main(std::vector<std::string> args) {
+  Asked asked;
+  bool help = false;
+  kubectl::Flags flags;
+  flags.add("kubeconfig", &asked.kubeconfig, "FILE",
+            "default: $KUBECONFIG, else skiff's own, else ~/.kube/config");
+  flags.add("context", &asked.context, "NAME", "context of the kubeconfig");
+  flags.add("data-dir", &asked.data_dir, "DIR", "the kubeconfig of the server with this directory",
+            'd');
+  flags.add("address", &asked.address, "ADDR", "of this machine alone (default 127.0.0.1)");
+  flags.add("port", &asked.port, "PORT", "default: any free one");
+  flags.add("no-browser", &asked.no_browser, "", "only print the link");
+  flags.add("scheduler-config", &asked.scheduler_config, "FILE",
+            "the KubeSchedulerConfiguration that the server has, if it has one");
+  flags.add("help", &help, "", "show this", 'h');
+  const auto words = flags.parse(args);
+  if (!words) return complain(words.error().message);
+  if (help || words->size() > 1) {
+    std::fprintf(help ? stdout : stderr,
+                 "usage: skiff open [NAME]      the cluster in a browser, with your own rights\n\n"
+                 "NAME is one of skiff ls; without it, the cluster that kubectl speaks to.\n\n"
+                 "Flags:\n%s",
+                 flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  if (!dashboard::has_page())
+    return complain("this skiff was built without the page: npm was missing");
+  constexpr std::int64_t kLastPort = 65535;
+  if (asked.port < 0 || asked.port > kLastPort) return complain("--port: want 0 to 65535");
+  if (!words->empty()) {
+    const auto desk = Desk::named(words->front());
+    if (!desk) return complain(desk.error().message);
+    if (!desk->exists()) return complain("no cluster \"" + words->front() + "\": see skiff ls");
+    asked.kubeconfig = desk->kubeconfig();
+  }
+  return run_command("open", [asked](Env env) { return serve(env, asked); });
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,207 @@
+// `skiff sim FILE`: a cluster in virtual time, from a seed.
+#include <algorithm>
+#include <cstdio>
+#include <fstream>
+#include <map>
+#include <set>
+
+#include "cmd/commands.hpp"
+#include "simulation/report.hpp"
+#include "skiff/api/pod_resources.hpp"
+#include "skiff/app/cluster.hpp"
+#include "skiff/kubectl/flags.hpp"
+
+namespace skiff::app {
+namespace {
+
+using api::Quantity;
+using api::Value;
+using client::resources::kEvents;
+using client::resources::kNodes;
+using client::resources::kPods;
+
+constexpr int kSamples = 240;
+
+bool is_ready(const Value& object) {
+  const auto all = object["status"]["conditions"].items();
+  return std::any_of(all.begin(), all.end(), [](const Value& c) {
+    return c["type"].as_string() == "Ready" && c["status"].as_string() == "True";
+  });
+}
+
+struct Amount {
+  Quantity cpu;
+  Quantity memory;
+  void add(const api::Amounts& more) {
+    if (const auto at = more.find("cpu"); at != more.end()) cpu += at->second;
+    if (const auto at = more.find("memory"); at != more.end()) memory += at->second;
+  }
+};
+
+double share(const Quantity& part, const Quantity& whole) {
+  const auto all = static_cast<double>(whole.milli_value());
+  return all == 0 ? 0 : static_cast<double>(part.milli_value()) / all;
+}
+
+std::vector<api::ObjectPtr> all_of(Cluster& cluster, const client::Ref& ref) {
+  auto list = cluster.run(cluster.client().list(ref, {}));
+  return list ? std::move(list->items) : std::vector<api::ObjectPtr>();
+}
+
+void count_pod(const Value& pod, SimSample& out) {
+  const std::string& phase = pod["status"]["phase"].as_string();
+  if (phase == "Succeeded") {
+    ++out.succeeded;
+  } else if (phase == "Failed") {
+    ++out.failed;
+  } else if (pod["spec"]["nodeName"].as_string().empty()) {
+    ++out.pending;
+  } else {
+    ++(is_ready(pod) ? out.running : out.starting);
+  }
+}
+
+SimSample look(Cluster& cluster, Duration at) {
+  SimSample out;
+  out.at = at;
+  Amount wanted;
+  Amount there;
+  std::set<std::string> ready;
+  for (const api::ObjectPtr& node : all_of(cluster, kNodes)) {
+    if (!is_ready(node->root())) continue;
+    ready.insert(node->name());
+    there.add(api::amounts_of((*node)["status"]["allocatable"]));
+  }
+  out.ready_nodes = static_cast<std::int64_t>(ready.size());
+  for (const api::ObjectPtr& pod : all_of(cluster, kPods)) {
+    count_pod(pod->root(), out);
+    const std::string& phase = (*pod)["status"]["phase"].as_string();
+    const bool over = phase == "Succeeded" || phase == "Failed";
+    if (!over && ready.contains((*pod)["spec"]["nodeName"].as_string())) {
+      wanted.add(api::pod_requests(pod->root()));
+    }
+  }
+  out.cpu = share(wanted.cpu, there.cpu);
+  out.memory = share(wanted.memory, there.memory);
+  return out;
+}
+
+std::vector<SimProblem> problems(Cluster& cluster) {
+  std::map<std::string, SimProblem> by_reason;
+  for (const api::ObjectPtr& event : all_of(cluster, kEvents)) {
+    if ((*event)["type"].as_string() != "Warning") continue;
+    SimProblem& p = by_reason[(*event)["reason"].as_string()];
+    p.reason = (*event)["reason"].as_string();
+    p.message = (*event)["message"].as_string();
+    p.count += std::max<std::int64_t>((*event)["count"].as_int(), 1);
+  }
+  std::vector<SimProblem> out;
+  for (auto& [reason, p] : by_reason) out.push_back(std::move(p));
+  std::ranges::stable_sort(out, std::greater<>(), &SimProblem::count);
+  return out;
+}
+
+// FNV-1a over who is where.
+std::string checksum(Cluster& cluster) {
+  std::uint64_t hash = 14695981039346656037U;
+  for (const api::ObjectPtr& pod : all_of(cluster, kPods)) {
+    const std::string text = pod->key().to_string() + '@' + (*pod)["spec"]["nodeName"].as_string() +
+                             '/' + (*pod)["status"]["phase"].as_string() + '\n';
+    for (const char c : text) hash = (hash ^ static_cast<std::uint8_t>(c)) * 1099511628211U;
+  }
+  char text[17];
+  std::snprintf(text, sizeof text, "%016llx", static_cast<unsigned long long>(hash));
+  return text;
+}
+
+Result<void> carry_out(Cluster& cluster, const SimEvent& event) {
+  if (event.kind == SimEvent::Kind::apply) return cluster.apply(event.manifest);
+  if (event.kind == SimEvent::Kind::restart) {
+    cluster.restart_controllers();
+    return {};
+  }
+  const char* value = event.kind == SimEvent::Kind::silent ? "silent" : "true";
+  for (const std::string& node : event.nodes) {
+    const Value note = Value::object({{"skiff.io/simulated", value}});
+    const Value change = Value::object({{"metadata", Value::object({{"annotations", note}})}});
+    const client::WriteOptions options;
+    const auto done = cluster.run(
+        cluster.client().patch(kNodes.at("", node), api::PatchType::merge, change, options));
+    if (!done) return done.error();
+  }
+  return {};
+}
+
+Result<SimReport> play(const std::string& name, SimScenario scenario) {
+  const RealClock watch;
+  const TimePoint began = watch.now();
+  ClusterOptions options;
+  options.nodes = scenario.nodes;
+  options.pods = scenario.pods;
+  options.seed = scenario.seed;
+  Cluster cluster(std::move(options));
+  const TimePoint start = cluster.env().clock->now();
+  const auto run_to = [&](Duration at) {
+    cluster.run_for(std::max(start + at - cluster.env().clock->now(), Duration::zero()));
+  };
+  SimReport out;
+  out.name = name;
+  auto next = scenario.events.begin();
+  for (int i = 0; i <= kSamples; ++i) {
+    const Duration at = scenario.lasts * i / kSamples;
+    for (; next != scenario.events.end() && next->at <= at; ++next) {
+      run_to(next->at);
+      const Result<void> done = carry_out(cluster, *next);
+      if (!done) return annotate(done.error(), next->text);
+    }
+    run_to(at);
+    out.samples.push_back(look(cluster, at));
+  }
+  out.problems = problems(cluster);
+  out.state = checksum(cluster);
+  out.scenario = std::move(scenario);
+  out.seconds = std::chrono::duration<double>(watch.now() - began).count();
+  return out;
+}
+
+int complain(const Error& error) {
+  std::fprintf(stderr, "skiff sim: %s\n", error.message.c_str());
+  return 1;
+}
+
+}  // namespace
+
+int sim_main(std::vector<std::string> args) {
+  std::string html;
+  std::int64_t seed = -1;
+  bool help = false;
+  kubectl::Flags flags;
+  flags.add("html", &html, "FILE", "also write a page with charts");
+  flags.add("seed", &seed, "N", "instead of the file's: other names, other choices among equals");
+  flags.add("help", &help, "", "show this", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest || help || rest->size() != 1) {
+    std::fprintf(help ? stdout : stderr,
+                 "usage: skiff sim FILE [FLAGS]\n\n"
+                 "Plays a cluster in virtual time: the real API, scheduler and controllers, with "
+                 "simulated nodes. The same file and seed give the same outcome.\n\nFlags:\n%s",
+                 flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  log::set_level(log::Level::error);  // what happens is in the report
+  auto scenario = read_scenario(rest->front());
+  if (!scenario) return complain(scenario.error());
+  if (seed >= 0) scenario->seed = static_cast<std::uint64_t>(seed);
+  const auto report = play(rest->front(), std::move(*scenario));
+  if (!report) return complain(report.error());
+  std::printf("%s", as_text(*report).c_str());
+  if (html.empty()) return 0;
+  std::ofstream out(html);
+  out << as_html(*report);
+  out.close();
+  if (!out) return complain({Code::unavailable, "cannot write " + html});
+  std::printf("\nCharts: %s\n", html.c_str());
+  return 0;
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,369 @@
+// skiff snapshot save|restore|ls.
+#include <signal.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+
+#include "backup/encrypted_snapshot.hpp"
+#include "backup/new_file.hpp"
+#include "backup/restore.hpp"
+#include "backup/s3_upload.hpp"
+#include "backup/snapshot.hpp"
+#include "cluster/certificates.hpp"
+#include "cluster/encryption.hpp"
+#include "cmd/commands.hpp"
+#include "cmd/connection.hpp"
+#include "options/snapshot_options.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/kubectl/flags.hpp"
+
+namespace skiff::app {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+using store::SnapshotInfo;
+
+constexpr const char* kUsage =
+    "usage: skiff snapshot save [FILE]     the cluster's state to a file, while it runs or not\n"
+    "       skiff snapshot restore FILE    a data directory made of it; not while its server runs\n"
+    "       skiff snapshot ls [DIR]        the snapshots in a directory, each read to its end\n"
+    "\nWith --passphrase-file, save puts the cluster's keys in too and seals the file: then it is "
+    "all\n"
+    "that a new machine needs. FILE and DIR may be s3://BUCKET/FOLDER.\n"
+    "\nFlags:\n";
+
+struct Asked {
+  std::string verb;
+  std::string path;
+  std::string data_dir = default_data_dir();
+  std::string kubeconfig;
+  std::string passphrase_file;
+  std::string encryption_keys;
+  std::string encryption_keys_command;
+  s3::Settings s3;
+  bool force = false;
+};
+
+void print_saved(const SnapshotInfo& info, const std::string& path) {
+  std::printf("%s: revision %lld, %llu keys, %llu bytes\n", path.c_str(),
+              static_cast<long long>(info.revision), static_cast<unsigned long long>(info.keys),
+              static_cast<unsigned long long>(info.bytes));
+}
+
+Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
+
+Task<Result<SnapshotInfo>> save_online(Env env, Asked asked) {
+  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, asked.data_dir, asked.kubeconfig));
+  http::ClientRequest request;
+  request.url = "/skiff/v1/snapshot";
+  request.timeout = 10min;  // until the first byte: the server writes its file first
+  SKIFF_CO_TRY(const auto stream, co_await client->stream(std::move(request)));
+  if (stream->status() != 200) {
+    SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
+    co_return client::error_from_answer(stream->status(), text);
+  }
+  NewFile file(asked.path);
+  SKIFF_CO_CHECK(file.open());
+  for (;;) {
+    SKIFF_CO_TRY(const std::string piece, co_await stream->read());
+    if (piece.empty()) break;
+    SKIFF_CO_CHECK(file.write(piece));
+  }
+  SKIFF_CO_CHECK(file.sync());
+  SKIFF_CO_TRY(SnapshotInfo info, store::check_snapshot(file.part()));
+  SKIFF_CO_CHECK(file.keep());
+  info.path = asked.path;
+  co_return info;
+}
+
+Result<std::string> cluster_of(const std::string& data_dir) {
+  SKIFF_TRY(const std::string pem, files::read(data_dir + "/pki/ca.crt"));
+  SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(pem));
+  return certificate.fingerprint();
+}
+
+Result<ServerOptions> options_of(const Asked& asked) {
+  std::vector<std::string> flags{"--data-dir", asked.data_dir};
+  if (!asked.encryption_keys.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys", asked.encryption_keys});
+  }
+  if (!asked.encryption_keys_command.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys-command", asked.encryption_keys_command});
+  }
+  return parse_server_options(flags);
+}
+
+// No server runs: from its database.
+Task<Result<SnapshotInfo>> save_offline(Env env, Asked asked) {
+  SKIFF_CO_TRY(const ServerOptions options, options_of(asked));
+  SKIFF_CO_TRY(const auto encryption, Encryption::open(env, options));
+  store::SqliteOptions sqlite;
+  sqlite.path = asked.data_dir + "/state.db";
+  sqlite.sealer = encryption->sealer();
+  SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(sqlite)));
+  store::StoreOptions store_options;
+  SKIFF_CO_TRY(const auto store, co_await store::Store::open(env, std::move(log), store_options));
+  store::SnapshotOptions how;
+  how.sealer = encryption->sealer();
+  if (const auto cluster = cluster_of(asked.data_dir)) how.cluster = *cluster;
+  auto saved = co_await store::save_snapshot(env, *store, asked.path, how);
+  const Result<void> closed = co_await store->close();
+  if (saved && !closed) co_return closed.error();
+  co_return saved;
+}
+
+// By the running server, or without one from its database.
+Task<Result<SnapshotInfo>> save_state(Env env, Asked asked) {
+  Result<SnapshotInfo> saved = co_await save_online(env, asked);
+  std::error_code ec;
+  const bool local = asked.kubeconfig.empty() && fs::exists(asked.data_dir + "/state.db", ec);
+  if (!saved && saved.error().code == Code::unavailable && local) {
+    saved = co_await save_offline(env, asked);
+  }
+  co_return saved;
+}
+
+// What goes into a sealed snapshot beside the state. Keys never travel through the API: they are
+// read where the server has them.
+Task<Result<ClusterKeys>> find_keys(Env env, Asked asked) {
+  ClusterKeys out;
+  out.directory = asked.data_dir + "/pki";
+  const auto client = co_await connect_remote(env, asked.data_dir, "");
+  Result<Value> encryption = Error{Code::unavailable, ""};
+  if (client) encryption = co_await ask_remote(client->get(), "/skiff/v1/encryption");
+  if (!encryption && encryption.error().code == Code::unavailable) {
+    SKIFF_CO_TRY(const ServerOptions options, options_of(asked));
+    SKIFF_CO_TRY(const auto opened, Encryption::open(env, options));
+    out.encryption = opened->keys_to_keep();
+    co_return out;
+  }
+  if (!encryption) co_return encryption.error();
+  if ((*encryption)["source"].as_string() != "command") {
+    SKIFF_CO_TRY(out.encryption, files::read((*encryption)["from"].as_string()));
+  }
+  const auto about = co_await ask_remote(client->get(), "/skiff/v1/ca");
+  if (about) out.settings = (*about)["settings"];
+  co_return out;
+}
+
+// Where the state lies in clear before it is sealed: beside the server's own, since the sealed file
+// may go to anybody's disk. Takes away what an earlier command left there that was interrupted.
+std::string state_on_the_way(const std::string& data_dir) {
+  constexpr std::string_view kBegin = "saving-";  // and the process that does it
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator(data_dir, ec)) {
+    const std::string name = entry.path().filename();
+    if (!name.starts_with(kBegin)) continue;
+    const int process = std::atoi(name.c_str() + kBegin.size());
+    if (process > 0 && ::kill(process, 0) != 0 && errno == ESRCH) fs::remove(entry.path(), ec);
+  }
+  return data_dir + "/" + std::string(kBegin) + std::to_string(::getpid());
+}
+
+// Removes a file that is only needed on the way.
+struct Passing {
+  std::string path;
+  ~Passing() { ::unlink(path.c_str()); }
+};
+
+std::string sealed_name(Env env, const SnapshotInfo& info) {
+  SnapshotName name;
+  name.time = env.clock->wall();
+  name.revision = info.revision;
+  name.owner = snapshot_owner("by-hand", info.cluster);
+  return name.to_string();
+}
+
+Task<Result<void>> save_sealed(Env env, Asked asked) {
+  if (!asked.kubeconfig.empty()) {
+    co_return bad(
+        "a sealed snapshot holds the cluster's keys, which are in its server's data directory: run "
+        "this there, without --kubeconfig");
+  }
+  SKIFF_CO_TRY(const std::string passphrase, read_passphrase(asked.passphrase_file, true));
+  const bool away = s3::Place::is_one(asked.path);
+  s3::Place place;
+  if (away) {
+    SKIFF_CO_TRY(place, s3::Place::parse(asked.path));
+    SKIFF_CO_CHECK(asked.s3.complete(s3::process_environment()));
+  }
+  Asked plain = asked;
+  const Passing state{state_on_the_way(asked.data_dir)};
+  plain.path = state.path;
+  SKIFF_CO_TRY(SnapshotInfo info, co_await save_state(env, plain));
+  SKIFF_CO_TRY(const ClusterKeys keys, co_await find_keys(env, asked));
+  const Passing sealed{away ? state.path + ".age" : ""};
+  std::string path = asked.path.empty() ? sealed_name(env, info) : asked.path;
+  if (away) path = sealed.path;
+  SKIFF_CO_CHECK(seal_snapshot(*env.random, passphrase, keys, state.path, path));
+  info.bytes = fs::file_size(path);
+  if (away) {
+    if (!names_file(place)) place.key = folder_prefix(place) + sealed_name(env, info);
+    s3::Bucket bucket(env, place.bucket, asked.s3);
+    std::string key = place.key;
+    SKIFF_CO_CHECK(co_await bucket.put(std::move(key), std::move(path)));
+    path = place.to_string();
+  }
+  print_saved(info, path);
+  if (keys.encryption.empty()) {
+    std::printf(
+        "its encryption keys are printed by a command and stay out: restore with "
+        "--encryption-keys-command\n");
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> save(Env env, Asked asked) {
+  if (!asked.passphrase_file.empty()) co_return co_await save_sealed(env, std::move(asked));
+  if (s3::Place::is_one(asked.path)) {
+    co_return bad("what leaves this machine is sealed: give --passphrase-file FILE");
+  }
+  if (asked.path.empty()) {
+    std::string now = format_time(env.clock->wall());
+    std::erase_if(now, [](char c) { return c == ':' || c == '-'; });
+    asked.path = "skiff-" + now + ".snapshot";
+  }
+  SKIFF_CO_TRY(const SnapshotInfo saved, co_await save_state(env, asked));
+  print_saved(saved, asked.path);
+  std::printf(
+      "without the cluster's keys: only this data directory can use it (to have them in it, "
+      "sealed: --passphrase-file FILE)\n");
+  co_return Result<void>();
+}
+
+void print_list(const Value& items) {
+  std::size_t width = 30;
+  for (const Value& i : items.items()) width = std::max(width, i["file"].as_string().size());
+  const int w = static_cast<int>(width);
+  std::printf("%-*s %-12s %-21s %-8s %-10s %s\n", w, "FILE", "REVISION", "TIME", "KEYS", "BYTES",
+              "WHOLE");
+  for (const Value& i : items.items()) {
+    const std::string& file = i["file"].as_string();
+    if (const Value* problem = i.find("problem")) {
+      std::printf("%-*s %-54s no: %s\n", w, file.c_str(), "", problem->as_string().c_str());
+      continue;
+    }
+    const std::string keys = i.has("keys") ? std::to_string(i["keys"].as_int()) : "-";
+    std::printf("%-*s %-12lld %-21s %-8s %-10lld %s\n", w, file.c_str(),
+                static_cast<long long>(i["revision"].as_int()), i["time"].as_string().c_str(),
+                keys.c_str(), static_cast<long long>(i["bytes"].as_int()),
+                i["whole"].as_bool() ? "yes" : "sealed");
+  }
+}
+
+Task<Result<void>> list_bucket(Env env, Asked asked) {
+  SKIFF_CO_TRY(const s3::Place place, s3::Place::parse(asked.path));
+  SKIFF_CO_CHECK(asked.s3.complete(s3::process_environment()));
+  s3::Bucket bucket(env, place.bucket, asked.s3);
+  const std::string prefix = folder_prefix(place);
+  std::string wanted = prefix;
+  SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(wanted)));
+  Value items = Value::array();
+  for (const s3::Object& o : objects) {
+    const std::string name = o.key.substr(prefix.size());
+    if (!name.ends_with(kSealedSuffix)) continue;
+    Value one = Value::object({{"file", name}});
+    one.set("bytes", static_cast<std::int64_t>(o.size));
+    if (const auto parsed = SnapshotName::parse(name)) {
+      one.set("revision", parsed->revision);
+      one.set("time", format_time(parsed->time));
+    }
+    items.push_back(std::move(one));
+  }
+  print_list(items);
+  co_return Result<void>();
+}
+
+void print_trouble(const char* what, const Value& about) {
+  const Value* trouble = about.find("trouble");
+  if (trouble) std::printf("%s: %s\n", what, trouble->as_string().c_str());
+}
+
+Task<Result<void>> ls(Env env, Asked asked) {
+  if (s3::Place::is_one(asked.path)) co_return co_await list_bucket(env, std::move(asked));
+  if (!asked.path.empty()) {
+    std::string passphrase;
+    if (!asked.passphrase_file.empty()) {
+      SKIFF_CO_TRY(passphrase, read_passphrase(asked.passphrase_file, false));
+    }
+    SKIFF_CO_TRY(const Value items, describe_snapshots(asked.path, passphrase));
+    print_list(items);
+    co_return Result<void>();
+  }
+  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, asked.data_dir, asked.kubeconfig));
+  SKIFF_CO_TRY(const Value report, co_await ask_remote(client.get(), "/skiff/v1/snapshots"));
+  const std::int64_t every = report["everySeconds"].as_int();
+  std::printf("%s", report["directory"].as_string().c_str());
+  if (every > 0) {
+    std::printf(": one every %s s, %lld are kept\n", std::to_string(every).c_str(),
+                static_cast<long long>(report["keep"].as_int()));
+  } else {
+    std::printf(": no schedule (skiff server --snapshot-schedule)\n");
+  }
+  print_trouble("the last one failed", report);
+  if (const Value* copies = report.find("copies")) {
+    const std::string& last = (*copies)["last"].as_string();
+    std::printf("copies in %s, %lld are kept%s%s\n", (*copies)["place"].as_string().c_str(),
+                static_cast<long long>((*copies)["keep"].as_int()), last.empty() ? "" : "; last ",
+                last.c_str());
+    print_trouble("the last copy failed", *copies);
+  }
+  print_list(report["items"]);
+  co_return Result<void>();
+}
+
+Task<Result<void>> restore(Env env, Asked asked) {
+  RestoreRequest r;
+  r.from = asked.path;
+  r.data_dir = asked.data_dir;
+  r.force = asked.force;
+  r.passphrase_file = asked.passphrase_file;
+  r.encryption_keys = asked.encryption_keys;
+  r.encryption_keys_command = asked.encryption_keys_command;
+  r.s3 = asked.s3;
+  return restore_snapshot(env, std::move(r));
+}
+
+Task<Result<void>> carry_out(Env env, Asked asked) {
+  if (asked.verb == "save") return save(env, std::move(asked));
+  if (asked.verb == "restore") return restore(env, std::move(asked));
+  return ls(env, std::move(asked));
+}
+
+}  // namespace
+
+int snapshot_main(std::vector<std::string> args) {
+  Asked asked;
+  bool help = false;
+  kubectl::Flags flags;
+  flags.add("data-dir", &asked.data_dir, "DIR",
+            "the server's directory (default " + default_data_dir() + ")", 'd');
+  flags.add("kubeconfig", &asked.kubeconfig, "FILE", "a server elsewhere (save, ls)");
+  flags.add("passphrase-file", &asked.passphrase_file, "FILE",
+            "its first line seals what is saved, and opens what is restored");
+  flags.add("force", &asked.force, "", "restore: also what is of another cluster");
+  flags.add("encryption-keys", &asked.encryption_keys, "FILE", "as the server has it, if it does");
+  flags.add("encryption-keys-command", &asked.encryption_keys_command, "CMD", "likewise");
+  add_s3_flags(flags, asked.s3);
+  flags.add("help", &help, "", "show this", 'h');
+  auto words = flags.parse(args);
+  if (!words) {
+    std::fprintf(stderr, "skiff snapshot: %s\n", words.error().message.c_str());
+    return 1;
+  }
+  if (!words->empty()) asked.verb = words->front();
+  if (words->size() > 1) asked.path = (*words)[1];
+  const bool known = asked.verb == "save" || asked.verb == "restore" || asked.verb == "ls";
+  if (help || !known || words->size() > 2) {
+    std::fputs((kUsage + flags.help()).c_str(), help ? stdout : stderr);
+    return help ? 0 : 1;
+  }
+  Asked copy = asked;
+  return run_command("snapshot " + asked.verb, [copy](Env env) { return carry_out(env, copy); });
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,169 @@
+// `skiff support`: one file with what somebody who helps wants to see.
+#include <archive.h>
+#include <archive_entry.h>
+
+#include <cstdio>
+
+#include "cmd/commands.hpp"
+#include "cmd/connection.hpp"
+#include "diagnostics/support_bundle.hpp"
+#include "options/options.hpp"
+#include "skiff/kubectl/flags.hpp"
+#include "skiff/linux/check.hpp"
+
+namespace skiff::app {
+namespace {
+
+struct Asked {
+  std::string data_dir = default_data_dir();
+  std::string kubeconfig;
+  std::string output;
+};
+
+// Texts as they are; documents without what is nobody's business. No Secrets, no ConfigMaps.
+constexpr const char* kTexts[] = {"/version", "/readyz?verbose", "/livez?verbose", "/metrics"};
+constexpr const char* kDocuments[] = {"/skiff/v1/status",
+                                      "/api/v1/nodes",
+                                      "/api/v1/namespaces",
+                                      "/api/v1/pods",
+                                      "/api/v1/services",
+                                      "/api/v1/events",
+                                      "/api/v1/persistentvolumes",
+                                      "/api/v1/persistentvolumeclaims",
+                                      "/apis/apps/v1/deployments",
+                                      "/apis/apps/v1/statefulsets",
+                                      "/apis/apps/v1/daemonsets",
+                                      "/apis/batch/v1/jobs",
+                                      "/apis/networking.k8s.io/v1/ingresses",
+                                      "/apis/networking.k8s.io/v1/networkpolicies",
+                                      "/apis/apiregistration.k8s.io/v1/apiservices",
+                                      "/apis/coordination.k8s.io/v1/leases"};
+
+class Bundle {
+ public:
+  explicit Bundle(const std::string& path) : archive_(archive_write_new()) {
+    archive_write_add_filter_gzip(archive_);
+    archive_write_set_format_pax_restricted(archive_);
+    good_ = archive_write_open_filename(archive_, path.c_str()) == ARCHIVE_OK;
+  }
+  ~Bundle() { archive_write_free(archive_); }
+  Bundle(const Bundle&) = delete;
+  Bundle& operator=(const Bundle&) = delete;
+
+  void add(const std::string& name, const std::string& text) {
+    archive_entry* entry = archive_entry_new();
+    archive_entry_set_pathname(entry, ("skiff-support/" + name).c_str());
+    archive_entry_set_size(entry, static_cast<la_int64_t>(text.size()));
+    archive_entry_set_filetype(entry, AE_IFREG);
+    archive_entry_set_perm(entry, 0600);
+    good_ = good_ && archive_write_header(archive_, entry) == ARCHIVE_OK &&
+            archive_write_data(archive_, text.data(), text.size()) ==
+                static_cast<la_ssize_t>(text.size());
+    archive_entry_free(entry);
+  }
+  Result<void> close() {
+    good_ = archive_write_close(archive_) == ARCHIVE_OK && good_;
+    if (good_) return {};
+    const char* why = archive_error_string(archive_);
+    return Error{Code::unavailable, why != nullptr ? why : "the file cannot be written"};
+  }
+
+ private:
+  archive* archive_;
+  bool good_ = true;
+};
+
+// "/apis/apps/v1/deployments" -> "apps-v1-deployments"
+std::string name_of(std::string path) {
+  path.resize(std::min(path.find('?'), path.size()));
+  for (const std::string_view prefix : {"/apis/", "/api/", "/"}) {
+    if (!path.starts_with(prefix)) continue;
+    path.erase(0, prefix.size());
+    break;
+  }
+  std::replace(path.begin(), path.end(), '/', '-');
+  return path;
+}
+
+std::string machine() {
+  std::string out;
+  for (const sys::Finding& f : sys::check_host()) {
+    out += (f.ok ? "ok    " : "MISS  ") + f.what + ": " + f.detail + '\n';
+  }
+  return out;
+}
+
+// The service's log of the last day, where systemd keeps it.
+std::string journal() {
+  std::string out;
+  FILE* pipe = ::popen("journalctl -u skiff --since -1d --no-pager -o short-iso 2>/dev/null", "r");
+  if (pipe == nullptr) return out;
+  char buffer[4096];
+  constexpr std::size_t kMost = 16U << 20U;
+  for (std::size_t n = 0; (n = std::fread(buffer, 1, sizeof buffer, pipe)) > 0;) {
+    if (out.size() < kMost) out.append(buffer, n);
+  }
+  ::pclose(pipe);
+  return out;
+}
+
+Task<std::string> text_at(client::HttpClient* client, std::string path) {
+  http::ClientRequest request;
+  request.url = std::move(path);
+  request.timeout = 30s;
+  const auto answer = co_await client->request(std::move(request));
+  co_return answer ? answer->body : "not to be had: " + answer.error().message + "\n";
+}
+
+Task<Result<void>> collect(Env env, Asked asked) {
+  Bundle bundle(asked.output);
+  bundle.add("machine.txt", machine());
+  bundle.add("journal.txt", journal());
+  // A server that does not answer is a good reason to make this.
+  const auto client = co_await connect_remote(env, asked.data_dir, asked.kubeconfig);
+  if (client) {
+    for (const char* path : kTexts) {
+      const std::string text = co_await text_at(client->get(), path);
+      bundle.add(name_of(path) + ".txt", text);
+    }
+    for (const char* path : kDocuments) {
+      auto document = co_await ask_remote(client->get(), path);
+      if (document) redact(*document);
+      bundle.add(name_of(path) + ".json", document ? api::to_json(*document, 1)
+                                                   : "not to be had: " + document.error().message);
+    }
+  } else {
+    bundle.add("server.txt", "not reached: " + client.error().message + "\n");
+  }
+  SKIFF_CO_CHECK(bundle.close());
+  std::printf(
+      "%s\nIt has the state of nodes and workloads, metrics and the log. Secrets, ConfigMaps, "
+      "values of\nenvironment variables, arguments and annotations are left out. Look into it "
+      "before you send it.\n",
+      asked.output.c_str());
+  co_return Result<void>();
+}
+
+}  // namespace
+
+int support_main(std::vector<std::string> args) {
+  Asked asked;
+  asked.output = "skiff-support.tar.gz";
+  bool help = false;
+  kubectl::Flags flags;
+  flags.add("data-dir", &asked.data_dir, "DIR", "of the server", 'd');
+  flags.add("kubeconfig", &asked.kubeconfig, "FILE", "of a server elsewhere");
+  flags.add("output", &asked.output, "FILE", "(default skiff-support.tar.gz)", 'o');
+  flags.add("help", &help, "", "show this", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest || !rest->empty() || help) {
+    std::fprintf(help ? stdout : stderr,
+                 "usage: skiff support [FLAGS]\n\nWrites one file for whoever helps you, without "
+                 "secrets.\n\n%s",
+                 flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  return run_command("support", [asked](Env env) { return collect(env, asked); });
+}
+
+}  // namespace skiff::app

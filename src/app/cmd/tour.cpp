@@ -1,0 +1,219 @@
+// skiff tour: what a cluster does, shown on one. Everything it shows is a command to be typed
+// again.
+#include <spawn.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+#include "cmd/commands.hpp"
+#include "cmd/connection.hpp"
+#include "localcluster/local_cluster.hpp"
+#include "skiff/http/client.hpp"
+#include "skiff/kubectl/flags.hpp"
+
+namespace skiff::app {
+namespace {
+
+class Tour {
+ public:
+  Tour(Desk desk, std::int64_t pace_ms) : desk_(std::move(desk)), pace_ms_(pace_ms) {
+    std::error_code ec;
+    program_ = std::filesystem::read_symlink("/proc/self/exe", ec);
+  }
+
+  int run() {
+    say("A cluster with three machines, made of namespaces of this one.");
+    skiff("up " + desk_.name() + " --nodes 3 --kubeconfig " + desk_.file("kubeconfig"));
+    kubectl("get nodes");
+    say("Deploy: three copies of a small web server. Its image is skiff itself: nothing is "
+        "fetched.");
+    kubectl("create deployment web --image=skiff/demo --port=8080 --replicas=3");
+    kubectl("rollout status deployment/web --timeout=60s");
+    kubectl("get pods -o wide");
+    say("Balance: one address for all of them. Whoever answers says its name.");
+    kubectl("expose deployment web --port=80 --target-port=8080 --type=NodePort");
+    ask_around();
+    say("Kill a pod: another one takes its place.");
+    kubectl("delete pod " + first_pod() + " --grace-period=0");
+    settle();
+    kubectl("get pods");
+    say("Roll out a change, pod by pod, and take it back.");
+    kubectl("set env deployment/web GREETING=hello");
+    kubectl("rollout status deployment/web --timeout=60s");
+    kubectl("rollout undo deployment/web");
+    kubectl("rollout status deployment/web --timeout=60s");
+    say("Lose a machine: node-3 has no power any more. Once its node is given up, its pods start "
+        "elsewhere.");
+    pull_plug("node-3");
+    kubectl("delete node node-3");
+    settle();
+    kubectl("get pods -o wide");
+    say("Travel in time: everything that was can be looked at, and brought back.");
+    kubectl("delete deployment web");
+    skiff("history deployment/web --limit 3");
+    skiff("undo deployment/web");
+    kubectl("rollout status deployment/web --timeout=60s");
+    return failed_ ? 1 : 0;
+  }
+
+ private:
+  void say(const std::string& text) {
+    if (failed_) return;
+    ::usleep(static_cast<useconds_t>(pace_ms_) * 1000);
+    std::printf("\n%s\n", text.c_str());
+    std::fflush(stdout);
+  }
+
+  void kubectl(const std::string& words) { show("kubectl " + words, "kubectl " + words); }
+  void skiff(const std::string& words) { show("skiff " + words, words); }
+
+  void show(const std::string& shown, const std::string& words) {
+    if (failed_) return;
+    std::printf("$ %s\n", shown.c_str());
+    std::fflush(stdout);
+    ::usleep(static_cast<useconds_t>(pace_ms_) * 200);
+    failed_ = start(words) != 0;
+  }
+
+  // This program again, speaking to the tour's cluster.
+  int start(const std::string& words) const {
+    std::vector<std::string> all = {program_};
+    std::istringstream in(words);
+    for (std::string word; in >> word;) all.push_back(word);
+    std::vector<char*> argv;
+    for (std::string& word : all) argv.push_back(word.data());
+    argv.push_back(nullptr);
+    ::setenv("KUBECONFIG", desk_.kubeconfig().c_str(), 1);
+    pid_t pid = 0;
+    if (::posix_spawn(&pid, program_.c_str(), nullptr, nullptr, argv.data(), environ) != 0)
+      return 1;
+    int status = 0;
+    while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+    }
+    return WIFEXITED(status) ? WEXITSTATUS(status) : 1;
+  }
+
+  // Where the Service's node port is on this machine.
+  std::string address() const {
+    std::ifstream in(desk_.file("ports"));
+    std::string service;
+    std::string at;
+    while (in >> service >> at) {
+      if (service == "default/web:80") return at;
+    }
+    return "";
+  }
+
+  void ask_around() {
+    if (failed_) return;
+    constexpr int kTries = 200;
+    constexpr useconds_t kPause = 20'000;
+    for (int i = 0; i < kTries && address().empty(); ++i) ::usleep(kPause);
+    const std::string url = "http://" + address() + "/";
+    std::printf("$ curl %s   (six times)\n", url.c_str());
+    failed_ = run_command("tour", [url](Env env) { return ask_six_times(env, url); }) != 0;
+  }
+
+  static Task<Result<void>> ask_six_times(Env env, std::string url) {
+    constexpr int kWanted = 6;
+    constexpr int kTries = 200;
+    int answered = 0;
+    for (int i = 0; i < kTries && answered < kWanted; ++i) {
+      http::Client client(env);  // a new connection each time
+      http::ClientRequest request;
+      request.url = url;
+      request.timeout = 5s;
+      const auto answer = co_await client.request(std::move(request));
+      if (answer && answer->status == 200) {
+        std::printf("%s", answer->body.c_str());
+        ++answered;
+      } else {
+        co_await env.clock->sleep_for(50ms);
+      }
+    }
+    if (answered == kWanted) co_return Result<void>();
+    co_return Error{Code::unavailable, "the service does not answer at " + url};
+  }
+
+  api::Value pods() {
+    api::Value list;
+    const std::string directory = desk_.file("node-1");
+    const auto find = [&](Env env) -> Task<Result<void>> {
+      SKIFF_CO_TRY(const auto client, co_await connect_remote(env, directory, ""));
+      SKIFF_CO_TRY(list, co_await ask_remote(client.get(), "/api/v1/namespaces/default/pods"));
+      co_return Result<void>();
+    };
+    failed_ = failed_ || run_command("tour", find) != 0;
+    return list;
+  }
+
+  std::string first_pod() {
+    return pods()["items"][std::size_t{0}]["metadata"]["name"].as_string();
+  }
+
+  // Until there are three pods again, and nothing of what is lost.
+  void settle() {
+    constexpr int kTries = 600;
+    constexpr useconds_t kPause = 100'000;
+    for (int i = 0; i < kTries && !failed_; ++i, ::usleep(kPause)) {
+      const api::Value list = pods();
+      const auto all = list["items"].items();
+      const bool good = std::all_of(all.begin(), all.end(), [](const api::Value& pod) {
+        const api::Value& status = pod["status"]["containerStatuses"][std::size_t{0}];
+        return pod["metadata"]["deletionTimestamp"].is_null() && status["ready"].as_bool();
+      });
+      if (good && all.size() == 3) return;
+    }
+    failed_ = true;
+  }
+
+  void pull_plug(const std::string& node) {
+    if (failed_) return;
+    if (const auto done = power_off(desk_, node); !done) {
+      std::fprintf(stderr, "skiff tour: %s\n", done.error().message.c_str());
+      failed_ = true;
+    }
+  }
+
+  Desk desk_;
+  std::int64_t pace_ms_;
+  std::string program_;
+  bool failed_ = false;
+};
+
+}  // namespace
+
+int tour_main(std::vector<std::string> args) {
+  std::int64_t pace = ::isatty(STDOUT_FILENO) == 1 ? 1500 : 0;
+  bool keep = false;
+  bool help = false;
+  kubectl::Flags flags;
+  flags.add("pace", &pace, "MS", "time to read before each part (default 1500 on a terminal)");
+  flags.add("keep", &keep, "", "leave the cluster, to try more");
+  flags.add("help", &help, "", "show this", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest || !rest->empty() || help || pace < 0 || pace > 60'000) {
+    std::fprintf(help ? stdout : stderr,
+                 "usage: skiff tour      deploy, balance, kill a pod, roll out, undo, lose a node, "
+                 "travel in time\n\nIt needs no network, and a minute.\n\nFlags:\n%s",
+                 flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  const auto desk = Desk::named("tour");
+  const int code = Tour(*desk, pace).run();
+  if (keep) {
+    std::printf("\nThe cluster stays: export KUBECONFIG=%s, and skiff down tour in the end.\n",
+                desk->kubeconfig().c_str());
+    return code;
+  }
+  if (desk->exists()) (void)down_main({"tour"});
+  if (code == 0) std::printf("That was it. A cluster of your own: skiff up\n");
+  return code;
+}
+
+}  // namespace skiff::app

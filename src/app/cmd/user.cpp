@@ -1,0 +1,251 @@
+// `skiff user add|rm|ls`: people with a certificate and a role.
+#include <algorithm>
+#include <cstdio>
+
+#include "cluster/certificates.hpp"
+#include "cmd/commands.hpp"
+#include "cmd/connection.hpp"
+#include "options/options.hpp"
+#include "skiff/kubectl/flags.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::app {
+namespace {
+
+using api::Value;
+using client::Ref;
+
+const Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
+const Ref kClusterRoles{"rbac.authorization.k8s.io", "v1", "clusterroles"};
+const Ref kRoles{"rbac.authorization.k8s.io", "v1", "roles"};
+const Ref kClusterBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
+const Ref kBindings{"rbac.authorization.k8s.io", "v1", "rolebindings"};
+
+constexpr const char* kUsage =
+    "usage: skiff user add NAME --role ROLE [--namespace NS]   prints a kubeconfig for somebody "
+    "new\n"
+    "       skiff user rm NAME                                 takes his roles away\n"
+    "       skiff user ls                                      who has been given what\n\n"
+    "ROLE is view, edit, admin, cluster-admin or any other ClusterRole, or with --namespace a Role "
+    "there.\n";
+
+struct Asked {
+  std::string data_dir = default_data_dir();
+  std::string kubeconfig;
+  std::string server;
+  std::string role;
+  std::string ns;
+  std::vector<std::string> groups;
+  std::string span = "365d";
+  bool help = false;
+  std::vector<std::string> words;
+};
+
+using ClientPtr = std::shared_ptr<client::HttpClient>;
+
+// All that `skiff user add` gives a user begins with it; names of RBAC may hold colons.
+std::string prefix_of(const std::string& user) { return "skiff:user:" + user + ":"; }
+
+Task<Result<ClientPtr>> connect(Env env, Asked asked) {
+  return connect_remote(env, std::move(asked.data_dir), std::move(asked.kubeconfig));
+}
+
+// The role, as bindings refer to it.
+Task<Result<Value>> find_role(client::HttpClient* client, Asked asked) {
+  Value ref = Value::object({{"apiGroup", "rbac.authorization.k8s.io"}});
+  if (!asked.ns.empty()) {
+    const auto own = co_await client->get(kRoles.at(asked.ns, asked.role));
+    if (own) {
+      ref.set("kind", "Role");
+      ref.set("name", asked.role);
+      co_return ref;
+    }
+  }
+  const auto found = co_await client->get(kClusterRoles.at("", asked.role));
+  if (!found && found.error().code == Code::not_found) {
+    co_return Error{Code::not_found, "there is no role " + asked.role +
+                                         ": view, edit, admin and cluster-admin are always there"};
+  }
+  if (!found) co_return found.error();
+  ref.set("kind", "ClusterRole");
+  ref.set("name", asked.role);
+  co_return ref;
+}
+
+Task<Result<void>> bind(client::HttpClient* client, Asked asked, Value role) {
+  const std::string& user = asked.words[1];
+  const bool everywhere = asked.ns.empty();
+  Value subject =
+      Value::object({{"apiGroup", "rbac.authorization.k8s.io"}, {"kind", "User"}, {"name", user}});
+  Value binding = Value::object({{"apiVersion", "rbac.authorization.k8s.io/v1"}});
+  binding.set("kind", everywhere ? "ClusterRoleBinding" : "RoleBinding");
+  binding.set("metadata", Value::object({{"name", prefix_of(user) + asked.role}}));
+  binding.set("subjects", Value::array({std::move(subject)}));
+  binding.set("roleRef", std::move(role));
+  const Ref at = everywhere ? kClusterBindings : kBindings.in(asked.ns);
+  const auto made = co_await client->create(at, std::move(binding));
+  if (!made && made.error().code != Code::already_exists) co_return made.error();
+  co_return Result<void>();
+}
+
+// Signed by the cluster's own authority, through its API: that works from any machine.
+Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, Asked asked,
+                                   Duration life) {
+  const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
+  const pki::Subject subject{asked.words[1], asked.groups};
+  const std::string csr = pki::make_signing_request(key, subject);
+  Value spec = Value::object({{"request", pki::base64_encode(csr)}});
+  spec.set("signerName", "kubernetes.io/kube-apiserver-client");
+  spec.set("usages", Value::array({"client auth"}));
+  spec.set("expirationSeconds", std::chrono::duration_cast<std::chrono::seconds>(life).count());
+  Value request = Value::object(
+      {{"apiVersion", "certificates.k8s.io/v1"}, {"kind", "CertificateSigningRequest"}});
+  request.set("metadata", Value::object({{"generateName", "skiff-user-"}}));
+  request.set("spec", std::move(spec));
+  SKIFF_CO_TRY(client::ObjectPtr made, co_await client->create(kRequests, std::move(request)));
+  const Ref at = kRequests.at("", made->name());
+  Value approved = made->root();
+  Value condition = Value::object({{"type", "Approved"}, {"status", "True"}});
+  condition.set("reason", "SkiffUserAdd");
+  condition.set("message", "skiff user add was run by an administrator");
+  approved.member("status").set("conditions", Value::array({std::move(condition)}));
+  const Ref approval = at.sub("approval");
+  SKIFF_CO_CHECK(co_await client->update(approval, std::move(approved)));
+  constexpr Duration kPatience = 30s;
+  const TimePoint end = env.clock->now() + kPatience;
+  for (Duration pause = 20ms;; pause *= 2) {
+    SKIFF_CO_TRY(made, co_await client->get(at));
+    for (const Value& c : (*made)["status"]["conditions"].items()) {
+      if (c["type"].as_string() == "Failed") {
+        co_return Error{Code::forbidden, c["message"].as_string()};
+      }
+    }
+    const std::string& signed_one = (*made)["status"]["certificate"].as_string();
+    if (!signed_one.empty()) {
+      SKIFF_CO_TRY(std::string pem, pki::base64_decode(signed_one));
+      co_return pki::KeyPair{std::move(pem), key.to_pem()};
+    }
+    if (env.clock->now() > end) {
+      co_return Error{Code::timeout, "nobody signs the certificate: are controllers running?"};
+    }
+    co_await env.clock->sleep_for(pause);
+  }
+}
+
+Task<Result<void>> add(Env env, Asked asked) {
+  const auto life = parse_span(asked.span);
+  if (!life || *life < 10min) {
+    co_return Error{Code::bad_request, "--ttl " + asked.span + ": write 12h or 30d"};
+  }
+  const bool reserved = asked.words[1].starts_with("system:") ||
+                        std::any_of(asked.groups.begin(), asked.groups.end(),
+                                    [](const std::string& g) { return g.starts_with("system:"); });
+  if (reserved) {
+    co_return Error{Code::bad_request, "names that begin with system: are the cluster's own"};
+  }
+  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, asked));
+  SKIFF_CO_TRY(Value role, co_await find_role(client.get(), asked));
+  SKIFF_CO_TRY(const pki::KeyPair pair, co_await certify(env, client.get(), asked, *life));
+  SKIFF_CO_CHECK(co_await bind(client.get(), asked, std::move(role)));
+  const std::string server = asked.server.empty() ? client->access().server : asked.server;
+  std::string text = make_kubeconfig(client->access().tls.ca_pem, asked.words[1], pair, server);
+  if (!asked.ns.empty()) {
+    const std::string before = "  context:\n";
+    text.insert(text.find(before) + before.size(), "    namespace: " + asked.ns + "\n");
+  }
+  std::fputs(text.c_str(), stdout);
+  if (server.find("//127.0.0.1") != std::string::npos) {
+    std::fputs(
+        "skiff user add: this kubeconfig works on this machine; --server https://ADDRESS:6443 "
+        "makes one for others\n",
+        stderr);
+  }
+  co_return Result<void>();
+}
+
+// Bindings that `skiff user add` has made, of one user or of all.
+Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> bindings(client::HttpClient* client,
+                                                                      std::string prefix) {
+  std::vector<std::pair<Ref, client::ObjectPtr>> out;
+  const client::ListOptions all;
+  for (const Ref* kind : {&kClusterBindings, &kBindings}) {
+    SKIFF_CO_TRY(const client::List list, co_await client->list(*kind, all));
+    for (const client::ObjectPtr& binding : list.items) {
+      if (binding->name().starts_with(prefix)) out.emplace_back(*kind, binding);
+    }
+  }
+  co_return out;
+}
+
+Task<Result<void>> remove(Env env, Asked asked) {
+  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, asked));
+  std::string prefix = prefix_of(asked.words[1]);
+  SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
+  if (found.empty()) {
+    co_return Error{Code::not_found, asked.words[1] + " has no role that skiff user add gave"};
+  }
+  for (const auto& [kind, binding] : found) {
+    const Ref at = kind.at(binding->key());
+    SKIFF_CO_CHECK(co_await client->remove(at));
+  }
+  std::printf(
+      "%s may do nothing any more that skiff user add allowed; the certificate stays good "
+      "for who he is\n",
+      asked.words[1].c_str());
+  co_return Result<void>();
+}
+
+Task<Result<void>> list(Env env, Asked asked) {
+  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, asked));
+  std::string prefix = "skiff:user:";
+  SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
+  std::printf("%-24s %-20s %s\n", "USER", "ROLE", "NAMESPACE");
+  for (const auto& [kind, binding] : found) {
+    std::printf("%-24s %-20s %s\n",
+                (*binding)["subjects"][std::size_t{0}]["name"].as_string().c_str(),
+                (*binding)["roleRef"]["name"].as_string().c_str(),
+                binding->ns().empty() ? "(all)" : binding->ns().c_str());
+  }
+  co_return Result<void>();
+}
+
+bool fits(const Asked& a) {
+  if (a.words.empty()) return false;
+  if (a.words[0] == "add") return a.words.size() == 2 && !a.role.empty();
+  if (a.words[0] == "rm") return a.words.size() == 2;
+  return a.words[0] == "ls" && a.words.size() == 1;
+}
+
+}  // namespace
+
+int user_main(std::vector<std::string> args) {
+  Asked asked;
+  kubectl::Flags flags;
+  flags.add("role", &asked.role, "ROLE", "what he may do");
+  flags.add("namespace", &asked.ns, "NS", "only there", 'n');
+  flags.add("group", &asked.groups, "NAME,...", "groups he belongs to");
+  flags.add("ttl", &asked.span, "SPAN", "how long the certificate is good (default 365d)");
+  flags.add("server", &asked.server, "URL", "where the kubeconfig leads to");
+  flags.add("data-dir", &asked.data_dir, "DIR", "the server's data directory", 'd');
+  flags.add("kubeconfig", &asked.kubeconfig, "FILE",
+            "an administrator's, instead of "
+            "DIR/kubeconfig");
+  flags.add("help", &asked.help, "", "show this", 'h');
+  auto rest = flags.parse(args);
+  if (!rest) {
+    std::fprintf(stderr, "skiff user: %s\n", rest.error().message.c_str());
+    return 1;
+  }
+  asked.words = std::move(*rest);
+  if (asked.help || !fits(asked)) {
+    std::fprintf(asked.help ? stdout : stderr, "%s\nFlags:\n%s", kUsage, flags.help().c_str());
+    return asked.help ? 0 : 1;
+  }
+  const std::string verb = asked.words[0];
+  return run_command("user " + verb, [&](Env env) {
+    if (verb == "add") return add(env, asked);
+    return verb == "rm" ? remove(env, asked) : list(env, asked);
+  });
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,128 @@
+// `skiff why POD`: the scheduler's own plug-ins, asked about every node. It needs no help from the
+// server but the right to list: it works against any cluster.
+#include <fmt/format.h>
+
+#include <cstdio>
+
+#include "cmd/commands.hpp"
+#include "cmd/connection.hpp"
+#include "cmd/why.hpp"
+#include "options/options.hpp"
+#include "options/scheduler_options.hpp"
+#include "skiff/client/http_client.hpp"
+#include "skiff/kubectl/flags.hpp"
+
+namespace skiff::app {
+namespace {
+
+using scheduler::Explanation;
+using scheduler::NodeReport;
+
+struct Question {
+  std::string kubeconfig;
+  std::string data_dir = default_data_dir();
+  std::string scheduler_config;
+  api::NamespacedName pod;
+};
+
+std::string refusal_text(const NodeReport::Refusal& refusal) {
+  std::string out = refusal.plugin + ": " + fmt::format("{}", fmt::join(refusal.reasons, ", "));
+  return refusal.advice.empty() ? out : out + " (" + refusal.advice + ")";
+}
+
+std::string scores_text(const NodeReport& node) {
+  std::string out;
+  for (const auto& [plugin, score] : node.scores) {
+    if (score != 0) out += fmt::format("{}{} {}", out.empty() ? "" : ", ", plugin, score);
+  }
+  return out;
+}
+
+void print(const Explanation& e, const api::NamespacedName& pod) {
+  fmt::print("{} ({}).\n\n", verdict_of(e, pod), e.scheduler);
+  std::size_t width = 4;
+  for (const NodeReport& node : e.nodes) width = std::max(width, node.node.size());
+  fmt::print("{:<{}}  {:<5}  {}\n", "NODE", width, "SCORE", "WHY");
+  for (const NodeReport& node : e.nodes) {
+    if (node.refusals.empty()) {
+      fmt::print("{:<{}}  {:<5}  {}\n", node.node, width, node.total, scores_text(node));
+      continue;
+    }
+    std::string name = node.node;
+    std::string score = "no";
+    for (const NodeReport::Refusal& refusal : node.refusals) {
+      fmt::print("{:<{}}  {:<5}  {}\n", name, width, score, refusal_text(refusal));
+      name.clear();
+      score.clear();
+    }
+  }
+}
+
+Task<Result<void>> answer(Env env, Question q) {
+  SKIFF_CO_TRY(scheduler::Options options, load_scheduler_options(q.scheduler_config));
+  std::string file = kubeconfig_for(q.data_dir, q.kubeconfig);
+  auto access = co_await client::load_kubeconfig(env, std::move(file));
+  if (!access) co_return annotate(access.error(), kNoCluster);
+  if (q.pod.ns.empty()) q.pod.ns = access->ns.empty() ? "default" : access->ns;
+  client::HttpClient client(env, std::move(*access));
+  SKIFF_CO_TRY(const Explanation explanation,
+               co_await explain_pod(env, &client, std::move(options), q.pod));
+  print(explanation, q.pod);
+  co_return Result<void>();
+}
+
+}  // namespace
+
+std::string verdict_of(const Explanation& e, const api::NamespacedName& pod) {
+  if (!e.held_by.empty()) return pod.to_string() + " is held back: " + e.held_by;
+  const auto best = std::ranges::max_element(
+      e.nodes, {}, [](const NodeReport& node) { return node.refusals.empty() ? node.total : -1; });
+  const bool fits = best != e.nodes.end() && best->refusals.empty();
+  const std::string now = fits ? "would go to " + best->node : "would find no node";
+  if (e.node.empty()) return pod.to_string() + " has no node and " + now + " now";
+  return pod.to_string() + " is on " + e.node + "; placed now, it " + now;
+}
+
+Task<Result<Explanation>> explain_pod(Env env, client::HttpClient* client,
+                                      scheduler::Options options, api::NamespacedName pod) {
+  // An unknown pod is said so at once, before everything else is read.
+  const auto known = co_await client->get(client::resources::kPods.at(pod));
+  if (!known) co_return known.error();
+  client::InformerFactory informers(env, *client);
+  scheduler::Scheduler scheduler(env, *client, informers, std::move(options));
+  TaskGroup tasks(env.executor);
+  informers.start(tasks);
+  co_await informers.wait_synced();
+  Result<Explanation> explanation = scheduler.explain(pod);
+  tasks.cancel();
+  co_await tasks.join();
+  co_return explanation;
+}
+
+int why_main(std::vector<std::string> args) {
+  Question q;
+  bool help = false;
+  kubectl::Flags flags;
+  flags.add("namespace", &q.pod.ns, "NS", "the pod's namespace", 'n');
+  flags.add("data-dir", &q.data_dir, "DIR", "the server's data directory", 'd');
+  flags.add("kubeconfig", &q.kubeconfig, "FILE", "instead of DIR/kubeconfig");
+  flags.add("scheduler-config", &q.scheduler_config, "FILE",
+            "the KubeSchedulerConfiguration that the server has, if it has one");
+  flags.add("help", &help, "", "show this", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest) {
+    std::fprintf(stderr, "skiff why: %s\n", rest.error().message.c_str());
+    return 1;
+  }
+  if (help || rest->size() != 1) {
+    std::fprintf(help ? stdout : stderr,
+                 "usage: skiff why POD      each node: what refused the pod and what would have to "
+                 "change, or its score\n\nFlags:\n%s",
+                 flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  q.pod.name = rest->front();
+  return run_command("why", [&](Env env) { return answer(env, std::move(q)); });
+}
+
+}  // namespace skiff::app

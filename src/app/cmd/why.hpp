@@ -1,0 +1,20 @@
+// What the scheduler thinks of each node for a pod: for `skiff why` and the page.
+#pragma once
+
+#include <string>
+
+#include "options/scheduler_options.hpp"
+#include "skiff/client/http_client.hpp"
+
+namespace skiff::app {
+
+// Reads all that a scheduler looks at, as `client`, which has to be allowed to list it; works
+// against any cluster. not_found for an unknown pod.
+Task<Result<scheduler::Explanation>> explain_pod(Env env, client::HttpClient* client,
+                                                 scheduler::Options options,
+                                                 api::NamespacedName pod);
+
+// "default/web is on node-1; placed now, it would go to node-2"
+std::string verdict_of(const scheduler::Explanation& explanation, const api::NamespacedName& pod);
+
+}  // namespace skiff::app

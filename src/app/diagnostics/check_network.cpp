@@ -1,0 +1,270 @@
+// `skiff check network`: what reaches what in a cluster, and why not, in plain words.
+#include <cstdio>
+
+#include "cmd/commands.hpp"
+#include "options/options.hpp"
+#include "skiff/api/selector.hpp"
+#include "skiff/base/program.hpp"
+#include "skiff/client/http_client.hpp"
+#include "skiff/kubectl/flags.hpp"
+#include "skiff/network/explain.hpp"
+#include "skiff/network/routes.hpp"
+
+namespace skiff::app {
+namespace {
+
+using api::ObjectPtr;
+using api::Value;
+namespace resources = client::resources;
+
+using Objects = std::vector<ObjectPtr>;
+
+// The cluster as it is at one moment.
+struct Cluster {
+  Objects nodes, pods, services, slices, ingresses, policies, namespaces, secrets;
+
+  const api::Object* find(const Objects& list, const std::string& ns,
+                          const std::string& name) const {
+    for (const ObjectPtr& o : list) {
+      if (o->ns() == ns && o->name() == name) return o.get();
+    }
+    return nullptr;
+  }
+};
+
+Task<Result<void>> read(client::Client* client, Cluster* cluster) {
+  const std::pair<client::Ref, Objects*> wanted[] = {
+      {resources::kNodes, &cluster->nodes},
+      {resources::kPods, &cluster->pods},
+      {resources::kServices, &cluster->services},
+      {resources::kEndpointSlices, &cluster->slices},
+      {{"networking.k8s.io", "v1", "ingresses"}, &cluster->ingresses},
+      {{"networking.k8s.io", "v1", "networkpolicies"}, &cluster->policies},
+      {resources::kNamespaces, &cluster->namespaces},
+      {resources::kSecrets, &cluster->secrets}};
+  for (const auto& [ref, into] : wanted) {
+    const client::ListOptions all;
+    auto listed = co_await client->list(ref, all);
+    if (!listed) co_return listed.error();
+    *into = std::move(listed->items);
+  }
+  co_return Result<void>();
+}
+
+struct Told {
+  std::size_t good = 0, bad = 0;
+  void say(bool ok, const std::string& text) {
+    std::printf("%-5s %s\n", ok ? "ok" : "MISS", text.c_str());
+    ++(ok ? good : bad);
+  }
+};
+
+std::size_t ready_endpoints(const Cluster& cluster, const api::Object& service) {
+  std::size_t ready = 0;
+  for (const ObjectPtr& slice : cluster.slices) {
+    const bool its = slice->ns() == service.ns() &&
+                     slice->labels()["kubernetes.io/service-name"].as_string() == service.name();
+    if (!its) continue;
+    for (const Value& e : (*slice)["endpoints"].items()) {
+      if (e["conditions"]["ready"].as_bool(true)) ++ready;
+    }
+  }
+  return ready;
+}
+
+// Why a Service leads nowhere; "" when it does not.
+std::string trouble_of(const Cluster& cluster, const api::Object& service) {
+  const Value& selector = service["spec"]["selector"];
+  if (service["spec"]["type"].as_string() == "ExternalName") return "";
+  if (ready_endpoints(cluster, service) > 0) return "";
+  if (selector.empty()) return "it has no selector, and nobody gave it endpoints";
+  const auto matching = api::LabelSelector::from_map(selector);
+  std::size_t pods = 0;
+  for (const ObjectPtr& pod : cluster.pods) {
+    if (pod->ns() == service.ns() && matching.matches(pod->labels())) ++pods;
+  }
+  if (pods == 0) return "no pod has the labels " + matching.to_string();
+  return std::to_string(pods) + " pods match, and none is ready";
+}
+
+void tell_of_ingress(const Cluster& cluster, const api::Object& ingress, Told& told) {
+  std::string trouble;
+  for (const Value& rule : ingress["spec"]["rules"].items()) {
+    for (const Value& path : rule["http"]["paths"].items()) {
+      const std::string& name = path["backend"]["service"]["name"].as_string();
+      const api::Object* service = cluster.find(cluster.services, ingress.ns(), name);
+      if (service == nullptr) {
+        trouble = "there is no Service " + name;
+      } else if (const std::string why = trouble_of(cluster, *service); !why.empty()) {
+        trouble = "Service " + name + " leads nowhere: " + why;
+      }
+    }
+  }
+  for (const Value& tls : ingress["spec"]["tls"].items()) {
+    const std::string& name = tls["secretName"].as_string();
+    if (!name.empty() && cluster.find(cluster.secrets, ingress.ns(), name) == nullptr) {
+      trouble = "there is no Secret " + name + " with its certificate";
+    }
+  }
+  const std::string who = "Ingress " + ingress.key().to_string();
+  told.say(trouble.empty(), trouble.empty() ? who + " has where to go" : who + ": " + trouble);
+}
+
+void tell_of_encryption(const Cluster& cluster, Told& told) {
+  const auto encrypts = [](const ObjectPtr& node) {
+    return node->annotations().has(network::kKeyAnnotation);
+  };
+  if (std::ranges::none_of(cluster.nodes, encrypts)) return;
+  for (const ObjectPtr& node : cluster.nodes) {
+    told.say(encrypts(node), "node " + node->name() +
+                                 (encrypts(node) ? " encrypts what its pods send to other nodes"
+                                                 : " is cut off from the nodes that encrypt: start "
+                                                   "it with --pod-network wireguard"));
+  }
+}
+
+void tell_all(const Cluster& cluster, Told& told) {
+  for (const ObjectPtr& node : cluster.nodes) {
+    const std::string& range = (*node)["spec"]["podCIDR"].as_string();
+    told.say(!range.empty(),
+             "node " + node->name() +
+                 (range.empty() ? " has no addresses for pods" : " has pods in " + range));
+    if ((*node)["metadata"]["annotations"]["skiff.io/service-proxy"].as_string() == "userspace") {
+      told.say(true, "node " + node->name() +
+                         " leads to Services without nftables: their pods see its address as the "
+                         "client's");
+    }
+  }
+  tell_of_encryption(cluster, told);
+  for (const ObjectPtr& service : cluster.services) {
+    const std::string why = trouble_of(cluster, *service);
+    const std::string who = "Service " + service->key().to_string();
+    told.say(why.empty(), why.empty() ? who + " has endpoints" : who + ": " + why);
+    const bool waits = (*service)["spec"]["type"].as_string() == "LoadBalancer" &&
+                       (*service)["status"]["loadBalancer"]["ingress"].empty();
+    if (waits) told.say(false, who + " has no address yet: kubectl describe says why");
+  }
+  for (const ObjectPtr& ingress : cluster.ingresses) tell_of_ingress(cluster, *ingress, told);
+}
+
+// "namespace/name:port"; the namespace may be left out.
+struct Place {
+  std::string ns = "default", name;
+  std::uint16_t port = 0;
+
+  explicit Place(std::string text) {
+    if (const auto colon = text.rfind(':'); colon != std::string::npos) {
+      port = static_cast<std::uint16_t>(std::atoi(text.c_str() + colon + 1));
+      text.resize(colon);
+    }
+    const auto slash = text.find('/');
+    if (slash != std::string::npos) ns = text.substr(0, slash);
+    name = text.substr(slash == std::string::npos ? 0 : slash + 1);
+  }
+};
+
+// The port of the pod that a Service's port leads to.
+std::uint16_t port_behind(const api::Object& service, const api::Object& pod, std::uint16_t port) {
+  for (const Value& p : service["spec"]["ports"].items()) {
+    if (port != 0 && p["port"].as_int() != port) continue;
+    const Value& target = p["targetPort"];
+    if (target.is_int()) return static_cast<std::uint16_t>(target.as_int());
+    for (const Value& container : pod["spec"]["containers"].items()) {
+      for (const Value& named : container["ports"].items()) {
+        if (named["name"].as_string() != target.as_string()) continue;
+        return static_cast<std::uint16_t>(named["containerPort"].as_int());
+      }
+    }
+    return static_cast<std::uint16_t>(p["port"].as_int());
+  }
+  return 0;
+}
+
+void tell_of_way(const Cluster& cluster, const std::string& from, const std::string& to,
+                 Told& told) {
+  const Place here(from), there(to);
+  const api::Object* sender = cluster.find(cluster.pods, here.ns, here.name);
+  if (sender == nullptr && from != "outside") {
+    return told.say(false, "there is no pod " + from + "; say \"outside\" for a client elsewhere");
+  }
+  const api::Object* service = cluster.find(cluster.services, there.ns, there.name);
+  Objects targets;
+  for (const ObjectPtr& pod : cluster.pods) {
+    const bool selected =
+        service != nullptr && pod->ns() == there.ns && !(*service)["spec"]["selector"].empty() &&
+        api::LabelSelector::from_map((*service)["spec"]["selector"]).matches(pod->labels());
+    if (selected || (service == nullptr && pod->key() == api::NamespacedName{there.ns, there.name}))
+      targets.push_back(pod);
+  }
+  if (service != nullptr) {
+    const std::string why = trouble_of(cluster, *service);
+    if (!why.empty()) told.say(false, "Service " + service->key().to_string() + ": " + why);
+  }
+  if (targets.empty() && service == nullptr) {
+    return told.say(false, "there is neither a Service nor a pod " + to);
+  }
+  const network::NamespaceLabels labels_of = [&](const std::string& ns) -> const Value& {
+    static const Value none;
+    const api::Object* found = cluster.find(cluster.namespaces, "", ns);
+    return found == nullptr ? none : found->labels();
+  };
+  for (const ObjectPtr& pod : targets) {
+    network::Connection c{sender, pod.get(), there.port};
+    if (service != nullptr) c.port = port_behind(*service, *pod, there.port);
+    const std::string why = network::why_closed(c, cluster.policies, labels_of);
+    const std::string way = from + " to " + pod->key().to_string();
+    told.say(why.empty(), why.empty() ? way + ": no policy is in the way" : way + ": " + why);
+  }
+}
+
+Task<void> check(Env env, std::string kubeconfig, std::vector<std::string> way, int* exit_code) {
+  auto access = co_await client::load_kubeconfig(env, kubeconfig, "");
+  Cluster cluster;
+  Result<void> known = access ? Result<void>() : Result<void>(access.error());
+  if (access) {
+    client::HttpClient client(env, std::move(*access));
+    known = co_await read(&client, &cluster);
+  }
+  if (!known) {
+    std::fprintf(stderr, "skiff check network: %s\n", known.error().message.c_str());
+    *exit_code = 1;
+    co_return;
+  }
+  Told told;
+  if (way.empty()) {
+    tell_all(cluster, told);
+  } else {
+    tell_of_way(cluster, way[0], way[1], told);
+  }
+  if (told.bad > 0) *exit_code = 1;
+}
+
+}  // namespace
+
+int check_network_main(std::vector<std::string> args);
+
+int check_network_main(std::vector<std::string> args) {
+  std::string kubeconfig;
+  if (const char* named = std::getenv("KUBECONFIG"); named != nullptr) kubeconfig = named;
+  if (kubeconfig.empty()) kubeconfig = default_data_dir() + "/kubeconfig";
+  bool help = false;
+  kubectl::Flags flags;
+  flags.add("kubeconfig", &kubeconfig, "FILE", "the cluster to look at");
+  flags.add("help", &help, "", "show this", 'h');
+  const auto rest = flags.parse(args);
+  const bool wrong = !rest || (!rest->empty() && rest->size() != 2);
+  if (help || wrong) {
+    std::fprintf(
+        wrong ? stderr : stdout,
+        "usage: skiff check network            what leads nowhere, and why\n"
+        "       skiff check network FROM TO    whether a pod (or \"outside\") may reach a\n"
+        "                                      pod or Service: NAMESPACE/NAME[:PORT]\n\n%s",
+        flags.help().c_str());
+    return wrong ? 1 : 0;
+  }
+  int exit_code = 0;
+  run_alone([&](Env env) { return check(env, kubeconfig, *rest, &exit_code); });
+  return exit_code;
+}
+
+}  // namespace skiff::app

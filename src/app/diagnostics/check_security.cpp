@@ -1,0 +1,243 @@
+// `skiff check security`: the rows of the CIS Kubernetes Benchmark, and what holds on this server.
+//
+// What can be tried is tried: requests without credentials, files' modes, questions to the API as
+// somebody else. Rows about files or processes that skiff does not have say so.
+#include "diagnostics/check_security.hpp"
+
+#include <sys/stat.h>
+
+#include <cstdio>
+
+#include "cmd/connection.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::app {
+namespace {
+
+using api::Value;
+
+enum class Verdict : std::uint8_t { pass, fail, none, manual };
+
+struct Finding {
+  Verdict verdict = Verdict::fail;
+  std::string detail;
+};
+
+struct Probe {
+  Env env;
+  std::string data_dir;
+  client::HttpClient* client = nullptr;
+  std::string metrics;
+  Value encryption;
+};
+
+using Check = Task<Finding> (*)(const Probe* probe);
+
+struct Row {
+  const char* id;
+  const char* title;
+  Check check;           // null: `why` says how it is
+  const char* why = "";  // begins with "?" where somebody has to look
+};
+
+Finding judge(bool good, std::string detail) {
+  return {good ? Verdict::pass : Verdict::fail, std::move(detail)};
+}
+
+// Whether nobody but its owner, root or whoever runs skiff, can touch the file.
+Finding check_file(const std::string& path, mode_t most) {
+  struct stat info {};
+  if (::stat(path.c_str(), &info) != 0) return {Verdict::none, path + " is not there"};
+  const mode_t mode = info.st_mode & 0777U;
+  char text[8];
+  std::snprintf(text, sizeof text, "%04o", mode);
+  return judge((mode & ~most) == 0, path + " has mode " + text);
+}
+
+Task<Finding> data_directory(const Probe* p) { co_return check_file(p->data_dir, 0700); }
+Task<Finding> admin_config(const Probe* p) {
+  co_return check_file(p->data_dir + "/kubeconfig", 0600);
+}
+Task<Finding> authority_key(const Probe* p) {
+  co_return check_file(p->data_dir + "/pki/ca.key", 0600);
+}
+Task<Finding> pki_directory(const Probe* p) { co_return check_file(p->data_dir + "/pki", 0700); }
+Task<Finding> audit_file(const Probe* p) {
+  const bool on = p->metrics.find("apiserver_audit_event_total") != std::string::npos;
+  co_return judge(on, on ? "requests are noted" : "--audit-log-path none: nothing is noted");
+}
+
+// The status of a GET without any credentials; 0 when nobody answers.
+Task<int> ask_as_nobody(Env env, std::string url) {
+  http::ClientOptions options;
+  options.tls.insecure_skip_verify = true;
+  options.connect_timeout = 2s;
+  http::Client client(env, std::move(options));
+  http::ClientRequest request;
+  request.url = std::move(url);
+  request.timeout = 3s;
+  const auto answer = co_await client.request(std::move(request));
+  co_return answer ? answer->status : 0;
+}
+
+std::string host_of(const Probe* p) {
+  const auto url = http::Url::parse(p->client->access().server);
+  return url ? url->host : "127.0.0.1";
+}
+
+Task<Finding> anonymous_api(const Probe* p) {
+  const int status = co_await ask_as_nobody(p->env, p->client->access().server + "/api/v1/secrets");
+  co_return judge(status == 401 || status == 403,
+                  "a request without credentials is answered " + std::to_string(status));
+}
+
+Task<Finding> anonymous_kubelet(const Probe* p) {
+  const int status = co_await ask_as_nobody(p->env, "https://" + host_of(p) + ":10250/pods");
+  if (status == 0) co_return Finding{Verdict::none, "no kubelet answers on port 10250"};
+  co_return judge(status == 401 || status == 403,
+                  "a request without credentials is answered " + std::to_string(status));
+}
+
+Task<Finding> read_only_port(const Probe* p) {
+  const int status = co_await ask_as_nobody(p->env, "http://" + host_of(p) + ":10255/pods");
+  co_return judge(status == 0, status == 0 ? "nothing answers on port 10255" : "it is open");
+}
+
+Task<Finding> profiling(const Probe* p) {
+  const auto answer = co_await ask_remote(p->client, "/debug/pprof/");
+  co_return judge(!answer, answer ? "it is served" : "it is not served");
+}
+
+// Whether somebody may do something, as the API server says.
+Task<Result<bool>> may(client::HttpClient* client, std::string user, std::string group,
+                       const char* verb, const char* resource) {
+  Value attributes = Value::object({{"namespace", "kube-system"}, {"verb", verb}});
+  attributes.set("resource", resource);
+  attributes.set("name", "skiff-check-security");
+  Value spec = Value::object({{"user", user}, {"groups", Value::array({group})}});
+  spec.set("resourceAttributes", std::move(attributes));
+  Value review =
+      Value::object({{"apiVersion", "authorization.k8s.io/v1"}, {"kind", "SubjectAccessReview"}});
+  review.set("spec", std::move(spec));
+  const client::Ref at{"authorization.k8s.io", "v1", "subjectaccessreviews"};
+  SKIFF_CO_TRY(const auto answer, co_await client->create(at, std::move(review)));
+  co_return (*answer)["status"]["allowed"].as_bool();
+}
+
+Task<Finding> roles_decide(const Probe* p) {
+  const auto allowed = co_await may(p->client, "nobody", "system:authenticated", "get", "secrets");
+  if (!allowed) co_return Finding{Verdict::fail, allowed.error().message};
+  co_return judge(!*allowed, *allowed ? "somebody without a role may read secrets"
+                                      : "somebody without a role may not read secrets");
+}
+
+Task<Finding> nodes_are_bound(const Probe* p) {
+  const auto allowed =
+      co_await may(p->client, "system:node:skiff-check", "system:nodes", "get", "secrets");
+  if (!allowed) co_return Finding{Verdict::fail, allowed.error().message};
+  co_return judge(!*allowed, *allowed ? "a node may read secrets that no pod of its uses"
+                                      : "a node may read only what its pods use");
+}
+
+Task<Finding> secrets_encrypted(const Probe* p) {
+  const std::string& kinds = p->encryption["kinds"].as_string();
+  const bool good = kinds.find("secrets") != std::string::npos;
+  co_return judge(good, good ? kinds + " encrypted on disk, AES-256-GCM" : "secrets are in clear");
+}
+
+// In a namespace that is not there nothing can be made; in one that is, a pod gets its account.
+Task<Finding> namespaces_hold(const Probe* p) {
+  const client::Ref at{"", "v1", "configmaps", "skiff-check-security-nowhere"};
+  Value document = Value::object({{"metadata", Value::object({{"name", "a"}})}});
+  client::WriteOptions options;
+  options.dry_run = true;
+  const auto made = co_await p->client->create(at, std::move(document), options);
+  co_return judge(!made, made ? "objects appear in namespaces that are not there"
+                              : "nothing is made where there is no namespace");
+}
+
+constexpr const char* kNoManifest = "skiff is one program: there are no manifests of its parts";
+constexpr const char* kOneProcess =
+    "controllers and scheduler are in the server's process, without ports";
+constexpr const char* kNoEtcd = "the state is in DATA_DIR/state.db; no port leads to it";
+
+const Row kRows[] = {
+    {"1.1.1-8", "Manifests of the control plane are root's", nullptr, kNoManifest},
+    {"1.1.9-10", "The pod network's configuration is root's", nullptr, "it has no files"},
+    {"1.1.11-12", "The state's directory is nobody else's", data_directory},
+    {"1.1.13-14", "The administrator's kubeconfig is nobody else's", admin_config},
+    {"1.1.15-18", "Kubeconfigs of scheduler and controllers", nullptr, kOneProcess},
+    {"1.1.19", "The keys' directory is nobody else's", pki_directory},
+    {"1.1.20-21", "Certificates and keys are nobody else's", authority_key},
+    {"1.2.1", "Nobody is anonymous", anonymous_api},
+    {"1.2.2", "No static tokens", nullptr, "? start the server without --token"},
+    {"1.2.3", "Services have no external addresses of their choice", nullptr,
+     "? a ValidatingAdmissionPolicy can refuse spec.externalIPs"},
+    {"1.2.4-5", "Kubelets are spoken to with certificates, both ways", anonymous_kubelet},
+    {"1.2.6, 8", "Roles decide", roles_decide},
+    {"1.2.7, 14", "A node reads what its pods use", nodes_are_bound},
+    {"1.2.9", "Events have a limit", nullptr, "? priority and fairness bounds every client"},
+    {"1.2.11", "Images are pulled always", nullptr, "? where tenants share nodes"},
+    {"1.2.12-13", "Accounts and namespaces are checked", namespaces_hold},
+    {"1.2.15", "No profiling", profiling},
+    {"1.2.16-19", "Requests are noted, in files that are kept and bounded", audit_file},
+    {"1.2.20", "Requests end", nullptr, "after a minute, unless they are streams"},
+    {"1.2.21-22", "Tokens end with their accounts, and have a key of their own", nullptr,
+     "looked up for each request"},
+    {"1.2.23, 26", "The store is reached with certificates", nullptr, kNoEtcd},
+    {"1.2.24-25, 29", "TLS with certificates of the cluster's own authority", nullptr,
+     "TLS 1.2 and 1.3 only; no plain port"},
+    {"1.2.27-28", "Secrets are encrypted on disk", secrets_encrypted},
+    {"1.3.1-7, 1.4.1-2", "Controllers and scheduler", nullptr, kOneProcess},
+    {"2.1-7", "etcd", nullptr, kNoEtcd},
+    {"3.1.1-3", "People do not use certificates for ever", nullptr,
+     "? OpenID Connect: --oidc-issuer-url or --authentication-config"},
+    {"3.2.1-2", "There is an audit policy", audit_file},
+    {"4.1.1-10", "The kubelet's files are nobody else's", pki_directory},
+    {"4.2.1-3", "The kubelet answers only who may ask", anonymous_kubelet},
+    {"4.2.4", "The kubelet has no read-only port", read_only_port},
+    {"4.2.5-14", "The kubelet's settings", nullptr,
+     "certificates renew themselves; seccomp's default profile is on"},
+};
+
+Task<Finding> look(const Row* row, const Probe* probe) {
+  if (row->check != nullptr) co_return co_await row->check(probe);
+  const std::string why = row->why;
+  if (why.starts_with("? ")) co_return Finding{Verdict::manual, why.substr(2)};
+  co_return Finding{Verdict::none, why};
+}
+
+Task<Result<void>> check_rows(Env env, std::string data_dir) {
+  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, "", data_dir + "/kubeconfig"));
+  Probe probe{env, data_dir, client.get(), "", Value()};
+  http::ClientRequest request;
+  request.url = "/metrics";
+  const auto metrics = co_await client->request(std::move(request));
+  if (!metrics) co_return metrics.error();
+  probe.metrics = metrics->body;
+  const auto encryption = co_await ask_remote(client.get(), "/skiff/v1/encryption");
+  if (encryption) probe.encryption = *encryption;
+  std::size_t failed = 0;
+  for (const Row& row : kRows) {
+    const Finding finding = co_await look(&row, &probe);
+    const char* word = finding.verdict == Verdict::pass   ? "ok"
+                       : finding.verdict == Verdict::fail ? "FAIL"
+                       : finding.verdict == Verdict::none ? "-"
+                                                          : "look";
+    if (finding.verdict == Verdict::fail) ++failed;
+    std::printf("%-5s %-17s %s: %s\n", word, row.id, row.title, finding.detail.c_str());
+  }
+  std::printf(
+      "\nRows of the CIS Kubernetes Benchmark, sections 1 to 4. \"-\": skiff has no such "
+      "thing, or no other way; \"look\": yours to decide.\n");
+  if (failed == 0) co_return Result<void>();
+  co_return Error{Code::invalid, std::to_string(failed) + " rows do not hold"};
+}
+
+}  // namespace
+
+int check_security(const std::string& data_dir) {
+  return run_command("check security", [&](Env env) { return check_rows(env, data_dir); });
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,128 @@
+#include "diagnostics/health.hpp"
+
+#include <map>
+
+#include "skiff/base/text.hpp"
+
+namespace skiff::app {
+namespace {
+
+using api::Value;
+
+const Value& condition(const Value& object, std::string_view type) {
+  static const Value none;
+  for (const Value& c : object["status"]["conditions"].items()) {
+    if (c["type"].as_string() == type) return c;
+  }
+  return none;
+}
+
+void look_at_node(const Value& node, Health& out) {
+  const std::string& name = node["metadata"]["name"].as_string();
+  const Value& ready = condition(node, "Ready");
+  if (ready["status"].as_string() != "True") {
+    out.warnings.push_back(
+        {"node " + name + " is not ready: " + ready["message"].as_string(),
+         "start skiff there again; if the machine is gone for good: skiff kubectl "
+         "delete node " +
+             name});
+  } else if (node["spec"]["unschedulable"].as_bool()) {
+    out.warnings.push_back(
+        {"node " + name + " takes no new pods", "skiff kubectl uncordon " + name});
+  }
+  for (const char* type : {"MemoryPressure", "DiskPressure", "PIDPressure"}) {
+    const Value& pressure = condition(node, type);
+    if (pressure["status"].as_string() != "True") continue;
+    out.warnings.push_back(
+        {"node " + name + " has " + type + ": " + pressure["message"].as_string(),
+         "skiff kubectl top pod -A --sort-by=memory shows who takes what"});
+  }
+}
+
+// Why a container of the pod does not run, if one does not.
+const Value& waiting(const Value& pod) {
+  static const Value none;
+  for (const char* list : {"initContainerStatuses", "containerStatuses"}) {
+    for (const Value& c : pod["status"][list].items()) {
+      const Value& why = c["state"]["waiting"];
+      const std::string& reason = why["reason"].as_string();
+      if (!reason.empty() && reason != "ContainerCreating" && reason != "PodInitializing")
+        return why;
+    }
+  }
+  return none;
+}
+
+void look_at_pod(const Value& pod, Health& out) {
+  const std::string& ns = pod["metadata"]["namespace"].as_string();
+  const std::string& name = pod["metadata"]["name"].as_string();
+  const std::string where = "-n " + ns + " " + name;
+  const std::string who = "pod " + ns + "/" + name;
+  const Value& why = waiting(pod);
+  const std::string& reason = why["reason"].as_string();
+  if (reason == "CrashLoopBackOff") {
+    out.warnings.push_back({who + " ends again and again", "skiff kubectl logs -p " + where});
+  } else if (reason == "ErrImagePull" || reason == "ImagePullBackOff" ||
+             reason == "ErrImageNeverPull" || reason == "InvalidImageName") {
+    out.warnings.push_back({who + " has no image: " + why["message"].as_string(),
+                            "skiff image import FILE, or correct its name"});
+  } else if (!reason.empty()) {
+    out.warnings.push_back({who + " does not start: " + reason + ": " + why["message"].as_string(),
+                            "skiff kubectl describe pod " + where});
+  }
+  const Value& scheduled = condition(pod, "PodScheduled");
+  if (scheduled["reason"].as_string() == "Unschedulable") {
+    out.warnings.push_back(
+        {who + " fits on no node: " + scheduled["message"].as_string(), "skiff why " + where});
+  }
+}
+
+void look_at_server(const Value& server, Health& out) {
+  for (const Value& trouble : server["snapshotTroubles"].items()) {
+    out.warnings.push_back(
+        {trouble.as_string(), "it is tried again; skiff snapshot ls shows what there is"});
+  }
+  constexpr std::int64_t kNoticed = 250;
+  // A request that comes in the middle of a turn of the server's loop waits for its end.
+  const std::int64_t turn = server["longestTurnMs"].as_int();
+  if (turn < kNoticed) return;
+  out.warnings.push_back(
+      {"server " + server["answeredBy"].as_string() + " was busy for " + std::to_string(turn) +
+           " ms at a stretch within the last minute, and answers had to wait",
+       "look at the machine's load first: the server needs up to one processor for itself"});
+}
+
+std::string counted(std::size_t n, const char* what) {
+  return std::to_string(n) + " " + what + (n == 1 ? "" : "s");
+}
+
+}  // namespace
+
+Health cluster_health(const Value& server, const Value& nodes, const Value& pods) {
+  Health out;
+  look_at_server(server, out);
+  std::size_t ready = 0;
+  for (const Value& node : nodes["items"].items()) {
+    ready += condition(node, "Ready")["status"].as_string() == "True" ? 1U : 0U;
+    look_at_node(node, out);
+  }
+  out.nodes = counted(nodes["items"].size(), "node") + ", " + std::to_string(ready) + " ready";
+  std::map<std::string, std::size_t> phases;
+  for (const Value& pod : pods["items"].items()) {
+    ++phases[lower(pod["status"]["phase"].as_string())];
+    look_at_pod(pod, out);
+  }
+  out.pods = counted(pods["items"].size(), "pod");
+  const char* separator = ": ";
+  for (const auto& [phase, count] : phases) {
+    out.pods += std::exchange(separator, ", ") + std::to_string(count) + " " + phase;
+  }
+  if (out.warnings.size() > kMostWarnings) {
+    const std::size_t more = out.warnings.size() - kMostWarnings + 1;
+    out.warnings.resize(kMostWarnings - 1);
+    out.warnings.push_back({"and " + std::to_string(more) + " more", "skiff kubectl get pods -A"});
+  }
+  return out;
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,47 @@
+// The keeper's side of the hub: what it can ask of the inside of its cluster.
+#pragma once
+
+#include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/posix/stream_descriptor.hpp>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "localcluster/namespace_init.hpp"
+#include "skiff/base/env.hpp"
+#include "skiff/base/relay.hpp"
+
+namespace skiff::app {
+
+class Inside {
+ public:
+  // Owns the hub's process and channel; `ended` is told the name of a machine that gave up, or ""
+  // when all has ended.
+  Inside(Env env, HubProcess hub, std::function<void(const std::string& name)> ended);
+  ~Inside();
+
+  // Waits until the hub is ready, then listens to it in `group`, which ends before *this. Fails
+  // with what kept the hub from being made.
+  Task<Result<void>> start(TaskGroup& group);
+
+  // Connects to a machine's port, as somebody inside would.
+  Task<Result<TcpSocket>> connect(std::string address, std::uint16_t port);
+  Result<void> start_machine(const std::vector<std::string>& words);
+
+  // What the inside wants to reach: accepted connections say where to (SO_ORIGINAL_DST).
+  int outbound() const noexcept { return doors_[0]; }
+  int dns_stream() const noexcept { return doors_[1]; }
+  int dns_packets() const noexcept { return doors_[2]; }
+
+ private:
+  Task<void> listen();
+
+  Env env_;
+  HubProcess hub_;
+  std::function<void(const std::string& name)> ended_;
+  asio::posix::stream_descriptor control_;
+  Channel<int> sockets_;
+  std::vector<int> doors_ = {-1, -1, -1};
+};
+
+}  // namespace skiff::app

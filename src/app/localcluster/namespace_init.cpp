@@ -1,0 +1,430 @@
+#include "localcluster/namespace_init.hpp"
+
+#include <arpa/inet.h>
+#include <fcntl.h>
+#include <linux/sched.h>
+#include <netinet/in.h>
+#include <poll.h>
+#include <pwd.h>
+#include <sched.h>
+#include <spawn.h>
+#include <sys/mount.h>
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <csignal>
+#include <fstream>
+
+#include "localcluster/machine.hpp"
+#include "skiff/linux/nftables.hpp"
+#include "skiff/linux/system.hpp"
+
+namespace skiff::app {
+namespace {
+
+using netlink::IpAddress;
+using netlink::Prefix;
+
+constexpr const char* kBridge = "machines";
+constexpr std::size_t kMessageBytes = 64 * 1024;
+constexpr std::size_t kMostDescriptors = 4;
+
+// --- users
+
+bool have_program(const char* path) { return ::access(path, X_OK) == 0; }
+
+int run_program(std::vector<std::string> words) {
+  std::vector<char*> argv;
+  for (std::string& w : words) argv.push_back(w.data());
+  argv.push_back(nullptr);
+  pid_t pid = 0;
+  if (::posix_spawn(&pid, argv[0], nullptr, nullptr, argv.data(), environ) != 0) return 127;
+  int status = 0;
+  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+  }
+  return WIFEXITED(status) ? WEXITSTATUS(status) : 128;
+}
+
+Result<void> map_users(pid_t pid, const HubUsers& users) {
+  const std::string process = "/proc/" + std::to_string(pid);
+  const auto uid = std::to_string(::geteuid());
+  const auto gid = std::to_string(::getegid());
+  if (users.count > 0) {
+    const std::vector<std::string> rest = {"1", "1", std::to_string(users.first),
+                                           std::to_string(users.count)};
+    std::vector<std::string> u = {"/usr/bin/newuidmap", std::to_string(pid), "0", uid};
+    std::vector<std::string> g = {"/usr/bin/newgidmap", std::to_string(pid), "0", gid};
+    u.insert(u.end(), rest.begin(), rest.end());
+    g.insert(g.end(), rest.begin(), rest.end());
+    if (run_program(std::move(u)) == 0 && run_program(std::move(g)) == 0) return {};
+    return Error{Code::forbidden, "newuidmap refuses the range that /etc/subuid gives this user"};
+  }
+  sys::System& system = sys::real_system();
+  int r = system.write_file((process + "/setgroups").c_str(), "deny");
+  if (r >= 0) r = system.write_file((process + "/uid_map").c_str(), "0 " + uid + " 1");
+  if (r >= 0) r = system.write_file((process + "/gid_map").c_str(), "0 " + gid + " 1");
+  if (r >= 0) return {};
+  return errno_error(-r, "this system does not let users have namespaces of their own");
+}
+
+// --- the hub itself
+
+int tcp_listener(const char* address, std::uint16_t port, int type) {
+  const int fd = ::socket(AF_INET, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  sockaddr_in in{};
+  in.sin_family = AF_INET;
+  in.sin_port = htons(port);
+  ::inet_pton(AF_INET, address, &in.sin_addr);
+  constexpr int kWaiting = 128;
+  if (fd < 0 || ::bind(fd, reinterpret_cast<sockaddr*>(&in), sizeof in) != 0 ||
+      (type == SOCK_STREAM && ::listen(fd, kWaiting) != 0)) {
+    if (fd >= 0) ::close(fd);
+    return -1;
+  }
+  return fd;
+}
+
+std::uint16_t port_of(int fd) {
+  sockaddr_in in{};
+  socklen_t size = sizeof in;
+  ::getsockname(fd, reinterpret_cast<sockaddr*>(&in), &size);
+  return ntohs(in.sin_port);
+}
+
+// TCP to wherever else than the machines comes out of the keeper's listener instead.
+Result<void> send_outbound_to(std::uint16_t port) {
+  const Prefix machines = *Prefix::parse(kHubNetwork);
+  constexpr std::uint32_t kDestination = 16;  // in an IPv4 header
+  constexpr std::uint8_t kTcp = IPPROTO_TCP;
+  netlink::Bytes target;
+  nft::append_part(target, *IpAddress::parse(kHubAddress));
+  netlink::Bytes target_port;
+  nft::append_port(target_port, port);
+  using nft::Compare;
+  using nft::Reg;
+  nft::Rule rule;
+  rule.payload(nft::Base::network, kDestination, 4, Reg{0})
+      .bitwise(Reg{0}, Reg{0}, machines.mask(), netlink::Bytes(4, 0))
+      .compare(Compare::neq, Reg{0}, machines.address.view())
+      .meta(nft::Meta::l4proto, Reg{1})
+      .compare(Compare::eq, Reg{1}, netlink::Bytes{kTcp})
+      .load(Reg{2}, target)
+      .load(Reg{3}, target_port)
+      .dnat(nft::Family::ipv4, Reg{2}, Reg{3});
+  nft::Batch batch(nft::Family::ipv4, "skiff-hub");
+  batch.add_table();
+  batch.add_chain("out", nft::BaseChain{"nat", nft::Hook::prerouting, nft::kPriorityDstnat});
+  batch.add_rule("out", rule);
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  return nft::commit(*socket, std::move(batch));
+}
+
+Result<void> make_bridge() {
+  if (int r = sys::real_system().loopback_up(); r < 0) return errno_error(-r, "bringing lo up");
+  // What machines say to each other is no traffic of ours, even where br_netfilter shows it to us.
+  const auto apart = netlink::write_sysctl("net/bridge/bridge-nf-call-iptables", "0");
+  if (!apart && apart.error().code != Code::not_found) return apart;
+  SKIFF_TRY(auto route, netlink::Route::open());
+  constexpr netlink::MacAddress kMac = {0x0a, 0x58, 0x0a, 0x29, 0x00, 0xfe};
+  constexpr std::uint32_t kMtu = 1500;
+  SKIFF_CHECK(route.add_bridge(kBridge, kMac, kMtu));
+  SKIFF_TRY(const auto bridge, route.link(kBridge));
+  const Prefix own{*IpAddress::parse(kHubAddress), Prefix::parse(kHubNetwork)->length};
+  SKIFF_CHECK(route.add_address(bridge.index, own));
+  netlink::LinkChange up;
+  up.up = true;
+  return route.change_link(bridge.index, up);
+}
+
+Result<void> mount_inside() {
+  sys::System& system = sys::real_system();
+  int r = system.mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr);
+  if (r < 0) return errno_error(-r, "keeping mounts to ourselves");
+  r = system.mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, nullptr);
+  if (r >= 0) return {};
+  return errno_error(-r,
+                     "mounting /proc in a namespace of our own (a container that hides parts "
+                     "of /proc does not allow it)");
+}
+
+class Hub {
+ public:
+  explicit Hub(int control) : control_(control) {}
+
+  int run() {
+    if (const Result<void> ready = begin(); !ready) {
+      (void)send_hub_message(control_, {{"failed", ready.error().message}, {}});
+      return 1;
+    }
+    sigset_t children;
+    sigemptyset(&children);
+    sigaddset(&children, SIGCHLD);
+    ::sigprocmask(SIG_BLOCK, &children, nullptr);
+    const int ended = ::signalfd(-1, &children, SFD_CLOEXEC | SFD_NONBLOCK);
+    pollfd wait[] = {{control_, POLLIN, 0}, {ended, POLLIN, 0}};
+    for (;;) {
+      if (::poll(wait, 2, -1) < 0 && errno != EINTR) return 1;
+      if (wait[1].revents != 0) reap(ended);
+      if (wait[0].revents == 0) continue;
+      auto message = receive_hub_message(control_);
+      if (!message) return 0;  // the keeper is gone
+      answer(*message);
+    }
+  }
+
+ private:
+  Result<void> begin() {
+    SKIFF_CHECK(mount_inside());
+    SKIFF_CHECK(make_bridge());
+    const int out = tcp_listener(kHubAddress, 0, SOCK_STREAM);
+    const int questions = tcp_listener(kHubAddress, 53, SOCK_STREAM);
+    const int packets = tcp_listener(kHubAddress, 53, SOCK_DGRAM);
+    if (out < 0 || questions < 0 || packets < 0) return errno_error(errno, "listening inside");
+    SKIFF_CHECK(send_outbound_to(port_of(out)));
+    SKIFF_CHECK(send_hub_message(control_, {{"ready"}, {out, questions, packets}}));
+    for (const int fd : {out, questions, packets}) ::close(fd);
+    return {};
+  }
+
+  void reap(int ended) {
+    signalfd_siginfo info{};
+    while (::read(ended, &info, sizeof info) > 0) {
+    }
+    for (;;) {
+      const pid_t pid = ::waitpid(-1, nullptr, WNOHANG);
+      if (pid <= 0) return;
+      const auto it = machines_.find(pid);
+      if (it == machines_.end()) continue;
+      (void)send_hub_message(control_, {{"ended", it->second}, {}});
+      machines_.erase(it);
+    }
+  }
+
+  void answer(const HubMessage& message) {
+    const auto& words = message.words;
+    if (words.empty()) return;
+    if (words[0] == "socket") {
+      const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+      (void)send_hub_message(control_, {{"socket"}, {fd}});
+      ::close(fd);
+      return;
+    }
+    if (words[0] != "machine" || words.size() < 6) return;
+    MachineStart start;
+    start.number = std::atoi(words[1].c_str());
+    start.name = words[2];
+    start.log = words[3];
+    std::size_t i = 4;
+    for (; i < words.size() && !words[i].empty(); ++i) start.group_files.push_back(words[i]);
+    for (++i; i < words.size(); ++i) start.command.push_back(words[i]);
+    if (const auto started = start_machine(start); !started) {
+      std::fprintf(stderr, "skiff: %s: %s\n", start.name.c_str(), started.error().message.c_str());
+      (void)send_hub_message(control_, {{"ended", start.name}, {}});
+    }
+  }
+
+  Result<void> start_machine(MachineStart start) {
+    int pipe[2];
+    if (::pipe2(pipe, O_CLOEXEC) != 0) return errno_error(errno, "making a pipe");
+    start.plugged_in = pipe[0];
+    constexpr std::uint64_t kOwn =
+        CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWUTS | CLONE_NEWIPC;
+    const pid_t pid = sys::real_system().fork_into(kOwn, -1, nullptr);
+    if (pid == 0) {
+      ::close(pipe[1]);
+      ::close(control_);
+      ::_exit(run_machine(start));
+    }
+    ::close(pipe[0]);
+    Result<void> done;
+    if (pid < 0) done = errno_error(-pid, "making its namespaces");
+    if (done) {
+      machines_[pid] = start.name;
+      done = plug_in(pid, start.number);
+    }
+    if (done && ::write(pipe[1], "+", 1) != 1) done = errno_error(errno, "waking it up");
+    ::close(pipe[1]);
+    if (!done && pid > 0) ::kill(pid, SIGKILL);
+    return done;
+  }
+
+  // One cable from the bridge to the machine's eth0.
+  static Result<void> plug_in(pid_t pid, int number) {
+    const std::string path = "/proc/" + std::to_string(pid) + "/ns/net";
+    const int netns = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+    if (netns < 0) return errno_error(errno, "opening " + path);
+    netlink::VethPair cable;
+    cable.name = "machine" + std::to_string(number);
+    cable.peer_name = "eth0";
+    cable.peer_netns = netns;
+    const auto plug = [&]() -> Result<void> {
+      SKIFF_TRY(auto route, netlink::Route::open());
+      SKIFF_CHECK(route.add_veth(cable));
+      SKIFF_TRY(const auto port, route.link(cable.name));
+      SKIFF_TRY(const auto bridge, route.link(kBridge));
+      netlink::LinkChange change;
+      change.master = bridge.index;
+      change.up = true;
+      return route.change_link(port.index, change);
+    };
+    const Result<void> done = plug();
+    ::close(netns);
+    return done;
+  }
+
+  int control_;
+  std::map<pid_t, std::string> machines_;
+};
+
+// Waits to be given users, so that what follows is done as root.
+bool wait_for_go(int go) {
+  char byte = 0;
+  return ::read(go, &byte, 1) == 1;
+}
+
+}  // namespace
+
+std::string machine_address(int number) {
+  const Prefix machines = *Prefix::parse(kHubNetwork);
+  return IpAddress::v4(machines.address.v4_value() + static_cast<std::uint32_t>(number))
+      .to_string();
+}
+
+Result<void> send_hub_message(int fd, const HubMessage& message) {
+  std::string text;
+  for (const std::string& word : message.words) text += word + '\0';
+  iovec data{text.data(), text.size()};
+  alignas(cmsghdr) char space[CMSG_SPACE(kMostDescriptors * sizeof(int))] = {};
+  msghdr header{};
+  header.msg_iov = &data;
+  header.msg_iovlen = 1;
+  const std::size_t size = message.descriptors.size() * sizeof(int);
+  if (size > 0) {
+    header.msg_control = space;
+    header.msg_controllen = CMSG_SPACE(size);
+    cmsghdr* rights = CMSG_FIRSTHDR(&header);
+    rights->cmsg_level = SOL_SOCKET;
+    rights->cmsg_type = SCM_RIGHTS;
+    rights->cmsg_len = CMSG_LEN(size);
+    std::memcpy(CMSG_DATA(rights), message.descriptors.data(), size);
+  }
+  if (::sendmsg(fd, &header, MSG_NOSIGNAL) >= 0) return {};
+  return errno_error(errno, "speaking to the other side of the cluster");
+}
+
+Result<HubMessage> receive_hub_message(int fd) {
+  std::string text(kMessageBytes, '\0');
+  iovec data{text.data(), text.size()};
+  alignas(cmsghdr) char space[CMSG_SPACE(kMostDescriptors * sizeof(int))] = {};
+  msghdr header{};
+  header.msg_iov = &data;
+  header.msg_iovlen = 1;
+  header.msg_control = space;
+  header.msg_controllen = sizeof space;
+  ssize_t n = 0;
+  do {
+    n = ::recvmsg(fd, &header, MSG_CMSG_CLOEXEC);
+  } while (n < 0 && errno == EINTR);
+  if (n < 0 && errno == EAGAIN) return Error{Code::unavailable, "nothing was said yet"};
+  if (n <= 0) return Error{Code::canceled, "the other side of the cluster has ended"};
+  HubMessage message;
+  for (const cmsghdr* c = CMSG_FIRSTHDR(&header); c != nullptr;
+       c = CMSG_NXTHDR(&header, const_cast<cmsghdr*>(c))) {
+    if (c->cmsg_level != SOL_SOCKET || c->cmsg_type != SCM_RIGHTS) continue;
+    message.descriptors.resize((c->cmsg_len - CMSG_LEN(0)) / sizeof(int));
+    std::memcpy(message.descriptors.data(), CMSG_DATA(c), message.descriptors.size() * sizeof(int));
+  }
+  text.resize(static_cast<std::size_t>(n));
+  for (std::size_t at = 0; at < text.size();) {
+    const std::size_t end = text.find('\0', at);
+    message.words.push_back(text.substr(at, end - at));
+    at = end == std::string::npos ? text.size() : end + 1;
+  }
+  return message;
+}
+
+HubUsers find_hub_users() {
+  HubUsers users;
+  users.own = ::geteuid() != 0;
+  if (!users.own || !have_program("/usr/bin/newuidmap") || !have_program("/usr/bin/newgidmap")) {
+    return users;
+  }
+  const passwd* me = ::getpwuid(::geteuid());
+  const std::string number = std::to_string(::geteuid());
+  std::ifstream file("/etc/subuid");  // NAME-OR-UID:FIRST:COUNT, subuid(5)
+  for (std::string line; std::getline(file, line);) {
+    const std::size_t one = line.find(':');
+    const std::size_t two = line.find(':', one + 1);
+    if (one == std::string::npos || two == std::string::npos) continue;
+    const std::string who = line.substr(0, one);
+    if (who != number && (me == nullptr || who != me->pw_name)) continue;
+    users.first = std::atoll(line.c_str() + one + 1);
+    users.count = std::atoll(line.c_str() + two + 1);
+    break;
+  }
+  return users;
+}
+
+namespace {
+
+// Forks into `flags` (and users, where asked for); the child runs `function` once it is root.
+template <class F>
+Result<pid_t> fork_inside(const HubUsers& users, std::uint64_t flags, F function) {
+  int go[2];
+  if (::pipe2(go, O_CLOEXEC) != 0) return errno_error(errno, "making a pipe");
+  if (users.own) flags |= CLONE_NEWUSER;
+  const pid_t pid = sys::real_system().fork_into(flags, -1, nullptr);
+  if (pid == 0) {
+    ::close(go[1]);
+    ::_exit(wait_for_go(go[0]) ? function() : 1);
+  }
+  ::close(go[0]);
+  Result<void> mapped;
+  if (pid < 0) mapped = errno_error(-pid, "making namespaces of our own");
+  if (mapped && users.own) mapped = map_users(pid, users);
+  if (mapped && ::write(go[1], "+", 1) != 1) mapped = errno_error(errno, "starting the inside");
+  ::close(go[1]);
+  if (mapped) return pid;
+  if (pid > 0) ::waitpid(pid, nullptr, 0);  // it has seen the pipe close
+  return mapped.error();
+}
+
+}  // namespace
+
+Result<HubProcess> start_hub(const HubUsers& users) {
+  int ends[2];
+  if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
+    return errno_error(errno, "making a socket");
+  }
+  constexpr std::uint64_t kOwn = CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET;
+  auto run = [&] {
+    ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+    ::prctl(PR_SET_NAME, "skiff-hub");
+    ::close(ends[0]);
+    return Hub(ends[1]).run();
+  };
+  const auto pid = fork_inside(users, kOwn, run);
+  ::close(ends[1]);
+  if (!pid) {
+    ::close(ends[0]);
+    return pid.error();
+  }
+  return HubProcess{*pid, ends[0]};
+}
+
+int run_as_hub_root(const HubUsers& users, int (*function)(const std::string& argument),
+                    const std::string& argument) {
+  if (!users.own) return function(argument);
+  const auto pid = fork_inside(users, 0, [&] { return function(argument); });
+  if (!pid) return function(argument);
+  int status = 0;
+  while (::waitpid(*pid, &status, 0) < 0 && errno == EINTR) {
+  }
+  return WIFEXITED(status) ? WEXITSTATUS(status) : 128;
+}
+
+}  // namespace skiff::app

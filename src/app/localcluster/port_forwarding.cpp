@@ -1,0 +1,132 @@
+#include "localcluster/port_forwarding.hpp"
+
+#include "skiff/base/files.hpp"
+
+namespace skiff::app {
+
+using asio::ip::tcp;
+
+struct DeskPorts::Door {
+  explicit Door(const Executor& executor) : acceptor(executor), tasks(executor) {}
+  tcp::acceptor acceptor;
+  TaskGroup tasks;
+  std::uint16_t inside = 0;
+};
+
+DeskPorts::DeskPorts(Env env, Inside& inside, std::string address, std::string file)
+    : env_(env),
+      inside_(inside),
+      address_(std::move(address)),
+      file_(std::move(file)),
+      tasks_(env.executor) {}
+DeskPorts::~DeskPorts() = default;
+
+Task<void> DeskPorts::stop() {
+  stopping_ = true;
+  for (auto& [name, door] : doors_) door->tasks.cancel();
+  tasks_.cancel();
+  co_await tasks_.join();
+  for (auto& [name, door] : doors_) co_await door->tasks.join();
+}
+
+Result<void> DeskPorts::open_api(std::uint16_t port) {
+  const auto opened = open("", port, port);
+  return opened ? Result<void>() : opened.error();
+}
+
+Result<std::uint16_t> DeskPorts::open(const std::string& name, std::uint16_t wanted,
+                                      std::uint16_t inside) {
+  auto door = std::make_unique<Door>(env_.executor);
+  boost::system::error_code ec;
+  const tcp::endpoint at(asio::ip::make_address(address_, ec), wanted);
+  if (!ec) door->acceptor.open(at.protocol(), ec);
+  if (!ec) door->acceptor.set_option(tcp::acceptor::reuse_address(true), ec);
+  if (!ec) door->acceptor.bind(at, ec);
+  if (!ec) door->acceptor.listen(tcp::acceptor::max_listen_connections, ec);
+  if (ec) {
+    return errno_error(ec.value(), "cannot listen on " + address_ + ":" + std::to_string(wanted));
+  }
+  door->inside = inside;
+  const std::uint16_t port = door->acceptor.local_endpoint().port();
+  door->tasks.spawn("port", serve(door.get()));
+  doors_[name] = std::move(door);
+  return port;
+}
+
+Task<void> DeskPorts::serve(Door* door) {
+  for (;;) {
+    boost::system::error_code ec;
+    TcpSocket socket =
+        co_await door->acceptor.async_accept(asio::redirect_error(asio::use_awaitable, ec));
+    if (ec == asio::error::operation_aborted) co_return;
+    if (ec) {  // too many open files: some will close
+      co_await env_.clock->sleep_for(100ms);
+      continue;
+    }
+    if (!stopping_) tasks_.spawn("connection", lead_in(std::move(socket), door->inside));
+  }
+}
+
+Task<void> DeskPorts::lead_in(TcpSocket outside, std::uint16_t port) {
+  auto inside = co_await inside_.connect(machine_address(1), port);
+  if (inside && !stopping_) relay(tasks_, std::move(outside), std::move(*inside));
+}
+
+void DeskPorts::follow_services(client::Client& client) {
+  services_ = std::make_unique<client::Informer>(env_, client, client::resources::kServices);
+  services_->add_handler([this](const client::ObjectPtr& before, const client::ObjectPtr& now) {
+    const api::Object& any = now ? *now : *before;
+    look_at(any.ns() + "/" + any.name(), now.get());
+  });
+  services_->start(tasks_);
+}
+
+void DeskPorts::look_at(const std::string& service, const api::Object* object) {
+  std::map<std::string, std::uint16_t> wanted;  // door -> node port
+  if (object != nullptr) {
+    for (const api::Value& port : (*object)["spec"]["ports"].items()) {
+      const auto number = static_cast<std::uint16_t>(port["nodePort"].as_int());
+      if (number == 0 || port["protocol"].as_string_or("TCP") != "TCP") continue;
+      wanted[service + ":" + std::to_string(port["port"].as_int())] = number;
+    }
+  }
+  bool changed = false;
+  const std::string prefix = service + ":";
+  for (auto it = doors_.lower_bound(prefix); it != doors_.end() && it->first.starts_with(prefix);) {
+    const auto w = wanted.find(it->first);
+    if (w != wanted.end() && w->second == it->second->inside) {
+      wanted.erase(w);
+      ++it;
+      continue;
+    }
+    // Its accepting task ends a moment later, and owns the door until then.
+    std::shared_ptr<Door> gone = std::move(it->second);
+    boost::system::error_code ignored;
+    gone->acceptor.close(ignored);
+    auto bury = [](std::shared_ptr<Door> door) -> Task<void> { co_await door->tasks.join(); };
+    tasks_.spawn("closed port", bury(std::move(gone)));
+    it = doors_.erase(it);
+    changed = true;
+  }
+  for (const auto& [name, port] : wanted) {
+    auto opened = open(name, port, port);
+    if (!opened) opened = open(name, 0, port);
+    if (!opened) log::warn("up", "a node port is not open", {{"error", opened.error()}});
+    changed = true;
+  }
+  if (changed) write_file();
+}
+
+void DeskPorts::write_file() const {
+  std::string text;
+  for (const auto& [name, door] : doors_) {
+    if (name.empty()) continue;
+    text +=
+        name + " " + address_ + ":" + std::to_string(door->acceptor.local_endpoint().port()) + "\n";
+  }
+  if (const auto done = files::write_private(file_, text); !done) {
+    log::warn("up", "the list of ports cannot be written", {{"error", done.error()}});
+  }
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,247 @@
+#include "localcluster/supervisor.hpp"
+
+#include <sched.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <boost/asio/signal_set.hpp>
+#include <csignal>
+#include <cstdio>
+#include <filesystem>
+
+#include "cluster/join.hpp"
+#include "cmd/connection.hpp"
+#include "localcluster/egress.hpp"
+#include "localcluster/local_cluster.hpp"
+#include "localcluster/port_forwarding.hpp"
+#include "process/process.hpp"
+#include "skiff/base/program.hpp"
+#include "skiff/linux/cgroup.hpp"
+#include "skiff/linux/system.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::app {
+namespace {
+
+namespace fs = std::filesystem;
+
+// The control groups of a cluster: everything its nodes make lies below one of ours, so that it can
+// be taken away whole. Null where this user may make none.
+Result<std::unique_ptr<sys::Cgroups>> make_groups(const Desk& desk) {
+  if (::geteuid() != 0) return std::unique_ptr<sys::Cgroups>();
+  sys::System& system = sys::real_system();
+  const auto seen = sys::detect_cgroup_layout(system);
+  if (!seen && seen.error().code == Code::unavailable) {
+    // `ip netns exec` hides them. What we mount is for us and our cluster, and ends with us.
+    if (int r = system.unshare(CLONE_NEWNS); r < 0) return errno_error(-r, "making a namespace");
+    system.mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr);
+    SKIFF_CHECK(sys::mount_cgroup_hierarchies(system, desk.file("cgroup")));
+  }
+  // Another user's cluster may have the same name, but not the same directory.
+  const std::string mark = pki::sha256_hex(desk.directory()).substr(0, 8);
+  return sys::make_cgroups(system, "", "skiff-up-" + desk.name() + "-" + mark);
+}
+
+// Files that a machine writes itself into to be in `group`.
+Result<std::vector<std::string>> enter_files(sys::Cgroups* groups, const std::string& group) {
+  std::vector<std::string> files;
+  if (groups == nullptr) return files;
+  SKIFF_CHECK(groups->create(group));
+  const sys::CgroupEntry entry = groups->entry(group);
+  files = entry.task_files;
+  if (!entry.unified_directory.empty()) files.push_back(entry.unified_directory + "/cgroup.procs");
+  return files;
+}
+
+class Keeper {
+ public:
+  Keeper(asio::io_context& io, Desk desk, DeskSettings settings, std::string program,
+         HubProcess hub, sys::Cgroups* groups)
+      : desk_(std::move(desk)),
+        settings_(std::move(settings)),
+        program_(std::move(program)),
+        groups_(groups),
+        blocking_(1),
+        env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+        inside_(env_, hub, [this](const std::string& name) { machine_ended(name); }),
+        tasks_(env_.executor),
+        over_(env_.executor) {}
+
+  Task<void> run(int* exit_code) {
+    const Result<void> started = co_await start();
+    if (!started) {
+      std::fprintf(stderr, "skiff: %s\n", started.error().message.c_str());
+      *exit_code = 1;
+    }
+    while (started && !ending_) co_await over_.wait();
+    tasks_.cancel();
+    co_await tasks_.join();
+    if (ports_) co_await ports_->stop();
+    if (outbound_) co_await outbound_->stop();
+  }
+
+ private:
+  Task<Result<void>> start() {
+    SKIFF_CO_CHECK(co_await inside_.start(tasks_));
+    outbound_ = std::make_unique<Outbound>(env_, inside_);
+    outbound_->start();
+    ports_ = std::make_unique<DeskPorts>(env_, inside_, settings_.address, desk_.file("ports"));
+    SKIFF_CO_CHECK(ports_->open_api(static_cast<std::uint16_t>(settings_.port)));
+    SKIFF_CO_CHECK(start_server());
+    tasks_.spawn("nodes", add_nodes());
+    tasks_.spawn("signals", wait_for_signals());
+    tasks_.spawn("slim down", slim_down(&clock_));
+    co_return Result<void>();
+  }
+
+  static std::string node_name(int number) { return "node-" + std::to_string(number); }
+
+  Result<void> start_machine(int number, const std::vector<std::string>& flags) {
+    const std::string name = node_name(number);
+    SKIFF_TRY(const auto groups, enter_files(groups_, name));
+    std::vector<std::string> words = {std::to_string(number), name, desk_.file("log")};
+    words.insert(words.end(), groups.begin(), groups.end());
+    words.emplace_back("");
+    words.insert(words.end(), {program_, number == 1 ? "server" : "agent", "--data-dir",
+                               desk_.file(name), "--node-name", name});
+    words.insert(words.end(), flags.begin(), flags.end());
+    SKIFF_CHECK(inside_.start_machine(words));
+    running_.insert(name);
+    return {};
+  }
+
+  Result<void> start_server() {
+    std::vector<std::string> flags = {"--https-port", std::to_string(settings_.port)};
+    flags.insert(flags.end(), settings_.server_flags.begin(), settings_.server_flags.end());
+    return start_machine(1, flags);
+  }
+
+  // Every node that is wanted and does not run. Those that were there before need no token.
+  Task<Result<void>> start_agents() {
+    std::string token;
+    for (int n = 2; n <= settings_.nodes; ++n) {
+      if (running_.contains(node_name(n))) continue;
+      if (token.empty()) {
+        SKIFF_CO_TRY(token, co_await make_token());
+      }
+      const std::string server =
+          "https://" + machine_address(1) + ":" + std::to_string(settings_.port);
+      const std::vector<std::string> flags = {"--server", server, "--token", token};
+      SKIFF_CO_CHECK(start_machine(n, flags));
+    }
+    co_return Result<void>();
+  }
+
+  Task<Result<std::string>> make_token() {
+    SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(client_->access().tls.ca_pem));
+    const JoinToken token = make_join_token(random_, ca.fingerprint());
+    api::Value secret = token_secret(token, clock_.wall() + 1h, "skiff up", Newcomer::agent);
+    client::Ref ref = client::resources::kSecrets.in("kube-system");
+    SKIFF_CO_CHECK(co_await client_->create(std::move(ref), std::move(secret)));
+    co_return token.to_string();
+  }
+
+  // The API, once it answers.
+  Task<void> connect() {
+    constexpr Duration kPause = 20ms;
+    for (;; co_await clock_.sleep_for(kPause)) {
+      auto access = co_await client::load_kubeconfig(env_, desk_.kubeconfig(), "");
+      if (!access) continue;
+      client_ = std::make_unique<client::HttpClient>(env_, std::move(*access), "skiff-up");
+      http::ClientRequest request;
+      request.url = "/readyz";
+      const auto answer = co_await client_->request(std::move(request));
+      if (answer && answer->status == 200) co_return;
+    }
+  }
+
+  Task<void> add_nodes() {
+    co_await connect();
+    ports_->follow_services(*client_);
+    for (;;) {
+      const Result<void> started = co_await start_agents();
+      if (!started) log::error("up", "a node cannot be started", {{"error", started.error()}});
+      connected_ = true;
+      while (!look_again_) co_await over_.wait();
+      look_again_ = false;
+    }
+  }
+
+  void machine_ended(const std::string& name) {
+    running_.erase(name);
+    if (!name.empty()) log::warn("up", "a node has ended", {{"node", name}});
+    if (!name.empty() && name != node_name(1)) return;
+    ending_ = true;  // without its server there is no cluster
+    over_.notify_all();
+  }
+
+  // SIGHUP: the settings have changed.
+  Task<void> wait_for_signals() {
+    asio::signal_set signals(env_.executor, SIGINT, SIGTERM, SIGHUP);
+    for (;;) {
+      const int number = co_await signals.async_wait(asio::use_awaitable);
+      if (const auto fresh = desk_.settings(); number == SIGHUP && fresh) {
+        settings_.nodes = fresh->nodes;
+        look_again_ = true;
+      }
+      if (number != SIGHUP) ending_ = true;
+      over_.notify_all();
+    }
+  }
+
+  Desk desk_;
+  DeskSettings settings_;
+  std::string program_;
+  sys::Cgroups* groups_;
+  RealClock clock_;
+  SystemRandom random_;
+  metrics::Registry metrics_;
+  BlockingPool blocking_;
+  Env env_;
+  Inside inside_;
+  std::unique_ptr<client::HttpClient> client_;
+  std::unique_ptr<Outbound> outbound_;
+  std::unique_ptr<DeskPorts> ports_;
+  TaskGroup tasks_;
+  Signal over_;
+  std::set<std::string> running_;
+  bool connected_ = false;
+  bool look_again_ = false;
+  bool ending_ = false;
+};
+
+Result<int> keep(const Desk& desk, const std::string& program) {
+  SKIFF_CHECK(desk.hold());
+  SKIFF_TRY(const DeskSettings settings, desk.settings());
+  SKIFF_TRY(const auto groups, make_groups(desk));
+  // Before anything here has a thread.
+  SKIFF_TRY(const HubProcess hub, start_hub(find_hub_users()));
+  int exit_code = 0;
+  {
+    asio::io_context io(1);
+    Keeper keeper(io, desk, settings, program, hub, groups.get());
+    run_to_end(io, keeper.run(&exit_code));
+  }  // the inside has ended
+  if (groups) {
+    Result<void> gone = groups->kill("");
+    if (gone) gone = groups->remove("");
+    if (!gone) log::warn("up", "control groups are left", {{"error", gone.error()}});
+  }
+  return exit_code;
+}
+
+}  // namespace
+
+int keep_main(std::vector<std::string> args) {
+  if (args.size() != 2) return 1;
+  raise_file_limit();
+  ::umask(022);
+  const auto code = keep(Desk::at(args[0]), args[1]);
+  if (code) return *code;
+  std::fprintf(stderr, "skiff: %s\n", code.error().message.c_str());
+  return 1;
+}
+
+}  // namespace skiff::app

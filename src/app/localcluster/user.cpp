@@ -1,0 +1,68 @@
+#include "localcluster/user.hpp"
+
+#include <unistd.h>
+
+#include <cstdlib>
+#include <vector>
+
+#include "skiff/base/text.hpp"
+#include "skiff/linux/system.hpp"
+
+namespace skiff::app {
+namespace {
+
+std::string read(const char* path) {
+  std::string text;
+  if (sys::real_system().read_file(path, text) < 0) return "";
+  return text;
+}
+
+}  // namespace
+
+std::optional<DeskUser> find_user(std::string_view passwd, uid_t uid) {
+  constexpr std::size_t kFields = 7;  // name, password, uid, gid, comment, home, shell
+  while (!passwd.empty()) {
+    std::string_view line = passwd.substr(0, passwd.find('\n'));
+    passwd.remove_prefix(std::min(line.size() + 1, passwd.size()));
+    std::vector<std::string> fields;
+    for (;;) {
+      const std::size_t colon = std::min(line.find(':'), line.size());
+      fields.emplace_back(line.substr(0, colon));
+      if (colon == line.size()) break;
+      line.remove_prefix(colon + 1);
+    }
+    if (fields.size() != kFields || fields[2] != std::to_string(uid)) continue;
+    return DeskUser{uid, static_cast<gid_t>(std::atoi(fields[3].c_str())), fields[5]};
+  }
+  return std::nullopt;
+}
+
+std::optional<DeskUser> user_behind_sudo() {
+  const char* uid = std::getenv("SUDO_UID");
+  if (uid == nullptr || ::geteuid() != 0 || std::atoi(uid) <= 0) return std::nullopt;
+  return find_user(read("/etc/passwd"), static_cast<uid_t>(std::atoi(uid)));
+}
+
+std::string what_forbids_namespaces() {
+  struct Switch {
+    const char* name;
+    const char* file;
+    const char* forbids;
+    const char* allows;
+  };
+  constexpr Switch kSwitches[] = {
+      {"kernel.apparmor_restrict_unprivileged_userns",
+       "/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", "0"},
+      {"kernel.unprivileged_userns_clone", "/proc/sys/kernel/unprivileged_userns_clone", "0", "1"},
+      {"user.max_user_namespaces", "/proc/sys/user/max_user_namespaces", "0", "10000"},
+  };
+  if (::geteuid() == 0) return "";
+  for (const Switch& s : kSwitches) {
+    if (trim(read(s.file)) != s.forbids) continue;
+    return std::string("this machine lets users make no namespaces (") + s.name + " is " +
+           s.forbids + "). Use sudo, or once: sudo sysctl -w " + s.name + "=" + s.allows;
+  }
+  return "";
+}
+
+}  // namespace skiff::app

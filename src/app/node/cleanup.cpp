@@ -1,0 +1,150 @@
+#include "node/cleanup.hpp"
+
+#include <sys/mount.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+#include "options/options.hpp"
+#include "skiff/linux/cgroup.hpp"
+#include "skiff/linux/netlink.hpp"
+#include "skiff/linux/nftables.hpp"
+#include "skiff/network/routes.hpp"
+#include "skiff/pki/keys.hpp"
+#include "skiff/runtime/cgroup_name.hpp"
+#include "skiff/runtime/runtime.hpp"
+
+namespace skiff::app {
+namespace {
+
+namespace fs = std::filesystem;
+
+Task<Result<void>> end_pods(Env env, std::string data_dir) {
+  runtime::RuntimeOptions options;
+  options.state_dir = runtime_state_dir(data_dir);
+  options.data_dir = data_dir + "/runtime";
+  std::error_code ec;
+  if (!fs::exists(options.state_dir, ec)) co_return Result<void>();  // nothing since the last boot
+  auto made = runtime::make_runtime(env, std::move(options));
+  if (!made) co_return made.error();
+  const std::unique_ptr<runtime::Runtime> runtime = std::move(*made);
+  Result<void> outcome = co_await runtime->recover();
+  for (const runtime::SandboxStatus& sandbox : runtime->list_sandboxes()) {
+    const Result<void> removed = co_await runtime->remove_sandbox(sandbox.id);
+    if (outcome && !removed) outcome = removed;
+  }
+  co_await runtime->close();
+  co_return outcome;
+}
+
+// Deepest first, so that each is free when its turn comes.
+Result<void> unmount_below(const std::vector<std::string>& roots) {
+  std::ifstream in("/proc/self/mountinfo");
+  std::vector<std::string> found;
+  for (std::string line; std::getline(in, line);) {
+    std::istringstream words(line);
+    std::string skipped;
+    std::string point;
+    words >> skipped >> skipped >> skipped >> skipped >> point;
+    const bool ours = std::any_of(roots.begin(), roots.end(), [&](const std::string& root) {
+      return point == root || point.starts_with(root + "/");
+    });
+    if (ours) found.push_back(std::move(point));
+  }
+  std::sort(found.begin(), found.end(), std::greater<>());
+  for (const std::string& point : found) {
+    if (::umount2(point.c_str(), MNT_DETACH) != 0 && errno != EINVAL) {
+      return errno_error(errno, "cannot unmount " + point);
+    }
+  }
+  return {};
+}
+
+bool is_ours(std::string_view link) {
+  return link == "skiff0" || link.starts_with("skiff-") || link.starts_with("skf");
+}
+
+Result<void> remove_links() {
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::route));
+  netlink::Route route(std::move(socket));
+  SKIFF_TRY(const auto routes, route.routes());
+  for (const netlink::RouteEntry& entry : routes) {
+    if (entry.protocol == network::kRouteProtocol) SKIFF_CHECK(route.delete_route(entry));
+  }
+  SKIFF_TRY(const auto links, route.links());
+  for (const netlink::Link& link : links) {
+    if (is_ours(link.name)) SKIFF_CHECK(route.delete_link(link.index));
+  }
+  return {};
+}
+
+Result<void> remove_tables() {
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  const std::pair<nft::Family, const char*> tables[] = {
+      {nft::Family::ipv4, "skiff-proxy"},   {nft::Family::ipv4, "skiff-policy"},
+      {nft::Family::ipv4, "skiff-network"}, {nft::Family::ipv6, "skiff-proxy"},
+      {nft::Family::ipv6, "skiff-policy"},  {nft::Family::ipv6, "skiff-network"},
+      {nft::Family::bridge, "skiff-guard"}};
+  for (const auto& [family, name] : tables) {
+    nft::Batch batch(family, name);
+    batch.add_table();  // so that there is one to delete
+    batch.delete_table();
+    SKIFF_CHECK(nft::commit(*socket, std::move(batch)));
+  }
+  return {};
+}
+
+// The groups that pods were in, in every hierarchy; empty by now. Where they are depends on who
+// started the server.
+void remove_cgroups(const std::string& state) {
+  const std::string name = runtime::cgroup_name(state);
+  std::error_code ec;
+  for (const std::string& parent : {"/" + name, std::string()}) {
+    const auto cgroups = sys::make_cgroups(sys::real_system(), parent, name);
+    if (!cgroups) continue;
+    for (const auto& [directory, hierarchy] : (*cgroups)->directories("")) {
+      std::vector<fs::path> groups{directory};
+      for (const auto& entry : fs::recursive_directory_iterator(directory, ec)) {
+        if (entry.is_directory(ec)) groups.push_back(entry.path());
+      }
+      for (auto group = groups.rbegin(); group != groups.rend(); ++group) ::rmdir(group->c_str());
+    }
+  }
+}
+
+void remove_alias(const std::string& data_dir) {
+  std::error_code ec;
+  const fs::path alias = "/var/lib/kubelet";
+  if (fs::is_symlink(alias, ec) && fs::read_symlink(alias, ec) == data_dir + "/kubelet") {
+    fs::remove(alias, ec);
+  }
+}
+
+}  // namespace
+
+// Sockets need short paths, and what is below must vanish with the machine's next boot. Two
+// servers with different data directories must not meet there.
+std::string runtime_state_dir(const std::string& data_dir) {
+  const std::string base = ::geteuid() == 0 ? "/run/skiff" : data_dir + "/run";
+  if (data_dir == default_data_dir()) return base;
+  return base + "-" + pki::sha256_hex(data_dir).substr(0, 8);
+}
+
+Task<Result<void>> remove_node_traces(Env env, std::string data_dir) {
+  Result<void> outcome = co_await end_pods(env, data_dir);
+  const std::string state = runtime_state_dir(data_dir);
+  for (const Result<void>& step :
+       {unmount_below({data_dir, state}), remove_links(), remove_tables()}) {
+    if (outcome) outcome = step;
+  }
+  remove_cgroups(state);
+  remove_alias(data_dir);
+  std::error_code ec;
+  fs::remove_all(state, ec);
+  co_return outcome;
+}
+
+}  // namespace skiff::app

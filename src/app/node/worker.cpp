@@ -1,0 +1,376 @@
+#include "node/worker.hpp"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <set>
+#include <sstream>
+
+#include "node/cleanup.hpp"
+#include "node/image_preload.hpp"
+#include "node/images_lock.hpp"
+#include "process/process.hpp"
+#include "server/server.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::app {
+namespace {
+
+constexpr const char* kDemoImage = "skiff/demo:latest";
+
+std::string own_executable() {
+  std::error_code ec;
+  return std::filesystem::read_symlink("/proc/self/exe", ec);
+}
+
+runtime::ImageConfig demo_image() {
+  runtime::ImageConfig config;
+  config.entrypoint = {"/skiff", "demo"};
+  config.working_dir = "/";
+  config.exposed_ports = {"8080/tcp"};
+  return config;
+}
+
+http::TlsServerOptions kubelet_tls(const Identity& identity) {
+  http::TlsServerOptions tls;
+  tls.identity = {identity.kubelet.certificate_pem, identity.kubelet.key_pem};
+  tls.client_ca_pem = identity.ca_pem;
+  return tls;
+}
+
+// Manifests of storage drivers mount /var/lib/kubelet: this is what they find there, unless
+// somebody else's kubelet has it.
+std::string kubelet_alias(const std::string& root, bool only_one) {
+  constexpr const char* kKnown = "/var/lib/kubelet";
+  std::error_code ec;
+  if (only_one && !std::filesystem::exists(std::filesystem::symlink_status(kKnown, ec))) {
+    std::filesystem::create_directory_symlink(root, kKnown, ec);
+  }
+  return std::filesystem::equivalent(root, kKnown, ec) ? kKnown : "";
+}
+
+// What the user wants of this node, the flags last.
+Result<void> configure(const ServerOptions& options, kubelet::Options& o) {
+  if (!options.kubelet_config.empty()) {
+    const auto text = files::read(options.kubelet_config);
+    if (!text) return annotate(text.error(), "--kubelet-config");
+    const auto ignored = kubelet::read_configuration(*text, o);
+    if (!ignored) return annotate(ignored.error(), options.kubelet_config);
+    std::string names;
+    for (const std::string& name : *ignored) names += (names.empty() ? "" : ", ") + name;
+    if (!names.empty()) {
+      log::warn("app", "fields of the KubeletConfiguration mean nothing here", {{"fields", names}});
+    }
+  }
+  if (!options.credential_providers.empty()) {
+    auto read = kubelet::read_credential_providers(options.credential_providers,
+                                                   options.credential_provider_dir);
+    if (!read) return annotate(read.error(), "--image-credential-provider-config");
+    o.credential_providers = std::move(*read);
+  }
+  for (const std::string& label : options.node_labels) {
+    const std::size_t equals = label.find('=');
+    o.node_labels[label.substr(0, equals)] = label.substr(equals + 1);
+  }
+  o.node_taints.insert(o.node_taints.end(), options.node_taints.begin(), options.node_taints.end());
+  return {};
+}
+
+Result<void> add_registries(const std::string& given, runtime::ImageOptions& options) {
+  const std::string path = given.empty() ? "/etc/skiff/registries.yaml" : given;
+  const auto text = files::read(path);
+  if (!text && given.empty() && text.error().code == Code::not_found) return {};
+  if (!text) return annotate(text.error(), "--registries");
+  const Result<void> read = runtime::read_registries(*text, options);
+  return read ? read : Result<void>(annotate(read.error(), path));
+}
+
+std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
+  std::vector<netlink::IpAddress> out;
+  std::istringstream in(list);
+  for (std::string text; std::getline(in, text, ',');) {
+    if (const auto address = netlink::IpAddress::parse(text)) out.push_back(*address);
+  }
+  return out;
+}
+
+}  // namespace
+
+Worker::Worker(Env env, const ServerOptions& options, WorkerRanges ranges, client::Client& client)
+    : env_(env),
+      options_(options),
+      ranges_(std::move(ranges)),
+      client_(client),
+      informers_(env, client) {}
+Worker::~Worker() = default;
+
+Task<Result<void>> Worker::make(const Identity& identity) {
+  const bool pods = !options_.disabled("kubelet") && !options_.disabled("network");
+  if (pods || !options_.disabled("proxy")) SKIFF_CO_CHECK(look_for_nftables());
+  if (!options_.disabled("proxy")) make_proxy();
+  if (!options_.disabled("ingress") && !options_.fork) make_ingress();
+  if (!options_.disabled("kubelet")) {
+    make_dns();
+    SKIFF_CO_CHECK(co_await make_kubelet(identity));
+  }
+  co_return Result<void>();
+}
+
+Result<void> Worker::look_for_nftables() {
+  const Result<void> able = proxy::check();
+  nftables_ = able.has_value();
+  if (nftables_) return able;
+  if (options_.proxy_mode == "nftables") {
+    return annotate(able.error(), "--proxy-mode nftables");
+  }
+  log::warn("app",
+            "this machine does without nftables: skiff itself leads clients to Services, pods "
+            "leave the cluster with their own addresses, and none that a NetworkPolicy selects "
+            "runs here",
+            {{"error", able.error()}});
+  return {};
+}
+
+bool Worker::by_sockets() const { return !nftables_ || options_.proxy_mode == "userspace"; }
+
+Task<Result<void>> Worker::start(TaskGroup& group) {
+  informers_.start(group);
+  if (proxy_) proxy_->start(group);
+  if (dns_) dns_->start(group);
+  if (ingress_) ingress_->start(group);
+  if (pod_range_) pod_range_->start(group);
+  if (cni_) cni_->start(group);
+  if (routes_) routes_->start(group);
+  if (policies_) policies_->start(group);
+  if (kubelet_) SKIFF_CO_CHECK(co_await kubelet_->start(group));
+  if (images_open_) {
+    group.spawn("preload images",
+                preload_images(env_, images_.get(), options_.data_dir + "/preload"));
+  }
+  co_return Result<void>();
+}
+
+Task<void> Worker::end_pods() {
+  if (!kubelet_ || !ends_pods_) co_return;
+  auto ask = [] { return machine_goes_down(); };
+  const bool down = co_await env_.blocking->run(std::move(ask));
+  if (down) co_await kubelet_->end_pods();
+}
+
+Task<void> Worker::stop_kubelet() {
+  if (kubelet_) co_await kubelet_->stop();
+}
+
+Task<void> Worker::stop() {
+  kubelet_.reset();
+  proxy_.reset();
+  dns_.reset();
+  ingress_.reset();
+  routes_.reset();
+  policies_.reset();
+  pod_range_.reset();
+  if (runtime_) co_await runtime_->close();
+  if (images_open_) co_await images_->stop();
+}
+
+void Worker::set_identity(const Identity& identity) {
+  if (!kubelet_) return;
+  if (const auto ok =
+          kubelet_->set_tls(kubelet_tls(identity), tls_identity(identity.node_api_user));
+      !ok) {
+    log::error("app", "the node API keeps its old certificate", {{"error", ok.error()}});
+  }
+}
+
+void Worker::make_proxy() {
+  proxy::Options o;
+  o.userspace = by_sockets();
+  o.node_name = options_.node_name;
+  o.cluster_cidr = ranges_.cluster;
+  proxy_ = std::make_unique<proxy::Proxy>(env_, informers_, std::move(o));
+}
+
+void Worker::make_ingress() {
+  const auto ports = parse_ingress_ports(options_.ingress_ports);
+  ingress::Options o;
+  o.address = options_.bind_address;
+  std::tie(o.http_port, o.https_port) = *ports;
+  o.log_file = options_.ingress_log;
+  if (o.log_file.empty()) o.log_file = options_.data_dir + "/logs/ingress.log";
+  if (o.log_file == "none") o.log_file.clear();
+  ingress_ = std::make_unique<ingress::Ingress>(env_, client_, informers_, std::move(o));
+}
+
+void Worker::make_dns() {
+  dns::Options o;
+  o.addresses = addresses_in(options_.cluster_dns());
+  if (o.addresses.empty()) return;
+  o.domain = options_.cluster_domain;
+  o.cluster_cidr = ranges_.cluster;
+  o.service_cidr = ranges_.service;
+  auto server = std::make_unique<dns::Server>(env_, informers_, std::move(o));
+  if (const auto open = server->listen(); !open) {
+    log::warn("app", "pods on this machine will not find services by name",
+              {{"error", open.error()}});
+    return;
+  }
+  dns_ = std::move(server);
+}
+
+Task<Result<void>> Worker::make_network() {
+  const Result<void> able = network::check();
+  if (!able) {
+    log::warn("app", "only pods with hostNetwork will run on this machine",
+              {{"error", able.error()}});
+    co_return Result<void>();
+  }
+  if (options_.pod_network == "cni") {
+    co_await make_cni_network();
+    co_return Result<void>();
+  }
+  const bool wireguard = options_.pod_network == "wireguard";
+  network::Options o;
+  o.cluster_cidr = ranges_.cluster;
+  o.service_cidr = ranges_.service;
+  o.node_addresses = ranges_.node_addresses;
+  o.nftables = nftables_;
+  o.wireguard = wireguard;
+  network_ = std::make_unique<network::Network>(env_, std::move(o));
+  network::RouteOptions to_others;
+  to_others.node_name = options_.node_name;
+  to_others.cluster_cidr = ranges_.cluster;
+  to_others.wireguard = wireguard;
+  routes_ = std::make_unique<network::Routes>(env_, client_, informers_, std::move(to_others));
+  const Result<void> opened = co_await routes_->open();
+  if (!opened) co_return annotate(opened.error(), "--pod-network " + options_.pod_network);
+  network::PolicyOptions rules;
+  rules.node_name = options_.node_name;
+  rules.cluster_dns = addresses_in(options_.cluster_dns());
+  rules.cluster_cidr = ranges_.cluster;
+  rules.nftables = nftables_;
+  policies_ = std::make_unique<network::Policies>(env_, informers_, std::move(rules));
+  pod_range_ = std::make_unique<PodRange>(
+      env_, client_, informers_, options_.node_name, options_.data_dir + "/pod-range",
+      [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });
+  co_return co_await pod_range_->begin();
+}
+
+Task<void> Worker::make_cni_network() {
+  network::CniOptions o;
+  o.config_dir = options_.cni_config_dir;
+  o.plugin_dirs = options_.cni_plugin_dirs;
+  o.state_dir = options_.data_dir + "/cni";
+  o.host_ports = options_.disabled("proxy");
+  o.v6_first = ranges_.cluster.list.front().address.v6;
+  cni_ = std::make_unique<network::CniNetwork>(env_, std::move(o));
+  return cni_->open(sandbox_ids());
+}
+
+network::PodNetwork* Worker::pod_network() const {
+  if (cni_) return cni_.get();
+  return network_.get();
+}
+
+std::set<std::string> Worker::sandbox_ids() const {
+  std::set<std::string> ids;
+  for (const runtime::SandboxStatus& s : runtime_->list_sandboxes()) ids.insert(s.id);
+  return ids;
+}
+
+Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
+  const bool inside = std::ranges::all_of(
+      ranges.list, [this](const auto& range) { return ranges_.cluster.contains(range.address); });
+  if (!inside || ranges.list.size() != ranges_.cluster.list.size()) {
+    log::warn(
+        "app",
+        "this node's pods have addresses of other ranges than --cluster-cidr says; delete its "
+        "Node and start again to have it given others",
+        {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", ranges_.cluster.to_string()}});
+  }
+  SKIFF_CO_CHECK(co_await network_->start(std::move(ranges)));
+  std::set<std::string> live = sandbox_ids();
+  SKIFF_CO_CHECK(co_await network_->recover(std::move(live)));
+  co_return Result<void>();
+}
+
+Task<Result<void>> Worker::open_images() {
+  for (bool said = false;; said = true) {
+    SKIFF_CO_TRY(const bool ours, try_lock_images(options_.data_dir));
+    if (ours) break;
+    if (!said) log::info("app", "the node waits for another skiff that has its images");
+    co_await env_.clock->sleep_for(100ms);
+  }
+  runtime::ImageOptions image_options;
+  image_options.root = options_.data_dir + "/images";
+  image_options.default_registry = options_.default_registry;
+  SKIFF_CO_CHECK(add_registries(options_.registries, image_options));
+  images_ = std::make_unique<runtime::ImageStore>(env_, std::move(image_options));
+  runtime::ImageConfig demo = demo_image();
+  images_->register_builtin(kDemoImage, own_executable(), std::move(demo));
+  SKIFF_CO_CHECK(co_await images_->open());
+  images_open_ = true;
+  co_return Result<void>();
+}
+
+Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
+  SKIFF_CO_CHECK(co_await open_images());
+  runtime::RuntimeOptions runtime_options;
+  runtime_options.state_dir = runtime_state_dir(options_.data_dir);
+  runtime_options.data_dir = options_.data_dir + "/runtime";
+  runtime_options.seccomp_profile_root = options_.data_dir + "/kubelet/seccomp";
+  auto made = runtime::make_runtime(env_, std::move(runtime_options));
+  if (!made) {
+    log::warn("app", "no pods will run on this machine; skiff check says why",
+              {{"error", made.error()}});
+    co_return Result<void>();
+  }
+  runtime_ = std::move(*made);
+  SKIFF_CO_CHECK(co_await runtime_->recover());
+  runtime::Runtime* runtime = runtime_.get();
+  images_->set_in_use([runtime](const std::string& image_id) {
+    for (const runtime::ContainerStatus& c : runtime->list_containers()) {
+      const auto& mounted = c.config.volume_images;
+      if (c.config.image_id == image_id ||
+          std::find(mounted.begin(), mounted.end(), image_id) != mounted.end()) {
+        return true;
+      }
+    }
+    return false;
+  });
+  if (!options_.disabled("network")) SKIFF_CO_CHECK(co_await make_network());
+
+  kubelet::Options o;
+  o.node_name = options_.node_name;
+  o.node_ip = options_.node_ip;
+  o.second_node_ip = options_.second_node_ip;
+  o.root_dir = options_.data_dir + "/kubelet";
+  o.storage_dir = options_.data_dir + "/storage";
+  o.memory_dir = runtime_state_dir(options_.data_dir) + "/volumes";
+  o.log_dir = options_.data_dir + "/logs";
+  o.cluster_dns = options_.cluster_dns();
+  o.policies = policies_.get();
+  o.static_pods = options_.data_dir + "/static-pods";
+  o.cluster_domain = options_.cluster_domain;
+  o.version = kubernetes_version();
+  o.default_registry = options_.default_registry;
+  o.node_annotations["skiff.io/service-proxy"] = by_sockets() ? "userspace" : "nftables";
+  if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
+  o.port = static_cast<std::uint16_t>(options_.kubelet_port);
+  o.bind_address = options_.bind_address;
+  o.tls = kubelet_tls(identity);
+  o.as_client = tls_identity(identity.node_api_user);
+  // Whoever holds the node's own certificate is on this machine: skiff image.
+  if (options_.agent) o.api_clients.push_back("system:node:" + options_.node_name);
+  std::error_code ec;
+  std::filesystem::create_directories(o.root_dir, ec);
+  o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == default_data_dir());
+  SKIFF_CO_CHECK(configure(options_, o));
+  ends_pods_ = o.shutdown_grace > Duration::zero();
+  kubelet_ = std::make_unique<kubelet::Kubelet>(env_, client_, informers_, *runtime_, *images_,
+                                                pod_network(), std::move(o));
+  co_return Result<void>();
+}
+
+}  // namespace skiff::app

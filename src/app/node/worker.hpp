@@ -1,0 +1,82 @@
+// The part of a server or an agent that is a node: images, sandboxes, pod network, kubelet, service
+// proxy.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "cluster/certificates.hpp"
+#include "node/pod_cidr.hpp"
+#include "options/options.hpp"
+#include "skiff/dns/dns.hpp"
+#include "skiff/ingress/ingress.hpp"
+#include "skiff/kubelet/kubelet.hpp"
+#include "skiff/linux/ranges.hpp"
+#include "skiff/network/cni.hpp"
+#include "skiff/network/network.hpp"
+#include "skiff/network/policies.hpp"
+#include "skiff/network/routes.hpp"
+#include "skiff/proxy/proxy.hpp"
+
+namespace skiff::app {
+
+struct WorkerRanges {
+  netlink::Ranges cluster;
+  netlink::Ranges service;
+  // Held by the pods' bridge: the node's addresses where it has no other link.
+  std::vector<netlink::IpAddress> node_addresses;
+};
+
+class Worker {
+ public:
+  // `client` writes as this node. All references outlive this.
+  Worker(Env env, const ServerOptions& options, WorkerRanges ranges, client::Client& client);
+  ~Worker();
+
+  // Makes what is not disabled and what this machine can do; says in the log what it cannot.
+  Task<Result<void>> make(const Identity& identity);
+  Task<Result<void>> start(TaskGroup& group);
+  // Before stop_kubelet(): when the whole machine is going down, ends the pods in good order.
+  Task<void> end_pods();
+  // Before the group is cancelled: no pod is looked after any more; all keep running.
+  Task<void> stop_kubelet();
+  // After the group was joined.
+  Task<void> stop();
+  void set_identity(const Identity& identity);
+
+ private:
+  Result<void> look_for_nftables();
+  bool by_sockets() const;  // how this node leads clients to Services
+  void make_proxy();
+  void make_dns();
+  void make_ingress();
+  Task<Result<void>> make_network();
+  Task<void> make_cni_network();
+  network::PodNetwork* pod_network() const;  // null: there is none
+  std::set<std::string> sandbox_ids() const;
+  Task<Result<void>> open_network(netlink::Ranges ranges);
+  Task<Result<void>> make_kubelet(const Identity& identity);
+  Task<Result<void>> open_images();
+
+  Env env_;
+  const ServerOptions& options_;
+  WorkerRanges ranges_;
+  client::Client& client_;
+  client::InformerFactory informers_;
+  bool nftables_ = true;  // the machine has them
+  bool images_open_ = false;
+  bool ends_pods_ = false;  // when the machine is shut down
+  std::unique_ptr<proxy::Proxy> proxy_;
+  std::unique_ptr<dns::Server> dns_;
+  std::unique_ptr<ingress::Ingress> ingress_;
+  std::unique_ptr<runtime::ImageStore> images_;
+  std::unique_ptr<runtime::Runtime> runtime_;
+  std::unique_ptr<network::Network> network_;
+  std::unique_ptr<network::CniNetwork> cni_;  // instead of it, routes and policies
+  std::unique_ptr<network::Routes> routes_;
+  std::unique_ptr<network::Policies> policies_;
+  std::unique_ptr<PodRange> pod_range_;
+  std::unique_ptr<kubelet::Kubelet> kubelet_;
+};
+
+}  // namespace skiff::app

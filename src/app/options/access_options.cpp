@@ -1,0 +1,181 @@
+#include "options/access_options.hpp"
+
+#include <algorithm>
+#include <charconv>
+#include <filesystem>
+
+#include "options/options.hpp"
+#include "options/yaml_file.hpp"
+#include "skiff/base/files.hpp"
+
+namespace skiff::app {
+
+std::shared_ptr<AccessOptions> default_access_options() {
+  return std::make_shared<AccessOptions>();
+}
+
+namespace {
+
+using api::Value;
+
+void add_audit_flags(kubectl::Flags& f, apiserver::AuditSettings& a) {
+  f.add("audit-policy-file", &a.policy_file, "FILE",
+        "which requests are noted (default: changes, reads of secrets, and who enters pods)");
+  f.add("audit-log-path", &a.log_path, "FILE",
+        "where (default DATA_DIR/audit/audit.log; - is standard output, none is nowhere)");
+  f.add("audit-log-maxsize", &a.max_size, "MB", "a full file is put aside (default 10)");
+  f.add("audit-log-maxbackup", &a.max_backups, "N", "how many of those are kept (default 10)");
+  f.add("audit-log-maxage", &a.max_age, "DAYS", "and for how long (default 30)");
+  f.add("audit-webhook-config-file", &a.webhook_config, "FILE",
+        "kubeconfig of a server that is sent the same");
+}
+
+void add_oidc_flags(kubectl::Flags& f, AccessOptions& o) {
+  f.add("oidc-issuer-url", &o.oidc_issuer, "URL",
+        "an OpenID Connect provider whose tokens say who people are");
+  f.add("oidc-client-id", &o.oidc_client, "ID", "whom those tokens have to be for");
+  f.add("oidc-ca-file", &o.oidc_ca, "FILE",
+        "the authority of the provider's certificate (default: the system's)");
+  f.add("oidc-username-claim", &o.oidc_username_claim, "CLAIM", "(default sub)");
+  f.add("oidc-username-prefix", &o.oidc_username_prefix, "TEXT",
+        "put before names (default: the issuer's URL and #, but nothing before email; -: nothing)");
+  f.add("oidc-groups-claim", &o.oidc_groups_claim, "CLAIM", "which claim names groups");
+  f.add("oidc-groups-prefix", &o.oidc_groups_prefix, "TEXT", "put before groups");
+  f.add("oidc-required-claim", &o.oidc_required, "CLAIM=VALUE,...", "what tokens have to say");
+  f.add("oidc-signing-algs", &o.access.authentication.algorithms, "NAME,...",
+        "what tokens may be signed with (default RS256)");
+}
+
+void add_other_flags(kubectl::Flags& f, AccessOptions& o) {
+  f.add("token-auth-file", &o.token_file, "FILE",
+        "people who come with a token, a line each: TOKEN,NAME,UID,\"GROUP,...\"");
+  apiserver::AuthenticationSettings& who = o.access.authentication;
+  f.add("authentication-config", &who.config_file, "FILE",
+        "AuthenticationConfiguration: providers with their claims and rules");
+  f.add("authentication-token-webhook-config-file", &who.webhook_config, "FILE",
+        "kubeconfig of a server that is asked about unknown tokens");
+  f.add("authentication-token-webhook-version", &who.webhook_version, "V", "(default v1beta1)");
+  f.add("authentication-token-webhook-cache-ttl", &o.token_webhook_keep, "SPAN", "(default 2m)");
+  apiserver::AuthorizationSettings& what = o.access.authorization;
+  f.add("authorization-config", &what.config_file, "FILE",
+        "AuthorizationConfiguration: who is asked what people may do, in which order");
+  f.add("authorization-mode", &what.modes, "MODE,...",
+        "the same in short: Node, RBAC, Webhook, AlwaysAllow, AlwaysDeny (default Node,RBAC)");
+  f.add("authorization-webhook-config-file", &what.webhook_config, "FILE",
+        "kubeconfig of the server asked in mode Webhook");
+  f.add("authorization-webhook-version", &what.webhook_version, "V", "(default v1beta1)");
+  f.add("authorization-webhook-cache-authorized-ttl", &o.access_webhook_keep_allowed, "SPAN",
+        "(default 5m)");
+  f.add("authorization-webhook-cache-unauthorized-ttl", &o.access_webhook_keep_refused, "SPAN",
+        "(default 30s)");
+}
+
+Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
+
+// The --oidc-... flags as an entry of an AuthenticationConfiguration.
+Result<Value> oidc_entry(const AccessOptions& o) {
+  if (o.oidc_issuer.empty() && o.oidc_client.empty()) return Value();
+  if (o.oidc_issuer.empty() || o.oidc_client.empty()) {
+    return bad("--oidc-issuer-url and --oidc-client-id: give both or none");
+  }
+  Value issuer = Value::object({{"url", o.oidc_issuer}});
+  issuer.set("audiences", Value::array({o.oidc_client}));
+  if (!o.oidc_ca.empty()) {
+    SKIFF_TRY(std::string pem, files::read(o.oidc_ca));
+    issuer.set("certificateAuthority", std::move(pem));
+  }
+  std::string prefix = o.oidc_username_prefix;
+  if (prefix.empty() && o.oidc_username_claim != "email") prefix = o.oidc_issuer + "#";
+  if (prefix == "-") prefix.clear();
+  Value mappings = Value::object();
+  mappings.set("username", Value::object({{"claim", o.oidc_username_claim}, {"prefix", prefix}}));
+  if (!o.oidc_groups_claim.empty()) {
+    mappings.set("groups",
+                 Value::object({{"claim", o.oidc_groups_claim}, {"prefix", o.oidc_groups_prefix}}));
+  }
+  Value rules = Value::array();
+  for (const std::string& required : o.oidc_required) {
+    const std::size_t equals = required.find('=');
+    if (equals == std::string::npos || equals == 0) {
+      return bad("--oidc-required-claim " + required + ": want CLAIM=VALUE");
+    }
+    rules.push_back(Value::object(
+        {{"claim", required.substr(0, equals)}, {"requiredValue", required.substr(equals + 1)}}));
+  }
+  Value out = Value::object({{"issuer", std::move(issuer)}});
+  out.set("claimMappings", std::move(mappings));
+  out.set("claimValidationRules", std::move(rules));
+  return out;
+}
+
+// Plug-ins may have their configuration in files of their own, beside the one that names them.
+Result<Value> read_admission_config(const std::filesystem::path& file) {
+  SKIFF_TRY(Value document, read_yaml_file(file));
+  Value* plugins = document.find("plugins");
+  if (!plugins) return document;
+  for (Value& plugin : plugins->mutable_items()) {
+    const std::string& path = plugin["path"].as_string();
+    if (path.empty()) continue;
+    SKIFF_TRY(Value configuration, read_yaml_file(file.parent_path() / path));
+    plugin.set("configuration", std::move(configuration));
+  }
+  return document;
+}
+
+Result<void> read_span(const std::string& text, const char* flag, Duration& out) {
+  if (text.empty()) return {};
+  const auto span = parse_span(text);
+  if (!span) return annotate(span.error(), flag);
+  out = *span;
+  return {};
+}
+
+}  // namespace
+
+Result<apiserver::AccessSettings> access_settings(const AccessOptions& o,
+                                                  const std::string& data_dir) {
+  apiserver::AccessSettings out = o.access;
+  if (out.audit.log_path.empty()) out.audit.log_path = data_dir + "/audit/audit.log";
+  if (out.audit.log_path == "none") out.audit.log_path.clear();
+  SKIFF_TRY(out.authentication.jwt, oidc_entry(o));
+  SKIFF_CHECK(read_span(o.token_webhook_keep, "--authentication-token-webhook-cache-ttl",
+                        out.authentication.webhook_keep));
+  SKIFF_CHECK(read_span(o.access_webhook_keep_allowed,
+                        "--authorization-webhook-cache-authorized-ttl",
+                        out.authorization.webhook_keep_allowed));
+  SKIFF_CHECK(read_span(o.access_webhook_keep_refused,
+                        "--authorization-webhook-cache-unauthorized-ttl",
+                        out.authorization.webhook_keep_refused));
+  const auto& modes = out.authorization.modes;
+  const bool webhook = std::find(modes.begin(), modes.end(), "Webhook") != modes.end();
+  if (webhook == out.authorization.webhook_config.empty()) {
+    return bad(
+        "--authorization-mode Webhook and --authorization-webhook-config-file: give both or "
+        "none");
+  }
+  return out;
+}
+
+Result<std::shared_ptr<const registry::AdmissionSettings>> admission_settings(
+    const AccessOptions& o) {
+  Value configuration;
+  if (!o.admission_config.empty()) {
+    SKIFF_TRY(configuration, read_admission_config(o.admission_config));
+  }
+  auto settings = registry::admission_settings(o.admission_on, o.admission_off, configuration);
+  if (!settings) return settings.error();
+  return std::make_shared<const registry::AdmissionSettings>(std::move(*settings));
+}
+
+void add_access_flags(kubectl::Flags& f, AccessOptions& o) {
+  f.add("enable-admission-plugins", &o.admission_on, "NAME,...",
+        "beside those that Kubernetes has on by itself");
+  f.add("disable-admission-plugins", &o.admission_off, "NAME,...", "of those");
+  f.add("admission-control-config-file", &o.admission_config, "FILE",
+        "AdmissionConfiguration: defaults of plug-ins, and who is exempt");
+  add_audit_flags(f, o.access.audit);
+  add_oidc_flags(f, o);
+  add_other_flags(f, o);
+}
+
+}  // namespace skiff::app

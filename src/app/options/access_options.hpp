@@ -1,0 +1,44 @@
+// Flags of `skiff server` about who may do what, and what is noted of it. Those that upstream's API
+// server has are called as they are there.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/apiserver/access.hpp"
+#include "skiff/kubectl/flags.hpp"
+#include "skiff/registry/admission_settings.hpp"
+
+namespace skiff::app {
+
+struct AccessOptions {
+  std::vector<std::string> admission_on;  // plug-ins beside those that are on by default
+  std::vector<std::string> admission_off;
+  std::string admission_config;  // a file: AdmissionConfiguration
+
+  apiserver::AccessSettings access;  // what is not given as text below
+  std::string token_file;            // people and their tokens (token_file.hpp); "": none
+  std::string oidc_issuer;
+  std::string oidc_client;
+  std::string oidc_ca;  // a file
+  std::string oidc_username_claim = "sub";
+  std::string oidc_username_prefix;  // "": ISSUER#, but nothing for addresses; "-": nothing
+  std::string oidc_groups_claim;
+  std::string oidc_groups_prefix;
+  std::vector<std::string> oidc_required;  // CLAIM=VALUE
+  std::string token_webhook_keep;
+  std::string access_webhook_keep_allowed;
+  std::string access_webhook_keep_refused;
+};
+
+// The whole of what the flags say, with `data_dir` for the defaults.
+Result<apiserver::AccessSettings> access_settings(const AccessOptions& options,
+                                                  const std::string& data_dir);
+
+// The admission plug-ins, with the files that --admission-control-config-file leads to.
+Result<std::shared_ptr<const registry::AdmissionSettings>> admission_settings(
+    const AccessOptions& options);
+
+void add_access_flags(kubectl::Flags& flags, AccessOptions& options);
+
+}  // namespace skiff::app

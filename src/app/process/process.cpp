@@ -1,0 +1,106 @@
+#include "process/process.hpp"
+
+#include <fcntl.h>
+#include <malloc.h>
+#include <sys/file.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <filesystem>
+#include <fstream>
+#include <vector>
+
+#include "skiff/base/log.hpp"
+#include "skiff/linux/system.hpp"
+
+namespace skiff::app {
+
+bool set_log_level(const std::string& name) {
+  const auto level = log::parse_level(name);
+  if (level) {
+    log::set_level(*level);
+  } else {
+    std::fprintf(stderr, "skiff: %s\n", level.error().message.c_str());
+  }
+  return level.has_value();
+}
+
+void raise_file_limit() {
+  rlimit limit{};
+  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
+  limit.rlim_cur = limit.rlim_max;
+  ::setrlimit(RLIMIT_NOFILE, &limit);
+}
+
+Result<void> make_data_dir(const std::string& path) {
+  std::error_code ec;
+  std::filesystem::create_directories(path, ec);
+  if (ec) {
+    return annotate(errno_error(ec.value(), "cannot make the data directory " + path),
+                    "choose another with --data-dir");
+  }
+  ::chmod(path.c_str(), 0700);
+  return {};
+}
+
+Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir) {
+  // This kind of lock is inherited just as the sockets are. It is held until the process ends.
+  const int fd = ::open(data_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  if (fd < 0) co_return true;
+  const TimePoint limit = clock->now() + 2s;
+  while (::flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+    if (clock->now() >= limit) co_return false;
+    co_await clock->sleep_for(5ms);
+  }
+  co_return true;
+}
+
+Task<void> slim_down(Clock* clock) {
+  co_await clock->sleep_for(5s);
+  ::malloc_trim(0);
+  sys::forget_program_pages();
+}
+
+int start_anew() {
+  std::ifstream file("/proc/self/cmdline", std::ios::binary);
+  std::vector<std::string> words;
+  for (std::string word; std::getline(file, word, '\0');) words.push_back(word);
+  std::vector<char*> argv;
+  for (std::string& word : words) argv.push_back(word.data());
+  argv.push_back(nullptr);
+  ::execv("/proc/self/exe", argv.data());
+  std::fprintf(stderr, "skiff: cannot start anew: %s\n", sys::error_text(errno));
+  return 1;
+}
+
+bool machine_goes_down() {
+  FILE* answer = ::popen("systemctl is-system-running 2>/dev/null", "re");
+  if (answer == nullptr) return false;
+  char state[32] = "";
+  const bool said = std::fgets(state, sizeof state, answer) != nullptr;
+  ::pclose(answer);
+  return said && std::string_view(state).starts_with("stopping");
+}
+
+// A task that was waiting for another thread goes on for a moment after it was cancelled, and may
+// begin others, which nobody has cancelled.
+Task<void> end_all(TaskGroup* group, Clock* clock) {
+  constexpr Duration kLook = 20ms;
+  for (group->cancel(); group->size() > 0; group->cancel()) co_await clock->sleep_for(kLook);
+  co_await group->join();
+}
+
+void end_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for) {
+  timer->expires_after(12s);
+  timer->async_wait([waits_for = std::move(waits_for)](boost::system::error_code ec) {
+    if (ec) return;
+    log::error("app", "stopping takes too long: ending at once; nothing acknowledged is lost",
+               {{"waits for", waits_for()}});
+    std::_Exit(1);
+  });
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,83 @@
+#include "process/process_metrics.hpp"
+
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+#include "server/server.hpp"
+
+namespace skiff::app {
+namespace {
+
+// proc(5): what stands in /proc/self/stat after the name, from the third field on.
+struct Stat {
+  double cpu_seconds = 0;
+  double start_ticks = 0;
+  double virtual_bytes = 0;
+  double resident_bytes = 0;
+};
+
+Stat read_stat() {
+  std::ifstream in("/proc/self/stat");
+  std::string text;
+  std::getline(in, text);
+  std::istringstream fields(text.substr(std::min(text.rfind(')') + 1, text.size())));
+  std::vector<double> values;
+  std::string state;
+  fields >> state;
+  for (double value = 0; fields >> value;) values.push_back(value);
+  constexpr std::size_t kUser = 10;  // the 14th field
+  constexpr std::size_t kSystem = 11;
+  constexpr std::size_t kStart = 18;
+  constexpr std::size_t kVirtual = 19;
+  constexpr std::size_t kResident = 20;
+  if (values.size() <= kResident) return {};
+  const auto ticks = static_cast<double>(::sysconf(_SC_CLK_TCK));
+  return {(values[kUser] + values[kSystem]) / ticks, values[kStart] / ticks, values[kVirtual],
+          values[kResident] * static_cast<double>(::sysconf(_SC_PAGESIZE))};
+}
+
+double boot_time() {
+  std::ifstream in("/proc/stat");
+  for (std::string line; std::getline(in, line);) {
+    if (line.starts_with("btime ")) return std::atof(line.c_str() + 6);
+  }
+  return 0;
+}
+
+double open_files() {
+  std::error_code ec;
+  const std::filesystem::directory_iterator all("/proc/self/fd", ec);
+  return static_cast<double>(std::distance(begin(all), end(all)));
+}
+
+}  // namespace
+
+void publish_process(metrics::Registry& registry) {
+  const std::string version = kubernetes_version();
+  registry
+      .gauge("kubernetes_build_info", "1, labelled with the version.", {"git_version"}, {version})
+      .set(1);
+  registry.gauge("process_start_time_seconds", "When the process started, since 1970.")
+      .set(boot_time() + read_stat().start_ticks);
+  rlimit limit{};
+  ::getrlimit(RLIMIT_NOFILE, &limit);
+  registry.gauge("process_max_fds", "How many files it may have open.")
+      .set(static_cast<double>(limit.rlim_cur));
+  metrics::Counter* cpu = &registry.counter("process_cpu_seconds_total", "Processor time used.");
+  metrics::Gauge* resident = &registry.gauge("process_resident_memory_bytes", "Memory in use.");
+  metrics::Gauge* mapped = &registry.gauge("process_virtual_memory_bytes", "Memory mapped.");
+  metrics::Gauge* files = &registry.gauge("process_open_fds", "Open files.");
+  registry.on_render([=] {
+    const Stat now = read_stat();
+    cpu->add(now.cpu_seconds - cpu->value());
+    resident->set(now.resident_bytes);
+    mapped->set(now.virtual_bytes);
+    files->set(open_files());
+  });
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,134 @@
+#include "process/service_manager.hpp"
+
+#include <sys/wait.h>
+
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+
+namespace skiff::app {
+namespace {
+
+namespace fs = std::filesystem;
+
+// Ours are fixed words: there is nothing to quote.
+bool succeeds(const std::string& command) {
+  const int status = std::system((command + " >/dev/null 2>&1").c_str());  // NOLINT
+  return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+}
+
+Result<void> run(const std::string& command) {
+  if (succeeds(command)) return {};
+  return Error{Code::unavailable, "failed: " + command};
+}
+
+Result<void> write(const fs::path& path, const std::string& text, fs::perms mode) {
+  std::ofstream out(path);
+  out << text;
+  out.close();
+  if (!out) return Error{Code::unavailable, "cannot write " + path.string()};
+  std::error_code ec;
+  fs::permissions(path, mode, ec);
+  return {};
+}
+
+constexpr fs::perms kPlain =
+    fs::perms::owner_read | fs::perms::owner_write | fs::perms::group_read | fs::perms::others_read;
+constexpr fs::perms kProgram =
+    kPlain | fs::perms::owner_exec | fs::perms::group_exec | fs::perms::others_exec;
+
+class Systemd final : public ServiceManager {
+ public:
+  std::string_view name() const override { return "systemd"; }
+  Result<void> install(const std::string& command) override {
+    // Pods belong to their shims and outlive the server: only the server itself is stopped.
+    const std::string unit = R"([Unit]
+Description=skiff: Kubernetes as one small program
+After=network-online.target
+Wants=network-online.target
+
+[Service]
+ExecStart=)" + command + R"(
+KillMode=process
+Delegate=yes
+Restart=always
+RestartSec=1
+LimitNOFILE=1048576
+TasksMax=infinity
+
+[Install]
+WantedBy=multi-user.target
+)";
+    SKIFF_CHECK(write(kUnit, unit, kPlain));
+    SKIFF_CHECK(run("systemctl daemon-reload"));
+    return run("systemctl enable skiff");
+  }
+  Result<void> restart() override { return run("systemctl restart skiff"); }
+  Result<void> stop() override { return run("systemctl stop skiff"); }
+  bool active() const override { return succeeds("systemctl is-active skiff"); }
+  Result<void> remove() override {
+    std::error_code ec;
+    if (!fs::exists(kUnit, ec)) return {};
+    SKIFF_CHECK(run("systemctl disable --now skiff"));
+    fs::remove(kUnit, ec);
+    return run("systemctl daemon-reload");
+  }
+
+ private:
+  static constexpr const char* kUnit = "/etc/systemd/system/skiff.service";
+};
+
+class OpenRc final : public ServiceManager {
+ public:
+  std::string_view name() const override { return "OpenRC"; }
+  Result<void> install(const std::string& command) override {
+    const std::size_t space = command.find(' ');
+    const std::string script = R"(#!/sbin/openrc-run
+description="skiff: Kubernetes as one small program"
+supervisor=supervise-daemon
+command=")" + command.substr(0, space) +
+                               "\"\ncommand_args=\"" + command.substr(space + 1) + R"("
+respawn_delay=1
+rc_ulimit="-n 1048576"
+# Pods belong to their shims and outlive the server.
+rc_cgroup_cleanup="no"
+output_log=/var/log/skiff.log
+error_log=/var/log/skiff.log
+
+depend() {
+  need net
+  after firewall
+}
+)";
+    SKIFF_CHECK(write(kScript, script, kProgram));
+    return run("rc-update add skiff default");
+  }
+  Result<void> restart() override { return run("rc-service skiff restart"); }
+  Result<void> stop() override { return run("rc-service --ifstarted skiff stop"); }
+  bool active() const override { return succeeds("rc-service skiff status"); }
+  Result<void> remove() override {
+    std::error_code ec;
+    if (!fs::exists(kScript, ec)) return {};
+    succeeds("rc-service skiff stop");  // it may not run
+    SKIFF_CHECK(run("rc-update del skiff default"));
+    fs::remove(kScript, ec);
+    fs::remove("/var/log/skiff.log", ec);
+    return {};
+  }
+
+ private:
+  static constexpr const char* kScript = "/etc/init.d/skiff";
+};
+
+}  // namespace
+
+Result<std::unique_ptr<ServiceManager>> ServiceManager::find() {
+  std::error_code ec;
+  if (fs::exists("/run/systemd/system", ec)) return std::make_unique<Systemd>();
+  if (fs::exists("/run/openrc", ec)) return std::make_unique<OpenRc>();
+  return Error{Code::unavailable,
+               "neither systemd nor OpenRC runs this machine: start `skiff server` by whatever "
+               "does"};
+}
+
+}  // namespace skiff::app

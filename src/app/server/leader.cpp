@@ -1,0 +1,223 @@
+#include "server/leader.hpp"
+
+#include <map>
+
+#include "server/aggregated_client.hpp"
+#include "skiff/controllers/helm.hpp"
+
+namespace skiff::app {
+
+struct Leader::Parts {
+  Parts(Env env, registry::Registry& registry, http::Handler& api)
+      : registry(registry),
+        api(api),
+        manager(registry, registry::component_user("system:kube-controller-manager")),
+        scheduler_client(registry, registry::component_user("system:kube-scheduler")),
+        helm_client(registry, registry::master_user("system:helm-controller")),
+        informers(env, manager) {}
+
+  client::Client& controller_client(const std::string& account) {
+    const auto [at, added] = accounts.try_emplace(account, nullptr);
+    if (added) {
+      const registry::User user = registry::controller_user(account);
+      at->second = std::make_unique<AggregatedClient>(registry, api, user);
+    }
+    return *at->second;
+  }
+
+  registry::Registry& registry;
+  http::Handler& api;
+  registry::DirectClient manager;  // reads for all controllers
+  std::map<std::string, std::unique_ptr<AggregatedClient>> accounts;
+  registry::DirectClient scheduler_client;
+  registry::DirectClient helm_client;  // a chart may hold anything, roles too
+  client::InformerFactory informers;
+  std::unique_ptr<controllers::Controllers> controllers;
+  std::unique_ptr<scheduler::Scheduler> scheduler;
+  std::unique_ptr<controllers::HelmCharts> helm;
+  std::unique_ptr<simulated::Nodes> simulated;
+};
+
+namespace {
+
+controllers::HelmSettings helm_settings(const std::string& image) {
+  controllers::HelmSettings out;
+  out.job_image = image;
+  for (const char* name : {"all_proxy", "ALL_PROXY", "http_proxy", "HTTP_PROXY", "https_proxy",
+                           "HTTPS_PROXY", "no_proxy", "NO_PROXY"}) {
+    const char* value = std::getenv(name);
+    if (value != nullptr && *value != '\0') out.environment.emplace_back(name, value);
+  }
+  return out;
+}
+
+}  // namespace
+
+Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
+               const ServerOptions& options, scheduler::Options scheduler,
+               simulated::Options simulated, const Identity& identity, etcd::Election* election)
+    : env_(env),
+      registry_(registry),
+      api_(api),
+      autoscaler_api_(api, "system:serviceaccount:kube-system:horizontal-pod-autoscaler",
+                      {"system:serviceaccounts", "system:serviceaccounts:kube-system"}),
+      autoscaler_period_(options.autoscaler_every),
+      cluster_cidr_(options.cluster_cidr),
+      cluster_dns_(options.cluster_dns()),
+      node_ports_in_use_{"TCP/" + std::to_string(options.https_port),
+                         "TCP/" + std::to_string(options.kubelet_port)},
+      helm_job_image_(options.helm_job_image),
+      run_controllers_(!options.disabled("controllers")),
+      runs_helm_(!options.disabled("helm")),
+      run_scheduler_(!options.disabled("scheduler")),
+      serves_ingresses_(!options.disabled("ingress")),
+      scheduler_(std::move(scheduler)),
+      simulated_(std::move(simulated)),
+      fork_(options.fork),
+      api_alone_(options.api_alone),
+      identity_(identity),
+      pki_directory_(options.data_dir + "/pki"),
+      election_(election),
+      leading_(env.executor),
+      following_(env.executor) {}
+
+Leader::~Leader() = default;
+
+void Leader::start() { following_.spawn("leader", follow()); }
+
+Task<void> Leader::wait_to_lead() {
+  constexpr Duration kRetry = 30s;
+  store::Store& store = registry_.store();
+  if (!election_) {
+    while (store.decider() != store::Decider::here) co_await store.decider_changed();
+    co_return;
+  }
+  for (;;) {
+    const Result<void> elected = co_await election_->campaign();
+    if (elected) co_return;
+    log::error("app", "controllers and scheduler cannot run: no election is possible",
+               {{"error", elected.error()}});
+    co_await env_.clock->sleep_for(kRetry);
+  }
+}
+
+Task<void> Leader::wait_to_lose() {
+  if (election_) {
+    co_await election_->lost();
+    co_return;
+  }
+  store::Store& store = registry_.store();
+  while (store.decider() == store::Decider::here) co_await store.decider_changed();
+}
+
+namespace {
+
+using Names = std::set<std::string, std::less<>>;
+
+Names all_but(const Names& some) {
+  Names out;
+  for (const std::string_view name : controllers::Controllers::names()) {
+    if (!some.contains(name)) out.emplace(name);
+  }
+  return out;
+}
+
+// Upstream's API server does some things by itself that are controllers here.
+Names api_servers_own() {
+  return {"apiservice-availability", "apiservice-registration", "customresourcedefinition",
+          "flowcontrol"};
+}
+
+// What is left to do where a kube-controller-manager does the rest.
+Names no_controller_managers() {
+  Names out = api_servers_own();
+  out.insert({"cluster-dns", "gateway", "ingress", "local-path", "runtimeclass",
+              "service-ip-address", "service-lb"});
+  return out;
+}
+
+}  // namespace
+
+controllers::Options Leader::controller_options() const {
+  controllers::Options o;
+  o.ca_pem = identity_.ca_pem;
+  o.front_proxy = [this] { return tls_identity(identity_.front_proxy); };
+  o.cluster_cidr = cluster_cidr_;
+  o.cluster_dns = cluster_dns_;
+  o.node_ports_in_use = node_ports_in_use_;
+  o.autoscaler_period = autoscaler_period_;
+  o.read_api = [this](std::string path, controllers::ApiQuery query) {
+    return autoscaler_api_.get(std::move(path), std::move(query));
+  };
+  // A copy's nodes answer to nobody; that must not cost it its pods.
+  if (fork_) o.disabled = {"nodelifecycle", "taint-eviction"};
+  if (!run_controllers_) o.disabled = all_but(no_controller_managers());
+  if (api_alone_) {
+    Names own = api_servers_own();
+    own.insert("serviceaccount");  // no pod can be made without its account
+    o.disabled = all_but(own);
+  }
+  if (!serves_ingresses_) o.disabled.insert({"ingress", "gateway"});
+  const auto pair = pki::load_key_pair(pki_directory_, "ca");
+  auto authority = pair ? pki::CertificateAuthority::load(*pair) : pair.error();
+  if (authority) {
+    o.authority = std::move(*authority);
+  } else {
+    log::error("app", "no certificates are signed", {{"error", authority.error()}});
+  }
+  return o;
+}
+
+void Leader::start_parts() {
+  parts_ = std::make_unique<Parts>(env_, registry_, api_);
+  const auto client_of = [this](const std::string& account) -> client::Client& {
+    return parts_->controller_client(account);
+  };
+  parts_->controllers = std::make_unique<controllers::Controllers>(
+      env_, client_of, parts_->informers, controller_options());
+  if (runs_helm_) {
+    parts_->helm = std::make_unique<controllers::HelmCharts>(
+        env_, parts_->helm_client, parts_->informers, helm_settings(helm_job_image_));
+  }
+  if (!api_alone_) {
+    parts_->simulated = std::make_unique<simulated::Nodes>(
+        env_, parts_->controller_client("simulated-node-controller"), parts_->informers,
+        simulated_);
+  }
+  if (run_scheduler_) {
+    parts_->scheduler = std::make_unique<scheduler::Scheduler>(env_, parts_->scheduler_client,
+                                                               parts_->informers, scheduler_);
+  }
+  parts_->informers.start(leading_);
+  parts_->controllers->start(leading_);
+  if (parts_->helm) parts_->helm->start(leading_);
+  if (parts_->simulated) parts_->simulated->start(leading_);
+  if (parts_->scheduler) parts_->scheduler->start(leading_);
+}
+
+Task<void> Leader::follow() {
+  while (!stopping_) {
+    co_await wait_to_lead();
+    start_parts();
+    co_await wait_to_lose();
+    log::info("app", "this server no longer leads: its controllers stop");
+    co_await resign();
+    // Joining a group makes the task deaf to cancellation, for good: what comes next must hear it.
+    co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
+  }
+}
+
+Task<void> Leader::resign() {
+  leading_.cancel();
+  co_await leading_.join();
+  parts_.reset();
+}
+
+Task<void> Leader::stop() {
+  stopping_ = true;
+  following_.cancel();
+  co_await following_.join();
+  co_await resign();
+}
+
+}  // namespace skiff::app

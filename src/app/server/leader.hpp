@@ -1,0 +1,70 @@
+// What must run once in a cluster, however many servers it has: the controllers and the scheduler.
+// They run where Ops are decided, or over an external datastore on the server that wins an
+// election; they start when that comes to be here and stop when it ceases to be. Two servers may
+// both believe to lead for a moment; compare-and-swap keeps that harmless.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "cluster/certificates.hpp"
+#include "options/options.hpp"
+#include "server/loopback_client.hpp"
+#include "skiff/controllers/controllers.hpp"
+#include "skiff/etcd/etcd.hpp"
+#include "skiff/registry/direct_client.hpp"
+#include "skiff/scheduler/scheduler.hpp"
+#include "skiff/simulated/nodes.hpp"
+
+namespace skiff::app {
+
+class Leader {
+ public:
+  // `registry`, `api`, `identity` (which may be renewed meanwhile) and `election` (null: who
+  // decides leads) outlive this.
+  Leader(Env env, registry::Registry& registry, http::Handler& api, const ServerOptions& options,
+         scheduler::Options scheduler, simulated::Options simulated, const Identity& identity,
+         etcd::Election* election);
+  ~Leader();
+
+  void start();
+  // Ends everything. Must have resolved before this dies, if start() was called.
+  Task<void> stop();
+  bool leading() const noexcept { return parts_ != nullptr; }
+
+ private:
+  struct Parts;
+  Task<void> follow();
+  Task<void> wait_to_lead();
+  Task<void> wait_to_lose();
+  void start_parts();
+  controllers::Options controller_options() const;
+  Task<void> resign();
+
+  Env env_;
+  registry::Registry& registry_;
+  http::Handler& api_;
+  InnerApi autoscaler_api_;
+  Duration autoscaler_period_;
+  std::string cluster_cidr_;
+  std::string cluster_dns_;
+  std::set<std::string> node_ports_in_use_;
+  std::string helm_job_image_;
+  bool run_controllers_;
+  bool runs_helm_;
+  bool run_scheduler_;
+  bool serves_ingresses_;
+  scheduler::Options scheduler_;
+  simulated::Options simulated_;
+  bool fork_;
+  bool api_alone_;
+  const Identity& identity_;
+  std::string pki_directory_;
+  etcd::Election* election_;
+  bool stopping_ = false;
+  std::unique_ptr<Parts> parts_;
+  TaskGroup leading_;    // what the parts do
+  TaskGroup following_;  // watching who decides
+};
+
+}  // namespace skiff::app

@@ -1,0 +1,149 @@
+#include "server/loopback_client.hpp"
+
+#include "skiff/client/http_client.hpp"
+
+namespace skiff::app {
+namespace {
+
+constexpr std::size_t kMaxAnswer = 64 << 20;
+
+// Keeps what would have been sent.
+class Kept : public http::Exchange {
+ public:
+  void respond(http::Response response) override {
+    answer_ = std::move(response);
+    answered_ = true;
+  }
+  Task<Result<void>> start(http::Response response) override {
+    respond(std::move(response));
+    co_return Result<void>();
+  }
+  Task<Result<void>> write(http::Buffers part) override {
+    if (http::total_size(answer_.body) + http::total_size(part) > kMaxAnswer) {
+      broken_ = true;
+      co_return Error{Code::canceled, "the answer is too long"};
+    }
+    for (http::Buffer& piece : part) answer_.body.push_back(std::move(piece));
+    co_return Result<void>();
+  }
+  void abort() noexcept override { broken_ = true; }
+  Task<Result<http::ByteStream*>> upgrade(http::Headers) override {
+    co_return Error{Code::bad_request, "there is no connection to upgrade"};
+  }
+  bool answered() const noexcept override { return answered_; }
+
+  Result<api::Value> document() const {
+    const std::string body = http::join(answer_.body);
+    if (!answered_ || broken_) return Error{Code::unavailable, "the answer is incomplete"};
+    if (answer_.status / 100 != 2) return client::error_from_answer(answer_.status, body);
+    api::ParseLimits limits;
+    limits.max_bytes = kMaxAnswer;
+    return api::parse_json(body, limits);
+  }
+
+ protected:
+  http::Response answer_;
+  bool answered_ = false;
+  bool broken_ = false;
+};
+
+// Has heard enough as soon as there is a whole line.
+class FirstLines final : public Kept {
+ public:
+  Task<Result<void>> start(http::Response response) override {
+    respond(std::move(response));
+    co_return enough();
+  }
+  Task<Result<void>> write(http::Buffers part) override {
+    SKIFF_CO_CHECK(co_await Kept::write(std::move(part)));
+    co_return enough();
+  }
+  Result<std::string> lines() const {
+    if (!answered_) return Error{Code::unavailable, "there is no answer"};
+    std::string body = http::join(answer_.body);
+    if (answer_.status != 200) return client::error_from_answer(answer_.status, body);
+    return body;
+  }
+
+ private:
+  // An error ends the answer.
+  Result<void> enough() const {
+    const bool whole = answer_.status == 200 && http::join(answer_.body).ends_with('\n');
+    return whole ? Result<void>(Error{Code::canceled, "that is enough"}) : Result<void>();
+  }
+};
+
+}  // namespace
+
+InnerApi::InnerApi(http::Handler& handler, std::string user, std::vector<std::string> groups)
+    : handler_(handler) {
+  auto who = std::make_shared<http::ConnectionInfo>();
+  who->peer_address = "127.0.0.1";
+  http::ClientCertificate certificate;
+  certificate.der = "of this process: " + user;  // only compared with others
+  certificate.common_name = std::move(user);
+  certificate.organizations = std::move(groups);
+  certificate.not_after = WallTime::max();
+  who->client_certificate = std::move(certificate);
+  who_ = std::move(who);
+}
+
+Task<Result<api::Value>> InnerApi::get(
+    std::string path, std::vector<std::pair<std::string, std::string>> query) const {
+  http::Request request;
+  request.method_name = "GET";
+  for (auto& [name, value] : query) request.query.add(std::move(name), std::move(value));
+  return ask(std::move(request), std::move(path));
+}
+
+Task<Result<api::Value>> InnerApi::create(std::string path, api::Value document) const {
+  return send(http::Method::post, "POST", std::move(path), std::move(document));
+}
+
+Task<Result<api::Value>> InnerApi::update(std::string path, api::Value document) const {
+  return send(http::Method::put, "PUT", std::move(path), std::move(document));
+}
+
+Task<Result<api::Value>> InnerApi::remove(std::string path, api::Value options) const {
+  return send(http::Method::delete_, "DELETE", std::move(path), std::move(options));
+}
+
+Task<Result<api::Value>> InnerApi::send(http::Method method, std::string name, std::string path,
+                                        api::Value body) const {
+  http::Request request;
+  request.method = method;
+  request.method_name = std::move(name);
+  request.headers.add("Content-Type", "application/json");
+  request.body = api::to_json(body);
+  return ask(std::move(request), std::move(path));
+}
+
+Task<Result<std::string>> InnerApi::first_lines(
+    std::string path, std::vector<std::pair<std::string, std::string>> query) const {
+  http::Request request;
+  request.method_name = "GET";
+  for (auto& [name, value] : query) request.query.add(std::move(name), std::move(value));
+  request = made(std::move(request), std::move(path));
+  FirstLines exchange;
+  co_await handler_.handle(std::move(request), exchange);
+  co_return exchange.lines();
+}
+
+http::Request InnerApi::made(http::Request request, std::string path) const {
+  request.target = http::percent_encode(path, "/");
+  if (!request.query.empty()) request.target += "?" + request.query.to_string();
+  request.path = std::move(path);
+  request.headers.add("Accept", "application/json");
+  request.headers.add("User-Agent", "skiff");
+  request.connection = who_;
+  return request;
+}
+
+Task<Result<api::Value>> InnerApi::ask(http::Request request, std::string path) const {
+  request = made(std::move(request), std::move(path));
+  Kept exchange;
+  co_await handler_.handle(std::move(request), exchange);
+  co_return exchange.document();
+}
+
+}  // namespace skiff::app

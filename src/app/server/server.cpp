@@ -1,0 +1,484 @@
+#include "server/server.hpp"
+
+#include <boost/asio/signal_set.hpp>
+
+#include "backup/server_snapshots.hpp"
+#include "cluster/certificates.hpp"
+#include "cluster/encryption.hpp"
+#include "cluster/etcd_membership.hpp"
+#include "cluster/raft_membership.hpp"
+#include "node/worker.hpp"
+#include "options/access_options.hpp"
+#include "options/scheduler_options.hpp"
+#include "options/simulated_options.hpp"
+#include "options/token_file.hpp"
+#include "process/process.hpp"
+#include "process/process_metrics.hpp"
+#include "server/addresses.hpp"
+#include "server/aggregated_client.hpp"
+#include "server/cluster_api.hpp"
+#include "server/fork_nodes.hpp"
+#include "server/leader.hpp"
+#include "server/manifests.hpp"
+#include "server/mux.hpp"
+#include "server/store.hpp"
+#include "skiff/apiserver/apiserver.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/loop_turns.hpp"
+#include "tunnel/server.hpp"
+
+namespace skiff::app {
+namespace {
+
+using netlink::IpAddress;
+using netlink::Prefix;
+using netlink::Ranges;
+
+http::TlsServerOptions api_tls(const Identity& identity) {
+  http::TlsServerOptions tls;
+  tls.identity = tls_identity(identity.server);
+  tls.client_ca_pem = identity.client_ca_pem;
+  return tls;
+}
+
+http::TlsClientOptions node_client_tls(const Identity& identity) {
+  http::TlsClientOptions tls;
+  tls.ca_pem = identity.ca_pem;
+  tls.identity = tls_identity(identity.node_api_user);
+  return tls;
+}
+
+class Server {
+ public:
+  Server(asio::io_context& io, ServerOptions options)
+      : options_(std::move(options)),
+        blocking_(3),
+        env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+        core_(env_.executor),
+        parts_(env_.executor),
+        ended_(env_.executor) {
+    publish_process(metrics_);
+  }
+
+  Task<void> run(int* exit_code) {
+    const Result<void> started = co_await start();
+    if (!started) {
+      std::fprintf(stderr, "skiff: %s\n", started.error().message.c_str());
+      *exit_code = 1;
+    } else if (options_.cluster_reset) {
+      std::printf(
+          "This server is a cluster of its own again. Start it without --cluster-reset; the "
+          "others can only come back with empty data directories.\n");
+    } else {
+      log::info("app", "skiff is ready",
+                {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
+      turns_.emplace(metrics_);  // those of the start are long, and nobody waits for them
+      core_.spawn("signals", wait_for_signal());
+      core_.spawn("reload", reload_on_signal());
+      while (!over_) co_await ended_.wait();
+      log::info("app", "stopping; pods keep running");
+      if (address_lost_) *exit_code = kStartAnew;
+    }
+    if (worker_) co_await worker_->end_pods();
+    asio::steady_timer patience(env_.executor);
+    end_if_stuck(&patience, [this] { return std::string(stopping_) + ": " + running_tasks(); });
+    co_await stop();
+    patience.cancel();
+  }
+
+ private:
+  std::string server_url() const {
+    const std::string& address = options_.bind_address;
+    const std::string host = address == "0.0.0.0" || address == "::" ? "127.0.0.1" : address;
+    return "https://" + host + ":" + std::to_string(options_.https_port);
+  }
+
+  Task<Result<void>> start() {
+    SKIFF_CO_TRY(ranges_.cluster, Ranges::parse(options_.cluster_cidr));
+    SKIFF_CO_TRY(ranges_.service, Ranges::parse(options_.service_cidr));
+    if (uses_ipv6(options_) && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
+    SKIFF_CO_CHECK(check_cluster_range());
+    choose_node_ip();
+    SKIFF_CO_TRY(scheduler_, load_scheduler_options(options_.scheduler_config));
+    SKIFF_CO_TRY(simulated_, load_simulated_options(options_));
+    SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
+    // One that lives on is refused below, by whoever can say what it is in the way of.
+    co_await wait_for_predecessor(env_.clock, options_.data_dir);
+    if (options_.external_datastore()) {
+      siblings_ = std::make_unique<Siblings>(env_, options_);
+      SKIFF_CO_CHECK(co_await siblings_->prepare());
+    } else if (ServerGroup::shares(options_)) {
+      cluster_ = std::make_unique<ServerGroup>(env_, options_);
+      SKIFF_CO_CHECK(co_await cluster_->prepare());
+    }
+    service_ip_ = netlink::nth_address(ranges_.service.list.front(), 1).to_string();
+    SKIFF_CO_TRY(identity_, load_or_make_identity(env_, options_, service_ip_));
+    SKIFF_CO_TRY(encryption_, Encryption::open(env_, options_));
+    SKIFF_CO_CHECK(co_await open());
+    if (options_.cluster_reset) co_return co_await cluster_->forget_others(store_.get());
+    SKIFF_CO_CHECK(co_await start_api());
+    SKIFF_CO_CHECK(write_kubeconfigs());
+    co_return co_await start_parts();
+  }
+
+  void choose_node_ip() {
+    chose_address_ = options_.node_ip.empty() && runs_network();
+    find_node_addresses(options_, ranges_.cluster, "skiff0");
+    if (!options_.node_ip.empty()) return;
+    if (!runs_network() || options_.pod_network == "cni") {
+      options_.node_ip = "127.0.0.1";
+      return;
+    }
+    // A machine with no link at all: the pods' bridge is reachable from here and from every pod.
+    for (const Prefix& range : ranges_.cluster.list) {
+      const IpAddress first = netlink::nth_address(range, 1);
+      ranges_.node_addresses.push_back(first);
+      (options_.node_ip.empty() ? options_.node_ip : options_.second_node_ip) = first.to_string();
+    }
+  }
+
+  bool runs_network() const {
+    return !options_.disabled("network") && !options_.disabled("kubelet");
+  }
+
+  Result<void> check_cluster_range() const {
+    for (const Prefix& range : ranges_.cluster.list) {
+      const bool v6 = range.address.v6;
+      const bool good = range.length >= 8 && range.length <= (v6 ? 126 : 30);
+      if (good || !runs_network()) continue;
+      return Error{Code::bad_request,
+                   "--cluster-cidr " + range.to_string() + ": want a prefix from /8 to " +
+                       (v6 ? "/126, such as fd00:42::/56" : "/30, such as 10.42.0.0/16")};
+    }
+    return {};
+  }
+
+  Result<void> listen() {
+    http::ServerOptions o;
+    o.address = options_.bind_address;
+    o.port = static_cast<std::uint16_t>(options_.https_port);
+    o.tls = api_tls(identity_);
+    o.format_refusal = apiserver::ApiServer::format_refusal;
+    o.name = "apiserver";
+    https_ = std::make_unique<http::Server>(env_, front_, std::move(o));
+    SKIFF_CHECK(https_->listen());
+    listening_ = true;
+    return {};
+  }
+
+  // Servers of a cluster must hear each other before a store over their log can answer.
+  Task<Result<void>> open() {
+    if (cluster_) {
+      front_.mount(std::string(raft::kRaftPath), &cluster_->connect(identity_));
+      SKIFF_CO_CHECK(listen());
+    }
+    etcd::EtcdOptions etcd;
+    if (siblings_) {
+      SKIFF_CO_CHECK(siblings_->connect(identity_));
+      etcd = siblings_->settings();
+    }
+    SKIFF_CO_TRY(store_, co_await open_store(env_, options_, encryption_->sealer(), cluster_.get(),
+                                             std::move(etcd)));
+    if (!cluster_) SKIFF_CO_CHECK(listen());
+    if (!cluster_ || options_.cluster_reset || cluster_->arrived()) co_return Result<void>();
+    // A newcomer knows nothing yet; what is built on the store begins with the cluster's state.
+    log::info("app", "waiting for the cluster's state");
+    for (;;) {
+      if (cluster_->arrived()) {
+        const auto current = co_await store_->barrier();
+        if (current) co_return Result<void>();
+      }
+      co_await clock_.sleep_for(100ms);
+    }
+  }
+
+  Result<registry::Options> registry_options() {
+    registry::Options o;
+    o.service_cidr = options_.service_cidr;
+    const std::size_t dash = options_.node_ports.find('-');
+    o.node_port_min = std::atoi(options_.node_ports.c_str());
+    o.node_port_max =
+        dash == std::string::npos ? 0 : std::atoi(options_.node_ports.c_str() + dash + 1);
+    if (o.node_port_min < 1 || o.node_port_max > 65535 || o.node_port_max < o.node_port_min) {
+      return Error{Code::bad_request, "--service-node-port-range " + options_.node_ports +
+                                          ": want FIRST-LAST, such as 30000-32767"};
+    }
+    o.shared = cluster_ || siblings_;
+    // Of several servers, the leader lists those that answer.
+    // default/kubernetes has the family of the first range, and so must its endpoint.
+    const bool v6 = ranges_.service.list.front().address.v6;
+    for (const std::string& text : {options_.node_ip, options_.second_node_ip}) {
+      const auto address = IpAddress::parse(text);
+      if (address && address->v6 == v6 && !address->loopback()) o.advertise_address = text;
+    }
+    o.advertise_port = static_cast<int>(options_.https_port);
+    o.tokens = tokens_.get();
+    SKIFF_TRY(o.admission, admission_settings(*options_.access));
+    return o;
+  }
+
+  Task<Result<void>> start_api() {
+    SKIFF_CO_TRY(auto key, pki::PrivateKey::from_pem(identity_.service_account_key_pem));
+    apiserver::TokenOptions token_options{std::move(key), {}, "", {}};
+    token_options.issuer = options_.given.service_account_issuer;
+    if (token_options.issuer.empty()) {
+      token_options.issuer = "https://kubernetes.default.svc." + options_.cluster_domain;
+    }
+    tokens_ = std::make_unique<apiserver::ServiceAccountTokens>(env_, std::move(token_options));
+    SKIFF_CO_TRY(auto registry_settings, registry_options());
+    registry_ = std::make_unique<registry::Registry>(env_, *store_, std::move(registry_settings));
+    SKIFF_CO_CHECK(co_await registry_->start(core_));
+
+    tunnels_ = std::make_unique<Tunnels>(env_, *registry_);
+    http::ClientOptions node_client;
+    node_client.tls = node_client_tls(identity_);
+    apiserver::Options api_options;
+    api_options.git_version = kubernetes_version();
+    api_options.way = [this](const std::string& node, const std::string& target) {
+      return tunnels_->way(node, target);
+    };
+    nodes_ = std::make_unique<http::Client>(env_, std::move(node_client));
+    api_options.nodes = nodes_.get();
+    api_options.own_node = options_.node_name;
+    if (options_.binds_one_address()) api_options.own_node_address = options_.bind_address;
+    if (!options_.token.empty() && options_.server.empty()) {
+      registry::User user;
+      user.name = "system:admin";
+      user.groups = {"system:masters"};
+      api_options.static_tokens.push_back({options_.token, std::move(user)});
+    }
+    SKIFF_CO_CHECK(add_token_file(options_.access->token_file, api_options.static_tokens));
+    api_options.client_ca_pem = identity_.client_ca_pem;
+    api_options.front_proxy = tls_identity(identity_.front_proxy);
+    api_options.front_proxy_ca_pem = identity_.front_proxy_ca_pem;
+    SKIFF_CO_TRY(auto access, access_settings(*options_.access, options_.data_dir));
+    SKIFF_CO_TRY(access_, co_await apiserver::Access::make(env_, std::move(access)));
+    access_->start(core_);
+    api_options.access = access_.get();
+    api_options.checks.push_back(store_check());
+    SKIFF_CO_TRY(snapshots_,
+                 ServerSnapshots::make(env_, options_, identity_, *encryption_, *store_));
+    api_options.backups = snapshots_.get();
+    api_ = std::make_unique<apiserver::ApiServer>(env_, *registry_, tokens_.get(),
+                                                  std::move(api_options));
+    if (cluster_) cluster_->know(*registry_);
+    if (siblings_) siblings_->know(*registry_);
+    own_api_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_, *encryption_,
+                                            *snapshots_, cluster_.get(), siblings_.get());
+    for (const std::string_view path : ClusterApi::kPaths) {
+      front_.mount(std::string(path), own_api_.get());
+    }
+    front_.mount(kTunnelPath, tunnels_.get());
+    front_.mount("/", api_.get());
+    api_->start(core_);
+    api_->set_ready();
+    co_return Result<void>();
+  }
+
+  apiserver::HealthCheck store_check() {
+    store::Store* store = store_.get();
+    apiserver::HealthCheck check;
+    check.name = "store";
+    const char* none = siblings_ ? "etcd does not answer: reads may be stale, writes fail"
+                                 : "no quorum: reads may be stale, writes fail";
+    check.check = [store, none]() -> Result<void> {
+      if (const auto error = store->failing()) return *error;
+      if (store->decider() != store::Decider::nobody) return {};
+      return Error{Code::unavailable, none};
+    };
+    return check;
+  }
+
+  Result<void> write_kubeconfigs() {
+    const std::string text =
+        make_kubeconfig(identity_.ca_pem, "skiff-admin", identity_.admin, server_url());
+    SKIFF_CHECK(files::write_private(options_.kubeconfig(), text));
+    if (!options_.write_kubeconfig.empty()) {
+      SKIFF_CHECK(files::write_private(options_.write_kubeconfig, text));
+    }
+    return {};
+  }
+
+  Task<Result<void>> start_parts() {
+    leader_ = std::make_unique<Leader>(env_, *registry_, *api_, options_, scheduler_, simulated_,
+                                       identity_, siblings_ ? &siblings_->election() : nullptr);
+    leader_->start();
+    node_client_ = std::make_unique<AggregatedClient>(*registry_, *api_,
+                                                      registry::node_user(options_.node_name));
+    worker_ = std::make_unique<Worker>(env_, options_, ranges_, *node_client_);
+    SKIFF_CO_CHECK(co_await worker_->make(identity_));
+    SKIFF_CO_CHECK(co_await worker_->start(parts_));
+    if (cluster_) cluster_->start(core_, [this] { end(); });
+    if (siblings_) siblings_->start();
+    ServerGroup* cluster = cluster_.get();
+    encryption_->start(core_, *store_, [cluster] { return !cluster || cluster->settled(); });
+    core_.spawn("certificates",
+                keep_identity_fresh(env_, options_, service_ip_, identity_.renew_at,
+                                    [this](const Identity& fresh) { adopt(fresh); }));
+    snapshots_->start(core_, *registry_);
+    // Servers of a cluster know each other by their addresses.
+    if (chose_address_ && !cluster_ && !siblings_) core_.spawn("own address", follow_address());
+    if (options_.fork) {
+      fork_client_ =
+          std::make_unique<registry::DirectClient>(*registry_, registry::master_user("skiff:fork"));
+      parts_.spawn("pods of a fork", imitate_kubelets(env_, fork_client_.get()));
+    } else {
+      SKIFF_CO_CHECK(start_manifests());
+    }
+    parts_.spawn("slim down", slim_down(&clock_));
+    co_return Result<void>();
+  }
+
+  Result<void> start_manifests() {
+    Manifests::Options o;
+    o.directories = options_.manifests;
+    o.directories.push_back(options_.data_dir + "/manifests");
+    SKIFF_CHECK(make_data_dir(o.directories.back()));
+    o.record = options_.data_dir + "/manifests.json";
+    manifests_ = std::make_unique<Manifests>(env_, *registry_, std::move(o));
+    manifests_->start(parts_);
+    return {};
+  }
+
+  // Connections that stand keep what they have; new ones see the new certificates.
+  void adopt(const Identity& fresh) {
+    identity_ = fresh;
+    const auto told = [](const char* who, const Result<void>& ok) {
+      if (!ok)
+        log::error("app", "a renewed certificate is not used",
+                   {{"by", who}, {"error", ok.error()}});
+    };
+    told("the API", https_->set_tls(api_tls(fresh)));
+    told("calls to nodes", nodes_->set_tls(node_client_tls(fresh)));
+    told("the kubeconfig", write_kubeconfigs());
+    api_->set_front_proxy(tls_identity(fresh.front_proxy));
+    if (cluster_) told("the other servers", cluster_->set_identity(fresh));
+    worker_->set_identity(fresh);
+  }
+
+  void end() {
+    over_ = true;
+    ended_.notify_all();
+  }
+
+  // Certificates, endpoints, routes and statuses speak of the node's address. Pods notice nothing
+  // of a new start, and it leaves none of them behind.
+  Task<void> follow_address() {
+    co_await address_lost(&clock_, options_.node_ip, "skiff0", true);
+    log::info("app", "this machine's address has changed: starting anew",
+              {{"lost", options_.node_ip}});
+    address_lost_ = true;
+    end();
+  }
+
+  Task<void> wait_for_signal() {
+    asio::signal_set signals(env_.executor, SIGINT, SIGTERM);
+    co_await signals.async_wait(asio::use_awaitable);
+    end();
+  }
+
+  Task<void> reload_on_signal() {
+    asio::signal_set signals(env_.executor, SIGHUP);
+    for (;;) {
+      co_await signals.async_wait(asio::use_awaitable);
+      const Result<void> read = co_await encryption_->reload();
+      if (!read) log::error("app", "encryption keys stay as they were", {{"error", read.error()}});
+    }
+  }
+
+  std::string running_tasks() const {
+    std::string out;
+    for (const TaskGroup* group : {&parts_, &core_}) {
+      for (const std::string& name : group->names()) out += (out.empty() ? "" : ", ") + name;
+    }
+    return out;
+  }
+
+  // The reverse of start(): nobody is left without what it stands on.
+  Task<void> stop() {
+    if (api_) api_->set_ready(false);
+    stopping_ = "the kubelet";
+    if (worker_) co_await worker_->stop_kubelet();
+    stopping_ = "controllers and scheduler";
+    if (leader_) co_await leader_->stop();
+    stopping_ = "the election in etcd";
+    if (siblings_) co_await siblings_->stop();
+    stopping_ = "the node's parts";
+    co_await end_all(&parts_, &clock_);
+    stopping_ = "the container runtime";
+    if (worker_) co_await worker_->stop();
+    worker_.reset();
+    manifests_.reset();
+    leader_.reset();
+    stopping_ = "the leadership's handing over";
+    if (cluster_) co_await cluster_->hand_over();  // while the others can still be heard
+    stopping_ = "open connections";
+    if (tunnels_) co_await tunnels_->stop();
+    if (listening_) co_await https_->stop(2s);
+    https_.reset();
+    stopping_ = "the API's parts";
+    co_await end_all(&core_, &clock_);
+    own_api_.reset();
+    api_.reset();
+    snapshots_.reset();
+    nodes_.reset();
+    tunnels_.reset();
+    registry_.reset();
+    stopping_ = "the store";
+    if (store_) {
+      const Result<void> closed = co_await store_->close();
+      if (!closed) log::error("app", "store not closed cleanly", {{"error", closed.error()}});
+    }
+    store_.reset();
+    stopping_ = "connections to other servers";
+    if (cluster_) co_await cluster_->stop();
+  }
+
+  ServerOptions options_;
+  RealClock clock_;
+  SystemRandom random_;
+  metrics::Registry metrics_;
+  std::optional<LoopTurns> turns_;
+  BlockingPool blocking_;
+  Env env_;
+  TaskGroup core_;   // the registry's tasks, and what looks after store and certificates
+  TaskGroup parts_;  // everything that stands on the API
+  Signal ended_;
+  bool over_ = false;
+  bool listening_ = false;
+  bool chose_address_ = false;  // nobody said which one this node has
+  bool address_lost_ = false;
+  const char* stopping_ = "nothing";  // the part that stop() waits for
+  WorkerRanges ranges_;
+  std::string service_ip_;
+  Identity identity_;
+  std::unique_ptr<Encryption> encryption_;
+  std::unique_ptr<ServerGroup> cluster_;  // where servers share a log of their own
+  std::unique_ptr<Siblings> siblings_;    // over an etcd
+  std::unique_ptr<store::Store> store_;
+  std::unique_ptr<apiserver::ServiceAccountTokens> tokens_;
+  std::unique_ptr<registry::Registry> registry_;
+  std::unique_ptr<Tunnels> tunnels_;
+  std::unique_ptr<http::Client> nodes_;
+  std::unique_ptr<ServerSnapshots> snapshots_;
+  std::unique_ptr<apiserver::Access> access_;
+  std::unique_ptr<apiserver::ApiServer> api_;
+  std::unique_ptr<ClusterApi> own_api_;
+  Front front_;
+  std::unique_ptr<http::Server> https_;
+  std::unique_ptr<AggregatedClient> node_client_;
+  std::unique_ptr<registry::DirectClient> fork_client_;  // speaks for the nodes of a copy
+  scheduler::Options scheduler_;
+  simulated::Options simulated_;
+  std::unique_ptr<Leader> leader_;
+  std::unique_ptr<Worker> worker_;
+  std::unique_ptr<Manifests> manifests_;
+};
+
+}  // namespace
+
+std::string kubernetes_version() { return "v1.36.0+skiff." SKIFF_VERSION; }
+
+int run_server(ServerOptions options) { return run_process<Server>(std::move(options)); }
+
+}  // namespace skiff::app

@@ -1,0 +1,43 @@
+// What came of a simulation, as text and as a page with charts. Pure.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "simulation/scenario.hpp"
+
+namespace skiff::app {
+
+struct SimSample {
+  Duration at{};
+  std::int64_t running = 0;   // ready pods
+  std::int64_t starting = 0;  // with a node, not ready
+  std::int64_t pending = 0;   // without a node
+  std::int64_t succeeded = 0;
+  std::int64_t failed = 0;
+  std::int64_t ready_nodes = 0;
+  double cpu = 0;  // what pods asked for, as a share of what ready nodes have
+  double memory = 0;
+};
+
+struct SimProblem {
+  std::string reason;   // of a Warning event
+  std::string message;  // of the latest
+  std::int64_t count = 0;
+};
+
+struct SimReport {
+  std::string name;  // of the file
+  SimScenario scenario;
+  std::vector<SimSample> samples;
+  std::vector<SimProblem> problems;  // the most frequent first
+  std::string state;                 // a checksum of every pod's place: the same for the same seed
+  double seconds = 0;                // that it took
+};
+
+std::string as_text(const SimReport& report);
+// One file that needs nothing else.
+std::string as_html(const SimReport& report);
+
+}  // namespace skiff::app

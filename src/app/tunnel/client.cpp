@@ -1,0 +1,108 @@
+#include "tunnel/client.hpp"
+
+#include <algorithm>
+#include <charconv>
+
+#include "skiff/base/log.hpp"
+#include "tunnel/server.hpp"
+#include "tunnel/tcp_stream.hpp"
+
+namespace skiff::app {
+namespace {
+
+constexpr int kSpares = 2;        // connections that wait
+constexpr Duration kLook = 5min;  // whether one is needed by now
+constexpr Duration kConnect = 10s;
+constexpr Duration kFirstPause = 500ms;
+constexpr Duration kLongestPause = 30s;
+constexpr std::size_t kLongestTarget = 64;
+
+// Up to the end of the line, and not one byte of what follows.
+Task<Result<std::string>> read_line(http::ByteStream* stream) {
+  std::string line;
+  while (line.size() <= kLongestTarget) {
+    char c = 0;
+    const std::span<char> room(&c, 1);
+    SKIFF_CO_TRY(const std::size_t bytes, co_await stream->read_some(room));
+    if (bytes == 0) co_return Error{Code::unavailable, "the server ended the connection"};
+    if (c == '\n') co_return line;
+    line += c;
+  }
+  co_return Error{Code::bad_request, "the server did not say where the connection shall lead"};
+}
+
+}  // namespace
+
+Result<TunnelTarget> TunnelTarget::parse(const std::string& text, const TunnelOptions& options) {
+  if (text.empty()) return TunnelTarget{options.kubelet_host, options.kubelet_port};
+  TunnelTarget out;
+  const std::size_t colon = std::min(text.rfind(':'), text.size());
+  out.host = text.substr(0, colon);
+  const char* end = text.data() + text.size();
+  const char* begin = text.data() + std::min(colon + 1, text.size());
+  const auto [stop, error] = std::from_chars(begin, end, out.port);
+  const auto address = netlink::IpAddress::parse(out.host);
+  const bool pod = address && options.pods.contains(*address);
+  if (error != std::errc() || stop != end || out.port == 0 || !pod) {
+    return Error{Code::bad_request, "a tunnel leads to pods and the kubelet, not to " + text};
+  }
+  return out;
+}
+
+AgentTunnel::AgentTunnel(Env env, TunnelOptions options, http::TlsClientOptions tls)
+    : env_(env), options_(std::move(options)), http_(env, {.tls = std::move(tls)}) {}
+
+void AgentTunnel::start(TaskGroup& group) {
+  for (int i = 0; i < kSpares; ++i) group.spawn("tunnel", keep(&group));
+}
+
+Task<Result<std::unique_ptr<http::ByteStream>>> AgentTunnel::open() {
+  http::ClientRequest request;
+  request.url = options_.server + kTunnelPath;
+  request.headers.add("Upgrade", kTunnelProtocol);
+  SKIFF_CO_TRY(const auto answer, co_await http_.stream(std::move(request)));
+  if (answer->status() == 101) co_return answer->upgraded();
+  if (answer->status() == 204) co_return nullptr;
+  co_return Error{Code::unavailable,
+                  "the server answers " + std::to_string(answer->status()) + " to " + kTunnelPath};
+}
+
+Task<void> AgentTunnel::keep(TaskGroup* group) {
+  Duration pause = kFirstPause;
+  for (;;) {
+    auto stream = co_await open();
+    if (stream && !*stream) {
+      co_await env_.clock->sleep_for(kLook);
+      continue;
+    }
+    Result<std::string> target = std::string();
+    if (stream) {
+      pause = kFirstPause;
+      target = co_await read_line(stream->get());
+    } else {
+      target = stream.error();
+    }
+    if (target) {
+      auto leading = lead(std::move(*stream), std::move(*target));
+      group->spawn("tunnel in use", std::move(leading));
+      continue;
+    }
+    log::debug("app", "no tunnel to the server",
+               {{"server", options_.server}, {"error", target.error()}});
+    co_await env_.clock->sleep_for(pause);
+    pause = std::min(pause * 2, kLongestPause);
+  }
+}
+
+Task<void> AgentTunnel::lead(std::unique_ptr<http::ByteStream> server, std::string target) {
+  const auto to = TunnelTarget::parse(target, options_);
+  if (!to) {
+    log::warn("app", "a connection of the server's leads nowhere", {{"error", to.error()}});
+    co_return;
+  }
+  const auto there = co_await PlainStream::connect(env_, to->host, to->port, kConnect);
+  // Closing tells the server enough: for it this is a connection that was refused.
+  if (there) co_await http::join(env_.clock, server.get(), there->get());
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,47 @@
+// The node's side of app/tunnel/server.hpp: keeps connections open by which a server reaches what
+// it cannot connect to.
+#pragma once
+
+#include <string>
+
+#include "skiff/http/client.hpp"
+#include "skiff/linux/ranges.hpp"
+
+namespace skiff::app {
+
+struct TunnelOptions {
+  std::string server;        // "https://host:6443"
+  std::string kubelet_host;  // where this node's kubelet listens
+  std::uint16_t kubelet_port = 10250;
+  netlink::Ranges pods;  // the addresses of pods, which it may lead to as well
+};
+
+// Where a connection shall lead.
+struct TunnelTarget {
+  std::string host;
+  std::uint16_t port = 0;
+  // "HOST:PORT", or "" for the kubelet. bad_request: neither a pod nor the kubelet.
+  static Result<TunnelTarget> parse(const std::string& text, const TunnelOptions& options);
+};
+
+class AgentTunnel {
+ public:
+  AgentTunnel(Env env, TunnelOptions options, http::TlsClientOptions tls);
+
+  // Keeps connections until `group` is cancelled; *this outlives it.
+  void start(TaskGroup& group);
+  // For connections from now on.
+  Result<void> set_tls(http::TlsClientOptions tls) { return http_.set_tls(std::move(tls)); }
+
+ private:
+  Task<void> keep(TaskGroup* group);
+  // A connection that waits; null: none is needed.
+  Task<Result<std::unique_ptr<http::ByteStream>>> open();
+  Task<void> lead(std::unique_ptr<http::ByteStream> server, std::string target);
+
+  Env env_;
+  TunnelOptions options_;
+  http::Client http_;
+};
+
+}  // namespace skiff::app

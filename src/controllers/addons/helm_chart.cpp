@@ -1,0 +1,283 @@
+// HelmCharts: a Job installs, upgrades and uninstalls the release, with the image and the values
+// that the chart and its HelmChartConfig say (k3s' documentation, "Using the Helm Controller").
+//
+// The Job carries a hash of all that decides what helm does. When that changes the Job goes, its
+// pod first, and a new one is made, so that no two helms ever work on one release.
+#include "addons/helm_kinds.hpp"
+#include "addons/helm_plan.hpp"
+#include "controller.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+const Ref kCharts{"helm.cattle.io", "v1", "helmcharts"};
+const Ref kConfigs{"helm.cattle.io", "v1", "helmchartconfigs"};
+const Ref kBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
+
+constexpr const char* kFinalizer = "helmcharts.helm.cattle.io/uninstall";
+constexpr const char* kManager = "helm-controller";
+constexpr Duration kFirstWait = 50ms;  // for the kinds to be served
+constexpr Duration kLongestWait = 10s;
+constexpr Duration kLookAtSecrets = 60s;
+
+const Value& job_end_of(const Value& job, const char* type) {
+  return condition(job["status"], type)["status"];
+}
+
+class HelmController final : public LoopController {
+ public:
+  HelmController(Context context, HelmSettings settings)
+      : LoopController(context),
+        settings_(std::move(settings)),
+        own_(context.env, *context.client),
+        charts_(own_.get(kCharts)),
+        configs_(own_.get(kConfigs)),
+        jobs_(informer(resources::kJobs)) {}
+
+  std::string_view name() const override { return "helm"; }
+
+  // Its kinds have to be there before they can be watched, and somebody else accepts their names.
+  void start(TaskGroup& group) override { group.spawn("helm kinds", begin(&group)); }
+
+  void watch(WorkQueue& queue) override {
+    const auto look = [&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      queue.add((current ? current : previous)->key());
+    };
+    charts_.add_handler(look);
+    configs_.add_handler(look);
+    jobs_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      const api::Object& job = current ? *current : *previous;
+      const std::string& chart = job.labels()[kHelmChartLabel].as_string();
+      if (!chart.empty()) queue.add({job.ns(), chart});
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  Task<void> begin(TaskGroup* group);
+  Task<Result<void>> define();
+  Task<HelmSecrets> secrets_of(const api::Object* chart, const Value* config);
+  Task<Result<Outcome>> install(ObjectPtr chart);
+  Task<Result<Outcome>> uninstall(ObjectPtr chart);
+  Task<Result<bool>> is_released(const api::Object* chart);
+  Task<Result<void>> make(HelmInstall plan, Outcome* outcome);
+  Task<Result<Outcome>> set_finalizer(ObjectPtr chart, bool wanted);
+  Task<Result<void>> clean_up(const api::Object* chart);
+
+  HelmSettings settings_;
+  client::InformerFactory own_;
+  Informer& charts_;
+  Informer& configs_;
+  Informer& jobs_;
+};
+
+Task<Result<void>> HelmController::define() {
+  std::vector<Value> definitions = helm_definitions();
+  for (Value& definition : definitions) {
+    const Ref& all = resources::kCustomResourceDefinitions;
+    const Ref at = all.at("", definition["metadata"]["name"].as_string());
+    const auto present = co_await context_.client->get(at);
+    if (present) continue;
+    if (present.error().code != Code::not_found) co_return present.error();
+    const auto made = co_await create(all, std::move(definition));
+    if (!made && made.error().code != Code::already_exists) co_return made.error();
+  }
+  client::ListOptions one;
+  one.limit = 1;
+  for (const Ref* kind : {&kCharts, &kConfigs}) {
+    const auto served = co_await context_.client->list(*kind, one);
+    if (!served) co_return served.error();
+  }
+  co_return Result<void>();
+}
+
+Task<void> HelmController::begin(TaskGroup* group) {
+  co_await context_.informers->wait_synced();
+  for (Duration wait = kFirstWait;; wait = std::min(wait * 2, kLongestWait)) {
+    const Result<void> defined = co_await define();
+    if (defined) break;
+    co_await context_.env.clock->sleep_for(wait);
+  }
+  if (co_await stop_requested()) co_return;
+  client::run_reconciler(context_.env, *group, *this, own_);
+  own_.start(*group);
+}
+
+Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
+  Outcome outcome;
+  const ObjectPtr chart = charts_.get(key);
+  if (!chart || !helm_not_ours(chart->root()).empty()) co_return outcome;
+  if (chart->deleting()) co_return co_await uninstall(chart);
+  const auto finalizers = chart->metadata()["finalizers"].items();
+  if (std::find(finalizers.begin(), finalizers.end(), Value(kFinalizer)) == finalizers.end()) {
+    co_return co_await set_finalizer(chart, true);
+  }
+  co_return co_await install(chart);
+}
+
+Task<HelmSecrets> HelmController::secrets_of(const api::Object* chart, const Value* config) {
+  HelmSecrets out;
+  const std::vector<std::string> names = helm_watched_secrets(chart->root(), *config);
+  for (const std::string& name : names) {
+    const Ref at = resources::kSecrets.at(chart->ns(), name);
+    const auto secret = co_await context_.client->get(at);
+    if (secret) out.push_back(*secret);
+  }
+  co_return out;
+}
+
+Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
+  Outcome outcome;
+  const ObjectPtr config = configs_.get(chart->key());
+  const Value none;
+  const Value& more = config ? config->root() : none;
+  const HelmSecrets secrets = co_await secrets_of(chart.get(), &more);
+  HelmInstall plan = plan_install(*chart, more, secrets, settings_);
+  const ObjectPtr job = jobs_.get(chart->ns(), install_job_name(chart->root()));
+  if (job && !job->deleting() && job->annotations()[kHelmHash].as_string() != plan.hash) {
+    client::DeleteOptions options;
+    options.propagation_policy = "Foreground";  // its pod ends before it goes
+    options.uid = job->uid();
+    const Ref at = resources::kJobs.at(job->key());
+    const auto removed = co_await context_.client->remove(at, options);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+    outcome.removed(jobs_, *job);
+    co_return outcome;  // the new one is made when this one is gone
+  }
+  if (job && job->deleting()) co_return outcome;
+  if (!job) {
+    SKIFF_CO_CHECK(co_await make(std::move(plan), &outcome));
+    event(*chart, "Normal", "ApplyJob",
+          "Applying HelmChart using Job " + chart->ns() + "/" + install_job_name(chart->root()));
+  }
+  Value status = helm_status(chart->root(), job ? job->root() : none);
+  const std::string failed = condition(status, "Failed")["status"].as_string();
+  if (failed == "True" && condition((*chart)["status"], "Failed")["status"].as_string() != failed) {
+    event(*chart, "Warning", "JobFailed", condition(status, "Failed")["message"].as_string());
+  }
+  SKIFF_CO_CHECK(co_await store_status(charts_, chart, std::move(status), &outcome));
+  if (!secrets.empty()) outcome.again_after = kLookAtSecrets;
+  co_return outcome;
+}
+
+Task<Result<void>> HelmController::make(HelmInstall plan, Outcome* outcome) {
+  client::WriteOptions options;
+  options.field_manager = kManager;
+  options.force = true;
+  for (Value& object : plan.needed) {
+    const std::string& kind = object["kind"].as_string();
+    const Ref* all = kind == "ServiceAccount" ? &resources::kServiceAccounts
+                     : kind == "Secret"       ? &resources::kSecrets
+                     : kind == "ConfigMap"    ? &resources::kConfigMaps
+                                              : &kBindings;
+    const Value& metadata = object["metadata"];
+    const Ref at = all->at(metadata["namespace"].as_string(), metadata["name"].as_string());
+    const auto applied =
+        co_await context_.client->patch(at, api::PatchType::apply, std::move(object), options);
+    if (!applied) co_return applied.error();
+  }
+  const Ref at = resources::kJobs.in(plan.job["metadata"]["namespace"].as_string());
+  const auto made = co_await create(at, std::move(plan.job));
+  if (!made) co_return made.error();
+  outcome->wrote(jobs_, **made);
+  co_return Result<void>();
+}
+
+// helm keeps a Secret (or ConfigMap) for each revision of a release.
+Task<Result<bool>> HelmController::is_released(const api::Object* chart) {
+  const bool maps = (*chart)["spec"]["driver"].as_string() == "configmap";
+  const Ref& kind = maps ? resources::kConfigMaps : resources::kSecrets;
+  const Ref at = kind.in(helm_target_namespace(chart->root()));
+  client::ListOptions options;
+  options.label_selector = "owner=helm,name=" + chart->name();
+  options.limit = 1;
+  SKIFF_CO_TRY(const client::List found, co_await context_.client->list(at, options));
+  co_return !found.items.empty();
+}
+
+Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
+  Outcome outcome;
+  const auto finalizers = chart->metadata()["finalizers"].items();
+  if (std::find(finalizers.begin(), finalizers.end(), Value(kFinalizer)) == finalizers.end()) {
+    co_return outcome;
+  }
+  const ObjectPtr installing = jobs_.get(chart->ns(), install_job_name(chart->root()));
+  if (installing) {
+    if (installing->deleting()) co_return outcome;
+    client::DeleteOptions options;
+    options.propagation_policy = "Foreground";
+    const Ref at = resources::kJobs.at(installing->key());
+    const auto removed = co_await context_.client->remove(at, options);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+    outcome.removed(jobs_, *installing);
+    co_return outcome;
+  }
+  const ObjectPtr job = jobs_.get(chart->ns(), uninstall_job_name(chart->root()));
+  const bool done = job && job_end_of(job->root(), "Complete").as_string() == "True";
+  SKIFF_CO_TRY(const bool released, co_await is_released(chart.get()));
+  if (done || (!job && !released)) {
+    SKIFF_CO_CHECK(co_await clean_up(chart.get()));
+    co_return co_await set_finalizer(chart, false);
+  }
+  if (job) co_return outcome;
+  HelmInstall plan = plan_uninstall(*chart, settings_);
+  const Result<void> made = co_await make(std::move(plan), &outcome);
+  // With its namespace everything of the release goes that is in it.
+  if (!made && namespace_terminating(made.error())) co_return co_await set_finalizer(chart, false);
+  if (!made) co_return made.error();
+  event(
+      *chart, "Normal", "RemoveJob",
+      "Uninstalling HelmChart using Job " + chart->ns() + "/" + uninstall_job_name(chart->root()));
+  co_return outcome;
+}
+
+Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
+  const Value& root = chart->root();
+  const Ref all[] = {resources::kJobs.at(chart->ns(), uninstall_job_name(root)),
+                     resources::kServiceAccounts.at(chart->ns(), helm_account_name(root)),
+                     kBindings.at("", helm_binding_name(root))};
+  client::DeleteOptions options;
+  options.propagation_policy = "Background";
+  for (const Ref& at : all) {
+    const auto removed = co_await context_.client->remove(at, options);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+  }
+  co_return Result<void>();
+}
+
+Task<Result<Outcome>> HelmController::set_finalizer(ObjectPtr chart, bool wanted) {
+  Outcome outcome;
+  Value next = chart->root();
+  auto& all = next.member("metadata").member("finalizers").mutable_items();
+  std::erase(all, Value(kFinalizer));
+  if (wanted) all.emplace_back(kFinalizer);
+  const Ref at = kCharts.at(chart->key());
+  const auto written = co_await update(at, std::move(next));
+  if (!written && written.error().code != Code::not_found) co_return written.error();
+  if (wanted && written) outcome.wrote(charts_, **written);
+  if (!wanted) outcome.removed(charts_, *chart);
+  co_return outcome;
+}
+
+}  // namespace
+
+struct HelmCharts::State {
+  State(Env env, client::Client& client, client::InformerFactory& informers, HelmSettings settings)
+      : events(env, client, "helm-controller"),
+        controller(Context{env, &client, &informers, &events}, std::move(settings)) {}
+  client::EventRecorder events;
+  HelmController controller;
+};
+
+HelmCharts::HelmCharts(Env env, client::Client& client, client::InformerFactory& informers,
+                       HelmSettings settings)
+    : state_(std::make_unique<State>(env, client, informers, std::move(settings))) {}
+HelmCharts::~HelmCharts() = default;
+
+void HelmCharts::start(TaskGroup& group) {
+  state_->events.start(group);
+  state_->controller.start(group);
+}
+
+}  // namespace skiff::controllers

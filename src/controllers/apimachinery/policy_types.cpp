@@ -1,0 +1,161 @@
+#include "apimachinery/policy_types.hpp"
+
+#include <algorithm>
+
+#include "skiff/api/schema.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+using api::cel::Type;
+using api::cel::TypePtr;
+using api::cel::Variables;
+
+constexpr std::size_t kMostTypes = 10;
+
+TypePtr object(std::string_view name, std::map<std::string, TypePtr, std::less<>> fields) {
+  auto out = std::make_shared<Type>();
+  out->kind = Type::Kind::object;
+  out->name = name;
+  out->fields = std::move(fields);
+  return out;
+}
+
+TypePtr holding(Type::Kind kind, std::vector<TypePtr> inner) {
+  auto out = std::make_shared<Type>();
+  out->kind = kind;
+  out->inner = std::move(inner);
+  return out;
+}
+
+TypePtr request_type() {
+  const TypePtr text = plain_type(Type::Kind::string);
+  const TypePtr texts = holding(Type::Kind::list, {text});
+  const TypePtr kind =
+      object("kubernetes.GroupVersionKind", {{"group", text}, {"version", text}, {"kind", text}});
+  const TypePtr resource = object("kubernetes.GroupVersionResource",
+                                  {{"group", text}, {"version", text}, {"resource", text}});
+  const TypePtr user =
+      object("kubernetes.UserInfo", {{"username", text},
+                                     {"uid", text},
+                                     {"groups", texts},
+                                     {"extra", holding(Type::Kind::map, {text, texts})}});
+  return object("kubernetes.AdmissionRequest", {{"kind", kind},
+                                                {"resource", resource},
+                                                {"subResource", text},
+                                                {"requestKind", kind},
+                                                {"requestResource", resource},
+                                                {"requestSubResource", text},
+                                                {"name", text},
+                                                {"namespace", text},
+                                                {"operation", text},
+                                                {"userInfo", user},
+                                                {"dryRun", plain_type(Type::Kind::boolean)},
+                                                {"options", plain_type(Type::Kind::dyn)}});
+}
+
+std::vector<std::string> sorted(const Value& list) {
+  std::vector<std::string> out;
+  for (const Value& v : list.items()) out.push_back(v.as_string());
+  std::sort(out.begin(), out.end());
+  return out;
+}
+
+bool has_star(const std::vector<std::string>& names) {
+  return std::any_of(names.begin(), names.end(),
+                     [](const std::string& n) { return n.find('*') != std::string::npos; });
+}
+
+// Only what is named outright: a star could mean anything.
+std::vector<NamedType> types_of(const Value& policy, const FindType& find) {
+  std::vector<NamedType> out;
+  for (const Value& rule : policy["spec"]["matchConstraints"]["resourceRules"].items()) {
+    const auto groups = sorted(rule["apiGroups"]);
+    const auto versions = sorted(rule["apiVersions"]);
+    if (has_star(groups) || has_star(versions)) continue;
+    for (const std::string& group : groups) {
+      for (const std::string& version : versions) {
+        for (const std::string& resource : sorted(rule["resources"])) {
+          if (resource.find_first_of("*/") != std::string::npos || out.size() == kMostTypes) {
+            continue;
+          }
+          NamedType found = find(group, version, resource, "");
+          const bool known = std::any_of(out.begin(), out.end(), [&](const NamedType& t) {
+            return t.group == found.group && t.version == found.version && t.kind == found.kind;
+          });
+          if (found.type && !known) out.push_back(std::move(found));
+        }
+      }
+    }
+  }
+  std::sort(out.begin(), out.end(), [](const NamedType& a, const NamedType& b) {
+    return std::tie(a.group, a.version, a.kind) < std::tie(b.group, b.version, b.kind);
+  });
+  return out;
+}
+
+Result<TypePtr> type_of_expression(const std::string& text, const Variables& variables) {
+  SKIFF_TRY(api::cel::Checked checked, api::cel::check(text, variables));
+  return std::move(checked.type);
+}
+
+// What the policy's expressions see when it is about `type`.
+Variables variables_for(const Value& policy, const TypePtr& type, const FindType& find) {
+  static const TypePtr request = request_type();
+  static const TypePtr ns = api::cel::type_of(*api::find_kind("", "v1", "Namespace")->type);
+  Variables out{{"object", type},
+                {"oldObject", type},
+                {"request", request},
+                {"namespaceObject", ns},
+                {"authorizer", object("kubernetes.authorization.Authorizer", {})}};
+  const Value& param_kind = policy["spec"]["paramKind"];
+  if (param_kind.is_object()) {
+    const auto version = api::GroupVersion::parse(param_kind["apiVersion"].as_string());
+    TypePtr params;
+    if (version) {
+      params = find(version->group, version->version, "", param_kind["kind"].as_string()).type;
+    }
+    out.emplace("params", params ? params : plain_type(Type::Kind::dyn));
+  }
+  // Each may use those before it.
+  std::map<std::string, TypePtr, std::less<>> fields;
+  out.emplace("variables", object("kubernetes.variables", {}));
+  for (const Value& v : policy["spec"]["variables"].items()) {
+    const auto known = type_of_expression(v["expression"].as_string(), out);
+    fields.insert_or_assign(v["name"].as_string(), known ? *known : plain_type(Type::Kind::dyn));
+    out.insert_or_assign("variables", object("kubernetes.variables", fields));
+  }
+  return out;
+}
+
+}  // namespace
+
+Value expression_warnings(const Value& policy, const FindType& find) {
+  std::vector<std::pair<std::string, Variables>> subjects;
+  for (const NamedType& t : types_of(policy, find)) {
+    const std::string version = api::GroupVersion{t.group, t.version}.to_string();
+    subjects.emplace_back((t.group.empty() ? "/" : "") + version + ", Kind=" + t.kind,
+                          variables_for(policy, t.type, find));
+  }
+  Value out = Value::array();
+  std::size_t index = 0;
+  for (const Value& v : policy["spec"]["validations"].items()) {
+    const std::string here = "spec.validations[" + std::to_string(index++) + "].";
+    for (const char* field : {"expression", "messageExpression"}) {
+      const std::string& text = v[field].as_string();
+      std::string warning;
+      for (const auto& [subject, variables] : subjects) {
+        if (text.empty()) break;
+        const auto known = type_of_expression(text, variables);
+        if (known) continue;
+        if (!warning.empty()) warning += "\n";
+        warning += subject + ": " + known.error().message + "\n";
+      }
+      if (warning.empty()) continue;
+      out.push_back(Value::object({{"fieldRef", here + field}, {"warning", std::move(warning)}}));
+    }
+  }
+  return out;
+}
+
+}  // namespace skiff::controllers

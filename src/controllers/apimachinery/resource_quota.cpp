@@ -1,0 +1,219 @@
+// ResourceQuota: reports in every quota's status how much of it is taken. The API server refuses
+// what exceeds a quota by its own counts; this is for people and programs that look.
+//
+// Each quota has a running total that follows the changes of the kinds it limits, so a change costs
+// the same however many objects there are.
+#include "controller.hpp"
+#include "custom_resources.hpp"
+#include "objects.hpp"
+#include "skiff/api/quota.hpp"
+#include "skiff/api/schema.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+using api::GroupResource;
+using api::QuotaTally;
+
+Value quantities(const api::Amounts& amounts) {
+  Value out = Value::object();
+  for (const auto& [name, quantity] : amounts) out.set(name, quantity.to_string());
+  return out;
+}
+
+class ResourceQuotaController final : public LoopController {
+ public:
+  explicit ResourceQuotaController(Context context)
+      : LoopController(context),
+        quotas_(informer(resources::kResourceQuotas)),
+        definitions_(informer(resources::kCustomResourceDefinitions)) {
+    // Others have a cache of these anyway. Those of further kinds start when a quota names them.
+    for (const Ref& ref : {resources::kPods, resources::kServices, resources::kResourceQuotas}) {
+      follow(informer(ref));
+    }
+  }
+
+  std::string_view name() const override { return "resourcequota"; }
+
+  void start(TaskGroup& group) override {
+    group_ = &group;
+    LoopController::start(group);
+  }
+
+  void watch(WorkQueue& queue) override {
+    queue_ = &queue;
+    quotas_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      queue.add((current ? current : previous)->key());
+    });
+    definitions_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+      definition_changed(previous, current);
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  // Has the informer tell the totals of what changes.
+  void follow(Informer& source);
+  void changed(const GroupResource& kind, const ObjectPtr& previous, const ObjectPtr& current);
+  void definition_changed(const ObjectPtr& previous, const ObjectPtr& current);
+  std::optional<Ref> ref_of(const GroupResource& kind) const;
+  Task<void> open_sources(std::set<GroupResource> kinds);
+  static Task<void> run(Informer* source, Signal* closed);
+  QuotaTally count(const std::string& ns, const Value& spec) const;
+
+  // Caches of kinds that nobody else here watches. A custom kind's is closed with its definition.
+  struct OwnSource {
+    std::unique_ptr<Informer> informer;
+    std::unique_ptr<Signal> closed;
+  };
+
+  Informer& quotas_;
+  Informer& definitions_;
+  TaskGroup* group_ = nullptr;
+  WorkQueue* queue_ = nullptr;
+  std::map<GroupResource, Informer*> sources_;
+  std::map<GroupResource, OwnSource> own_sources_;
+  std::vector<OwnSource> closed_sources_;  // their last tasks may still run
+  std::map<NamespacedName, QuotaTally> tallies_;
+};
+
+void ResourceQuotaController::follow(Informer& source) {
+  const GroupResource kind{source.ref().group, source.ref().resource};
+  sources_[kind] = &source;
+  source.add_handler([this, kind](const ObjectPtr& previous, const ObjectPtr& current) {
+    changed(kind, previous, current);
+  });
+}
+
+void ResourceQuotaController::changed(const GroupResource& kind, const ObjectPtr& previous,
+                                      const ObjectPtr& current) {
+  if (tallies_.empty()) return;
+  const std::string& ns = (current ? current : previous)->ns();
+  for (auto at = tallies_.lower_bound({ns, ""}); at != tallies_.end() && at->first.ns == ns; ++at) {
+    const bool differs = at->second.change(kind, previous ? &previous->root() : nullptr,
+                                           current ? &current->root() : nullptr);
+    if (differs) queue_->add(at->first);
+  }
+}
+
+// A custom kind came or went: the quotas that name it are counted anew.
+void ResourceQuotaController::definition_changed(const ObjectPtr& previous,
+                                                 const ObjectPtr& current) {
+  const auto custom = custom_resource((current ? current : previous)->root());
+  if (!custom) return;
+  const GroupResource kind{custom->ref.group, custom->ref.resource};
+  if (current && sources_.contains(kind)) return;
+  if (const auto own = own_sources_.find(kind); own != own_sources_.end()) {
+    own->second.closed->notify_all();
+    closed_sources_.push_back(std::move(own->second));
+    own_sources_.erase(own);
+    sources_.erase(kind);
+  }
+  std::erase_if(tallies_, [&](const auto& entry) {
+    if (!entry.second.kinds().contains(kind)) return false;
+    queue_->add(entry.first);
+    return true;
+  });
+}
+
+std::optional<Ref> ResourceQuotaController::ref_of(const GroupResource& kind) const {
+  if (const api::Resource* r = api::storage_resource(kind.group, kind.resource)) {
+    if (!r->namespaced) return std::nullopt;
+    return Ref{kind.group, std::string(r->version), kind.resource, "", "", ""};
+  }
+  const ObjectPtr definition = definitions_.get("", kind.resource + "." + kind.group);
+  const auto custom = definition ? custom_resource(definition->root()) : std::nullopt;
+  if (!custom || !custom->namespaced) return std::nullopt;
+  return custom->ref;
+}
+
+Task<void> ResourceQuotaController::run(Informer* source, Signal* closed) {
+  TaskGroup following(co_await asio::this_coro::executor);
+  source->start(following);
+  try {
+    co_await closed->wait();
+  } catch (const boost::system::system_error&) {
+    // Cancelled: the whole controller stops, but not before what it follows.
+  }
+  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+  following.cancel();
+  co_await following.join();
+}
+
+// Waits until there is a cache of each kind that exists.
+Task<void> ResourceQuotaController::open_sources(std::set<GroupResource> kinds) {
+  for (const GroupResource& kind : kinds) {
+    if (const auto ref = ref_of(kind); ref && !sources_.contains(kind)) {
+      OwnSource& own = own_sources_[kind];
+      own.informer =
+          std::make_unique<Informer>(context_.env, *context_.client, *ref, client::ListOptions());
+      own.closed = std::make_unique<Signal>(context_.env.executor);
+      follow(*own.informer);
+      group_->spawn("quotas of " + kind.resource, run(own.informer.get(), own.closed.get()));
+    }
+    const auto source = sources_.find(kind);
+    if (source == sources_.end()) continue;
+    const auto own = own_sources_.find(kind);
+    if (own == own_sources_.end()) {
+      co_await source->second->wait_synced();
+    } else {
+      co_await race(source->second->wait_synced(), own->second.closed->wait());
+    }
+  }
+}
+
+QuotaTally ResourceQuotaController::count(const std::string& ns, const Value& spec) const {
+  QuotaTally tally(spec);
+  for (const GroupResource& kind : tally.kinds()) {
+    const auto source = sources_.find(kind);
+    if (source == sources_.end()) continue;
+    for (const ObjectPtr& object : source->second->in_namespace(ns)) {
+      tally.change(kind, nullptr, &object->root());
+    }
+  }
+  return tally;
+}
+
+Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
+  Outcome outcome;
+  ObjectPtr quota = quotas_.get(key);
+  auto at = tallies_.find(key);
+  if (quota && (at == tallies_.end() || !(at->second.spec() == (*quota)["spec"]))) {
+    std::set<GroupResource> kinds = QuotaTally((*quota)["spec"]).kinds();
+    co_await open_sources(std::move(kinds));
+    // Counted in one turn with what the caches show; changes follow from here.
+    quota = quotas_.get(key);
+    if (quota) {
+      at = tallies_.insert_or_assign(key, count(key.ns, (*quota)["spec"])).first;
+    }
+  }
+  if (!quota) {
+    tallies_.erase(key);
+    co_return outcome;
+  }
+  QuotaTally& tally = at->second;
+  tally.forget_stuck(now());
+  if (const auto next = tally.next_stuck()) outcome.again_after = *next - now() + 1s;
+
+  api::Amounts used = tally.used();
+  std::erase_if(used, [&](const auto& entry) {
+    return !sources_.contains(api::quota_kind(entry.first).value_or(GroupResource()));
+  });
+  Value status = Value::object();
+  if (!(*quota)["spec"]["hard"].empty()) status.set("hard", (*quota)["spec"]["hard"]);
+  if (!used.empty()) status.set("used", quantities(used));
+  if (status == (*quota)["status"]) co_return outcome;
+  SKIFF_CO_TRY(const ObjectPtr written,
+               co_await update_status(resources::kResourceQuotas, quota, std::move(status)));
+  outcome.wrote(quotas_, *written);
+  co_return outcome;
+}
+
+}  // namespace
+
+std::unique_ptr<Controller> make_resource_quota(Context context, const Options&) {
+  return std::make_unique<ResourceQuotaController>(context);
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,124 @@
+// Which nodes a DaemonSet's pods are for.
+#include "apps/daemon_set.hpp"
+#include "apps/replica_set.hpp"
+#include "apps/revisions.hpp"
+#include "node/node_plan.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+constexpr const char* kNodeName = "metadata.name";
+
+struct Trouble {
+  const char* taint;
+  const char* effect;
+};
+constexpr Trouble kTolerated[] = {
+    {"node.kubernetes.io/not-ready", "NoExecute"},
+    {"node.kubernetes.io/unreachable", "NoExecute"},
+    {"node.kubernetes.io/disk-pressure", "NoSchedule"},
+    {"node.kubernetes.io/memory-pressure", "NoSchedule"},
+    {"node.kubernetes.io/pid-pressure", "NoSchedule"},
+    {"node.kubernetes.io/unschedulable", "NoSchedule"},
+};
+constexpr Trouble kNoNetwork{"node.kubernetes.io/network-unavailable", "NoSchedule"};
+
+void tolerate(Value& spec, const Trouble& trouble) {
+  const Value wanted =
+      Value::object({{"key", trouble.taint}, {"operator", "Exists"}, {"effect", trouble.effect}});
+  for (const Value& present : spec["tolerations"].items()) {
+    if (present == wanted) return;
+  }
+  spec.member("tolerations").push_back(wanted);
+}
+
+std::vector<api::LabelSelector::Requirement> requirements(const Value& expressions) {
+  std::vector<api::LabelSelector::Requirement> out;
+  for (const Value& expression : expressions.items()) {
+    auto parsed = api::LabelSelector::requirement(expression);
+    if (parsed) out.push_back(std::move(*parsed));
+  }
+  return out;
+}
+
+const Value& required_terms(const Value& spec) {
+  return spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+             ["nodeSelectorTerms"];
+}
+
+}  // namespace
+
+Value daemon_spec(Value spec) {
+  for (const Trouble& trouble : kTolerated) tolerate(spec, trouble);
+  if (spec["hostNetwork"].as_bool()) tolerate(spec, kNoNetwork);
+  return spec;
+}
+
+NodeFit::NodeFit(const Value& spec)
+    : node_name_(spec["nodeName"].as_string()),
+      selector_(api::LabelSelector::from_map(spec["nodeSelector"])),
+      any_node_(required_terms(spec).empty()),
+      tolerations_(spec["tolerations"]) {
+  for (const Value& term : required_terms(spec).items()) {
+    terms_.push_back({requirements(term["matchExpressions"]), requirements(term["matchFields"])});
+  }
+}
+
+bool NodeFit::Term::matches(const api::Object& node) const {
+  if (labels.empty() && fields.empty()) return false;  // an empty term selects nothing
+  const Value name = Value::object({{kNodeName, node.name()}});
+  const auto in = [](const Value& values) {
+    return [&values](const auto& r) { return api::LabelSelector::matches(r, values); };
+  };
+  return std::ranges::all_of(labels, in(node.labels())) && std::ranges::all_of(fields, in(name));
+}
+
+NodeFit::Verdict NodeFit::operator()(const api::Object& node) const {
+  if (!node_name_.empty() && node_name_ != node.name()) return Verdict::no;
+  if (!selector_.matches(node.labels())) return Verdict::no;
+  const auto match = [&](const Term& term) { return term.matches(node); };
+  if (!any_node_ && std::ranges::none_of(terms_, match)) return Verdict::no;
+  Verdict verdict = Verdict::run;
+  for (const Value& taint : node["spec"]["taints"].items()) {
+    const std::string& effect = taint["effect"].as_string();
+    if (effect == "PreferNoSchedule") continue;
+    const bool tolerated = std::ranges::any_of(tolerations_.items(),
+                                               [&](const Value& t) { return tolerates(t, taint); });
+    if (tolerated) continue;
+    if (effect == "NoExecute") return Verdict::no;
+    verdict = Verdict::keep;
+  }
+  return verdict;
+}
+
+Value daemon_pod(const api::Object& set, const std::string& hash, const std::string& node) {
+  Value pod = pod_from_template(set, set["spec"]["template"]);
+  Value& labels = pod.member("metadata").member("labels");
+  labels.set(kRevisionLabel, hash);
+  const Value& generation = set.annotations()["deprecated.daemonset.template.generation"];
+  if (!generation.is_null()) labels.set("pod-template-generation", generation);
+  Value spec = daemon_spec(pod["spec"]);
+  // In place of the template's own terms: the node was found to satisfy them.
+  const Value this_node = Value::object(
+      {{"key", kNodeName}, {"operator", "In"}, {"values", Value::array({Value(node)})}});
+  const Value term = Value::object({{"matchFields", Value::array({this_node})}});
+  spec.member("affinity")
+      .member("nodeAffinity")
+      .member("requiredDuringSchedulingIgnoredDuringExecution")
+      .set("nodeSelectorTerms", Value::array({term}));
+  pod.set("spec", std::move(spec));
+  return pod;
+}
+
+std::string daemon_node(const Value& pod) {
+  const std::string& bound = pod["spec"]["nodeName"].as_string();
+  if (!bound.empty()) return bound;
+  for (const Value& term : required_terms(pod["spec"]).items()) {
+    for (const Value& field : term["matchFields"].items()) {
+      if (field["key"].as_string() == kNodeName) return field["values"][std::size_t{0}].as_string();
+    }
+  }
+  return "";
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,168 @@
+// DaemonSet: a pod on every node that fits.
+#include "apps/daemon_set.hpp"
+
+#include "apps/revisions.hpp"
+#include "pod_control.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+constexpr std::size_t kBurst = 250;  // pods made or deleted at a time, as upstream
+constexpr Duration kFirstWait = 1s;
+constexpr Duration kLongestWait = 15min;
+
+class DaemonSetController final : public LoopController {
+ public:
+  explicit DaemonSetController(Context context)
+      : LoopController(context),
+        sets_(informer(resources::kDaemonSets)),
+        nodes_(informer(resources::kNodes)),
+        pods_(context, sets_, informer(resources::kPods), "DaemonSet",
+              [](const api::Object& set) {
+                return api::LabelSelector::from(set["spec"]["selector"]);
+              }),
+        revisions_(context, sets_, "DaemonSet", kRevisionLabel),
+        control_(context, pods_.informer()) {}
+
+  std::string_view name() const override { return "daemonset"; }
+  void watch(WorkQueue& queue) override;
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  // Of one set on one node, as long as pods of it fail there.
+  struct Failures {
+    TimePoint last;
+    Duration wait;
+  };
+
+  void node_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue) const;
+  Duration failure_wait(const NamespacedName& set, const std::string& node) const;
+  void note_failures(const ObjectPtr& set, const DaemonPlan& plan);
+  Task<Result<void>> carry_out(ObjectPtr set, std::string hash, DaemonPlan plan, Outcome* outcome);
+
+  Informer& sets_;
+  Informer& nodes_;
+  Children pods_;
+  Revisions revisions_;
+  PodControl control_;
+  std::map<NamespacedName, std::map<std::string, Failures>> failures_;
+};
+
+void DaemonSetController::watch(WorkQueue& queue) {
+  sets_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    const NamespacedName key = (current ? current : previous)->key();
+    // A new template may succeed where the last one failed.
+    if (!current || (previous && previous->generation() != current->generation())) {
+      failures_.erase(key);
+    }
+    queue.add(key);
+  });
+  pods_.watch(queue);
+  revisions_.watch(queue);
+  nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    node_changed(previous, current, queue);
+  });
+}
+
+// Nodes report every few seconds; only a change of what decides where pods go matters.
+void DaemonSetController::node_changed(const ObjectPtr& previous, const ObjectPtr& current,
+                                       WorkQueue& queue) const {
+  if (previous && current && previous->labels() == current->labels() &&
+      (*previous)["spec"]["taints"] == (*current)["spec"]["taints"]) {
+    return;
+  }
+  for (const auto& [key, set] : sets_.all()) {
+    const NodeFit fit(daemon_spec((*set)["spec"]["template"]["spec"]));
+    const auto before = previous ? fit(*previous) : NodeFit::Verdict::no;
+    const auto after = current ? fit(*current) : NodeFit::Verdict::no;
+    if (before != after) queue.add_after(key, gathering_time(nodes_.all().size()));
+  }
+}
+
+Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
+  const ObjectPtr set = sets_.get(key);
+  Outcome outcome;
+  // Of a set that is being deleted the history may be gone already: nothing can be said of it.
+  if (!set || set->deleting()) co_return outcome;
+  SKIFF_CO_TRY(const api::LabelSelector selector,
+               api::LabelSelector::from((*set)["spec"]["selector"]));
+  std::vector<ObjectPtr> candidates = pods_.candidates(*set);
+  DaemonView view;
+  view.set = set;
+  SKIFF_CO_TRY(view.pods, co_await pods_.claim(set, selector, std::move(candidates), &outcome));
+  SKIFF_CO_TRY(const History history, co_await revisions_.sync(set, &outcome));
+  view.hash = history.update->labels()[kRevisionLabel].as_string();
+  for (const ObjectPtr& revision : history.all) {
+    if ((*revision)["data"] == (*history.update)["data"]) {
+      view.same.insert(revision->labels()[kRevisionLabel].as_string());
+    }
+  }
+  for (const auto& [name, node] : nodes_.all()) view.nodes.push_back(node);
+  view.failure_wait = [this, key](const std::string& node) { return failure_wait(key, node); };
+  DaemonPlan plan = plan_daemon_set(view, now());
+  outcome.again_after = plan.look_again;
+  note_failures(set, plan);
+  Value status = std::move(plan.status);
+  const auto done = co_await carry_out(set, view.hash, std::move(plan), &outcome);
+  if (!done) outcome.retry = done.error();
+  const auto told = co_await store_status(sets_, set, std::move(status), &outcome);
+  if (!told) outcome.retry = told.error();
+  std::set<std::string> hashes{view.hash};
+  for (const ObjectPtr& pod : view.pods) {
+    hashes.insert(pod->labels()[kRevisionLabel].as_string());
+  }
+  std::set<std::string> live;
+  for (const ObjectPtr& revision : history.all) {
+    const std::string& hash = revision->labels()[kRevisionLabel].as_string();
+    if (hashes.contains(hash)) live.insert(revision->name());
+  }
+  const auto cut = co_await revisions_.truncate(set, history, std::move(live), &outcome);
+  if (!cut) outcome.retry = cut.error();
+  co_return outcome;
+}
+
+Task<Result<void>> DaemonSetController::carry_out(ObjectPtr set, std::string hash, DaemonPlan plan,
+                                                  Outcome* outcome) {
+  if (plan.new_on.size() > kBurst) plan.new_on.resize(kBurst);
+  if (plan.removed.size() > kBurst) plan.removed.resize(kBurst);
+  std::vector<Value> fresh;
+  for (const std::string& node : plan.new_on) fresh.push_back(daemon_pod(*set, hash, node));
+  const auto made = co_await control_.create(set, std::move(fresh), outcome);
+  const auto gone = co_await control_.remove(set, std::move(plan.removed), outcome);
+  co_return made ? gone : made;
+}
+
+Duration DaemonSetController::failure_wait(const NamespacedName& set,
+                                           const std::string& node) const {
+  const auto nodes = failures_.find(set);
+  if (nodes == failures_.end()) return Duration{};
+  const auto at = nodes->second.find(node);
+  if (at == nodes->second.end()) return Duration{};
+  return at->second.last + at->second.wait - context_.env.clock->now();
+}
+
+void DaemonSetController::note_failures(const ObjectPtr& set, const DaemonPlan& plan) {
+  if (plan.failed.empty()) return;
+  const TimePoint moment = context_.env.clock->now();
+  auto& nodes = failures_[set->key()];
+  // Whoever has not failed for long starts anew.
+  std::erase_if(nodes, [&](const auto& f) { return moment > f.second.last + 2 * kLongestWait; });
+  for (const ObjectPtr& pod : plan.failed) {
+    const std::string node = daemon_node(pod->root());
+    event(*set, "Warning", "FailedDaemonPod",
+          "Found failed daemon pod " + pod->key().to_string() + " on node " + node +
+              ", will try to kill it");
+    const auto at = nodes.find(node);
+    const Duration wait =
+        at == nodes.end() ? kFirstWait : std::min(2 * at->second.wait, kLongestWait);
+    nodes.insert_or_assign(node, Failures{moment, wait});
+  }
+}
+
+}  // namespace
+
+std::unique_ptr<Controller> make_daemon_set(Context context, const Options&) {
+  return std::make_unique<DaemonSetController>(context);
+}
+
+}  // namespace skiff::controllers

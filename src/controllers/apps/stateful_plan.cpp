@@ -1,0 +1,370 @@
+#include "apps/replica_set.hpp"
+#include "apps/revisions.hpp"
+#include "apps/stateful_set.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+constexpr const char* kPodIndexLabel = "apps.kubernetes.io/pod-index";
+
+std::string pod_name(const api::Object& set, std::int64_t ordinal) {
+  return set.name() + "-" + std::to_string(ordinal);
+}
+
+std::string claim_name(const api::Object& set, const Value& claim_template, std::int64_t ordinal) {
+  return claim_template["metadata"]["name"].as_string() + "-" + pod_name(set, ordinal);
+}
+
+Value new_claim(const api::Object& set, const Value& claim_template, std::int64_t ordinal) {
+  Value claim = claim_template;
+  claim.set("apiVersion", "v1");
+  claim.set("kind", "PersistentVolumeClaim");
+  claim.erase("status");
+  Value& meta = claim.member("metadata");
+  meta.set("name", claim_name(set, claim_template, ordinal));
+  meta.set("namespace", set.ns());
+  for (const api::Member& m : set["spec"]["selector"]["matchLabels"].members()) {
+    meta.member("labels").set(m.name, m.value);
+  }
+  return claim;
+}
+
+const std::string& revision_of_pod(const api::Object& pod) {
+  return pod.labels()[kRevisionLabel].as_string();
+}
+
+bool running_and_ready(const Value& pod) {
+  return pod["status"]["phase"].as_string() == "Running" && pod_ready(pod);
+}
+
+// Who owns a claim follows from the retention policy: the set when claims go with it, a pod beyond
+// the last replica when claims go with a scale-down, else nobody.
+class ClaimOwners {
+ public:
+  explicit ClaimOwners(const api::Object& set) : set_(set) {
+    const Value& policy = set["spec"]["persistentVolumeClaimRetentionPolicy"];
+    when_scaled_ = policy["whenScaled"].as_string() == "Delete";
+    when_deleted_ = policy["whenDeleted"].as_string() == "Delete";
+  }
+
+  bool when_scaled() const { return when_scaled_; }
+
+  void own_new(Value& claim) const {
+    if (!when_deleted_) return;
+    claim.member("metadata").member("ownerReferences").push_back(controller_reference(set_));
+  }
+
+  // Left by a pod of this name that is gone: the garbage collector is about to delete the claim.
+  bool stale(const api::Object& claim, const std::string& pod) const {
+    if (!when_scaled_) return false;
+    return std::ranges::any_of(claim.metadata()["ownerReferences"].items(),
+                               [&](const Value& o) { return is(o, "v1", "Pod", pod); });
+  }
+
+  // The claim with the right owners; nothing when it has them, or when it is somebody else's.
+  std::optional<Value> corrected(const api::Object& claim, const api::Object& pod,
+                                 bool scaled_down) const {
+    std::vector<Value> others;
+    std::vector<Value> ours;
+    bool controlled = false;
+    for (const Value& o : claim.metadata()["ownerReferences"].items()) {
+      const bool of_set = is(o, "apps/v1", "StatefulSet", set_.name());
+      const bool of_pod = is(o, "v1", "Pod", pod.name());
+      if ((of_set && o["uid"].as_string() != set_.uid()) ||
+          (of_pod && o["uid"].as_string() != pod.uid())) {
+        return std::nullopt;  // left by a namesake: the garbage collector's business
+      }
+      if (!of_set && !of_pod) controlled = controlled || o["controller"].as_bool();
+      (of_set || of_pod ? ours : others).push_back(o);
+    }
+    std::vector<Value> wanted;
+    const bool to_pod = when_scaled_ && scaled_down;
+    if (!controlled && when_deleted_ && !to_pod) wanted.push_back(controller_reference(set_));
+    if (!controlled && to_pod) wanted.push_back(controller_reference(pod));
+    if (ours == wanted) return std::nullopt;
+    others.insert(others.end(), wanted.begin(), wanted.end());
+    Value next = claim.root();
+    next.member("metadata").set("ownerReferences", Value::array(std::move(others)));
+    return next;
+  }
+
+ private:
+  static bool is(const Value& owner, std::string_view version, std::string_view kind,
+                 std::string_view name) {
+    return owner["kind"].as_string() == kind && owner["name"].as_string() == name &&
+           owner["apiVersion"].as_string() == version;
+  }
+
+  const api::Object& set_;
+  bool when_scaled_ = false;
+  bool when_deleted_ = false;
+};
+
+// One look at a set. `kStop`: whatever comes later waits for what was found or done.
+class Planner {
+ public:
+  Planner(const StatefulView& view, WallTime now)
+      : view_(view),
+        set_(*view.set),
+        spec_(set_["spec"]),
+        owners_(set_),
+        now_(now),
+        min_ready_(std::chrono::seconds(spec_["minReadySeconds"].as_int())),
+        start_(spec_["ordinals"]["start"].as_int()),
+        ordered_(spec_["podManagementPolicy"].as_string() != "Parallel") {
+    replicas_.resize(static_cast<std::size_t>(std::max<std::int64_t>(0, wanted())));
+    for (const ObjectPtr& pod : view.pods) {
+      const std::optional<std::int64_t> ordinal = ordinal_of(set_.name(), pod->name());
+      if (!ordinal) continue;
+      if (in_range(*ordinal)) {
+        replicas_[static_cast<std::size_t>(*ordinal - start_)] = pod;
+      } else {
+        condemned_.emplace_back(*ordinal, pod);
+      }
+    }
+    std::ranges::sort(condemned_, [](const auto& a, const auto& b) { return a.first > b.first; });
+  }
+
+  StatefulPlan run() {
+    if (!set_.deleting() && keep_replicas() == Next::go_on && remove_condemned() == Next::go_on) {
+      update();
+    }
+    write_status();
+    return std::move(plan_);
+  }
+
+ private:
+  enum class Next : std::uint8_t { go_on, stop };
+
+  std::int64_t wanted() const { return spec_["replicas"].as_int(1); }
+  bool in_range(std::int64_t ordinal) const {
+    return ordinal >= start_ && ordinal < start_ + wanted();
+  }
+  bool available(const ObjectPtr& pod) const {
+    return pod && !pod->deleting() && running_and_ready(pod->root()) &&
+           pod_available(pod->root(), min_ready_, now_);
+  }
+  std::int64_t partition() const {
+    return spec_["updateStrategy"]["rollingUpdate"]["partition"].as_int();
+  }
+
+  Next keep_replicas();
+  Next keep(ObjectPtr& pod, std::int64_t ordinal);
+  void make(std::int64_t ordinal);
+  void add_missing_claims(std::int64_t ordinal);
+  void correct_claims(const api::Object& pod, std::int64_t ordinal);
+  void correct_labels(const api::Object& pod, std::int64_t ordinal);
+  Next remove_condemned();
+  void update();
+  void update_within(std::int64_t unavailable_allowed);
+  void write_status();
+
+  const StatefulView& view_;
+  const api::Object& set_;
+  const Value& spec_;
+  ClaimOwners owners_;
+  WallTime now_;
+  Duration min_ready_;
+  std::int64_t start_;
+  bool ordered_;
+  std::vector<ObjectPtr> replicas_;  // by ordinal; null: missing, or removed by this plan
+  std::vector<std::pair<std::int64_t, ObjectPtr>> condemned_;  // highest ordinal first
+  StatefulPlan plan_;
+};
+
+Planner::Next Planner::keep_replicas() {
+  for (std::size_t i = 0; i < replicas_.size(); ++i) {
+    const Next next = keep(replicas_[i], start_ + static_cast<std::int64_t>(i));
+    if (next == Next::stop && ordered_) return Next::stop;
+  }
+  return Next::go_on;
+}
+
+// `stop`: this replica is not what it should be yet, and in an ordered set the others wait for it.
+Planner::Next Planner::keep(ObjectPtr& pod, std::int64_t ordinal) {
+  if (!pod) {
+    make(ordinal);
+    return Next::stop;
+  }
+  if (pod_finished(pod->root())) {
+    if (!pod->deleting()) plan_.removed_pods.push_back(std::move(pod));
+    pod = nullptr;
+    return Next::stop;
+  }
+  if ((*pod)["status"]["phase"].as_string() == "Pending") add_missing_claims(ordinal);
+  if (ordered_ && !available(pod)) return Next::stop;
+  correct_claims(*pod, ordinal);
+  correct_labels(*pod, ordinal);
+  return Next::go_on;
+}
+
+// Not while a claim of its name is on its way out: the pod waits for that to be gone.
+void Planner::make(std::int64_t ordinal) {
+  for (const Value& claim_template : spec_["volumeClaimTemplates"].items()) {
+    const ObjectPtr claim = view_.claim(claim_name(set_, claim_template, ordinal));
+    if (claim && (claim->deleting() || owners_.stale(*claim, pod_name(set_, ordinal)))) {
+      return;
+    }
+  }
+  add_missing_claims(ordinal);
+  const bool old = ordinal < start_ + partition();
+  plan_.new_pods.push_back(stateful_pod(set_, old ? view_.current : view_.update, ordinal));
+}
+
+void Planner::add_missing_claims(std::int64_t ordinal) {
+  for (const Value& claim_template : spec_["volumeClaimTemplates"].items()) {
+    if (view_.claim(claim_name(set_, claim_template, ordinal))) continue;
+    Value claim = new_claim(set_, claim_template, ordinal);
+    owners_.own_new(claim);
+    plan_.new_claims.push_back(std::move(claim));
+  }
+}
+
+void Planner::correct_claims(const api::Object& pod, std::int64_t ordinal) {
+  for (const Value& claim_template : spec_["volumeClaimTemplates"].items()) {
+    const ObjectPtr claim = view_.claim(claim_name(set_, claim_template, ordinal));
+    if (!claim) continue;
+    std::optional<Value> next = owners_.corrected(*claim, pod, !in_range(ordinal));
+    if (next) plan_.changed_claims.push_back(std::move(*next));
+  }
+}
+
+void Planner::correct_labels(const api::Object& pod, std::int64_t ordinal) {
+  if (pod.labels()[kPodNameLabel].as_string() == pod.name()) return;
+  Value next = pod.root();
+  Value& labels = next.member("metadata").member("labels");
+  labels.set(kPodNameLabel, pod.name());
+  labels.set(kPodIndexLabel, std::to_string(ordinal));
+  plan_.changed_pods.push_back(std::move(next));
+}
+
+// Removes pods beyond the replicas: the highest first and one at a time in an ordered set, where
+// a sick one waits while there is a sick one below it. A finished pod will never be well again: it
+// does not wait.
+Planner::Next Planner::remove_condemned() {
+  for (const auto& [ordinal, pod] : condemned_) correct_claims(*pod, ordinal);
+  if (!ordered_) {
+    for (const auto& [ordinal, pod] : condemned_) {
+      if (!pod->deleting()) plan_.removed_pods.push_back(pod);
+    }
+    return Next::go_on;
+  }
+  if (condemned_.empty()) return Next::go_on;
+  const ObjectPtr& last = condemned_.front().second;
+  if (last->deleting()) return Next::stop;
+  const auto sick = std::ranges::find_if(condemned_.rbegin(), condemned_.rend(),
+                                         [&](const auto& c) { return !available(c.second); });
+  if (available(last) || pod_finished(last->root()) || sick->second == last) {
+    plan_.removed_pods.push_back(last);
+  }
+  return Next::stop;
+}
+
+// A rolling update: the highest ordinal first.
+void Planner::update() {
+  const Value& strategy = spec_["updateStrategy"];
+  if (strategy["type"].as_string() == "OnDelete") return;
+  const Value& most = strategy["rollingUpdate"]["maxUnavailable"];
+  if (!most.is_null()) {
+    return update_within(std::max<std::int64_t>(1, int_or_percent(most, wanted(), false, 1)));
+  }
+  for (std::int64_t i = std::ssize(replicas_) - 1; i >= partition(); --i) {
+    const ObjectPtr& pod = replicas_[static_cast<std::size_t>(i)];
+    if (pod && !pod->deleting() && revision_of_pod(*pod) != view_.update.name) {
+      plan_.removed_pods.push_back(pod);
+      return;
+    }
+    if (!available(pod)) return;
+  }
+}
+
+void Planner::update_within(std::int64_t unavailable_allowed) {
+  std::int64_t left = unavailable_allowed - std::ranges::count_if(replicas_, [&](const auto& pod) {
+                        return !available(pod);
+                      });
+  for (std::int64_t i = std::ssize(replicas_) - 1; i >= partition() && left > 0; --i) {
+    const ObjectPtr& pod = replicas_[static_cast<std::size_t>(i)];
+    if (!pod || pod->deleting() || revision_of_pod(*pod) == view_.update.name) continue;
+    plan_.removed_pods.push_back(pod);
+    --left;
+  }
+}
+
+void Planner::write_status() {
+  std::int64_t ready = 0;
+  std::int64_t now_available = 0;
+  std::int64_t current = 0;
+  std::int64_t updated = 0;
+  for (const ObjectPtr& pod : view_.pods) {
+    if (running_and_ready(pod->root())) {
+      ++ready;
+      if (pod_available(pod->root(), min_ready_, now_, &plan_.look_again)) ++now_available;
+    }
+    if (pod->deleting()) continue;
+    if (revision_of_pod(*pod) == view_.current.name) ++current;
+    if (revision_of_pod(*pod) == view_.update.name) ++updated;
+  }
+  const std::int64_t all = std::ssize(view_.pods);
+  const bool rolling = spec_["updateStrategy"]["type"].as_string() != "OnDelete";
+  const bool done = rolling && updated == wanted() && ready == wanted() && all == wanted();
+  Value status = set_["status"];
+  set_count(status, "observedGeneration", set_.generation());
+  status.set("replicas", all);
+  set_count(status, "readyReplicas", ready);
+  set_count(status, "currentReplicas", done ? updated : current);
+  set_count(status, "updatedReplicas", updated);
+  status.set("currentRevision", done ? view_.update.name : view_.current.name);
+  status.set("updateRevision", view_.update.name);
+  status.set("collisionCount", view_.collisions);
+  status.set("availableReplicas", now_available);
+  plan_.status = std::move(status);
+}
+
+}  // namespace
+
+StatefulPlan plan_stateful_set(const StatefulView& view, WallTime now) {
+  return Planner(view, now).run();
+}
+
+std::optional<std::int64_t> ordinal_of(std::string_view set, std::string_view pod) {
+  if (pod.size() < set.size() + 2 || !pod.starts_with(set) || pod[set.size()] != '-') {
+    return std::nullopt;
+  }
+  const std::string_view digits = pod.substr(set.size() + 1);
+  if (digits.front() == '-') return std::nullopt;
+  return to_int(digits);
+}
+
+Value stateful_pod(const api::Object& set, const TemplateRevision& revision, std::int64_t ordinal) {
+  Value pod = pod_from_template(set, revision.pod_template);
+  const std::string name = pod_name(set, ordinal);
+  Value& meta = pod.member("metadata");
+  meta.set("name", name);
+  Value& labels = meta.member("labels");
+  labels.set(kRevisionLabel, revision.name);
+  labels.set(kPodNameLabel, name);
+  labels.set(kPodIndexLabel, std::to_string(ordinal));
+  Value& spec = pod.member("spec");
+  spec.set("hostname", name);
+  const std::string& service = set["spec"]["serviceName"].as_string();
+  if (!service.empty()) spec.set("subdomain", service);
+  const Value& claims = set["spec"]["volumeClaimTemplates"];
+  if (claims.empty()) return pod;
+  Value volumes = Value::array();
+  for (const Value& claim : claims.items()) {
+    Value source = Value::object({{"claimName", claim_name(set, claim, ordinal)}});
+    volumes.push_back(Value::object(
+        {{"name", claim["metadata"]["name"]}, {"persistentVolumeClaim", std::move(source)}}));
+  }
+  // A claim takes the place of the template's volume of the same name.
+  for (const Value& volume : spec["volumes"].items()) {
+    const bool replaced = std::ranges::any_of(claims.items(), [&](const Value& claim) {
+      return claim["metadata"]["name"] == volume["name"];
+    });
+    if (!replaced) volumes.push_back(volume);
+  }
+  spec.set("volumes", std::move(volumes));
+  return pod;
+}
+
+}  // namespace skiff::controllers

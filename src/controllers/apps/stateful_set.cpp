@@ -1,0 +1,194 @@
+// StatefulSet: pods that keep their names and their storage.
+#include "apps/stateful_set.hpp"
+
+#include "apps/revisions.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+// A write with what its event says: "Create Pod web-0 in StatefulSet web successful".
+struct Step {
+  Write write;
+  const Informer* cache;
+  const char* verb;
+  std::string subject;
+  ObjectPtr before;  // removals
+};
+
+class StatefulSetController final : public LoopController {
+ public:
+  explicit StatefulSetController(Context context)
+      : LoopController(context),
+        sets_(informer(resources::kStatefulSets)),
+        claims_(informer(resources::kPersistentVolumeClaims)),
+        pods_(context, sets_, informer(resources::kPods), "StatefulSet",
+              [](const api::Object& set) {
+                return api::LabelSelector::from(set["spec"]["selector"]);
+              }),
+        revisions_(context, sets_, "StatefulSet", "controller.kubernetes.io/hash") {}
+
+  std::string_view name() const override { return "statefulset"; }
+  void watch(WorkQueue& queue) override;
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  void claim_gone(const api::Object& claim, WorkQueue& queue) const;
+  StatefulView look(const ObjectPtr& set, std::vector<ObjectPtr> pods,
+                    const History& history) const;
+  Task<Result<void>> carry_out(ObjectPtr set, StatefulPlan plan, Outcome* outcome);
+  Task<Result<void>> write(ObjectPtr set, std::vector<Step> steps, Outcome* outcome);
+
+  Informer& sets_;
+  Informer& claims_;
+  Children pods_;
+  Revisions revisions_;
+};
+
+void StatefulSetController::watch(WorkQueue& queue) {
+  sets_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    queue.add((current ? current : previous)->key());
+  });
+  pods_.watch(queue);
+  revisions_.watch(queue);
+  claims_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    if (!current) claim_gone(*previous, queue);
+  });
+}
+
+// A pod may have waited for its old claim to go. Claims are named TEMPLATE-SET-ORDINAL, and each of
+// the first two may have dashes.
+void StatefulSetController::claim_gone(const api::Object& claim, WorkQueue& queue) const {
+  const std::string owner = claim.name().substr(0, claim.name().rfind('-'));
+  for (std::size_t dash = owner.find('-'); dash != std::string::npos;
+       dash = owner.find('-', dash + 1)) {
+    const ObjectPtr set = sets_.get(claim.ns(), owner.substr(dash + 1));
+    if (set) queue.add(set->key());
+  }
+}
+
+StatefulView StatefulSetController::look(const ObjectPtr& set, std::vector<ObjectPtr> pods,
+                                         const History& history) const {
+  StatefulView view;
+  view.set = set;
+  view.pods = std::move(pods);
+  if (!history.update) {  // being deleted: only counts its pods
+    view.update.name = (*set)["status"]["updateRevision"].as_string();
+    view.current.name = (*set)["status"]["currentRevision"].as_string();
+    return view;
+  }
+  view.update = {history.update->name(), template_of(*history.update)};
+  const ObjectPtr current = history.find((*set)["status"]["currentRevision"].as_string());
+  view.current = current ? TemplateRevision{current->name(), template_of(*current)} : view.update;
+  view.collisions = history.collisions;
+  view.claim = [this, ns = set->ns()](const std::string& name) { return claims_.get(ns, name); };
+  return view;
+}
+
+Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
+  const ObjectPtr set = sets_.get(key);
+  Outcome outcome;
+  if (!set) co_return outcome;
+  SKIFF_CO_TRY(const api::LabelSelector selector,
+               api::LabelSelector::from((*set)["spec"]["selector"]));
+  std::vector<ObjectPtr> candidates = pods_.candidates(*set);
+  // Without its name a pod cannot be a member, whatever its labels say.
+  std::erase_if(candidates,
+                [&](const ObjectPtr& pod) { return !ordinal_of(set->name(), pod->name()); });
+  SKIFF_CO_TRY(std::vector<ObjectPtr> pods,
+               co_await pods_.claim(set, selector, std::move(candidates), &outcome));
+  History history;
+  if (!set->deleting()) {
+    SKIFF_CO_TRY(history, co_await revisions_.sync(set, &outcome));
+  }
+  const StatefulView view = look(set, std::move(pods), history);
+  StatefulPlan plan = plan_stateful_set(view, now());
+  outcome.again_after = plan.look_again;
+  Value status = std::move(plan.status);
+  const Result<void> done = co_await carry_out(set, std::move(plan), &outcome);
+  if (!done) outcome.retry = done.error();
+  const auto told = co_await store_status(sets_, set, std::move(status), &outcome);
+  if (!told) outcome.retry = told.error();
+  std::set<std::string> live{view.current.name, view.update.name};
+  for (const ObjectPtr& pod : view.pods) live.insert(pod->labels()[kRevisionLabel].as_string());
+  const Result<void> cut = co_await revisions_.truncate(set, history, std::move(live), &outcome);
+  if (!cut) outcome.retry = cut.error();
+  co_return outcome;
+}
+
+Task<Result<void>> StatefulSetController::carry_out(ObjectPtr set, StatefulPlan plan,
+                                                    Outcome* outcome) {
+  std::vector<Step> first;
+  std::vector<Step> then;
+  const auto add = [&](std::vector<Step>& to, Write::Type type, const Informer& cache,
+                       const char* verb, std::string subject, Value object) {
+    Write write;
+    write.type = type;
+    write.ref = cache.ref().in(set->ns());
+    if (type == Write::Type::update) write.ref.name = object["metadata"]["name"].as_string();
+    write.object = std::move(object);
+    to.push_back({std::move(write), &cache, verb, std::move(subject), nullptr});
+  };
+  const auto pod = [](const std::string& name) { return "Pod " + name; };
+  for (Value& claim : plan.new_claims) {
+    const std::string name = claim["metadata"]["name"].as_string();
+    add(first, Write::Type::create, claims_, "Create", "Claim " + name, std::move(claim));
+  }
+  for (Value& claim : plan.changed_claims) {
+    const std::string name = claim["metadata"]["name"].as_string();
+    add(first, Write::Type::update, claims_, "Update", "Claim " + name, std::move(claim));
+  }
+  for (Value& object : plan.new_pods) {
+    const std::string name = object["metadata"]["name"].as_string();
+    add(then, Write::Type::create, pods_.informer(), "Create", pod(name), std::move(object));
+  }
+  for (Value& object : plan.changed_pods) {
+    const std::string name = object["metadata"]["name"].as_string();
+    add(then, Write::Type::update, pods_.informer(), "Update", pod(name), std::move(object));
+  }
+  for (const ObjectPtr& object : plan.removed_pods) {
+    add(then, Write::Type::remove, pods_.informer(), "Delete", pod(object->name()), Value());
+    then.back().write.ref.name = object->name();
+    then.back().write.delete_options.uid = object->uid();
+    then.back().before = object;
+  }
+  SKIFF_CO_CHECK(co_await write(set, std::move(first), outcome));
+  co_return co_await write(set, std::move(then), outcome);
+}
+
+Task<Result<void>> StatefulSetController::write(ObjectPtr set, std::vector<Step> steps,
+                                                Outcome* outcome) {
+  if (steps.empty()) co_return Result<void>{};
+  std::vector<Write> writes;
+  for (Step& step : steps) writes.push_back(std::move(step.write));
+  const auto results = co_await context_.client->batch(std::move(writes));
+  std::optional<Error> first;
+  for (std::size_t i = 0; i < results.size(); ++i) {
+    const Step& step = steps[i];
+    const std::string about =
+        std::string(step.verb) + " " + step.subject + " in StatefulSet " + set->name();
+    if (results[i]) {
+      if (step.before) {
+        outcome->removed(*step.cache, *step.before);
+      } else {
+        outcome->wrote(*step.cache, **results[i]);
+      }
+      event(*set, "Normal", "Successful" + std::string(step.verb), about + " successful");
+      continue;
+    }
+    const Error& error = results[i].error();
+    if ((step.before && error.code == Code::not_found) || namespace_terminating(error)) continue;
+    if (!first) first = error;
+    event(*set, "Warning", "Failed" + std::string(step.verb),
+          about + " failed error: " + error.message);
+  }
+  if (first) co_return *first;
+  co_return Result<void>{};
+}
+
+}  // namespace
+
+std::unique_ptr<Controller> make_stateful_set(Context context, const Options&) {
+  return std::make_unique<StatefulSetController>(context);
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,137 @@
+#include "auth/certificate_plan.hpp"
+
+#include <algorithm>
+#include <set>
+
+namespace skiff::controllers {
+namespace {
+
+constexpr std::string_view kClient = "kubernetes.io/kube-apiserver-client";
+constexpr std::string_view kNodeClient = "kubernetes.io/kube-apiserver-client-kubelet";
+constexpr std::string_view kNodeServer = "kubernetes.io/kubelet-serving";
+constexpr std::string_view kNodePrefix = "system:node:";
+constexpr const char* kNodes = "system:nodes";
+constexpr const char* kBootstrappers = "system:bootstrappers";
+constexpr Duration kLifetime = std::chrono::hours(24 * 365);
+
+using Usages = std::set<std::string, std::less<>>;
+
+Usages usages_of(const Value& request) {
+  Usages out;
+  for (const Value& u : request["spec"]["usages"].items()) out.insert(u.as_string());
+  return out;
+}
+
+bool in_group(const Value& request, std::string_view group) {
+  const auto groups = request["spec"]["groups"].items();
+  return std::ranges::any_of(groups, [&](const Value& g) { return g.as_string() == group; });
+}
+
+bool decided(const Value& request, std::string_view type) {
+  return condition(request["status"], type)["status"].as_string() == "True";
+}
+
+bool nameless(const pki::SigningRequest& r) {
+  return r.dns_names.empty() && r.ip_addresses.empty() && r.email_addresses.empty() &&
+         r.uris.empty();
+}
+
+Error broken(std::string message) { return {Code::invalid, std::move(message)}; }
+
+// `purpose` must be there; "key encipherment" may be.
+Result<void> check_usages(const Usages& usages, const std::string& purpose) {
+  Usages rest = usages;
+  rest.erase("key encipherment");
+  if (rest == Usages{"digital signature", purpose}) return {};
+  return broken("usages did not match: want \"digital signature\", \"" + purpose +
+                "\" and perhaps \"key encipherment\"");
+}
+
+// For people: "client auth", and what goes with it where it is wanted.
+Result<void> check_client_usages(const Usages& usages) {
+  Usages rest = usages;
+  rest.erase("digital signature");
+  rest.erase("key encipherment");
+  if (rest == Usages{"client auth"}) return {};
+  return broken(
+      "usages did not match: want \"client auth\", and nothing beyond \"digital "
+      "signature\" and \"key encipherment\"");
+}
+
+Result<void> check_node_name(const pki::Subject& subject) {
+  if (subject.organizations != std::vector<std::string>{kNodes}) {
+    return broken("subject organization is not system:nodes");
+  }
+  const std::string& name = subject.common_name;
+  if (!name.starts_with(kNodePrefix) || name.size() == kNodePrefix.size()) {
+    return broken("subject common name does not begin with system:node:");
+  }
+  return {};
+}
+
+}  // namespace
+
+bool undecided(const Value& request) {
+  return !decided(request, "Approved") && !decided(request, "Denied") &&
+         !decided(request, "Failed");
+}
+
+bool awaits_signature(const Value& request) {
+  return decided(request, "Approved") && !decided(request, "Denied") &&
+         !decided(request, "Failed") && request["status"]["certificate"].as_string().empty();
+}
+
+std::optional<std::string> approval(const Value& request, const pki::SigningRequest& wanted,
+                                    const std::function<bool(const std::string&)>& taken) {
+  if (!certificate_for(request, wanted)) return std::nullopt;
+  const std::string& signer = request["spec"]["signerName"].as_string();
+  const std::string& name = wanted.subject.common_name;
+  const bool itself = in_group(request, kNodes) && request["spec"]["username"].as_string() == name;
+  if (signer == kNodeClient) {
+    if (itself) return "a node asks for its next client certificate";
+    if (!in_group(request, kBootstrappers)) return std::nullopt;
+    return "a new node asks for its client certificate with a bootstrap token";
+  }
+  if (signer != kNodeServer || !itself) return std::nullopt;
+  const std::string own = name.substr(kNodePrefix.size());
+  const bool others =
+      std::ranges::any_of(wanted.dns_names, [&](const std::string& n) { return n != own; }) ||
+      std::ranges::any_of(wanted.ip_addresses, taken);
+  if (others) return std::nullopt;
+  return "a node asks for a serving certificate of its own name and addresses";
+}
+
+Result<pki::LeafOptions> certificate_for(const Value& request, const pki::SigningRequest& wanted) {
+  const std::string& signer = request["spec"]["signerName"].as_string();
+  const Usages usages = usages_of(request);
+  pki::LeafOptions leaf;
+  leaf.subject = wanted.subject;
+  leaf.dns_names = wanted.dns_names;
+  leaf.ip_addresses = wanted.ip_addresses;
+  leaf.lifetime = kLifetime;
+  if (const Value& asked = request["spec"]["expirationSeconds"]; !asked.is_null()) {
+    leaf.lifetime = std::min<Duration>(kLifetime, std::chrono::seconds(asked.as_int()));
+  }
+  if (signer == kClient) {
+    SKIFF_CHECK(check_client_usages(usages));
+    leaf.client = true;
+  } else if (signer == kNodeClient) {
+    SKIFF_CHECK(check_node_name(wanted.subject));
+    SKIFF_CHECK(check_usages(usages, "client auth"));
+    if (!nameless(wanted)) return broken("names are not allowed in a client certificate");
+    leaf.client = true;
+  } else if (signer == kNodeServer) {
+    SKIFF_CHECK(check_node_name(wanted.subject));
+    SKIFF_CHECK(check_usages(usages, "server auth"));
+    const bool none = wanted.dns_names.empty() && wanted.ip_addresses.empty();
+    if (none || !wanted.email_addresses.empty() || !wanted.uris.empty()) {
+      return broken("want DNS names or addresses, and nothing else");
+    }
+    leaf.server = true;
+  } else {
+    return Error{Code::not_found, "no signer of this cluster is called " + signer};
+  }
+  return leaf;
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,139 @@
+// Certificate signing requests: approves those that nodes need to join and to go on, and signs what
+// is approved with the cluster's authority.
+#include "auth/certificate_plan.hpp"
+#include "controller.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+const Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
+
+Result<pki::SigningRequest> wanted_by(const api::Object& request) {
+  SKIFF_TRY(const std::string pem, pki::base64_decode(request["spec"]["request"].as_string()));
+  return pki::SigningRequest::from_pem(pem);
+}
+
+// Looks at requests in one state, and writes one subresource of them.
+class RequestController : public LoopController {
+ public:
+  explicit RequestController(Context context)
+      : LoopController(context), requests_(informer(kRequests)) {}
+
+  void watch(WorkQueue& queue) override {
+    requests_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
+      if (current && concerns(current->root())) queue.add(current->key());
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    Outcome outcome;
+    const ObjectPtr request = requests_.get(key);
+    if (!request || !concerns(request->root())) co_return outcome;
+    Value status = (*request)["status"];
+    const char* subresource = decide(*request, status);
+    if (subresource == nullptr) co_return outcome;
+    Value next = request->root();
+    next.set("status", std::move(status));
+    Ref at = kRequests.at(key).sub(subresource);
+    SKIFF_CO_TRY(const ObjectPtr written, co_await update(std::move(at), std::move(next)));
+    outcome.wrote(requests_, *written);
+    co_return outcome;
+  }
+
+ protected:
+  virtual bool concerns(const Value& request) const = 0;
+  // Changes `status`, and names the subresource that takes it; null: nothing to do.
+  virtual const char* decide(const api::Object& request, Value& status) = 0;
+
+  Informer& requests_;
+};
+
+class Approver final : public RequestController {
+ public:
+  explicit Approver(Context context)
+      : RequestController(context),
+        nodes_(informer(resources::kNodes)),
+        services_(informer(resources::kServices)) {}
+
+  std::string_view name() const override { return "csrapproving"; }
+
+ protected:
+  bool concerns(const Value& request) const override { return undecided(request); }
+
+  const char* decide(const api::Object& request, Value& status) override {
+    const auto wanted = wanted_by(request);
+    if (!wanted) return nullptr;
+    const auto why = approval(request.root(), *wanted, [&](const std::string& address) {
+      return belongs_to_others(address, wanted->subject.common_name);
+    });
+    if (!why) return nullptr;
+    set_condition(status, make_condition("Approved", "True", "AutoApproved", *why, now()));
+    return "approval";
+  }
+
+ private:
+  bool belongs_to_others(const std::string& address, const std::string& node_user) const {
+    for (const auto& [key, node] : nodes_.all()) {
+      if (node_user == "system:node:" + key.name) continue;
+      for (const Value& a : (*node)["status"]["addresses"].items()) {
+        if (a["address"].as_string() == address) return true;
+      }
+    }
+    for (const auto& [key, service] : services_.all()) {
+      for (const Value& ip : (*service)["spec"]["clusterIPs"].items()) {
+        if (ip.as_string() == address) return true;
+      }
+    }
+    return false;
+  }
+
+  Informer& nodes_;
+  Informer& services_;
+};
+
+class Signer final : public RequestController {
+ public:
+  Signer(Context context, pki::CertificateAuthority authority)
+      : RequestController(context), authority_(std::move(authority)) {}
+
+  std::string_view name() const override { return "csrsigning"; }
+
+ protected:
+  bool concerns(const Value& request) const override { return awaits_signature(request); }
+
+  const char* decide(const api::Object& request, Value& status) override {
+    const auto signed_pem = sign(request);
+    if (signed_pem) {
+      status.set("certificate", pki::base64_encode(*signed_pem));
+      return "status";
+    }
+    if (signed_pem.error().code == Code::not_found) return nullptr;  // another signer's
+    set_condition(status, make_condition("Failed", "True", "SignerValidationFailure",
+                                         signed_pem.error().message, now()));
+    return "status";
+  }
+
+ private:
+  Result<std::string> sign(const api::Object& request) const {
+    SKIFF_TRY(const pki::SigningRequest wanted, wanted_by(request));
+    SKIFF_TRY(const pki::LeafOptions leaf, certificate_for(request.root(), wanted));
+    SKIFF_TRY(const auto key, pki::PublicKey::from_pem(wanted.public_key_pem));
+    return authority_.sign(*context_.env.clock, *context_.env.random, key, leaf);
+  }
+
+  pki::CertificateAuthority authority_;
+};
+
+}  // namespace
+
+std::unique_ptr<Controller> make_certificate_approver(Context context, const Options&) {
+  return std::make_unique<Approver>(context);
+}
+
+std::unique_ptr<Controller> make_certificate_signer(Context context, const Options& options) {
+  if (!options.authority) return nullptr;
+  return std::make_unique<Signer>(context, *options.authority);
+}
+
+}  // namespace skiff::controllers

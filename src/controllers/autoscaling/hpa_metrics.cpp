@@ -1,0 +1,141 @@
+#include "autoscaling/hpa_metrics.hpp"
+
+#include <limits>
+
+#include "skiff/api/quantity.hpp"
+#include "skiff/api/schedule.hpp"
+#include "skiff/api/selector.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+constexpr Duration kUsualWindow = 1min;  // of adapters that do not say
+
+std::optional<std::int64_t> milli_of(const Value& text) {
+  const auto q = api::Quantity::parse(text.as_string());
+  return q ? std::optional(q->milli_value()) : std::nullopt;
+}
+
+std::string selector_text(const Value& selector) {
+  if (selector.is_null()) return "";
+  const auto parsed = api::LabelSelector::from(selector);
+  return parsed ? parsed->to_string() : "";
+}
+
+// Nothing unless every container that is asked for has a number: half a pod would look idle.
+std::optional<std::int64_t> usage_of(const Value& pod, const std::string& resource,
+                                     const std::string& container) {
+  std::optional<std::int64_t> sum;
+  for (const Value& c : pod["containers"].items()) {
+    if (!container.empty() && c["name"].as_string() != container) continue;
+    const auto used = milli_of(c["usage"][resource]);
+    if (!used) return std::nullopt;
+    sum = sum.value_or(0) + *used;
+  }
+  return sum;
+}
+
+Error nothing_from(std::string_view which) {
+  return {Code::unavailable, "no metrics returned from " + std::string(which) + " metrics API"};
+}
+
+Error unreachable(std::string_view which, const Error& why) {
+  return {Code::unavailable,
+          "unable to fetch metrics from " + std::string(which) + " metrics API: " + why.message};
+}
+
+}  // namespace
+
+Task<Result<Value>> MetricsReader::get(std::string path, ApiQuery query) const {
+  if (!read_) co_return Error{Code::unavailable, "the API cannot be asked from here"};
+  co_return co_await read_(std::move(path), std::move(query));
+}
+
+Task<Result<Samples>> MetricsReader::of_resource(std::string ns, std::string pods,
+                                                 std::string resource,
+                                                 std::string container) const {
+  std::string path = "/apis/metrics.k8s.io/v1beta1/namespaces/" + ns + "/pods";
+  ApiQuery query;
+  query.emplace_back("labelSelector", std::move(pods));
+  const auto list = co_await get(std::move(path), std::move(query));
+  if (!list) co_return unreachable("resource", list.error());
+  if ((*list)["items"].empty()) co_return nothing_from("resource");
+  Samples out;
+  for (const Value& pod : (*list)["items"].items()) {
+    const auto used = usage_of(pod, resource, container);
+    if (!used) continue;
+    const auto window = api::parse_go_duration(pod["window"].as_string());
+    Sample sample;
+    sample.value = *used;
+    sample.at = time_of(pod["timestamp"]).value_or(WallTime::max());
+    sample.window = window ? *window : kUsualWindow;
+    out[pod["metadata"]["name"].as_string()] = sample;
+  }
+  co_return out;
+}
+
+Task<Result<std::string>> MetricsReader::custom_path(std::string ns) const {
+  ApiQuery nothing;
+  const auto group = co_await get("/apis/custom.metrics.k8s.io", std::move(nothing));
+  if (!group) co_return unreachable("custom", group.error());
+  std::string version = (*group)["preferredVersion"]["version"].as_string();
+  if (version.empty()) version = "v1beta2";
+  co_return "/apis/custom.metrics.k8s.io/" + version + "/namespaces/" + ns + "/";
+}
+
+Task<Result<Samples>> MetricsReader::of_pods(std::string ns, std::string pods, Value metric) const {
+  SKIFF_CO_TRY(std::string path, co_await custom_path(std::move(ns)));
+  path += "pods/*/" + metric["name"].as_string();
+  ApiQuery query;
+  query.emplace_back("labelSelector", std::move(pods));
+  query.emplace_back("metricLabelSelector", selector_text(metric["selector"]));
+  const auto list = co_await get(std::move(path), std::move(query));
+  if (!list) co_return unreachable("custom", list.error());
+  Samples out;
+  for (const Value& item : (*list)["items"].items()) {
+    const Value& seconds = item["windowSeconds"];
+    Sample sample;
+    sample.value = milli_of(item["value"]).value_or(0);
+    sample.at = time_of(item["timestamp"]).value_or(WallTime::max());
+    sample.window = seconds.is_int() ? std::chrono::seconds(seconds.as_int()) : kUsualWindow;
+    out[item["describedObject"]["name"].as_string()] = sample;
+  }
+  if (out.empty()) co_return nothing_from("custom");
+  co_return out;
+}
+
+Task<Result<std::int64_t>> MetricsReader::of_object(std::string ns, std::string resource,
+                                                    std::string name, Value metric) const {
+  SKIFF_CO_TRY(std::string path, co_await custom_path(std::move(ns)));
+  path += resource == "namespaces" ? "metrics" : resource + "/" + name;
+  path += "/" + metric["name"].as_string();
+  ApiQuery query;
+  query.emplace_back("metricLabelSelector", selector_text(metric["selector"]));
+  const auto list = co_await get(std::move(path), std::move(query));
+  if (!list) co_return unreachable("custom", list.error());
+  const Value& items = (*list)["items"];
+  const auto value = milli_of(items[std::size_t{0}]["value"]);
+  if (items.size() == 1 && value) co_return *value;
+  co_return Error{Code::unavailable, "the custom metrics API server returned " +
+                                         std::to_string(items.size()) +
+                                         " results when we asked for exactly one"};
+}
+
+Task<Result<std::int64_t>> MetricsReader::external(std::string ns, Value metric) const {
+  std::string path =
+      "/apis/external.metrics.k8s.io/v1beta1/namespaces/" + ns + "/" + metric["name"].as_string();
+  ApiQuery query;
+  query.emplace_back("labelSelector", selector_text(metric["selector"]));
+  const auto list = co_await get(std::move(path), std::move(query));
+  if (!list) co_return unreachable("external", list.error());
+  if ((*list)["items"].empty()) co_return nothing_from("external");
+  std::int64_t sum = 0;
+  for (const Value& item : (*list)["items"].items()) {
+    const std::int64_t value = milli_of(item["value"]).value_or(0);
+    const bool full = value > 0 && sum > std::numeric_limits<std::int64_t>::max() - value;
+    sum = full ? std::numeric_limits<std::int64_t>::max() : sum + value;
+  }
+  co_return sum;
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,37 @@
+// What autoscalers measure by: the APIs metrics.k8s.io, custom.metrics.k8s.io and
+// external.metrics.k8s.io ("Horizontal Pod Autoscaling", support for metrics APIs). The first is
+// answered by this cluster's own servers, the others by an adapter that somebody has installed.
+//
+// Amounts are in thousandths of their unit. Errors say what could not be had, in one sentence.
+#pragma once
+
+#include "autoscaling/hpa_plan.hpp"
+#include "skiff/controllers/controllers.hpp"
+
+namespace skiff::controllers {
+
+class MetricsReader {
+ public:
+  explicit MetricsReader(ReadApi read) : read_(std::move(read)) {}
+
+  // How much of a resource the selected pods use, or one container of each ("": all of them).
+  Task<Result<Samples>> of_resource(std::string ns, std::string pods, std::string resource,
+                                    std::string container) const;
+  // `metric` is {name, selector}, as in an autoscaler's spec.
+  Task<Result<Samples>> of_pods(std::string ns, std::string pods, Value metric) const;
+  // `resource` with its group: "services", "ingresses.networking.k8s.io". Of "namespaces" it is
+  // always `ns` itself.
+  Task<Result<std::int64_t>> of_object(std::string ns, std::string resource, std::string name,
+                                       Value metric) const;
+  // The sum of all values that `metric` selects.
+  Task<Result<std::int64_t>> external(std::string ns, Value metric) const;
+
+ private:
+  Task<Result<Value>> get(std::string path, ApiQuery query) const;
+  // "/apis/custom.metrics.k8s.io/v1beta2/namespaces/NS/", in the version that the adapter prefers.
+  Task<Result<std::string>> custom_path(std::string ns) const;
+
+  ReadApi read_;
+};
+
+}  // namespace skiff::controllers

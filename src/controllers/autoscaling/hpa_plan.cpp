@@ -1,0 +1,335 @@
+#include "autoscaling/hpa_plan.hpp"
+
+#include <cmath>
+#include <set>
+
+#include "skiff/api/pod_resources.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+// A pod that starts uses more CPU than it will later: for so long only samples from after it became
+// ready count.
+constexpr Duration kStarting = 5min;
+constexpr Duration kFirstReady = 30s;
+constexpr std::int64_t kPercent = 100;
+// So many pods may always be added at once, however few there are.
+constexpr std::int64_t kFirstPods = 4;
+
+struct Groups {
+  std::int64_t ready = 0;
+  std::set<std::string> unready;
+  std::set<std::string> missing;  // they run, and nobody knows what they use
+};
+
+bool speaks_too_early(const Value& pod, const Sample& sample, WallTime now) {
+  const Value& ready = condition(pod["status"], "Ready");
+  const auto started = time_of(pod["status"]["startTime"]);
+  if (ready.is_null() || !started) return true;
+  const bool is_ready = ready["status"].as_string() == "True";
+  const WallTime since = time_of(ready["lastTransitionTime"]).value_or(*started);
+  if (*started + kStarting > now) return !is_ready || sample.at < since + sample.window;
+  return !is_ready && *started + kFirstReady > since;
+}
+
+// Leaves only the samples of ready pods.
+Groups group(std::span<const ObjectPtr> pods, Samples& samples, const std::string& resource,
+             WallTime now) {
+  Groups out;
+  Samples counted;
+  for (const ObjectPtr& pod : pods) {
+    const std::string& name = pod->name();
+    const std::string& phase = (*pod)["status"]["phase"].as_string();
+    if (pod->deleting() || phase == "Failed") continue;
+    const auto sample = samples.find(name);
+    if (phase == "Pending") {
+      out.unready.insert(name);
+    } else if (sample == samples.end()) {
+      out.missing.insert(name);
+    } else if (resource == "cpu" && speaks_too_early(pod->root(), sample->second, now)) {
+      out.unready.insert(name);
+    } else {
+      ++out.ready;
+      counted.insert(*sample);
+    }
+  }
+  samples = std::move(counted);
+  return out;
+}
+
+Result<std::int64_t> request_of(const api::Object& pod, const PodTarget& target) {
+  const Value& spec = pod["spec"];
+  if (target.container.empty() && !spec["resources"]["requests"].empty()) {
+    const api::Amounts all = api::pod_requests(pod.root());
+    const auto at = all.find(target.resource);
+    if (at != all.end()) return at->second.milli_value();
+  }
+  std::int64_t sum = 0;
+  bool found = target.container.empty();
+  for (const std::string_view list : {"containers", "initContainers"}) {
+    for (const Value& c : spec[list].items()) {
+      if (list == "initContainers" && c["restartPolicy"].as_string() != "Always") continue;
+      const std::string& name = c["name"].as_string();
+      if (!target.container.empty() && name != target.container) continue;
+      found = true;
+      const api::Amounts requests = api::amounts_of(c["resources"]["requests"]);
+      const auto at = requests.find(target.resource);
+      if (at == requests.end()) {
+        return Error{Code::invalid, "missing request for " + target.resource + " in container " +
+                                        name + " of Pod " + pod.name()};
+      }
+      sum += at->second.milli_value();
+    }
+  }
+  if (found) return sum;
+  return Error{Code::invalid, "container " + target.container + " not found in Pod " + pod.name()};
+}
+
+// How far the pods are from the target: 2.0 is twice as much.
+struct Ratio {
+  double value = 0;
+  std::int64_t average = 0;
+  std::optional<std::int64_t> utilization;
+};
+
+Ratio ratio_of(const Samples& samples, const std::map<std::string, std::int64_t>& requests,
+               const PodTarget& target) {
+  std::int64_t used = 0;
+  std::int64_t requested = 0;
+  for (const auto& [name, sample] : samples) {
+    used += sample.value;
+    if (const auto at = requests.find(name); at != requests.end()) requested += at->second;
+  }
+  Ratio out;
+  out.average = used / static_cast<std::int64_t>(samples.size());
+  if (target.utilization) {
+    out.utilization = requested == 0 ? 0 : used * kPercent / requested;
+    out.value = static_cast<double>(*out.utilization) / static_cast<double>(*target.utilization);
+  } else {
+    out.value = static_cast<double>(out.average) / static_cast<double>(target.average);
+  }
+  return out;
+}
+
+// Pods nobody knows about count against the change: as idle when there shall be more, as busy when
+// there shall be fewer.
+void assume(Samples& samples, const Groups& groups,
+            const std::map<std::string, std::int64_t>& requests, const PodTarget& target,
+            double ratio) {
+  for (const std::string& name : groups.missing) {
+    Sample sample;
+    if (ratio < 1.0 && target.utilization) {
+      sample.value = requests.at(name) * std::max(kPercent, *target.utilization) / kPercent;
+    } else if (ratio < 1.0) {
+      sample.value = target.average;
+    }
+    samples[name] = sample;
+  }
+  if (ratio <= 1.0) return;
+  for (const std::string& name : groups.unready) samples[name] = Sample{};
+}
+
+std::int64_t pods_for(double ratio, std::int64_t pods) {
+  return static_cast<std::int64_t>(
+      std::min(std::ceil(ratio * static_cast<double>(pods)), static_cast<double>(INT32_MAX)));
+}
+
+Value say(std::string_view type, bool is, std::string_view reason, std::string_view message,
+          WallTime now) {
+  return make_condition(type, is ? "True" : "False", reason, message, now);
+}
+
+std::int64_t sum_since(const std::vector<ScaleHistory::Entry>& entries, WallTime time) {
+  std::int64_t sum = 0;
+  for (const auto& e : entries) sum += e.at > time ? e.count : 0;
+  return sum;
+}
+
+// What a direction's policies are when spec.behavior does not say.
+Value default_rules(bool up) {
+  const auto policy = [](std::string_view type, std::int64_t value) {
+    return Value::object({{"type", type}, {"value", value}, {"periodSeconds", 15}});
+  };
+  Value policies = Value::array({policy("Percent", kPercent)});
+  if (up) policies.push_back(policy("Pods", kFirstPods));
+  return Value::object({{"selectPolicy", "Max"},
+                        {"stabilizationWindowSeconds", up ? 0 : 300},
+                        {"policies", std::move(policies)}});
+}
+
+Value rules_of(const Value& spec, bool up) {
+  Value rules = default_rules(up);
+  const Value& given = spec["behavior"][up ? "scaleUp" : "scaleDown"];
+  for (const std::string_view name : {"selectPolicy", "stabilizationWindowSeconds", "policies"}) {
+    if (!given[name].is_null()) rules.set(name, given[name]);
+  }
+  return rules;
+}
+
+// How many replicas the policies allow at most (up) or at least (down).
+std::int64_t rate_limit(const Value& rules, bool up, std::int64_t current,
+                        const ScaleHistory& history, WallTime now) {
+  const std::string& select = rules["selectPolicy"].as_string();
+  if (select == "Disabled") return current;
+  std::optional<std::int64_t> limit;
+  for (const Value& policy : rules["policies"].items()) {
+    const WallTime begin = now - std::chrono::seconds(policy["periodSeconds"].as_int());
+    const std::int64_t then =
+        current - sum_since(history.added, begin) + sum_since(history.removed, begin);
+    std::int64_t change = policy["value"].as_int();
+    if (policy["type"].as_string() == "Percent") {
+      // Rounded so that something can change at all.
+      change = (then * change + kPercent - 1) / kPercent;
+    }
+    const std::int64_t to = up ? then + change : then - change;
+    // "Max" is the largest change, whichever way.
+    const bool higher = (select != "Min") == up;
+    limit = !limit ? to : higher ? std::max(*limit, to) : std::min(*limit, to);
+  }
+  const std::int64_t bound = limit.value_or(current);
+  return up ? std::max(bound, current) : std::min(bound, current);
+}
+
+// The proposals of a while ago that ask for less of a change count as well.
+std::int64_t stabilize(const Value& up, const Value& down, std::int64_t current,
+                       std::int64_t wanted, const ScaleHistory& history, WallTime now) {
+  std::int64_t least = wanted;
+  std::int64_t most = wanted;
+  const auto window = [](const Value& rules) {
+    return std::chrono::seconds(rules["stabilizationWindowSeconds"].as_int());
+  };
+  for (const auto& e : history.proposals) {
+    if (e.at > now - window(up)) least = std::min(least, e.count);
+    if (e.at > now - window(down)) most = std::max(most, e.count);
+  }
+  return std::min(std::max(current, least), most);
+}
+
+}  // namespace
+
+Result<Proposal> propose_for_pods(std::span<const ObjectPtr> pods, Samples samples,
+                                  std::int64_t replicas, const PodTarget& target,
+                                  Tolerance tolerance, WallTime now) {
+  if (pods.empty()) {
+    return Error{Code::invalid, "no pods returned by selector while calculating replica count"};
+  }
+  const Groups groups = group(pods, samples, target.resource, now);
+  if (samples.empty()) {
+    return Error{Code::invalid,
+                 "did not receive metrics for targeted pods (pods might be unready)"};
+  }
+  std::map<std::string, std::int64_t> requests;
+  if (target.utilization) {
+    for (const ObjectPtr& pod : pods) {
+      SKIFF_TRY(requests[pod->name()], request_of(*pod, target));
+    }
+  }
+  const Ratio ratio = ratio_of(samples, requests, target);
+  Proposal out{replicas, ratio.average, ratio.utilization};
+  const bool held_back = ratio.value > 1.0 && !groups.unready.empty();
+  if (!held_back && groups.missing.empty()) {
+    if (!tolerance.allows(ratio.value)) out.replicas = pods_for(ratio.value, groups.ready);
+    return out;
+  }
+  assume(samples, groups, requests, target, ratio.value);
+  const double again = ratio_of(samples, requests, target).value;
+  const bool turned = (ratio.value < 1.0) != (again < 1.0);
+  if (tolerance.allows(again) || turned) return out;
+  const std::int64_t next = pods_for(again, static_cast<std::int64_t>(samples.size()));
+  // Fewer pods for more load would be nonsense, and the other way round.
+  if ((again < 1.0) == (next < replicas)) out.replicas = next;
+  return out;
+}
+
+Proposal propose_for_value(std::int64_t value, std::int64_t target, std::int64_t replicas,
+                           std::int64_t ready, Tolerance tolerance) {
+  const double ratio = static_cast<double>(value) / static_cast<double>(target);
+  Proposal out{replicas, value, std::nullopt};
+  if (replicas == 0) {
+    out.replicas = pods_for(ratio, 1);
+  } else if (!tolerance.allows(ratio)) {
+    out.replicas = pods_for(ratio, ready);
+  }
+  return out;
+}
+
+Proposal propose_for_average(std::int64_t value, std::int64_t target, std::int64_t replicas,
+                             Tolerance tolerance) {
+  const double needed = static_cast<double>(value) / static_cast<double>(target);
+  Proposal out{replicas, replicas == 0 ? value : (value + replicas - 1) / replicas, std::nullopt};
+  if (replicas == 0 || !tolerance.allows(needed / static_cast<double>(replicas))) {
+    out.replicas = pods_for(needed, 1);
+  }
+  return out;
+}
+
+void ScaleHistory::forget_before(WallTime time) {
+  for (auto* list : {&proposals, &added, &removed}) {
+    std::erase_if(*list, [&](const Entry& e) { return e.at < time; });
+  }
+}
+
+Limited limit_scaling(const Value& spec, std::int64_t current, std::int64_t wanted,
+                      ScaleHistory& history, WallTime now) {
+  const Value up = rules_of(spec, true);
+  const Value down = rules_of(spec, false);
+  const std::int64_t stable = stabilize(up, down, current, wanted, history, now);
+  history.proposals.push_back({now, wanted});
+  Limited out;
+  if (stable == wanted) {
+    out.able_to_scale =
+        say("AbleToScale", true, "ReadyForNewScale", "recommended size matches current size", now);
+  } else if (wanted >= current) {
+    out.able_to_scale = say("AbleToScale", true, "ScaleUpStabilized",
+                            "recent recommendations were lower than current one, applying the "
+                            "lowest recent recommendation",
+                            now);
+  } else {
+    out.able_to_scale = say("AbleToScale", true, "ScaleDownStabilized",
+                            "recent recommendations were higher than current one, applying the "
+                            "highest recent recommendation",
+                            now);
+  }
+  const std::int64_t least = spec["minReplicas"].as_int(1);
+  const std::int64_t most = spec["maxReplicas"].as_int();
+  out.replicas = stable;
+  if (spec["behavior"].is_null()) {
+    // Without rules of its own: at most twice as many at a time, and down at once.
+    out.replicas = std::min(stable, std::max(2 * current, kFirstPods));
+  } else if (stable > current) {
+    out.replicas = std::min(stable, rate_limit(up, true, current, history, now));
+  } else if (stable < current) {
+    out.replicas = std::max(stable, rate_limit(down, false, current, history, now));
+  }
+  std::string_view reason = "DesiredWithinRange";
+  std::string_view message = "the desired count is within the acceptable range";
+  if (out.replicas != stable) {
+    reason = stable > current ? "ScaleUpLimit" : "ScaleDownLimit";
+    message = stable > current
+                  ? "the desired replica count is increasing faster than the maximum scale rate"
+                  : "the desired replica count is decreasing faster than the maximum scale rate";
+  }
+  if (out.replicas > most) {
+    reason = "TooManyReplicas";
+    message = "the desired replica count is more than the maximum replica count";
+  } else if (out.replicas < least) {
+    reason = "TooFewReplicas";
+    message = "the desired replica count is less than the minimum replica count";
+  }
+  out.replicas = std::clamp(out.replicas, std::min(least, most), most);
+  out.scaling_limited = say("ScalingLimited", out.replicas != stable, reason, message, now);
+  return out;
+}
+
+Tolerance tolerance_of(const Value& spec) {
+  Tolerance out;
+  const auto read = [&](std::string_view direction, double& into) {
+    const auto q = api::Quantity::parse(spec["behavior"][direction]["tolerance"].as_string());
+    if (q) into = q->as_double();
+  };
+  read("scaleUp", out.up);
+  read("scaleDown", out.down);
+  return out;
+}
+
+}  // namespace skiff::controllers

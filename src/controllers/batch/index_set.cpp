@@ -1,0 +1,88 @@
+#include "batch/index_set.hpp"
+
+#include <algorithm>
+
+#include "objects.hpp"
+
+namespace skiff::controllers {
+
+IndexSet IndexSet::parse(std::string_view text, std::int64_t end) {
+  IndexSet out;
+  while (!text.empty()) {
+    const std::string_view part = text.substr(0, text.find(','));
+    text.remove_prefix(std::min(text.size(), part.size() + 1));
+    const std::size_t dash = part.find('-');
+    const auto first = to_int(part.substr(0, dash));
+    const auto last = dash == std::string_view::npos ? first : to_int(part.substr(dash + 1));
+    if (!first || !last || *first < 0 || *first > *last || *first >= end) continue;
+    out.insert(*first, std::min(*last, end - 1));
+  }
+  return out;
+}
+
+void IndexSet::insert(std::int64_t first, std::int64_t last) {
+  // Everything that touches the new interval becomes part of it.
+  const auto from = std::ranges::lower_bound(intervals_, first - 1, {}, &Interval::last);
+  auto to = from;
+  for (; to != intervals_.end() && to->first <= last + 1; ++to) {
+    first = std::min(first, to->first);
+    last = std::max(last, to->last);
+  }
+  const auto at = intervals_.erase(from, to);
+  intervals_.insert(at, {first, last});
+}
+
+void IndexSet::insert(const IndexSet& others) {
+  for (const Interval& i : others.intervals_) insert(i.first, i.last);
+}
+
+bool IndexSet::contains(std::int64_t index) const {
+  const auto at = std::ranges::lower_bound(intervals_, index, {}, &Interval::last);
+  return at != intervals_.end() && at->first <= index;
+}
+
+std::int64_t IndexSet::size() const {
+  std::int64_t sum = 0;
+  for (const Interval& i : intervals_) sum += i.last - i.first + 1;
+  return sum;
+}
+
+std::int64_t IndexSet::common(const IndexSet& other) const {
+  std::int64_t sum = 0;
+  auto a = intervals_.begin();
+  auto b = other.intervals_.begin();
+  while (a != intervals_.end() && b != other.intervals_.end()) {
+    sum += std::max<std::int64_t>(0, std::min(a->last, b->last) - std::max(a->first, b->first) + 1);
+    a->last < b->last ? ++a : ++b;
+  }
+  return sum;
+}
+
+std::vector<std::int64_t> IndexSet::missing(std::size_t count, std::int64_t end) const {
+  std::vector<std::int64_t> out;
+  std::int64_t next = 0;
+  auto taken = intervals_.begin();
+  while (next < end && out.size() < count) {
+    if (taken != intervals_.end() && taken->first <= next) {
+      next = taken->last + 1;
+      ++taken;
+    } else {
+      out.push_back(next++);
+    }
+  }
+  return out;
+}
+
+std::string IndexSet::to_string() const {
+  std::string out;
+  for (const Interval& i : intervals_) {
+    if (!out.empty()) out += ',';
+    out += std::to_string(i.first);
+    if (i.last == i.first) continue;
+    out += i.last == i.first + 1 ? ',' : '-';
+    out += std::to_string(i.last);
+  }
+  return out;
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,61 @@
+// The pure part of the Job controller: pods until enough of them have succeeded. Semantics as
+// upstream's (KEP-2307 counting by finalizers, KEP-2214 indexed, KEP-2232 suspend, KEP-3329 failure
+// policy, KEP-3850 back-off per index, KEP-3939 replacement policy, KEP-3998 success policy).
+//
+// No finished pod is lost or counted twice, wherever the controller stops: a pod keeps a finalizer
+// until status.uncountedTerminatedPods (or completedIndexes) names it, and moves from there to the
+// counters once the finalizer is gone.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "batch/index_set.hpp"
+#include "objects.hpp"
+
+namespace skiff::controllers {
+
+inline constexpr const char* kJobFinalizer = "batch.kubernetes.io/job-tracking";
+
+// What a Job's podFailurePolicy says of a failed pod.
+struct FailureVerdict {
+  enum class Action : std::uint8_t { count, ignore, fail_index, fail_job };
+  Action action = Action::count;
+  std::string message;  // fail_job: why
+};
+FailureVerdict judge_failure(const Value& policy, const Value& pod);
+
+// The message of the rule of a Job's successPolicy that is met, if any.
+std::optional<std::string> met_success_rule(const Value& policy, std::int64_t completions,
+                                            const IndexSet& succeeded);
+
+// When a finished (or deleted) pod ended.
+WallTime finished_at(const Value& pod);
+
+// How long after the last of `failures` failures in a row the next pod has to wait: 10 s, doubling
+// up to 10 min.
+Duration failure_backoff(std::int64_t failures);
+
+// The condition that ended the Job: Complete or Failed; null while it goes on.
+const Value& job_end(const Value& job);
+
+struct JobPlan {
+  // In the order to be carried out. `uncounted` pods lose their finalizer before they are deleted,
+  // so that a scale-down is no failure; `removed` ones are deleted as they are.
+  std::vector<ObjectPtr> uncounted;
+  std::vector<ObjectPtr> removed;
+  std::vector<Value> created;
+  Value status;                     // equal to the present one when nothing changed
+  std::vector<ObjectPtr> released;  // finalizers to remove once the status is written
+  std::optional<Duration> look_again;
+};
+
+// `pods`: that belong to the job. Not for one that has ended.
+JobPlan plan_job(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now);
+
+bool has_job_finalizer(const Value& pod);
+// The strategic merge patch that takes the finalizer off this pod.
+Value release_patch(const api::Object& pod);
+
+}  // namespace skiff::controllers

@@ -1,0 +1,22 @@
+// When pods have to leave devices whose taints say NoExecute (KEP-5055). Pure.
+#pragma once
+
+#include <functional>
+#include <optional>
+
+#include "dra/resource_claim.hpp"
+
+namespace skiff::controllers {
+
+// Of a device: {key, value, effect, timeAdded}.
+using DeviceTaints = std::function<std::vector<Value>(
+    const std::string& driver, const std::string& pool, const std::string& device)>;
+
+// When the first taint of a claim's devices drives its pods away; empty: none does.
+std::optional<WallTime> claim_eviction(const api::Object& claim, const DeviceTaints& taints_of);
+
+bool tolerates_device_taint(const Value& toleration, const Value& taint);
+
+std::unique_ptr<Controller> make_device_taint_eviction(Context context, const Options& options);
+
+}  // namespace skiff::controllers

@@ -1,0 +1,415 @@
+// Makes pods' claims from templates, and takes back what no pod uses any more.
+#include "dra/resource_claim.hpp"
+
+#include <algorithm>
+
+namespace skiff::controllers {
+namespace {
+
+const Ref kClaims{"resource.k8s.io", "v1", "resourceclaims"};
+const Ref kTemplates{"resource.k8s.io", "v1", "resourceclaimtemplates"};
+constexpr const char* kEntryAnnotation = "resource.kubernetes.io/pod-claim-name";
+constexpr const char* kPodsByClaim = "device claim";
+constexpr const char* kPodsByTemplate = "device claim template";
+constexpr const char* kClaimsByPod = "uid of the pod it was made for";
+
+bool has_claims(const api::Object& pod) {
+  return !pod["spec"]["resourceClaims"].empty() ||
+         pod["status"]["extendedResourceClaimStatus"].is_object();
+}
+
+std::vector<std::string> claims_of(const api::Object& pod) {
+  std::vector<std::string> out;
+  for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
+    const auto name = device_claim_name(pod, entry);
+    if (name && !name->empty()) out.push_back(*name);
+  }
+  const Value& extended = pod["status"]["extendedResourceClaimStatus"]["resourceClaimName"];
+  if (!extended.as_string().empty()) out.push_back(extended.as_string());
+  return out;
+}
+
+std::vector<std::string> keys_in(const std::string& ns, std::vector<std::string> names) {
+  for (std::string& name : names) name.insert(0, ns + "/");
+  return names;
+}
+
+std::vector<std::string> templates_of(const api::Object& pod) {
+  std::vector<std::string> out;
+  for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
+    const std::string& name = entry["resourceClaimTemplateName"].as_string();
+    if (!name.empty()) out.push_back(name);
+  }
+  return out;
+}
+
+const Value* owning_pod(const api::Object& claim) {
+  const Value* owner = api::controller_of(claim.root());
+  const bool pod = owner != nullptr && (*owner)["kind"].as_string() == "Pod" &&
+                   (*owner)["apiVersion"].as_string() == "v1";
+  return pod ? owner : nullptr;
+}
+
+// "web-gpu-" for the server to finish. Of long names each gives up its share, so that both can
+// still be read.
+std::string generated_name(const std::string& pod, const std::string& entry) {
+  constexpr std::size_t kMost = 57;
+  std::string out = pod + "-" + entry + "-";
+  const std::size_t size = out.size();
+  if (size <= kMost) return out;
+  return pod.substr(0, pod.size() * kMost / size) + "-" +
+         entry.substr(0, entry.size() * kMost / size);
+}
+
+Value claim_from(const api::Object& pod, const std::string& entry, const api::Object& pattern) {
+  const Value& spec = pattern["spec"];
+  Value claim = Value::object({{"apiVersion", "resource.k8s.io/v1"}, {"kind", "ResourceClaim"}});
+  Value& metadata = claim.member("metadata");
+  metadata.set("generateName", generated_name(pod.name(), entry));
+  metadata.set("namespace", pod.ns());
+  if (!spec["metadata"]["labels"].empty()) metadata.set("labels", spec["metadata"]["labels"]);
+  if (!spec["metadata"]["annotations"].empty()) {
+    metadata.set("annotations", spec["metadata"]["annotations"]);
+  }
+  metadata.member("annotations").set(kEntryAnnotation, entry);
+  Value owner = Value::object({{"apiVersion", "v1"}, {"kind", "Pod"}});
+  owner.set("name", pod.name());
+  owner.set("uid", pod.uid());
+  owner.set("controller", true);
+  metadata.set("ownerReferences", Value::array({std::move(owner)}));
+  claim.set("spec", spec["spec"]);
+  return claim;
+}
+
+bool is_protected(const api::Object& claim) {
+  return std::ranges::any_of(claim["metadata"]["finalizers"].items(),
+                             [](const Value& f) { return f.as_string() == kDeviceClaimFinalizer; });
+}
+
+Value consumer(const api::Object& pod) {
+  Value out = Value::object({{"resource", "pods"}});
+  out.set("name", pod.name());
+  out.set("uid", pod.uid());
+  return out;
+}
+
+}  // namespace
+
+std::optional<std::string> device_claim_name(const api::Object& pod, const Value& entry) {
+  if (entry["resourceClaimName"].is_string()) return entry["resourceClaimName"].as_string();
+  for (const Value& status : pod["status"]["resourceClaimStatuses"].items()) {
+    if (status["name"] != entry["name"]) continue;
+    if (!status["resourceClaimName"].is_string()) return std::nullopt;
+    return status["resourceClaimName"].as_string();
+  }
+  return "";
+}
+
+bool device_claim_fits(const api::Object& pod, const Value& entry, const api::Object& claim) {
+  return entry["resourceClaimName"].is_string() || controlled_by(claim.root(), pod.uid());
+}
+
+bool reserved_for(const api::Object& claim, const std::string& pod_uid) {
+  return std::ranges::any_of(claim["status"]["reservedFor"].items(), [&](const Value& consumer) {
+    return consumer["uid"].as_string() == pod_uid;
+  });
+}
+
+bool pod_done(const api::Object& pod) {
+  return pod_finished(pod.root()) ||
+         (pod.deleting() && pod["spec"]["nodeName"].as_string().empty());
+}
+
+PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_claim,
+                              const FindByName& find_template,
+                              const std::vector<ObjectPtr>& owned) {
+  PodClaimsPlan plan;
+  if (pod.deleting() || pod_finished(pod.root())) return plan;
+  const bool bound = !pod["spec"]["nodeName"].as_string().empty();
+  for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
+    const auto name = device_claim_name(pod, entry);
+    if (!name) continue;
+    const ObjectPtr claim = name->empty() ? nullptr : find_claim(*name);
+    if (claim && device_claim_fits(pod, entry, *claim)) {
+      const bool allocated = (*claim)["status"]["allocation"].is_object();
+      if (bound && allocated && !reserved_for(*claim, pod.uid())) plan.reserve.push_back(claim);
+      continue;
+    }
+    const std::string& pattern_name = entry["resourceClaimTemplateName"].as_string();
+    if (pattern_name.empty()) continue;  // its user makes it
+    const std::string& entry_name = entry["name"].as_string();
+    // Made already, but the pod's status was not told.
+    const auto made = std::ranges::find_if(owned, [&](const ObjectPtr& c) {
+      return c->annotations()[kEntryAnnotation].as_string() == entry_name && !c->deleting();
+    });
+    if (made != owned.end()) {
+      plan.found.emplace_back(entry_name, (*made)->name());
+    } else if (const ObjectPtr pattern = find_template(pattern_name)) {
+      plan.create.push_back({entry_name, claim_from(pod, entry_name, *pattern)});
+    } else {
+      plan.no_template.emplace_back(entry_name, pattern_name);
+    }
+  }
+  return plan;
+}
+
+DeviceClaimPlan plan_claim(const api::Object& claim, const std::set<std::string>& done,
+                           const ObjectPtr& owner) {
+  DeviceClaimPlan plan;
+  const Value& consumers = claim["status"]["reservedFor"];
+  Value left = Value::array();
+  for (const Value& consumer : consumers.items()) {
+    if (!done.contains(consumer["uid"].as_string())) left.push_back(consumer);
+  }
+  const bool unused = left.empty();
+  const bool is_allocated = claim["status"]["allocation"].is_object();
+  // What was allocated for its consumers goes with the last of them, so that the next one may run
+  // anywhere. What nobody has used yet stays.
+  const bool released = left.size() < consumers.size() || claim.deleting();
+  if (left.size() < consumers.size() || (unused && claim.deleting() && is_allocated)) {
+    plan.status = claim["status"];
+    if (unused) {
+      plan.status->erase("reservedFor");
+      plan.status->erase("allocation");
+    } else {
+      plan.status->set("reservedFor", std::move(left));
+    }
+  }
+  plan.unprotect = unused && released && is_protected(claim);
+  const Value* reference = owning_pod(claim);
+  plan.remove = unused && !claim.deleting() && owner != nullptr && reference != nullptr &&
+                (owner->uid() != (*reference)["uid"].as_string() || pod_done(*owner));
+  return plan;
+}
+
+namespace {
+
+// Pods get the claims they need.
+class PodClaims final : public LoopController {
+ public:
+  explicit PodClaims(Context context)
+      : LoopController(context),
+        pods_(informer(resources::kPods)),
+        claims_(informer(kClaims)),
+        templates_(informer(kTemplates)) {
+    pods_.add_index(kPodsByClaim, [](const api::Object& pod) {
+      return has_claims(pod) ? keys_in(pod.ns(), claims_of(pod)) : std::vector<std::string>();
+    });
+    pods_.add_index(kPodsByTemplate, [](const api::Object& pod) {
+      return has_claims(pod) ? keys_in(pod.ns(), templates_of(pod)) : std::vector<std::string>();
+    });
+    claims_.add_index(kClaimsByPod, [](const api::Object& claim) {
+      const Value* owner = owning_pod(claim);
+      return owner != nullptr ? std::vector<std::string>{(*owner)["uid"].as_string()}
+                              : std::vector<std::string>();
+    });
+  }
+
+  std::string_view name() const override { return "resourceclaim"; }
+
+  void watch(WorkQueue& queue) override {
+    pods_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+      if (current && has_claims(*current)) queue.add(current->key());
+    });
+    // Also one that was deleted under its pod: it comes back.
+    claims_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      const api::Object& claim = current ? *current : *previous;
+      for (const ObjectPtr& pod : pods_.by_index(kPodsByClaim, claim.key().to_string())) {
+        queue.add(pod->key());
+      }
+    });
+    templates_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
+      if (!current) return;
+      for (const ObjectPtr& pod : pods_.by_index(kPodsByTemplate, current->key().to_string())) {
+        queue.add(pod->key());
+      }
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  Task<Result<void>> tell(ObjectPtr pod, std::vector<std::pair<std::string, std::string>> claims,
+                          Outcome* outcome) const;
+  void complain(const api::Object& pod, const std::string& entry, const std::string& why) const {
+    event(pod, "Warning", "FailedResourceClaimCreation", "PodResourceClaim " + entry + ": " + why);
+  }
+
+  Informer& pods_;
+  Informer& claims_;
+  Informer& templates_;
+};
+
+Task<Result<Outcome>> PodClaims::reconcile(NamespacedName key) {
+  Outcome outcome;
+  const ObjectPtr pod = pods_.get(key);
+  if (!pod) co_return outcome;
+  PodClaimsPlan plan = plan_pod_claims(
+      *pod, [&](const std::string& name) { return claims_.get(key.ns, name); },
+      [&](const std::string& name) { return templates_.get(key.ns, name); },
+      claims_.by_index(kClaimsByPod, pod->uid()));
+  // The template's appearance asks again.
+  for (const auto& [entry, pattern] : plan.no_template) {
+    complain(*pod, entry,
+             "resource claim template \"" + pattern +
+                 "\": resourceclaimtemplate.resource.k8s.io \"" + pattern + "\" not found");
+  }
+  for (PodClaimsPlan::Missing& missing : plan.create) {
+    Ref at = kClaims.in(key.ns);
+    const auto made = co_await create(std::move(at), std::move(missing.claim));
+    if (made) {
+      outcome.wrote(claims_, **made);
+      plan.found.emplace_back(missing.entry, (*made)->name());
+    } else if (!namespace_terminating(made.error())) {
+      complain(*pod, missing.entry, "create ResourceClaim : " + made.error().message);
+      outcome.retry = made.error();
+    }
+  }
+  if (!plan.found.empty()) {
+    std::vector<std::pair<std::string, std::string>> found = std::move(plan.found);
+    const auto told = co_await tell(pod, std::move(found), &outcome);
+    if (!told) outcome.retry = told.error();
+  }
+  for (const ObjectPtr& claim : plan.reserve) {
+    Value status = (*claim)["status"];
+    status.member("reservedFor").push_back(consumer(*pod));
+    const auto stored = co_await store_status(claims_, claim, std::move(status), &outcome);
+    if (!stored) outcome.retry = stored.error();
+  }
+  co_return outcome;
+}
+
+Task<Result<void>> PodClaims::tell(ObjectPtr pod,
+                                   std::vector<std::pair<std::string, std::string>> claims,
+                                   Outcome* outcome) const {
+  Value patch = Value::object();
+  patch.member("metadata").set("uid", pod->uid());
+  Value& statuses = patch.member("status").member("resourceClaimStatuses");
+  for (const auto& [entry, claim] : claims) {
+    statuses.push_back(
+        Value::object({{"name", Value(entry)}, {"resourceClaimName", Value(claim)}}));
+  }
+  Ref at = resources::kPods.at(pod->key()).sub("status");
+  client::WriteOptions options;
+  const auto told = co_await context_.client->patch(std::move(at), api::PatchType::strategic,
+                                                    std::move(patch), options);
+  if (told) {
+    outcome->wrote(pods_, **told);
+  } else if (told.error().code != Code::not_found) {
+    co_return told.error();
+  }
+  co_return Result<void>{};
+}
+
+// Claims are given back when their last pod is done.
+class ClaimKeeper final : public LoopController {
+ public:
+  explicit ClaimKeeper(Context context)
+      : LoopController(context), pods_(informer(resources::kPods)), claims_(informer(kClaims)) {}
+
+  std::string_view name() const override { return "resourceclaim-keeper"; }
+
+  void watch(WorkQueue& queue) override {
+    claims_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+      if (current) queue.add(current->key());
+    });
+    pods_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      const api::Object& pod = current ? *current : *previous;
+      if (!has_claims(pod) || (current && !pod_done(pod))) return;
+      for (const std::string& claim : claims_of(pod)) queue.add({pod.ns(), claim});
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  Task<Result<bool>> is_done(std::string ns, std::string name, std::string uid) const;
+  Task<Result<void>> unprotect(ObjectPtr claim, Outcome* outcome) const;
+
+  Informer& pods_;
+  Informer& claims_;
+};
+
+// A pod that the cache does not know may be too new for it.
+Task<Result<bool>> ClaimKeeper::is_done(std::string ns, std::string name, std::string uid) const {
+  ObjectPtr pod = pods_.get(ns, name);
+  if (!pod) {
+    Ref at = resources::kPods.at(ns, name);
+    const auto found = co_await context_.client->get(std::move(at));
+    if (!found && found.error().code != Code::not_found) co_return found.error();
+    if (found) pod = *found;
+  }
+  co_return !pod || pod->uid() != uid || pod_done(*pod);
+}
+
+Task<Result<Outcome>> ClaimKeeper::reconcile(NamespacedName key) {
+  Outcome outcome;
+  ObjectPtr claim = claims_.get(key);
+  if (!claim) co_return outcome;
+  std::set<std::string> done;
+  for (const Value& consumer : (*claim)["status"]["reservedFor"].items()) {
+    if (consumer["resource"].as_string() != "pods" || !consumer["apiGroup"].as_string().empty()) {
+      continue;
+    }
+    std::string name = consumer["name"].as_string();
+    std::string uid = consumer["uid"].as_string();
+    SKIFF_CO_TRY(const bool ended, co_await is_done(key.ns, std::move(name), uid));
+    if (ended) done.insert(uid);
+  }
+  const Value* owner = owning_pod(*claim);
+  DeviceClaimPlan plan = plan_claim(
+      *claim, done, owner != nullptr ? pods_.get(key.ns, (*owner)["name"].as_string()) : nullptr);
+  if (plan.status) {
+    const auto written = co_await update_status(kClaims, claim, std::move(*plan.status));
+    if (!written && written.error().code == Code::not_found) co_return outcome;
+    if (!written) co_return written.error();
+    claim = *written;
+    outcome.wrote(claims_, *claim);
+  }
+  if (plan.unprotect) {
+    SKIFF_CO_CHECK(co_await unprotect(claim, &outcome));
+  }
+  if (plan.remove) {
+    const auto removed = co_await remove(kClaims, claim);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+    outcome.removed(claims_, *claim);
+  }
+  co_return outcome;
+}
+
+Task<Result<void>> ClaimKeeper::unprotect(ObjectPtr claim, Outcome* outcome) const {
+  Value document = claim->root();
+  Value left = Value::array();
+  for (const Value& f : document["metadata"]["finalizers"].items()) {
+    if (f.as_string() != kDeviceClaimFinalizer) left.push_back(f);
+  }
+  const bool goes = left.empty() && claim->deleting();
+  Value& metadata = document.member("metadata");
+  if (left.empty()) {
+    metadata.erase("finalizers");
+  } else {
+    metadata.set("finalizers", std::move(left));
+  }
+  Ref at = kClaims.at(claim->key());
+  const auto written = co_await update(std::move(at), std::move(document));
+  if (!written) {
+    if (written.error().code != Code::not_found) co_return written.error();
+  } else if (goes) {
+    outcome->removed(claims_, *claim);
+  } else {
+    outcome->wrote(claims_, **written);
+  }
+  co_return Result<void>{};
+}
+
+}  // namespace
+
+std::unique_ptr<Controller> make_pod_device_claims(Context context, const Options&) {
+  return std::make_unique<PodClaims>(context);
+}
+
+std::unique_ptr<Controller> make_device_claim_keeper(Context context, const Options&) {
+  return std::make_unique<ClaimKeeper>(context);
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,272 @@
+// The Gateway API's kinds, and what their statuses say. The definitions are made where a cluster
+// has none; those that somebody else installed are left as they are. (The ingress room decides what
+// is good and serves it.)
+#include "network/load_balancer_plan.hpp"
+#include "network/network.hpp"
+#include "skiff/http/tls.hpp"
+#include "skiff/ingress/gateway_informers.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+using namespace ingress;
+
+class GatewayController final : public Controller, public client::Reconciler {
+ public:
+  explicit GatewayController(Context context)
+      : context_(context),
+        informers_(context.env, *context.client),
+        nodes_(context.informers->get(resources::kNodes)),
+        known_(GatewayInformers::get(informers_, context.informers->get(resources::kNamespaces),
+                                     context.informers->get(resources::kServices))) {}
+
+  std::string_view name() const override { return "gateway"; }
+
+  void start(TaskGroup& group) override { group.spawn("gateway", begin(&group)); }
+
+  // Everything hangs together, and there are few of them: one key stands for all.
+  void watch(WorkQueue& queue) override {
+    const auto look = [&queue](const ObjectPtr& before, const ObjectPtr& now) {
+      const bool same = before && now && (*before)["spec"] == (*now)["spec"] &&
+                        before->labels() == now->labels() && before->deleting() == now->deleting();
+      if (!same) queue.add({"", kGatewayClass});
+    };
+    for (Informer* i : {&known_.classes, &known_.gateways, &known_.routes, &known_.grants})
+      i->add_handler(look);
+    const auto beside = [this, look](const ObjectPtr& before, const ObjectPtr& now) {
+      if (!known_.gateways.all().empty()) look(before, now);
+    };
+    for (Informer* i : {&known_.services, &known_.namespaces}) i->add_handler(beside);
+    nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      if (known_.gateways.all().empty() || !moves_addresses(previous, current)) return;
+      queue.add_after({"", kGatewayClass}, gathering_time(nodes_.all().size()));
+    });
+    queue.add({"", kGatewayClass});
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName /*key*/) override;
+
+ private:
+  Task<void> begin(TaskGroup* group);
+  Task<bool> is_served(Ref ref) const;
+  Task<Result<void>> make_class(Outcome* outcome);
+  Task<void> look_at_certificates();
+  GatewayWorld world() const;
+  Value addresses() const;
+  void set(Value& conditions_of, const Verdicts& verdicts, const api::Object& object) const;
+  Value status_of(const api::Object& gateway, const GatewayVerdict& verdict) const;
+  Value status_of(const api::Object& route, const std::vector<ParentVerdict>& verdicts) const;
+  Task<Result<void>> store(Informer* cache, Ref ref, ObjectPtr object, Value status,
+                           Outcome* outcome);
+
+  Context context_;
+  client::InformerFactory informers_;  // of its own: these kinds may come later than the others
+  Informer& nodes_;
+  GatewayInformers known_;
+  std::map<NamespacedName, std::string> certificates_;  // what is wrong with them
+};
+
+Task<bool> GatewayController::is_served(Ref ref) const {
+  client::ListOptions one;
+  one.limit = 1;
+  const auto listed = co_await context_.client->list(std::move(ref), std::move(one));
+  co_return listed.has_value();
+}
+
+Task<void> GatewayController::begin(TaskGroup* group) {
+  constexpr Duration kPause = 200ms;
+  for (Value& definition : gateway_definitions()) {
+    const auto made = co_await context_.client->create(resources::kCustomResourceDefinitions,
+                                                       std::move(definition));
+    if (!made && made.error().code != Code::already_exists) {
+      log::warn("controllers", "a kind of the Gateway API is missing", {{"error", made.error()}});
+    }
+  }
+  const std::vector<Ref> needed = {gateway_kind("gatewayclasses"), gateway_kind("gateways"),
+                                   gateway_kind("httproutes"),
+                                   gateway_kind("referencegrants", "v1beta1")};
+  for (const Ref& ref : needed) {
+    Duration pause = kPause;
+    while (!co_await is_served(ref)) {
+      co_await context_.env.clock->sleep_for(pause);
+      pause = std::min<Duration>(pause * 2, 1min);
+    }
+  }
+  for (Informer* i : {&known_.services, &known_.namespaces, &nodes_}) co_await i->wait_synced();
+  client::LoopOptions options;
+  options.workers = 1;
+  client::run_reconciler(context_.env, *group, *this, informers_, options);
+  informers_.start(*group);
+}
+
+GatewayWorld GatewayController::world() const {
+  GatewayWorld world = known_.world();
+  world.certificate_problem = [this](const NamespacedName& key) {
+    const auto known = certificates_.find(key);
+    return known == certificates_.end() ? std::string() : known->second;
+  };
+  return world;
+}
+
+Task<void> GatewayController::look_at_certificates() {
+  certificates_.clear();
+  for (const ObjectPtr& gateway : oldest_first(known_.gateways)) {
+    for (const Value& listener : (*gateway)["spec"]["listeners"].items()) {
+      for (const Value& ref : listener["tls"]["certificateRefs"].items()) {
+        const std::string& ns = ref["namespace"].as_string();
+        const NamespacedName key{ns.empty() ? gateway->ns() : ns, ref["name"].as_string()};
+        const auto secret = co_await context_.client->get(resources::kSecrets.at(key));
+        if (!secret) {
+          certificates_[key] = "there is no such Secret";
+          continue;
+        }
+        const auto crt = pki::base64_decode((**secret)["data"]["tls.crt"].as_string());
+        const auto pem = pki::base64_decode((**secret)["data"]["tls.key"].as_string());
+        http::TlsIdentity identity;
+        if (crt) identity.certificate_pem = *crt;
+        if (pem) identity.key_pem = *pem;
+        const auto usable = http::check_identity(identity);
+        if (!usable) certificates_[key] = usable.error().message;
+      }
+    }
+  }
+}
+
+void GatewayController::set(Value& status, const Verdicts& verdicts,
+                            const api::Object& object) const {
+  for (const Verdict& v : verdicts) {
+    set_condition(status, make_condition(v.type, v.good ? "True" : "False", v.reason, v.message,
+                                         context_.env.clock->wall()));
+  }
+  for (Value& condition : status.member("conditions").mutable_items()) {
+    condition.set("observedGeneration", object.generation());
+  }
+}
+
+Value GatewayController::addresses() const {
+  std::vector<ObjectPtr> nodes;
+  for (const auto& [key, node] : nodes_.all()) nodes.push_back(node);
+  Value spec = Value::object({{"ipFamilies", Value::array({"IPv4", "IPv6"})}});
+  const Value every = Value::object({{"spec", std::move(spec)}});
+  Value out = Value::array();
+  const Value status = balancer_status(every, nodes, {});
+  for (const Value& i : status["ingress"].items()) {
+    if (out.size() == 16) break;  // what the kind allows
+    out.push_back(Value::object({{"type", "IPAddress"}, {"value", i["ip"]}}));
+  }
+  return out;
+}
+
+Value GatewayController::status_of(const api::Object& gateway,
+                                   const GatewayVerdict& verdict) const {
+  Value status = gateway["status"];
+  set(status, verdict.conditions, gateway);
+  status.set("addresses", addresses());
+  const Value before = status["listeners"];
+  Value listeners = Value::array();
+  for (const ListenerVerdict& l : verdict.listeners) {
+    Value one = Value::object({{"name", l.name}});
+    for (const Value& old : before.items()) {
+      if (old["name"].as_string() == l.name) one.set("conditions", old["conditions"]);
+    }
+    set(one, l.conditions, gateway);
+    one.set("attachedRoutes", l.routes);
+    Value kinds = Value::array();
+    for (const std::string& k : l.kinds) {
+      kinds.push_back(Value::object({{"group", kGatewayGroup}, {"kind", k}}));
+    }
+    one.set("supportedKinds", std::move(kinds));
+    listeners.push_back(std::move(one));
+  }
+  status.set("listeners", std::move(listeners));
+  return status;
+}
+
+Value GatewayController::status_of(const api::Object& route,
+                                   const std::vector<ParentVerdict>& verdicts) const {
+  Value status = Value::object();
+  Value parents = Value::array();
+  const Value& before = route["status"]["parents"];
+  for (const Value& old : before.items()) {
+    if (old["controllerName"].as_string() != kGatewayController) parents.push_back(old);
+  }
+  for (const ParentVerdict& v : verdicts) {
+    Value one = Value::object({{"parentRef", v.parent}, {"controllerName", kGatewayController}});
+    for (const Value& old : before.items()) {
+      const bool same =
+          old["controllerName"].as_string() == kGatewayController && old["parentRef"] == v.parent;
+      if (same) one.set("conditions", old["conditions"]);
+    }
+    set(one, v.conditions, route);
+    parents.push_back(std::move(one));
+  }
+  status.set("parents", std::move(parents));
+  return status;
+}
+
+Task<Result<void>> GatewayController::store(Informer* cache, Ref ref, ObjectPtr object,
+                                            Value status, Outcome* outcome) {
+  if (status == (*object)["status"]) co_return Result<void>{};
+  Value document = object->root();
+  document.set("status", std::move(status));
+  const Ref at = ref.at(object->key()).sub("status");
+  const auto written = co_await context_.client->update(at, std::move(document));
+  if (written) outcome->wrote(*cache, **written);
+  if (written || written.error().code == Code::not_found) co_return Result<void>{};
+  co_return written.error();
+}
+
+Task<Result<void>> GatewayController::make_class(Outcome* outcome) {
+  if (known_.classes.get("", kGatewayClass)) co_return Result<void>{};
+  Value document =
+      Value::object({{"apiVersion", std::string(kGatewayGroup) + "/v1"}, {"kind", "GatewayClass"}});
+  document.set("metadata", Value::object({{"name", kGatewayClass}}));
+  document.set("spec", Value::object({{"controllerName", kGatewayController}}));
+  const Ref ref = gateway_kind("gatewayclasses");
+  const auto made = co_await context_.client->create(ref, std::move(document));
+  if (!made) co_return made.error();
+  outcome->wrote(known_.classes, **made);
+  co_return Result<void>{};
+}
+
+Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
+  Outcome outcome;
+  SKIFF_CO_CHECK(co_await make_class(&outcome));
+  co_await look_at_certificates();
+  for (const ObjectPtr& one : oldest_first(known_.classes)) {
+    if ((*one)["spec"]["controllerName"].as_string() != kGatewayController) continue;
+    Value status = (*one)["status"];
+    const Verdicts accepted = {{"Accepted", true, "Accepted", "Served by the nodes' own proxies"}};
+    set(status, accepted, *one);
+    SKIFF_CO_CHECK(co_await store(&known_.classes, gateway_kind("gatewayclasses"), one,
+                                  std::move(status), &outcome));
+  }
+  const GatewayVerdicts verdicts = judge_gateways(world());
+  for (const auto& [key, verdict] : verdicts.gateways) {
+    const ObjectPtr gateway = known_.gateways.get(key);
+    Value status = status_of(*gateway, verdict);
+    SKIFF_CO_CHECK(co_await store(&known_.gateways, gateway_kind("gateways"), gateway,
+                                  std::move(status), &outcome));
+  }
+  for (const ObjectPtr& route : oldest_first(known_.routes)) {
+    const auto found = verdicts.routes.find(route->key());
+    const bool ever = !(*route)["status"]["parents"].empty();
+    if (found == verdicts.routes.end() && !ever) continue;
+    static const std::vector<ParentVerdict> none;
+    Value status = status_of(*route, found == verdicts.routes.end() ? none : found->second);
+    SKIFF_CO_CHECK(co_await store(&known_.routes, gateway_kind("httproutes"), route,
+                                  std::move(status), &outcome));
+  }
+  // Secrets are read, not watched: there may be many, and few are certificates.
+  if (!certificates_.empty()) outcome.again_after = 15s;
+  co_return outcome;
+}
+
+}  // namespace
+
+std::unique_ptr<Controller> make_gateway(Context context, const Options& /*options*/) {
+  return std::make_unique<GatewayController>(context);
+}
+
+}  // namespace skiff::controllers

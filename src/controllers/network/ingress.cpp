@@ -1,0 +1,106 @@
+// The IngressClass that every cluster has, and the addresses of Ingresses: those of the nodes, each
+// of which answers for all of them (the ingress room does).
+#include "network/load_balancer_plan.hpp"
+#include "network/network.hpp"
+#include "skiff/ingress/classes.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+const Ref kIngresses{"networking.k8s.io", "v1", "ingresses"};
+const Ref kClasses{"networking.k8s.io", "v1", "ingressclasses"};
+constexpr const char* kDefault = "ingressclass.kubernetes.io/is-default-class";
+
+Value class_document() {
+  Value meta = Value::object({{"name", ingress::kClass}});
+  meta.set("annotations", Value::object({{kDefault, "true"}}));
+  Value document =
+      Value::object({{"apiVersion", "networking.k8s.io/v1"}, {"kind", "IngressClass"}});
+  document.set("metadata", std::move(meta));
+  document.set("spec", Value::object({{"controller", ingress::kController}}));
+  return document;
+}
+
+class IngressController final : public LoopController {
+ public:
+  explicit IngressController(Context context)
+      : LoopController(context),
+        ingresses_(informer(kIngresses)),
+        classes_(informer(kClasses)),
+        nodes_(informer(resources::kNodes)) {}
+
+  std::string_view name() const override { return "ingress"; }
+
+  void watch(WorkQueue& queue) override {
+    ingresses_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+      if (current) queue.add(current->key());
+    });
+    const auto all = [this, &queue] {
+      for (const auto& [key, ingress] : ingresses_.all()) queue.add(key);
+    };
+    classes_.add_handler([&queue, all](const ObjectPtr&, const ObjectPtr&) {
+      queue.add({"", ingress::kClass});
+      all();
+    });
+    nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      if (!moves_addresses(previous, current)) return;
+      const Duration wait = gathering_time(nodes_.all().size());
+      for (const auto& [key, ingress] : ingresses_.all()) queue.add_after(key, wait);
+    });
+    queue.add({"", ingress::kClass});
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    if (key.ns.empty()) co_return co_await keep_class();
+    Outcome outcome;
+    const ObjectPtr ingress = ingresses_.get(key);
+    if (!ingress || ingress->deleting()) co_return outcome;
+    const auto controller_of = [this](std::string_view name) -> std::string_view {
+      const ObjectPtr known = classes_.get("", std::string(name));
+      if (!known) return "";
+      return (*known)["spec"]["controller"].as_string();
+    };
+    if (!ingress::is_ours(ingress->root(), controller_of)) co_return outcome;
+    Value status = (*ingress)["status"];
+    status.set("loadBalancer", addresses());
+    const Result<void> stored =
+        co_await store_status(ingresses_, ingress, std::move(status), &outcome);
+    if (!stored) co_return stored.error();
+    co_return outcome;
+  }
+
+ private:
+  Task<Result<Outcome>> keep_class() {
+    Outcome outcome;
+    if (classes_.get("", ingress::kClass)) co_return outcome;
+    Value document = class_document();
+    const Result<ObjectPtr> made = co_await create(kClasses, std::move(document));
+    if (!made) co_return made.error();
+    outcome.wrote(classes_, **made);
+    co_return outcome;
+  }
+
+  // status.loadBalancer of every Ingress.
+  Value addresses() const {
+    std::vector<ObjectPtr> nodes;
+    for (const auto& [key, node] : nodes_.all()) nodes.push_back(node);
+    Value spec = Value::object({{"ipFamilies", Value::array({"IPv4", "IPv6"})}});
+    const Value every = Value::object({{"spec", std::move(spec)}});
+    Value status = balancer_status(every, nodes, {});
+    if (status.empty()) return status;
+    for (Value& address : status.member("ingress").mutable_items()) address.erase("ipMode");
+    return status;
+  }
+
+  Informer& ingresses_;
+  Informer& classes_;
+  Informer& nodes_;
+};
+
+}  // namespace
+
+std::unique_ptr<Controller> make_ingress(Context context, const Options& /*options*/) {
+  return std::make_unique<IngressController>(context);
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,86 @@
+// IPAddresses: one for each address that a Service holds, and none besides. (The registry takes the
+// addresses themselves, when the Service is written.)
+#include "network/ip_address_plan.hpp"
+#include "network/network.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+const Ref kAddresses{"networking.k8s.io", "v1", "ipaddresses"};
+constexpr const char* kByService = "address-service";
+
+class ServiceAddressController final : public LoopController {
+ public:
+  explicit ServiceAddressController(Context context)
+      : LoopController(context),
+        services_(informer(resources::kServices)),
+        addresses_(informer(kAddresses)) {
+    addresses_.add_index(kByService, [](const api::Object& address) {
+      return std::vector<std::string>{service_of(address).to_string()};
+    });
+  }
+
+  std::string_view name() const override { return "service-ip-address"; }
+
+  void watch(WorkQueue& queue) override {
+    services_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      const bool same =
+          previous && current && cluster_ips(previous->root()) == cluster_ips(current->root());
+      if (!same) queue.add((current ? current : previous)->key());
+    });
+    addresses_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      const NamespacedName service = service_of(current ? *current : *previous);
+      if (!service.name.empty()) queue.add(service);
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    Outcome outcome;
+    const ObjectPtr service = services_.get(key);
+    std::vector<std::string> wanted;
+    if (service) wanted = cluster_ips(service->root());
+    std::vector<Write> writes;
+    for (const ObjectPtr& known : addresses_.by_index(kByService, key.to_string())) {
+      const auto it = std::find(wanted.begin(), wanted.end(), known->name());
+      if (it != wanted.end()) {
+        wanted.erase(it);
+        continue;
+      }
+      Write write;
+      write.type = Write::Type::remove;
+      write.ref = kAddresses.at("", known->name());
+      write.delete_options.uid = known->uid();
+      writes.push_back(std::move(write));
+      outcome.removed(addresses_, *known);
+    }
+    for (const std::string& address : wanted) {
+      Write write;
+      write.ref = kAddresses;
+      write.object = address_document(address, *service);
+      writes.push_back(std::move(write));
+    }
+    if (writes.empty()) co_return outcome;
+    std::vector<Write::Type> types;
+    for (const Write& w : writes) types.push_back(w.type);
+    const auto done = co_await context_.client->batch(std::move(writes));
+    for (std::size_t i = 0; i < done.size(); ++i) {
+      const bool create = types[i] == Write::Type::create;
+      if (done[i] && create) outcome.wrote(addresses_, **done[i]);
+      const bool settled = done[i] || (!create && done[i].error().code == Code::not_found);
+      if (!settled) outcome.retry = done[i].error();
+    }
+    co_return outcome;
+  }
+
+ private:
+  Informer& services_;
+  Informer& addresses_;
+};
+
+}  // namespace
+
+std::unique_ptr<Controller> make_service_address(Context context, const Options& /*options*/) {
+  return std::make_unique<ServiceAddressController>(context);
+}
+
+}  // namespace skiff::controllers

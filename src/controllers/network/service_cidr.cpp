@@ -1,0 +1,109 @@
+// ServiceCIDRs: ready as soon as they are there, and gone only when no address would be left
+// without a range.
+#include "network/ip_address_plan.hpp"
+#include "network/network.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+const Ref kRanges{"networking.k8s.io", "v1", "servicecidrs"};
+const Ref kAddresses{"networking.k8s.io", "v1", "ipaddresses"};
+constexpr const char* kFinalizer = "networking.k8s.io/service-cidr-finalizer";
+constexpr Duration kSettle = 10s;  // until every server has stopped to take addresses from it
+
+std::vector<ObjectPtr> all_of(const Informer& informer) {
+  std::vector<ObjectPtr> out;
+  for (const auto& [key, object] : informer.all()) out.push_back(object);
+  return out;
+}
+
+class ServiceCidrController final : public LoopController {
+ public:
+  explicit ServiceCidrController(Context context)
+      : LoopController(context), ranges_(informer(kRanges)), addresses_(informer(kAddresses)) {}
+
+  std::string_view name() const override { return "service-cidr"; }
+
+  void watch(WorkQueue& queue) override {
+    // Another range, or an address less, may be what a deletion waits for.
+    const auto look_at_leaving = [this, &queue] {
+      for (const auto& [key, range] : ranges_.all()) {
+        if (range->deleting()) queue.add(key);
+      }
+    };
+    ranges_.add_handler([&queue, look_at_leaving](const ObjectPtr&, const ObjectPtr& current) {
+      if (current) queue.add(current->key());
+      look_at_leaving();
+    });
+    addresses_.add_handler([look_at_leaving](const ObjectPtr& previous, const ObjectPtr& current) {
+      if (!previous || !current) look_at_leaving();
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    Outcome outcome;
+    const ObjectPtr range = ranges_.get(key);
+    if (!range) co_return outcome;
+    if (range->deleting()) co_return co_await let_go(range);
+    if (!has_finalizer(*range)) {
+      Value document = range->root();
+      document.member("metadata").member("finalizers").push_back(kFinalizer);
+      const auto written = co_await update(kRanges.at(key), std::move(document));
+      if (!written) co_return written.error();
+      outcome.wrote(ranges_, **written);
+      co_return outcome;
+    }
+    co_return co_await say(range, "True", "", "Kubernetes Service CIDR is ready");
+  }
+
+ private:
+  static bool has_finalizer(const api::Object& range) {
+    const auto finalizers = range.metadata()["finalizers"].items();
+    return std::find(finalizers.begin(), finalizers.end(), Value(kFinalizer)) != finalizers.end();
+  }
+
+  Task<Result<Outcome>> say(ObjectPtr range, std::string status, std::string reason,
+                            std::string message) {
+    Outcome outcome;
+    Value now_said = (*range)["status"];
+    set_condition(now_said, make_condition("Ready", status, reason, message, now()));
+    const Result<void> stored =
+        co_await store_status(ranges_, range, std::move(now_said), &outcome);
+    if (!stored) co_return stored.error();
+    co_return outcome;
+  }
+
+  Task<Result<Outcome>> let_go(ObjectPtr range) {
+    Outcome outcome;
+    if (!has_finalizer(*range)) co_return outcome;
+    if (!may_go(*range, all_of(ranges_), all_of(addresses_))) {
+      co_return co_await say(range, "False", "Terminating",
+                             "There are still IPAddresses referencing the ServiceCIDR, please "
+                             "remove them or create a new ServiceCIDR");
+    }
+    const auto since = time_of(range->metadata()["deletionTimestamp"]);
+    const Duration left = since ? Duration(*since + kSettle - now()) : Duration::zero();
+    if (left > Duration::zero()) {
+      outcome.again_after = left;
+      co_return outcome;
+    }
+    Value document = range->root();
+    auto& finalizers = document.member("metadata").member("finalizers").mutable_items();
+    std::erase(finalizers, Value(kFinalizer));
+    const auto written = co_await update(kRanges.at(range->key()), std::move(document));
+    if (!written && written.error().code != Code::not_found) co_return written.error();
+    if (written) outcome.removed(ranges_, *range);
+    co_return outcome;
+  }
+
+  Informer& ranges_;
+  Informer& addresses_;
+};
+
+}  // namespace
+
+std::unique_ptr<Controller> make_service_cidr(Context context, const Options& /*options*/) {
+  return std::make_unique<ServiceCidrController>(context);
+}
+
+}  // namespace skiff::controllers

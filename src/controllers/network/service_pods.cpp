@@ -1,0 +1,97 @@
+#include "network/service_pods.hpp"
+
+#include "network/endpoint_plan.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+constexpr const char* kByLabel = "label";
+
+std::vector<std::string> label_keys(const std::string& ns, const Value& labels) {
+  std::vector<std::string> out;
+  for (const auto& [name, value] : labels.members()) {
+    out.push_back(ns + " " + std::string(name) + "=" + value.as_string());
+  }
+  return out;
+}
+
+// What of a pod shows in endpoints, its labels aside.
+bool looks_the_same(const Value& a, const Value& b) {
+  return a["status"]["podIPs"] == b["status"]["podIPs"] &&
+         a["status"]["podIP"] == b["status"]["podIP"] && pod_ready(a) == pod_ready(b) &&
+         pod_finished(a) == pod_finished(b) &&
+         a["metadata"]["deletionTimestamp"].is_null() ==
+             b["metadata"]["deletionTimestamp"].is_null() &&
+         a["spec"]["nodeName"] == b["spec"]["nodeName"];
+}
+
+}  // namespace
+
+ServicePods::ServicePods(Context context)
+    : services_(&context.informers->get(resources::kServices)),
+      pods_(&context.informers->get(resources::kPods)) {
+  pods_->add_index(kByLabel,
+                   [](const api::Object& pod) { return label_keys(pod.ns(), pod.labels()); });
+  services_->add_index(kByLabel, [](const api::Object& service) {
+    return label_keys(service.ns(), service["spec"]["selector"]);
+  });
+}
+
+void ServicePods::watch(WorkQueue& queue) {
+  queue_ = &queue;
+  services_->add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+    service_changed(previous, current);
+  });
+  pods_->add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+    pod_changed(previous, current);
+  });
+}
+
+void ServicePods::service_changed(const ObjectPtr& previous, const ObjectPtr& current) {
+  const NamespacedName key = (current ? current : previous)->key();
+  const bool selects = current && !(*current)["spec"]["selector"].empty();
+  if (selects) {
+    selectors_.insert_or_assign(key, api::LabelSelector::from_map((*current)["spec"]["selector"]));
+  } else {
+    selectors_.erase(key);
+  }
+  queue_->add(key);
+}
+
+void ServicePods::pod_changed(const ObjectPtr& previous, const ObjectPtr& current) {
+  const bool moved = previous && current && !(previous->labels() == current->labels());
+  if (previous && current && !moved && looks_the_same(previous->root(), current->root())) return;
+  enqueue_services_of(current ? *current : *previous);
+  if (moved) enqueue_services_of(*previous);
+}
+
+void ServicePods::enqueue_services_of(const api::Object& pod) {
+  // Traffic goes to a dead pod for as long as this waits.
+  constexpr Duration kLongest = 1s;
+  for (const std::string& label : label_keys(pod.ns(), pod.labels())) {
+    const Duration wait =
+        std::min(kLongest, gathering_time(pods_->count_by_index(kByLabel, label)));
+    for (const ObjectPtr& service : services_->by_index(kByLabel, label)) {
+      const auto selector = selectors_.find(service->key());
+      if (selector != selectors_.end() && selector->second.matches(pod.labels())) {
+        queue_->add_after(service->key(), wait);
+      }
+    }
+  }
+}
+
+std::vector<ObjectPtr> ServicePods::of(const api::Object& service) const {
+  const auto selector = selectors_.find(service.key());
+  const std::vector<std::string> labels = label_keys(service.ns(), service["spec"]["selector"]);
+  if (selector == selectors_.end() || labels.empty()) return {};
+  const auto rarest = std::ranges::min_element(labels, {}, [this](const std::string& label) {
+    return pods_->count_by_index(kByLabel, label);
+  });
+  std::vector<ObjectPtr> out;
+  for (ObjectPtr& pod : pods_->by_index(kByLabel, *rarest)) {
+    if (selector->second.matches(pod->labels())) out.push_back(std::move(pod));
+  }
+  return out;
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,251 @@
+// Node IPAM: every node gets a range of the cluster's pod addresses, once; where the cluster has
+// addresses of both families, one of each.
+#include <sstream>
+
+#include "controller.hpp"
+#include "node/node_ipam_plan.hpp"
+#include "node/node_plan.hpp"
+#include "skiff/api/simulated_node.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+// Who gets what depends on what all others have: one key, so that one plan is made at a time.
+const NamespacedName kAllNodes{"", "all nodes"};
+// Pods of a node that is gone are removed meanwhile, and its range comes free.
+constexpr Duration kLookAgain = 15s;
+
+constexpr const char* kPodsByRange = "nodeipam: family and number of the range";
+
+bool same_ranges(const api::Object& a, const api::Object& b) {
+  return a.uid() == b.uid() && a["spec"]["podCIDRs"] == b["spec"]["podCIDRs"];
+}
+
+// A Node that no kubelet has spoken for yet is a name without a machine: it keeps no range from
+// others, and whoever made it may still replace it as it was.
+bool has_machine(const api::Object& node) {
+  return !node["status"]["nodeInfo"]["kubeletVersion"].as_string().empty();
+}
+
+using Ranges = std::vector<AddressRange>;
+
+Write ranges_write(const api::Object& node, const Ranges& ranges) {
+  Value spec = Value::object({{"podCIDR", Value(ranges.front().to_string())}});
+  for (const AddressRange& range : ranges) spec.member("podCIDRs").push_back(range.to_string());
+  Write write;
+  write.type = Write::Type::patch;
+  write.ref = resources::kNodes.at("", node.name());
+  write.object = Value::object();
+  write.object.set("spec", std::move(spec));
+  return write;
+}
+
+class NodeIpamController final : public LoopController {
+ public:
+  // One of the cluster's ranges.
+  struct Family {
+    RangeBook book;
+    std::uint32_t next = 0;
+  };
+
+  NodeIpamController(Context context, std::string cluster, std::vector<Family> families)
+      : LoopController(context),
+        cluster_(std::move(cluster)),
+        families_(std::move(families)),
+        nodes_(informer(resources::kNodes)),
+        pods_(informer(resources::kPods)) {
+    pods_.add_index(kPodsByNode, node_of_pod);
+    pods_.add_index(kPodsByRange, [this](const api::Object& pod) {
+      std::vector<std::string> keys;
+      for (const std::string& address : addresses_of(pod)) {
+        for (std::size_t i = 0; i < families_.size(); ++i) {
+          if (const auto number = families_[i].book.number_of(address)) {
+            keys.push_back(key_of(i, *number));
+          }
+        }
+      }
+      return keys;
+    });
+  }
+
+  std::string_view name() const override { return "nodeipam"; }
+
+  void watch(WorkQueue& queue) override {
+    nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      if (!previous || !current || !same_ranges(*previous, *current) ||
+          has_machine(*previous) != has_machine(*current)) {
+        note(previous, current);
+        if (!without_.empty()) queue.add(kAllNodes);
+      }
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  using Given = std::vector<std::pair<ObjectPtr, Ranges>>;
+
+  static std::string key_of(std::size_t family, std::uint32_t number) {
+    return std::to_string(family) + "/" + std::to_string(number);
+  }
+  // None for pods that have none of their own.
+  static std::vector<std::string> addresses_of(const api::Object& pod) {
+    std::vector<std::string> out;
+    if (pod["spec"]["hostNetwork"].as_bool() || pod_finished(pod.root())) return out;
+    for (const Value& ip : pod["status"]["podIPs"].items()) out.push_back(ip["ip"].as_string());
+    const std::string& only = pod["status"]["podIP"].as_string();
+    if (out.empty() && !only.empty()) out.push_back(only);
+    return out;
+  }
+  void note(const ObjectPtr& previous, const ObjectPtr& current);
+  void forget(const std::string& node) {
+    for (Family& f : families_) f.book.remove(node);
+  }
+  std::vector<NodeInUse> look() const;
+  Given give(const std::vector<NodeInUse>& nodes, std::vector<ObjectPtr>* left_out);
+  void tell(const std::vector<ObjectPtr>& left_out);
+
+  std::string cluster_;
+  std::vector<Family> families_;
+  Informer& nodes_;
+  Informer& pods_;
+  std::set<std::string> without_;  // names of nodes that have no range
+  std::set<std::string> told_;     // uids of nodes for which none was left
+};
+
+void NodeIpamController::note(const ObjectPtr& previous, const ObjectPtr& current) {
+  if (!current) {
+    forget(previous->name());
+    without_.erase(previous->name());
+    return;
+  }
+  for (Family& f : families_) {
+    const auto doubled = f.book.set(current);
+    if (!doubled) continue;
+    const auto& [first, node] = *doubled;
+    event(*node, "Warning", "CIDRConflict",
+          "Pod range " + (*node)["spec"]["podCIDR"].as_string() + " is also that of node " +
+              first->name() +
+              ": delete this Node and restart its server, and it gets a range of its own");
+    log::error("controllers", "two nodes have one range of pod addresses",
+               {{"node", node->name()}, {"other", first->name()}});
+  }
+  // The pods of a simulated node have addresses that lead nowhere.
+  if ((*current)["spec"]["podCIDRs"].empty() && has_machine(*current) &&
+      !api::is_simulated(current->root())) {
+    without_.insert(current->name());
+  } else {
+    without_.erase(current->name());
+  }
+}
+
+// The nodes without a range, oldest first.
+std::vector<NodeInUse> NodeIpamController::look() const {
+  std::vector<NodeInUse> out;
+  for (const std::string& name : without_) {
+    NodeInUse node{nodes_.get("", name), {}};
+    if (!node.node) continue;
+    for (const ObjectPtr& pod : pods_.by_index(kPodsByNode, name)) {
+      for (std::string& address : addresses_of(*pod)) node.pod_ips.push_back(std::move(address));
+    }
+    out.push_back(std::move(node));
+  }
+  std::ranges::sort(
+      out, {}, [](const NodeInUse& n) { return std::pair(created_at(*n.node), n.node->name()); });
+  return out;
+}
+
+// A node has a range of every family or none at all.
+NodeIpamController::Given NodeIpamController::give(const std::vector<NodeInUse>& nodes,
+                                                   std::vector<ObjectPtr>* left_out) {
+  std::map<std::string, std::pair<ObjectPtr, Ranges>> given;
+  for (std::size_t i = 0; i < families_.size(); ++i) {
+    const auto haunted = [&](std::uint32_t number) {
+      return std::ranges::any_of(pods_.by_index(kPodsByRange, key_of(i, number)),
+                                 [&](const ObjectPtr& pod) {
+                                   return !nodes_.get("", (*pod)["spec"]["nodeName"].as_string());
+                                 });
+    };
+    const RangePlan plan = families_[i].book.give(nodes, families_[i].next, haunted);
+    families_[i].next = plan.next;
+    for (const auto& [node, range] : plan.give) {
+      auto& entry = given[node->name()];
+      entry.first = node;
+      entry.second.push_back(range);
+    }
+  }
+  Given out;
+  for (const NodeInUse& n : nodes) {
+    auto& entry = given[n.node->name()];
+    if (entry.second.size() == families_.size()) {
+      out.push_back(std::move(entry));
+    } else {
+      forget(n.node->name());
+      left_out->push_back(n.node);
+    }
+  }
+  return out;
+}
+
+void NodeIpamController::tell(const std::vector<ObjectPtr>& left_out) {
+  std::set<std::string> troubled;
+  for (const ObjectPtr& node : left_out) {
+    troubled.insert(node->uid());
+    if (told_.contains(node->uid())) continue;
+    event(*node, "Normal", "CIDRNotAvailable",
+          "Node " + node->name() + " status is now: CIDRNotAvailable");
+    log::error("controllers", "no range of pod addresses is left for a node",
+               {{"node", node->name()}, {"clusterCIDR", cluster_}});
+  }
+  told_ = std::move(troubled);
+}
+
+Task<Result<Outcome>> NodeIpamController::reconcile(NamespacedName) {
+  Outcome outcome;
+  const std::vector<NodeInUse> nodes = look();
+  std::vector<ObjectPtr> left_out;
+  const Given given = give(nodes, &left_out);
+  tell(left_out);
+  if (!left_out.empty()) outcome.again_after = kLookAgain;
+  std::vector<Write> writes;
+  for (const auto& [node, ranges] : given) writes.push_back(ranges_write(*node, ranges));
+  if (writes.empty()) co_return outcome;
+  const auto results = co_await context_.client->batch(std::move(writes));
+  for (std::size_t i = 0; i < results.size(); ++i) {
+    const auto& [node, ranges] = given[i];
+    if (results[i]) {
+      outcome.wrote(nodes_, **results[i]);
+      log::info("controllers", "a node has its range of pod addresses",
+                {{"node", node->name()}, {"podCIDR", ranges.front().to_string()}});
+      continue;
+    }
+    // It may have been removed, or given another meanwhile: what the cache shows counts.
+    const ObjectPtr known = nodes_.get("", node->name());
+    forget(node->name());
+    if (known) {
+      for (Family& f : families_) f.book.set(known);
+    }
+    if (results[i].error().code == Code::not_found) continue;
+    event(*node, "Normal", "CIDRAssignmentFailed",
+          "Node " + node->name() + " status is now: CIDRAssignmentFailed");
+    outcome.retry = results[i].error();
+  }
+  co_return outcome;
+}
+
+}  // namespace
+
+std::unique_ptr<Controller> make_node_ipam(Context context, const Options& options) {
+  constexpr std::uint8_t kLengthV6 = 64;  // as upstream's --node-cidr-mask-size-ipv6
+  std::vector<NodeIpamController::Family> families;
+  std::istringstream list(options.cluster_cidr);
+  for (std::string text; std::getline(list, text, ',');) {
+    const auto range = AddressRange::parse(text);
+    if (!range) return nullptr;
+    families.push_back({RangeBook(*range, range->v6 ? kLengthV6 : options.node_cidr_length)});
+  }
+  if (families.empty()) return nullptr;
+  return std::make_unique<NodeIpamController>(context, options.cluster_cidr, std::move(families));
+}
+
+}  // namespace skiff::controllers

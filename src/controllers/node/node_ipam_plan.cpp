@@ -1,0 +1,165 @@
+#include "node/node_ipam_plan.hpp"
+
+#include <algorithm>
+
+#include "skiff/linux/ranges.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+// More nodes than the largest clusters have: of an IPv6 range no more is used.
+constexpr unsigned kMostBits = 16;
+
+bool older(const ObjectPtr& a, const ObjectPtr& b) {
+  return std::pair(created_at(*a), a->name()) < std::pair(created_at(*b), b->name());
+}
+
+std::vector<AddressRange> ranges_of(const api::Object& node) {
+  std::vector<AddressRange> out;
+  for (const Value& cidr : node["spec"]["podCIDRs"].items()) {
+    if (const auto range = AddressRange::parse(cidr.as_string())) out.push_back(*range);
+  }
+  return out;
+}
+
+}  // namespace
+
+std::optional<AddressRange> AddressRange::parse(std::string_view text) {
+  const bool alone = text.find('/') == std::string_view::npos;
+  AddressRange out;
+  netlink::IpAddress address;
+  if (alone) {
+    const auto parsed = netlink::IpAddress::parse(text);
+    if (!parsed) return std::nullopt;
+    address = *parsed;
+    out.length = address.v6 ? 128 : 32;
+  } else {
+    const auto parsed = netlink::Prefix::parse(text);
+    if (!parsed) return std::nullopt;
+    address = netlink::network_of(*parsed).address;
+    out.length = parsed->length;
+  }
+  out.v6 = address.v6;
+  for (const std::uint8_t byte : address.view()) out.first = out.first << 8U | byte;
+  return out;
+}
+
+AddressRange::Number AddressRange::last() const noexcept {
+  const unsigned free = width() - length;
+  return free == 128 ? ~Number{0} : first | ((Number{1} << free) - 1);
+}
+
+bool AddressRange::overlaps(const AddressRange& other) const noexcept {
+  return v6 == other.v6 && first <= other.last() && other.first <= last();
+}
+
+std::string AddressRange::to_string() const {
+  netlink::Prefix out;
+  out.length = length;
+  out.address.v6 = v6;
+  for (unsigned i = 0; i < width() / 8; ++i) {
+    out.address.bytes[i] = static_cast<std::uint8_t>(first >> (width() - 8 * (i + 1)));
+  }
+  return out.to_string();
+}
+
+RangeBook::RangeBook(const AddressRange& cluster, std::uint8_t length)
+    : cluster_(cluster),
+      length_(std::max(length, cluster.length)),
+      bits_(std::min<unsigned>(length_ - cluster.length, kMostBits)) {}
+
+AddressRange RangeBook::at(std::uint32_t number) const {
+  const AddressRange::Number offset = number;
+  return {cluster_.first + (offset << (cluster_.width() - length_)), length_, cluster_.v6};
+}
+
+// The last one for addresses behind those that are used.
+std::uint32_t RangeBook::number_at(AddressRange::Number address) const {
+  const AddressRange::Number number = (address - cluster_.first) >> (cluster_.width() - length_);
+  return number < count() ? static_cast<std::uint32_t>(number) : count() - 1;
+}
+
+std::optional<std::uint32_t> RangeBook::number_of(const std::string& address) const {
+  const auto range = AddressRange::parse(address);
+  if (!range || !range->overlaps(cluster_)) return std::nullopt;
+  return number_at(range->first);
+}
+
+// All that `range` touches.
+std::vector<std::uint32_t> RangeBook::numbers(const AddressRange& range) const {
+  std::vector<std::uint32_t> out;
+  if (!range.overlaps(cluster_)) return out;
+  const std::uint32_t begin = number_at(std::max(range.first, cluster_.first));
+  const std::uint32_t end = number_at(std::min(range.last(), cluster_.last()));
+  for (std::uint32_t n = begin; n <= end; ++n) out.push_back(n);
+  return out;
+}
+
+void RangeBook::take(std::uint32_t number, const ObjectPtr& node) {
+  owners_[number].push_back(node);
+  numbers_of_[node->name()].push_back(number);
+}
+
+std::optional<std::pair<ObjectPtr, ObjectPtr>> RangeBook::set(const ObjectPtr& node) {
+  remove(node->name());
+  std::optional<std::pair<ObjectPtr, ObjectPtr>> doubled;
+  for (const AddressRange& range : ranges_of(*node)) {
+    for (const std::uint32_t number : numbers(range)) {
+      const auto owner = owners_.find(number);
+      if (owner != owners_.end() && owner->second.front()->name() != node->name()) {
+        doubled = {owner->second.front(), node};
+      }
+      take(number, node);
+    }
+  }
+  if (doubled && older(doubled->second, doubled->first)) std::swap(doubled->first, doubled->second);
+  return doubled;
+}
+
+void RangeBook::remove(const std::string& node) {
+  const auto at = numbers_of_.find(node);
+  if (at == numbers_of_.end()) return;
+  for (const std::uint32_t number : at->second) {
+    const auto owner = owners_.find(number);
+    std::erase_if(owner->second, [&](const ObjectPtr& o) { return o->name() == node; });
+    if (owner->second.empty()) owners_.erase(owner);
+  }
+  numbers_of_.erase(at);
+}
+
+RangePlan RangeBook::give(std::span<const NodeInUse> nodes, std::uint32_t next,
+                          const std::function<bool(std::uint32_t)>& haunted) {
+  RangePlan plan;
+  const auto give_one = [&](const ObjectPtr& node, std::uint32_t number) {
+    take(number, node);
+    plan.give.emplace_back(node, at(number));
+  };
+  std::vector<ObjectPtr> any;
+  for (const NodeInUse& n : nodes) {
+    std::optional<std::uint32_t> held;
+    for (const std::string& ip : n.pod_ips) {
+      const auto number = number_of(ip);
+      if (number && free(*number) && !held) held = number;
+    }
+    if (held) {
+      give_one(n.node, *held);
+    } else {
+      any.push_back(n.node);
+    }
+  }
+  for (const ObjectPtr& node : any) {
+    std::uint32_t tried = owners_.size() == count() ? count() : 0;
+    const auto taken = [&](std::uint32_t number) { return !free(number) || haunted(number); };
+    while (tried < count() && taken((next + tried) % count())) ++tried;
+    if (tried == count()) {
+      plan.left_out.push_back(node);
+      continue;
+    }
+    give_one(node, (next + tried) % count());
+    next = (next + tried + 1) % count();
+  }
+  plan.next = next % count();
+  return plan;
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,51 @@
+// A node on which NVIDIA's container runtime is installed says so in its status; this gives the
+// cluster the RuntimeClass by which pods ask for it. One that was deleted comes back with the next
+// such node only.
+#include "node/runtime_class.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+constexpr const char* kNvidia = "nvidia";
+
+bool has_nvidia(const ObjectPtr& node) {
+  if (!node) return false;
+  const auto handlers = (*node)["status"]["runtimeHandlers"].items();
+  return std::any_of(handlers.begin(), handlers.end(),
+                     [](const Value& h) { return h["name"].as_string() == kNvidia; });
+}
+
+class RuntimeClassController final : public LoopController {
+ public:
+  explicit RuntimeClassController(Context context)
+      : LoopController(context), nodes_(informer(resources::kNodes)) {}
+
+  std::string_view name() const override { return "runtimeclass"; }
+
+  void watch(WorkQueue& queue) override {
+    nodes_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      if (has_nvidia(current) && !has_nvidia(previous)) queue.add({"", kNvidia});
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    const Ref classes{"node.k8s.io", "v1", "runtimeclasses"};
+    Value wanted = Value::object({{"apiVersion", "node.k8s.io/v1"}, {"kind", "RuntimeClass"}});
+    wanted.set("metadata", Value::object({{"name", key.name}}));
+    wanted.set("handler", key.name);
+    const Result<ObjectPtr> made = co_await create(classes, std::move(wanted));
+    if (!made && made.error().code != Code::already_exists) co_return made.error();
+    co_return Outcome();
+  }
+
+ private:
+  Informer& nodes_;
+};
+
+}  // namespace
+
+std::unique_ptr<Controller> make_runtime_class(Context context, const Options& /*options*/) {
+  return std::make_unique<RuntimeClassController>(context);
+}
+
+}  // namespace skiff::controllers

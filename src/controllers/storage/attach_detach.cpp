@@ -1,0 +1,178 @@
+// The attach/detach controller: asks storage drivers to attach volumes to the nodes whose pods use
+// them, and to detach them once the node has let go. The asking is a VolumeAttachment; the driver's
+// external-attacher does the rest.
+#include "node/node_plan.hpp"
+#include "objects.hpp"
+#include "storage/attachment_plan.hpp"
+#include "storage/ephemeral_volume.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+const Ref kAttachments{"storage.k8s.io", "v1", "volumeattachments"};
+const Ref kDrivers{"storage.k8s.io", "v1", "csidrivers"};
+constexpr const char* kByNode = "attachment-node";
+constexpr const char* kByVolume = "attachment-volume";
+constexpr const char* kByClaim = "attach-claim";
+constexpr Duration kBlocked = 2s;  // until it is looked whether another node has let go
+
+bool ended(const api::Object& pod) {
+  const std::string& phase = pod["status"]["phase"].as_string();
+  return phase == "Succeeded" || phase == "Failed";
+}
+
+class AttachDetach final : public LoopController {
+ public:
+  explicit AttachDetach(Context context)
+      : LoopController(context),
+        pods_(informer(resources::kPods)),
+        claims_(informer(resources::kPersistentVolumeClaims)),
+        volumes_(informer(resources::kPersistentVolumes)),
+        nodes_(informer(resources::kNodes)),
+        attachments_(informer(kAttachments)),
+        drivers_(informer(kDrivers)) {
+    pods_.add_index(kPodsByNode, node_of_pod);
+    pods_.add_index(kByClaim, claims_of);
+    attachments_.add_index(kByNode, [](const api::Object& a) {
+      return std::vector<std::string>{a["spec"]["nodeName"].as_string()};
+    });
+    attachments_.add_index(kByVolume, [](const api::Object& a) {
+      return std::vector<std::string>{a["spec"]["source"]["persistentVolumeName"].as_string()};
+    });
+  }
+
+  std::string_view name() const override { return "attachdetach"; }
+
+  // The key is a node.
+  void watch(WorkQueue& queue) override {
+    pods_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      const api::Object& pod = current ? *current : *previous;
+      const std::string& node = pod["spec"]["nodeName"].as_string();
+      const bool news = !previous || !current || ended(*previous) != ended(*current) ||
+                        (*previous)["spec"]["nodeName"] != (*current)["spec"]["nodeName"];
+      if (!node.empty() && news && !claims_of(pod).empty()) queue.add({"", node});
+    });
+    claims_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
+      if (!current) return;
+      for (const ObjectPtr& pod : pods_.by_index(kByClaim, current->key().to_string())) {
+        const std::string& node = (*pod)["spec"]["nodeName"].as_string();
+        if (!node.empty()) queue.add({"", node});
+      }
+    });
+    nodes_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      const bool same =
+          previous && current &&
+          (*previous)["status"]["volumesInUse"] == (*current)["status"]["volumesInUse"];
+      if (!same) queue.add((current ? current : previous)->key());
+    });
+    attachments_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      queue.add({"", (*(current ? current : previous))["spec"]["nodeName"].as_string()});
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    Outcome outcome;
+    const ObjectPtr node = nodes_.get(key);
+    const std::vector<ObjectPtr> present = attachments_.by_index(kByNode, key.name);
+    std::set<std::string> in_use;
+    if (node) {
+      for (const Value& v : (*node)["status"]["volumesInUse"].items()) in_use.insert(v.as_string());
+    }
+    const std::vector<Attachable> wanted = node ? wanted_on(key.name) : std::vector<Attachable>();
+    const AttachmentPlan plan = plan_attachments(key.name, wanted, present, in_use);
+    for (const Attachable& volume : plan.attach) {
+      if (elsewhere(volume, key.name)) {
+        outcome.again_after = kBlocked;
+        continue;
+      }
+      const auto made = co_await create(kAttachments, attachment(volume, key.name));
+      if (!made && made.error().code != Code::already_exists) co_return made.error();
+      if (made) outcome.wrote(attachments_, **made);
+    }
+    for (const ObjectPtr& old : plan.detach) {
+      const auto gone = co_await remove(kAttachments, old);
+      if (!gone && gone.error().code != Code::not_found) co_return gone.error();
+      if (gone) outcome.removed(attachments_, *old);
+    }
+    if (node) SKIFF_CO_CHECK(co_await tell_node(node, present, &outcome));
+    co_return outcome;
+  }
+
+ private:
+  std::vector<Attachable> wanted_on(const std::string& node) const {
+    std::vector<Attachable> out;
+    for (const ObjectPtr& pod : pods_.by_index(kPodsByNode, node)) {
+      if (ended(*pod)) continue;
+      for (const std::string& claim : claims_of(*pod)) {
+        const ObjectPtr bound = claims_.get(pod->ns(), claim.substr(pod->ns().size() + 1));
+        const ObjectPtr volume =
+            bound ? volumes_.get("", (*bound)["spec"]["volumeName"].as_string()) : nullptr;
+        auto one = volume ? attachable(*volume) : std::nullopt;
+        const ObjectPtr driver = one ? drivers_.get("", one->driver) : nullptr;
+        if (one && (!driver || (*driver)["spec"]["attachRequired"].as_bool(true))) {
+          out.push_back(std::move(*one));
+        }
+      }
+    }
+    return out;
+  }
+
+  // One that only one node may have is still another's.
+  bool elsewhere(const Attachable& volume, const std::string& node) const {
+    if (!volume.exclusive) return false;
+    const auto all = attachments_.by_index(kByVolume, volume.volume);
+    const auto other = std::find_if(all.begin(), all.end(), [&](const ObjectPtr& a) {
+      return (*a)["spec"]["nodeName"].as_string() != node;
+    });
+    if (other == all.end()) return false;
+    const ObjectPtr object = volumes_.get("", volume.volume);
+    const Value& claim = (*object)["spec"]["claimRef"];
+    const std::string key = claim["namespace"].as_string() + "/" + claim["name"].as_string();
+    for (const ObjectPtr& pod : pods_.by_index(kByClaim, key)) {
+      if ((*pod)["spec"]["nodeName"].as_string() != node) continue;
+      event(*pod, "Warning", "FailedAttachVolume",
+            "Multi-Attach error for volume \"" + volume.volume +
+                "\" Volume is already exclusively attached to one node and can't be attached to "
+                "another");
+    }
+    return true;
+  }
+
+  // Node.status.volumesAttached, which kubectl describe shows.
+  Task<Result<void>> tell_node(ObjectPtr node, std::vector<ObjectPtr> present, Outcome* outcome) {
+    Value attached = Value::array();
+    for (const ObjectPtr& a : present) {
+      const std::string& source = (*a)["spec"]["source"]["persistentVolumeName"].as_string();
+      const ObjectPtr volume = volumes_.get("", source);
+      const auto known = volume ? attachable(*volume) : std::nullopt;
+      if (!known || !(*a)["status"]["attached"].as_bool()) continue;
+      attached.push_back(Value::object({{"name", known->unique_name()}, {"devicePath", ""}}));
+    }
+    const Value& before = (*node)["status"]["volumesAttached"];
+    if (attached == before || (attached.empty() && before.empty())) co_return Result<void>();
+    Value patch = Value::object();
+    patch.member("status").set("volumesAttached", std::move(attached));
+    const Ref ref = resources::kNodes.at(node->key()).sub("status");
+    const client::WriteOptions options;
+    const auto written =
+        co_await context_.client->patch(ref, api::PatchType::merge, std::move(patch), options);
+    if (written) outcome->wrote(nodes_, **written);
+    if (!written && written.error().code != Code::not_found) co_return written.error();
+    co_return Result<void>();
+  }
+
+  Informer& pods_;
+  Informer& claims_;
+  Informer& volumes_;
+  Informer& nodes_;
+  Informer& attachments_;
+  Informer& drivers_;
+};
+
+}  // namespace
+
+std::unique_ptr<Controller> make_attach_detach(Context context, const Options&) {
+  return std::make_unique<AttachDetach>(context);
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,142 @@
+// The built-in provisioner: makes, grows and deletes volumes that are directories on nodes. It
+// speaks to the binder as any provisioner does, so that of a kube-controller-manager serves as
+// well.
+#include "controller.hpp"
+#include "skiff/api/volume_match.hpp"
+#include "storage/volume_plan.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+bool is_ours(const api::Object& volume) {
+  return volume.annotations()[kProvisionedBy].as_string() == kLocalPath;
+}
+
+// Keys with a namespace are claims, the others volumes.
+class LocalPath final : public LoopController {
+ public:
+  explicit LocalPath(Context context)
+      : LoopController(context),
+        claims_(informer(resources::kPersistentVolumeClaims)),
+        volumes_(informer(resources::kPersistentVolumes)),
+        classes_(informer({"storage.k8s.io", "v1", "storageclasses"})),
+        nodes_(informer(resources::kNodes)) {}
+
+  std::string_view name() const override { return "local-path"; }
+
+  void watch(WorkQueue& queue) override {
+    for (Informer* objects : {&claims_, &volumes_}) {
+      objects->add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+        if (current) queue.add(current->key());
+      });
+    }
+    nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      if (current) return;
+      for (const auto& [key, volume] : volumes_.all()) {
+        if (volume->labels()[kLocalNode].as_string() == previous->name()) queue.add(key);
+      }
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    if (const ObjectPtr claim = claims_.get(key); claim && !claim->deleting()) {
+      if ((*claim)["spec"]["volumeName"].as_string().empty()) co_return co_await provision(claim);
+      co_return co_await expand(claim);
+    }
+    const ObjectPtr volume = volumes_.get(key);
+    if (!volume) co_return Outcome();
+    if (volume->deleting()) co_return co_await let_go(volume);
+    co_return co_await reclaim(volume);
+  }
+
+ private:
+  Task<Result<Outcome>> provision(ObjectPtr claim) {
+    Outcome outcome;
+    if (claim->annotations()[kProvisioner].as_string() != kLocalPath) co_return outcome;
+    const ObjectPtr storage_class = classes_.get("", api::storage_class_of(claim->root()));
+    if (!storage_class) co_return Error{Code::not_found, "the claim's StorageClass is gone"};
+    const ObjectPtr node = nodes_.get("", claim->annotations()[kSelectedNode].as_string());
+    Result<Value> made = Error{Code::invalid,
+                               "directories are made on the node of the first pod: the class needs "
+                               "volumeBindingMode WaitForFirstConsumer"};
+    if (node) made = local_volume(*claim, *storage_class, *node);
+    if (!made) {
+      event(*claim, "Warning", "ProvisioningFailed",
+            "failed to provision volume with StorageClass \"" + storage_class->name() +
+                "\": " + made.error().message);
+      co_return outcome;
+    }
+    const auto written = co_await create(resources::kPersistentVolumes, std::move(*made));
+    if (!written && written.error().code != Code::already_exists) co_return written.error();
+    if (!written) co_return outcome;
+    event(*claim, "Normal", "ProvisioningSucceeded",
+          "Successfully provisioned volume " + (*written)->name());
+    outcome.wrote(volumes_, **written);
+    co_return outcome;
+  }
+
+  // A directory is as large as it is wanted to be.
+  Task<Result<Outcome>> expand(ObjectPtr claim) {
+    Outcome outcome;
+    ObjectPtr volume = volumes_.get("", (*claim)["spec"]["volumeName"].as_string());
+    const bool bound = (*claim)["status"]["phase"].as_string() == "Bound";
+    if (!bound || !volume || !is_ours(*volume)) co_return outcome;
+    const Value& wanted = (*claim)["spec"]["resources"]["requests"]["storage"];
+    if (wanted != (*volume)["spec"]["capacity"]["storage"]) {
+      Value next = volume->root();
+      next.member("spec").member("capacity").set("storage", wanted);
+      Ref at = resources::kPersistentVolumes.at(volume->key());
+      SKIFF_CO_TRY(volume, co_await update(std::move(at), std::move(next)));
+      outcome.wrote(volumes_, *volume);
+    }
+    Value status = bound_status(*claim, *volume);
+    SKIFF_CO_CHECK(co_await store_status(claims_, claim, std::move(status), &outcome));
+    co_return outcome;
+  }
+
+  Task<Result<Outcome>> reclaim(ObjectPtr volume) {
+    Outcome outcome;
+    const bool released = (*volume)["status"]["phase"].as_string() == "Released";
+    const bool goes = (*volume)["spec"]["persistentVolumeReclaimPolicy"].as_string() == "Delete";
+    if (!released || !goes || !is_ours(*volume)) co_return outcome;
+    // The phase lags behind when somebody has just given the volume to another claim.
+    const Value& ref = (*volume)["spec"]["claimRef"];
+    const ObjectPtr claim = claims_.get(ref["namespace"].as_string(), ref["name"].as_string());
+    if (ref["uid"].as_string().empty() || (claim && promised_to(volume->root(), *claim)))
+      co_return outcome;
+    const auto removed = co_await remove(resources::kPersistentVolumes, volume);
+    if (removed) outcome.removed(volumes_, *volume);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+    co_return outcome;
+  }
+
+  // The node that has the directory removes it; one that is gone never will.
+  Task<Result<Outcome>> let_go(ObjectPtr volume) {
+    Outcome outcome;
+    const std::string& node = volume->labels()[kLocalNode].as_string();
+    if (node.empty() || nodes_.get("", node)) co_return outcome;
+    Value next = volume->root();
+    auto& finalizers = next.member("metadata").member("finalizers").mutable_items();
+    if (std::erase_if(finalizers,
+                      [](const Value& f) { return f.as_string() == kLocalFinalizer; }) == 0) {
+      co_return outcome;
+    }
+    Ref at = resources::kPersistentVolumes.at(volume->key());
+    const auto written = co_await update(std::move(at), std::move(next));
+    if (!written && written.error().code != Code::not_found) co_return written.error();
+    co_return outcome;
+  }
+
+  Informer& claims_;
+  Informer& volumes_;
+  Informer& classes_;
+  Informer& nodes_;
+};
+
+}  // namespace
+
+std::unique_ptr<Controller> make_local_path(Context context, const Options&) {
+  return std::make_unique<LocalPath>(context);
+}
+
+}  // namespace skiff::controllers

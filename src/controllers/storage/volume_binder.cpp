@@ -1,0 +1,260 @@
+// Persistent volumes: finds a volume for each claim or has one made, and says what became of
+// volumes whose claim is gone.
+#include "controller.hpp"
+#include "skiff/api/volume_match.hpp"
+#include "storage/volume_plan.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+const Ref kClasses{"storage.k8s.io", "v1", "storageclasses"};
+constexpr const char* kByClass = "class";
+constexpr const char* kByClaim = "claim";
+constexpr const char* kNoProvisioner = "kubernetes.io/no-provisioner";
+
+std::string claim_of(const api::Object& volume) {
+  const Value& ref = volume["spec"]["claimRef"];
+  return ref["namespace"].as_string() + "/" + ref["name"].as_string();
+}
+
+bool delayed(const ObjectPtr& storage_class) {
+  return storage_class &&
+         (*storage_class)["volumeBindingMode"].as_string() == "WaitForFirstConsumer";
+}
+
+class ClaimBinder final : public LoopController {
+ public:
+  explicit ClaimBinder(Context context)
+      : LoopController(context),
+        claims_(informer(resources::kPersistentVolumeClaims)),
+        volumes_(informer(resources::kPersistentVolumes)),
+        classes_(informer(kClasses)),
+        nodes_(informer(resources::kNodes)) {
+    volumes_.add_index(kByClass, [](const api::Object& v) {
+      return std::vector<std::string>{api::storage_class_of(v.root())};
+    });
+    volumes_.add_index(kByClaim,
+                       [](const api::Object& v) { return std::vector<std::string>{claim_of(v)}; });
+    claims_.add_index(kByClass, [](const api::Object& c) {
+      const bool waits = c["spec"]["volumeName"].as_string().empty();
+      return waits ? std::vector<std::string>{api::storage_class_of(c.root())}
+                   : std::vector<std::string>();
+    });
+  }
+
+  std::string_view name() const override { return "persistentvolume-binder"; }
+  void watch(WorkQueue& queue) override;
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  Task<Result<void>> find_volume(ObjectPtr claim, Outcome* outcome);
+  Task<Result<void>> choose_again(ObjectPtr claim, Outcome* outcome);
+  Task<Result<void>> bind(ObjectPtr claim, ObjectPtr volume, Outcome* outcome);
+  Task<Result<void>> lose(ObjectPtr claim, Outcome* outcome);
+
+  Informer& claims_;
+  Informer& volumes_;
+  Informer& classes_;
+  Informer& nodes_;
+};
+
+void ClaimBinder::watch(WorkQueue& queue) {
+  claims_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+    if (current) queue.add(current->key());
+  });
+  // A volume that changes concerns its claim; one without, those that wait for its class.
+  volumes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    const api::Object& volume = current ? *current : *previous;
+    const Value& ref = volume["spec"]["claimRef"];
+    if (!ref.is_null()) queue.add({ref["namespace"].as_string(), ref["name"].as_string()});
+    if (!ref.is_null() || !current) return;
+    for (const ObjectPtr& c : claims_.by_index(kByClass, api::storage_class_of(volume.root()))) {
+      queue.add(c->key());
+    }
+  });
+  classes_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
+    if (!current) return;
+    for (const ObjectPtr& c : claims_.by_index(kByClass, current->name())) queue.add(c->key());
+  });
+}
+
+Task<Result<Outcome>> ClaimBinder::reconcile(NamespacedName key) {
+  Outcome outcome;
+  const ObjectPtr claim = claims_.get(key);
+  if (!claim || claim->deleting()) co_return outcome;
+  const std::string& name = (*claim)["spec"]["volumeName"].as_string();
+  Result<void> done;
+  if (name.empty()) {
+    done = co_await find_volume(claim, &outcome);
+  } else {
+    const ObjectPtr volume = volumes_.get("", name);
+    const bool free = volume && (*volume)["spec"]["claimRef"].is_null();
+    if (volume && (free || promised_to(volume->root(), *claim))) {
+      done = co_await bind(claim, volume, &outcome);
+    } else if (claim->annotations().has(kBindCompleted)) {
+      done = co_await lose(claim, &outcome);
+    }
+  }
+  if (!done && outcome.empty()) co_return done.error();
+  if (!done) outcome.retry = done.error();
+  co_return outcome;
+}
+
+Task<Result<void>> ClaimBinder::find_volume(ObjectPtr claim, Outcome* outcome) {
+  const ObjectPtr storage_class = classes_.get("", api::storage_class_of(claim->root()));
+  const std::string& selected = claim->annotations()[kSelectedNode].as_string();
+  const ObjectPtr node = selected.empty() ? nullptr : nodes_.get("", selected);
+  if (!selected.empty() && !node) co_return co_await choose_again(claim, outcome);
+  std::vector<ObjectPtr> candidates =
+      volumes_.by_index(kByClaim, claim->ns() + "/" + claim->name());
+  const bool waits = delayed(storage_class) && !node;
+  if (!waits) {
+    for (ObjectPtr& v : volumes_.by_index(kByClass, api::storage_class_of(claim->root()))) {
+      candidates.push_back(std::move(v));
+    }
+  }
+  const ObjectPtr volume = best_volume(*claim, candidates, node.get());
+  if (volume) co_return co_await bind(claim, volume, outcome);
+  if (waits) {
+    event(*claim, "Normal", "WaitForFirstConsumer",
+          "waiting for first consumer to be created before binding");
+    co_return Result<void>();
+  }
+  const std::string provisioner =
+      storage_class ? (*storage_class)["provisioner"].as_string() : std::string();
+  if (provisioner.empty() || provisioner == kNoProvisioner) {
+    event(*claim, "Normal", "FailedBinding",
+          "no persistent volumes available for this claim and no storage class is set");
+    co_return Result<void>();
+  }
+  // This is how a provisioner hears of the claim, ours too.
+  if (claim->annotations()[kProvisioner].as_string() != provisioner) {
+    Value next = claim->root();
+    Value& notes = next.member("metadata").member("annotations");
+    notes.set(kProvisioner, provisioner);
+    notes.set("volume.beta.kubernetes.io/storage-provisioner", provisioner);
+    Ref at = resources::kPersistentVolumeClaims.at(claim->key());
+    SKIFF_CO_TRY(const ObjectPtr written, co_await update(std::move(at), std::move(next)));
+    outcome->wrote(claims_, *written);
+  }
+  if (provisioner == kLocalPath) co_return Result<void>();
+  event(*claim, "Normal", "ExternalProvisioning",
+        "Waiting for a volume to be created either by the external provisioner '" + provisioner +
+            "' or manually by the system administrator.");
+  co_return Result<void>();
+}
+
+// The node that was chosen is gone: the scheduler chooses another.
+Task<Result<void>> ClaimBinder::choose_again(ObjectPtr claim, Outcome* outcome) {
+  Value next = claim->root();
+  next.member("metadata").member("annotations").erase(kSelectedNode);
+  Ref at = resources::kPersistentVolumeClaims.at(claim->key());
+  SKIFF_CO_TRY(const ObjectPtr written, co_await update(std::move(at), std::move(next)));
+  outcome->wrote(claims_, *written);
+  co_return Result<void>();
+}
+
+// Both say so, the volume first: a claim that two volumes are promised to would be worse than none.
+Task<Result<void>> ClaimBinder::bind(ObjectPtr claim, ObjectPtr volume, Outcome* outcome) {
+  if ((*volume)["spec"]["claimRef"]["uid"].as_string() != claim->uid()) {
+    Ref at = resources::kPersistentVolumes.at(volume->key());
+    SKIFF_CO_TRY(volume, co_await update(std::move(at), bound_volume(*volume, *claim)));
+    outcome->wrote(volumes_, *volume);
+  }
+  const bool complete = claim->annotations().has(kBindCompleted) &&
+                        (*claim)["spec"]["volumeName"].as_string() == volume->name();
+  if (!complete) {
+    Ref at = resources::kPersistentVolumeClaims.at(claim->key());
+    SKIFF_CO_TRY(claim, co_await update(std::move(at), bound_claim(*claim, volume->name())));
+    outcome->wrote(claims_, *claim);
+  }
+  Value status = bound_status(*claim, *volume);
+  if (status == (*claim)["status"]) co_return Result<void>();
+  SKIFF_CO_TRY(const ObjectPtr written, co_await update_status(resources::kPersistentVolumeClaims,
+                                                               claim, std::move(status)));
+  outcome->wrote(claims_, *written);
+  co_return Result<void>();
+}
+
+Task<Result<void>> ClaimBinder::lose(ObjectPtr claim, Outcome* outcome) {
+  Value status = (*claim)["status"];
+  if (status["phase"].as_string() == "Lost") co_return Result<void>();
+  status.set("phase", "Lost");
+  SKIFF_CO_TRY(const ObjectPtr written, co_await update_status(resources::kPersistentVolumeClaims,
+                                                               claim, std::move(status)));
+  outcome->wrote(claims_, *written);
+  event(*claim, "Warning", "ClaimLost",
+        "Bound claim has lost its PersistentVolume. Data on the volume is lost!");
+  co_return Result<void>();
+}
+
+// What a volume says of itself.
+class VolumeKeeper final : public LoopController {
+ public:
+  explicit VolumeKeeper(Context context)
+      : LoopController(context),
+        claims_(informer(resources::kPersistentVolumeClaims)),
+        volumes_(informer(resources::kPersistentVolumes)) {}
+
+  std::string_view name() const override { return "persistentvolume-keeper"; }
+
+  void watch(WorkQueue& queue) override {
+    volumes_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+      if (current) queue.add(current->key());
+    });
+    claims_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      const api::Object& claim = current ? *current : *previous;
+      const std::string& volume = claim["spec"]["volumeName"].as_string();
+      if (!volume.empty()) queue.add({"", volume});
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    Outcome outcome;
+    const ObjectPtr volume = volumes_.get(key);
+    if (!volume) co_return outcome;
+    const std::string phase = phase_of(*volume);
+    if ((*volume)["status"]["phase"].as_string() != phase) {
+      Value status = (*volume)["status"];
+      status.set("phase", phase);
+      status.set("lastPhaseTransitionTime", format_time(now()));
+      SKIFF_CO_TRY(const ObjectPtr written, co_await update_status(resources::kPersistentVolumes,
+                                                                   volume, std::move(status)));
+      outcome.wrote(volumes_, *written);
+    }
+    co_return outcome;
+  }
+
+ private:
+  std::string phase_of(const api::Object& volume) const {
+    const Value& ref = volume["spec"]["claimRef"];
+    if (ref["uid"].as_string().empty()) return "Available";
+    const ObjectPtr claim = claims_.get(ref["namespace"].as_string(), ref["name"].as_string());
+    if (!claim) {
+      // One that was just made may be older than this cache.
+      const bool never_bound = volume["status"]["phase"].as_string() == "Pending" &&
+                               !claims_.reached(revision_of_claim(ref));
+      return never_bound ? "Pending" : "Released";
+    }
+    return claim->uid() == ref["uid"].as_string() ? "Bound" : "Released";
+  }
+
+  static std::int64_t revision_of_claim(const Value& ref) {
+    return to_int(ref["resourceVersion"].as_string()).value_or(0);
+  }
+
+  Informer& claims_;
+  Informer& volumes_;
+};
+
+}  // namespace
+
+std::unique_ptr<Controller> make_claim_binder(Context context, const Options&) {
+  return std::make_unique<ClaimBinder>(context);
+}
+
+std::unique_ptr<Controller> make_volume_keeper(Context context, const Options&) {
+  return std::make_unique<VolumeKeeper>(context);
+}
+
+}  // namespace skiff::controllers

@@ -1,0 +1,149 @@
+#include "api_proxy.hpp"
+
+#include "request_checks.hpp"
+#include "skiff/http/websocket.hpp"
+
+namespace skiff::dashboard {
+namespace {
+
+constexpr std::string_view kStream = "/page/stream";
+constexpr const char* kStreamProtocol = "skiff.stream";
+constexpr std::string_view kOwnProtocol = "skiff.";
+constexpr Duration kPatience = 2min;  // for the head of an answer
+constexpr std::size_t kLongestRefusal = 1024 * 1024;
+
+void copy(const http::Headers& from, http::Headers& to, std::initializer_list<const char*> names) {
+  for (const char* name : names) {
+    if (const std::string* value = from.find(name)) to.add(name, *value);
+  }
+}
+
+// What the browser offers, without the words that were for the page's server.
+std::string cluster_protocols(const http::Headers& headers) {
+  std::string out;
+  std::string_view rest = headers.get("Sec-WebSocket-Protocol");
+  while (!rest.empty()) {
+    const std::size_t comma = std::min(rest.find(','), rest.size());
+    std::string_view word = rest.substr(0, comma);
+    word.remove_prefix(std::min(word.find_first_not_of(' '), word.size()));
+    if (!word.empty() && !word.starts_with(kOwnProtocol)) {
+      out.append(out.empty() ? "" : ", ").append(word);
+    }
+    rest.remove_prefix(std::min(comma + 1, rest.size()));
+  }
+  return out;
+}
+
+Task<Result<void>> pass_plain(client::HttpClient* cluster, http::Request request,
+                              http::Exchange* exchange) {
+  http::ClientRequest asked;
+  asked.method = request.method;
+  asked.method_name = request.method_name;
+  asked.url = request.target;
+  asked.timeout = kPatience;
+  copy(request.headers, asked.headers, {"Accept", "Content-Type", "If-None-Match"});
+  asked.body = std::move(request.body);
+  SKIFF_CO_TRY(auto answer, co_await cluster->stream(std::move(asked)));
+  http::Response head;
+  head.status = answer->status();
+  head.compressible = false;
+  head.patient = true;
+  copy(answer->headers(), head.headers,
+       {"Content-Type", "Content-Encoding", "ETag", "Warning", "Retry-After"});
+  // Whatever a pod or an aggregated server says, no browser takes it for a page.
+  head.headers.add("X-Content-Type-Options", "nosniff");
+  head.headers.add("Content-Security-Policy", "default-src 'none'; sandbox");
+  head.headers.add("Cache-Control", "no-store");
+  SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
+  for (;;) {
+    auto part = co_await answer->read();
+    if (!part) {
+      exchange->abort();
+      co_return part.error();
+    }
+    if (part->empty()) co_return Result<void>();
+    http::Buffers bytes;
+    bytes.emplace_back(std::move(*part));
+    SKIFF_CO_CHECK(co_await exchange->write(std::move(bytes)));
+  }
+}
+
+Task<Result<void>> pass_upgrade(Env env, client::HttpClient* cluster, http::Request request,
+                                http::Exchange* exchange) {
+  http::ClientRequest asked;
+  asked.url = request.target;
+  copy(request.headers, asked.headers, {"Upgrade", "Sec-WebSocket-Key", "Sec-WebSocket-Version"});
+  asked.headers.add("Connection", "Upgrade");
+  asked.headers.add("Sec-WebSocket-Protocol", cluster_protocols(request.headers));
+  SKIFF_CO_TRY(auto answer, co_await cluster->stream(std::move(asked)));
+  if (answer->status() != 101) {
+    SKIFF_CO_TRY(const std::string text, co_await answer->read_all(kLongestRefusal));
+    co_return client::error_from_answer(answer->status(), text);
+  }
+  http::Headers headers;
+  copy(answer->headers(), headers, {"Upgrade", "Sec-WebSocket-Accept", "Sec-WebSocket-Protocol"});
+  SKIFF_CO_TRY(http::ByteStream * browser, co_await exchange->upgrade(std::move(headers)));
+  const std::unique_ptr<http::ByteStream> pod = answer->upgraded();
+  answer.reset();
+  co_await http::join(env.clock, browser, pod.get());
+  co_return Result<void>();
+}
+
+// Reads what the page says, which is nothing, until it goes.
+Task<void> until_gone(http::WebSocket* socket) {
+  std::array<char, 128> buffer{};
+  while (co_await socket->read_some(buffer)) {
+  }
+}
+
+Task<void> copy_stream(http::ResponseStream* from, http::WebSocket* to) {
+  for (;;) {
+    auto part = co_await from->read();
+    if (!part || part->empty()) break;
+    http::Buffers bytes;
+    bytes.emplace_back(std::move(*part));
+    if (!co_await to->write(std::move(bytes))) co_return;
+  }
+  co_await to->close();
+}
+
+Task<Result<void>> pass_stream(Env env, client::HttpClient* cluster, http::Request request,
+                               http::Exchange* exchange) {
+  http::ClientRequest asked;
+  asked.url = request.query.get("path");
+  asked.timeout = kPatience;
+  if (!asked.url.starts_with('/')) co_return Error{Code::bad_request, "path: want a path"};
+  const std::string_view path = std::string_view(asked.url).substr(0, asked.url.find('?'));
+  SKIFF_CO_TRY(const std::string decoded, http::percent_decode(path));
+  SKIFF_CO_CHECK(check_api_path(decoded));
+  if (request.query.has("accept")) {
+    asked.headers.add("Accept", std::string(request.query.get("accept")));
+  }
+  SKIFF_CO_TRY(auto answer, co_await cluster->stream(std::move(asked)));
+  SKIFF_CO_TRY(auto socket, co_await http::WebSocket::accept(env, std::move(request), exchange,
+                                                             std::string(kStreamProtocol)));
+  http::Buffers status;
+  status.emplace_back("{\"status\":" + std::to_string(answer->status()) + "}");
+  SKIFF_CO_CHECK(co_await socket->write(std::move(status), true));
+  auto copying = copy_stream(answer.get(), socket.get());
+  auto leaving = until_gone(socket.get());
+  co_await race(std::move(copying), std::move(leaving));
+  co_return Result<void>();
+}
+
+}  // namespace
+
+Task<Result<void>> pass(Env env, client::HttpClient* cluster, http::Request request,
+                        http::Exchange* exchange) {
+  if (http::asks_for_websocket(request) && request.path == kStream) {
+    co_return co_await pass_stream(env, cluster, std::move(request), exchange);
+  }
+  SKIFF_CO_CHECK(check_api_path(request.path));
+  if (!request.target.starts_with('/')) co_return Error{Code::bad_request, "want a path"};
+  if (http::asks_for_upgrade(request)) {
+    co_return co_await pass_upgrade(env, cluster, std::move(request), exchange);
+  }
+  co_return co_await pass_plain(cluster, std::move(request), exchange);
+}
+
+}  // namespace skiff::dashboard

@@ -1,0 +1,185 @@
+#include "skiff/dashboard/dashboard.hpp"
+
+#include <boost/asio/ip/address.hpp>
+
+#include "api_proxy.hpp"
+#include "assets.hpp"
+#include "request_checks.hpp"
+#include "sessions.hpp"
+#include "skiff/http/websocket.hpp"
+
+namespace skiff::dashboard {
+namespace {
+
+using api::Value;
+
+// Scripts and styles are the program's own, and nothing is asked of anybody else. Editor and
+// terminal write styles of their own, hence 'unsafe-inline' for these alone.
+constexpr const char* kPolicy =
+    "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' "
+    "data:; "
+    "font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; "
+    "frame-ancestors 'none'";
+
+int status_of(const Error& e) {
+  switch (e.code) {
+    case Code::unauthorized:
+      return 401;
+    case Code::forbidden:
+      return 403;
+    case Code::not_found:
+      return 404;
+    case Code::bad_request:
+      return 400;
+    case Code::conflict:
+      return 409;
+    case Code::expired:
+      return 410;
+    case Code::invalid:
+      return 422;
+    case Code::unavailable:
+      return 503;
+    default:
+      return 500;
+  }
+}
+
+http::Response json(int status, const Value& document) {
+  http::Buffers body;
+  body.emplace_back(api::to_json(document));
+  return http::Response::make(status, "application/json", std::move(body));
+}
+
+// In the form of the API's own refusals, so that the page reads one kind of them.
+http::Response refusal(const Error& e) {
+  const int status = status_of(e);
+  return json(status, Value::object({{"kind", "Status"},
+                                     {"apiVersion", "v1"},
+                                     {"status", "Failure"},
+                                     {"message", e.message},
+                                     {"code", std::int64_t{status}}}));
+}
+
+void protect(http::Response& response) {
+  response.headers.set("X-Content-Type-Options", "nosniff");
+  response.headers.set("Referrer-Policy", "no-referrer");
+  response.headers.set("Cross-Origin-Opener-Policy", "same-origin");
+  response.headers.set("Cross-Origin-Resource-Policy", "same-origin");
+  response.headers.set("Content-Security-Policy", kPolicy);
+}
+
+const Asset* find_asset(std::string_view path) {
+  const auto all = assets();
+  const auto found =
+      std::find_if(all.begin(), all.end(), [&](const Asset& a) { return a.path == path; });
+  return found == all.end() ? nullptr : &*found;
+}
+
+http::Response asset_response(const Asset& asset) {
+  http::Buffers body;
+  body.push_back(http::Buffer::literal(asset.gzip));
+  http::Response out = http::Response::make(200, asset.type, std::move(body));
+  out.compressible = false;
+  out.headers.add("Content-Encoding", "gzip");
+  // Names of files below /assets/ change with what is in them.
+  const bool lasting = asset.path.starts_with("/assets/");
+  out.headers.add("Cache-Control", lasting ? "max-age=31536000, immutable" : "no-store");
+  return out;
+}
+
+}  // namespace
+
+struct Page::Impl {
+  Impl(Env e, PageOptions o, http::Handler& handler)
+      : env(e), options(std::move(o)), sessions(e, kLinkLife) {
+    http::ServerOptions server_options;
+    server_options.address = options.address;
+    server_options.port = options.port;
+    server_options.port_flag = "--port";
+    server_options.name = "page";
+    server = std::make_unique<http::Server>(env, handler, std::move(server_options));
+  }
+
+  // POST /page/NAME with a document.
+  Task<Result<Value>> ask(http::Request request) {
+    const std::string name = request.path.substr(std::string_view("/page/").size());
+    if (request.method != http::Method::post) {
+      co_return Error{Code::bad_request, "want POST"};
+    }
+    SKIFF_CO_TRY(Value question, api::parse_json(request.body));
+    if (name == "session") {
+      SKIFF_CO_TRY(const std::string token, sessions.begin(question["key"].as_string()));
+      co_return Value::object({{"token", token}});
+    }
+    if (!sessions.knows(token_of(request.headers))) co_return no_session();
+    if (name == "cluster") {
+      const client::ClusterAccess& access = options.cluster->access();
+      co_return Value::object(
+          {{"context", access.context}, {"server", access.server}, {"namespace", access.ns}});
+    }
+    if (!options.answer) co_return Error{Code::not_found, "the page has no such path"};
+    co_return co_await options.answer(name, std::move(question));
+  }
+
+  static Error no_session() {
+    return {Code::unauthorized, "no session: open the link that skiff open shows"};
+  }
+
+  Env env;
+  PageOptions options;
+  Sessions sessions;
+  std::unique_ptr<http::Server> server;
+};
+
+bool has_page() noexcept { return !assets().empty(); }
+
+Page::Page(Env env, PageOptions options)
+    : impl_(std::make_unique<Impl>(env, std::move(options), static_cast<http::Handler&>(*this))) {}
+Page::~Page() = default;
+
+Result<void> Page::listen() {
+  boost::system::error_code bad;
+  const auto address = asio::ip::make_address(impl_->options.address, bad);
+  if (bad || !address.is_loopback()) {
+    return Error{Code::bad_request,
+                 "--address: want one of this machine alone, such as 127.0.0.1: the page speaks "
+                 "plain HTTP. From elsewhere: ssh -L 8080:127.0.0.1:PORT HOST, or skiff open "
+                 "there with a kubeconfig"};
+  }
+  return impl_->server->listen();
+}
+
+std::string Page::new_link() {
+  const std::string& address = impl_->options.address;
+  const bool v6 = address.find(':') != std::string::npos;
+  // What follows '#' stays in the browser: it is in no request, log or Referer.
+  return "http://" + (v6 ? "[" + address + "]" : address) + ":" +
+         std::to_string(impl_->server->port()) + "/#key=" + impl_->sessions.new_key();
+}
+
+Task<void> Page::stop() { co_await impl_->server->stop(0s); }
+
+Task<void> Page::handle(http::Request request, http::Exchange& exchange) {
+  Result<void> allowed = check_origin(request);
+  http::Response response;
+  const Asset* asset = find_asset(request.path);
+  if (!allowed) {
+    response = refusal(allowed.error());
+  } else if (asset != nullptr && request.method == http::Method::get) {
+    response = asset_response(*asset);
+  } else if (request.path.starts_with("/page/") && !http::asks_for_upgrade(request)) {
+    auto answered = co_await impl_->ask(std::move(request));
+    response = answered ? json(200, *answered) : refusal(answered.error());
+  } else if (!impl_->sessions.knows(token_of(request.headers))) {
+    response = refusal(Impl::no_session());
+  } else {
+    const Result<void> passed =
+        co_await pass(impl_->env, impl_->options.cluster, std::move(request), &exchange);
+    if (passed || exchange.answered()) co_return;
+    response = refusal(passed.error());
+  }
+  protect(response);
+  exchange.respond(std::move(response));
+}
+
+}  // namespace skiff::dashboard

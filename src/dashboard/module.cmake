@@ -1,0 +1,13 @@
+# The page: web/ built by npm, compressed, and put into the program. Without npm, or while its packages
+# cannot be had, the program is built without it, and `skiff open` says so.
+find_package(Python3 REQUIRED COMPONENTS Interpreter)
+file(GLOB_RECURSE page_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/web/src/* ${CMAKE_SOURCE_DIR}/web/public/*)
+set(page_files ${CMAKE_SOURCE_DIR}/web/index.html ${CMAKE_SOURCE_DIR}/web/vite.config.ts
+    ${CMAKE_SOURCE_DIR}/web/package.json ${CMAKE_SOURCE_DIR}/web/package-lock.json)
+set(page_assets ${CMAKE_BINARY_DIR}/generated/web/assets.cpp)
+file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/web)
+add_custom_command(OUTPUT ${page_assets}
+  COMMAND ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/src/dashboard/tool/build_dashboard.py ${CMAKE_SOURCE_DIR}/web ${page_assets}
+  DEPENDS ${page_sources} ${page_files} ${CMAKE_SOURCE_DIR}/src/dashboard/tool/build_dashboard.py
+  COMMENT "Building the page")
+target_sources(skiff_dashboard PRIVATE ${page_assets})

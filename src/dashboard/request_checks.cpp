@@ -1,0 +1,83 @@
+#include "request_checks.hpp"
+
+#include <algorithm>
+
+namespace skiff::dashboard {
+namespace {
+
+constexpr std::string_view kTokenProtocol = "skiff.token.";
+
+// "localhost:8080" without the port; "[::1]" keeps its brackets.
+std::string_view host_name(std::string_view host) {
+  const std::size_t bracket = host.find(']');
+  const std::size_t colon = host.find(':', bracket == std::string_view::npos ? 0 : bracket);
+  return host.substr(0, colon);
+}
+
+bool is_loopback_name(std::string_view name) {
+  return name == "localhost" || name == "[::1]" || name.ends_with(".localhost") ||
+         (name.starts_with("127.") && name.find_first_not_of("0123456789.") == name.npos);
+}
+
+}  // namespace
+
+Result<void> check_origin(const http::Request& request) {
+  const std::string_view host = request.headers.get("Host");
+  if (!is_loopback_name(host_name(host))) {
+    return Error{Code::forbidden, "the page is reached as 127.0.0.1 or localhost, not as \"" +
+                                      std::string(host) + "\""};
+  }
+  const std::string* origin = request.headers.find("Origin");
+  if (origin != nullptr && *origin != "http://" + std::string(host)) {
+    return Error{Code::forbidden, "requests of other pages (" + *origin + ") are refused"};
+  }
+  const std::string_view site = request.headers.get("Sec-Fetch-Site");
+  const bool visit = request.headers.get("Sec-Fetch-Mode") == "navigate";
+  if (!visit && (site == "cross-site" || site == "same-site")) {
+    return Error{Code::forbidden, "requests of other pages are refused"};
+  }
+  return {};
+}
+
+Result<void> check_api_path(std::string_view path) {
+  static constexpr std::string_view kRoots[] = {"/api",     "/apis",   "/openapi", "/skiff/v1",
+                                                "/version", "/readyz", "/livez",   "/metrics"};
+  const bool known = std::any_of(std::begin(kRoots), std::end(kRoots), [&](std::string_view root) {
+    return path == root || (path.starts_with(root) && path[root.size()] == '/');
+  });
+  if (!known) return Error{Code::not_found, "the page has no such path"};
+  // Names of objects may be "proxy" too; the page can do without these few.
+  for (std::size_t at = 0; at < path.size();) {
+    const std::size_t end = std::min(path.find('/', at), path.size());
+    const std::string_view segment = path.substr(at, end - at);
+    if (segment == "proxy" || segment == "." || segment == "..") {
+      return Error{Code::forbidden,
+                   "the page does not lead to the web pages of pods, services and nodes: use "
+                   "kubectl port-forward"};
+    }
+    at = end + 1;
+  }
+  return {};
+}
+
+std::string_view token_of(const http::Headers& headers) {
+  constexpr std::string_view kBearer = "Bearer ";
+  const std::string_view authorization = headers.get("Authorization");
+  if (authorization.starts_with(kBearer)) return authorization.substr(kBearer.size());
+  const std::string_view protocols = headers.get("Sec-WebSocket-Protocol");
+  const std::size_t at = protocols.find(kTokenProtocol);
+  if (at == std::string_view::npos) return {};
+  const std::string_view rest = protocols.substr(at + kTokenProtocol.size());
+  return rest.substr(0, rest.find_first_of(", "));
+}
+
+bool same_secret(std::string_view one, std::string_view other) noexcept {
+  if (one.size() != other.size()) return false;
+  unsigned difference = 0;
+  for (std::size_t i = 0; i < one.size(); ++i) {
+    difference |= static_cast<unsigned char>(one[i]) ^ static_cast<unsigned char>(other[i]);
+  }
+  return difference == 0;
+}
+
+}  // namespace skiff::dashboard

@@ -1,0 +1,47 @@
+#include "sessions.hpp"
+
+#include "request_checks.hpp"
+
+namespace skiff::dashboard {
+
+std::string Sessions::secret() {
+  constexpr std::size_t kBytes = 32;
+  constexpr std::string_view kDigits = "0123456789abcdef";
+  std::array<std::uint8_t, kBytes> bytes{};
+  env_.random->fill(bytes);
+  std::string out;
+  for (const std::uint8_t byte : bytes) {
+    out += kDigits[byte >> 4U];
+    out += kDigits[byte & 15U];
+  }
+  return out;
+}
+
+std::string Sessions::new_key() {
+  const TimePoint now = env_.clock->now();
+  std::erase_if(keys_, [&](const Key& key) { return key.end <= now; });
+  keys_.push_back({secret(), now + link_life_});
+  return keys_.back().text;
+}
+
+Result<std::string> Sessions::begin(std::string_view key) {
+  const TimePoint now = env_.clock->now();
+  const auto found = std::find_if(keys_.begin(), keys_.end(), [&](const Key& known) {
+    return known.end > now && same_secret(known.text, key);
+  });
+  if (found == keys_.end()) {
+    return Error{Code::unauthorized,
+                 "this link was used already, or is too old: skiff open makes another"};
+  }
+  keys_.erase(found);
+  tokens_.push_back(secret());
+  return tokens_.back();
+}
+
+bool Sessions::knows(std::string_view token) const noexcept {
+  bool known = false;
+  for (const std::string& one : tokens_) known |= same_secret(one, token);
+  return known;
+}
+
+}  // namespace skiff::dashboard

@@ -1,0 +1,35 @@
+// Keys that open the page once, and the tokens they were exchanged for.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/base/env.hpp"
+
+namespace skiff::dashboard {
+
+class Sessions {
+ public:
+  Sessions(Env env, Duration link_life) : env_(env), link_life_(link_life) {}
+
+  // A new key: 256 random bits as 64 hexadecimal digits, as tokens are.
+  std::string new_key();
+  // The token of a new session; the key is good for nothing from then on. unauthorized when it is
+  // unknown, used or too old.
+  Result<std::string> begin(std::string_view key);
+  bool knows(std::string_view token) const noexcept;
+
+ private:
+  struct Key {
+    std::string text;
+    TimePoint end;
+  };
+  std::string secret();
+
+  Env env_;
+  Duration link_life_;
+  std::vector<Key> keys_;
+  std::vector<std::string> tokens_;
+};
+
+}  // namespace skiff::dashboard

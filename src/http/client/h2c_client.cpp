@@ -1,0 +1,386 @@
+#include "skiff/http/h2c_client.hpp"
+
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+
+#include <map>
+
+#include "server/http2_messages.hpp"
+#include "skiff/base/text.hpp"
+#include "sockets.hpp"
+#include "stream.hpp"
+
+namespace skiff::http {
+namespace {
+
+constexpr std::uint32_t kWindow = 256 * 1024;  // of an answer that may wait to be read
+constexpr std::int32_t kAllWindows = 4 << 20;
+constexpr std::size_t kBatch = 128 * 1024;
+// A machine that vanishes says nothing, and new requests would follow the old ones there.
+constexpr unsigned kUnacknowledgedMs = 10'000;
+
+// What a request and its connection share.
+struct Transfer {
+  explicit Transfer(const Executor& executor) : changed(executor) {}
+  Signal changed;
+  std::string unsent;
+  std::string unread;
+  int status = 0;
+  Headers headers;
+  Headers trailers;
+  std::size_t header_bytes = 0;
+  bool begun = false;     // the request's header has left
+  bool finished = false;  // `unsent` is the last of it
+  bool answered = false;
+  bool header_only = false;
+  bool complete = false;  // the answer is
+  bool closed = false;
+};
+
+class Link {
+ public:
+  Link(const Env& env, const ClientOptions& options, int fd, Scratch& scratch);
+  Link(const Link&) = delete;
+  Link& operator=(const Link&) = delete;
+  ~Link() { nghttp2_session_del(session_); }
+
+  bool has_room() const {
+    return stream_.is_open() && nghttp2_session_check_request_allowed(session_) != 0 &&
+           transfers_.size() < nghttp2_session_get_remote_settings(
+                                   session_, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
+  }
+  // The number of its stream. `transfer` stays until forget().
+  std::int32_t submit(OutgoingFields fields, Transfer& transfer);
+  void resume(std::int32_t stream) {
+    nghttp2_session_resume_data(session_, stream);
+    to_say_.notify_all();
+  }
+  void consume(std::int32_t stream, std::size_t bytes) {
+    nghttp2_session_consume_stream(session_, stream, bytes);
+    to_say_.notify_all();
+  }
+  void forget(std::int32_t stream) {
+    if (transfers_.erase(stream) == 0) return;
+    nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream, NGHTTP2_CANCEL);
+    to_say_.notify_all();
+  }
+
+  // Until it breaks or has not been used for a while.
+  Task<void> run();
+  void close();
+
+ private:
+  struct Callbacks;
+  Task<void> read();
+  Task<void> write();
+  Task<void> unused();
+
+  Env env_;
+  const ClientOptions& options_;
+  Scratch& scratch_;
+  Stream stream_;
+  Signal to_say_;
+  nghttp2_session* session_ = nullptr;
+  std::map<std::int32_t, Transfer*> transfers_;
+};
+
+// They only take note: whoever waits runs in a later turn.
+struct Link::Callbacks {
+  static Transfer* touch(void* link, std::int32_t stream) {
+    const auto& all = static_cast<Link*>(link)->transfers_;
+    const auto found = all.find(stream);
+    if (found == all.end()) return nullptr;
+    found->second->changed.notify_all();
+    return found->second;
+  }
+
+  static int header(nghttp2_session*, const nghttp2_frame* frame, const std::uint8_t* name,
+                    std::size_t name_size, const std::uint8_t* value, std::size_t value_size,
+                    std::uint8_t, void* link) {
+    constexpr std::size_t kFieldCost = 32;
+    Transfer* t = touch(link, frame->hd.stream_id);
+    if (t == nullptr) return 0;
+    t->header_bytes += name_size + value_size + kFieldCost;
+    if (t->header_bytes > static_cast<Link*>(link)->options_.max_header_bytes) {
+      return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    }
+    std::string key(name, name + name_size);
+    std::string text(value, value + value_size);
+    if (key == ":status") {
+      std::from_chars(text.data(), text.data() + text.size(), t->status);
+    } else if (t->status >= 200) {
+      (t->answered ? t->trailers : t->headers).add(std::move(key), std::move(text));
+    }
+    return 0;
+  }
+
+  static int data(nghttp2_session* session, std::uint8_t, std::int32_t stream,
+                  const std::uint8_t* bytes, std::size_t size, void* link) {
+    // One slow reader must not hold up the other streams.
+    nghttp2_session_consume_connection(session, size);
+    if (Transfer* t = touch(link, stream))
+      t->unread.append(reinterpret_cast<const char*>(bytes), size);
+    return 0;
+  }
+
+  static int received(nghttp2_session*, const nghttp2_frame* frame, void* link) {
+    if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA) return 0;
+    Transfer* t = touch(link, frame->hd.stream_id);
+    if (t == nullptr || t->status < 200) return 0;
+    t->complete = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
+    if (!std::exchange(t->answered, true)) t->header_only = t->complete;
+    return 0;
+  }
+
+  static int sent(nghttp2_session*, const nghttp2_frame* frame, void* link) {
+    if (frame->hd.type != NGHTTP2_HEADERS) return 0;
+    if (Transfer* t = touch(link, frame->hd.stream_id)) t->begun = true;
+    return 0;
+  }
+
+  static int closed(nghttp2_session*, std::int32_t stream, std::uint32_t, void* link) {
+    if (Transfer* t = touch(link, stream)) t->closed = true;
+    static_cast<Link*>(link)->transfers_.erase(stream);
+    return 0;
+  }
+
+  static int not_sent(nghttp2_session* session, const nghttp2_frame* frame, int, void* link) {
+    return frame->hd.type == NGHTTP2_HEADERS ? closed(session, frame->hd.stream_id, 0, link) : 0;
+  }
+
+  static ssize_t body(nghttp2_session*, std::int32_t stream, std::uint8_t* into, std::size_t size,
+                      std::uint32_t* flags, nghttp2_data_source*, void* link) {
+    Transfer* t = touch(link, stream);
+    if (t == nullptr || (t->unsent.empty() && !t->finished)) return NGHTTP2_ERR_DEFERRED;
+    size = t->unsent.copy(reinterpret_cast<char*>(into), size);
+    t->unsent.erase(0, size);
+    if (t->unsent.empty() && t->finished) *flags |= NGHTTP2_DATA_FLAG_EOF;
+    return static_cast<ssize_t>(size);
+  }
+};
+
+Link::Link(const Env& env, const ClientOptions& options, int fd, Scratch& scratch)
+    : env_(env),
+      options_(options),
+      scratch_(scratch),
+      stream_(env.executor, fd, scratch),
+      to_say_(env.executor) {
+  ::setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnacknowledgedMs, sizeof kUnacknowledgedMs);
+  nghttp2_session_callbacks* c = nullptr;
+  nghttp2_option* o = nullptr;
+  SKIFF_ASSERT(nghttp2_session_callbacks_new(&c) == 0 && nghttp2_option_new(&o) == 0,
+               "nghttp2 has no memory");
+  nghttp2_session_callbacks_set_on_header_callback(c, Callbacks::header);
+  nghttp2_session_callbacks_set_on_data_chunk_recv_callback(c, Callbacks::data);
+  nghttp2_session_callbacks_set_on_frame_recv_callback(c, Callbacks::received);
+  nghttp2_session_callbacks_set_on_frame_send_callback(c, Callbacks::sent);
+  nghttp2_session_callbacks_set_on_frame_not_send_callback(c, Callbacks::not_sent);
+  nghttp2_session_callbacks_set_on_stream_close_callback(c, Callbacks::closed);
+  nghttp2_option_set_no_auto_window_update(o, 1);
+  SKIFF_ASSERT(nghttp2_session_client_new2(&session_, c, this, o) == 0, "nghttp2 has no memory");
+  nghttp2_option_del(o);
+  nghttp2_session_callbacks_del(c);
+  const nghttp2_settings_entry settings[] = {{NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
+                                             {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kWindow}};
+  nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings, std::size(settings));
+  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kAllWindows);
+}
+
+std::int32_t Link::submit(OutgoingFields fields, Transfer& transfer) {
+  const auto& list = fields.list();
+  const nghttp2_data_provider body{{}, Callbacks::body};
+  const std::int32_t stream = nghttp2_submit_request(session_, nullptr, list.data(), list.size(),
+                                                     transfer.finished ? nullptr : &body, nullptr);
+  transfer.closed = stream < 0;
+  if (!transfer.closed) transfers_[stream] = &transfer;
+  to_say_.notify_all();
+  return stream;
+}
+
+Task<void> Link::run() {
+  const TimePoint limit = env_.clock->now() + options_.connect_timeout;
+  co_await race(stream_.writable(), env_.clock->sleep_until(limit));
+  if (env_.clock->now() >= limit || connect_error(stream_.native()) != 0) co_return;
+  co_await race(race(read(), write()), unused());
+}
+
+void Link::close() {
+  stream_.close();
+  while (!transfers_.empty()) Callbacks::closed(session_, transfers_.begin()->first, 0, this);
+}
+
+Task<void> Link::read() {
+  while (nghttp2_session_want_read(session_) != 0) {
+    const IoResult got = co_await stream_.read_some(scratch_.input);
+    const auto* bytes = reinterpret_cast<const std::uint8_t*>(scratch_.input.data());
+    if (got.status != IoStatus::ok || nghttp2_session_mem_recv(session_, bytes, got.bytes) < 0)
+      break;
+    to_say_.notify_all();
+  }
+}
+
+Task<void> Link::write() {
+  for (;;) {
+    Outgoing out;
+    for (ssize_t size = 1; size > 0 && out.head.size() < kBatch;) {
+      const std::uint8_t* frames = nullptr;
+      size = nghttp2_session_mem_send(session_, &frames);
+      if (size < 0) co_return;
+      if (size > 0)
+        out.head.append(reinterpret_cast<const char*>(frames), static_cast<std::size_t>(size));
+    }
+    if (out.head.empty()) {
+      if (nghttp2_session_want_read(session_) == 0) co_return;
+      co_await to_say_.wait();
+      continue;
+    }
+    IoStatus status = stream_.write_now(out);
+    for (; status == IoStatus::would_block; status = stream_.write_now(out)) {
+      co_await stream_.writable();
+    }
+    if (status != IoStatus::ok) co_return;
+  }
+}
+
+Task<void> Link::unused() {
+  do {
+    co_await env_.clock->sleep_for(options_.keep);
+  } while (!transfers_.empty());
+  close();  // at once: no request may choose it while the other tasks end
+}
+
+class Call final : public RequestStream {
+ public:
+  Call(const Executor& executor, std::shared_ptr<Link> link, OutgoingFields fields, bool bodiless)
+      : link_(std::move(link)), transfer_(executor) {
+    transfer_.finished = bodiless;
+    stream_ = link_->submit(std::move(fields), transfer_);
+  }
+  ~Call() override { link_->forget(stream_); }
+
+  Task<Result<void>> begun() { return until(&transfer_.begun); }
+  Task<Result<void>> answered() override { return until(&transfer_.answered); }
+
+  Task<Result<void>> write(std::string part) override {
+    transfer_.unsent = std::move(part);
+    link_->resume(stream_);
+    while (!transfer_.unsent.empty() && !transfer_.closed) co_await transfer_.changed.wait();
+    co_return transfer_.unsent.empty() ? Result<void>() : broken();
+  }
+  Task<Result<void>> finish() override {
+    transfer_.finished = true;
+    return write("");
+  }
+
+  int status() const noexcept override { return transfer_.status; }
+  const Headers& headers() const noexcept override { return transfer_.headers; }
+  bool header_only() const noexcept override { return transfer_.header_only; }
+  Headers trailers() const override { return transfer_.trailers; }
+  std::unique_ptr<ByteStream> upgraded() override { return nullptr; }
+
+  Task<Result<std::string>> read() override {
+    while (transfer_.unread.empty() && !transfer_.complete) {
+      if (transfer_.closed) co_return broken();
+      co_await transfer_.changed.wait();
+    }
+    link_->consume(stream_, transfer_.unread.size());
+    co_return std::exchange(transfer_.unread, std::string());
+  }
+  Task<Result<std::string>> read_all(std::size_t limit) override {
+    std::string all;
+    while (all.size() <= limit) {
+      SKIFF_CO_TRY(const std::string part, co_await read());
+      if (part.empty()) co_return all;
+      all += part;
+    }
+    co_return Error{Code::too_large, "the answer is too long"};
+  }
+
+ private:
+  static Error broken() {
+    return {Code::unavailable, "the server has ended the stream, or cannot be reached"};
+  }
+  Task<Result<void>> until(const bool* so) {
+    while (!*so && !transfer_.closed) co_await transfer_.changed.wait();
+    co_return *so ? Result<void>() : broken();
+  }
+
+  std::shared_ptr<Link> link_;
+  Transfer transfer_;
+  std::int32_t stream_ = 0;
+};
+
+OutgoingFields request_fields(const Url& url, const ClientRequest& request,
+                              std::optional<std::size_t> length) {
+  OutgoingFields out;
+  out.add(":method",
+          request.method == Method::other ? request.method_name : name_of(request.method));
+  out.add(":scheme", "http");
+  const std::string* host = request.headers.find("Host");
+  out.add(":authority", host != nullptr ? *host : url.authority());
+  out.add(":path", url.target);
+  out.add("te", "trailers");
+  for (const Headers::Field& f : request.headers) {
+    if (!iequals(f.name, "Host")) out.add(f.name, f.value);
+  }
+  if (length > 0U) out.add("content-length", std::to_string(*length));
+  return out;
+}
+
+}  // namespace
+
+struct H2cClient::State {
+  using Links = std::multimap<std::string, std::shared_ptr<Link>>;  // by authority
+
+  Result<std::shared_ptr<Link>> link_to(const Url& url) {
+    for (auto [at, end] = links.equal_range(url.authority()); at != end; ++at) {
+      if (at->second->has_room()) return at->second;
+    }
+    if (!is_numeric(url.host)) return Error{Code::bad_request, url.host + " is no IP address"};
+    SKIFF_TRY(const auto endpoints, resolve(url.host, url.port));
+    SKIFF_TRY(const int fd, start_connect(endpoints.front()));
+    auto link = std::make_shared<Link>(env, options, fd, scratch);
+    group.spawn("h2c connection", run(links.emplace(url.authority(), link)));
+    return link;
+  }
+
+  Task<void> run(Links::iterator at) {
+    struct End {
+      Links& links;
+      Links::iterator at;
+      ~End() {
+        at->second->close();
+        links.erase(at);
+      }
+    } const end{links, at};
+    co_await at->second->run();
+  }
+
+  Env env;
+  TaskGroup& group;
+  ClientOptions options;
+  Scratch scratch = {};
+  Links links = {};
+};
+
+H2cClient::H2cClient(Env env, TaskGroup& group, ClientOptions options)
+    : state_(std::make_unique<State>(State{std::move(env), group, std::move(options)})) {}
+
+H2cClient::~H2cClient() = default;
+
+Task<Result<std::unique_ptr<RequestStream>>> H2cClient::begin(ClientRequest request,
+                                                              std::optional<std::size_t> length) {
+  SKIFF_CO_TRY(const Url url, Url::parse(request.url));
+  SKIFF_CO_TRY(auto link, state_->link_to(url));
+  auto call = std::make_unique<Call>(state_->env.executor, std::move(link),
+                                     request_fields(url, request, length), length == 0U);
+  // A server may allow no stream at all.
+  Task<Result<void>> waiting = call->begun();
+  const auto begun = co_await race_for(
+      std::move(waiting), state_->env.clock->sleep_for(state_->options.connect_timeout));
+  if (!begun || !*begun) co_return Error{Code::unavailable, url.authority() + " takes no request"};
+  if (request.sent != nullptr) *request.sent = true;
+  co_return std::unique_ptr<RequestStream>(std::move(call));
+}
+
+}  // namespace skiff::http

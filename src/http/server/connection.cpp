@@ -1,0 +1,137 @@
+#include "server/connection.hpp"
+
+#include <sys/socket.h>
+
+#include <boost/system/system_error.hpp>
+
+#include "server/http1.hpp"
+#include "server/http2.hpp"
+#include "sockets.hpp"
+
+namespace skiff::http {
+namespace {
+
+constexpr std::string_view kPlainOnTls =
+    "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n"
+    "Client sent an HTTP request to an HTTPS server.\n";
+constexpr std::size_t kLingerBytes = 32 * 1024 * 1024;
+constexpr Duration kLinger = 2s;
+
+}  // namespace
+
+Connection::Connection(ServerCore& server, int fd)
+    : core(server), tasks(server.env.executor), stream(server.env.executor, fd, server.scratch) {
+  if (core.open_connections != nullptr) core.open_connections->add(1);
+}
+
+Connection::~Connection() {
+  if (core.open_connections != nullptr) core.open_connections->add(-1);
+}
+
+void Connection::begin(Version plain) { tasks.spawn("http connection", run(plain)); }
+
+void Connection::arm(Duration limit) { arm_until(core.env.clock->now() + limit); }
+
+void Connection::arm_until(TimePoint when) {
+  deadline_ = when;
+  if (deadline_ < core.next_deadline) {
+    core.next_deadline = deadline_;
+    core.earlier_deadline.notify_all();
+  }
+}
+
+void Connection::expire() {
+  disarm();
+  if (protocol_) return protocol_->expire();
+  stream.interrupt();
+}
+
+void Connection::stop() {
+  if (protocol_) return protocol_->stop();
+  tasks.cancel();
+}
+
+void Connection::cancel() {
+  if (protocol_) return protocol_->cancel();
+  tasks.cancel();
+}
+
+Task<void> Connection::run(Version plain) {
+  struct Closer {
+    Connection* self;
+    ~Closer() {
+      self->disarm();
+      self->stream.shutdown_write();
+      self->stream.close();
+      self->core.ended.push_back(self);
+      self->core.someone_ended.notify_all();
+    }
+  } const closer{this};
+  Version version = plain;
+  if (!co_await open(&version)) co_return;
+  if (version == Version::http2) {
+    protocol_ = std::make_unique<Http2>(*this);
+  } else {
+    protocol_ = std::make_unique<Http1>(*this);
+  }
+  co_await protocol_->serve();
+}
+
+Task<bool> Connection::open(Version* version) {
+  auto described = std::make_shared<ConnectionInfo>(addresses_of(stream.native()));
+  if (core.tls) {
+    const auto tls = core.tls;  // the one of now, should it be replaced meanwhile
+    stream.set_tls(tls->server_session(core.env.clock->wall()));
+    arm(core.options.limits.handshake);
+    const Result<void> shaken = co_await stream.handshake();
+    disarm();
+    if (!shaken) {
+      if (shaken.error().code == Code::bad_request) stream.send_plain(kPlainOnTls);
+      log::debug("http", "TLS handshake failed",
+                 {{"peer", described->peer_address}, {"error", shaken.error()}});
+      co_return false;
+    }
+    tls->describe(*stream.tls(), core.env.clock->wall(), *described);
+    *version = speaks_http2(*stream.tls()) ? Version::http2 : Version::http1;
+  } else if (core.options.h2c) {
+    arm(core.options.limits.idle);
+    char first[4] = {};
+    while (::recv(stream.native(), first, sizeof first, MSG_PEEK) < 0 && errno == EAGAIN) {
+      co_await stream.readable();
+      if (deadline_ == TimePoint::max()) co_return false;  // it has passed
+    }
+    disarm();
+    if (std::string_view(first, sizeof first) == "PRI ") *version = Version::http2;
+  }
+  info = std::move(described);
+  co_return true;
+}
+
+Task<void> Connection::linger() {
+  stream.shutdown_write();
+  arm(kLinger);
+  std::size_t dropped = 0;
+  while (dropped < kLingerBytes) {
+    const IoResult read = co_await stream.read_some(core.scratch.input);
+    if (read.status != IoStatus::ok) break;
+    dropped += read.bytes;
+  }
+  disarm();
+}
+
+bool handled_well(const std::exception_ptr& error) {
+  if (!error) return true;
+  std::string what;
+  try {
+    std::rethrow_exception(error);
+  } catch (const boost::system::system_error& e) {
+    if (e.code() == asio::error::operation_aborted) return true;
+    what = e.what();
+  } catch (const std::exception& e) {
+    what = e.what();
+  }
+  log::error("http", "a handler failed", {{"error", what}});
+  return false;
+}
+
+}  // namespace skiff::http

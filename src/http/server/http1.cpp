@@ -1,0 +1,252 @@
+#include "server/http1.hpp"
+
+#include <boost/asio/this_coro.hpp>
+
+namespace skiff::http {
+namespace {
+
+constexpr std::string_view kContinue = "HTTP/1.1 100 Continue\r\n\r\n";
+// What a client may send ahead while an answer streams; then its leaving is noticed by writing.
+constexpr std::size_t kPipelined = 16 * 1024;
+
+}  // namespace
+
+Http1::Http1(Connection& connection)
+    : connection_(connection), core_(connection.core), stream_(connection.stream) {}
+
+void Http1::expire() {
+  expired_ = true;
+  stream_.interrupt();
+}
+
+void Http1::stop() {
+  const bool endless = form_ == Form::streamed || form_ == Form::upgraded;
+  const bool between = phase_ != Phase::reading && phase_ != Phase::handling;
+  // Who has tasks of its own on an upgraded connection learns from its stream that they must end.
+  if (form_ == Form::upgraded) stream_.close();
+  if (endless || between) cancel();
+}
+
+Task<void> Http1::serve() {
+  struct End {
+    Http1* self;
+    ~End() { ++self->exchange_; }  // a monitor still there has nothing to watch any more
+  } const end{this};
+  while (!core_.stopping) {
+    const Next next = co_await next_request();
+    if (next == Next::refuse) co_await refuse();
+    if (next != Next::request) break;
+    if (!co_await exchange()) break;
+  }
+}
+
+ParseStatus Http1::feed(std::string_view bytes) {
+  const bool held = !input_.empty();
+  if (held) input_ += bytes;
+  const ParseStep step = parser_->feed(held ? std::string_view(input_) : bytes);
+  if (held) {
+    input_.erase(0, step.consumed);
+    if (input_.empty()) input_ = std::string();  // an idle connection holds no buffer
+  } else {
+    input_ = bytes.substr(step.consumed);
+  }
+  return step.status;
+}
+
+void Http1::tell_to_continue() {
+  if (continue_sent_ || !parser_->expects_continue() || parser_->body_started()) return;
+  continue_sent_ = true;
+  Outgoing out;
+  out.head = kContinue;
+  stream_.write_now(out);  // the socket's buffer is empty at this point: it fits, or all is lost
+}
+
+Http1::Next Http1::after_failed_read(IoStatus status, bool begun) {
+  if (status != IoStatus::interrupted || !begun) return Next::close;
+  refusal_ = {408, parser_->header_done() ? "the request's body did not arrive in time"
+                                          : "the request's header did not arrive in time"};
+  return Next::refuse;
+}
+
+Task<Http1::Next> Http1::next_request() {
+  const Limits& limits = core_.options.limits;
+  continue_sent_ = false;
+  expired_ = false;
+  bool begun = !input_.empty();
+  phase_ = begun ? Phase::reading : Phase::idle;
+  if (!parser_) {
+    RequestParser::Streams streams;
+    if (BodyHandler* reader = core_.body_handler) {
+      streams = [reader](const Request& header) { return reader->reads_body(header); };
+    }
+    parser_ = std::make_unique<RequestParser>(limits, std::move(streams));
+  }
+  std::string pipelined = std::move(input_);
+  input_ = std::string();
+  ParseStatus status = begun ? feed(pipelined) : ParseStatus::need_more;
+  pipelined = std::string();
+  if (status == ParseStatus::need_more) connection_.arm(begun ? limits.header_read : limits.idle);
+  while (status == ParseStatus::need_more && !parser_->streams()) {
+    if (parser_->header_done()) {
+      tell_to_continue();
+      connection_.arm(limits.body_stall);
+    }
+    const IoResult read = co_await stream_.read_some(core_.scratch.input);
+    if (read.status == IoStatus::interrupted && !expired_) continue;
+    if (read.status != IoStatus::ok) co_return after_failed_read(read.status, begun);
+    if (!begun) connection_.arm(limits.header_read);
+    begun = true;
+    phase_ = Phase::reading;
+    status = feed(std::string_view(core_.scratch.input.data(), read.bytes));
+  }
+  connection_.disarm();
+  if (status != ParseStatus::failed) co_return Next::request;
+  refusal_ = parser_->refusal();
+  co_return Next::refuse;
+}
+
+// No coroutine itself: an idle watch should not hold a second request in its frame.
+Task<void> Http1::start_handler() {
+  phase_ = Phase::handling;
+  ++exchange_;
+  form_ = Form::none;
+  keep_alive_ = parser_->keep_alive();
+  left_.reset();
+  chunked_ = aborted_ = patient_ = writing_ = expired_ = false;
+  body_follows_ = !parser_->complete();
+  Request request = body_follows_ ? parser_->take_header() : parser_->take();
+  request.connection = connection_.info;
+  method_ = request.method;
+  minor_version_ = request.minor_version;
+  accepts_gzip_ = accepts_gzip(request.headers);
+  if (core_.requests != nullptr) core_.requests->add();
+  return core_.handler.handle(std::move(request), *this);
+}
+
+Task<bool> Http1::exchange() {
+  std::exception_ptr error;
+  try {
+    co_await start_handler();
+  } catch (...) {
+    error = std::current_exception();
+  }
+  if (!handled_well(error)) aborted_ = true;
+  const auto state = co_await asio::this_coro::cancellation_state;
+  // Once cancelled, a task can await nothing more.
+  const bool canceled = state.cancelled() != asio::cancellation_type::none;
+  bool go_on = false;
+  if (canceled) {
+    finish_canceled();
+  } else {
+    go_on = co_await finish();
+    // Closing with unread data would reset the connection, and the client might miss the answer.
+    if (body_follows_ && !gone_) co_await connection_.linger();
+  }
+  form_ = Form::none;
+  upgraded_.reset();
+  ++exchange_;
+  co_return go_on;
+}
+
+Task<bool> Http1::finish() {
+  if (form_ == Form::upgraded || gone_) co_return false;
+  if (form_ == Form::streamed) co_return co_await finish_stream();
+  if (form_ == Form::none || aborted_) {
+    keep_alive_ = keep_alive_ && !aborted_;
+    response_ = core_.refusal({500, "the request was left without an answer"});
+    form_ = Form::whole;
+  }
+  co_return co_await finish_whole();
+}
+
+// The server stops, or the client has left: what the kernel takes at once is what the client gets.
+void Http1::finish_canceled() {
+  if (gone_ || aborted_ || writing_) {
+    stream_.close();
+    return;
+  }
+  Outgoing out;
+  if (form_ == Form::streamed && chunked_) out.head = kLastChunk;
+  if (form_ == Form::whole) out = whole_answer(std::move(response_));
+  stream_.write_now(out);
+}
+
+Task<bool> Http1::finish_stream() {
+  if (aborted_ || writing_ || left_.value_or(0) > 0) {
+    // The missing last chunk, or the missing bytes, tell the client that this is not all.
+    stream_.close();
+    co_return false;
+  }
+  // Wakes this exchange's monitor, so that it ends before the next one needs the socket.
+  ++exchange_;
+  stream_.interrupt();
+  Outgoing out;
+  if (chunked_) out.head = kLastChunk;
+  if (stream_.write_now(out) != IoStatus::ok) {
+    const Result<void> sent = co_await send(std::move(out));
+    if (!sent) co_return false;
+  }
+  co_return keep_alive_ && !body_follows_ && (chunked_ || left_);
+}
+
+Task<bool> Http1::finish_whole() {
+  if (accepts_gzip_ && method_ != Method::head && worth_compressing(response_)) {
+    co_await compress(core_.env.blocking, &response_);
+  }
+  Outgoing out = whole_answer(std::move(response_));
+  response_ = Response();
+  if (stream_.write_now(out) != IoStatus::ok) {
+    const Result<void> sent = co_await send(std::move(out));
+    if (!sent) co_return false;
+  }
+  co_return keep_alive_ && !body_follows_ && !core_.stopping;
+}
+
+std::string_view Http1::connection_header() const noexcept {
+  if (!keep_alive_ || body_follows_ || core_.stopping) return "close";
+  return minor_version_ == 0 ? "keep-alive" : "";
+}
+
+Outgoing Http1::whole_answer(Response response) {
+  const bool bodiless = response.status == 204 || response.status == 304;
+  Framing framing;
+  framing.length = total_size(response.body);
+  if (method_ == Method::head) framing.length = response.length.value_or(framing.length);
+  framing.length_known = !bodiless;
+  framing.connection = connection_header();
+  Outgoing out;
+  out.head = response_head(response.status, response.headers, framing, core_.date_line());
+  if (!bodiless && method_ != Method::head) out.keep = std::move(response.body);
+  return out;
+}
+
+Task<void> Http1::refuse() {
+  if (core_.refusals != nullptr) core_.refusals->add();
+  phase_ = Phase::closing;
+  keep_alive_ = false;
+  method_ = Method::get;
+  expired_ = false;
+  Outgoing out = whole_answer(core_.refusal(refusal_));
+  const Result<void> sent = co_await send(std::move(out));
+  if (sent) co_await connection_.linger();
+}
+
+Task<void> Http1::monitor(std::uint64_t exchange) {
+  // The client may have left already. Asio cannot end a task properly that is cancelled in the turn
+  // in which it began, and this one cancels itself.
+  co_await yield();
+  while (exchange == exchange_ && input_.size() < kPipelined) {
+    const IoResult read = stream_.read_now(core_.scratch.input);
+    if (read.status == IoStatus::ok) {
+      input_.append(core_.scratch.input.data(), read.bytes);
+    } else if (read.status == IoStatus::would_block) {
+      co_await stream_.readable();
+    } else {
+      gone_ = true;
+      cancel();
+      co_return;
+    }
+  }
+}
+
+}  // namespace skiff::http

@@ -1,0 +1,86 @@
+// HTTP/1.1 (RFC 9112) on one connection: reads requests one after the other, has each answered,
+// writes the answers. Its coroutine is the only reader, but for the monitor that waits for a client
+// to leave a streamed answer.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "parser.hpp"
+#include "server/connection.hpp"
+#include "write.hpp"
+
+namespace skiff::http {
+
+class Http1 final : public Protocol, public Exchange, public BodyReader {
+ public:
+  explicit Http1(Connection& connection);
+
+  Task<void> serve() override;
+  void expire() override;
+  void stop() override;
+  void cancel() override { connection_.tasks.cancel(); }
+
+  void respond(Response response) override;
+  Task<Result<void>> start(Response response) override;
+  Task<Result<void>> write(Buffers part) override;
+  void abort() noexcept override { aborted_ = true; }
+  Task<Result<ByteStream*>> upgrade(Headers headers) override;
+  bool answered() const noexcept override { return form_ != Form::none; }
+  bool body_follows() const noexcept override { return body_follows_; }
+  Task<Result<std::string>> read_body() override;
+
+ private:
+  friend class UpgradedStream;
+  enum class Phase : std::uint8_t { idle, reading, handling, closing };
+  enum class Form : std::uint8_t { none, whole, streamed, upgraded };
+  enum class Next : std::uint8_t { request, refuse, close };
+
+  Task<Next> next_request();
+  Next after_failed_read(IoStatus status, bool begun);
+  ParseStatus feed(std::string_view bytes);
+  void tell_to_continue();
+  Task<bool> exchange();
+  Task<void> start_handler();
+  Task<bool> finish();
+  Task<bool> finish_whole();
+  Task<bool> finish_stream();
+  void finish_canceled();
+  void body_has_come();
+  Task<void> refuse();
+  Task<void> monitor(std::uint64_t exchange);
+
+  Outgoing whole_answer(Response response);
+  std::string_view connection_header() const noexcept;
+  Task<Result<void>> send(Outgoing out);
+  Error gone_error() const;
+
+  Connection& connection_;
+  ServerCore& core_;
+  Stream& stream_;
+  std::unique_ptr<RequestParser> parser_;  // null while an answer streams, maybe for days
+  std::string input_;  // read but not parsed: the start of a request, pipelined ones
+  Refusal refusal_;
+  Phase phase_ = Phase::idle;
+  bool expired_ = false;  // a deadline passed
+
+  // Of the exchange under way.
+  std::uint64_t exchange_ = 0;  // counts them
+  Form form_ = Form::none;
+  Method method_ = Method::get;
+  int minor_version_ = 1;
+  bool keep_alive_ = true;
+  bool accepts_gzip_ = false;
+  bool body_follows_ = false;  // the handler reads it, or leaves it
+  bool continue_sent_ = false;
+  bool chunked_ = false;
+  bool aborted_ = false;
+  bool patient_ = false;             // the client may take nothing for any time
+  bool writing_ = false;             // an unfinished write: what is on the wire is no whole chunk
+  bool gone_ = false;                // the client is
+  std::optional<std::size_t> left_;  // of a body whose length was announced
+  Response response_;
+  std::unique_ptr<ByteStream> upgraded_;
+};
+
+}  // namespace skiff::http

@@ -1,0 +1,190 @@
+// The handler's side of an HTTP/1.1 connection.
+#include "server/http1.hpp"
+
+namespace skiff::http {
+
+class UpgradedStream final : public ByteStream {
+ public:
+  explicit UpgradedStream(Http1& connection) : connection_(connection) {}
+
+  Task<Result<std::size_t>> read_some(std::span<char> into) override {
+    std::string& ahead = connection_.input_;
+    if (!ahead.empty()) {
+      const std::size_t n = std::min(ahead.size(), into.size());
+      std::memcpy(into.data(), ahead.data(), n);
+      ahead.erase(0, n);
+      co_return n;
+    }
+    IoResult read = co_await connection_.stream_.read_some(into);
+    while (read.status == IoStatus::interrupted && !connection_.expired_) {
+      read = co_await connection_.stream_.read_some(into);
+    }
+    if (read.status == IoStatus::ok || read.status == IoStatus::closed) co_return read.bytes;
+    co_return connection_.gone_error();
+  }
+
+  Task<Result<std::string>> read() override {
+    // Nothing else runs between the read and the copy: all connections share this memory.
+    const std::span<char> scratch = connection_.core_.scratch.input;
+    const auto bytes = co_await read_some(scratch);
+    if (!bytes) co_return bytes.error();
+    co_return std::string(scratch.data(), *bytes);
+  }
+
+  Task<Result<void>> write(Buffers data) override {
+    Outgoing out;
+    out.keep = std::move(data);
+    return connection_.send(std::move(out));
+  }
+
+  void finish() noexcept override { connection_.stream_.shutdown_write(); }
+
+  void close() noexcept override {
+    connection_.stream_.shutdown_write();
+    connection_.stream_.close();
+  }
+
+ private:
+  Http1& connection_;
+};
+
+Error Http1::gone_error() const {
+  return expired_ ? Error{Code::canceled, "the client does not read what it asked for"}
+                  : Error{Code::canceled, "the client has gone away"};
+}
+
+Task<Result<void>> Http1::send(Outgoing out) {
+  for (;;) {
+    const IoStatus status = stream_.write_now(out);
+    if (status == IoStatus::ok) {
+      connection_.disarm();
+      co_return Result<void>{};
+    }
+    if (status == IoStatus::would_block && !expired_) {
+      if (!patient_) connection_.arm(core_.options.limits.write_stall);
+      co_await stream_.writable();
+      if (!expired_) continue;
+    }
+    connection_.disarm();
+    gone_ = true;
+    stream_.close();
+    co_return gone_error();
+  }
+}
+
+void Http1::respond(Response response) {
+  SKIFF_ASSERT(form_ == Form::none, "a request was answered twice");
+  form_ = Form::whole;
+  response_ = std::move(response);
+}
+
+Task<Result<void>> Http1::start(Response response) {
+  SKIFF_ASSERT(form_ == Form::none, "a request was answered twice");
+  form_ = Form::streamed;
+  patient_ = response.patient;
+  chunked_ = minor_version_ > 0 && !response.length;
+  // HTTP/1.0: the end of the connection ends the body.
+  if (!chunked_ && !response.length) keep_alive_ = false;
+  Framing framing;
+  framing.chunked = chunked_;
+  framing.length_known = response.length.has_value();
+  framing.length = response.length.value_or(0);
+  framing.connection = connection_header();
+  Outgoing out;
+  out.head = response_head(response.status, response.headers, framing, core_.date_line());
+  const std::size_t size = total_size(response.body);
+  if (size > 0 && method_ != Method::head) {
+    if (chunked_) {
+      out.head += chunk_head(size);
+      out.tail = kChunkEnd;
+    }
+    out.keep = std::move(response.body);
+  }
+  if (method_ == Method::head) {
+    chunked_ = false;  // no chunk follows, not even the last
+  } else if (response.length) {
+    left_ = *response.length - std::min(size, *response.length);
+  }
+  // Who reads the request's body sees by that when the client leaves.
+  if (!body_follows_) {
+    parser_.reset();
+    connection_.tasks.spawn("http monitor", monitor(exchange_));
+  }
+  writing_ = true;
+  const Result<void> sent = co_await send(std::move(out));
+  writing_ = !sent;
+  co_return sent;
+}
+
+Task<Result<void>> Http1::write(Buffers part) {
+  SKIFF_ASSERT(form_ == Form::streamed, "write() needs start() before it");
+  if (gone_) co_return gone_error();
+  const std::size_t size = total_size(part);
+  // An empty chunk would end the body.
+  if (size == 0 || method_ == Method::head) co_return Result<void>{};
+  if (left_) {
+    if (size > *left_) {
+      aborted_ = true;
+      co_return Error{Code::internal, "a body is longer than was announced"};
+    }
+    *left_ -= size;
+  }
+  Outgoing out;
+  if (chunked_) {
+    out.head = chunk_head(size);
+    out.tail = kChunkEnd;
+  }
+  out.keep = std::move(part);
+  writing_ = true;
+  const Result<void> sent = co_await send(std::move(out));
+  writing_ = !sent;
+  co_return sent;
+}
+
+Task<Result<std::string>> Http1::read_body() {
+  while (body_follows_) {
+    std::string part = parser_->take_body();
+    if (parser_->complete()) body_has_come();
+    if (!part.empty()) co_return part;
+    if (!body_follows_) break;
+    if (form_ == Form::none) tell_to_continue();
+    const IoResult read = co_await stream_.read_some(core_.scratch.input);
+    if (read.status == IoStatus::interrupted && !expired_) continue;
+    if (read.status != IoStatus::ok) {
+      gone_ = true;
+      co_return gone_error();
+    }
+    if (feed({core_.scratch.input.data(), read.bytes}) == ParseStatus::failed) {
+      co_return Error{Code::bad_request, parser_->refusal().message};
+    }
+  }
+  co_return std::string();
+}
+
+void Http1::body_has_come() {
+  body_follows_ = false;
+  if (form_ != Form::streamed) {
+    parser_->take();  // ready for the next request
+    return;
+  }
+  parser_.reset();
+  connection_.tasks.spawn("http monitor", monitor(exchange_));
+}
+
+Task<Result<ByteStream*>> Http1::upgrade(Headers headers) {
+  SKIFF_ASSERT(form_ == Form::none, "a request was answered twice");
+  form_ = Form::upgraded;
+  patient_ = true;  // a person may look at a page of output for a while
+  keep_alive_ = false;
+  Framing framing;
+  framing.length_known = false;
+  framing.connection = "Upgrade";
+  Outgoing out;
+  out.head = response_head(101, headers, framing, core_.date_line());
+  const Result<void> sent = co_await send(std::move(out));
+  if (!sent) co_return sent.error();
+  upgraded_ = std::make_unique<UpgradedStream>(*this);
+  co_return upgraded_.get();
+}
+
+}  // namespace skiff::http

@@ -1,0 +1,307 @@
+#include "server/http2.hpp"
+
+#include "server/http2_exchange.hpp"
+
+namespace skiff::http {
+namespace {
+
+constexpr std::size_t kBatch = 128 * 1024;     // bytes of frames handed to the socket at once
+constexpr std::uint32_t kWindow = 256 * 1024;  // of a request's body that may be on its way
+constexpr std::int32_t kAllWindows = 1 << 20;  // the same for the connection
+constexpr std::size_t kFrame = 16 * 1024;      // the longest frame a client sends
+
+// Clients that open requests only to reset them (CVE-2023-44487) lose their connection: so many
+// resets at once, and so many a second for ever.
+constexpr std::uint64_t kResets = 1000;
+constexpr std::uint64_t kResetsPerSecond = 100;
+// The same for frames that bring nothing: pings, settings, empty data.
+constexpr double kIdleFrames = 1000;
+constexpr double kIdleFramesPerSecond = 50;
+
+}  // namespace
+
+// Called in the middle of nghttp2's work: they take note, and act only where that cannot lead back
+// into nghttp2.
+struct Http2::Callbacks {
+  static Http2& http2(void* self) { return *static_cast<Http2*>(self); }
+  static Http2Exchange* exchange(nghttp2_session* session, std::int32_t stream) {
+    return static_cast<Http2Exchange*>(nghttp2_session_get_stream_user_data(session, stream));
+  }
+  static bool opens(const nghttp2_frame* frame) {  // not trailers
+    return frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST;
+  }
+
+  static int begin_headers(nghttp2_session* /*session*/, const nghttp2_frame* frame, void* self) {
+    if (opens(frame)) http2(self).begin_exchange(frame->hd.stream_id);
+    return 0;
+  }
+
+  static int header(nghttp2_session* session, const nghttp2_frame* frame, const std::uint8_t* name,
+                    std::size_t name_size, const std::uint8_t* value, std::size_t value_size,
+                    std::uint8_t /*flags*/, void* /*self*/) {
+    Http2Exchange* x = exchange(session, frame->hd.stream_id);
+    if (x == nullptr || x->incoming() == nullptr || !opens(frame)) return 0;
+    x->incoming()->add_field({reinterpret_cast<const char*>(name), name_size},
+                             {reinterpret_cast<const char*>(value), value_size});
+    return 0;
+  }
+
+  static int data(nghttp2_session* session, std::uint8_t /*flags*/, std::int32_t stream,
+                  const std::uint8_t* bytes, std::size_t size, void* /*self*/) {
+    Http2Exchange* x = exchange(session, stream);
+    const std::string_view part(reinterpret_cast<const char*>(bytes), size);
+    // What a handler has yet to read takes room in its stream's window, never in the connection's.
+    if (x != nullptr && x->body_arrived(part) == Http2Exchange::Arrived::waits) {
+      nghttp2_session_consume_connection(session, size);
+    } else {
+      nghttp2_session_consume(session, stream, size);
+    }
+    return 0;
+  }
+
+  static int frame(nghttp2_session* session, const nghttp2_frame* frame, void* self) {
+    const bool last = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
+    const bool carries = frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA;
+    const bool idle = frame->hd.type == NGHTTP2_DATA
+                          ? frame->hd.length == 0 && !last
+                          : !carries && frame->hd.type != NGHTTP2_WINDOW_UPDATE &&
+                                frame->hd.type != NGHTTP2_RST_STREAM;
+    if (idle && !http2(self).bears_idle_frame()) {
+      nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM);
+      return 0;
+    }
+    Http2Exchange* x = carries ? exchange(session, frame->hd.stream_id) : nullptr;
+    if (x == nullptr) return 0;
+    const bool begins = opens(frame);
+    if (begins && x->incoming() != nullptr) x->header_arrived(last);
+    const bool enough = x->streams() ? begins : last;
+    if (enough && x->incoming() != nullptr) http2(self).ready_.push_back(x);
+    if (last) x->request_ended();
+    return 0;
+  }
+
+  static int sent(nghttp2_session* session, const nghttp2_frame* frame, void* /*self*/) {
+    const bool carries = frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA;
+    if (!carries || (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0) return 0;
+    const std::int32_t stream = frame->hd.stream_id;
+    Http2Exchange* x = exchange(session, stream);
+    const bool early = nghttp2_session_get_stream_remote_close(session, stream) == 0;
+    if (x != nullptr && early) x->answered_early();
+    return 0;
+  }
+
+  static int closed(nghttp2_session* session, std::int32_t stream, std::uint32_t /*error*/,
+                    void* /*self*/) {
+    Http2Exchange* x = exchange(session, stream);
+    if (x == nullptr) return 0;
+    x->closed();
+    return 0;
+  }
+
+  static const nghttp2_session_callbacks* all() {
+    static const nghttp2_session_callbacks* const callbacks = [] {
+      nghttp2_session_callbacks* c = nullptr;
+      SKIFF_ASSERT(nghttp2_session_callbacks_new(&c) == 0, "nghttp2 has no memory");
+      nghttp2_session_callbacks_set_on_begin_headers_callback(c, begin_headers);
+      nghttp2_session_callbacks_set_on_header_callback(c, header);
+      nghttp2_session_callbacks_set_on_data_chunk_recv_callback(c, data);
+      nghttp2_session_callbacks_set_on_frame_recv_callback(c, frame);
+      nghttp2_session_callbacks_set_on_frame_send_callback(c, sent);
+      nghttp2_session_callbacks_set_on_stream_close_callback(c, closed);
+      return c;
+    }();
+    return callbacks;
+  }
+};
+
+Http2::Http2(Connection& connection)
+    : connection_(connection), progress_(connection.core.env.executor) {
+  const Limits& limits = connection.core.options.limits;
+  nghttp2_option* options = nullptr;
+  SKIFF_ASSERT(nghttp2_option_new(&options) == 0, "nghttp2 has no memory");
+  nghttp2_option_set_no_closed_streams(options, 1);
+  nghttp2_option_set_no_auto_window_update(options, 1);  // see Callbacks::data
+  nghttp2_option_set_max_continuations(options, limits.header_bytes / kFrame + 1);
+  nghttp2_option_set_stream_reset_rate_limit(options, kResets, kResetsPerSecond);
+  const int made = nghttp2_session_server_new2(&session_, Callbacks::all(), this, options);
+  nghttp2_option_del(options);
+  SKIFF_ASSERT(made == 0, "nghttp2 has no memory");
+  const nghttp2_settings_entry settings[] = {
+      {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, static_cast<std::uint32_t>(limits.streams)},
+      {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kWindow},
+      {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<std::uint32_t>(limits.header_bytes)},
+      // Whose answer goes first is decided here: in turns.
+      {NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1},
+  };
+  nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings, std::size(settings));
+  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kAllWindows);
+}
+
+Http2::~Http2() { nghttp2_session_del(session_); }
+
+// --- reading -------------------------------------------------------------------------------------
+
+Task<void> Http2::serve() {
+  connection_.arm(connection_.core.options.limits.idle);
+  send();
+  while (!over()) {
+    const std::span<char> input = connection_.core.scratch.input;
+    const IoResult read = co_await connection_.stream.read_some(input);
+    if (read.status == IoStatus::interrupted) continue;  // something is over, perhaps all
+    if (read.status != IoStatus::ok) lose();
+    if (!lost_) take(input.first(read.bytes));
+  }
+  if (!lost_ && !connection_.core.stopping) co_await connection_.linger();
+  lose();
+  while (!exchanges_.empty()) {
+    co_await exchanges_.begin()->second->join();
+    exchanges_.erase(exchanges_.begin());
+  }
+}
+
+void Http2::take(std::span<const char> bytes) {
+  talking_ = true;
+  const ssize_t taken = nghttp2_session_mem_recv(
+      session_, reinterpret_cast<const std::uint8_t*>(bytes.data()), bytes.size());
+  talking_ = false;
+  const std::vector<Http2Exchange*> ready = std::exchange(ready_, {});
+  for (Http2Exchange* x : ready) x->handle();
+  send();
+  if (taken < 0) lose();
+  forget_ended();
+}
+
+void Http2::begin_exchange(std::int32_t stream) {
+  const std::size_t most = connection_.core.options.limits.streams;
+  // A reset stream no longer counts for nghttp2, while its handler may still be at work.
+  if (connection_.core.stopping || open_ >= 2 * most) {
+    nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream, NGHTTP2_REFUSED_STREAM);
+    return;
+  }
+  auto made = std::make_unique<Http2Exchange>(*this, stream);
+  nghttp2_session_set_stream_user_data(session_, stream, made.get());
+  static constexpr nghttp2_extpri kInTurns{NGHTTP2_EXTPRI_DEFAULT_URGENCY, 1};
+  nghttp2_session_change_extpri_stream_priority(session_, stream, &kInTurns, 1);
+  exchanges_.emplace(stream, std::move(made));
+  ++open_;
+}
+
+bool Http2::bears_idle_frame() {
+  const TimePoint now = connection_.core.env.clock->now();
+  const std::chrono::duration<double> passed = now - idle_frames_at_;
+  idle_frames_at_ = now;
+  idle_frames_ = std::max(0.0, idle_frames_ - passed.count() * kIdleFramesPerSecond) + 1;
+  return idle_frames_ <= kIdleFrames;
+}
+
+// --- writing -------------------------------------------------------------------------------------
+
+std::string Http2::next_frames() {
+  std::string frames;
+  talking_ = true;
+  while (frames.size() < kBatch) {
+    const std::uint8_t* data = nullptr;
+    const ssize_t size = nghttp2_session_mem_send(session_, &data);
+    if (size <= 0) break;
+    frames.append(reinterpret_cast<const char*>(data), static_cast<std::size_t>(size));
+  }
+  talking_ = false;
+  return frames;
+}
+
+IoStatus Http2::send_some() {
+  for (;;) {
+    const IoStatus status = connection_.stream.write_now(unsent_);
+    if (status != IoStatus::ok) return status;
+    unsent_ = Outgoing();
+    unsent_.head = next_frames();
+    if (unsent_.head.empty()) return IoStatus::ok;
+  }
+}
+
+void Http2::send() {
+  if (talking_ || writing_ || lost_) return;  // who is at it goes on until nothing is left
+  const IoStatus status = send_some();
+  if (status == IoStatus::would_block) {
+    writing_ = true;
+    connection_.tasks.spawn("http writer", write_rest());
+  } else if (status != IoStatus::ok) {
+    lose();
+  }
+  if (over()) connection_.stream.interrupt();
+}
+
+Task<void> Http2::write_rest() {
+  IoStatus status = IoStatus::would_block;
+  while (status == IoStatus::would_block && !lost_) {
+    co_await connection_.stream.writable();
+    status = send_some();
+  }
+  writing_ = false;
+  if (status != IoStatus::ok) lose();
+  if (over()) connection_.stream.interrupt();
+}
+
+// --- the end -------------------------------------------------------------------------------------
+
+bool Http2::over() const noexcept {
+  if (lost_) return true;
+  if (canceled_) return handlers_ == 0;
+  return !writing_ && nghttp2_session_want_read(session_) == 0 &&
+         nghttp2_session_want_write(session_) == 0;
+}
+
+void Http2::handler_returned() {
+  --handlers_;
+  send();
+  if (over()) connection_.stream.interrupt();
+}
+
+void Http2::exchange_ended() {
+  if (--open_ == 0) connection_.arm(connection_.core.options.limits.idle);
+}
+
+void Http2::forget_ended() {
+  std::erase_if(exchanges_, [](const auto& x) { return x.second->ended(); });
+}
+
+void Http2::lose() {
+  if (std::exchange(lost_, true)) return;
+  connection_.stream.shutdown_write();
+  connection_.stream.close();
+  for (const auto& [stream, x] : exchanges_) x->closed();
+}
+
+void Http2::watch_deadline(const Http2Exchange& exchange) {
+  if (exchange.deadline() < connection_.deadline()) connection_.arm_until(exchange.deadline());
+}
+
+void Http2::go_away() {
+  nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE,
+                        nghttp2_session_get_last_proc_stream_id(session_), NGHTTP2_NO_ERROR,
+                        nullptr, 0);
+  send();
+}
+
+void Http2::expire() {
+  if (open_ == 0) return go_away();
+  const TimePoint now = connection_.core.env.clock->now();
+  for (const auto& [stream, x] : exchanges_) {
+    if (x->deadline() <= now) x->expire();
+  }
+  send();
+  for (const auto& [stream, x] : exchanges_) watch_deadline(*x);
+}
+
+void Http2::stop() {
+  for (const auto& [stream, x] : exchanges_) x->stop();
+  go_away();
+}
+
+void Http2::cancel() {
+  canceled_ = true;
+  for (const auto& [stream, x] : exchanges_) x->cancel();
+  connection_.stream.interrupt();
+}
+
+}  // namespace skiff::http

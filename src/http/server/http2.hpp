@@ -1,0 +1,78 @@
+// HTTP/2 (RFC 9113) on one connection. nghttp2 speaks it; this joins it to the socket, to the
+// handlers and to the limits. One task reads, each request is handled by a task of its own, and
+// whoever has something to say sends it at once; what the socket does not take, a writer sends on.
+#pragma once
+
+#include <nghttp2/nghttp2.h>
+
+#include <map>
+#include <memory>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "server/connection.hpp"
+
+namespace skiff::http {
+
+class Http2Exchange;
+
+class Http2 final : public Protocol {
+ public:
+  explicit Http2(Connection& connection);
+  ~Http2() override;
+
+  Task<void> serve() override;
+  void expire() override;
+  void stop() override;
+  void cancel() override;
+
+  // --- For the exchanges
+
+  Connection& connection() noexcept { return connection_; }
+  nghttp2_session* session() noexcept { return session_; }
+  // Says what there is to say, as far as the socket and the client's windows allow.
+  void send();
+  bool blocked() const noexcept { return writing_; }  // the socket takes nothing just now
+  // Looks after the exchange's deadline, which is new.
+  void watch_deadline(const Http2Exchange& exchange);
+  void handler_begins() noexcept { ++handlers_; }
+  void handler_returned();
+  // An exchange's handler has returned and its stream is closed. Once for each.
+  void exchange_ended();
+  // The connection is of no more use.
+  void lose();
+  Signal& progress() noexcept { return progress_; }  // some body has moved on
+
+ private:
+  struct Callbacks;  // what nghttp2 calls
+
+  void take(std::span<const char> bytes);
+  IoStatus send_some();
+  std::string next_frames();
+  Task<void> write_rest();
+  bool over() const noexcept;
+  void begin_exchange(std::int32_t stream);
+  void forget_ended();
+  // No new requests; the client is told which it must ask again elsewhere.
+  void go_away();
+  // Counts a frame that asks for work and brings nothing; false when there are too many.
+  bool bears_idle_frame();
+
+  Connection& connection_;
+  nghttp2_session* session_ = nullptr;
+  std::map<std::int32_t, std::unique_ptr<Http2Exchange>> exchanges_;  // by stream
+  std::vector<Http2Exchange*> ready_;  // of whose requests enough has come for their handlers
+  Outgoing unsent_;
+  Signal progress_;
+  std::size_t open_ = 0;      // exchanges that have not ended
+  std::size_t handlers_ = 0;  // that run
+  double idle_frames_ = 0;    // see bears_idle_frame
+  TimePoint idle_frames_at_{};
+  bool talking_ = false;  // nghttp2 is at work and must not be asked to send
+  bool writing_ = false;  // write_rest() runs
+  bool lost_ = false;
+  bool canceled_ = false;
+};
+
+}  // namespace skiff::http

@@ -1,0 +1,324 @@
+#include "server/http2_exchange.hpp"
+
+#include <boost/asio/this_coro.hpp>
+
+#include "write.hpp"
+
+namespace skiff::http {
+namespace {
+
+// How long a client may go on with a request that has been answered. Many read the answer only when
+// they have said all, and take a reset for a failure.
+constexpr Duration kLinger = 2s;
+
+ssize_t on_read_body(nghttp2_session* /*session*/, std::int32_t /*stream*/, std::uint8_t* into,
+                     std::size_t size, std::uint32_t* flags, nghttp2_data_source* source,
+                     void* /*http2*/) {
+  auto& exchange = *static_cast<Http2Exchange*>(source->ptr);
+  const auto read = exchange.read_body({into, size});
+  if (read.last && exchange.send_trailers()) *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
+  if (read.last) *flags |= NGHTTP2_DATA_FLAG_EOF;
+  if (read.bytes == 0 && !read.last) return NGHTTP2_ERR_DEFERRED;
+  return static_cast<ssize_t>(read.bytes);
+}
+
+}  // namespace
+
+Http2Exchange::Http2Exchange(Http2& http2, std::int32_t stream)
+    : http2_(http2),
+      stream_(stream),
+      tasks_(http2.connection().core.env.executor),
+      incoming_(std::make_unique<IncomingRequest>(http2.connection().core.options.limits)) {
+  arm(http2.connection().core.options.limits.header_read);
+}
+
+void Http2Exchange::arm(Duration limit) {
+  deadline_ = http2_.connection().core.env.clock->now() + limit;
+  http2_.watch_deadline(*this);
+}
+
+// --- the request ---------------------------------------------------------------------------------
+
+void Http2Exchange::header_arrived(bool last) {
+  incoming_->finish_header();
+  if (incoming_->refusal()) return refuse(*incoming_->refusal());
+  ServerCore& core = http2_.connection().core;
+  BodyHandler* reader = core.body_handler;
+  streams_ = !last && reader != nullptr && reader->reads_body(incoming_->request());
+  arm(core.options.limits.body_stall);
+  if (!incoming_->expects_continue()) return;
+  OutgoingFields fields;
+  fields.add(":status", "100");
+  const auto& list = fields.list();
+  nghttp2_submit_headers(http2_.session(), NGHTTP2_FLAG_NONE, stream_, nullptr, list.data(),
+                         list.size(), nullptr);
+}
+
+Http2Exchange::Arrived Http2Exchange::body_arrived(std::string_view bytes) {
+  if (streams_) {
+    unread_ += bytes;
+    http2_.progress().notify_all();
+    return Arrived::waits;
+  }
+  if (!incoming_) return Arrived::taken;  // refused: the rest of it is of no interest
+  incoming_->add_body(bytes);
+  if (incoming_->refusal()) {
+    refuse(*incoming_->refusal());
+  } else {
+    arm(http2_.connection().core.options.limits.body_stall);
+  }
+  return Arrived::taken;
+}
+
+void Http2Exchange::request_ended() {
+  request_ended_ = true;
+  if (streams_) http2_.progress().notify_all();
+}
+
+Task<Result<std::string>> Http2Exchange::read_body() {
+  while (streams_ && unread_.empty() && !request_ended_ && !closed_) {
+    co_await http2_.progress().wait();
+  }
+  if (closed_ && !request_ended_) co_return gone_error();
+  std::string part = std::exchange(unread_, std::string());
+  if (part.empty() || closed_) co_return part;
+  nghttp2_session_consume_stream(http2_.session(), stream_, part.size());
+  http2_.send();  // that there is room again
+  co_return part;
+}
+
+// What has not been read of the request is of no interest any more.
+void Http2Exchange::leave_body() {
+  if (!std::exchange(streams_, false) || closed_) return;
+  nghttp2_session_consume_stream(http2_.session(), stream_, unread_.size());
+  unread_ = std::string();
+}
+
+void Http2Exchange::refuse(Refusal refusal) {
+  ServerCore& core = http2_.connection().core;
+  if (core.refusals != nullptr) core.refusals->add();
+  incoming_.reset();
+  form_ = Form::whole;
+  send_whole(core.refusal(refusal));
+}
+
+void Http2Exchange::handle() {
+  if (closed_ || !incoming_) return;  // the client has taken it back, or it was refused
+  deadline_ = TimePoint::max();
+  handling_ = true;
+  http2_.handler_begins();
+  tasks_.spawn("http request", run());
+}
+
+// No coroutine itself: an idle watch should not hold a second request in its frame.
+Task<void> Http2Exchange::start_handler() {
+  ServerCore& core = http2_.connection().core;
+  Request request = incoming_->take();
+  incoming_.reset();
+  request.connection = http2_.connection().info;
+  head_only_ = request.method == Method::head;
+  accepts_gzip_ = accepts_gzip(request.headers);
+  if (core.requests != nullptr) core.requests->add();
+  return core.handler.handle(std::move(request), *this);
+}
+
+Task<void> Http2Exchange::run() {
+  std::exception_ptr error;
+  try {
+    // The client may leave while the handler runs for the first time, and cancel it: Asio cannot
+    // end a task properly that was cancelled in the turn in which it began.
+    co_await yield();
+    if (!closed_) co_await start_handler();
+  } catch (...) {
+    error = std::current_exception();
+  }
+  if (!handled_well(error)) aborted_ = true;
+  if (form_ == Form::none || (form_ == Form::whole && aborted_)) {
+    form_ = Form::whole;
+    response_ = http2_.connection().core.refusal({500, "the request was left without an answer"});
+  }
+  const auto state = co_await asio::this_coro::cancellation_state;
+  // Once cancelled, a task can await nothing more.
+  const bool canceled = state.cancelled() != asio::cancellation_type::none;
+  if (form_ == Form::whole && accepts_gzip_ && !head_only_ && !canceled &&
+      worth_compressing(response_)) {
+    co_await compress(http2_.connection().core.env.blocking, &response_);
+  }
+  finish();
+  http2_.handler_returned();
+}
+
+void Http2Exchange::finish() {
+  handling_ = false;
+  leave_body();
+  if (closed_) return http2_.exchange_ended();
+  if (form_ == Form::whole) {
+    send_whole(std::move(response_));
+  } else if (aborted_) {
+    reset(NGHTTP2_INTERNAL_ERROR);
+  } else {
+    body_complete_ = true;
+    nghttp2_session_resume_data(http2_.session(), stream_);
+  }
+}
+
+// --- the answer ----------------------------------------------------------------------------------
+
+void Http2Exchange::respond(Response response) {
+  SKIFF_ASSERT(form_ == Form::none, "a request was answered twice");
+  form_ = Form::whole;
+  response_ = std::move(response);
+}
+
+void Http2Exchange::send_head(const Response& response, std::optional<std::size_t> length,
+                              bool body_follows) {
+  std::string_view date = http2_.connection().core.date_line();  // "Date: ...\r\n"
+  date = date.substr(6, date.size() - 8);
+  OutgoingFields fields = response_fields(response.status, response.headers, length, date);
+  const auto& list = fields.list();
+  nghttp2_data_provider body{};
+  body.source.ptr = this;
+  body.read_callback = on_read_body;
+  nghttp2_submit_response(http2_.session(), stream_, list.data(), list.size(),
+                          body_follows ? &body : nullptr);
+}
+
+void Http2Exchange::send_whole(Response response) {
+  const bool bodiless = response.status == 204 || response.status == 304;
+  const std::size_t size = total_size(response.body);
+  const bool body_follows = size > 0 && !bodiless && !head_only_;
+  body_complete_ = true;
+  if (body_follows) {
+    arm(http2_.connection().core.options.limits.write_stall);
+  } else {
+    deadline_ = TimePoint::max();
+  }
+  const std::size_t length = head_only_ ? response.length.value_or(size) : size;
+  send_head(response, bodiless ? std::nullopt : std::optional(length), body_follows);
+  body_ = Outgoing();
+  if (body_follows) body_.keep = std::move(response.body);
+}
+
+Task<Result<void>> Http2Exchange::start(Response response) {
+  SKIFF_ASSERT(form_ == Form::none, "a request was answered twice");
+  form_ = Form::streamed;
+  patient_ = response.patient;
+  if (closed_) co_return gone_error();
+  body_ = Outgoing();
+  // A streamed answer to HEAD ends with its header.
+  send_head(response, response.length, !head_only_);
+  if (!head_only_) body_.keep = std::move(response.body);
+  response = Response();
+  const Result<void> sent = co_await send_part();
+  co_return sent;
+}
+
+Task<Result<void>> Http2Exchange::write(Buffers part) {
+  SKIFF_ASSERT(form_ == Form::streamed, "write() needs start() before it");
+  if (closed_) co_return gone_error();
+  if (head_only_ || total_size(part) == 0) co_return Result<void>{};
+  body_ = Outgoing();
+  body_.keep = std::move(part);
+  nghttp2_session_resume_data(http2_.session(), stream_);
+  const Result<void> sent = co_await send_part();
+  co_return sent;
+}
+
+// Returns when the connection has taken what body_ holds.
+Task<Result<void>> Http2Exchange::send_part() {
+  http2_.send();
+  body_.front();
+  if (!patient_ && !body_.done()) arm(http2_.connection().core.options.limits.write_stall);
+  while (!body_.done() && !closed_) {
+    waiting_ = true;
+    co_await http2_.progress().wait();
+  }
+  waiting_ = false;
+  deadline_ = TimePoint::max();
+  if (!body_.done()) {
+    cancel();
+    co_return gone_error();
+  }
+  body_ = Outgoing();
+  co_return Result<void>{};
+}
+
+Http2Exchange::Read Http2Exchange::read_body(std::span<std::uint8_t> into) {
+  Read read;
+  for (body_.front(); !body_.done() && read.bytes < into.size();) {
+    const std::string_view piece = body_.front().substr(0, into.size() - read.bytes);
+    std::copy(piece.begin(), piece.end(), into.begin() + static_cast<std::ptrdiff_t>(read.bytes));
+    body_.consume(piece.size());
+    read.bytes += piece.size();
+  }
+  read.last = body_complete_ && body_.done();
+  if (read.last) {
+    deadline_ = TimePoint::max();
+  } else if (read.bytes > 0 && deadline_ != TimePoint::max()) {
+    arm(http2_.connection().core.options.limits.write_stall);
+  }
+  if (waiting_ && body_.done()) http2_.progress().notify_all();
+  return read;
+}
+
+bool Http2Exchange::send_trailers() {
+  if (form_ != Form::streamed || response_.headers.size() == 0) return false;
+  OutgoingFields fields;
+  for (const Headers::Field& f : response_.headers) fields.add(f.name, f.value);
+  const auto& list = fields.list();
+  return nghttp2_submit_trailer(http2_.session(), stream_, list.data(), list.size()) == 0;
+}
+
+Task<void> Http2Exchange::abandoned() {
+  watched_ = true;
+  while (!closed_) co_await http2_.progress().wait();
+}
+
+Task<Result<ByteStream*>> Http2Exchange::upgrade(Headers /*headers*/) {
+  co_return Error{Code::bad_request, "HTTP/2 has no upgrades: ask again over HTTP/1.1"};
+}
+
+// --- the end -------------------------------------------------------------------------------------
+
+Error Http2Exchange::gone_error() const {
+  return expired_ ? Error{Code::canceled, "the client does not read what it asked for"}
+                  : Error{Code::canceled, "the client has gone away"};
+}
+
+void Http2Exchange::reset(std::uint32_t error_code) {
+  nghttp2_submit_rst_stream(http2_.session(), NGHTTP2_FLAG_NONE, stream_, error_code);
+}
+
+void Http2Exchange::answered_early() { arm(kLinger); }
+
+void Http2Exchange::closed() {
+  if (std::exchange(closed_, true)) return;
+  deadline_ = TimePoint::max();
+  incoming_.reset();
+  if (!handling_) return http2_.exchange_ended();
+  if (streams_ || watched_) http2_.progress().notify_all();
+  // A plain answer is not cancelled: what it does to the cluster is done whole.
+  if (form_ != Form::streamed) return;
+  if (waiting_) return http2_.progress().notify_all();  // its write fails first
+  cancel();
+}
+
+void Http2Exchange::stop() {
+  if (handling_ && form_ == Form::streamed) cancel();
+}
+
+void Http2Exchange::expire() {
+  deadline_ = TimePoint::max();
+  if (incoming_) {
+    // Nothing else can arrive in the middle of a header.
+    if (!incoming_->header_done()) return http2_.lose();
+    return refuse({408, "the request's body did not arrive in time"});
+  }
+  body_.front();  // done() knows since the last look
+  if (body_complete_ && body_.done()) return reset(NGHTTP2_NO_ERROR);
+  expired_ = true;
+  if (http2_.blocked()) return http2_.lose();
+  reset(NGHTTP2_CANCEL);
+}
+
+}  // namespace skiff::http

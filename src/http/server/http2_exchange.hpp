@@ -1,0 +1,101 @@
+// One stream of an HTTP/2 connection: a request that arrives, its handler, the answer on its way.
+// Lives until the handler has returned and the stream is closed.
+#pragma once
+
+#include <memory>
+#include <span>
+
+#include "server/http2.hpp"
+#include "server/http2_messages.hpp"
+
+namespace skiff::http {
+
+class Http2Exchange final : public Exchange, public BodyReader, public Http2Stream {
+ public:
+  Http2Exchange(Http2& http2, std::int32_t stream);
+
+  void respond(Response response) override;
+  Task<Result<void>> start(Response response) override;
+  Task<Result<void>> write(Buffers part) override;
+  void abort() noexcept override { aborted_ = true; }
+  Task<Result<ByteStream*>> upgrade(Headers headers) override;
+  bool answered() const noexcept override { return form_ != Form::none; }
+  bool body_follows() const noexcept override {
+    return streams_ && !(request_ended_ && unread_.empty());
+  }
+  Task<Result<std::string>> read_body() override;
+  void set_trailers(Headers trailers) override {
+    if (form_ == Form::streamed) response_.headers = std::move(trailers);
+  }
+  Task<void> abandoned() override;
+
+  // --- For the connection
+
+  // While the request arrives; null afterwards.
+  IncomingRequest* incoming() noexcept { return incoming_.get(); }
+  void header_arrived(bool last);
+  enum class Arrived : std::uint8_t { taken, waits };
+  Arrived body_arrived(std::string_view bytes);
+  void request_ended();
+  bool streams() const noexcept { return streams_; }  // the handler reads the body itself
+  // Enough of the request has come: has it handled.
+  void handle();
+  // The next bytes of the answer's body: how many, and whether they are the last.
+  struct Read {
+    std::size_t bytes = 0;
+    bool last = false;
+  };
+  Read read_body(std::span<std::uint8_t> into);
+  bool send_trailers();  // after the last of them; false: there are none
+
+  // The answer is sent, and the request still arriving.
+  void answered_early();
+  void closed();  // the stream is, by whomever
+  void stop();    // see Protocol
+  void cancel() { tasks_.cancel(); }
+  Task<void> join() { return tasks_.join(); }
+  bool ended() const noexcept { return closed_ && tasks_.size() == 0; }
+
+  TimePoint deadline() const noexcept { return deadline_; }
+  void expire();
+
+ private:
+  enum class Form : std::uint8_t { none, whole, streamed };
+
+  Task<void> run();
+  Task<void> start_handler();
+  void finish();
+  void leave_body();
+  void refuse(Refusal refusal);
+  void send_whole(Response response);
+  void send_head(const Response& response, std::optional<std::size_t> length, bool body_follows);
+  void reset(std::uint32_t error_code);
+  Task<Result<void>> send_part();
+  Error gone_error() const;
+  void arm(Duration limit);
+
+  Http2& http2_;
+  const std::int32_t stream_;
+  TaskGroup tasks_;  // the handler
+  std::unique_ptr<IncomingRequest> incoming_;
+  TimePoint deadline_ = TimePoint::max();
+  std::string unread_;  // of the request's body, when it streams: never more than its window
+  Outgoing body_;       // of the answer, as far as it is known
+  Response response_;   // of a streamed answer: its trailers
+
+  Form form_ = Form::none;
+  bool head_only_ = false;  // the request was HEAD
+  bool accepts_gzip_ = false;
+  bool patient_ = false;  // the client may take nothing for any time
+  bool handling_ = false;
+  bool streams_ = false;
+  bool request_ended_ = false;
+  bool body_complete_ = false;  // body_ holds the last of it
+  bool waiting_ = false;        // the handler waits until body_ is gone
+  bool aborted_ = false;
+  bool watched_ = false;  // by abandoned()
+  bool closed_ = false;
+  bool expired_ = false;
+};
+
+}  // namespace skiff::http

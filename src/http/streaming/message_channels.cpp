@@ -1,0 +1,128 @@
+// Channels over WebSocket: the first byte of a message names its channel.
+#include "skiff/base/text.hpp"
+#include "skiff/http/channels.hpp"
+#include "write_lock.hpp"
+
+namespace skiff::http {
+namespace {
+
+constexpr std::uint32_t kClose = 255;
+// A message in base64 is decoded whole; those of Kubernetes' clients are a few KiB long.
+constexpr std::size_t kLongestText = 1024 * 1024;
+
+class MessageChannels final : public Channels {
+ public:
+  MessageChannels(Env env, std::unique_ptr<WebSocket> socket, MessageForm form)
+      : socket_(std::move(socket)), form_(form), turns_(env.executor) {}
+
+  Task<Result<Event>> next() override {
+    for (;;) {
+      const auto piece = co_await socket_->read_some(buffer_);
+      if (!piece) co_return piece.error();
+      const std::string_view bytes(buffer_.data(), piece->size);
+      auto event = form_.base64 ? take_text(bytes, piece->last) : take(bytes, piece->last);
+      // Somebody who types needs a small buffer, somebody who sends a file a large one.
+      if (piece->size == buffer_.size() && buffer_.size() < kLargest) buffer_.resize(kLargest);
+      if (!event) co_return event.error();
+      if (*event) co_return std::move(**event);
+    }
+  }
+
+  Task<Result<void>> write(std::uint32_t channel, std::string bytes) override {
+    const Turns::Turn turn = co_await turns_.wait();
+    Buffers message;
+    if (form_.base64) {
+      message.emplace_back(static_cast<char>('0' + channel) + base64_encode(bytes));
+    } else {
+      message.emplace_back(std::string(1, static_cast<char>(channel)));
+      message.emplace_back(std::move(bytes));
+    }
+    const Result<void> written = co_await socket_->write(std::move(message), form_.base64);
+    co_return written;
+  }
+
+  // Only clients can end a channel, and only since v5.
+  Task<Result<void>> finish(std::uint32_t /*channel*/) override { co_return Result<void>{}; }
+
+  Task<void> close() override { return socket_->close(); }
+
+ private:
+  static constexpr std::size_t kLargest = 32 * 1024;
+
+  Result<std::optional<Event>> take(std::string_view bytes, bool last) {
+    if (!channel_ && !bytes.empty()) {
+      channel_ = static_cast<unsigned char>(bytes.front());
+      bytes.remove_prefix(1);
+    }
+    std::optional<Event> event;
+    if (!bytes.empty()) {
+      event.emplace();
+      event->channel = *channel_;
+      if (form_.closes && channel_ == kClose) {
+        event->type = Event::Type::ended;
+        event->channel = static_cast<unsigned char>(bytes.front());
+      } else {
+        event->bytes = bytes;
+      }
+    }
+    if (last) channel_.reset();
+    return event;
+  }
+
+  Result<std::optional<Event>> take_text(std::string_view bytes, bool last) {
+    text_ += bytes;
+    if (text_.size() > kLongestText) {
+      return Error{Code::too_large, "a message in base64 is longer than 1 MiB"};
+    }
+    std::optional<Event> event;
+    if (!last) return event;
+    const std::string text = std::exchange(text_, std::string());
+    if (text.size() < 2) return event;
+    SKIFF_TRY(std::string decoded, base64_decode(std::string_view(text).substr(1)));
+    if (decoded.empty()) return event;
+    event.emplace();
+    event->channel = static_cast<unsigned char>(text.front() - '0');
+    event->bytes = std::move(decoded);
+    return event;
+  }
+
+  std::unique_ptr<WebSocket> socket_;
+  MessageForm form_;
+  Turns turns_;
+  std::string buffer_ = std::string(1024, '\0');
+  std::optional<std::uint32_t> channel_;  // of the message that is being read
+  std::string text_;                      // the same, in base64
+};
+
+}  // namespace
+
+std::vector<std::string> offers_of(const Headers& headers, std::string_view name) {
+  std::vector<std::string> out;
+  for (std::string_view rest : headers.all(name)) {
+    while (!rest.empty()) {
+      const std::string_view offer = trim(take_part(rest, ','));
+      if (!offer.empty()) out.emplace_back(offer);
+    }
+  }
+  return out;
+}
+
+Result<MessageForm> choose_form(const Request& request, std::span<const MessageForm> known) {
+  const auto offers = offers_of(request.headers, "Sec-WebSocket-Protocol");
+  if (offers.empty()) return known.front();
+  std::string names;
+  for (const std::string& offer : offers) {
+    for (const MessageForm& form : known) {
+      if (form.protocol == offer) return form;
+    }
+    names += (names.empty() ? "" : " ") + offer;
+  }
+  return Error{Code::forbidden, "requested protocol(s) are not supported: [" + names + "]"};
+}
+
+std::unique_ptr<Channels> message_channels(Env env, std::unique_ptr<WebSocket> socket,
+                                           MessageForm form) {
+  return std::make_unique<MessageChannels>(env, std::move(socket), form);
+}
+
+}  // namespace skiff::http

@@ -1,0 +1,126 @@
+// Channels that are SPDY streams, told apart by their numbers.
+#include "skiff/http/channels.hpp"
+#include "streaming/spdy_frames.hpp"
+#include "write_lock.hpp"
+
+namespace skiff::http {
+namespace {
+
+using spdy::Encoder;
+using spdy::Frame;
+using spdy::FrameType;
+
+class SpdyChannels final : public Channels {
+ public:
+  SpdyChannels(Env env, ByteStream* bytes) : bytes_(bytes), turns_(env.executor) {}
+
+  Task<Result<Event>> next() override {
+    for (;;) {
+      if (ended_) {  // the frame that brought the last bytes also ended its stream
+        Event event{Event::Type::ended, *std::exchange(ended_, std::nullopt), {}, {}};
+        co_return event;
+      }
+      std::string_view rest = std::string_view(input_).substr(parsed_);
+      const std::size_t before = rest.size();
+      auto frame = decoder_.next(rest);
+      parsed_ += before - rest.size();
+      if (!frame) co_return frame.error();
+      if (!*frame) {
+        auto more = co_await bytes_->read();
+        if (!more) co_return more.error();
+        if (more->empty()) co_return over();
+        input_.erase(0, parsed_);
+        parsed_ = 0;
+        input_ = input_.empty() ? std::move(*more) : input_ + *more;
+        continue;
+      }
+      auto event = co_await take(std::move(**frame));
+      if (!event) co_return event.error();
+      if (*event) co_return std::move(**event);
+    }
+  }
+
+  Task<Result<void>> write(std::uint32_t stream, std::string bytes) override {
+    const std::size_t size = bytes.size();
+    return send(Encoder::data_head(stream, size, false), std::move(bytes));
+  }
+
+  Task<Result<void>> finish(std::uint32_t stream) override {
+    return send(Encoder::data_head(stream, 0, true), std::string());
+  }
+
+  Task<void> close() override {
+    co_await send(Encoder::go_away(last_stream_), std::string());
+    bytes_->finish();
+  }
+
+ private:
+  static Error over() { return {Code::canceled, "the client has gone away"}; }
+
+  Task<Result<void>> send(std::string head, std::string bytes) {
+    const Turns::Turn turn = co_await turns_.wait();
+    Buffers out;
+    out.emplace_back(std::move(head));
+    if (!bytes.empty()) out.emplace_back(std::move(bytes));
+    const Result<void> sent = co_await bytes_->write(std::move(out));
+    co_return sent;
+  }
+
+  // The headers of replies are compressed in the order in which they are sent.
+  Task<Result<void>> accept(std::uint32_t stream) {
+    const Turns::Turn turn = co_await turns_.wait();
+    Buffers out;
+    out.emplace_back(encoder_.syn_reply(stream, Headers()));
+    const Result<void> sent = co_await bytes_->write(std::move(out));
+    co_return sent;
+  }
+
+  // What the caller of next() should know of, if anything.
+  Task<Result<std::optional<Event>>> take(Frame frame) {
+    std::optional<Event> event;
+    if (frame.type == FrameType::go_away) co_return over();
+    if (frame.type == FrameType::ping) {
+      // Numbers of the server's own pings are even; it sends none.
+      const Result<void> sent = co_await send(Encoder::ping(frame.stream), std::string());
+      if (!sent) co_return sent.error();
+      co_return event;
+    }
+    if (frame.type == FrameType::syn_stream) {
+      const Result<void> accepted = co_await accept(frame.stream);
+      if (!accepted) co_return accepted.error();
+      last_stream_ = frame.stream;
+      event.emplace();
+      event->type = Event::Type::opened;
+      event->headers = std::move(frame.headers);
+    } else if (frame.type == FrameType::rst_stream) {
+      event.emplace();
+      event->type = Event::Type::ended;
+    } else if (!frame.data.empty()) {
+      event.emplace();
+      event->bytes = frame.data;
+    } else if (frame.last) {
+      event.emplace();
+      event->type = Event::Type::ended;
+    }
+    if (event) event->channel = frame.stream;
+    if (frame.last && event && event->type != Event::Type::ended) ended_ = frame.stream;
+    co_return event;
+  }
+
+  ByteStream* bytes_;
+  Turns turns_;
+  spdy::Decoder decoder_;
+  Encoder encoder_;
+  std::string input_;
+  std::size_t parsed_ = 0;  // of input_
+  std::uint32_t last_stream_ = 0;
+  std::optional<std::uint32_t> ended_;
+};
+
+}  // namespace
+
+std::unique_ptr<Channels> spdy_channels(Env env, ByteStream* bytes) {
+  return std::make_unique<SpdyChannels>(env, bytes);
+}
+
+}  // namespace skiff::http

@@ -1,0 +1,178 @@
+#include "skiff/http/websocket.hpp"
+#include "skiff/base/text.hpp"
+
+#include <boost/beast/websocket/stream.hpp>
+
+#include "streaming/websocket_lower.hpp"
+
+namespace skiff::http {
+
+namespace beast = boost::beast;
+namespace ws = boost::beast::websocket;
+
+Task<WebSocketLower::Moved> WebSocketLower::read(std::span<char> into) {
+  if (bytes_ == nullptr || into.empty()) co_return Moved{};
+  const auto n = co_await bytes_->read_some(into);
+  Moved moved;
+  if (!n) {
+    moved.error = asio::error::connection_reset;
+  } else if (*n == 0) {
+    moved.error = asio::error::eof;
+  } else {
+    moved.bytes = *n;
+  }
+  co_return moved;
+}
+
+Task<WebSocketLower::Moved> WebSocketLower::write(Buffers bytes) {
+  Moved moved;
+  moved.bytes = total_size(bytes);
+  if (bytes_ != nullptr) {
+    const Result<void> written = co_await bytes_->write(std::move(bytes));
+    if (written) co_return moved;
+  } else if (!answer_.empty()) {
+    auto upgraded = co_await exchange_->upgrade(std::move(answer_));
+    if (upgraded) {
+      bytes_ = *upgraded;
+      co_return moved;
+    }
+  }
+  moved.error = asio::error::connection_reset;
+  moved.bytes = 0;
+  co_return moved;
+}
+
+namespace {
+
+constexpr Duration kGoodbye = 2s;
+
+beast::http::request<beast::http::empty_body> handshake_of(const Request& request) {
+  beast::http::request<beast::http::empty_body> out;
+  out.method(beast::http::verb::get);
+  out.target("/");
+  out.version(11);
+  for (const Headers::Field& f : request.headers) out.insert(f.name, f.value);
+  return out;
+}
+
+Error gone() { return {Code::canceled, "the WebSocket is closed"}; }
+
+}  // namespace
+
+bool asks_for_upgrade(const Request& request) noexcept {
+  return request.headers.has_token("Connection", "upgrade") && request.headers.has("Upgrade");
+}
+
+bool asks_for_websocket(const Request& request) noexcept {
+  return asks_for_upgrade(request) && iequals(trim(request.headers.get("Upgrade")), "websocket");
+}
+
+struct WebSocket::Impl {
+  Impl(Env e, Exchange* exchange) : env(e), stream(e.executor, exchange) {
+    stream.read_message_max(0);  // messages are read piece by piece
+    stream.auto_fragment(false);
+  }
+
+  Env env;
+  ws::stream<WebSocketLower, false> stream;  // false: without compression
+};
+
+WebSocket::WebSocket(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
+WebSocket::~WebSocket() = default;
+
+Task<Result<std::unique_ptr<WebSocket>>> WebSocket::accept(Env env, Request request,
+                                                           Exchange* exchange,
+                                                           std::string protocol) {
+  const auto handshake = handshake_of(request);
+  auto impl = std::make_unique<Impl>(env, exchange);
+  WebSocketLower& lower = impl->stream.next_layer();
+  auto compose = [&lower, protocol](ws::response_type& answer) {
+    if (answer.result() != beast::http::status::switching_protocols) return;  // a refusal
+    if (!protocol.empty()) answer.set(beast::http::field::sec_websocket_protocol, protocol);
+    Headers headers;
+    for (const auto& field : answer) {
+      headers.add(std::string(field.name_string()), std::string(field.value()));
+    }
+    lower.set_answer(std::move(headers));
+  };
+  impl->stream.set_option(ws::stream_base::decorator(std::move(compose)));
+  beast::error_code error;
+  co_await impl->stream.async_accept(handshake, asio::redirect_error(asio::use_awaitable, error));
+  if (error && exchange->answered()) co_return gone();
+  if (error) co_return Error{Code::bad_request, "this is no WebSocket handshake of RFC 6455"};
+  co_return std::unique_ptr<WebSocket>(new WebSocket(std::move(impl)));
+}
+
+Task<Result<WebSocket::Piece>> WebSocket::read_some(std::span<char> into) {
+  beast::error_code error;
+  Piece piece;
+  piece.size = co_await impl_->stream.async_read_some(
+      asio::buffer(into.data(), into.size()), asio::redirect_error(asio::use_awaitable, error));
+  if (error) co_return gone();
+  piece.last = impl_->stream.is_message_done();
+  co_return piece;
+}
+
+Task<Result<void>> WebSocket::write(Buffers message, bool text) {
+  std::vector<asio::const_buffer> pieces;
+  for (const Buffer& b : message) pieces.emplace_back(b.bytes().data(), b.size());
+  impl_->stream.text(text);
+  beast::error_code error;
+  co_await impl_->stream.async_write(pieces, asio::redirect_error(asio::use_awaitable, error));
+  if (error) co_return gone();
+  co_return Result<void>{};
+}
+
+Task<void> WebSocket::close() {
+  auto goodbye = [](ws::stream<WebSocketLower, false>* stream) -> Task<void> {
+    beast::error_code ignored;
+    co_await stream->async_close(ws::close_code::normal,
+                                 asio::redirect_error(asio::use_awaitable, ignored));
+  };
+  auto said = goodbye(&impl_->stream);
+  co_await race(std::move(said), impl_->env.clock->sleep_for(kGoodbye));
+}
+
+namespace {
+
+class WebSocketBytes final : public ByteStream {
+ public:
+  explicit WebSocketBytes(std::unique_ptr<WebSocket> socket) : socket_(std::move(socket)) {}
+
+  Task<Result<std::size_t>> read_some(std::span<char> into) override {
+    for (;;) {
+      const auto piece = co_await socket_->read_some(into);
+      if (!piece) co_return std::size_t{0};
+      if (piece->size > 0) co_return piece->size;
+    }
+  }
+
+  Task<Result<std::string>> read() override {
+    std::string bytes(size_, '\0');
+    const auto n = co_await read_some(bytes);
+    if (!n) co_return n.error();
+    // Somebody who types gets a small buffer, somebody who sends a file a large one.
+    size_ = *n == size_ ? std::min(kLargest, size_ * 4) : std::max(kSmallest, *n);
+    bytes.resize(*n);
+    co_return bytes;
+  }
+
+  Task<Result<void>> write(Buffers data) override { return socket_->write(std::move(data)); }
+  // WebSocket has no half-closed connections.
+  void finish() noexcept override {}
+  void close() noexcept override {}
+
+ private:
+  static constexpr std::size_t kSmallest = 1024;
+  static constexpr std::size_t kLargest = 32 * 1024;
+  std::unique_ptr<WebSocket> socket_;
+  std::size_t size_ = kSmallest;
+};
+
+}  // namespace
+
+std::unique_ptr<ByteStream> bytes_of(std::unique_ptr<WebSocket> socket) {
+  return std::make_unique<WebSocketBytes>(std::move(socket));
+}
+
+}  // namespace skiff::http

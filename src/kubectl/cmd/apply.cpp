@@ -1,0 +1,212 @@
+// apply and delete.
+#include <cstdio>
+
+#include "errors.hpp"
+#include "session.hpp"
+#include "skiff/api/patch.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::ObjectPtr;
+using api::Value;
+
+constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
+
+// The object with what was applied noted on it: what a later apply compares with.
+Value annotated(const Value& object) {
+  Value plain = object;
+  Value& metadata = plain.member("metadata");
+  if (Value* annotations = metadata.find("annotations")) annotations->erase(kLastApplied);
+  Value noted = plain;
+  noted.member("metadata").member("annotations").set(kLastApplied, api::to_json(plain) + "\n");
+  return noted;
+}
+
+// The change that makes `live` what is wanted, and leaves alone what others set.
+Result<Value> changes(const api::Resource& r, const Value& wanted, const api::Object& live) {
+  const std::string& before = live.annotations()[kLastApplied].as_string();
+  Value original = Value::object();
+  if (!before.empty()) {
+    SKIFF_TRY(original, api::parse_json(before));
+    original = annotated(original);
+  }
+  if (r.type == nullptr) return api::merge_three_way(original, wanted, live.root());
+  return api::strategic_three_way(*r.type, original, wanted, live.root());
+}
+
+Task<Result<Applied>> apply_by_server(Session* s, client::Ref ref, Value object) {
+  client::WriteOptions options = write_options(*s);
+  if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl";
+  // The client has no word for force: the request is made here.
+  http::Query query;
+  query.add("fieldManager", options.field_manager);
+  query.add("force", s->request.options.on("force-conflicts") ? "true" : "false");
+  if (options.dry_run) query.add("dryRun", "All");
+  http::ClientRequest request;
+  request.method = http::Method::patch;
+  request.url = client::path_of(ref) + "?" + query.to_string();
+  request.headers.add("Content-Type", "application/apply-patch+yaml");
+  request.body = api::to_json(object);
+  SKIFF_CO_TRY(const auto answer, co_await s->client.request(std::move(request)));
+  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
+  SKIFF_CO_TRY(Value now, api::parse_json(answer.body, {1U << 28U, 1000}));
+  Applied out;
+  out.what = "serverside-applied";
+  out.object = std::move(now);
+  co_return out;
+}
+
+}  // namespace
+
+Task<Result<Applied>> apply_one(Session* s, Value object) {
+  const api::Resource& r = *resource_of(object);
+  if (r.namespaced && object["metadata"]["namespace"].as_string().empty()) {
+    object.member("metadata").set("namespace", s->ns);
+  }
+  const client::Ref ref = ref_for(*s, r, object);
+  if (s->request.options.on("server-side")) {
+    co_return co_await apply_by_server(s, ref, std::move(object));
+  }
+  client::WriteOptions options = write_options(*s);
+  if (s->request.options.text("field-manager").empty()) {
+    options.field_manager = "kubectl-client-side-apply";
+  }
+  const bool on_paper = s->request.dry_run == "client";
+  Applied out;
+  out.object = annotated(object);
+  const Result<ObjectPtr> live = co_await s->client.get(ref);
+  if (!live) {
+    if (live.error().code != Code::not_found) co_return live.error();
+    out.what = "created";
+    if (on_paper) co_return out;
+    client::Ref collection = ref;
+    collection.name.clear();
+    SKIFF_CO_TRY(const ObjectPtr made, co_await s->client.create(collection, out.object, options));
+    out.object = made->root();
+    co_return out;
+  }
+  SKIFF_CO_TRY(Value patch, changes(r, out.object, **live));
+  out.object = (*live)->root();
+  out.what = patch.empty() ? "unchanged" : "configured";
+  if (patch.empty() || on_paper) co_return out;
+  const auto type = r.type == nullptr ? api::PatchType::merge : api::PatchType::strategic;
+  SKIFF_CO_TRY(const ObjectPtr now, co_await s->client.patch(ref, type, std::move(patch), options));
+  if (now->resource_version() == (*live)->resource_version()) out.what = "unchanged";
+  out.object = now->root();
+  co_return out;
+}
+
+namespace {
+
+const char* dry_run_suffix(const Request& r) {
+  return r.dry_run == "server" ? " (server dry run)" : r.dry_run == "client" ? " (dry run)" : "";
+}
+
+Task<Result<void>> wait_gone(Session* s, client::Ref ref, std::string uid) {
+  for (;;) {
+    const Result<ObjectPtr> now = co_await s->client.get(ref);
+    if (!now) {
+      if (now.error().code == Code::not_found) co_return Result<void>();
+      co_return now.error();
+    }
+    if ((*now)->uid() != uid) co_return Result<void>();
+    co_await s->env.clock->sleep_for(100ms);
+  }
+}
+
+Task<Result<void>> delete_one(Session* s, const api::Resource* r, client::Ref ref) {
+  client::DeleteOptions options;
+  if (s->request.options.on("now")) options.grace_period_seconds = 1;
+  if (s->request.grace_period >= 0) options.grace_period_seconds = s->request.grace_period;
+  if (s->request.force) options.grace_period_seconds = 0;
+  const std::string& cascade = s->request.options.text("cascade");
+  options.propagation_policy = cascade == "orphan"       ? "Orphan"
+                               : cascade == "foreground" ? "Foreground"
+                                                         : "Background";
+  options.dry_run = s->request.dry_run == "server";
+  const bool on_paper = s->request.dry_run == "client";
+  Result<ObjectPtr> gone = ObjectPtr();
+  if (on_paper) {
+    gone = co_await s->client.get(ref);
+  } else {
+    gone = co_await s->client.remove(ref, options);
+  }
+  if (!gone) co_return gone.error();
+  if (s->request.output == "name") {
+    std::printf("%s\n", display_name(*r, ref.name).c_str());
+    co_return Result<void>();
+  }
+  std::printf("%s \"%s\" deleted%s%s\n",
+              display_name(*r, "").substr(0, display_name(*r, "").size() - 1).c_str(),
+              ref.name.c_str(), r->namespaced ? (" from " + ref.ns + " namespace").c_str() : "",
+              dry_run_suffix(s->request));
+  std::fflush(stdout);
+  if (!s->request.wait || options.dry_run || on_paper || s->request.force) co_return Result<void>();
+  const std::string uid = (*gone)->uid();
+  co_return co_await wait_gone(s, ref, uid);
+}
+
+}  // namespace
+
+Task<Result<int>> run_apply(Session* s) {
+  if (s->request.files.empty()) co_return Error{Code::bad_request, "must specify one of -f and -k"};
+  SKIFF_CO_TRY(std::vector<Value> objects, co_await find_manifests(s));
+  int exit_code = 0;
+  for (Value& object : objects) {
+    const api::Resource& r = *resource_of(object);
+    const auto done = co_await apply_one(s, std::move(object));
+    if (done) {
+      tell(*s, r, done->object, done->what);
+    } else {
+      std::fprintf(stderr, "%s\n", error_line(done.error()).c_str());
+      exit_code = 1;
+    }
+  }
+  co_return exit_code;
+}
+
+Task<Result<int>> run_delete(Session* s) {
+  std::vector<std::pair<const api::Resource*, client::Ref>> targets;
+  if (!s->request.files.empty()) {
+    SKIFF_CO_TRY(const auto objects, co_await find_manifests(s));
+    for (const Value& object : objects) {
+      const api::Resource* r = resource_of(object);
+      targets.emplace_back(r, ref_for(*s, *r, object));
+    }
+  } else {
+    SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.words));
+    if (names.empty()) {
+      co_return Error{Code::bad_request,
+                      "You must provide one or more resources by argument or filename."};
+    }
+    for (const Named& n : names) {
+      if (!n.name.empty()) {
+        targets.emplace_back(n.resource, s->ref_of(*n.resource, n.name));
+        continue;
+      }
+      if (!s->request.all && s->request.selector.empty()) {
+        co_return Error{Code::bad_request, "resource(s) were provided, but no name was specified"};
+      }
+      client::ListOptions options;
+      options.label_selector = s->request.selector;
+      SKIFF_CO_TRY(const auto list, co_await s->client.list(s->ref_of(*n.resource), options));
+      for (const ObjectPtr& object : list.items) {
+        client::Ref ref = s->ref_of(*n.resource, object->name());
+        ref.ns = object->ns();
+        targets.emplace_back(n.resource, std::move(ref));
+      }
+    }
+  }
+  int exit_code = 0;
+  for (const auto& [resource, ref] : targets) {
+    const Result<void> done = co_await delete_one(s, resource, ref);
+    if (done || (s->request.ignore_not_found && done.error().code == Code::not_found)) continue;
+    std::fprintf(stderr, "%s\n", error_line(done.error()).c_str());
+    exit_code = 1;
+  }
+  if (targets.empty()) std::printf("No resources found\n");
+  co_return exit_code;
+}
+
+}  // namespace skiff::kubectl

@@ -1,0 +1,132 @@
+// config: what the kubeconfig says, and which of its contexts is current.
+#include "cmd/config.hpp"
+
+#include <cstdio>
+#include <fstream>
+#include <sstream>
+
+#include "output.hpp"
+#include "skiff/kubectl/kubeconfig_file.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::Value;
+
+int fail(const std::string& message) {
+  std::fprintf(stderr, "error: %s\n", message.c_str());
+  return 1;
+}
+
+const Value* find_named(const Value& list, const std::string& name) {
+  for (const Value& v : list.items()) {
+    if (v["name"].as_string() == name) return &v;
+  }
+  return nullptr;
+}
+
+int print_contexts(const Value& config, const Request& r) {
+  const std::string& current = config["current-context"].as_string();
+  std::vector<Row> rows;
+  if (r.output != "name" && !r.no_headers) {
+    rows.push_back({"CURRENT", "NAME", "CLUSTER", "AUTHINFO", "NAMESPACE"});
+  }
+  for (const Value& c : config["contexts"].items()) {
+    const std::string& name = c["name"].as_string();
+    if (r.output == "name") {
+      rows.push_back({name});
+      continue;
+    }
+    const Value& body = c["context"];
+    rows.push_back({name == current ? "*" : "", name, body["cluster"].as_string(),
+                    body["user"].as_string(), body["namespace"].as_string()});
+  }
+  std::sort(rows.begin() + (rows.empty() || r.output == "name" || r.no_headers ? 0 : 1), rows.end(),
+            [&](const Row& a, const Row& b) {
+              return a[a.size() > 1 ? 1 : 0] < b[b.size() > 1 ? 1 : 0];
+            });
+  std::fputs(columns(rows).c_str(), stdout);
+  return 0;
+}
+
+// Secrets are not shown.
+Value redacted(Value config) {
+  for (Value& user : config.member("users").mutable_items()) {
+    for (const char* key : {"client-key-data", "client-certificate-data", "token", "password"}) {
+      Value& body = user.member("user");
+      if (!body.has(key)) continue;
+      body.set(key, std::string(key).ends_with("data") ? "DATA+OMITTED" : "REDACTED");
+    }
+  }
+  for (Value& cluster : config.member("clusters").mutable_items()) {
+    Value& body = cluster.member("cluster");
+    if (body.has("certificate-authority-data")) {
+      body.set("certificate-authority-data", "DATA+OMITTED");
+    }
+  }
+  return config;
+}
+
+// set-context NAME|--current --namespace=NS
+int set_context(const std::string& path, const Value& config, const Request& r) {
+  const std::string name = r.options.on("current") || r.words.size() < 2
+                               ? config["current-context"].as_string()
+                               : r.words[1];
+  if (find_named(config["contexts"], name) == nullptr) {
+    return fail("no context exists with the name: \"" + name + "\"");
+  }
+  const auto done = change_kubeconfig(path, [&](Value& c) {
+    for (Value& one : c.member("contexts").mutable_items()) {
+      if (one["name"].as_string() == name) one.member("context").set("namespace", r.ns);
+    }
+    return true;
+  });
+  if (!done) return fail(done.error().message);
+  std::printf("Context \"%s\" modified.\n", name.c_str());
+  return 0;
+}
+
+}  // namespace
+
+int config_main(const Request& request) {
+  const std::string path = find_kubeconfig(request.kubeconfig);
+  std::ifstream in(path);
+  if (!in) return fail("stat " + path + ": no such file or directory");
+  std::stringstream text;
+  text << in.rdbuf();
+  auto config = api::parse_yaml(text.str());
+  if (!config) return fail(config.error().message);
+  const std::string what = request.words.empty() ? "" : request.words[0];
+  if (what == "get-contexts") return print_contexts(*config, request);
+  if (what == "current-context") {
+    const std::string& current = (*config)["current-context"].as_string();
+    if (current.empty()) return fail("current-context is not set");
+    std::printf("%s\n", current.c_str());
+    return 0;
+  }
+  if (what == "view") {
+    const bool raw = request.options.on("raw-secrets");
+    const auto shown =
+        render(request.output.empty() ? "yaml" : request.output, raw ? *config : redacted(*config));
+    if (!shown) return fail(shown.error().message);
+    std::fputs(shown->c_str(), stdout);
+    return 0;
+  }
+  if ((what == "use-context" || what == "use") && request.words.size() == 2) {
+    const std::string& name = request.words[1];
+    if (find_named((*config)["contexts"], name) == nullptr) {
+      return fail("no context exists with the name: \"" + name + "\"");
+    }
+    const auto done = change_kubeconfig(path, [&](Value& c) {
+      c.set("current-context", name);
+      return true;
+    });
+    if (!done) return fail(done.error().message);
+    std::printf("Switched to context \"%s\".\n", name.c_str());
+    return 0;
+  }
+  if (what == "set-context") return set_context(path, *config, request);
+  return fail("want config get-contexts, current-context, use-context, set-context or view");
+}
+
+}  // namespace skiff::kubectl

@@ -1,0 +1,187 @@
+// patch, replace, edit, diff: documents as they are to be.
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+#include "output.hpp"
+#include "session.hpp"
+#include "skiff/api/patch.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
+
+// A directory that goes when the command ends.
+class Scratch {
+ public:
+  explicit Scratch(const std::string& name) {
+    std::error_code ec;
+    path_ = fs::temp_directory_path(ec).string() + "/" + name + "-XXXXXX";
+    if (::mkdtemp(path_.data()) == nullptr) path_.clear();
+  }
+  ~Scratch() {
+    std::error_code ec;
+    if (!path_.empty()) fs::remove_all(path_, ec);
+  }
+  Scratch(const Scratch&) = delete;
+  Scratch& operator=(const Scratch&) = delete;
+  const std::string& path() const { return path_; }
+
+ private:
+  std::string path_;
+};
+
+std::string quoted(const std::string& word) {
+  std::string out = "'";
+  for (const char c : word) out += c == '\'' ? std::string("'\\''") : std::string(1, c);
+  return out + "'";
+}
+
+int run_shell(const std::string& command) {
+  const int status = std::system(command.c_str());  // NOLINT: the user's own editor
+  return WIFEXITED(status) ? WEXITSTATUS(status) : 128;
+}
+
+std::string editor() {
+  for (const char* name : {"KUBE_EDITOR", "EDITOR"}) {
+    const char* value = std::getenv(name);
+    if (value != nullptr && *value != '\0') return value;
+  }
+  return "vi";
+}
+
+std::string file_name(const api::Resource& r, const Value& object) {
+  std::string out = r.group.empty() ? "" : std::string(r.group) + ".";
+  out += std::string(r.version) + "." + std::string(r.kind) + ".";
+  out += object["metadata"]["namespace"].as_string() + ".";
+  return out + object["metadata"]["name"].as_string();
+}
+
+Task<Result<void>> edit_one(Session* s, Target target) {
+  const std::string before = render("yaml", target.object->root()).value();
+  const Scratch scratch("kubectl-edit");
+  if (scratch.path().empty()) co_return bad("no directory for temporary files");
+  const std::string file = scratch.path() + "/" + target.ref.name + ".yaml";
+  std::ofstream(file) << "# Please edit the object below. Lines beginning with a '#' will be "
+                         "ignored,\n# and an empty file will abort the edit.\n#\n"
+                      << before;
+  if (run_shell(editor() + " " + quoted(file)) != 0)
+    co_return bad("the editor failed: " + editor());
+  std::stringstream text;
+  text << std::ifstream(file).rdbuf();
+  SKIFF_CO_TRY(const Value old, api::parse_yaml(before));
+  SKIFF_CO_TRY(const Value wanted, api::parse_yaml(text.str()));
+  if (wanted.is_null() || wanted == old) {
+    std::printf("Edit cancelled, no changes made.\n");
+    co_return Result<void>();
+  }
+  Value patch = api::create_merge_patch(old, wanted);
+  co_return co_await patch_and_tell(s, target, api::PatchType::merge, std::move(patch), "edited");
+}
+
+Result<api::PatchType> patch_type(const std::string& name) {
+  if (name.empty() || name == "strategic") return api::PatchType::strategic;
+  if (name == "merge") return api::PatchType::merge;
+  if (name == "json") return api::PatchType::json;
+  return bad("--type must be one of [json merge strategic], not \"" + name + "\"");
+}
+
+}  // namespace
+
+Task<Result<int>> run_patch(Session* s) {
+  std::string text = s->request.options.text("patch");
+  const std::string& file = s->request.options.text("patch-file");
+  if (!file.empty()) {
+    std::stringstream in;
+    in << std::ifstream(file).rdbuf();
+    text = in.str();
+  }
+  if (text.empty())
+    co_return bad("must specify --patch or --patch-file containing the contents of the patch");
+  SKIFF_CO_TRY(auto type, patch_type(s->request.options.text("type")));
+  SKIFF_CO_TRY(const Value patch, api::parse_yaml(text));
+  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
+  for (Target t : targets) {
+    const std::string& part = s->request.options.text("subresource");
+    if (!part.empty()) t.ref.subresource = part;
+    if (t.resource->type == nullptr && type == api::PatchType::strategic)
+      type = api::PatchType::merge;
+    const std::string before = t.object->resource_version();
+    Value copy = patch;
+    SKIFF_CO_CHECK(co_await patch_and_tell(s, t, type, std::move(copy), "patched"));
+  }
+  co_return 0;
+}
+
+Task<Result<int>> run_replace(Session* s) {
+  if (s->request.files.empty()) co_return bad("must specify one of -f and -k");
+  SKIFF_CO_TRY(const auto objects, co_await find_manifests(s));
+  for (const Value& object : objects) {
+    const api::Resource& r = *resource_of(object);
+    const client::Ref ref = ref_for(*s, r, object);
+    if (s->request.force && s->request.dry_run != "none") {
+      co_return bad("--dry-run can not be used when --force is set");
+    }
+    if (s->request.force) {
+      client::DeleteOptions now;
+      now.grace_period_seconds = 0;
+      const auto gone = co_await s->client.remove(ref, now);
+      if (!gone && gone.error().code != Code::not_found) co_return gone.error();
+      Value fresh = object;
+      SKIFF_CO_CHECK(co_await create_and_tell(s, std::move(fresh), "replaced"));
+      continue;
+    }
+    Value fresh = object;
+    if (s->request.dry_run != "client") {
+      if (!fresh["metadata"].has("resourceVersion")) {  // some kinds insist on one
+        SKIFF_CO_TRY(const auto there, co_await s->client.get(ref));
+        fresh.member("metadata").set("resourceVersion", there->resource_version());
+      }
+      const client::WriteOptions options = write_options(*s);
+      SKIFF_CO_TRY(const auto now, co_await s->client.update(ref, std::move(fresh), options));
+      fresh = now->root();
+    }
+    tell(*s, r, fresh, "replaced");
+  }
+  co_return 0;
+}
+
+Task<Result<int>> run_edit(Session* s) {
+  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
+  for (const Target& t : targets) SKIFF_CO_CHECK(co_await edit_one(s, t));
+  co_return 0;
+}
+
+Task<Result<int>> run_diff(Session* s) {
+  if (s->request.files.empty()) co_return bad("must specify one of -f and -k");
+  SKIFF_CO_TRY(std::vector<Value> objects, co_await find_manifests(s));
+  const Scratch live("LIVE");
+  const Scratch merged("MERGED");
+  if (live.path().empty() || merged.path().empty())
+    co_return bad("no directory for temporary files");
+  s->request.dry_run = "server";
+  for (Value& object : objects) {
+    const api::Resource& r = *resource_of(object);
+    const auto now = co_await s->client.get(ref_for(*s, r, object));
+    if (!now && now.error().code != Code::not_found) co_return now.error();
+    SKIFF_CO_TRY(const Applied then, co_await apply_one(s, std::move(object)));
+    const std::string name = "/" + file_name(r, then.object);
+    if (now) std::ofstream(live.path() + name) << render("yaml", (*now)->root()).value();
+    std::ofstream(merged.path() + name) << render("yaml", then.object).value();
+  }
+  const char* own = std::getenv("KUBECTL_EXTERNAL_DIFF");
+  const std::string program = own != nullptr && *own != '\0' ? own : "diff -u -N";
+  std::fflush(stdout);
+  co_return run_shell(program + " " + quoted(live.path()) + " " + quoted(merged.path()));
+}
+
+}  // namespace skiff::kubectl

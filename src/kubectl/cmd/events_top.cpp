@@ -1,0 +1,240 @@
+// events and top: what happens, and what it costs.
+#include <algorithm>
+#include <cstdio>
+
+#include "kinds.hpp"
+#include "output.hpp"
+#include "session.hpp"
+#include "skiff/api/age.hpp"
+#include "skiff/api/quantity.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::ObjectPtr;
+using api::Quantity;
+using api::Value;
+
+// --- events
+
+std::string last_seen(const Value& e) {
+  for (const Value* v : {&e["series"]["lastObservedTime"], &e["lastTimestamp"], &e["eventTime"]}) {
+    if (!v->as_string().empty()) return v->as_string();
+  }
+  return e["metadata"]["creationTimestamp"].as_string();
+}
+
+std::string interval(const Value& e, WallTime now) {
+  const Value& first = e["eventTime"].as_string().empty() ? e["firstTimestamp"] : e["eventTime"];
+  const std::string since = api::age_of(first, now);
+  const Value& series = e["series"];
+  const std::int64_t count = series.is_null() ? e["count"].as_int() : series["count"].as_int();
+  if (series.is_null() && count < 2) return since;
+  const Value& last = series.is_null() ? e["lastTimestamp"] : series["lastObservedTime"];
+  return api::age_of(last, now) + " (x" + std::to_string(count) + " over " + since + ")";
+}
+
+Row event_row(const Session& s, const Value& e) {
+  Row row;
+  if (s.request.all_namespaces) row.push_back(e["metadata"]["namespace"].as_string());
+  const Value& about = e["involvedObject"];
+  std::string message = e["message"].as_string();
+  while (!message.empty() && message.back() == '\n') message.pop_back();
+  row.push_back(interval(e, s.env.clock->wall()));
+  row.push_back(e["type"].as_string());
+  row.push_back(e["reason"].as_string());
+  row.push_back(about["kind"].as_string() + "/" + about["name"].as_string());
+  row.push_back(std::move(message));
+  return row;
+}
+
+bool is_wanted(const Value& event, const std::vector<std::string>& types) {
+  return types.empty() || std::any_of(types.begin(), types.end(), [&](const std::string& type) {
+           return type.find(event["type"].as_string()) != std::string::npos;
+         });
+}
+
+// --- top
+
+std::string cores(const Quantity& q) { return std::to_string(q.milli_value()) + "m"; }
+std::string mebibytes(const Quantity& q) { return std::to_string(q.value() >> 20) + "Mi"; }
+
+Quantity amount(const Value& map, const char* name) {
+  const auto q = Quantity::parse(map[name].as_string());
+  return q ? *q : Quantity();
+}
+
+struct Used {
+  Row names;
+  Quantity cpu;
+  Quantity memory;
+};
+
+void sort_used(std::vector<Used>& all, const std::string& by) {
+  std::stable_sort(all.begin(), all.end(), [&](const Used& a, const Used& b) {
+    if (by == "cpu") return a.cpu > b.cpu;
+    if (by == "memory") return a.memory > b.memory;
+    return a.names < b.names;
+  });
+}
+
+Task<Result<Value>> fetch_metrics(Session* s, std::string path) {
+  http::Query query;
+  if (!s->request.selector.empty()) query.add("labelSelector", s->request.selector);
+  if (!query.empty()) path += "?" + query.to_string();
+  SKIFF_CO_TRY(const auto answer,
+               co_await s->get("/apis/metrics.k8s.io/v1beta1/" + path, "application/json"));
+  if (answer.status == 404 && path.find('/') == std::string::npos) {
+    co_return Error{Code::bad_request, "Metrics API not available"};
+  }
+  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
+  co_return api::parse_json(answer.body, {1U << 28U, 1000});
+}
+
+std::span<const Value> items_of(const Value& v) {
+  return v["items"].is_array() ? v["items"].items() : std::span(&v, 1);
+}
+
+Task<Result<int>> top_nodes(Session* s, std::string name) {
+  const std::string path = name.empty() ? "nodes" : "nodes/" + name;
+  SKIFF_CO_TRY(const Value metrics, co_await fetch_metrics(s, path));
+  const client::ListOptions all;
+  SKIFF_CO_TRY(const auto nodes, co_await s->client.list(client::resources::kNodes, all));
+  std::vector<Used> used;
+  for (const Value& m : items_of(metrics)) {
+    used.push_back({{m["metadata"]["name"].as_string()},
+                    amount(m["usage"], "cpu"),
+                    amount(m["usage"], "memory")});
+  }
+  sort_used(used, s->request.options.text("sort-by"));
+  std::vector<Row> rows;
+  if (!s->request.no_headers) {
+    rows.push_back({"NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)", ""});
+  }
+  for (const Used& u : used) {
+    Value capacity;
+    for (const ObjectPtr& node : nodes.items) {
+      if (node->name() == u.names[0]) capacity = (*node)["status"]["allocatable"];
+    }
+    const auto percent = [](const Quantity& part, const Quantity& whole) {
+      const double share = whole.zero() ? 0 : part.as_double() / whole.as_double() * 100;
+      return std::to_string(static_cast<std::int64_t>(share)) + "%";
+    };
+    rows.push_back({u.names[0], cores(u.cpu), percent(u.cpu, amount(capacity, "cpu")),
+                    mebibytes(u.memory), percent(u.memory, amount(capacity, "memory")), ""});
+  }
+  std::fputs(columns(rows).c_str(), stdout);
+  co_return 0;
+}
+
+Task<Result<int>> top_pods(Session* s, std::string name) {
+  std::string path = s->request.all_namespaces ? "pods" : "namespaces/" + s->ns + "/pods";
+  if (!name.empty()) path += "/" + name;
+  SKIFF_CO_TRY(const Value metrics, co_await fetch_metrics(s, path));
+  const bool containers = s->request.options.on("containers");
+  std::vector<Used> used;
+  for (const Value& m : items_of(metrics)) {
+    Used pod;
+    if (s->request.all_namespaces) pod.names.push_back(m["metadata"]["namespace"].as_string());
+    pod.names.push_back(m["metadata"]["name"].as_string());
+    for (const Value& c : m["containers"].items()) {
+      Used one = pod;
+      one.names.push_back(c["name"].as_string());
+      one.cpu = amount(c["usage"], "cpu");
+      one.memory = amount(c["usage"], "memory");
+      if (containers) used.push_back(one);
+      pod.cpu += one.cpu;
+      pod.memory += one.memory;
+    }
+    if (!containers) used.push_back(std::move(pod));
+  }
+  if (used.empty()) {
+    std::fprintf(stderr, "No resources found%s\n",
+                 s->request.all_namespaces ? "" : (" in " + s->ns + " namespace.").c_str());
+    co_return 0;
+  }
+  sort_used(used, s->request.options.text("sort-by"));
+  std::vector<Row> rows;
+  if (!s->request.no_headers) {
+    Row& header = rows.emplace_back();
+    if (s->request.all_namespaces) header.emplace_back("NAMESPACE");
+    if (containers) header.emplace_back("POD");
+    for (const char* title : {"NAME", "CPU(cores)", "MEMORY(bytes)", ""})
+      header.emplace_back(title);
+  }
+  for (Used& u : used) {
+    Row row = std::move(u.names);
+    row.push_back(cores(u.cpu));
+    row.push_back(mebibytes(u.memory));
+    row.emplace_back();  // kubectl's lines end with the column's gap
+    rows.push_back(std::move(row));
+  }
+  std::fputs(columns(rows).c_str(), stdout);
+  co_return 0;
+}
+
+}  // namespace
+
+Task<Result<int>> run_events(Session* s) {
+  client::ListOptions options;
+  const std::string& about = s->request.options.text("for");
+  if (!about.empty()) {
+    SKIFF_CO_TRY(const auto names, co_await find_name(s, about));
+    options.field_selector = "involvedObject.kind=" + std::string(names[0].resource->kind) +
+                             ",involvedObject.name=" + names[0].name;
+  }
+  const client::Ref ref = client::resources::kEvents.in(s->request.all_namespaces ? "" : s->ns);
+  SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, options));
+  std::vector<ObjectPtr> events;
+  for (const ObjectPtr& e : list.items) {
+    if (is_wanted(e->root(), s->request.options.list("types"))) events.push_back(e);
+  }
+  std::stable_sort(events.begin(), events.end(), [](const ObjectPtr& a, const ObjectPtr& b) {
+    return last_seen(a->root()) < last_seen(b->root());
+  });
+  if (events.empty() && !s->request.watch) {
+    std::fprintf(
+        stderr,
+        s->request.all_namespaces ? "No events found.\n" : "No events found in %s namespace.\n",
+        s->ns.c_str());
+    co_return 0;
+  }
+  std::vector<Row> rows;
+  if (!s->request.no_headers) {
+    Row& header = rows.emplace_back();
+    if (s->request.all_namespaces) header.emplace_back("NAMESPACE");
+    for (const char* t : {"LAST SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"})
+      header.emplace_back(t);
+  }
+  for (const ObjectPtr& e : events) rows.push_back(event_row(*s, e->root()));
+  std::vector<std::size_t> widths;
+  std::fputs(columns(rows, &widths).c_str(), stdout);
+  std::fflush(stdout);
+  if (!s->request.watch) co_return 0;
+  options.resource_version = list.resource_version;
+  SKIFF_CO_TRY(auto stream, co_await s->client.watch(ref, options));
+  for (;;) {
+    SKIFF_CO_TRY(const auto fresh, co_await stream->next());
+    for (const client::WatchEvent& event : fresh) {
+      if (event.type == client::WatchEvent::Type::bookmark ||
+          event.type == client::WatchEvent::Type::deleted ||
+          !is_wanted(event.object->root(), s->request.options.list("types"))) {
+        continue;
+      }
+      std::vector<Row> one(1, event_row(*s, event.object->root()));
+      std::fputs(columns(one, &widths).c_str(), stdout);
+    }
+    std::fflush(stdout);
+  }
+}
+
+Task<Result<int>> run_top(Session* s) {
+  const auto& words = s->request.words;
+  const std::string what = words.empty() ? "" : words[0];
+  const std::string name = words.size() > 1 ? words[1] : "";
+  if (what == "node" || what == "nodes" || what == "no") co_return co_await top_nodes(s, name);
+  if (what == "pod" || what == "pods" || what == "po") co_return co_await top_pods(s, name);
+  co_return Error{Code::bad_request, "want top node|pod [NAME]"};
+}
+
+}  // namespace skiff::kubectl

@@ -1,0 +1,232 @@
+// exec and attach: a process in a container, with this terminal or these pipes.
+#include <fcntl.h>
+#include <sys/ioctl.h>
+#include <termios.h>
+#include <unistd.h>
+
+#include <boost/asio/posix/stream_descriptor.hpp>
+#include <boost/asio/signal_set.hpp>
+#include <cerrno>
+#include <csignal>
+#include <cstdio>
+
+#include "channel_client.hpp"
+#include "streams.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::Value;
+
+constexpr int kStdin = 0;
+constexpr int kStdout = 1;
+constexpr int kStderr = 2;
+constexpr int kStatus = 3;
+constexpr int kResize = 4;
+
+// The terminal as the program over there wants it: every key goes through.
+class RawTerminal {
+ public:
+  explicit RawTerminal(bool wanted) {
+    if (!wanted || ::tcgetattr(STDIN_FILENO, &before_) != 0) return;
+    termios raw = before_;
+    ::cfmakeraw(&raw);
+    changed_ = ::tcsetattr(STDIN_FILENO, TCSANOW, &raw) == 0;
+  }
+  ~RawTerminal() {
+    if (changed_) ::tcsetattr(STDIN_FILENO, TCSANOW, &before_);
+  }
+  RawTerminal(const RawTerminal&) = delete;
+  RawTerminal& operator=(const RawTerminal&) = delete;
+
+ private:
+  termios before_{};
+  bool changed_ = false;
+};
+
+Task<void> send_size(ChannelClient* channels, Executor executor) {
+  asio::signal_set resized(executor, SIGWINCH);
+  for (;;) {
+    winsize size{};
+    if (::ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0) {
+      const Value message = Value::object({{"Width", size.ws_col}, {"Height", size.ws_row}});
+      std::string text = api::to_json(message);
+      if (!co_await channels->write(kResize, std::move(text))) co_return;
+    }
+    co_await resized.async_wait(asio::use_awaitable);
+  }
+}
+
+Task<void> send_input(ChannelClient* channels, Input* input) {
+  for (;;) {
+    std::string bytes = co_await input->read();
+    if (bytes.empty()) break;
+    if (!co_await channels->write(kStdin, std::move(bytes))) co_return;
+  }
+  (void)co_await channels->finish(kStdin);
+}
+
+// What the last message says: how the command ended.
+Result<int> exit_code_of(const std::string& text, bool quiet) {
+  const auto status = api::parse_json(text);
+  if (!status || (*status)["status"].as_string() == "Success") return 0;
+  for (const Value& cause : (*status)["details"]["causes"].items()) {
+    if (cause["reason"].as_string() != "ExitCode") continue;
+    const std::string& code = cause["message"].as_string();
+    if (!quiet) std::fprintf(stderr, "command terminated with exit code %s\n", code.c_str());
+    return std::atoi(code.c_str());
+  }
+  return Error{Code::internal, (*status)["message"].as_string()};
+}
+
+Task<Result<int>> pass_output(ChannelClient* channels, Output* out) {
+  std::string status;
+  for (;;) {
+    SKIFF_CO_TRY(auto piece, co_await channels->next());
+    if (!piece) break;
+    if (piece->channel == kStatus) status += piece->bytes;
+    const bool errors = piece->channel == kStderr;
+    if (!errors && piece->channel != kStdout) continue;
+    if (out->text && !errors) {
+      SKIFF_CO_CHECK(out->text(piece->bytes));
+      continue;
+    }
+    FILE* to = errors ? stderr : stdout;
+    std::fwrite(piece->bytes.data(), 1, piece->bytes.size(), to);
+    std::fflush(to);
+  }
+  if (status.empty()) co_return 0;
+  co_return exit_code_of(status, out->quiet);
+}
+
+struct Streams {
+  bool input = false;
+  bool terminal = false;
+};
+
+Task<Result<int>> join_streams(Session* s, std::string path, Streams streams, Input* input,
+                               Output* output) {
+  SKIFF_CO_TRY(const auto channels,
+               co_await ChannelClient::open(s, std::move(path), "v5.channel.k8s.io"));
+  TaskGroup group(s->env.executor);
+  Result<int> code = 0;
+  {
+    const RawTerminal raw(streams.terminal && ::isatty(STDIN_FILENO) == 1);
+    if (streams.terminal) group.spawn("size", send_size(channels.get(), s->env.executor));
+    if (streams.input) group.spawn("input", send_input(channels.get(), input));
+    code = co_await pass_output(channels.get(), output);
+  }
+  channels->close();
+  group.cancel();
+  co_await group.join();
+  co_return code;
+}
+
+http::Query query_for(const Session& s, Streams streams) {
+  http::Query query;
+  if (!s.request.container.empty()) query.add("container", s.request.container);
+  if (streams.input) query.add("stdin", "true");
+  query.add("stdout", "true");
+  if (streams.terminal) {
+    query.add("tty", "true");
+  } else {
+    query.add("stderr", "true");
+  }
+  return query;
+}
+
+Streams asked_streams(const Session& s) {
+  Streams out;
+  out.input = s.request.options.on("stdin");
+  out.terminal = s.request.options.on("tty");
+  if (out.terminal && ::isatty(STDIN_FILENO) != 1) {
+    std::fprintf(stderr,
+                 "Unable to use a TTY - input is not a terminal or the right kind of file\n");
+    out.terminal = false;
+  }
+  return out;
+}
+
+}  // namespace
+
+Input::Input(Executor executor) : descriptor_(executor) {
+  const int own = ::dup(STDIN_FILENO);
+  if (own < 0) return;
+  flags_ = ::fcntl(own, F_GETFL);
+  boost::system::error_code ec;
+  descriptor_.assign(own, ec);  // a regular file cannot be waited for, and need not be
+  if (!ec) return;
+  ::close(own);
+  plain_ = true;
+}
+
+Input::Input(Executor executor, std::function<std::string()> source)
+    : descriptor_(executor), source_(std::move(source)) {}
+
+// The flags are shared with the shell that started us.
+Input::~Input() {
+  if (descriptor_.is_open()) ::fcntl(STDIN_FILENO, F_SETFL, flags_);
+}
+
+Task<std::string> Input::read() {
+  std::string buffer(32 * 1024, '\0');
+  if (source_) co_return source_();
+  if (plain_) {
+    const ssize_t n = ::read(STDIN_FILENO, buffer.data(), buffer.size());
+    buffer.resize(n > 0 ? static_cast<std::size_t>(n) : 0);
+    co_return buffer;
+  }
+  if (!descriptor_.is_open()) co_return std::string();
+  boost::system::error_code ec;
+  const std::size_t n = co_await descriptor_.async_read_some(
+      asio::buffer(buffer), asio::redirect_error(asio::use_awaitable, ec));
+  buffer.resize(ec ? 0 : n);
+  co_return buffer;
+}
+
+Task<Result<int>> run_in_pod(Session* s, std::string pod, std::vector<std::string> command,
+                             Input* input, Output* output) {
+  Streams streams;
+  streams.input = input != nullptr;
+  http::Query query = query_for(*s, streams);
+  for (const std::string& word : command) query.add("command", word);
+  const std::string path = client::path_of(client::resources::kPods.at(s->ns, pod).sub("exec"));
+  co_return co_await join_streams(s, path + "?" + query.to_string(), streams, input, output);
+}
+
+Task<Result<int>> run_exec(Session* s) {
+  std::vector<std::string> command = s->request.after_dashes;
+  if (s->request.words.empty()) {
+    co_return Error{Code::bad_request, "pod or type/name must be specified"};
+  }
+  if (s->request.words.size() > 1 || command.empty()) {
+    co_return Error{Code::bad_request,
+                    "exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] "
+                    "instead"};
+  }
+  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.words[0]));
+  SKIFF_CO_CHECK(co_await choose_container(s, pod));
+  const Streams streams = asked_streams(*s);
+  http::Query query = query_for(*s, streams);
+  for (const std::string& word : command) query.add("command", word);
+  const std::string path = client::path_of(client::resources::kPods.at(s->ns, pod).sub("exec"));
+  Input input(s->env.executor);
+  Output output;
+  co_return co_await join_streams(s, path + "?" + query.to_string(), streams, &input, &output);
+}
+
+Task<Result<int>> run_attach(Session* s) {
+  if (s->request.words.empty()) {
+    co_return Error{Code::bad_request, "at least 1 argument is required for attach"};
+  }
+  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.words[0]));
+  SKIFF_CO_CHECK(co_await choose_container(s, pod));
+  const Streams streams = asked_streams(*s);
+  const http::Query query = query_for(*s, streams);
+  const std::string path = client::path_of(client::resources::kPods.at(s->ns, pod).sub("attach"));
+  Input input(s->env.executor);
+  Output output;
+  co_return co_await join_streams(s, path + "?" + query.to_string(), streams, &input, &output);
+}
+
+}  // namespace skiff::kubectl

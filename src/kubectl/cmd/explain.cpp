@@ -1,0 +1,186 @@
+// explain: the fields of a kind, as the server's OpenAPI document describes them.
+#include <cstdio>
+#include <sstream>
+
+#include "kinds.hpp"
+#include "session.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::Value;
+
+Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
+
+// Lines of at most `width` columns, each after `indent` spaces.
+std::string wrapped(const std::string& text, std::size_t width, std::size_t indent) {
+  std::string out;
+  std::istringstream lines(text);
+  for (std::string line; std::getline(lines, line);) {
+    std::istringstream words(line);
+    std::string row;
+    for (std::string word; words >> word;) {
+      if (!row.empty() && row.size() + 1 + word.size() > width) {
+        out += std::string(indent, ' ') + row + "\n";
+        row.clear();
+      }
+      row += (row.empty() ? "" : " ") + word;
+    }
+    out += (row.empty() ? "" : std::string(indent, ' ') + row) + "\n";
+  }
+  return out;
+}
+
+class Explainer {
+ public:
+  explicit Explainer(const Value& document) : schemas_(document["components"]["schemas"]) {}
+
+  const Value* find_kind(const api::Resource& r) const {
+    for (const auto& [name, schema] : schemas_.members()) {
+      for (const Value& gvk : schema["x-kubernetes-group-version-kind"].items()) {
+        if (gvk["group"].as_string() == r.group && gvk["version"].as_string() == r.version &&
+            gvk["kind"].as_string() == r.kind) {
+          return &schema;
+        }
+      }
+    }
+    return nullptr;
+  }
+
+  // What a $ref, an allOf of one, a list or a map comes down to.
+  const Value& resolve(const Value& schema) const {
+    if (const Value* ref = schema.find("$ref")) {
+      const std::string& path = ref->as_string();
+      return resolve(schemas_[path.substr(path.rfind('/') + 1)]);
+    }
+    if (schema["allOf"].size() == 1 && !schema.has("properties")) {
+      return resolve(schema["allOf"][std::size_t{0}]);
+    }
+    return schema;
+  }
+
+  const Value& inner(const Value& schema) const {
+    const Value& s = resolve(schema);
+    if (s.has("items")) return inner(s["items"]);
+    if (s["additionalProperties"].is_object()) return inner(s["additionalProperties"]);
+    return s;
+  }
+
+  std::string type_of(const Value& schema) const {
+    if (schema.has("items")) return "[]" + type_of(schema["items"]);
+    if (schema["additionalProperties"].is_object()) {
+      return "map[string]" + type_of(schema["additionalProperties"]);
+    }
+    if (schema["allOf"].size() == 1 && !schema.has("properties")) {
+      return type_of(schema["allOf"][std::size_t{0}]);
+    }
+    if (const Value* ref = schema.find("$ref")) {
+      const Value& to = resolve(schema);
+      const std::string& type = to["type"].as_string();
+      if (!type.empty() && type != "object") return type;
+      const std::string& path = ref->as_string();
+      return path.substr(path.rfind('.') + 1);
+    }
+    const std::string& type = schema["type"].as_string();
+    return type.empty() || type == "object" ? "Object" : type;
+  }
+
+  std::string fields(const Value& schema, std::size_t level, bool recursive,
+                     std::vector<const Value*>& seen) const {
+    const Value& s = inner(schema);
+    if (std::find(seen.begin(), seen.end(), &s) != seen.end()) return "";
+    seen.push_back(&s);
+    std::vector<const api::Member*> members;
+    for (const api::Member& m : s["properties"].members()) members.push_back(&m);
+    std::sort(members.begin(), members.end(),
+              [](const api::Member* a, const api::Member* b) { return a->name < b->name; });
+    std::string out;
+    for (const api::Member* m : members) {
+      const std::size_t indent = level * 2;
+      out += std::string(indent, ' ') + std::string(m->name) + "\t<" + type_of(m->value) + ">";
+      for (const Value& required : s["required"].items()) {
+        if (required.as_string() == m->name) out += " -required-";
+      }
+      out += enums(m->value, indent) + "\n";
+      if (recursive) {
+        out += fields(m->value, level + 1, true, seen);
+        continue;
+      }
+      const std::string& text = m->value["description"].as_string();
+      out += wrapped(text.empty() ? "<no description>" : text, 78 - indent, indent + 2) + "\n";
+    }
+    seen.pop_back();
+    return out;
+  }
+
+  std::string description(const Value& schema) const {
+    std::string out = schema["description"].as_string();
+    if (!out.empty()) out += "\n";
+    const Value& s = inner(schema);
+    if (&s != &schema && !s["description"].as_string().empty()) {
+      out += s["description"].as_string() + "\n";
+    }
+    return out.empty() ? "<empty>" : out;
+  }
+
+ private:
+  static std::string enums(const Value& schema, std::size_t indent) {
+    constexpr std::size_t kShown = 4;
+    const auto all = schema["enum"].items();
+    if (all.empty()) return "";
+    std::string out = "\n" + std::string(indent, ' ') + "enum: ";
+    for (std::size_t i = 0; i < all.size(); ++i) {
+      if (i == kShown) return out + ", ....";
+      const std::string& word = all[i].as_string();
+      out += (i == 0 ? "" : ", ") + (word.empty() ? std::string("\"\"") : word);
+    }
+    return out;
+  }
+
+  const Value& schemas_;
+};
+
+}  // namespace
+
+Task<Result<int>> run_explain(Session* s) {
+  if (s->request.words.size() != 1) {
+    co_return bad("You must specify the type of resource to explain.");
+  }
+  std::vector<std::string> path;
+  std::istringstream parts(s->request.words[0]);
+  for (std::string part; std::getline(parts, part, '.');) path.push_back(part);
+  const auto names = co_await find_name(s, path[0]);
+  if (!names) {  // without "error: ", as kubectl says this one
+    std::fprintf(stderr, "%s\n", names.error().message.c_str());
+    co_return 1;
+  }
+  const api::Resource& r = *names->front().resource;
+  const std::string group = r.group.empty() ? "api/" : "apis/" + std::string(r.group) + "/";
+  SKIFF_CO_TRY(const auto answer, co_await s->get("/openapi/v3/" + group + std::string(r.version),
+                                                  "application/json"));
+  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
+  SKIFF_CO_TRY(const Value document, api::parse_json(answer.body, {1U << 28U, 1000}));
+  const Explainer explainer(document);
+  const Value* schema = explainer.find_kind(r);
+  if (schema == nullptr)
+    co_return bad("GVR (" + std::string(r.plural) + ") not found in OpenAPI schema");
+  std::string out;
+  if (!r.group.empty()) out += "GROUP:      " + std::string(r.group) + "\n";
+  out += "KIND:       " + std::string(r.kind) + "\nVERSION:    " + std::string(r.version) + "\n\n";
+  for (std::size_t i = 1; i < path.size(); ++i) {
+    schema = explainer.inner(*schema)["properties"].find(path[i]);
+    if (schema == nullptr) co_return bad("field \"" + path[i] + "\" does not exist");
+    if (i + 1 == path.size()) {
+      out += "FIELD: " + path[i] + " <" + explainer.type_of(*schema) + ">\n\n\n";
+    }
+  }
+  const std::string about = explainer.description(*schema);
+  out += "DESCRIPTION:\n" + wrapped(about, 76, 4) + (about.ends_with('\n') ? "    \n" : "");
+  std::vector<const Value*> seen;
+  const std::string fields = explainer.fields(*schema, 1, s->request.options.on("recursive"), seen);
+  if (!fields.empty()) out += "FIELDS:\n" + fields;
+  std::printf("%s\n", out.c_str());
+  co_return 0;
+}
+
+}  // namespace skiff::kubectl

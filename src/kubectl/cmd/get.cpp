@@ -1,0 +1,311 @@
+// get: the Tables that the server computes, or documents in any format of -o.
+#include <cstdio>
+
+#include "output.hpp"
+#include "session.hpp"
+#include "skiff/api/json_path.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::Value;
+
+constexpr const char* kTable = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
+
+std::string query_of(const Request& r) {
+  http::Query query;
+  if (!r.selector.empty()) query.add("labelSelector", r.selector);
+  if (!r.field_selector.empty()) query.add("fieldSelector", r.field_selector);
+  if (!r.options.text("sort-by").empty()) query.add("includeObject", "Object");
+  return query.empty() ? "" : "?" + query.to_string();
+}
+
+std::string cell_text(const Value& cell) {
+  if (cell.is_string()) return cell.as_string();
+  return cell.is_null() ? "<none>" : api::to_json(cell);
+}
+
+std::string labels_text(const Value& labels) {
+  std::string out;
+  for (const auto& [k, v] : labels.members()) {
+    out += (out.empty() ? "" : ",") + std::string(k) + "=" + v.as_string();
+  }
+  return out.empty() ? "<none>" : out;
+}
+
+// -L app,tier: a column for each.
+std::vector<std::string> label_columns(const Request& r) {
+  std::vector<std::string> out;
+  for (const std::string& list : r.options.list("label-columns")) {
+    for (std::size_t at = 0; at <= list.size();) {
+      const std::size_t comma = std::min(list.find(',', at), list.size());
+      if (comma > at) out.push_back(list.substr(at, comma - at));
+      at = comma + 1;
+    }
+  }
+  return out;
+}
+
+std::vector<Row> rows_of(const Value& table, const Request& r, const api::Resource& resource,
+                         const std::string& prefix, bool with_header) {
+  const bool with_namespace = r.all_namespaces && resource.namespaced;
+  std::vector<std::size_t> shown;
+  const std::vector<std::string> labels = label_columns(r);
+  Row header;
+  if (with_namespace) header.emplace_back("NAMESPACE");
+  const auto definitions = table["columnDefinitions"].items();
+  for (std::size_t i = 0; i < definitions.size(); ++i) {
+    if (definitions[i]["priority"].as_int() > 0 && r.output != "wide") continue;
+    shown.push_back(i);
+    header.push_back(upper(definitions[i]["name"].as_string()));
+  }
+  for (const std::string& label : labels)
+    header.push_back(upper(label.substr(label.rfind('/') + 1)));
+  if (r.show_labels) header.emplace_back("LABELS");
+  std::vector<Row> rows;
+  if (with_header) rows.push_back(std::move(header));
+  for (const Value& row : table["rows"].items()) {
+    const Value& metadata = row["object"]["metadata"];
+    Row out;
+    if (with_namespace) out.push_back(metadata["namespace"].as_string());
+    for (const std::size_t i : shown) {
+      std::string text = cell_text(row["cells"][i]);
+      out.push_back(i == 0 ? prefix + text : text);
+    }
+    for (const std::string& label : labels) out.push_back(metadata["labels"][label].as_string());
+    if (r.show_labels) out.push_back(labels_text(metadata["labels"]));
+    rows.push_back(std::move(out));
+  }
+  return rows;
+}
+
+// Numbers by value, everything else as people count: web-2 before web-10.
+bool comes_before(const Value& a, const Value& b) {
+  if (a.is_number() && b.is_number()) return a.as_double() < b.as_double();
+  const std::string x = a.is_string() ? a.as_string() : a.is_null() ? "" : api::to_json(a);
+  const std::string y = b.is_string() ? b.as_string() : b.is_null() ? "" : api::to_json(b);
+  const auto digit = [](char c) { return c >= '0' && c <= '9'; };
+  std::size_t i = 0;
+  std::size_t j = 0;
+  while (i < x.size() && j < y.size()) {
+    if (!digit(x[i]) || !digit(y[j])) {
+      if (x[i] != y[j]) return x[i] < y[j];
+      ++i;
+      ++j;
+      continue;
+    }
+    while (i < x.size() && x[i] == '0') ++i;
+    while (j < y.size() && y[j] == '0') ++j;
+    std::size_t m = i;
+    std::size_t n = j;
+    while (m < x.size() && digit(x[m])) ++m;
+    while (n < y.size() && digit(y[n])) ++n;
+    if (m - i != n - j) return m - i < n - j;
+    if (const int c = x.compare(i, m - i, y, j, n - j); c != 0) return c < 0;
+    i = m;
+    j = n;
+  }
+  return x.size() - i < y.size() - j;
+}
+
+// --sort-by: of the rows of a table, or of the items of a list.
+Result<void> sort_by(const std::string& given, std::vector<Value>& all, const char* inside) {
+  if (given.empty()) return {};
+  std::string text = given;
+  if (text.starts_with('{') && text.ends_with('}')) text = text.substr(1, text.size() - 2);
+  if (!text.starts_with('.')) text.insert(0, ".");
+  SKIFF_TRY(const auto path, api::JsonPath::parse(text));
+  const auto key = [&](const Value& v) {
+    const auto found = path.find(inside != nullptr ? v[inside] : v);
+    return found.empty() ? Value() : *found.front();
+  };
+  std::stable_sort(all.begin(), all.end(),
+                   [&](const Value& a, const Value& b) { return comes_before(key(a), key(b)); });
+  return {};
+}
+
+Task<Result<Value>> fetch(Session* s, Named named, std::string accept) {
+  std::string path = client::path_of(s->ref_of(*named.resource, named.name));
+  const std::string& part = s->request.options.text("subresource");
+  if (!part.empty() && !named.name.empty()) path += "/" + part;
+  path += query_of(s->request);
+  SKIFF_CO_TRY(auto answer, co_await s->get(std::move(path), std::move(accept)));
+  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
+  co_return api::parse_json(answer.body, {1U << 30U, 1000});
+}
+
+// -o json, yaml, name, jsonpath, custom-columns.
+Task<Result<int>> print_documents(Session* s, std::vector<Named> names) {
+  std::vector<Value> items;
+  int exit_code = 0;
+  for (const Named& n : names) {
+    auto document = co_await fetch(s, n, "application/json");
+    if (!document) {
+      const bool missing = document.error().code == Code::not_found;
+      if (missing && s->request.ignore_not_found) continue;
+      if (names.size() == 1) co_return document.error();
+      std::fprintf(stderr, "Error from server (NotFound): %s\n", document.error().message.c_str());
+      exit_code = 1;
+      continue;
+    }
+    if (!n.name.empty()) {
+      items.push_back(std::move(*document));
+      continue;
+    }
+    const std::string version = (*document)["apiVersion"].as_string();
+    for (Value item : (*document)["items"].items()) {
+      item.set("apiVersion", version);
+      item.set("kind", n.resource->kind);
+      items.push_back(std::move(item));
+    }
+  }
+  SKIFF_CO_CHECK(sort_by(s->request.options.text("sort-by"), items, nullptr));
+  const bool alone = names.size() == 1 && !names[0].name.empty();
+  if (alone && items.empty()) co_return exit_code;
+  Value shown = Value::object({{"apiVersion", "v1"}, {"kind", "List"}});
+  if (alone) {
+    shown = std::move(items.front());
+  } else {
+    shown.set("items", Value::array(std::move(items)));
+    shown.set("metadata", Value::object({{"resourceVersion", ""}}));
+  }
+  SKIFF_CO_TRY(const std::string text,
+               render(s->request.output, shown, s->request.options.on("show-managed-fields"),
+                      !s->request.no_headers));
+  std::fwrite(text.data(), 1, text.size(), stdout);
+  co_return exit_code;
+}
+
+void print_event(Session* s, const api::Resource& resource, const Value& event,
+                 std::vector<std::size_t>* widths) {
+  const std::string& type = event["type"].as_string();
+  if (type == "BOOKMARK" || type == "ERROR") return;
+  const bool events = s->request.options.on("output-watch-events");
+  if (prints_documents(s->request.output)) {
+    const auto text = render(s->request.output, event["object"]);
+    if (text) std::fputs(text->c_str(), stdout);
+  } else {
+    std::vector<Row> rows = rows_of(event["object"], s->request, resource, "", false);
+    if (events) {
+      for (Row& row : rows) row.insert(row.begin(), type);
+    }
+    std::fputs(columns(rows, widths).c_str(), stdout);
+  }
+  std::fflush(stdout);
+}
+
+// What happens from `revision` on, one line an event.
+Task<Result<int>> watch_changes(Session* s, Named named, std::string revision,
+                                std::vector<std::size_t> widths) {
+  http::Query query;
+  query.add("watch", "true");
+  query.add("resourceVersion", revision);
+  if (!s->request.selector.empty()) query.add("labelSelector", s->request.selector);
+  std::string fields = s->request.field_selector;
+  if (!named.name.empty()) fields = "metadata.name=" + named.name;
+  if (!fields.empty()) query.add("fieldSelector", fields);
+  http::ClientRequest request;
+  request.url = client::path_of(s->ref_of(*named.resource)) + "?" + query.to_string();
+  request.headers.add("Accept", prints_documents(s->request.output) ? "application/json" : kTable);
+  SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(request)));
+  if (stream->status() >= 400) {
+    SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
+    co_return client::error_from_answer(stream->status(), body);
+  }
+  std::string buffer;
+  for (;;) {
+    SKIFF_CO_TRY(const std::string piece, co_await stream->read());
+    if (piece.empty()) co_return 0;
+    buffer += piece;
+    for (std::size_t end = buffer.find('\n'); end != std::string::npos; end = buffer.find('\n')) {
+      const auto event =
+          api::parse_json(std::string_view(buffer).substr(0, end), {1U << 28U, 1000});
+      buffer.erase(0, end + 1);
+      if (event) print_event(s, *named.resource, *event, &widths);
+    }
+  }
+}
+
+Task<Result<int>> print_raw(Session* s) {
+  SKIFF_CO_TRY(const auto answer,
+               co_await s->get(s->request.options.text("raw"), "application/json"));
+  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
+  std::fwrite(answer.body.data(), 1, answer.body.size(), stdout);
+  co_return 0;
+}
+
+struct Printed {
+  std::size_t tables = 0;
+  int exit_code = 0;
+  std::string revision;  // of the last list
+  std::vector<std::size_t> widths;
+};
+
+Task<Result<Printed>> print_tables(Session* s, std::vector<Named> names) {
+  Printed out;
+  const bool many_kinds =
+      names.front().resource != names.back().resource || s->request.options.on("show-kind");
+  const api::Resource* last = nullptr;
+  for (const Named& n : names) {
+    Result<Value> table = co_await fetch(s, n, kTable);
+    if (!table) {
+      if (s->request.ignore_not_found && table.error().code == Code::not_found) continue;
+      if (n.name.empty() || names.size() == 1) co_return table.error();
+      std::fprintf(stderr, "Error from server (NotFound): %s\n", table.error().message.c_str());
+      out.exit_code = 1;
+      continue;
+    }
+    out.revision = (*table)["metadata"]["resourceVersion"].as_string();
+    if ((*table)["rows"].empty()) continue;
+    const std::string& by = s->request.options.text("sort-by");
+    SKIFF_CO_CHECK(sort_by(by, table->member("rows").mutable_items(), "object"));
+    const bool header = !s->request.no_headers && n.resource != last;
+    if (last != nullptr && n.resource != last) std::printf("\n");
+    if (n.resource != last) out.widths.clear();
+    const std::string prefix = many_kinds ? display_name(*n.resource, "") : "";
+    std::fputs(
+        columns(rows_of(*table, s->request, *n.resource, prefix, header), &out.widths).c_str(),
+        stdout);
+    last = n.resource;
+    ++out.tables;
+  }
+  co_return out;
+}
+
+}  // namespace
+
+Task<Result<int>> run_get(Session* s) {
+  if (!s->request.options.text("raw").empty()) co_return co_await print_raw(s);
+  std::vector<Named> names;
+  if (!s->request.files.empty()) {
+    SKIFF_CO_TRY(const auto documents, co_await find_manifests(s));
+    for (const Value& document : documents) {
+      names.push_back({resource_of(document), document["metadata"]["name"].as_string()});
+    }
+  } else {
+    SKIFF_CO_TRY(names, co_await find_names(s, s->request.words));
+  }
+  if (names.empty()) {
+    co_return Error{Code::bad_request, "You must specify the type of resource to get"};
+  }
+  const bool watching = s->request.watch || s->request.options.on("watch-only");
+  if (prints_documents(s->request.output) && !watching) {
+    co_return co_await print_documents(s, names);
+  }
+  Printed printed;
+  if (!s->request.options.on("watch-only")) {
+    SKIFF_CO_TRY(printed, co_await print_tables(s, names));
+  }
+  const bool quiet = printed.exit_code != 0 || s->request.ignore_not_found || watching;
+  if (printed.tables == 0 && !quiet) {
+    const bool scoped = names.front().resource->namespaced && !s->request.all_namespaces;
+    std::fprintf(stderr, scoped ? "No resources found in %s namespace.\n" : "No resources found\n",
+                 s->ns.c_str());
+  }
+  std::fflush(stdout);
+  if (!watching) co_return printed.exit_code;
+  co_return co_await watch_changes(s, names.front(), printed.revision, printed.widths);
+}
+
+}  // namespace skiff::kubectl

@@ -1,0 +1,180 @@
+// logs.
+#include <cstdio>
+
+#include "kinds.hpp"
+#include "streams.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::ObjectPtr;
+using api::Value;
+
+Result<std::string> query_of(const Request& r) {
+  http::Query query;
+  if (!r.container.empty()) query.add("container", r.container);
+  if (r.follow) query.add("follow", "true");
+  if (r.previous) query.add("previous", "true");
+  if (r.timestamps) query.add("timestamps", "true");
+  if (r.tail >= 0) query.add("tailLines", std::to_string(r.tail));
+  if (!r.since.empty()) {
+    SKIFF_TRY(const Duration since, parse_duration(r.since));
+    query.add("sinceSeconds",
+              std::to_string(std::chrono::duration_cast<std::chrono::seconds>(since).count()));
+  }
+  return query.empty() ? std::string() : "?" + query.to_string();
+}
+
+}  // namespace
+
+Task<Result<std::string>> find_pod(Session* s, std::string word) {
+  const std::size_t slash = word.find('/');
+  if (slash == std::string::npos) co_return word;
+  SKIFF_CO_TRY(const auto names, co_await find_name(s, word));
+  const Named& n = names.front();
+  if (n.resource->is("", "pods")) co_return n.name;
+  SKIFF_CO_TRY(const ObjectPtr object, co_await s->client.get(s->ref_of(*n.resource, n.name)));
+  std::string selector;
+  const Value& spec = (*object)["spec"]["selector"];
+  const Value& labels = spec.has("matchLabels") ? spec["matchLabels"] : spec;
+  for (const auto& [k, v] : labels.members()) {
+    selector += (selector.empty() ? "" : ",") + std::string(k) + "=" + v.as_string();
+  }
+  client::ListOptions options;
+  options.label_selector = selector;
+  SKIFF_CO_TRY(const auto pods,
+               co_await s->client.list(client::resources::kPods.in(s->ns), options));
+  if (selector.empty() || pods.items.empty()) {
+    co_return Error{Code::not_found, "no pods found for " + word};
+  }
+  if (pods.items.size() > 1) {
+    std::fprintf(stderr, "Found %zu pods, using pod/%s\n", pods.items.size(),
+                 pods.items.front()->name().c_str());
+  }
+  co_return pods.items.front()->name();
+}
+
+Task<Result<void>> choose_container(Session* s, std::string pod) {
+  const auto found = co_await s->client.get(client::resources::kPods.at(s->ns, pod));
+  if (!found && found.error().code == Code::not_found) {
+    co_return Error{Code::bad_request, "error from server (NotFound): " + found.error().message +
+                                           " in namespace \"" + s->ns + "\""};
+  }
+  if (!found) co_return found.error();
+  if (!s->request.container.empty()) co_return Result<void>();
+  const ObjectPtr& object = *found;
+  const auto containers = (*object)["spec"]["containers"].items();
+  if (containers.size() < 2) co_return Result<void>();
+  const std::string& wish =
+      object->annotations()["kubectl.kubernetes.io/default-container"].as_string();
+  s->request.container = wish.empty() ? containers[0]["name"].as_string() : wish;
+  if (!wish.empty()) co_return Result<void>();
+  std::string all;
+  for (const Value& c : containers) all += (all.empty() ? "" : ", ") + c["name"].as_string();
+  std::fprintf(stderr, "Defaulted container \"%s\" out of: %s\n", s->request.container.c_str(),
+               all.c_str());
+  co_return Result<void>();
+}
+
+namespace {
+
+struct Source {
+  std::string pod;
+  std::string container;
+};
+
+Task<Result<void>> copy_log(Session* s, Source source, bool prefixed) {
+  s->request.container = source.container;
+  SKIFF_CO_TRY(const std::string query, query_of(s->request));
+  http::ClientRequest get;
+  get.url = client::path_of(client::resources::kPods.at(s->ns, source.pod).sub("log")) + query;
+  SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(get)));
+  if (stream->status() >= 400) {
+    SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
+    co_return client::error_from_answer(stream->status(), body);
+  }
+  const std::string prefix = "[pod/" + source.pod + "/" + source.container + "] ";
+  bool fresh = true;  // a line begins
+  for (;;) {
+    SKIFF_CO_TRY(const std::string piece, co_await stream->read());
+    if (piece.empty()) co_return Result<void>();
+    if (!prefixed) {
+      std::fwrite(piece.data(), 1, piece.size(), stdout);
+    } else {
+      for (const char c : piece) {
+        if (fresh) std::fputs(prefix.c_str(), stdout);
+        std::fputc(c, stdout);
+        fresh = c == '\n';
+      }
+    }
+    std::fflush(stdout);
+  }
+}
+
+// The logs that are asked for: of one container, of all of a pod's, or of all pods with -l.
+Task<Result<std::vector<Source>>> find_sources(Session* s) {
+  const auto& words = s->request.words;
+  const bool all = s->request.options.on("all-containers");
+  std::vector<ObjectPtr> pods;
+  if (!s->request.selector.empty()) {
+    client::ListOptions options;
+    options.label_selector = s->request.selector;
+    SKIFF_CO_TRY(const auto list,
+                 co_await s->client.list(client::resources::kPods.in(s->ns), options));
+    pods = list.items;
+    if (s->request.tail < 0) s->request.tail = 10;  // as kubectl has it
+  } else {
+    SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, words[0]));
+    if (!all) {
+      SKIFF_CO_CHECK(co_await choose_container(s, pod));
+      std::vector<Source> one(1);
+      one[0].pod = pod;
+      one[0].container = s->request.container;
+      co_return one;
+    }
+    SKIFF_CO_TRY(ObjectPtr object, co_await s->client.get(client::resources::kPods.at(s->ns, pod)));
+    pods.push_back(std::move(object));
+  }
+  std::vector<Source> out;
+  for (const ObjectPtr& pod : pods) {
+    for (const char* list : {"initContainers", "containers"}) {
+      for (const Value& c : (*pod)["spec"][list].items()) {
+        const std::string& name = c["name"].as_string();
+        const bool first = (*pod)["spec"]["containers"][std::size_t{0}]["name"].as_string() == name;
+        if (all || (s->request.container.empty() ? first : s->request.container == name)) {
+          out.push_back({pod->name(), name});
+        }
+      }
+    }
+  }
+  co_return out;
+}
+
+}  // namespace
+
+Task<Result<int>> run_logs(Session* s) {
+  const auto& words = s->request.words;
+  if (words.size() > 2 || (words.empty() && s->request.selector.empty())) {
+    co_return Error{Code::bad_request,
+                    "expected 'logs [-f] [-p] (POD | TYPE/NAME) [-c CONTAINER]'."};
+  }
+  if (words.size() == 2) s->request.container = words[1];
+  SKIFF_CO_TRY(const auto sources, co_await find_sources(s));
+  const bool prefixed = s->request.options.on("prefix");
+  if (!s->request.follow || sources.size() < 2) {
+    for (const Source& source : sources) SKIFF_CO_CHECK(co_await copy_log(s, source, prefixed));
+    co_return 0;
+  }
+  TaskGroup group(s->env.executor);
+  for (const Source& source : sources) {
+    auto follow = [](Session* session, Source from, bool prefix) -> Task<void> {
+      const auto done = co_await copy_log(session, from, prefix);
+      if (!done) std::fprintf(stderr, "error: %s\n", done.error().message.c_str());
+    };
+    group.spawn("log", follow(s, source, prefixed));
+  }
+  co_await group.join();
+  co_return 0;
+}
+
+}  // namespace skiff::kubectl

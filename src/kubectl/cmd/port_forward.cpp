@@ -1,0 +1,173 @@
+// port-forward: ports of this machine that lead into a pod, one WebSocket a connection.
+#include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/write.hpp>
+#include <cstdio>
+
+#include "channel_client.hpp"
+#include "streams.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::Value;
+using asio::ip::tcp;
+
+constexpr int kData = 0;
+constexpr int kErrors = 1;
+
+Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
+
+struct Door {
+  std::uint16_t local = 0;
+  std::uint16_t remote = 0;
+};
+
+// A number, or the name of a container's port; a Service's port is where it leads to.
+Result<std::uint16_t> find_port(const std::string& text, const Value& pod, const Value& service) {
+  std::string wanted = text;
+  for (const Value& port : service["spec"]["ports"].items()) {
+    if (std::to_string(port["port"].as_int()) != text && port["name"].as_string() != text) continue;
+    const Value& target = port["targetPort"];
+    wanted = target.is_string() ? target.as_string()
+                                : std::to_string(target.as_int(port["port"].as_int()));
+  }
+  if (wanted.find_first_not_of("0123456789") == std::string::npos && !wanted.empty()) {
+    const int number = std::atoi(wanted.c_str());
+    if (number >= 1 && number <= 65535) return static_cast<std::uint16_t>(number);
+  }
+  for (const Value& container : pod["spec"]["containers"].items()) {
+    for (const Value& port : container["ports"].items()) {
+      if (port["name"].as_string() == wanted) {
+        return static_cast<std::uint16_t>(port["containerPort"].as_int());
+      }
+    }
+  }
+  return bad("invalid port format '" + text + "'");
+}
+
+Result<Door> parse_door(const std::string& text, const Value& pod, const Value& service) {
+  const std::size_t colon = text.find(':');
+  Door door;
+  SKIFF_TRY(door.remote,
+            find_port(text.substr(colon == std::string::npos ? 0 : colon + 1), pod, service));
+  const std::string local = text.substr(0, colon);
+  const bool numeric = !local.empty() && local.find_first_not_of("0123456789") == std::string::npos;
+  door.local = numeric      ? static_cast<std::uint16_t>(std::atoi(local.c_str()))
+               : colon == 0 ? std::uint16_t{0}
+                            : door.remote;
+  return door;
+}
+
+Task<void> send_data(ChannelClient* channels, tcp::socket* socket) {
+  std::string buffer(32 * 1024, '\0');
+  boost::system::error_code ec;
+  for (;;) {
+    const std::size_t n = co_await socket->async_read_some(
+        asio::buffer(buffer), asio::redirect_error(asio::use_awaitable, ec));
+    if (ec || !co_await channels->write(kData, buffer.substr(0, n))) co_return;
+  }
+}
+
+Task<void> forward(Session* s, std::string path, tcp::socket socket) {
+  auto opened = co_await ChannelClient::open(s, std::move(path), "v4.channel.k8s.io");
+  if (!opened) {
+    std::fprintf(stderr, "error: %s\n", opened.error().message.c_str());
+    co_return;
+  }
+  ChannelClient& channels = **opened;
+  TaskGroup group(s->env.executor);
+  group.spawn("data", send_data(&channels, &socket));
+  std::size_t heads[2] = {2, 2};  // each channel begins with the port's number
+  for (;;) {
+    auto piece = co_await channels.next();
+    if (!piece || !*piece || (*piece)->channel > kErrors) break;
+    std::string& bytes = (*piece)->bytes;
+    std::size_t& head = heads[(*piece)->channel];
+    const std::size_t skipped = std::min(head, bytes.size());
+    head -= skipped;
+    bytes.erase(0, skipped);
+    if (bytes.empty()) continue;
+    if ((*piece)->channel == kErrors) {
+      std::fprintf(stderr, "error forwarding: %s\n", bytes.c_str());
+      break;
+    }
+    boost::system::error_code ec;
+    co_await asio::async_write(socket, asio::buffer(bytes),
+                               asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) break;
+  }
+  boost::system::error_code ignored;
+  socket.close(ignored);
+  channels.close();
+  group.cancel();
+  co_await group.join();
+}
+
+Task<void> accept(Session* s, tcp::acceptor* acceptor, Door door, std::string path,
+                  TaskGroup* connections) {
+  for (;;) {
+    tcp::socket socket = co_await acceptor->async_accept(asio::use_awaitable);
+    std::printf("Handling connection for %u\n", static_cast<unsigned>(door.local));
+    std::fflush(stdout);
+    connections->spawn("connection", forward(s, path, std::move(socket)));
+  }
+}
+
+}  // namespace
+
+Task<Result<int>> run_port_forward(Session* s) {
+  std::vector<std::string> words = s->request.words;
+  if (words.size() < 2) {
+    co_return bad("TYPE/NAME and list of ports are required for port-forward");
+  }
+  const std::string what = words[0];
+  SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, what));
+  SKIFF_CO_TRY(const auto object, co_await s->client.get(client::resources::kPods.at(s->ns, pod)));
+  Value service;
+  if (what.starts_with("svc/") || what.starts_with("service/") || what.starts_with("services/")) {
+    const std::string name = what.substr(what.find('/') + 1);
+    SKIFF_CO_TRY(const auto found,
+                 co_await s->client.get(client::resources::kServices.at(s->ns, name)));
+    service = found->root();
+  }
+  std::vector<std::unique_ptr<tcp::acceptor>> acceptors;
+  TaskGroup tasks(s->env.executor);
+  TaskGroup connections(s->env.executor);
+  const std::string& asked = s->request.options.text("address");
+  const std::string address = asked.empty() || asked == "localhost" ? "127.0.0.1" : asked;
+  Result<void> good;
+  for (std::size_t i = 1; i < words.size() && good; ++i) {
+    auto door = parse_door(words[i], object->root(), service);
+    if (!door) {
+      good = door.error();
+      break;
+    }
+    auto acceptor = std::make_unique<tcp::acceptor>(s->env.executor);
+    boost::system::error_code ec;
+    const tcp::endpoint at(asio::ip::make_address(address, ec), door->local);
+    if (!ec) acceptor->open(at.protocol(), ec);
+    if (!ec) acceptor->set_option(tcp::acceptor::reuse_address(true), ec);
+    if (!ec) acceptor->bind(at, ec);
+    if (!ec) acceptor->listen(tcp::acceptor::max_listen_connections, ec);
+    if (ec) {
+      good = errno_error(ec.value(), "unable to listen on port " + std::to_string(door->local));
+      break;
+    }
+    door->local = acceptor->local_endpoint().port();
+    std::printf("Forwarding from %s:%u -> %u\n", address.c_str(),
+                static_cast<unsigned>(door->local), static_cast<unsigned>(door->remote));
+    std::fflush(stdout);
+    const client::Ref ref = client::resources::kPods.at(s->ns, pod).sub("portforward");
+    const std::string path = client::path_of(ref) + "?ports=" + std::to_string(door->remote);
+    tasks.spawn("port", accept(s, acceptor.get(), *door, path, &connections));
+    acceptors.push_back(std::move(acceptor));
+  }
+  if (!good) tasks.cancel();
+  co_await tasks.join();
+  connections.cancel();
+  co_await connections.join();
+  if (!good) co_return good.error();
+  co_return 0;
+}
+
+}  // namespace skiff::kubectl

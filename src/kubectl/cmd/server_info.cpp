@@ -1,0 +1,177 @@
+// api-resources, api-versions, version, cluster-info, auth: what the server is, and who we are.
+#include <cstdio>
+
+#include "kinds.hpp"
+#include "output.hpp"
+#include "session.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::Value;
+
+Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
+
+Task<Result<Value>> ask(Session* s, std::string path) {
+  SKIFF_CO_TRY(const auto answer, co_await s->get(std::move(path), "application/json"));
+  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
+  co_return api::parse_json(answer.body, {1U << 28U, 1000});
+}
+
+Task<Result<std::vector<std::string>>> versions(Session* s) {
+  std::vector<std::string> out = {"v1"};
+  SKIFF_CO_TRY(const Value groups, co_await ask(s, "/apis"));
+  for (const Value& group : groups["groups"].items()) {
+    for (const Value& v : group["versions"].items()) out.push_back(v["groupVersion"].as_string());
+  }
+  std::sort(out.begin(), out.end());
+  co_return out;
+}
+
+std::string joined(const Value& list) {
+  std::string out;
+  for (const Value& word : list.items()) out += (out.empty() ? "" : ",") + word.as_string();
+  return out;
+}
+
+Task<Result<int>> can_i(Session* s, std::vector<std::string> words) {
+  if (words.size() < 2)
+    co_return bad(
+        "you must specify two or three arguments: verb, resource, and optional resourceName");
+  Value review = Value::object(
+      {{"apiVersion", "authorization.k8s.io/v1"}, {"kind", "SelfSubjectAccessReview"}});
+  Value& spec = review.member("spec");
+  if (words[1].starts_with('/')) {
+    spec.set("nonResourceAttributes", Value::object({{"path", words[1]}, {"verb", words[0]}}));
+  } else {
+    const std::size_t slash = words[1].find('/');
+    std::string resource = words[1].substr(0, slash);
+    std::string group;
+    if (const auto names = co_await find_name(s, resource)) {
+      resource = std::string(names->front().resource->plural);
+      group = std::string(names->front().resource->group);
+    }
+    Value asked = Value::object({{"verb", words[0]}, {"resource", resource}, {"group", group}});
+    if (!s->request.all_namespaces) asked.set("namespace", s->ns);
+    if (slash != std::string::npos) asked.set("name", words[1].substr(slash + 1));
+    if (words.size() > 2) asked.set("name", words[2]);
+    const std::string& part = s->request.options.text("subresource");
+    if (!part.empty()) asked.set("subresource", part);
+    spec.set("resourceAttributes", std::move(asked));
+  }
+  const client::Ref ref{"authorization.k8s.io", "v1", "selfsubjectaccessreviews"};
+  SKIFF_CO_TRY(const auto answer, co_await s->client.create(ref, std::move(review)));
+  const bool allowed = (*answer)["status"]["allowed"].as_bool();
+  const std::string& reason = (*answer)["status"]["reason"].as_string();
+  std::printf("%s%s\n", allowed ? "yes" : "no",
+              !allowed && !reason.empty() ? (" - " + reason).c_str() : "");
+  co_return allowed ? 0 : 1;
+}
+
+Task<Result<int>> who_am_i(Session* s) {
+  Value review =
+      Value::object({{"apiVersion", "authentication.k8s.io/v1"}, {"kind", "SelfSubjectReview"}});
+  const client::Ref ref{"authentication.k8s.io", "v1", "selfsubjectreviews"};
+  SKIFF_CO_TRY(const auto answer, co_await s->client.create(ref, std::move(review)));
+  if (!s->request.output.empty()) {
+    SKIFF_CO_TRY(const std::string text, render(s->request.output, answer->root()));
+    std::fputs(text.c_str(), stdout);
+    co_return 0;
+  }
+  const Value& user = (*answer)["status"]["userInfo"];
+  std::vector<Row> rows = {{"ATTRIBUTE", "VALUE"}, {"Username", user["username"].as_string()}};
+  std::string groups = joined(user["groups"]);
+  for (std::size_t at = 0; (at = groups.find(',', at)) != std::string::npos; at += 2) {
+    groups.replace(at, 1, " ");
+  }
+  if (!groups.empty()) rows.push_back({"Groups", "[" + groups + "]"});
+  for (const auto& [key, value] : user["extra"].members()) {
+    rows.push_back({"Extra: " + std::string(key), "[" + joined(value) + "]"});
+  }
+  std::fputs(columns(rows).c_str(), stdout);
+  co_return 0;
+}
+
+}  // namespace
+
+Task<Result<int>> run_api_versions(Session* s) {
+  SKIFF_CO_TRY(const auto all, co_await versions(s));
+  for (const std::string& version : all) std::printf("%s\n", version.c_str());
+  co_return 0;
+}
+
+Task<Result<int>> run_api_resources(Session* s) {
+  const bool wide = s->request.output == "wide";
+  const Options& o = s->request.options;
+  SKIFF_CO_TRY(const Value groups, co_await ask(s, "/apis"));
+  std::vector<std::string> preferred = {"v1"};
+  for (const Value& group : groups["groups"].items()) {
+    preferred.push_back(group["preferredVersion"]["groupVersion"].as_string());
+  }
+  std::vector<std::pair<std::string, Row>> found;  // sorted by group, then name
+  for (const std::string& version : preferred) {
+    const std::string path = version == "v1" ? "/api/v1" : "/apis/" + version;
+    const auto list = co_await ask(s, path);
+    if (!list) continue;  // an aggregated API that is away
+    const std::string group = version == "v1" ? "" : version.substr(0, version.find('/'));
+    const std::string& only = o.text("api-group");
+    if (!only.empty() && only != group) continue;
+    for (const Value& r : (*list)["resources"].items()) {
+      const std::string& name = r["name"].as_string();
+      const bool namespaced = r["namespaced"].as_bool();
+      const std::string& wish = o.text("namespaced");
+      if (name.find('/') != std::string::npos || r["verbs"].empty()) continue;
+      if (!wish.empty() && (wish == "true") != namespaced) continue;
+      if (s->request.output == "name") {
+        found.emplace_back(group + " " + name, Row{name + (group.empty() ? "" : "." + group)});
+        continue;
+      }
+      Row row = {name, joined(r["shortNames"]), version, namespaced ? "true" : "false",
+                 r["kind"].as_string()};
+      if (wide) {
+        row.push_back(joined(r["verbs"]));
+        row.push_back(joined(r["categories"]));
+      }
+      found.emplace_back(group + " " + name, std::move(row));
+    }
+  }
+  std::sort(found.begin(), found.end(),
+            [](const auto& a, const auto& b) { return a.first < b.first; });
+  std::vector<Row> rows;
+  if (s->request.output != "name" && !s->request.no_headers) {
+    rows.push_back({"NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND"});
+    if (wide) rows[0].insert(rows[0].end(), {"VERBS", "CATEGORIES"});
+  }
+  for (auto& [key, row] : found) rows.push_back(std::move(row));
+  std::fputs(columns(rows).c_str(), stdout);
+  co_return 0;
+}
+
+Task<Result<int>> run_version(Session* s) {
+  SKIFF_CO_TRY(const Value server, co_await ask(s, "/version"));
+  const std::string version = server["gitVersion"].as_string();
+  if (!s->request.output.empty()) {
+    const Value both = Value::object({{"serverVersion", server}});
+    SKIFF_CO_TRY(const std::string text, render(s->request.output, both));
+    std::fputs(text.c_str(), stdout);
+  } else {
+    std::printf("Client Version: skiff\nServer Version: %s\n", version.c_str());
+  }
+  co_return 0;
+}
+
+Task<Result<int>> run_cluster_info(Session* s) {
+  std::printf("Kubernetes control plane is running at %s\n", s->client.access().server.c_str());
+  co_return 0;
+}
+
+Task<Result<int>> run_auth(Session* s) {
+  std::vector<std::string> words = s->request.words;
+  const std::string what = words.empty() ? "" : words.front();
+  if (what == "whoami") co_return co_await who_am_i(s);
+  if (what != "can-i") co_return bad("want auth can-i VERB TYPE, or auth whoami");
+  words.erase(words.begin());
+  co_return co_await can_i(s, std::move(words));
+}
+
+}  // namespace skiff::kubectl

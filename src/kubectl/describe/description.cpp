@@ -1,0 +1,180 @@
+#include "describe/description.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <ctime>
+
+#include "skiff/base/text.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::Value;
+
+constexpr std::size_t kGap = 2;  // between columns
+
+// Characters, not bytes: what continues one in UTF-8 takes no place of its own.
+std::size_t width_of(std::string_view text) {
+  return static_cast<std::size_t>(std::count_if(text.begin(), text.end(), [](char c) {
+    return (static_cast<unsigned char>(c) & 0xC0) != 0x80;
+  }));
+}
+
+using Line = std::vector<std::string_view>;
+
+// Widths of `column` and those right of it, for the lines in [from, to); a column ends where a line
+// has no such cell, or only as its last one.
+void measure(const std::vector<Line>& lines, std::size_t from, std::size_t to, std::size_t column,
+             std::vector<std::vector<std::size_t>>& widths) {
+  while (from < to) {
+    if (column + 1 >= lines[from].size()) {
+      ++from;
+      continue;
+    }
+    std::size_t end = from;
+    std::size_t width = 0;
+    for (; end < to && column + 1 < lines[end].size(); ++end) {
+      width = std::max(width, width_of(lines[end][column]) + kGap);
+    }
+    for (std::size_t i = from; i < end; ++i) widths[i].push_back(width);
+    measure(lines, from, end, column + 1, widths);
+    from = end;
+  }
+}
+
+std::vector<std::string_view> split(std::string_view text, char at) {
+  std::vector<std::string_view> out;
+  for (;;) {
+    const std::size_t end = text.find(at);
+    out.push_back(text.substr(0, end));
+    if (end == std::string_view::npos) return out;
+    text.remove_prefix(end + 1);
+  }
+}
+
+std::string shortened(std::string_view text, std::size_t most) {
+  return text.size() <= most ? std::string(text) : std::string(text.substr(0, most)) + "...";
+}
+
+}  // namespace
+
+std::string align(std::string_view text) {
+  std::vector<Line> lines;
+  for (const std::string_view line : split(text, '\n')) lines.push_back(split(line, '\t'));
+  std::vector<std::vector<std::size_t>> widths(lines.size());
+  measure(lines, 0, lines.size(), 0, widths);
+  std::string out;
+  for (std::size_t i = 0; i < lines.size(); ++i) {
+    if (i > 0) out += '\n';
+    for (std::size_t j = 0; j < lines[i].size(); ++j) {
+      out += lines[i][j];
+      if (j < widths[i].size()) out.append(widths[i][j] - width_of(lines[i][j]), ' ');
+    }
+  }
+  return out;
+}
+
+void Description::line(int level, std::string_view text) {
+  open_.append(static_cast<std::size_t>(level) * 2, ' ');
+  open_ += text;
+  open_ += '\n';
+}
+
+void Description::field(int level, std::string_view label, std::string_view value) {
+  line(level, fmt::format("{}:\t{}", label, value));
+}
+
+void Description::labels(int level, std::string_view label, const Value& map) {
+  std::string title = std::string(label) + ":";
+  for (const auto& [name, value] : sorted_members(map)) {
+    line(level, fmt::format("{}\t{}={}", title, name, value->as_string()));
+    title.clear();
+  }
+  if (!title.empty()) line(level, title + "\t<none>");
+}
+
+void Description::annotations(int level, std::string_view label, const Value& map) {
+  constexpr std::size_t kWidest = 140;
+  std::string title = std::string(label) + ":";
+  for (const auto& [name, value] : sorted_members(map)) {
+    if (name == "kubectl.kubernetes.io/last-applied-configuration") continue;
+    std::string_view text = value->as_string();
+    if (text.ends_with('\n')) text.remove_suffix(1);
+    if (text.size() + name.size() + 2 <= kWidest && text.find('\n') == std::string_view::npos) {
+      line(level, fmt::format("{}\t{}: {}", title, name, text));
+    } else {
+      line(level, fmt::format("{}\t{}:", title, name));
+      for (const std::string_view part : split(text, '\n')) {
+        line(level, "\t  " + shortened(part, kWidest - 2));
+      }
+    }
+    title.clear();
+  }
+  if (!title.empty()) line(level, title + "\t<none>");
+}
+
+void Description::end_section() {
+  done_ += align(open_);
+  open_.clear();
+}
+
+std::string Description::take() {
+  end_section();
+  return std::move(done_);
+}
+
+std::vector<std::pair<std::string, const Value*>> sorted_members(const Value& map) {
+  std::vector<std::pair<std::string, const Value*>> out;
+  for (const api::Member& m : map.members()) out.emplace_back(m.name, &m.value);
+  std::sort(out.begin(), out.end(), [](const auto& a, const auto& b) { return a.first < b.first; });
+  return out;
+}
+
+std::string joined_labels(const Value& map) {
+  std::string out;
+  for (const auto& [name, value] : sorted_members(map)) {
+    out += (out.empty() ? "" : ",") + name + "=" + value->as_string();
+  }
+  return out.empty() ? "<none>" : out;
+}
+
+std::string selector_text(const Value& selector) {
+  std::vector<std::string> parts;
+  for (const auto& [name, value] : sorted_members(selector["matchLabels"])) {
+    parts.push_back(name + "=" + value->as_string());
+  }
+  for (const Value& e : selector["matchExpressions"].items()) {
+    const std::string& key = e["key"].as_string();
+    const std::string& op = e["operator"].as_string();
+    std::string values;
+    for (const Value& v : e["values"].items())
+      values += (values.empty() ? "" : ",") + v.as_string();
+    if (op == "Exists") parts.push_back(key);
+    if (op == "DoesNotExist") parts.push_back("!" + key);
+    if (op == "In") parts.push_back(key + " in (" + values + ")");
+    if (op == "NotIn") parts.push_back(key + " notin (" + values + ")");
+  }
+  std::sort(parts.begin(), parts.end());
+  std::string out;
+  for (const std::string& part : parts) out += (out.empty() ? "" : ",") + part;
+  return out.empty() ? "<none>" : out;
+}
+
+std::string long_time(const Value& timestamp) {
+  const auto at = parse_time(timestamp.as_string());
+  if (!at) return "<unset>";
+  const std::time_t seconds =
+      std::chrono::duration_cast<std::chrono::seconds>(at->time_since_epoch()).count();
+  std::tm parts{};
+  ::localtime_r(&seconds, &parts);
+  char text[64];
+  const std::size_t size = std::strftime(text, sizeof text, "%a, %d %b %Y %H:%M:%S %z", &parts);
+  return {text, size};
+}
+
+std::string text_of(const Value& scalar) {
+  return scalar.is_string() ? scalar.as_string() : api::to_json(scalar);
+}
+
+}  // namespace skiff::kubectl

@@ -1,0 +1,66 @@
+// What `describe` prints: labels and values in aligned columns, section by section.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "skiff/api/value.hpp"
+#include "skiff/base/clock.hpp"
+
+namespace skiff::kubectl {
+
+// Lines whose cells end with tabs. A column is as wide as the widest cell of the neighbouring lines
+// that have it, and two spaces: so each section is aligned by itself.
+std::string align(std::string_view text);
+
+class Description {
+ public:
+  // One line, `level` steps of two spaces to the right; tabs divide its cells.
+  void line(int level, std::string_view text);
+  void field(int level, std::string_view label, std::string_view value);
+  // "key=value" below each other, sorted; "<none>" for none.
+  void labels(int level, std::string_view label, const api::Value& map);
+  void annotations(int level, std::string_view label, const api::Value& map);
+  // What was added so far is aligned without regard to what follows.
+  void end_section();
+  std::string take();
+
+ private:
+  std::string done_;
+  std::string open_;
+};
+
+// Members sorted by their names.
+std::vector<std::pair<std::string, const api::Value*>> sorted_members(const api::Value& map);
+// "a=1,b=2", sorted; "<none>" for none.
+std::string joined_labels(const api::Value& map);
+// A selector with its expressions: "app=web,tier in (a,b)".
+std::string selector_text(const api::Value& selector);
+// "Thu, 24 Dec 2026 20:15:00 +0000", in the time zone of whoever reads it.
+std::string long_time(const api::Value& timestamp);
+std::string text_of(const api::Value& scalar);
+
+// The parts of a pod, or of a template's pods (`is_template`: one step further in, and no status).
+void describe_containers(Description& out, const api::Value& pod, bool is_template);
+void describe_volumes(Description& out, const api::Value& spec, bool is_template);
+void describe_template(Description& out, const api::Value& pod_template);
+void describe_tolerations(Description& out, int level, const api::Value& tolerations);
+
+// Whole objects of one kind, without their events.
+void describe_pod(Description& out, const api::Value& pod, WallTime now);
+void describe_deployment(Description& out, const api::Value& object,
+                         const std::vector<api::Value>& replica_sets);
+void describe_replica_set(Description& out, const api::Value& object,
+                          const std::vector<api::Value>& pods);
+void describe_service(Description& out, const api::Value& object,
+                      const std::vector<api::Value>& slices);
+void describe_config_map(Description& out, const api::Value& object);
+void describe_secret(Description& out, const api::Value& object);
+void describe_node(Description& out, const api::Value& node, const api::Value& lease,
+                   const std::vector<api::Value>& pods, WallTime now);
+// Any other kind: its fields as they are, under readable names.
+void describe_any(Description& out, const api::Value& object);
+
+}  // namespace skiff::kubectl

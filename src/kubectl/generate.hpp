@@ -1,0 +1,20 @@
+// Documents made from a command line, as `kubectl create TYPE NAME --flags` makes them.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "session.hpp"
+
+namespace skiff::kubectl {
+
+// `words` is what follows `create`: a type and, mostly, a name. Empty fields are there where
+// upstream's types print them. bad_request in kubectl's words. Reads the files that flags name.
+Result<api::Value> generate(const std::vector<std::string>& words, const Request& request);
+
+// A container name for an image: "registry/web.site:1" is "web-site".
+std::string container_name(const std::string& image);
+// "a=b,c=d" as an object.
+Result<api::Value> parse_labels(const std::string& text);
+
+}  // namespace skiff::kubectl

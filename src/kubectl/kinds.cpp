@@ -1,0 +1,140 @@
+// Kinds that this program has no schema for, such as custom resources: the server is asked.
+#include "kinds.hpp"
+#include "session.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::Resource;
+using api::Value;
+
+// Keeps the texts that resources refer to.
+struct Words {
+  std::deque<std::string> texts;
+  std::deque<std::vector<std::string_view>> lists;
+
+  std::string_view keep(const Value& text) { return texts.emplace_back(text.as_string()); }
+  std::span<const std::string_view> keep_list(const Value& list) {
+    auto& out = lists.emplace_back();
+    for (const Value& word : list.items()) out.push_back(keep(word));
+    return out;
+  }
+};
+
+struct Learned {
+  Words words;
+  std::deque<Resource> kinds;
+  bool asked = false;
+};
+
+Learned& learned() {
+  static Learned all;
+  return all;
+}
+
+std::uint16_t verbs_of(const Value& list) {
+  constexpr std::pair<std::string_view, api::Verb> kVerbs[] = {
+      {"get", api::kGet},       {"list", api::kList},
+      {"watch", api::kWatch},   {"create", api::kCreate},
+      {"update", api::kUpdate}, {"patch", api::kPatch},
+      {"delete", api::kDelete}, {"deletecollection", api::kDeleteCollection}};
+  std::uint16_t verbs = 0;
+  for (const Value& word : list.items()) {
+    for (const auto& [name, verb] : kVerbs) {
+      if (word.as_string() == name) verbs |= verb;
+    }
+  }
+  return verbs;
+}
+
+void learn(const Value& group, const Value& version, const Value& found) {
+  Learned& all = learned();
+  Resource r;
+  r.group = all.words.keep(group["metadata"]["name"]);
+  r.version = all.words.keep(version["version"]);
+  r.plural = all.words.keep(found["resource"]);
+  if (api::find_resource(r.group, r.version, r.plural) != nullptr) return;
+  r.singular = all.words.keep(found["singularResource"]);
+  r.kind = all.words.keep(found["responseKind"]["kind"]);
+  r.namespaced = found["scope"].as_string() == "Namespaced";
+  r.short_names = all.words.keep_list(found["shortNames"]);
+  r.categories = all.words.keep_list(found["categories"]);
+  r.verbs = verbs_of(found["verbs"]);
+  r.storage_group = r.group;
+  r.storage_version = r.version;
+  all.kinds.push_back(r);
+}
+
+std::vector<std::string> known_words() {
+  std::vector<std::string> out;
+  const auto add = [&](const Resource& r) {
+    out.emplace_back(r.plural);
+    out.emplace_back(r.singular);
+    for (const std::string_view word : r.short_names) out.emplace_back(word);
+  };
+  for (const Resource& r : api::resources()) add(r);
+  for (const Resource& r : learned_kinds()) add(r);
+  return out;
+}
+
+// `the server doesn't have a resource type "deploymnet"` gets a guess.
+Error guess(Error error) {
+  const std::size_t open = error.message.find("resource type \"");
+  if (open == std::string::npos) return error;
+  const std::size_t begin = error.message.find('"', open) + 1;
+  const std::string word = error.message.substr(begin, error.message.rfind('"') - begin);
+  const std::string meant = nearest(word, known_words());
+  if (!meant.empty()) error.message += "\n\nDid you mean this?\n\t" + meant;
+  return error;
+}
+
+}  // namespace
+
+const std::deque<Resource>& learned_kinds() { return learned().kinds; }
+
+Task<Result<void>> learn_kinds(Session* s) {
+  if (learned().asked) co_return Result<void>();
+  learned().asked = true;
+  const std::string accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+  SKIFF_CO_TRY(const auto answer, co_await s->get("/apis", accept));
+  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
+  SKIFF_CO_TRY(const Value groups, api::parse_json(answer.body, {1U << 28U, 1000}));
+  for (const Value& group : groups["items"].items()) {
+    for (const Value& version : group["versions"].items()) {
+      for (const Value& found : version["resources"].items()) learn(group, version, found);
+    }
+  }
+  co_return Result<void>();
+}
+
+Task<Result<std::vector<Named>>> find_names(Session* s, std::vector<std::string> words) {
+  auto names = parse_names(words);
+  const bool unknown = !names && names.error().message.find("resource type") != std::string::npos;
+  if (!unknown) co_return names;
+  SKIFF_CO_CHECK(co_await learn_kinds(s));
+  names = parse_names(words);
+  if (!names) co_return guess(names.error());
+  co_return names;
+}
+
+Task<Result<std::vector<Named>>> find_name(Session* s, std::string word) {
+  return find_names(s, std::vector<std::string>(1, word));
+}
+
+Task<Result<std::vector<Value>>> find_manifests(Session* s) {
+  SKIFF_CO_TRY(auto documents, read_manifests(s->request.files, s->request.recursive));
+  for (const Value& document : documents) {
+    if (resource_of(document) != nullptr) continue;
+    SKIFF_CO_CHECK(co_await learn_kinds(s));
+    if (resource_of(document) != nullptr) continue;
+    co_return Error{
+        Code::bad_request,
+        "resource mapping not found for name: \"" + document["metadata"]["name"].as_string() +
+            "\" namespace: \"" + document["metadata"]["namespace"].as_string() +
+            "\": no matches for kind \"" + document["kind"].as_string() + "\" in version \"" +
+            document["apiVersion"].as_string() + "\"\nensure CRDs are installed first"};
+  }
+  co_return documents;
+}
+
+}  // namespace skiff::kubectl

@@ -1,0 +1,125 @@
+#include "skiff/kubectl/kubectl.hpp"
+
+#include <algorithm>
+#include <cstdio>
+
+#include "cmd/config.hpp"
+#include "errors.hpp"
+#include "skiff/base/program.hpp"
+#include "skiff/kubectl/flags.hpp"
+#include "verbs.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+// The first argument, or a verb further on when flags come before it (`-n x get pods`).
+std::vector<std::string>::iterator find_verb(std::vector<std::string>& args) {
+  if (args.empty() || args.front().rfind('-', 0) != 0) return args.begin();
+  return std::find_if(args.begin(), args.end(), [](const std::string& arg) {
+    return std::any_of(verbs().begin(), verbs().end(),
+                       [&](const Entry& e) { return arg == e.name; });
+  });
+}
+
+std::string help(const Flags& flags) {
+  std::string out = "usage: skiff kubectl VERB [ARGUMENTS] [FLAGS]\n\n";
+  for (const Entry& e : verbs()) out += std::string("  ") + e.usage + "\n";
+  return out + "\nFlags:\n" + flags.help();
+}
+
+int unknown_verb(const std::string& verb) {
+  constexpr std::string_view kUpstreams[] = {"alpha",  "certificate", "debug",  "kustomize",
+                                             "kuberc", "options",     "plugin", "proxy"};
+  if (std::ranges::find(kUpstreams, verb) != std::end(kUpstreams)) {
+    std::fprintf(stderr,
+                 "error: skiff has the verbs of a working day; \"%s\" needs kubectl itself\n",
+                 verb.c_str());
+    return 1;
+  }
+  std::vector<std::string> known;
+  for (const Entry& e : verbs()) known.emplace_back(e.name);
+  const std::string meant = nearest(verb, known);
+  std::fprintf(stderr, "error: unknown command \"%s\" for \"kubectl\"\n", verb.c_str());
+  if (!meant.empty()) {
+    std::fprintf(stderr, "\nDid you mean this?\n\t%s\n", meant.c_str());
+  } else {
+    std::fprintf(stderr,
+                 "skiff knows the everyday verbs (skiff kubectl --help): use kubectl itself "
+                 "for more\n");
+  }
+  return 1;
+}
+
+Task<void> run(Env env, Request request, Verb verb, int* exit_code) {
+  const std::string path = find_kubeconfig(
+      request.data_dir.empty() ? request.kubeconfig : request.data_dir + "/kubeconfig");
+  const std::string context = request.context;
+  auto access = co_await client::load_kubeconfig(env, path, context);
+  Result<int> result = 1;
+  if (access) {
+    Session session(env, std::move(*access), std::move(request));
+    result = co_await verb(&session);
+  } else {
+    result = access.error();
+  }
+  if (result) {
+    *exit_code = *result;
+    co_return;
+  }
+  std::fprintf(stderr, "%s\n", error_line(result.error()).c_str());
+  *exit_code = 1;
+}
+
+}  // namespace
+
+int kubectl_main(std::vector<std::string> args) {
+  Request request;
+  bool show_help = false;
+  const auto dashes = std::find(args.begin(), args.end(), "--");
+  if (dashes != args.end()) {
+    request.dashes = true;
+    request.after_dashes.assign(dashes + 1, args.end());
+    args.erase(dashes, args.end());
+  }
+  if (!args.empty() && args.front() == "__complete") {
+    request.words.assign(args.begin() + 1, args.end());
+    return run_verb(std::move(request), run_complete);
+  }
+  if (const auto verb = find_verb(args); verb != args.end()) {
+    request.verb = *verb;
+    args.erase(verb);
+  }
+  const Entry* entry = nullptr;
+  for (const Entry& e : verbs()) {
+    if (request.verb == e.name) entry = &e;
+  }
+  if (entry == nullptr && !request.verb.empty() && !request.verb.starts_with('-')) {
+    return unknown_verb(request.verb);
+  }
+  Flags flags;
+  add_flags(flags, request, &show_help);
+  auto words = flags.parse(args);
+  if (!words) {
+    std::fprintf(stderr, "error: %s\n", words.error().message.c_str());
+    return 1;
+  }
+  if (show_help || entry == nullptr) {
+    std::fputs(help(flags).c_str(), show_help ? stdout : stderr);
+    return show_help ? 0 : 1;
+  }
+  request.words = std::move(*words);
+  if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
+  if (request.verb == "config") return config_main(request);
+  const std::string script = completion_script(request.words.empty() ? "" : request.words[0]);
+  std::fputs(script.empty() ? "want completion bash|zsh|fish\n" : script.c_str(),
+             script.empty() ? stderr : stdout);
+  return script.empty() ? 1 : 0;
+}
+
+int run_verb(Request request, Verb verb) {
+  int exit_code = 1;
+  run_alone([&](Env env) { return run(env, std::move(request), verb, &exit_code); });
+  return exit_code;
+}
+
+}  // namespace skiff::kubectl

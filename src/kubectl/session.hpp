@@ -1,0 +1,215 @@
+// What every verb works with: the connection, the flags all verbs share, and how arguments name
+// things.
+#pragma once
+
+#include <deque>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "skiff/api/schema.hpp"
+#include "skiff/client/http_client.hpp"
+#include "skiff/kubectl/flags.hpp"
+
+namespace skiff::kubectl {
+
+// Values of the flags that only some verbs have, by the flags' names (flags_of_verbs.cpp).
+class Options {
+ public:
+  std::string* add_text(std::string name, std::string value) {
+    return &(texts_[std::move(name)] = std::move(value));
+  }
+  bool* add_switch(std::string name) { return &(switches_[std::move(name)] = false); }
+  std::int64_t* add_number(std::string name, std::int64_t value) {
+    return &(numbers_[std::move(name)] = value);
+  }
+  Repeated* add_list(std::string name) { return &lists_[std::move(name)]; }
+
+  const std::string& text(std::string_view name) const;  // "" when the verb has no such flag
+  bool on(std::string_view name) const;
+  std::int64_t number(std::string_view name) const;
+  const std::vector<std::string>& list(std::string_view name) const;
+
+ private:
+  std::map<std::string, std::string, std::less<>> texts_;
+  std::map<std::string, bool, std::less<>> switches_;
+  std::map<std::string, std::int64_t, std::less<>> numbers_;
+  std::map<std::string, Repeated, std::less<>> lists_;
+};
+
+struct Request {
+  std::string verb;
+  std::vector<std::string> words;         // what follows the verb and is no flag
+  std::vector<std::string> after_dashes;  // what follows "--"
+  bool dashes = false;
+  Options options;
+  std::string kubeconfig;
+  std::string context;
+  std::string ns;
+  bool all_namespaces = false;
+  std::string output;  // "", wide, name, json, yaml, jsonpath=..., custom-columns=...
+  std::string selector;
+  std::string field_selector;
+  std::vector<std::string> files;
+  bool recursive = false;
+  bool watch = false;
+  bool no_headers = false;
+  bool show_labels = false;
+  bool all = false;
+  bool force = false;
+  bool ignore_not_found = false;
+  bool wait = true;
+  std::int64_t grace_period = -1;
+  std::string timeout = "0s";
+  std::string dry_run = "none";
+  std::int64_t replicas = -1;
+  std::int64_t to_revision = 0;
+  bool follow = false;
+  bool previous = false;
+  bool timestamps = false;
+  std::int64_t tail = -1;
+  std::string since;
+  std::string container;
+  // history and undo
+  std::string data_dir;
+  std::int64_t limit = 20;
+  bool show_all = false;
+};
+
+// One thing the user named.
+struct Named {
+  const api::Resource* resource = nullptr;
+  std::string name;  // "" for all of them
+};
+
+class Session {
+ public:
+  Session(Env env, client::ClusterAccess access, Request request);
+
+  Env env;
+  client::HttpClient client;
+  Request request;
+  std::string ns;
+
+  client::Ref ref_of(const api::Resource& resource, std::string name = "") const;
+  // GET with an Accept header; any status is an answer.
+  Task<Result<http::ClientResponse>> get(std::string path, std::string accept);
+};
+
+// The file that --kubeconfig names, else $KUBECONFIG, else skiff's own if it can be read, else
+// ~/.kube/config.
+std::string find_kubeconfig(const std::string& given);
+// "deploy", "deployments.apps", "deployment/web", "po,svc", "all". bad_request worded as kubectl
+// words it.
+Result<std::vector<Named>> parse_names(const std::vector<std::string>& words);
+// The same, asking the server about kinds this program does not know by itself.
+Task<Result<std::vector<Named>>> find_names(Session* session, std::vector<std::string> words);
+// `deployment.apps/web`, as kubectl names what it did.
+std::string display_name(const api::Resource& resource, std::string_view name);
+// Documents of files, directories, or standard input ("-").
+Result<std::vector<api::Value>> read_manifests(const std::vector<std::string>& files,
+                                               bool recursive);
+// The documents of the files the request names, of kinds the server has.
+Task<Result<std::vector<api::Value>>> find_manifests(Session* session);
+const api::Resource* resource_of(const api::Value& object);
+// Where `object` is, or is to be: its own namespace, else the session's.
+client::Ref ref_for(const Session& session, const api::Resource& resource,
+                    const api::Value& object);
+
+// Kinds that the server told about (learn_kinds); they live for the whole program.
+const std::deque<api::Resource>& learned_kinds();
+// Asks the server for all kinds it has, once.
+Task<Result<void>> learn_kinds(Session* session);
+
+// An object that a command is to do something with.
+struct Target {
+  const api::Resource* resource = nullptr;
+  client::Ref ref;
+  client::ObjectPtr object;
+};
+// The objects that `words`, files, --all and the selectors name, as they are now.
+Task<Result<std::vector<Target>>> find_targets(Session* session, std::vector<std::string> words);
+// Patches as --dry-run says, and tells what came of it: "pod/x labeled", or the object with -o.
+Task<Result<void>> patch_and_tell(Session* session, Target target, api::PatchType type,
+                                  api::Value patch, std::string done);
+// Creates as --dry-run says, and tells.
+Task<Result<void>> create_and_tell(Session* session, api::Value object, std::string done);
+// What became of one document that was applied: created, configured, unchanged.
+struct Applied {
+  std::string what;
+  api::Value object;
+};
+Task<Result<Applied>> apply_one(Session* session, api::Value object);
+void tell(const Session& session, const api::Resource& resource, const api::Value& object,
+          const std::string& done);
+client::WriteOptions write_options(const Session& session);
+// "30s", "5m", "1h30m".
+Result<Duration> parse_duration(std::string_view text);
+
+using Verb = Task<Result<int>> (*)(Session*);
+// Connects as `request` says and runs `verb`; the exit code, with errors printed.
+int run_verb(Request request, Verb verb);
+
+// The verbs; each returns the exit code or an error to be printed.
+Task<Result<int>> run_get(Session* session);
+Task<Result<int>> run_apply(Session* session);
+Task<Result<int>> run_delete(Session* session);
+Task<Result<int>> run_logs(Session* session);
+Task<Result<int>> run_describe(Session* session);
+Task<Result<int>> run_scale(Session* session);
+Task<Result<int>> run_rollout(Session* session);
+Task<Result<int>> run_create(Session* session);
+Task<Result<int>> run_run(Session* session);
+Task<Result<int>> run_expose(Session* session);
+Task<Result<int>> run_autoscale(Session* session);
+Task<Result<int>> run_label(Session* session);
+Task<Result<int>> run_annotate(Session* session);
+Task<Result<int>> run_taint(Session* session);
+Task<Result<int>> run_set(Session* session);
+Task<Result<int>> run_patch(Session* session);
+Task<Result<int>> run_replace(Session* session);
+Task<Result<int>> run_edit(Session* session);
+Task<Result<int>> run_diff(Session* session);
+Task<Result<int>> run_wait(Session* session);
+Task<Result<int>> run_events(Session* session);
+Task<Result<int>> run_top(Session* session);
+Task<Result<int>> run_explain(Session* session);
+Task<Result<int>> run_cordon(Session* session);
+Task<Result<int>> run_uncordon(Session* session);
+Task<Result<int>> run_drain(Session* session);
+Task<Result<int>> run_api_resources(Session* session);
+Task<Result<int>> run_api_versions(Session* session);
+Task<Result<int>> run_version(Session* session);
+Task<Result<int>> run_cluster_info(Session* session);
+Task<Result<int>> run_auth(Session* session);
+Task<Result<int>> run_exec(Session* session);
+Task<Result<int>> run_attach(Session* session);
+Task<Result<int>> run_port_forward(Session* session);
+Task<Result<int>> run_cp(Session* session);
+Task<Result<int>> run_history(Session* session);
+Task<Result<int>> run_undo(Session* session);
+
+// The one object that TYPE NAME or TYPE/NAME in `words` names; with `kind_alone` also TYPE.
+Result<Named> parse_one(const std::vector<std::string>& words, bool kind_alone);
+
+// One change as /skiff/v1/history tells it.
+struct Change {
+  std::int64_t revision = 0;
+  std::string time;    // RFC 3339; "" when not known
+  std::string author;  // "" when not known
+  std::string verb;    // created, modified, deleted, kept
+  const api::Resource* resource = nullptr;
+  api::Value object;
+  api::Value previous;  // null when there was none, or it is no longer kept
+};
+struct History {
+  std::vector<Change> changes;  // oldest first
+  std::int64_t revision = 0;
+  std::int64_t compacted = 0;  // oldest revision that can be read
+};
+// `named.resource` null: everything in the session's namespace.
+Task<Result<History>> fetch_history(Session* session, Named named, std::int64_t limit);
+
+}  // namespace skiff::kubectl

@@ -1,0 +1,46 @@
+// What exec, attach, cp and port-forward share.
+#pragma once
+
+#include <boost/asio/posix/stream_descriptor.hpp>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "session.hpp"
+
+namespace skiff::kubectl {
+
+// Standard input, or what `source` gives until that is empty.
+class Input {
+ public:
+  explicit Input(Executor executor);
+  Input(Executor executor, std::function<std::string()> source);
+  ~Input();
+  Input(const Input&) = delete;
+  Input& operator=(const Input&) = delete;
+  Task<std::string> read();  // empty at the end
+
+ private:
+  asio::posix::stream_descriptor descriptor_;
+  std::function<std::string()> source_;
+  int flags_ = 0;
+  bool plain_ = false;
+};
+
+// Where the command's standard output goes; ours, when `text` is empty.
+struct Output {
+  std::function<Result<void>(std::string_view)> text;
+  bool quiet = false;  // nothing is said about how it ended
+};
+
+// Runs a command in a pod's container; its exit code. `input` may be null.
+Task<Result<int>> run_in_pod(Session* session, std::string pod, std::vector<std::string> command,
+                             Input* input, Output* output);
+
+// The pod that "web-1", "pod/web-1" or "deployment/web" means; of several the first that is ready.
+Task<Result<std::string>> find_pod(Session* session, std::string word);
+
+// Of several containers the one that is meant when none is named, into request.container.
+Task<Result<void>> choose_container(Session* session, std::string pod);
+
+}  // namespace skiff::kubectl

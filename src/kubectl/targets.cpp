@@ -1,0 +1,152 @@
+// What commands that change things have in common: which objects, and what is said in the end.
+#include <cstdio>
+
+#include "output.hpp"
+#include "session.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+using api::ObjectPtr;
+using api::Value;
+
+bool on_paper(const Session& s) { return s.request.dry_run == "client"; }
+
+}  // namespace
+
+const std::string& Options::text(std::string_view name) const {
+  static const std::string none;
+  const auto it = texts_.find(name);
+  return it != texts_.end() ? it->second : none;
+}
+
+bool Options::on(std::string_view name) const {
+  const auto it = switches_.find(name);
+  return it != switches_.end() && it->second;
+}
+
+std::int64_t Options::number(std::string_view name) const {
+  const auto it = numbers_.find(name);
+  return it != numbers_.end() ? it->second : 0;
+}
+
+const std::vector<std::string>& Options::list(std::string_view name) const {
+  static const std::vector<std::string> none;
+  const auto it = lists_.find(name);
+  return it != lists_.end() ? it->second.values : none;
+}
+
+client::Ref ref_for(const Session& s, const api::Resource& r, const Value& object) {
+  client::Ref ref = s.ref_of(r, object["metadata"]["name"].as_string());
+  const std::string& ns = object["metadata"]["namespace"].as_string();
+  if (r.namespaced) ref.ns = ns.empty() ? s.ns : ns;
+  return ref;
+}
+
+client::WriteOptions write_options(const Session& s) {
+  client::WriteOptions options;
+  options.dry_run = s.request.dry_run == "server";
+  const std::string& manager = s.request.options.text("field-manager");
+  options.field_manager = manager.empty() ? "kubectl-" + s.request.verb : manager;
+  return options;
+}
+
+Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::string> words) {
+  std::vector<Target> out;
+  if (!s->request.files.empty()) {
+    SKIFF_CO_TRY(const auto documents, co_await find_manifests(s));
+    for (const Value& document : documents) {
+      const api::Resource* r = resource_of(document);
+      client::Ref ref = ref_for(*s, *r, document);
+      SKIFF_CO_TRY(ObjectPtr object, co_await s->client.get(ref));
+      out.push_back({r, std::move(ref), std::move(object)});
+    }
+    co_return out;
+  }
+  SKIFF_CO_TRY(const auto names, co_await find_names(s, std::move(words)));
+  if (names.empty()) {
+    co_return Error{Code::bad_request,
+                    "You must provide one or more resources by argument or filename."};
+  }
+  for (const Named& n : names) {
+    if (!n.name.empty()) {
+      client::Ref ref = s->ref_of(*n.resource, n.name);
+      SKIFF_CO_TRY(ObjectPtr object, co_await s->client.get(ref));
+      out.push_back({n.resource, std::move(ref), std::move(object)});
+      continue;
+    }
+    if (!s->request.all && s->request.selector.empty() && s->request.field_selector.empty()) {
+      co_return Error{Code::bad_request, "resource(s) were provided, but no name was specified"};
+    }
+    client::ListOptions options;
+    options.label_selector = s->request.selector;
+    options.field_selector = s->request.field_selector;
+    SKIFF_CO_TRY(const auto list, co_await s->client.list(s->ref_of(*n.resource), options));
+    for (const ObjectPtr& object : list.items) {
+      client::Ref ref = s->ref_of(*n.resource, object->name());
+      ref.ns = object->ns();
+      out.push_back({n.resource, std::move(ref), object});
+    }
+  }
+  co_return out;
+}
+
+void tell(const Session& s, const api::Resource& r, const Value& object, const std::string& done) {
+  const std::string& format = s.request.output;
+  if (!format.empty()) {
+    const auto text = render(format, object, s.request.options.on("show-managed-fields"));
+    if (text) {
+      std::fputs(text->c_str(), stdout);
+    } else {
+      std::fprintf(stderr, "error: %s\n", text.error().message.c_str());
+    }
+  } else {
+    const std::string& dry = s.request.dry_run;
+    std::printf("%s %s%s\n", display_name(r, object["metadata"]["name"].as_string()).c_str(),
+                done.c_str(),
+                dry == "server"   ? " (server dry run)"
+                : dry == "client" ? " (dry run)"
+                                  : "");
+  }
+  std::fflush(stdout);
+}
+
+Task<Result<void>> patch_and_tell(Session* s, Target target, api::PatchType type, Value patch,
+                                  std::string done) {
+  Value after;
+  if (on_paper(*s)) {
+    after = target.object->root();
+    if (type == api::PatchType::strategic && target.resource->type != nullptr) {
+      SKIFF_CO_CHECK(api::strategic_merge_patch(*target.resource->type, after, patch));
+    } else {
+      api::merge_patch(after, patch);
+    }
+  } else {
+    const client::WriteOptions options = write_options(*s);
+    SKIFF_CO_TRY(const ObjectPtr now,
+                 co_await s->client.patch(target.ref, type, std::move(patch), options));
+    after = now->root();
+  }
+  tell(*s, *target.resource, after, done);
+  co_return Result<void>();
+}
+
+Task<Result<void>> create_and_tell(Session* s, Value object, std::string done) {
+  const api::Resource& r = *resource_of(object);
+  if (r.namespaced && !s->request.ns.empty() &&
+      object["metadata"]["namespace"].as_string().empty()) {
+    object.member("metadata").set("namespace", s->request.ns);
+  }
+  if (!on_paper(*s)) {
+    client::Ref ref = ref_for(*s, r, object);
+    ref.name.clear();
+    client::WriteOptions options = write_options(*s);
+    if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl-create";
+    SKIFF_CO_TRY(const ObjectPtr made, co_await s->client.create(ref, std::move(object), options));
+    object = made->root();
+  }
+  tell(*s, r, object, done);
+  co_return Result<void>();
+}
+
+}  // namespace skiff::kubectl

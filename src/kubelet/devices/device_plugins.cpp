@@ -1,0 +1,322 @@
+#include "devices/device_plugins.hpp"
+
+#include <algorithm>
+#include <filesystem>
+#include <set>
+
+#include "skiff/api/quantity.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/grpc/message.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+namespace fs = std::filesystem;
+using grpc::Fields;
+using grpc::Message;
+
+constexpr const char* kVersion = "v1beta1";
+constexpr Duration kPatience = 30s;
+
+// What it asks for of resources that are no machine's by itself: "example.com/gpu" -> 2.
+std::map<std::string, std::int64_t> extended_resources(const Value& container) {
+  std::map<std::string, std::int64_t> out;
+  for (const auto& [key, value] : container["resources"]["limits"].members()) {
+    const std::string name(key);
+    if (name.find('/') == std::string::npos || name.starts_with("kubernetes.io/")) continue;
+    const auto quantity = api::Quantity::parse(value.as_string());
+    if (quantity && quantity->value() > 0) out[name] = quantity->value();
+  }
+  return out;
+}
+
+Result<DeviceEdits> edits_of(const std::string& answer, const std::vector<Value>& cdi) {
+  SKIFF_TRY(const Fields fields, Fields::read(answer));
+  DeviceEdits out;
+  SKIFF_TRY(const grpc::Strings env, fields.map(1));
+  out.env.assign(env.begin(), env.end());
+  for (const std::string_view one : fields.items(2)) {
+    SKIFF_TRY(const Fields m, Fields::read(one));
+    runtime::Mount mount;
+    mount.container_path = m.text(1);
+    mount.host_path = m.text(2);
+    mount.read_only = m.number(3) != 0;
+    out.mounts.push_back(std::move(mount));
+  }
+  for (const std::string_view one : fields.items(3)) {
+    SKIFF_TRY(const Fields d, Fields::read(one));
+    out.devices.push_back({d.text(2), d.text(1), d.text(3)});
+  }
+  SKIFF_TRY(out.annotations, fields.map(4));
+  for (const std::string_view one : fields.items(5)) {
+    SKIFF_TRY(const Fields device, Fields::read(one));
+    SKIFF_CHECK(add_cdi_device(cdi, device.text(1), out));
+  }
+  return out;
+}
+
+}  // namespace
+
+Devices::Devices(Env env, const Options& options)
+    : env_(env),
+      options_(options),
+      directory_(options.root_dir + "/device-plugins"),
+      server_(env, {{"/v1beta1.Registration/Register",
+                     [this](std::string request) { return on_register(std::move(request)); }}}),
+      tasks_(env.executor) {}
+
+Result<void> Devices::start() {
+  std::error_code ec;
+  fs::create_directories(directory_, ec);
+  read_checkpoint();
+  return server_.listen(directory_ + "/kubelet.sock");
+}
+
+Task<void> Devices::stop() {
+  co_await server_.stop();
+  tasks_.cancel();
+  co_await tasks_.join();
+}
+
+std::map<std::string, Devices::Count> Devices::counts() const {
+  std::map<std::string, Count> out;
+  for (const auto& [name, resource] : resources_) {
+    Count& count = out[name];
+    for (const auto& [id, healthy] : resource.devices) {
+      ++count.capacity;
+      count.healthy += healthy ? 1 : 0;
+    }
+  }
+  return out;
+}
+
+Task<Result<std::string>> Devices::on_register(std::string request) {
+  SKIFF_CO_TRY(const Fields fields, Fields::read(request));
+  const std::string name = fields.text(3);
+  const std::string endpoint = fields.text(2);
+  if (fields.text(1) != kVersion) {
+    co_return Error{Code::invalid, "requested API version \"" + fields.text(1) +
+                                       "\" is not supported by kubelet. Supported version is " +
+                                       kVersion};
+  }
+  if (name.find('/') == std::string::npos || endpoint.empty() ||
+      endpoint.find('/') != std::string::npos) {
+    co_return Error{Code::invalid, "the ResourceName \"" + name + "\" is invalid"};
+  }
+  const std::string given = fields.text(4);
+  SKIFF_CO_TRY(const Fields options, Fields::read(given));
+  Resource& resource = resources_[name];
+  resource.socket = directory_ + "/" + endpoint;
+  resource.pre_start = options.number(1) != 0;
+  resource.registration = ++registrations_;
+  log::info("kubelet", "a device plug-in is there", {{"resource", name}});
+  tasks_.spawn("devices " + name, follow(name, resource.registration));
+  co_return std::string();
+}
+
+// The plug-in says all of its devices, whenever one of them changes.
+Task<void> Devices::follow(std::string name, std::uint64_t registration) {
+  const std::string socket = resources_.at(name).socket;
+  auto opening = grpc::open_stream(env_, socket, "/v1beta1.DevicePlugin/ListAndWatch", "");
+  auto stream = co_await std::move(opening);
+  while (stream) {
+    const auto message = co_await (*stream)->next();
+    Resource& resource = resources_.at(name);
+    if (resource.registration != registration) co_return;
+    if (!message || !*message) break;
+    const auto fields = Fields::read(**message);
+    if (!fields) break;
+    std::map<std::string, bool> now;
+    for (const std::string_view one : fields->items(1)) {
+      const auto device = Fields::read(one);
+      if (device) now[device->text(1)] = device->text(2) == "Healthy";
+    }
+    if (now == resource.devices) continue;
+    resource.devices = std::move(now);
+    if (changed_) changed_();
+  }
+  log::warn("kubelet", "a device plug-in is gone: its devices are not given to pods",
+            {{"resource", name}});
+  for (auto& [id, healthy] : resources_.at(name).devices) healthy = false;
+  if (changed_) changed_();
+}
+
+std::vector<std::string> Devices::free_ones(const std::string& resource,
+                                            const std::string& uid) const {
+  std::set<std::string> taken;
+  for (const Grant& g : grants_) {
+    const bool mine = g.reusable && g.uid == uid;
+    if (g.resource == resource && !mine) taken.insert(g.ids.begin(), g.ids.end());
+  }
+  std::vector<std::string> out;
+  const auto it = resources_.find(resource);
+  if (it == resources_.end()) return out;
+  for (const auto& [id, healthy] : it->second.devices) {
+    if (healthy && !taken.contains(id)) out.push_back(id);
+  }
+  return out;
+}
+
+Devices::Grant* Devices::find(const std::string& uid, const std::string& container,
+                              const std::string& resource) {
+  for (Grant& g : grants_) {
+    if (g.uid == uid && g.container == container && g.resource == resource) return &g;
+  }
+  return nullptr;
+}
+
+std::optional<Rejection> Devices::refuse(const Value& pod) const {
+  std::map<std::string, std::int64_t> wanted;
+  for (const Value& c : pod["spec"]["containers"].items()) {
+    for (const auto& [name, count] : extended_resources(c)) wanted[name] += count;
+  }
+  const std::string& uid = pod["metadata"]["uid"].as_string();
+  for (const auto& [name, count] : wanted) {
+    // Resources that somebody wrote into the Node are nobody's to hand out.
+    const bool known = resources_.contains(name);
+    const auto free = static_cast<std::int64_t>(free_ones(name, uid).size());
+    if (!known || free >= count) continue;
+    return Rejection{"UnexpectedAdmissionError",
+                     "Allocate failed due to requested number of devices unavailable for " + name +
+                         ". Requested: " + std::to_string(count) +
+                         ", Available: " + std::to_string(free) + ", which is unexpected"};
+  }
+  return std::nullopt;
+}
+
+Task<Result<void>> Devices::grant(const Value* pod, std::string container, std::string resource,
+                                  std::int64_t count) {
+  const std::string uid = (*pod)["metadata"]["uid"].as_string();
+  if (find(uid, container, resource) != nullptr) co_return Result<void>();
+  std::vector<std::string> ids = free_ones(resource, uid);
+  if (static_cast<std::int64_t>(ids.size()) < count) {
+    co_return Error{Code::unavailable, "requested number of devices unavailable for " + resource};
+  }
+  ids.resize(static_cast<std::size_t>(count));
+  const Value* init = find_named((*pod)["spec"]["initContainers"], container);
+  const bool reusable = init != nullptr && !is_sidecar(*init);
+  // Nobody else may be given them while the plug-in is asked.
+  grants_.push_back({uid, container, resource, ids, "", false, reusable});
+  Message wanted;
+  for (const std::string& id : ids) wanted.item(1, id);
+  const std::string socket = resources_.at(resource).socket;
+  auto calling = grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
+                            Message().item(1, wanted.take()).take(), kPatience);
+  const auto answer = co_await std::move(calling);
+  Grant* grant = find(uid, container, resource);
+  if (grant == nullptr) co_return Error{Code::canceled, "the pod is gone"};
+  const auto fields = answer ? Fields::read(*answer) : answer.error();
+  if (!fields || fields->items(1).size() != 1) {
+    grants_.erase(grants_.begin() + (grant - grants_.data()));
+    co_return fields ? Error{Code::invalid, "the device plug-in of " + resource +
+                                                " did not say what belongs to its devices"}
+                     : annotate(fields.error(), "Allocate failed");
+  }
+  grant->answer = fields->items(1).front();
+  grant->settled = true;
+  write_checkpoint();
+  co_return Result<void>();
+}
+
+Task<Result<DeviceEdits>> Devices::allocate(ObjectPtr pod, std::string container) {
+  DeviceEdits out;
+  const Value* spec = find_container(pod->root(), container);
+  for (const auto& [resource, count] : extended_resources(*spec)) {
+    // After a start, what was given before counts although the plug-in is not back yet.
+    const bool given = find(pod->uid(), container, resource) != nullptr;
+    if (!given && !resources_.contains(resource)) continue;
+    SKIFF_CO_CHECK(co_await grant(&pod->root(), container, resource, count));
+    const Grant* grant = find(pod->uid(), container, resource);
+    const std::string answer = grant->answer;
+    if (resources_.contains(resource) && resources_.at(resource).pre_start) {
+      Message ids;
+      for (const std::string& id : grant->ids) ids.item(1, id);
+      const std::string socket = resources_.at(resource).socket;
+      auto calling = grpc::call(env_, socket, "/v1beta1.DevicePlugin/PreStartContainer", ids.take(),
+                                kPatience);
+      const auto ready = co_await std::move(calling);
+      if (!ready) co_return annotate(ready.error(), "PreStartContainer failed");
+    }
+    auto read = [] { return read_cdi_directories(); };
+    const std::vector<Value> cdi = co_await env_.blocking->run(std::move(read));
+    SKIFF_CO_TRY(const DeviceEdits edits, edits_of(answer, cdi));
+    out.env.insert(out.env.end(), edits.env.begin(), edits.env.end());
+    out.mounts.insert(out.mounts.end(), edits.mounts.begin(), edits.mounts.end());
+    out.devices.insert(out.devices.end(), edits.devices.begin(), edits.devices.end());
+    out.groups.insert(out.groups.end(), edits.groups.begin(), edits.groups.end());
+    out.annotations.insert(edits.annotations.begin(), edits.annotations.end());
+  }
+  co_return out;
+}
+
+void Devices::release(const std::string& uid) {
+  if (std::erase_if(grants_, [&](const Grant& g) { return g.uid == uid; }) > 0) write_checkpoint();
+}
+
+Value Devices::health(const std::string& uid, const std::string& container) const {
+  Value out = Value::array();
+  for (const Grant& g : grants_) {
+    if (g.uid != uid || g.container != container) continue;
+    const auto resource = resources_.find(g.resource);
+    Value devices = Value::array();
+    for (const std::string& id : g.ids) {
+      bool works = true;  // also while its plug-in has not come back after a start
+      if (resource != resources_.end()) {
+        const auto device = resource->second.devices.find(id);
+        works = device == resource->second.devices.end() || device->second;
+      }
+      devices.push_back(
+          Value::object({{"resourceID", id}, {"health", works ? "Healthy" : "Unhealthy"}}));
+    }
+    Value of_resource = Value::object({{"name", g.resource}});
+    of_resource.set("resources", std::move(devices));
+    out.push_back(std::move(of_resource));
+  }
+  return out;
+}
+
+void Devices::read_checkpoint() {
+  const auto text = files::read(directory_ + "/kubelet_internal_checkpoint");
+  const auto document = text ? api::parse_json(*text) : text.error();
+  if (!document) return;
+  for (const Value& g : (*document)["grants"].items()) {
+    Grant grant;
+    grant.uid = g["podUID"].as_string();
+    grant.container = g["containerName"].as_string();
+    grant.resource = g["resourceName"].as_string();
+    for (const Value& id : g["deviceIDs"].items()) grant.ids.push_back(id.as_string());
+    const auto answer = pki::base64_decode(g["allocResp"].as_string());
+    if (!answer) continue;
+    grant.answer = *answer;
+    grant.settled = true;
+    grant.reusable = g["reusable"].as_bool();
+    grants_.push_back(std::move(grant));
+  }
+}
+
+void Devices::write_checkpoint() const {
+  Value all = Value::array();
+  for (const Grant& grant : grants_) {
+    if (!grant.settled) continue;
+    Value ids = Value::array();
+    for (const std::string& id : grant.ids) ids.push_back(id);
+    Value g = Value::object({{"podUID", grant.uid},
+                             {"containerName", grant.container},
+                             {"resourceName", grant.resource},
+                             {"allocResp", pki::base64_encode(grant.answer)},
+                             {"reusable", grant.reusable}});
+    g.set("deviceIDs", std::move(ids));
+    all.push_back(std::move(g));
+  }
+  Value out = Value::object();
+  out.set("grants", std::move(all));
+  const Result<void> written =
+      files::write_private(directory_ + "/kubelet_internal_checkpoint", api::to_json(out));
+  if (!written) {
+    log::warn("kubelet", "who has which devices is not written down", {{"error", written.error()}});
+  }
+}
+
+}  // namespace skiff::kubelet

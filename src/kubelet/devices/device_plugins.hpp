@@ -1,0 +1,86 @@
+// Devices that plug-ins offer to pods: GPUs, NICs and the like ("Device Plugins" of the Kubernetes
+// documentation; v1beta1 of the device plug-in API).
+//
+// A plug-in registers at ROOT/device-plugins/kubelet.sock and tells from then on which devices
+// there are. They are the node's extended resources; a container that asks for some is given
+// particular ones, and what the plug-in says belongs to them.
+//
+//   ROOT/device-plugins/kubelet_internal_checkpoint    who has which, for the next start
+#pragma once
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "devices/cdi.hpp"
+#include "pod/admission.hpp"
+#include "skiff/grpc/grpc.hpp"
+#include "skiff/kubelet/kubelet.hpp"
+
+namespace skiff::kubelet {
+
+class Devices {
+ public:
+  Devices(Env env, const Options& options);
+
+  // Opens the socket, in place of one that an earlier kubelet left: plug-ins see that and register
+  // anew.
+  Result<void> start();
+  Task<void> stop();
+  // Called when counts() has changed.
+  void on_change(std::function<void()> callback) { changed_ = std::move(callback); }
+
+  struct Count {
+    std::int64_t capacity = 0;
+    std::int64_t healthy = 0;
+  };
+  std::map<std::string, Count> counts() const;  // by resource, "example.com/gpu"
+
+  // Why the pod cannot have what it asks for.
+  std::optional<Rejection> refuse(const Value& pod) const;
+  // Chooses devices for the container, the same ones when it starts again, and says what belongs to
+  // them.
+  Task<Result<DeviceEdits>> allocate(ObjectPtr pod, std::string container);
+  void release(const std::string& uid);
+  // Whether the container's devices work: allocatedResourcesStatus of its status.
+  Value health(const std::string& uid, const std::string& container) const;
+
+ private:
+  struct Resource {
+    std::string socket;
+    bool pre_start = false;
+    std::uint64_t registration = 0;       // a later one takes the place of an earlier
+    std::map<std::string, bool> devices;  // id -> healthy
+  };
+  struct Grant {
+    std::string uid;
+    std::string container;
+    std::string resource;
+    std::vector<std::string> ids;
+    std::string answer;     // ContainerAllocateResponse, as the plug-in gave it
+    bool settled = false;   // `answer` is there
+    bool reusable = false;  // by later containers of the pod: it was an init container's
+  };
+
+  Task<Result<std::string>> on_register(std::string request);
+  Task<void> follow(std::string name, std::uint64_t registration);
+  Task<Result<void>> grant(const Value* pod, std::string container, std::string resource,
+                           std::int64_t count);
+  std::vector<std::string> free_ones(const std::string& resource, const std::string& uid) const;
+  Grant* find(const std::string& uid, const std::string& container, const std::string& resource);
+  void read_checkpoint();
+  void write_checkpoint() const;
+
+  Env env_;
+  const Options& options_;
+  std::string directory_;
+  std::function<void()> changed_;
+  std::map<std::string, Resource> resources_;
+  std::vector<Grant> grants_;
+  std::uint64_t registrations_ = 0;
+  grpc::Server server_;
+  TaskGroup tasks_;
+};
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,444 @@
+#include "devices/resource_claims.hpp"
+
+#include <algorithm>
+#include <boost/asio/local/stream_protocol.hpp>
+
+#include "pod/hostname.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/grpc/grpc.hpp"
+#include "skiff/grpc/message.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using grpc::Fields;
+using grpc::Message;
+
+const client::Ref kClaims{"resource.k8s.io", "v1", "resourceclaims"};
+const client::Ref kSlices{"resource.k8s.io", "v1", "resourceslices"};
+constexpr Duration kPatience = 45s;  // with a driver's answer
+constexpr Duration kAbsence = 30s;   // that a driver may take to start again
+constexpr Duration kLook = 5s;       // at drivers
+constexpr Duration kMostBackOff = 5min;
+
+// What drivers may offer when they register, and what gRPC calls it.
+constexpr std::pair<std::string_view, std::string_view> kServices[] = {
+    {"v1.DRAPlugin", "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin"},
+    {"v1beta1.DRAPlugin", "k8s.io.kubelet.pkg.apis.dra.v1beta1.DRAPlugin"},
+};
+
+// Entries of the pod's spec, and the claim that its scheduler made for extended resources.
+std::vector<Value> entries_of(const api::Object& pod) {
+  const auto listed = pod["spec"]["resourceClaims"].items();
+  std::vector<Value> out(listed.begin(), listed.end());
+  const Value& extended = pod["status"]["extendedResourceClaimStatus"]["resourceClaimName"];
+  if (!extended.as_string().empty()) {
+    out.push_back(Value::object({{"resourceClaimName", extended}}));
+  }
+  return out;
+}
+
+// "" while it has not been made. Empty: none is needed.
+std::optional<std::string> claim_name(const api::Object& pod, const Value& entry) {
+  if (entry["resourceClaimName"].is_string()) return entry["resourceClaimName"].as_string();
+  for (const Value& status : pod["status"]["resourceClaimStatuses"].items()) {
+    if (status["name"] != entry["name"]) continue;
+    if (!status["resourceClaimName"].is_string()) return std::nullopt;
+    return status["resourceClaimName"].as_string();
+  }
+  return "";
+}
+
+// "gpu" of "gpu/large": drivers name requests without the alternative that was chosen.
+std::string_view base_of(std::string_view request) { return request.substr(0, request.find('/')); }
+
+std::set<std::string> drivers_of(const api::Object& claim) {
+  std::set<std::string> out;
+  for (const Value& result : claim["status"]["allocation"]["devices"]["results"].items()) {
+    out.insert(result["driver"].as_string());
+  }
+  return out;
+}
+
+// Claim -> requests of it that the container is given; "" for all of them.
+std::multimap<std::string, std::string> wishes_of(const api::Object& pod, const Value& container) {
+  std::multimap<std::string, std::string> out;
+  for (const Value& wish : container["resources"]["claims"].items()) {
+    for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
+      const auto name = entry["name"] == wish["name"] ? claim_name(pod, entry) : std::nullopt;
+      if (name) out.emplace(*name, wish["request"].as_string());
+    }
+  }
+  const Value& extended = pod["status"]["extendedResourceClaimStatus"];
+  for (const Value& mapping : extended["requestMappings"].items()) {
+    if (mapping["containerName"] != container["name"]) continue;
+    out.emplace(extended["resourceClaimName"].as_string(), mapping["requestName"].as_string());
+  }
+  return out;
+}
+
+}  // namespace
+
+// Holds claims until it goes out of scope.
+class ResourceClaims::Turn {
+ public:
+  Turn(ResourceClaims* owner, std::vector<std::string> claims)
+      : owner_(owner), claims_(std::move(claims)) {
+    owner_->busy_.insert(claims_.begin(), claims_.end());
+  }
+  Turn(Turn&& other) noexcept
+      : owner_(std::exchange(other.owner_, nullptr)), claims_(std::move(other.claims_)) {}
+  Turn& operator=(Turn&&) = delete;
+  ~Turn() {
+    if (owner_ == nullptr) return;
+    for (const std::string& claim : claims_) owner_->busy_.erase(claim);
+    owner_->done_.notify_all();
+  }
+
+ private:
+  ResourceClaims* owner_;
+  std::vector<std::string> claims_;
+};
+
+ResourceClaims::ResourceClaims(Env env, client::Client& client, const Options& options)
+    : env_(env), client_(client), options_(options), done_(env.executor), health_(env) {
+  read_checkpoint();
+}
+
+Task<ResourceClaims::Turn> ResourceClaims::take_turn(std::vector<std::string> claims) {
+  const auto taken = [&] {
+    return std::ranges::any_of(claims, [&](const auto& claim) { return busy_.contains(claim); });
+  };
+  while (taken()) co_await done_.wait();
+  co_return Turn(this, std::move(claims));
+}
+
+Task<Result<void>> ResourceClaims::add(Plugin driver) {
+  for (const auto& [offered, service] : kServices) {
+    if (std::ranges::find(driver.versions, offered) == driver.versions.end()) continue;
+    std::vector<Endpoint>& endpoints = drivers_[driver.name];
+    std::erase_if(endpoints, [&](const Endpoint& e) { return e.socket == driver.endpoint; });
+    endpoints.push_back({driver.endpoint, std::string(service)});
+    away_.erase(driver.name);
+    health_.follow(driver.name, driver.endpoint);
+    log::info("kubelet", "a driver of devices is there",
+              {{"driver", driver.name}, {"socket", driver.endpoint}});
+    co_return Result<void>();
+  }
+  std::string offers;
+  for (const std::string& version : driver.versions)
+    offers += (offers.empty() ? "" : " ") + version;
+  co_return Error{Code::invalid, "none of services supported by the plugin ([" + offers +
+                                     "]) are supported by the kubelet ([v1.DRAPlugin "
+                                     "v1beta1.DRAPlugin])"};
+}
+
+void ResourceClaims::remove(const Plugin& driver) {
+  const auto known = drivers_.find(driver.name);
+  if (known == drivers_.end()) return;
+  health_.forget(driver.endpoint);
+  std::erase_if(known->second, [&](const Endpoint& e) { return e.socket == driver.endpoint; });
+  if (!known->second.empty()) return;
+  log::info("kubelet", "a driver of devices is gone", {{"driver", driver.name}});
+  away_.emplace(driver.name, env_.clock->now());
+}
+
+Result<ResourceClaims::Endpoint> ResourceClaims::endpoint_of(const std::string& driver) const {
+  const auto known = drivers_.find(driver);
+  if (known != drivers_.end() && !known->second.empty()) return known->second.back();
+  return Error{Code::unavailable, "DRA driver " + driver + " is not registered"};
+}
+
+// The claim behind an entry, once it is known that the pod may use it here.
+Task<Result<ObjectPtr>> ResourceClaims::read_claim(ObjectPtr pod, Value entry) const {
+  const auto name = claim_name(*pod, entry);
+  if (!name) co_return ObjectPtr();
+  if (name->empty()) {
+    co_return Error{Code::unavailable,
+                    "pod \"" + pod->key().to_string() + "\": ResourceClaim not created yet"};
+  }
+  client::Ref at = kClaims.at(pod->ns(), *name);
+  const auto claim = co_await client_.get(std::move(at));
+  if (!claim) co_return annotate(claim.error(), "fetch ResourceClaim " + *name);
+  const auto users = (**claim)["status"]["reservedFor"].items();
+  const bool reserved = std::ranges::any_of(
+      users, [&](const Value& user) { return user["uid"].as_string() == pod->uid(); });
+  if (!reserved) {
+    co_return Error{Code::unavailable, "pod " + pod->name() + " (" + pod->uid() +
+                                           ") is not allowed to use ResourceClaim " + *name + " (" +
+                                           (*claim)->uid() + ")"};
+  }
+  for (const std::string& driver : drivers_of(**claim)) {
+    // Also for what is prepared: without its driver something is wrong with the node.
+    const auto endpoint = endpoint_of(driver);
+    if (!endpoint) co_return endpoint.error();
+  }
+  co_return *claim;
+}
+
+Task<Result<void>> ResourceClaims::prepare(ObjectPtr pod) {
+  std::vector<std::string> uids;
+  std::vector<ObjectPtr> found;
+  for (Value& entry : entries_of(*pod)) {
+    SKIFF_CO_TRY(const ObjectPtr claim, co_await read_claim(pod, std::move(entry)));
+    if (!claim) continue;
+    uids.push_back(claim->uid());
+    found.push_back(claim);
+  }
+  if (found.empty()) co_return Result<void>();
+  const Turn turn = co_await take_turn(uids);
+  std::map<std::string, std::vector<std::string>> wanted;  // driver -> claims
+  for (const ObjectPtr& object : found) {
+    for (const auto& [uid, claim] : claims_) {
+      if (uid == object->uid() || claim.name != object->name() || claim.ns != object->ns())
+        continue;
+      co_return Error{Code::unavailable,
+                      "old ResourceClaim with same name " + claim.name + " and different UID " +
+                          uid +
+                          " still exists (a pod that was deleted by force has not ended yet)"};
+    }
+    Claim& claim = claims_[object->uid()];
+    claim.ns = object->ns();
+    claim.name = object->name();
+    claim.pods.insert(pod->uid());
+    if (claim.prepared) continue;
+    for (const std::string& driver : drivers_of(*object)) {
+      claim.devices[driver].clear();
+      wanted[driver].push_back(object->uid());
+    }
+  }
+  // Before drivers are asked: what they have begun must be taken back, whatever happens.
+  write_checkpoint();
+  for (auto& [driver, claims] : wanted) {
+    SKIFF_CO_CHECK(co_await call(driver, "NodePrepareResources", claims));
+  }
+  for (const std::string& uid : uids) claims_.at(uid).prepared = true;
+  write_checkpoint();
+  co_return Result<void>();
+}
+
+Task<Result<void>> ResourceClaims::call(std::string driver, std::string method,
+                                        std::vector<std::string> claims) {
+  SKIFF_CO_TRY(const Endpoint endpoint, endpoint_of(driver));
+  Message request;
+  for (const std::string& uid : claims) {
+    const Claim& claim = claims_.at(uid);
+    request.item(1, Message().text(1, claim.ns).text(2, uid).text(3, claim.name).take());
+  }
+  auto asking = grpc::call(env_, endpoint.socket, "/" + endpoint.service + "/" + method,
+                           request.take(), kPatience);
+  const auto answer = co_await std::move(asking);
+  if (!answer) co_return annotate(answer.error(), method);
+  SKIFF_CO_TRY(const Fields fields, Fields::read(*answer));
+  SKIFF_CO_TRY(const grpc::Strings results, fields.map(1));
+  const bool prepares = method == "NodePrepareResources";
+  for (const std::string& uid : claims) {
+    const auto result = results.find(uid);
+    if (result == results.end()) {
+      co_return Error{Code::invalid, method + " skipped ResourceClaim " + claims_.at(uid).name};
+    }
+    SKIFF_CO_TRY(const Fields one, Fields::read(result->second));
+    const std::string error = one.text(prepares ? 2 : 1);
+    if (!error.empty()) {
+      co_return Error{Code::unavailable,
+                      method + " failed for ResourceClaim " + claims_.at(uid).name + ": " + error};
+    }
+    if (prepares) SKIFF_CO_CHECK(note_devices(driver, uid, result->second));
+  }
+  co_return Result<void>();
+}
+
+Result<void> ResourceClaims::note_devices(const std::string& driver, const std::string& claim,
+                                          const std::string& answer) {
+  SKIFF_TRY(const Fields fields, Fields::read(answer));
+  std::vector<Device>& devices = claims_.at(claim).devices[driver];
+  for (const std::string_view one : fields.items(1)) {
+    SKIFF_TRY(const Fields device, Fields::read(one));
+    devices.push_back({device.texts(1), device.texts(4), device.text(2) + "/" + device.text(3)});
+  }
+  return {};
+}
+
+std::optional<std::vector<std::pair<std::string, const ResourceClaims::Device*>>>
+ResourceClaims::given(const api::Object& pod, const std::string& claim,
+                      const std::string& request) const {
+  const auto known = std::ranges::find_if(claims_, [&](const auto& entry) {
+    const Claim& c = entry.second;
+    return c.name == claim && c.ns == pod.ns() && c.pods.contains(pod.uid());
+  });
+  if (known == claims_.end()) return std::nullopt;
+  std::vector<std::pair<std::string, const Device*>> out;
+  for (const auto& [driver, devices] : known->second.devices) {
+    for (const Device& device : devices) {
+      const bool meant = request.empty() || device.requests.empty() ||
+                         std::ranges::any_of(device.requests, [&](const std::string& r) {
+                           return base_of(r) == base_of(request);
+                         });
+      if (meant) out.emplace_back(driver, &device);
+    }
+  }
+  return out;
+}
+
+Task<Result<DeviceEdits>> ResourceClaims::edits(ObjectPtr pod, std::string container) {
+  DeviceEdits out;
+  const auto wishes = wishes_of(*pod, *find_container(pod->root(), container));
+  std::vector<std::string> names;  // of CDI devices, each once
+  for (const auto& [name, request] : wishes) {
+    const auto devices = given(*pod, name, request);
+    if (!devices) co_return Error{Code::unavailable, "ResourceClaim " + name + " is not prepared"};
+    for (const auto& [driver, device] : *devices) {
+      for (const std::string& id : device->cdi) {
+        if (std::ranges::find(names, id) == names.end()) names.push_back(id);
+      }
+    }
+  }
+  if (names.empty()) co_return out;
+  auto read = [] { return read_cdi_directories(); };
+  const std::vector<Value> documents = co_await env_.blocking->run(std::move(read));
+  for (const std::string& id : names) SKIFF_CO_CHECK(add_cdi_device(documents, id, out));
+  co_return out;
+}
+
+Task<Result<void>> ResourceClaims::unprepare(std::string pod) {
+  std::vector<std::string> uids;
+  for (const auto& [uid, claim] : claims_) {
+    if (claim.pods.contains(pod)) uids.push_back(uid);
+  }
+  if (uids.empty()) co_return Result<void>();
+  const Turn turn = co_await take_turn(uids);
+  std::map<std::string, std::vector<std::string>> wanted;  // driver -> claims
+  std::vector<std::string> unused;
+  for (const std::string& uid : uids) {
+    const auto claim = claims_.find(uid);
+    if (claim == claims_.end()) continue;
+    if (claim->second.pods.size() > 1) {
+      claim->second.pods.erase(pod);
+      continue;
+    }
+    unused.push_back(uid);
+    for (const auto& [driver, devices] : claim->second.devices) wanted[driver].push_back(uid);
+  }
+  for (auto& [driver, claims] : wanted) {
+    SKIFF_CO_CHECK(co_await call(driver, "NodeUnprepareResources", claims));
+  }
+  for (const std::string& uid : unused) claims_.erase(uid);
+  write_checkpoint();
+  co_return Result<void>();
+}
+
+bool ResourceClaims::holds(const std::string& uid) const {
+  return std::ranges::any_of(claims_,
+                             [&](const auto& known) { return known.second.pods.contains(uid); });
+}
+
+std::set<std::string> ResourceClaims::pods() const {
+  std::set<std::string> out;
+  for (const auto& [uid, claim] : claims_) out.insert(claim.pods.begin(), claim.pods.end());
+  return out;
+}
+
+void ResourceClaims::on_health(std::function<void(const std::string&)> callback) {
+  health_.on_change([this, callback = std::move(callback)](const std::string& driver) {
+    std::set<std::string> affected;
+    for (const auto& [uid, claim] : claims_) {
+      if (claim.devices.contains(driver)) affected.insert(claim.pods.begin(), claim.pods.end());
+    }
+    for (const std::string& pod : affected) callback(pod);
+  });
+}
+
+Value ResourceClaims::health(const api::Object& pod, const Value& container) const {
+  Value out = Value::array();
+  for (const Value& wish : container["resources"]["claims"].items()) {
+    const std::string& request = wish["request"].as_string();
+    const Value* entry = find_named(pod["spec"]["resourceClaims"], wish["name"].as_string());
+    const auto claim = entry != nullptr ? claim_name(pod, *entry) : std::nullopt;
+    const auto devices = claim ? given(pod, *claim, request) : std::nullopt;
+    if (!devices || devices->empty()) continue;
+    std::set<std::string> seen;
+    Value resources = Value::array();
+    for (const auto& [driver, device] : *devices) {
+      const std::string id = device->cdi.empty() ? driver + "/" + device->name : device->cdi[0];
+      if (!seen.insert(id).second) continue;
+      const DeviceHealth::Health health = health_.of(driver, device->name);
+      Value one = Value::object({{"resourceID", id}, {"health", health.status}});
+      if (!health.message.empty()) one.set("message", health.message);
+      resources.push_back(std::move(one));
+    }
+    Value of_claim = Value::object(
+        {{"name", "claim:" + wish["name"].as_string() + (request.empty() ? "" : "/" + request)}});
+    of_claim.set("resources", std::move(resources));
+    out.push_back(std::move(of_claim));
+  }
+  return out;
+}
+
+// A killed driver leaves its sockets behind: only somebody who accepts counts.
+Task<bool> ResourceClaims::answers(std::string driver) const {
+  const std::vector<Endpoint> endpoints = drivers_.at(driver);
+  for (const Endpoint& endpoint : endpoints) {
+    asio::local::stream_protocol::socket socket(env_.executor);
+    boost::system::error_code failed;
+    const asio::local::stream_protocol::endpoint at(endpoint.socket);
+    co_await socket.async_connect(at, asio::redirect_error(asio::use_awaitable, failed));
+    if (!failed) co_return true;
+  }
+  co_return false;
+}
+
+Task<void> ResourceClaims::start() {
+  const Result<void> deleted = co_await delete_slices("");
+  started_ = deleted.has_value();
+  if (!started_) {
+    log::warn("kubelet", "ResourceSlices not deleted yet", {{"error", deleted.error()}});
+  }
+}
+
+Task<void> ResourceClaims::run() {
+  for (Duration back_off = 1s; !started_; back_off = std::min(back_off * 2, kMostBackOff)) {
+    co_await env_.clock->sleep_for(back_off);
+    co_await start();
+  }
+  for (;;) {
+    co_await env_.clock->sleep_for(kLook);
+    std::vector<std::string> names;
+    for (const auto& [driver, endpoints] : drivers_) names.push_back(driver);
+    for (const std::string& driver : names) {
+      const bool there = co_await answers(driver);
+      const TimePoint now = env_.clock->now();
+      if (there) {
+        away_.erase(driver);
+        continue;
+      }
+      const auto since = away_.emplace(driver, now).first->second;
+      if (now - since < kAbsence) continue;
+      const Result<void> deleted = co_await delete_slices(driver);
+      if (deleted && drivers_[driver].empty()) {
+        drivers_.erase(driver);
+        away_.erase(driver);
+      }
+    }
+  }
+}
+
+Task<Result<void>> ResourceClaims::delete_slices(std::string driver) {
+  client::ListOptions options;
+  options.field_selector = "spec.nodeName=" + options_.node_name;
+  if (!driver.empty()) options.field_selector += ",spec.driver=" + driver;
+  SKIFF_CO_TRY(const client::List slices, co_await client_.list(kSlices, options));
+  for (const ObjectPtr& slice : slices.items) {
+    client::Ref at = kSlices.at("", slice->name());
+    client::DeleteOptions same;
+    same.uid = slice->uid();
+    const auto removed = co_await client_.remove(std::move(at), same);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+  }
+  if (!slices.items.empty()) {
+    log::info("kubelet", "devices of drivers that are not there are no longer offered",
+              {{"driver", driver}, {"slices", slices.items.size()}});
+  }
+  co_return Result<void>();
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,239 @@
+#include "eviction/evictor.hpp"
+
+#include <fmt/format.h>
+
+#include "eviction/storage_limits.hpp"
+#include "pod/container_config.hpp"
+#include "pod/resources.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr Duration kInterval = 10s;
+constexpr Duration kTransition = 5min;  // a condition stays for so long after the last shortage
+constexpr Duration kPatience = 30s;     // for an evicted pod to be gone
+constexpr Duration kImageAge = 2min;    // an image that was needed just now may be needed again
+constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
+
+std::uint64_t used_percent(const DiskUsage& disk) {
+  return disk.capacity == 0 ? 0 : 100 - disk.available * 100 / disk.capacity;
+}
+
+std::string empty_dirs_of(const Options& options, const api::Object& pod) {
+  return options.root_dir + "/pods/" + pod.uid() + "/volumes/emptyDir/";
+}
+std::string logs_of(const Options& options, const api::Object& pod) {
+  return options.log_dir + "/" + log_directory_name(pod.root()) + "/";
+}
+
+}  // namespace
+
+Evictor::Evictor(Env env, const Options& options, runtime::Runtime& runtime,
+                 runtime::ImageStore& images, NodeReporter& node, PressureSet& pressures,
+                 Workers workers)
+    : env_(env),
+      options_(options),
+      runtime_(runtime),
+      images_(images),
+      node_(node),
+      pressures_(pressures),
+      workers_(std::move(workers)) {}
+
+Result<void> Evictor::prepare() {
+  SKIFF_TRY(thresholds_, parse_thresholds(options_.eviction_hard));
+  SKIFF_TRY(soft_, parse_thresholds(options_.eviction_soft));
+  return {};
+}
+
+Task<void> Evictor::run() {
+  for (;;) {
+    co_await look();
+    co_await env_.clock->sleep_for(kInterval);
+  }
+}
+
+Task<Signals> Evictor::read() {
+  auto look = [root = options_.root_dir] {
+    return Signals{read_node_usage(), read_disk_usage(root)};
+  };
+  co_return co_await env_.blocking->run(std::move(look));
+}
+
+Task<void> Evictor::look() {
+  note_used_images();
+  Signals signals = co_await read();
+  const auto full = [&] {
+    return used_percent(signals.disk) > static_cast<std::uint64_t>(options_.image_gc_high);
+  };
+  if (full()) {
+    co_await images_.drop_packed();
+    signals = co_await read();
+    if (full()) co_await collect_images(signals.disk);
+    signals = co_await read();
+  }
+  const std::vector<Shortage> hard = shortages(thresholds_, signals);
+  const std::vector<Shortage> soft = shortages(soft_, signals);
+  std::vector<Shortage> all = hard;
+  all.insert(all.end(), soft.begin(), soft.end());
+  co_await note_conditions(all);
+  const std::vector<Shortage> due = overdue(soft);
+  // One pod at a time, and what it held given back before the next is chosen.
+  if (!hard.empty()) {
+    co_await evict_one(hard.front(), Duration(0));
+  } else if (!due.empty()) {
+    co_await evict_one(due.front(), options_.eviction_max_grace);
+  }
+  co_await check_storage();
+}
+
+std::vector<Shortage> Evictor::overdue(const std::vector<Shortage>& soft) {
+  const TimePoint now = env_.clock->now();
+  std::map<std::string, TimePoint> crossed;
+  std::vector<Shortage> out;
+  for (const Shortage& s : soft) {
+    const auto before = crossed_.find(s.signal);
+    const TimePoint since = before == crossed_.end() ? now : before->second;
+    crossed[s.signal] = since;
+    const auto grace = options_.eviction_soft_grace.find(s.signal);
+    if (grace != options_.eviction_soft_grace.end() && now - since >= grace->second) {
+      out.push_back(s);
+    }
+  }
+  crossed_ = std::move(crossed);
+  return out;
+}
+
+Task<void> Evictor::check_storage() {
+  std::vector<std::shared_ptr<PodWorker>> watched;
+  for (const auto& worker : workers_()) {
+    if (worker->runs() && has_storage_limits(worker->pod()->root())) watched.push_back(worker);
+  }
+  if (watched.empty()) co_return;
+  const auto usages = co_await runtime_.container_stats("");
+  for (const auto& worker : watched) {
+    const ObjectPtr pod = worker->pod();
+    const std::string volumes = empty_dirs_of(options_, *pod);
+    const std::string logs = logs_of(options_, *pod);
+    auto measure = [pod, volumes, logs] {
+      DiskUse use;
+      for (const Value& v : (*pod)["spec"]["volumes"].items()) {
+        const std::string& name = v["name"].as_string();
+        if (v["emptyDir"].is_object()) use.volumes[name] = fill_below(volumes + name).bytes;
+      }
+      for (const Value& c : (*pod)["spec"]["containers"].items()) {
+        const std::string& name = c["name"].as_string();
+        use.containers[name] = fill_below(logs + name).bytes;
+      }
+      return use;
+    };
+    DiskUse use = co_await env_.blocking->run(std::move(measure));
+    for (const runtime::ContainerUsage& u :
+         usages ? *usages : std::vector<runtime::ContainerUsage>()) {
+      if (u.sandbox_id == worker->sandbox()) use.containers[u.name] += u.writable_layer_bytes;
+    }
+    std::string why = over_storage_limit(pod->root(), use);
+    if (!why.empty()) worker->evict(std::move(why));
+  }
+}
+
+Task<void> Evictor::note_conditions(const std::vector<Shortage>& found) {
+  const TimePoint now = env_.clock->now();
+  for (const Shortage& s : found) under_pressure_[s.condition] = now;
+  std::erase_if(under_pressure_, [&](const auto& c) { return now - c.second > kTransition; });
+  PressureSet conditions;
+  for (const auto& [condition, when] : under_pressure_) conditions.insert(condition);
+  if (conditions == pressures_) co_return;
+  pressures_ = std::move(conditions);
+  co_await node_.report();
+}
+
+// What a pod has on the disk beside its containers' own layers.
+Task<Fill> Evictor::fill_of(ObjectPtr pod) {
+  auto measure = [volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod)] {
+    const Fill a = fill_below(volumes);
+    const Fill b = fill_below(logs);
+    return Fill{a.bytes + b.bytes, a.files + b.files};
+  };
+  co_return co_await env_.blocking->run(std::move(measure));
+}
+
+Task<bool> Evictor::evict_one(Shortage shortage, Duration grace) {
+  const bool memory = shortage.resource == "memory";
+  const auto usages = co_await runtime_.container_stats("");
+  const auto workers = workers_();
+  std::vector<Candidate> candidates;
+  for (const auto& worker : workers) {
+    const Value& pod = worker->pod()->root();
+    if (!worker->runs() || pod["spec"]["priority"].as_int() >= kCritical) continue;
+    Candidate c;
+    c.uid = worker->pod()->uid();
+    c.priority = pod["spec"]["priority"].as_int();
+    if (memory) c.request = static_cast<std::uint64_t>(requests_of(pod).memory_bytes);
+    for (const runtime::ContainerUsage& u :
+         usages ? *usages : std::vector<runtime::ContainerUsage>()) {
+      if (u.sandbox_id != worker->sandbox()) continue;
+      // Files in there are not counted: a block each is the best guess.
+      c.usage += memory                          ? u.usage.memory_working_set
+                 : shortage.resource == "pids"   ? u.usage.processes
+                 : shortage.resource == "inodes" ? u.writable_layer_bytes / 4096
+                                                 : u.writable_layer_bytes;
+    }
+    if (shortage.condition == "DiskPressure") {
+      const Fill fill = co_await fill_of(worker->pod());
+      c.usage += shortage.resource == "inodes" ? fill.files : fill.bytes;
+    }
+    candidates.push_back(std::move(c));
+  }
+  const std::size_t chosen = first_to_go(candidates);
+  if (chosen == candidates.size()) co_return false;
+  const Candidate& pod = candidates[chosen];
+  std::string message =
+      fmt::format("The node was low on resource: {}. Threshold quantity: {}, available: {}. ",
+                  shortage.resource, shortage.threshold, shortage.available);
+  if (pod.usage > pod.request) {
+    message += fmt::format("It was using {}, request is {}. ", pod.usage, pod.request);
+  }
+  for (const auto& worker : workers) {
+    if (worker->pod()->uid() != pod.uid) continue;
+    worker->evict(message, grace);
+    const TimePoint end = env_.clock->now() + grace + kPatience;
+    while (worker->runs() && env_.clock->now() < end) co_await env_.clock->sleep_for(1s);
+  }
+  co_return true;
+}
+
+void Evictor::note_used_images() {
+  const TimePoint now = env_.clock->now();
+  for (const runtime::ContainerStatus& c : runtime_.list_containers()) {
+    used_[c.config.image_id] = now;
+    for (const std::string& id : c.config.volume_images) used_[id] = now;
+  }
+}
+
+Task<void> Evictor::collect_images(DiskUsage disk) {
+  const auto images = co_await images_.list();
+  if (!images) co_return;
+  const TimePoint now = env_.clock->now();
+  std::multimap<TimePoint, runtime::Image> unused;  // oldest use first
+  for (const runtime::Image& image : *images) {
+    // One that came from an archive could not be fetched again.
+    if (image.pinned || image.digests.empty()) continue;
+    const auto [last, fresh] = used_.try_emplace(image.id, now);
+    if (now - last->second >= kImageAge) unused.emplace(last->second, image);
+  }
+  const std::uint64_t target =
+      disk.capacity / 100 * static_cast<std::uint64_t>(100 - options_.image_gc_low);
+  std::uint64_t available = disk.available;
+  for (const auto& [when, image] : unused) {
+    if (available >= target) break;
+    const std::string id = image.id;
+    const Result<void> removed = co_await images_.remove(id);
+    if (!removed) continue;  // in use after all
+    used_.erase(id);
+    available += image.size;
+    log::info("kubelet", "image removed, the disk is nearly full",
+              {{"image", image.tags.empty() ? id : image.tags.front()}, {"bytes", image.size}});
+  }
+}
+
+}  // namespace skiff::kubelet

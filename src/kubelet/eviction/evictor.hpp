@@ -1,0 +1,57 @@
+// Keeps the node alive when it runs short: says so in the Node's conditions, removes images that
+// nobody uses, and ends pods, one at a time.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <set>
+#include <string>
+
+#include "eviction/pressure.hpp"
+#include "eviction/storage_limits.hpp"
+#include "node.hpp"
+#include "pod/worker.hpp"
+
+namespace skiff::kubelet {
+
+class Evictor {
+ public:
+  using Workers = std::function<std::vector<std::shared_ptr<PodWorker>>()>;
+  // All references outlive this.
+  Evictor(Env env, const Options& options, runtime::Runtime& runtime, runtime::ImageStore& images,
+          NodeReporter& node, PressureSet& pressures, Workers workers);
+
+  // Invalid thresholds in the options.
+  Result<void> prepare();
+  // Looks every 10 s. Runs until cancelled.
+  Task<void> run();
+
+ private:
+  Task<Signals> read();
+  Task<void> look();
+  Task<void> note_conditions(const std::vector<Shortage>& found);
+  Task<bool> evict_one(Shortage shortage, Duration grace);
+  Task<Fill> fill_of(ObjectPtr pod);
+  // Those soft thresholds that have been crossed for long enough; all of them count as conditions.
+  std::vector<Shortage> overdue(const std::vector<Shortage>& soft);
+  // Pods that have written more than they may.
+  Task<void> check_storage();
+  // Removes images, least recently used first, until the disk is used less than the low mark.
+  Task<void> collect_images(DiskUsage disk);
+  void note_used_images();
+
+  Env env_;
+  const Options& options_;
+  runtime::Runtime& runtime_;
+  runtime::ImageStore& images_;
+  NodeReporter& node_;
+  PressureSet& pressures_;
+  Workers workers_;
+  std::vector<Threshold> thresholds_;
+  std::vector<Threshold> soft_;
+  std::map<std::string, TimePoint> crossed_;         // soft thresholds by signal: since when
+  std::map<std::string, TimePoint> under_pressure_;  // condition -> last seen
+  std::map<std::string, TimePoint> used_;            // image id -> last seen in use
+};
+
+}  // namespace skiff::kubelet

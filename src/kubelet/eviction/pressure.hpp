@@ -1,0 +1,50 @@
+// When a node runs short of something, and which pod has to go (Kubernetes, "Node-pressure
+// Eviction"). Pure.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "skiff/base/result.hpp"
+#include "stats/node_usage.hpp"
+
+namespace skiff::kubelet {
+
+struct Signals {
+  NodeUsage node;
+  DiskUsage disk;  // that pods and images are on
+};
+
+// "memory.available<100Mi".
+struct Threshold {
+  std::string signal;
+  std::string text;         // what stands after the "<"
+  double share = 0;         // of the capacity, for a percentage
+  std::uint64_t least = 0;  // otherwise
+};
+// Comma-separated, as KubeletConfiguration's evictionHard has them. Signals: memory.available,
+// nodefs.available, nodefs.inodesFree, imagefs.available, imagefs.inodesFree, pid.available.
+Result<std::vector<Threshold>> parse_thresholds(std::string_view text);
+
+struct Shortage {
+  std::string condition;  // MemoryPressure, DiskPressure, PIDPressure
+  std::string resource;   // memory, ephemeral-storage, inodes, pids
+  std::string threshold;
+  std::uint64_t available = 0;
+  std::string signal;  // the threshold's
+};
+std::vector<Shortage> shortages(const std::vector<Threshold>& thresholds, const Signals& signals);
+
+struct Candidate {
+  std::string uid;
+  std::int64_t priority = 0;
+  std::uint64_t usage = 0;
+  std::uint64_t request = 0;
+};
+// First those that use more than they asked for, then by priority, then by how much more. The index
+// of the one to go; candidates.size() when there is none.
+std::size_t first_to_go(const std::vector<Candidate>& candidates);
+
+}  // namespace skiff::kubelet

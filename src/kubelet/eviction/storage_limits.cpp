@@ -1,0 +1,93 @@
+#include "eviction/storage_limits.hpp"
+
+#include <sys/stat.h>
+
+#include <filesystem>
+
+#include "skiff/api/quantity.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+namespace fs = std::filesystem;
+
+std::uint64_t amount(const Value& quantity) {
+  const auto parsed = api::Quantity::parse(quantity.as_string());
+  return parsed && !parsed->negative() ? static_cast<std::uint64_t>(parsed->value()) : 0;
+}
+
+// An emptyDir's own limit; 0: none, or it is memory and limited by its mount.
+std::uint64_t limit_of(const Value& volume) {
+  const Value& directory = volume["emptyDir"];
+  return directory["medium"].as_string() == "Memory" ? 0 : amount(directory["sizeLimit"]);
+}
+
+std::uint64_t limit_of_container(const Value& container) {
+  return amount(container["resources"]["limits"]["ephemeral-storage"]);
+}
+
+std::uint64_t found(const std::map<std::string, std::uint64_t>& in, const Value& named) {
+  const auto it = in.find(named["name"].as_string());
+  return it == in.end() ? 0 : it->second;
+}
+
+}  // namespace
+
+bool has_storage_limits(const Value& pod) {
+  const auto volumes = pod["spec"]["volumes"].items();
+  const auto containers = pod["spec"]["containers"].items();
+  return std::any_of(volumes.begin(), volumes.end(),
+                     [](const Value& v) { return limit_of(v) > 0; }) ||
+         std::any_of(containers.begin(), containers.end(),
+                     [](const Value& c) { return limit_of_container(c) > 0; });
+}
+
+std::string over_storage_limit(const Value& pod, const DiskUse& use) {
+  std::uint64_t total = 0;
+  for (const Value& v : pod["spec"]["volumes"].items()) {
+    const std::uint64_t used = found(use.volumes, v);
+    total += used;
+    if (limit_of(v) > 0 && used > limit_of(v)) {
+      return "Usage of EmptyDir volume \"" + v["name"].as_string() + "\" exceeds the limit \"" +
+             v["emptyDir"]["sizeLimit"].as_string() + "\". ";
+    }
+  }
+  std::uint64_t limits = 0;
+  bool all_limited = true;
+  for (const Value& c : pod["spec"]["containers"].items()) {
+    const std::uint64_t used = found(use.containers, c);
+    const std::uint64_t limit = limit_of_container(c);
+    total += used;
+    limits += limit;
+    all_limited = all_limited && limit > 0;
+    if (limit > 0 && used > limit) {
+      return "Container " + c["name"].as_string() +
+             " exceeded its local ephemeral storage limit \"" +
+             c["resources"]["limits"]["ephemeral-storage"].as_string() + "\". ";
+    }
+  }
+  if (!all_limited || total <= limits) return "";
+  return "Pod ephemeral local storage usage exceeds the total limit of containers " +
+         api::Quantity::of(static_cast<std::int64_t>(limits)).to_string() + ". ";
+}
+
+Fill fill_below(const std::string& path) {
+  struct stat top {};
+  if (::lstat(path.c_str(), &top) != 0) return {};
+  Fill fill;
+  std::error_code ec;
+  for (auto it = fs::recursive_directory_iterator(path, ec); it != fs::end(it); it.increment(ec)) {
+    if (ec) break;
+    struct stat now {};
+    if (::lstat(it->path().c_str(), &now) != 0) continue;
+    if (now.st_dev == top.st_dev) {
+      fill.bytes += static_cast<std::uint64_t>(now.st_blocks) * 512;
+      ++fill.files;
+    } else if (it->is_directory(ec)) {
+      it.disable_recursion_pending();
+    }
+  }
+  return fill;
+}
+
+}  // namespace skiff::kubelet

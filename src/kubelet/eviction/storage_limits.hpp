@@ -1,0 +1,29 @@
+// How much a pod may write to the node's disk: ephemeral-storage limits of its containers, and
+// sizeLimit of its emptyDirs.
+#pragma once
+
+#include <map>
+#include <string>
+
+#include "pod/pod.hpp"
+
+namespace skiff::kubelet {
+
+struct DiskUse {
+  std::map<std::string, std::uint64_t> volumes;     // emptyDirs, bytes by volume
+  std::map<std::string, std::uint64_t> containers;  // writable layers and logs, bytes by container
+};
+
+// Whether there is anything to be watched.
+bool has_storage_limits(const Value& pod);
+// Why the pod has to go; "" when it may stay. Pure.
+std::string over_storage_limit(const Value& pod, const DiskUse& use);
+
+// Blocks below `path`, in bytes, and files; what is mounted there does not count. Blocking.
+struct Fill {
+  std::uint64_t bytes = 0;
+  std::uint64_t files = 0;
+};
+Fill fill_below(const std::string& path);
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,175 @@
+#include "images/credential_providers.hpp"
+
+#include "configuration.hpp"
+#include "pod/token.hpp"
+#include "skiff/linux/program.hpp"
+#include "skiff/runtime/image_names.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr std::int64_t kTokenSeconds = 3600;
+
+// Parts of a key of the cache; none of them has this character.
+std::string key_of(std::initializer_list<std::string_view> parts) {
+  std::string key;
+  for (const std::string_view part : parts) {
+    key += part;
+    key += '\n';
+  }
+  return key;
+}
+
+std::string registry_of(const std::string& image) { return image.substr(0, image.find('/')); }
+
+// What the answer is good for: "" when it does not say so.
+std::string scope_of(const Value& answer, const std::string& image) {
+  const std::string& type = answer["cacheKeyType"].as_string();
+  if (type == "Image") return image;
+  if (type == "Registry") return registry_of(image);
+  return type == "Global" ? "*" : "";
+}
+
+Result<Value> read_answer(const CredentialProvider& provider, const sys::ProgramEnd& end) {
+  if (end.status != 0) {
+    return Error{Code::unavailable, "ended with " + std::to_string(end.status) + ": " + end.errors};
+  }
+  // What cannot be read may hold credentials all the same: it is not repeated.
+  auto answer = api::parse_json(end.output);
+  if (!answer || (*answer)["kind"].as_string() != "CredentialProviderResponse") {
+    return Error{Code::invalid, "printed no CredentialProviderResponse"};
+  }
+  if ((*answer)["apiVersion"].as_string() != provider.api_version) {
+    return Error{Code::invalid, "answered in " + (*answer)["apiVersion"].as_string() +
+                                    " instead of " + provider.api_version};
+  }
+  return answer;
+}
+
+}  // namespace
+
+CredentialProviders::CredentialProviders(Env env, client::Client& client,
+                                         std::vector<CredentialProvider> providers)
+    : env_(env),
+      client_(client),
+      providers_(std::move(providers)),
+      thread_(providers_.empty() ? 0 : 1),
+      free_(env.executor) {}
+
+Task<runtime::Keyring> CredentialProviders::credentials(ObjectPtr pod, std::string image) {
+  runtime::Keyring all;
+  for (const CredentialProvider& provider : providers_) {
+    const auto matches = [&](const std::string& p) { return runtime::image_matches(p, image); };
+    const auto& patterns = provider.match_images;
+    if (std::none_of(patterns.begin(), patterns.end(), matches)) continue;
+    const auto keys = co_await ask(&provider, pod, image);
+    if (keys) {
+      all.add(*keys);
+    } else {
+      log::error("kubelet", "a credential provider gave no credentials",
+                 {{"provider", provider.name},
+                  {"image", image},
+                  {"pod", pod_label(pod->root())},
+                  {"error", keys.error()}});
+    }
+  }
+  co_return all;
+}
+
+Task<Result<std::optional<CredentialProviders::Account>>> CredentialProviders::account_for(
+    const CredentialProvider* provider, ObjectPtr pod) {
+  Account out;
+  if (provider->token_audience.empty()) co_return out;
+  const std::string& name = (*pod)["spec"]["serviceAccountName"].as_string();
+  if (name.empty()) {  // static pods
+    if (provider->needs_account) co_return std::nullopt;
+    co_return out;
+  }
+  const client::Ref ref = client::resources::kServiceAccounts.at(pod->ns(), name);
+  SKIFF_CO_TRY(const ObjectPtr account, co_await client_.get(ref));
+  out.annotations = Value::object();
+  const Value& annotations = (*account)["metadata"]["annotations"];
+  for (const auto& [key, needed] : provider->annotations) {
+    const Value* value = annotations.find(key);
+    if (value != nullptr) out.annotations.set(key, *value);
+    if (value == nullptr && needed) co_return std::nullopt;
+  }
+  SKIFF_CO_TRY(const ObjectPtr answer,
+               co_await request_token(&client_, pod, provider->token_audience, kTokenSeconds));
+  out.token = (*answer)["status"]["token"].as_string();
+  out.key = key_of({pod->ns(), name, account->uid(), api::to_json(out.annotations)});
+  // Answers that are themselves worth no more than the token are good for this pod alone.
+  if (provider->cached_by_token) out.key += pod->uid();
+  co_return out;
+}
+
+const CredentialProviders::Kept* CredentialProviders::find(const CredentialProvider& provider,
+                                                           const std::string& image,
+                                                           const std::string& account) {
+  std::erase_if(kept_, [now = env_.clock->now()](const auto& k) { return k.second.until <= now; });
+  for (const std::string& scope : {image, registry_of(image), std::string("*")}) {
+    const auto found = kept_.find(key_of({provider.name, account, scope}));
+    if (found != kept_.end()) return &found->second;
+  }
+  return nullptr;
+}
+
+Task<Result<runtime::Keyring>> CredentialProviders::ask(const CredentialProvider* provider,
+                                                        ObjectPtr pod, std::string image) {
+  SKIFF_CO_TRY(std::optional<Account> account, co_await account_for(provider, pod));
+  if (!account) co_return runtime::Keyring();
+  const std::string turn = key_of({provider->name, account->key, image});
+  while (!busy_.insert(turn).second) co_await free_.wait();
+  struct End {
+    CredentialProviders* self;
+    const std::string& turn;
+    ~End() {
+      self->busy_.erase(turn);
+      self->free_.notify_all();
+    }
+  } const end{this, turn};
+  if (const Kept* kept = find(*provider, image, account->key)) co_return kept->keys;
+  co_return co_await run(provider, std::move(image), std::move(*account));
+}
+
+Task<Result<runtime::Keyring>> CredentialProviders::run(const CredentialProvider* provider,
+                                                        std::string image, Account account) {
+  Value request = Value::object({{"kind", "CredentialProviderRequest"}, {"image", image}});
+  request.set("apiVersion", provider->api_version);
+  if (!account.token.empty()) {
+    request.set("serviceAccountToken", account.token);
+    request.set("serviceAccountAnnotations", account.annotations);
+  }
+  sys::Program program;
+  program.words = {provider->program};
+  program.words.insert(program.words.end(), provider->arguments.begin(), provider->arguments.end());
+  program.environment = provider->environment;
+  program.input = api::to_json(request);
+  auto work = [program] { return sys::run_program(program); };
+  SKIFF_CO_TRY(const sys::ProgramEnd end, co_await thread_.run(std::move(work)));
+  SKIFF_CO_TRY(const Value answer, read_answer(*provider, end));
+  const std::string scope = scope_of(answer, image);
+  if (scope.empty()) {
+    co_return Error{Code::invalid, "gave no valid cacheKeyType (Image, Registry or Global)"};
+  }
+  for (const auto& [pattern, auth] : answer["auth"].members()) {
+    const bool echo = !account.token.empty() && auth["password"].as_string() == account.token;
+    if (echo && !provider->cached_by_token) {
+      co_return Error{Code::invalid,
+                      "gave the account's token as a password, for which cacheType must be Token"};
+    }
+  }
+  Kept kept;
+  SKIFF_CO_CHECK(kept.keys.add_docker_cfg(api::to_json(answer["auth"])));
+  Duration lasts = provider->cache;
+  if (const Value* own = answer.find("cacheDuration"); own != nullptr && !own->is_null()) {
+    SKIFF_CO_TRY(lasts, parse_duration("cacheDuration", own->as_string()));
+  }
+  if (lasts > Duration::zero()) {
+    kept.until = env_.clock->now() + lasts;
+    kept_[key_of({provider->name, account.key, scope})] = kept;
+  }
+  co_return kept.keys;
+}
+
+}  // namespace skiff::kubelet

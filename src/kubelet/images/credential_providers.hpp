@@ -1,0 +1,55 @@
+// Credentials for registries from outside programs: a plug-in is given an image's name, and prints
+// what to log in with (KEP-2133, KEP-4412; credentialprovider.kubelet.k8s.io/v1).
+#pragma once
+
+#include <map>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "object_cache.hpp"
+#include "pod/pod.hpp"
+#include "skiff/kubelet/kubelet.hpp"
+
+namespace skiff::kubelet {
+
+class CredentialProviders {
+ public:
+  // `client` outlives this.
+  CredentialProviders(Env env, client::Client& client, std::vector<CredentialProvider> providers);
+
+  // What the plug-ins that are responsible for `image` say; `image` is a full name without tag. One
+  // that fails is named in the log: the image may be public.
+  Task<runtime::Keyring> credentials(ObjectPtr pod, std::string image);
+
+ private:
+  struct Kept {
+    runtime::Keyring keys;
+    TimePoint until{};
+  };
+  // In whose name a plug-in is asked.
+  struct Account {
+    std::string token;
+    Value annotations;
+    std::string key;  // of the cache: answers for one account are not another's
+  };
+  // Empty: the plug-in does not want to be asked.
+  Task<Result<std::optional<Account>>> account_for(const CredentialProvider* provider,
+                                                   ObjectPtr pod);
+  Task<Result<runtime::Keyring>> ask(const CredentialProvider* provider, ObjectPtr pod,
+                                     std::string image);
+  Task<Result<runtime::Keyring>> run(const CredentialProvider* provider, std::string image,
+                                     Account account);
+  const Kept* find(const CredentialProvider& provider, const std::string& image,
+                   const std::string& account);
+
+  Env env_;
+  client::Client& client_;
+  std::vector<CredentialProvider> providers_;
+  BlockingPool thread_;  // a plug-in may take a minute: nobody else shall wait for it
+  std::map<std::string, Kept> kept_;
+  std::set<std::string> busy_;  // who asks for what one answer may serve waits for that
+  Signal free_;
+};
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,133 @@
+#include "images/image_api.hpp"
+
+#include <unistd.h>
+
+#include <cerrno>
+
+#include "skiff/api/value.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr std::string_view kLayers = "/images/layers/";
+constexpr std::size_t kPiece = 1U << 20U;
+
+struct OpenFile {
+  int fd;
+  explicit OpenFile(int f) : fd(f) {}
+  OpenFile(const OpenFile&) = delete;
+  OpenFile& operator=(const OpenFile&) = delete;
+  ~OpenFile() { ::close(fd); }
+};
+
+// Empty at the end.
+Result<std::string> read_piece(int fd, off_t from) {
+  std::string piece(kPiece, '\0');
+  const ssize_t n = ::pread(fd, piece.data(), piece.size(), from);
+  if (n < 0) return errno_error(errno, "reading a layer");
+  piece.resize(static_cast<std::size_t>(n));
+  return piece;
+}
+
+http::Response json(const api::Value& value) {
+  http::Buffers body;
+  body.emplace_back(api::to_json(value));
+  return http::Response::make(200, "application/json", std::move(body));
+}
+
+http::Response answer(const std::vector<runtime::PullProgress>& pulls) {
+  api::Value items = api::Value::array();
+  for (const runtime::PullProgress& pull : pulls) {
+    api::Value item = api::Value::object({{"ref", pull.ref}});
+    item.set("done", static_cast<std::int64_t>(pull.done));
+    item.set("total", static_cast<std::int64_t>(pull.total));
+    items.push_back(std::move(item));
+  }
+  return json(api::Value::object({{"items", std::move(items)}}));
+}
+
+http::Response answer(const Result<std::vector<runtime::Image>>& images) {
+  if (!images) {
+    const int status = images.error().code == Code::not_found ? 404 : 400;
+    return http::Response::text(status, images.error().message + "\n");
+  }
+  api::Value items = api::Value::array();
+  for (const runtime::Image& image : *images) items.push_back(runtime::to_value(image));
+  api::Value list = api::Value::object();
+  list.set("items", std::move(items));
+  return json(list);
+}
+
+}  // namespace
+
+bool is_layer_path(std::string_view path) { return path.starts_with(kLayers); }
+
+Task<void> send_layer(BlockingPool* blocking, runtime::ImageStore* images, http::Request request,
+                      http::Exchange* exchange) {
+  const std::string names = request.path.substr(kLayers.size());
+  const std::size_t slash = std::min(names.find('/'), names.size());
+  runtime::LayerName layer{names.substr(0, slash), names.substr(std::min(slash + 1, names.size()))};
+  const auto opened = co_await images->open_packed(std::move(layer));
+  if (!opened) {
+    exchange->respond(http::Response::text(404, opened.error().message + "\n"));
+    co_return;
+  }
+  const OpenFile file(*opened);
+  off_t from = 0;
+  const std::string_view wanted = request.query.get("from");
+  std::from_chars(wanted.data(), wanted.data() + wanted.size(), from);
+  http::Response head = http::Response::make(from == 0 ? 200 : 206, "application/octet-stream", {});
+  if (!co_await exchange->start(std::move(head))) co_return;
+  for (;;) {
+    auto read = [fd = file.fd, from] { return read_piece(fd, from); };
+    auto piece = co_await blocking->run(std::move(read));
+    if (!piece) {
+      exchange->abort();
+      co_return;
+    }
+    if (piece->empty()) co_return;
+    from += static_cast<off_t>(piece->size());
+    http::Buffers body;
+    body.emplace_back(std::move(*piece));
+    const Result<void> sent = co_await exchange->write(std::move(body));
+    if (!sent) co_return;
+  }
+}
+
+Task<http::Response> answer_images(runtime::ImageStore* images, http::Request request) {
+  const std::string ref(request.query.get("ref"));
+  Result<std::vector<runtime::Image>> result = std::vector<runtime::Image>();
+  if (request.method == http::Method::get && request.path == "/images") {
+    result = co_await images->list();
+  } else if (request.method == http::Method::get && request.path == "/images/pulls") {
+    co_return answer(images->pulls());
+  } else if (request.method != http::Method::post) {
+    co_return http::Response::text(405, "method not allowed\n");
+  } else if (request.path == "/images/import") {
+    const std::string path(request.query.get("path"));
+    const std::string name(request.query.get("name"));
+    result = co_await images->import_archive(path, name);
+  } else if (request.path == "/images/pull") {
+    Result<runtime::Image> image = co_await images->pull(ref, {});
+    if (image) {
+      result->push_back(std::move(*image));
+    } else {
+      result = image.error();
+    }
+  } else if (request.path == "/images/tag" || request.path == "/images/rm") {
+    const bool tag = request.path == "/images/tag";
+    const std::string to(request.query.get("to"));
+    Result<void> done;
+    if (tag) {
+      done = co_await images->tag(ref, to);
+    } else {
+      done = co_await images->remove(ref);
+    }
+    if (!done) result = done.error();
+  } else {
+    co_return http::Response::text(404, "404 page not found\n");
+  }
+  co_return answer(result);
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,111 @@
+#include "plugin_watcher.hpp"
+
+#include <sys/stat.h>
+
+#include <filesystem>
+
+#include "skiff/base/log.hpp"
+#include "skiff/grpc/grpc.hpp"
+#include "skiff/grpc/message.hpp"
+#include "skiff/linux/directory_watcher.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr Duration kSettle = 50ms;  // between bind and listen
+constexpr Duration kRetry = 5s;
+constexpr Duration kPatience = 5s;
+
+// Sockets below the directory, and what tells each from a later one of the same name.
+std::map<std::string, std::string> sockets_in(const std::string& directory) {
+  std::map<std::string, std::string> out;
+  std::error_code ec;
+  for (const auto& entry : fs::recursive_directory_iterator(directory, ec)) {
+    struct stat now {};
+    const std::string path = entry.path();
+    const bool hidden = entry.path().filename().string().starts_with('.');
+    if (hidden || ::lstat(path.c_str(), &now) != 0 || !S_ISSOCK(now.st_mode)) continue;
+    out[path] = std::to_string(now.st_ino) + "/" + std::to_string(now.st_ctim.tv_sec) + "." +
+                std::to_string(now.st_ctim.tv_nsec);
+  }
+  return out;
+}
+
+}  // namespace
+
+Task<Result<void>> Plugins::introduce(std::string socket, Known* known) {
+  auto asking = grpc::call(env_, socket, "/pluginregistration.Registration/GetInfo", "", kPatience);
+  SKIFF_CO_TRY(const std::string answer, co_await std::move(asking));
+  SKIFF_CO_TRY(const auto info, grpc::Fields::read(answer));
+  Plugin plugin{info.text(1), info.text(2), info.text(3), info.texts(4)};
+  if (plugin.endpoint.empty()) plugin.endpoint = socket;
+  const auto handler = handlers_.find(plugin.type);
+  Result<void> taken =
+      Error{Code::invalid, "no plug-ins of the type \"" + plugin.type + "\" are known here"};
+  if (handler != handlers_.end()) {
+    auto adding = handler->second.added(plugin);
+    taken = co_await std::move(adding);
+  }
+  grpc::Message verdict;
+  verdict.number(1, taken ? 1 : 0).text(2, taken ? "" : taken.error().message);
+  auto telling =
+      grpc::call(env_, socket, "/pluginregistration.Registration/NotifyRegistrationStatus",
+                 verdict.take(), kPatience);
+  const auto told = co_await std::move(telling);
+  if (!told) log::debug("kubelet", "a plug-in was not told", {{"error", told.error()}});
+  known->plugin = std::move(plugin);
+  co_return taken;
+}
+
+Task<TimePoint> Plugins::reconcile() {
+  auto look = [directory = directory_] { return sockets_in(directory); };
+  const std::map<std::string, std::string> there = co_await env_.blocking->run(std::move(look));
+  for (auto it = known_.begin(); it != known_.end();) {
+    const auto now = there.find(it->first);
+    if (now != there.end() && now->second == it->second.identity) {
+      ++it;
+      continue;
+    }
+    const Known gone = it->second;
+    it = known_.erase(it);
+    if (!gone.registered) continue;
+    auto removing = handlers_.at(gone.plugin.type).removed(gone.plugin);
+    co_await std::move(removing);
+  }
+  TimePoint next = TimePoint::max();
+  for (const auto& [socket, identity] : there) {
+    Known& known = known_[socket];
+    known.identity = identity;
+    if (known.registered) continue;
+    if (known.again <= env_.clock->now()) {
+      const Result<void> done = co_await introduce(socket, &known);
+      known.registered = done.has_value();
+      known.again = env_.clock->now() + kRetry;
+      if (!done) {
+        log::warn("kubelet", "a plug-in cannot be used yet",
+                  {{"socket", socket}, {"error", done.error()}});
+      }
+    }
+    if (!known.registered) next = std::min(next, known.again);
+  }
+  co_return next;
+}
+
+Task<void> Plugins::run() {
+  std::error_code ec;
+  fs::create_directories(directory_, ec);
+  sys::DirectoryNotices notices(env_);
+  const bool watched = notices.watch({directory_});
+  for (;;) {
+    const TimePoint next = co_await reconcile();
+    // Directories below are not watched: somebody looks there now and then.
+    const Duration most = watched ? Duration(1min) : kRetry;
+    const Duration limit = std::clamp<Duration>(next - env_.clock->now(), Duration::zero(), most);
+    co_await notices.changed(limit);
+    co_await env_.clock->sleep_for(kSettle);
+  }
+}
+
+}  // namespace skiff::kubelet

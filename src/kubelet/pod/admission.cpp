@@ -1,0 +1,121 @@
+#include "pod/admission.hpp"
+
+#include <algorithm>
+
+#include "skiff/linux/security.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+// Those that are both namespaced and harmless to other pods (Kubernetes, "Using sysctls").
+constexpr std::string_view kSafeSysctls[] = {
+    "kernel.shm_rmid_forced",           "net.ipv4.ip_local_port_range",
+    "net.ipv4.ip_local_reserved_ports", "net.ipv4.ip_unprivileged_port_start",
+    "net.ipv4.ping_group_range",        "net.ipv4.tcp_fin_timeout",
+    "net.ipv4.tcp_keepalive_intvl",     "net.ipv4.tcp_keepalive_probes",
+    "net.ipv4.tcp_keepalive_time",      "net.ipv4.tcp_rmem",
+    "net.ipv4.tcp_syncookies",          "net.ipv4.tcp_wmem",
+};
+
+std::optional<Rejection> refuse_sysctl(const Value& pod, const std::string& given) {
+  const std::string name = sysctl_name(given);
+  const auto forbidden = [&](const std::string& why) {
+    return Rejection{"SysctlForbidden", "forbidden sysctl: \"" + name + "\" " + why};
+  };
+  if (std::find(std::begin(kSafeSysctls), std::end(kSafeSysctls), name) == std::end(kSafeSysctls)) {
+    return forbidden("not allowlisted");
+  }
+  const bool network = name.starts_with("net.");
+  if (network && is_host_network(pod)) return forbidden("not allowed with host net enabled");
+  if (!network && pod["spec"]["hostIPC"].as_bool()) {
+    return forbidden("not allowed with host ipc enabled");
+  }
+  return std::nullopt;
+}
+
+// A profile that is asked for and not there would be a promise broken in silence.
+std::optional<Rejection> refuse_apparmor(const Value& pod) {
+  const Value& spec = pod["spec"];
+  const std::string& of_pod = spec["securityContext"]["appArmorProfile"]["type"].as_string();
+  bool wanted = !of_pod.empty() && of_pod != "Unconfined";
+  for (const char* list : {"initContainers", "containers", "ephemeralContainers"}) {
+    for (const Value& c : spec[list].items()) {
+      const std::string profile = apparmor_of(pod, c);
+      wanted = wanted || (!profile.empty() && profile != "unconfined");
+    }
+  }
+  if (!wanted || sys::has_apparmor()) return std::nullopt;
+  return Rejection{"AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host"};
+}
+
+bool tolerates(const Value& pod, std::string_view taint) {
+  for (const Value& t : pod["spec"]["tolerations"].items()) {
+    const std::string& effect = t["effect"].as_string();
+    const std::string& key = t["key"].as_string();
+    const bool any = t["operator"].as_string() == "Exists" && key.empty();
+    if ((any || key == taint) && (effect.empty() || effect == "NoSchedule")) return true;
+  }
+  return false;
+}
+
+}  // namespace
+
+std::optional<Rejection> refuse_under_pressure(const Value& pod,
+                                               const std::set<std::string>& pressures) {
+  constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
+  if (pressures.empty() || pod["spec"]["priority"].as_int() >= kCritical) return std::nullopt;
+  const bool only_memory = pressures.size() == 1 && pressures.contains("MemoryPressure");
+  if (only_memory &&
+      (qos_class_of(pod) != "besteffort" || tolerates(pod, "node.kubernetes.io/memory-pressure"))) {
+    return std::nullopt;
+  }
+  std::string names;
+  for (const std::string& p : pressures) names += (names.empty() ? "" : " ") + p;
+  return Rejection{"Evicted", "The node had condition: [" + names + "]. "};
+}
+
+std::string sysctl_name(std::string name) {
+  const std::size_t first = name.find_first_of("./");
+  if (first == std::string::npos || name[first] == '.') return name;
+  for (char& c : name) {
+    if (c == '.' || c == '/') c = c == '.' ? '/' : '.';
+  }
+  return name;
+}
+
+std::optional<Rejection> refuse(const Value& pod) {
+  const Value& spec = pod["spec"];
+  if (spec["nodeSelector"]["kubernetes.io/os"].as_string_or("linux") != "linux") {
+    return Rejection{
+        "PodOSSelectorNodeLabelDoesNotMatch",
+        "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label"};
+  }
+  if (spec["os"]["name"].as_string_or("linux") != "linux") {
+    return Rejection{"PodOSNotSupported",
+                     "Failed to admit pod as the OS field doesn't match node OS"};
+  }
+  for (const Value& s : spec["securityContext"]["sysctls"].items()) {
+    if (auto no = refuse_sysctl(pod, s["name"].as_string())) return no;
+  }
+  return refuse_apparmor(pod);
+}
+
+std::string apparmor_of(const Value& pod, const Value& container) {
+  const auto name_of = [](const Value& profile) -> std::string {
+    const std::string& type = profile["type"].as_string();
+    if (type == "RuntimeDefault") return "runtime/default";
+    if (type == "Localhost") return "localhost/" + profile["localhostProfile"].as_string();
+    return "unconfined";
+  };
+  const Value& own = container["securityContext"]["appArmorProfile"];
+  if (own.is_object()) return name_of(own);
+  // Only static pods still have it there alone: the API server makes fields of it.
+  const std::string key =
+      "container.apparmor.security.beta.kubernetes.io/" + container["name"].as_string();
+  const std::string& old = pod["metadata"]["annotations"][key].as_string();
+  if (!old.empty()) return old;
+  const Value& of_pod = pod["spec"]["securityContext"]["appArmorProfile"];
+  return of_pod.is_object() ? name_of(of_pod) : "";
+}
+
+}  // namespace skiff::kubelet

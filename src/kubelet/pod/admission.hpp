@@ -1,0 +1,32 @@
+// What this node cannot run, whoever sent it here: such a pod fails at once, with a reason.
+#pragma once
+
+#include <optional>
+#include <set>
+#include <string>
+
+#include "pod/pod.hpp"
+
+namespace skiff::kubelet {
+
+struct Rejection {
+  std::string reason;  // SysctlForbidden, PodOSNotSupported, ... : the pod's status.reason
+  std::string message;
+};
+
+// Pure but for one look at whether this kernel has AppArmor.
+std::optional<Rejection> refuse(const Value& pod);
+
+// What a node that runs short keeps out: under memory pressure pods that promise nothing about
+// theirs, else every pod but critical ones.
+std::optional<Rejection> refuse_under_pressure(const Value& pod,
+                                               const std::set<std::string>& pressures);
+
+// The container's AppArmor profile as sys::apparmor_profile takes it; "" when nobody asks for one.
+std::string apparmor_of(const Value& pod, const Value& container);
+
+// "kernel/shm_rmid_forced" and "kernel.shm_rmid_forced" are one (sysctl.d(5)): the first separator
+// decides how the others are read. The result has dots between its parts.
+std::string sysctl_name(std::string name);
+
+}  // namespace skiff::kubelet

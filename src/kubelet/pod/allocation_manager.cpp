@@ -1,0 +1,117 @@
+#include "pod/allocation_manager.hpp"
+
+#include <algorithm>
+#include <vector>
+
+#include "skiff/api/quantity.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+std::string numbers(const char* resource, std::int64_t wanted, std::int64_t used,
+                    std::int64_t capacity) {
+  return std::string("Node didn't have enough resource: ") + resource +
+         ", requested: " + std::to_string(wanted) + ", used: " + std::to_string(used) +
+         ", capacity: " + std::to_string(capacity);
+}
+
+}  // namespace
+
+Ledger::Ledger(const std::map<std::string, std::string>& allocatable) : allocatable_(allocatable) {}
+
+Ledger::Answer Ledger::ask(const std::string& uid, const Amounts& wanted) const {
+  const auto of = [this](const char* name) {
+    const auto it = allocatable_.find(name);
+    const auto q = api::Quantity::parse(it != allocatable_.end() ? it->second : "");
+    return q ? *q : api::Quantity();
+  };
+  const auto own = promised_.find(uid);
+  const Amounts has = own != promised_.end() ? own->second : Amounts{};
+  const struct {
+    const char* name;
+    std::int64_t wanted, has, total, capacity;
+  } rows[] = {
+      {"pods", 1, own != promised_.end() ? 1 : 0, static_cast<std::int64_t>(promised_.size()),
+       of("pods").value()},
+      {"cpu", wanted.cpu_milli, has.cpu_milli, total_.cpu_milli, of("cpu").milli_value()},
+      {"memory", wanted.memory_bytes, has.memory_bytes, total_.memory_bytes, of("memory").value()},
+  };
+  for (const auto& r : rows) {
+    // Asking for less, or for nothing, is always granted: a node may have been promised too much.
+    if (r.capacity == 0 || r.wanted <= r.has || r.total - r.has + r.wanted <= r.capacity) continue;
+    const auto kind = r.wanted > r.capacity ? Answer::Kind::never : Answer::Kind::full;
+    return {kind, r.name, numbers(r.name, r.wanted, r.total - r.has, r.capacity)};
+  }
+  return {};
+}
+
+void Ledger::promise(const std::string& uid, const Amounts& amounts) {
+  Amounts& has = promised_[uid];
+  const bool less = amounts.cpu_milli < has.cpu_milli || amounts.memory_bytes < has.memory_bytes;
+  total_.cpu_milli += amounts.cpu_milli - has.cpu_milli;
+  total_.memory_bytes += amounts.memory_bytes - has.memory_bytes;
+  has = amounts;
+  waiting_.erase(uid);
+  if (less) wake();
+}
+
+bool Ledger::take_ports(const std::string& uid, const Value& pod) {
+  std::vector<std::pair<std::pair<std::string, std::int64_t>, HostPort>> wanted;
+  for (const Value& c : pod["spec"]["containers"].items()) {
+    for (const Value& p : c["ports"].items()) {
+      if (p["hostPort"].as_int() == 0) continue;
+      std::string address = p["hostIP"].as_string();
+      if (address == "0.0.0.0" || address == "::") address.clear();
+      const std::string protocol(p["protocol"].as_string_or("TCP"));
+      wanted.push_back({{protocol, p["hostPort"].as_int()}, {std::move(address), uid}});
+    }
+  }
+  for (const auto& [port, mine] : wanted) {
+    const auto [first, last] = ports_.equal_range(port);
+    for (auto other = first; other != last; ++other) {
+      const HostPort& theirs = other->second;
+      const bool meet =
+          theirs.address.empty() || mine.address.empty() || theirs.address == mine.address;
+      if (theirs.uid != uid && meet) return false;
+    }
+  }
+  std::erase_if(ports_, [&](const auto& p) { return p.second.uid == uid; });
+  ports_.insert(wanted.begin(), wanted.end());
+  return true;
+}
+
+void Ledger::release(const std::string& uid) {
+  waiting_.erase(uid);
+  std::erase_if(ports_, [&](const auto& p) { return p.second.uid == uid; });
+  const auto it = promised_.find(uid);
+  if (it == promised_.end()) return;
+  total_.cpu_milli -= it->second.cpu_milli;
+  total_.memory_bytes -= it->second.memory_bytes;
+  promised_.erase(it);
+  wake();
+}
+
+void Ledger::on_room(std::function<void(const std::string&)> callback) {
+  callback_ = std::move(callback);
+}
+
+void Ledger::wait_for_room(const std::string& uid, std::int64_t priority) {
+  const auto [place, fresh] = waiting_.try_emplace(uid);
+  place->second.priority = priority;
+  if (fresh) place->second.since = ++arrivals_;
+}
+
+void Ledger::wake() {
+  if (waking_ || waiting_.empty() || !callback_) return;
+  std::vector<std::pair<std::string, Place>> order(waiting_.begin(), waiting_.end());
+  std::sort(order.begin(), order.end(), [](const auto& a, const auto& b) {
+    if (a.second.priority != b.second.priority) return a.second.priority > b.second.priority;
+    return a.second.since < b.second.since;
+  });
+  // One that gets what it waits for may give back something else: those behind it see that anyway.
+  waking_ = true;
+  for (const auto& [uid, place] : order) callback_(uid);
+  waking_ = false;
+}
+
+}  // namespace skiff::kubelet

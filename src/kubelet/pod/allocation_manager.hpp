@@ -1,0 +1,58 @@
+// What this node's pods were promised of its cpu and memory, and whether more fits.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+
+#include "pod/resources.hpp"
+
+namespace skiff::kubelet {
+
+class Ledger {
+ public:
+  // `allocatable` is read at each question: "cpu", "memory" and "pods" as quantities. It outlives
+  // this.
+  explicit Ledger(const std::map<std::string, std::string>& allocatable);
+
+  struct Answer {
+    enum class Kind : std::uint8_t { fits, full, never };
+    Kind kind = Kind::fits;
+    std::string resource;  // the first that is short: "cpu", "memory", "pods"
+    std::string message;
+  };
+  // Whether the pod may have `wanted`, in place of what it has already.
+  Answer ask(const std::string& uid, const Amounts& wanted) const;
+  void promise(const std::string& uid, const Amounts& amounts);
+  // The pod's ports on the host, all or none: false when another pod has one of them.
+  bool take_ports(const std::string& uid, const Value& pod);
+  void release(const std::string& uid);
+
+  // Each pod that waits is told by `callback` when something was given back, those of higher
+  // priority first, then those that wait longest. It has to ask again, and to wait again if need
+  // be.
+  void on_room(std::function<void(const std::string& uid)> callback);
+  void wait_for_room(const std::string& uid, std::int64_t priority);
+
+ private:
+  struct Place {
+    std::int64_t priority = 0;
+    std::uint64_t since = 0;
+  };
+  void wake();
+
+  const std::map<std::string, std::string>& allocatable_;
+  struct HostPort {
+    std::string address;  // "": every one
+    std::string uid;
+  };
+  std::multimap<std::pair<std::string, std::int64_t>, HostPort> ports_;  // by protocol and port
+  std::map<std::string, Amounts> promised_;
+  Amounts total_;
+  std::map<std::string, Place> waiting_;
+  std::uint64_t arrivals_ = 0;
+  bool waking_ = false;
+  std::function<void(const std::string&)> callback_;
+};
+
+}  // namespace skiff::kubelet

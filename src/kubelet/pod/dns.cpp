@@ -1,0 +1,80 @@
+#include "pod/dns.hpp"
+
+#include <algorithm>
+#include <sstream>
+
+namespace skiff::kubelet {
+namespace {
+
+// Resolvers read no more than three servers (resolv.conf(5)); the limits of search domains are
+// those Kubernetes documents.
+constexpr std::size_t kMaxServers = 3, kMaxSearches = 32, kMaxSearchBytes = 2048;
+
+void add_once(std::vector<std::string>& list, const std::string& item) {
+  if (std::find(list.begin(), list.end(), item) == list.end()) list.push_back(item);
+}
+
+std::string_view name_of_option(std::string_view option) {
+  return option.substr(0, option.find(':'));
+}
+
+// The later setting of an option wins.
+void set_option(std::vector<std::string>& options, const std::string& option) {
+  std::erase_if(options,
+                [&](const auto& o) { return name_of_option(o) == name_of_option(option); });
+  options.push_back(option);
+}
+
+bool asks_the_cluster(const Value& pod, const Options& options) {
+  if (options.cluster_dns.empty()) return false;
+  const std::string_view policy = pod["spec"]["dnsPolicy"].as_string_or("ClusterFirst");
+  return policy == "ClusterFirstWithHostNet" || (policy == "ClusterFirst" && !is_host_network(pod));
+}
+
+std::string fit(runtime::DnsConfig& dns) {
+  std::string left_out;
+  if (dns.servers.size() > kMaxServers) {
+    dns.servers.resize(kMaxServers);
+    left_out = "some nameservers have been left out: resolvers read no more than three";
+  }
+  std::size_t bytes = 0, kept = 0;
+  for (; kept < std::min(dns.searches.size(), kMaxSearches); ++kept) {
+    bytes += dns.searches[kept].size() + (kept == 0 ? 0 : 1);
+    if (bytes > kMaxSearchBytes) break;
+  }
+  if (kept < dns.searches.size()) {
+    dns.searches.resize(kept);
+    left_out += left_out.empty() ? "" : "; ";
+    left_out += "some search domains have been left out: there may be 32, in 2048 characters";
+  }
+  return left_out;
+}
+
+}  // namespace
+
+PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& host) {
+  PodDns out;
+  runtime::DnsConfig& dns = out.config;
+  if (asks_the_cluster(pod, options)) {
+    const std::string& domain = options.cluster_domain;
+    std::istringstream servers(options.cluster_dns);
+    for (std::string server; std::getline(servers, server, ',');) dns.servers.push_back(server);
+    dns.searches = {pod["metadata"]["namespace"].as_string() + ".svc." + domain, "svc." + domain,
+                    domain};
+    for (const std::string& search : host.searches) add_once(dns.searches, search);
+    dns.options = {"ndots:5"};
+  } else if (pod["spec"]["dnsPolicy"].as_string() != "None") {
+    dns = {host.servers, host.searches, host.options};
+  }
+  const Value& extra = pod["spec"]["dnsConfig"];
+  for (const Value& v : extra["nameservers"].items()) add_once(dns.servers, v.as_string());
+  for (const Value& v : extra["searches"].items()) add_once(dns.searches, v.as_string());
+  for (const Value& v : extra["options"].items()) {
+    const std::string& value = v["value"].as_string();
+    set_option(dns.options, v["name"].as_string() + (value.empty() ? "" : ":" + value));
+  }
+  out.left_out = fit(dns);
+  return out;
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,21 @@
+// What a pod's /etc/resolv.conf says: its dnsPolicy, and what its dnsConfig adds.
+#pragma once
+
+#include "pod/pod.hpp"
+#include "skiff/kubelet/kubelet.hpp"
+#include "skiff/linux/resolv_conf.hpp"
+#include "skiff/runtime/runtime.hpp"
+
+namespace skiff::kubelet {
+
+struct PodDns {
+  runtime::DnsConfig config;
+  // What had to be left out, for an Event; "" when everything fits.
+  std::string left_out;
+};
+
+// `host`: the machine's own settings, which pods with the policy Default get, and whose search
+// domains the others have behind the cluster's.
+PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& host);
+
+}  // namespace skiff::kubelet

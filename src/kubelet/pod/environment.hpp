@@ -1,0 +1,50 @@
+// A container's environment variables (KEP-less core behaviour: "Define Environment Variables",
+// service links).
+#pragma once
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "object_cache.hpp"
+#include "pod/pod.hpp"
+
+namespace skiff::kubelet {
+
+// Where the values that are not in the spec come from.
+struct EnvironmentSources {
+  std::string pod_ip, second_pod_ip;  // the second: of the other family, or ""
+  std::string host_ip, second_host_ip;
+  std::vector<api::ObjectPtr> services;  // of the pod's namespace and default/kubernetes
+  std::map<std::string, std::string> node_allocatable;  // resourceFieldRef without a limit
+  // fileKeyRef: a file in one of the pod's volumes; not_found when there is none.
+  std::function<Task<Result<std::string>>(api::ObjectPtr pod, std::string volume, std::string path)>
+      read_file;
+};
+
+using Environment = std::vector<std::pair<std::string, std::string>>;
+
+// Code::invalid when a reference cannot be resolved: the container waits with
+// CreateContainerConfigError.
+Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
+                                           EnvironmentSources sources, ObjectWatches* objects);
+
+// $(NAME) of what is defined; $$ is a dollar; unknown references stay as they are.
+std::string expand(std::string_view text, const Environment& environment);
+// The same for a subPathExpr: invalid when a variable has no value.
+Result<std::string> expand_path(std::string_view text, const Environment& environment);
+// What `name` is set to in the text of an environment file: lines NAME='value', where the value may
+// go on over several lines, and comments (KEP-3721). Empty when the file does not set it.
+Result<std::optional<std::string>> env_file_value(std::string_view text, std::string_view name);
+
+// A downward API field ("metadata.labels['app']", "status.podIP", ...) as text.
+Result<std::string> downward_field(const Value& pod, const std::string& path,
+                                   const EnvironmentSources& sources);
+// resourceFieldRef: "limits.cpu" and the like, divided and rounded up.
+Result<std::string> downward_resource(const Value& pod, const std::string& container,
+                                      const Value& reference, const EnvironmentSources& sources);
+
+}  // namespace skiff::kubelet

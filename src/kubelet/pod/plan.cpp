@@ -1,0 +1,187 @@
+#include "pod/plan.hpp"
+
+#include <algorithm>
+
+namespace skiff::kubelet {
+namespace {
+
+using runtime::ContainerState;
+using runtime::ContainerStatus;
+
+const ContainerStatus* latest(const Observed& observed, const std::string& name) {
+  const auto it = observed.containers.find(name);
+  return it != observed.containers.end() ? &it->second : nullptr;
+}
+
+const Health* health_of(const Observed& observed, const std::string& name) {
+  const auto it = observed.health.find(name);
+  return it != observed.health.end() ? &it->second : nullptr;
+}
+
+bool is_running(const ContainerStatus* s) {
+  return s != nullptr && s->state == ContainerState::running;
+}
+
+bool exited_well(const ContainerStatus* s) {
+  return s != nullptr && s->state == ContainerState::exited && s->exit_code == 0;
+}
+
+// Some main container was made already: the init containers had done their part before.
+bool any_main_exists(const Value& pod, const Observed& observed) {
+  for (const Value& c : pod["spec"]["containers"].items()) {
+    if (latest(observed, c["name"].as_string()) != nullptr) return true;
+  }
+  return false;
+}
+
+// Main containers that run now or are still to run.
+bool any_main_left(const Value& pod, const Observed& observed) {
+  for (const Value& c : pod["spec"]["containers"].items()) {
+    const ContainerStatus* s = latest(observed, c["name"].as_string());
+    if (s == nullptr || s->state != ContainerState::exited || should_restart(pod, c, *s))
+      return true;
+  }
+  return false;
+}
+
+// Whether a restart rule's exitCodes fit (KEP-5307).
+bool speaks_of(const Value& exit_codes, int code) {
+  const auto values = exit_codes["values"].items();
+  const bool listed = std::find(values.begin(), values.end(), Value(code)) != values.end();
+  return listed == (exit_codes["operator"].as_string() != "NotIn");
+}
+
+// A container ended in a way that makes the whole pod start over.
+bool asks_to_restart_all(const Value& pod, const Observed& observed) {
+  for (const char* list : {"containers", "initContainers"}) {
+    for (const Value& c : pod["spec"][list].items()) {
+      if (c["restartPolicyRules"].empty()) continue;
+      const ContainerStatus* s = latest(observed, c["name"].as_string());
+      if (s != nullptr && s->state == ContainerState::exited &&
+          after_exit(pod, c, s->exit_code) == AfterExit::restart_all) {
+        return true;
+      }
+    }
+  }
+  return false;
+}
+
+void check_running(const Value& container, const Observed& observed, Actions& actions) {
+  const std::string& name = container["name"].as_string();
+  const ContainerStatus* s = latest(observed, name);
+  const Health* health = health_of(observed, name);
+  if (!is_running(s)) return;
+  if (s->config.image != container["image"].as_string()) {
+    actions.kill.push_back(
+        {name, s->id, "Container " + name + " definition changed, will be restarted", true});
+  } else if (health != nullptr && !health->kill_reason.empty()) {
+    actions.kill.push_back({name, s->id, health->kill_reason, false});
+  }
+}
+
+// Works through the init containers in order; true when the main containers may start.
+bool plan_init(const Value& pod, const Observed& observed, Actions& actions) {
+  const bool initialized_before = any_main_exists(pod, observed);
+  for (const Value& c : pod["spec"]["initContainers"].items()) {
+    const std::string& name = c["name"].as_string();
+    const ContainerStatus* s = latest(observed, name);
+    if (is_sidecar(c)) {
+      check_running(c, observed, actions);
+      if (!is_running(s)) {
+        actions.start.push_back(name);
+        if (!initialized_before) return false;
+        continue;
+      }
+      const Health* health = health_of(observed, name);
+      if (!initialized_before && (health == nullptr || !health->started)) return false;
+      continue;
+    }
+    if (initialized_before || exited_well(s)) continue;
+    if (is_running(s)) {
+      check_running(c, observed, actions);
+      return false;
+    }
+    if (s == nullptr || s->state == ContainerState::created || should_restart(pod, c, *s)) {
+      actions.start.push_back(name);
+    } else {
+      actions.finished = true;  // it failed for good, and so did the pod
+    }
+    return false;
+  }
+  return true;
+}
+
+}  // namespace
+
+AfterExit after_exit(const Value& pod, const Value& container, int exit_code) {
+  for (const Value& rule : container["restartPolicyRules"].items()) {
+    if (!speaks_of(rule["exitCodes"], exit_code)) continue;
+    const bool all = rule["action"].as_string() == "RestartAllContainers";
+    return all ? AfterExit::restart_all : AfterExit::restart;
+  }
+  const std::string& own = container["restartPolicy"].as_string();
+  const std::string& policy = own.empty() ? pod["spec"]["restartPolicy"].as_string() : own;
+  if (policy == "Never") return AfterExit::stay;
+  // An init container that succeeded is done under any policy of the pod.
+  const bool done_once = own != "Always" && find_named(pod["spec"]["initContainers"],
+                                                       container["name"].as_string()) != nullptr;
+  if (policy != "OnFailure" && !done_once) return AfterExit::restart;
+  return exit_code != 0 ? AfterExit::restart : AfterExit::stay;
+}
+
+bool should_restart(const Value& pod, const Value& container, const ContainerStatus& status) {
+  return after_exit(pod, container, status.exit_code) != AfterExit::stay;
+}
+
+bool initialized(const Value& pod, const Observed& observed) {
+  if (any_main_exists(pod, observed)) return true;
+  for (const Value& c : pod["spec"]["initContainers"].items()) {
+    const std::string& name = c["name"].as_string();
+    const ContainerStatus* s = latest(observed, name);
+    if (is_sidecar(c)) {
+      const Health* health = health_of(observed, name);
+      if (!is_running(s) || health == nullptr || !health->started) return false;
+    } else if (!exited_well(s)) {
+      return false;
+    }
+  }
+  return true;
+}
+
+Actions plan(const Value& pod, const Observed& observed) {
+  Actions actions;
+  if (observed.sandbox_ready && asks_to_restart_all(pod, observed)) {
+    actions.restart_all = true;
+    return actions;
+  }
+  if (any_main_exists(pod, observed) && !any_main_left(pod, observed)) {
+    actions.finished = true;
+    return actions;
+  }
+  if (!observed.sandbox_ready) {
+    // Without its sandbox nothing of the pod runs: everything starts over.
+    actions.create_sandbox = true;
+    return actions;
+  }
+  // Whoever looks into a pod that does not come up must not have to wait for it.
+  for (const Value& c : pod["spec"]["ephemeralContainers"].items()) {
+    const ContainerStatus* s = latest(observed, c["name"].as_string());
+    if (s == nullptr || s->state == ContainerState::created) {
+      actions.start.push_back(c["name"].as_string());
+    }
+  }
+  const bool mains_may_start = plan_init(pod, observed, actions);
+  if (!mains_may_start || actions.finished) return actions;
+  for (const Value& c : pod["spec"]["containers"].items()) {
+    const std::string& name = c["name"].as_string();
+    const ContainerStatus* s = latest(observed, name);
+    check_running(c, observed, actions);
+    if (s == nullptr || s->state == ContainerState::created ||
+        (s->state == ContainerState::exited && should_restart(pod, c, *s))) {
+      actions.start.push_back(name);
+    }
+  }
+  return actions;
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,246 @@
+// In-place resize of a running pod (KEP-1287): the spec asks, the node's ledger gives, the control
+// groups follow.
+#include <fmt/format.h>
+
+#include "pod/resources.hpp"
+#include "pod/worker.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr Duration kRetry = 5s;
+constexpr const char* kLists[] = {"containers", "initContainers"};
+
+// Resources by container name; "" is the pod's own.
+Value resources_by_name(const Value& pod) {
+  Value out = Value::object();
+  if (pod["spec"]["resources"].is_object()) out.set("", pod["spec"]["resources"]);
+  for (const char* list : kLists) {
+    for (const Value& c : pod["spec"][list].items()) {
+      out.set(c["name"].as_string(), c["resources"]);
+    }
+  }
+  return out;
+}
+
+// What the API remembers that the pod was given, for a kubelet that starts anew.
+Value reported_resources(const Value& pod) {
+  Value out = resources_by_name(pod);
+  for (const char* list : {"containerStatuses", "initContainerStatuses"}) {
+    for (const Value& status : pod["status"][list].items()) {
+      Value* mine = out.find(status["name"].as_string());
+      if (mine == nullptr || !status["allocatedResources"].is_object()) continue;
+      mine->set("requests", status["allocatedResources"]);
+      const Value& limits = status["resources"]["limits"];
+      if (limits.is_object()) {
+        mine->set("limits", limits);
+      } else {
+        mine->erase("limits");
+      }
+    }
+  }
+  return out;
+}
+
+ObjectPtr with_resources(const ObjectPtr& pod, const Value& given) {
+  Value root = pod->root();
+  Value& spec = root.member("spec");
+  if (given.has("")) spec.set("resources", given[""]);
+  for (const char* list : kLists) {
+    Value* containers = spec.find(list);
+    if (containers == nullptr) continue;
+    for (Value& c : containers->mutable_items()) {
+      if (const Value* own = given.find(c["name"].as_string())) c.set("resources", *own);
+    }
+  }
+  return api::Object::make(std::move(root));
+}
+
+bool same_groups(const runtime::Resources& a, const runtime::Resources& b) {
+  return a.cpu_shares == b.cpu_shares && a.cpu_quota_us == b.cpu_quota_us &&
+         a.memory_limit_bytes == b.memory_limit_bytes;
+}
+
+// Whether a change of these resources restarts the container, by its resizePolicy. A request for
+// memory is in no control group: `had` says what it was, if that is known.
+bool restarts(const Value& container, const Value& had, const runtime::Resources& now,
+              const runtime::Resources& wanted) {
+  const bool cpu = now.cpu_shares != wanted.cpu_shares || now.cpu_quota_us != wanted.cpu_quota_us;
+  const bool memory = now.memory_limit_bytes != wanted.memory_limit_bytes ||
+                      (had.is_object() &&
+                       had["requests"]["memory"] != container["resources"]["requests"]["memory"]);
+  for (const Value& policy : container["resizePolicy"].items()) {
+    const std::string& resource = policy["resourceName"].as_string();
+    const bool concerned = (cpu && resource == "cpu") || (memory && resource == "memory");
+    if (concerned && policy["restartPolicy"].as_string() == "RestartContainer") return true;
+  }
+  return false;
+}
+
+// Limits that hold both before and after: zero is none.
+runtime::Resources looser(const runtime::Resources& a, const runtime::Resources& b) {
+  const auto limit = [](std::int64_t x, std::int64_t y) { return x && y ? std::max(x, y) : 0; };
+  runtime::Resources out = b;
+  out.cpu_shares = std::max(a.cpu_shares, b.cpu_shares);
+  out.cpu_quota_us = limit(a.cpu_quota_us, b.cpu_quota_us);
+  out.memory_limit_bytes = limit(a.memory_limit_bytes, b.memory_limit_bytes);
+  return out;
+}
+
+}  // namespace
+
+void PodWorker::say_resize(const char* type, const char* reason, const std::string& what,
+                           const std::string& error) {
+  Value summary = Value::object();
+  for (const char* list : {"initContainers", "containers"}) {
+    for (const Value& c : (*wanted_)["spec"][list].items()) {
+      summary.member(list).push_back(
+          Value::object({{"name", c["name"]}, {"resources", c["resources"]}}));
+    }
+  }
+  summary.set("generation", wanted_->generation());
+  if (!error.empty()) summary.set("error", error);
+  ctx_.events.event(*pod_, type, reason, what + ": " + api::to_json(summary));
+}
+
+void PodWorker::allocate() {
+  if (given_.is_null()) given_ = reported_resources(wanted_->root());
+  const Value asked = resources_by_name(wanted_->root());
+  const std::string& uid = wanted_->uid();
+  const std::string before = resize_.pending_reason;
+  resize_.pending_reason.clear();
+  resize_.pending_message.clear();
+  if (asked != given_ && !admitted_) {
+    // Whether it fits is asked when the pod is let in.
+    pod_ = with_resources(wanted_, given_);
+    return;
+  }
+  const Amounts wanted = requests_of(wanted_->root());
+  const Ledger::Answer answer = asked == given_ ? Ledger::Answer{} : ctx_.ledger.ask(uid, wanted);
+  if (answer.kind == Ledger::Answer::Kind::fits) {
+    if (asked != given_) {
+      given_ = asked;
+      resize_.in_progress = true;
+      resize_.error.clear();
+      say_resize("Normal", "ResizeStarted", "Pod resize started", "");
+    }
+    pod_ = wanted_;
+    if (admitted_ && !stopping() && !over_in_api()) ctx_.ledger.promise(uid, wanted);
+    return;
+  }
+  const bool never = answer.kind == Ledger::Answer::Kind::never;
+  resize_.pending_reason = never ? "Infeasible" : "Deferred";
+  resize_.pending_message = answer.message;
+  pod_ = with_resources(wanted_, given_);
+  if (!never) ctx_.ledger.wait_for_room(uid, (*wanted_)["spec"]["priority"].as_int());
+  if (before != resize_.pending_reason) {
+    say_resize("Warning", never ? "ResizeInfeasible" : "ResizeDeferred",
+               "Pod resize " + resize_.pending_reason, answer.message);
+  }
+}
+
+void PodWorker::try_resize() {
+  if (resize_.pending_reason.empty() || stopping()) return;
+  allocate();
+  poke();
+}
+
+// A limit below what is in use would have the kernel kill at once.
+Task<Result<void>> PodWorker::check_memory_in_use(std::vector<std::string> names) {
+  const std::string sandbox = sandbox_id_;
+  const auto usages = co_await ctx_.runtime.container_stats(sandbox);
+  if (!usages) co_return Result<void>();  // the kernel will say
+  for (const std::string& name : names) {
+    const Value* container = find_container(pod_->root(), name);
+    const auto status = instance(name, false);
+    if (container == nullptr || !status) continue;
+    const std::int64_t limit = container_resources(pod_->root(), *container).memory_limit_bytes;
+    const std::int64_t had = status->config.resources.memory_limit_bytes;
+    if (limit == 0 || (had != 0 && limit >= had)) continue;
+    for (const runtime::ContainerUsage& usage : *usages) {
+      const auto used = static_cast<std::int64_t>(usage.usage.memory_working_set);
+      if (usage.container_id != status->id || used < limit) continue;
+      co_return Error{Code::conflict,
+                      fmt::format("attempting to set container \"{}\" memory limit ({}) below "
+                                  "current usage ({})",
+                                  name, limit, used)};
+    }
+  }
+  co_return Result<void>();
+}
+
+// The pod's group is never tighter than its containers' while they change.
+Task<Result<void>> PodWorker::set_resources(runtime::Resources of_pod,
+                                            std::vector<std::string> names) {
+  const std::string sandbox = sandbox_id_;
+  const auto now = ctx_.runtime.sandbox_status(sandbox);
+  if (!now) co_return now.error();
+  const runtime::Resources between = looser(now->config.resources, of_pod);
+  SKIFF_CO_CHECK(co_await ctx_.runtime.update_sandbox_resources(sandbox, between));
+  for (const std::string& name : names) {
+    const Value* container = find_container(pod_->root(), name);
+    const auto status = instance(name, false);
+    if (container == nullptr || !status) continue;
+    const std::string id = status->id;
+    const runtime::Resources wanted = container_resources(pod_->root(), *container);
+    const Value shown = (*container)["resources"];
+    SKIFF_CO_CHECK(co_await ctx_.runtime.update_container_resources(id, wanted));
+    in_force_[name] = shown;
+  }
+  co_return co_await ctx_.runtime.update_sandbox_resources(sandbox, of_pod);
+}
+
+// Brings the control groups to what the pod was given. Containers that have to restart for it are
+// stopped; the next look starts them.
+Task<Result<void>> PodWorker::apply_resources() {
+  std::vector<std::string> changed;
+  std::vector<Kill> kills;
+  for (const char* list : kLists) {
+    for (const Value& c : (*pod_)["spec"][list].items()) {
+      const std::string& name = c["name"].as_string();
+      const auto status = instance(name, false);
+      if (!status || status->state != runtime::ContainerState::running) continue;
+      const runtime::Resources wanted = container_resources(pod_->root(), c);
+      const Value had = in_force_.contains(name) ? in_force_[name] : Value();
+      if (restarts(c, had, status->config.resources, wanted)) {
+        kills.push_back({name, status->id, "Container " + name + " resize requires restart", true});
+      } else if (same_groups(status->config.resources, wanted)) {
+        in_force_[name] = c["resources"];
+      } else {
+        changed.push_back(name);
+      }
+    }
+  }
+  // First, for their old limits would keep the pod's from shrinking.
+  if (!kills.empty()) {
+    co_await kill(std::move(kills));
+    dirty_ = true;
+  }
+  const runtime::Resources of_pod = pod_resources(pod_->root());
+  const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);
+  const bool pod_changes = sandbox && !same_groups(sandbox->config.resources, of_pod);
+  if (!changed.empty() || pod_changes) {
+    SKIFF_CO_CHECK(co_await check_memory_in_use(changed));
+    SKIFF_CO_CHECK(co_await set_resources(of_pod, changed));
+  }
+  co_return Result<void>();
+}
+
+Task<TimePoint> PodWorker::actuate() {
+  if (!resize_.in_progress) co_return TimePoint::max();
+  const Result<void> done = co_await apply_resources();
+  if (done) {
+    resize_.in_progress = false;
+    resize_.error.clear();
+    if (const Value& own = (*pod_)["spec"]["resources"]; own.is_object()) in_force_[""] = own;
+    say_resize("Normal", "ResizeCompleted", "Pod resize completed", "");
+    co_return TimePoint::max();
+  }
+  if (resize_.error != done.error().message) {
+    resize_.error = done.error().message;
+    say_resize("Warning", "ResizeError", "Pod resize error", resize_.error);
+  }
+  co_return env_.clock->now() + kRetry;
+}
+
+}  // namespace skiff::kubelet

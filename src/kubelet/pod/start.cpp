@@ -1,0 +1,463 @@
+// How a pod's sandbox and containers come up.
+#include <filesystem>
+#include <fstream>
+
+#include "pod/container_config.hpp"
+#include "pod/dns.hpp"
+#include "pod/hostname.hpp"
+#include "pod/worker.hpp"
+#include "skiff/api/quantity.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr Duration kFirstBackOff = 10s;
+constexpr Duration kMaxBackOff = 300s;
+constexpr Duration kForgiven = 600s;  // a container that ran this long starts with a clean slate
+
+Result<void> write_text(const std::string& path, const std::string& text, int mode) {
+  std::error_code ec;
+  fs::create_directories(fs::path(path).parent_path(), ec);
+  std::ofstream out(path, std::ios::trunc);
+  out << text;
+  out.close();
+  if (!out) return errno_error(errno, "write " + path);
+  fs::permissions(path, static_cast<fs::perms>(mode), ec);
+  return {};
+}
+
+std::string whole_seconds(Duration d) {
+  const auto s = std::chrono::duration_cast<std::chrono::seconds>(d).count();
+  return s >= 60 ? std::to_string(s / 60) + "m" + std::to_string(s % 60) + "s"
+                 : std::to_string(s) + "s";
+}
+
+// What the pod's annotations say of its traffic.
+Result<network::Bandwidth> bandwidth_of(const Value& pod) {
+  const Value& annotations = pod["metadata"]["annotations"];
+  network::Bandwidth out;
+  for (const auto& [name, to] : {std::pair("kubernetes.io/ingress-bandwidth", &out.ingress),
+                                 std::pair("kubernetes.io/egress-bandwidth", &out.egress)}) {
+    const std::string& text = annotations[name].as_string();
+    if (text.empty()) continue;
+    const auto rate = api::Quantity::parse(text);
+    constexpr std::int64_t kLeast = 1'000, kMost = 1'000'000'000'000'000;  // as upstream
+    if (!rate || rate->value() < kLeast || rate->value() > kMost) {
+      return Error{Code::invalid, std::string("annotation ") + name + ": \"" + text +
+                                      "\" is no rate from 1k to 1P bits per second"};
+    }
+    *to = static_cast<std::uint64_t>(rate->value());
+  }
+  return out;
+}
+
+}  // namespace
+
+// Picks up the address of a sandbox that an earlier kubelet made. One that is dead, or cannot be
+// given a network, is left to create_sandbox().
+Task<void> PodWorker::take_up_sandbox() {
+  const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);
+  if (!sandbox || sandbox->state != runtime::SandboxState::ready) co_return;
+  if (is_host_network(pod_->root())) {
+    volumes_ready_ = true;
+    co_return;
+  }
+  if (ctx_.network == nullptr) co_return;
+  const network::Sandbox found{sandbox_id_, sandbox->netns_path, {}, pod_};
+  const Result<network::PodAddress> address = co_await ctx_.network->attach(found);
+  if (!address) {
+    log::warn("kubelet", "sandbox has no network",
+              {{"pod", pod_->key().to_string()}, {"error", address.error()}});
+    co_return;
+  }
+  if (const Result<void> safe = co_await guard(*address); !safe) {
+    log::warn("kubelet", "pod runs on without its policies",
+              {{"pod", pod_->key().to_string()}, {"error", safe.error()}});
+  }
+  set_address(*address);
+  volumes_ready_ = true;
+  // Volumes stand already; using them again declares what this pod wants to hear of.
+  const Result<void> fresh =
+      co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
+  if (!fresh) log::warn("kubelet", "volumes not refreshed", {{"error", fresh.error()}});
+}
+
+// What NetworkPolicies say of the pod is in force once this returns.
+Task<Result<void>> PodWorker::guard(network::PodAddress address) {
+  if (ctx_.options.policies == nullptr) co_return Result<void>();
+  const ObjectPtr pod = pod_;
+  std::vector<network::IpAddress> all = address.all();
+  co_return co_await ctx_.options.policies->protect(pod, std::move(all));
+}
+
+void PodWorker::set_address(const network::PodAddress& address) {
+  pod_ip_ = address.address.to_string();
+  second_pod_ip_ = address.second ? address.second->to_string() : "";
+}
+
+// What the pod's RuntimeClass names on this node; "" is our own runtime.
+Task<Result<std::string>> PodWorker::runtime_handler() {
+  const std::string& name = (*pod_)["spec"]["runtimeClassName"].as_string();
+  if (name.empty()) co_return std::string();
+  const client::Ref runtime_classes{"node.k8s.io", "v1", "runtimeclasses"};
+  const client::Ref ref = runtime_classes.at("", name);
+  SKIFF_CO_TRY(const ObjectPtr found, co_await ctx_.client.get(ref));
+  const std::string& handler = (*found)["handler"].as_string();
+  co_return handler == "skiff" ? std::string() : handler;
+}
+
+Task<Result<runtime::SandboxConfig>> PodWorker::describe_sandbox() {
+  auto read = [] { return sys::read_resolv_conf(); };
+  const sys::ResolvConf host_dns = co_await env_.blocking->run(std::move(read));
+  auto config = sandbox_config(pod_->root(), ctx_.options, sandbox_attempt_);
+  if (!config) co_return config.error();
+  PodDns dns = pod_dns(pod_->root(), ctx_.options, host_dns);
+  config->dns = std::move(dns.config);
+  if (!dns.left_out.empty()) {
+    ctx_.events.event(*pod_, "Warning", "DNSConfigForming", std::move(dns.left_out));
+  }
+  auto handler = co_await runtime_handler();
+  if (!handler) co_return handler.error();
+  config->runtime_handler = std::move(*handler);
+  co_return config;
+}
+
+// Of the pod's claims.
+Task<Result<void>> PodWorker::prepare_devices() {
+  if (ctx_.claims == nullptr) co_return Result<void>();
+  const ObjectPtr pod = pod_;
+  const Result<void> prepared = co_await ctx_.claims->prepare(pod);
+  if (!prepared) {
+    ctx_.events.event(*pod, "Warning", "FailedPrepareDynamicResources",
+                      "Failed to prepare dynamic resources: prepare dynamic resources: " +
+                          prepared.error().message);
+  }
+  co_return prepared;
+}
+
+// The sandbox has died, and all its containers with it.
+Task<void> PodWorker::retire_sandbox() {
+  co_await stop_all();
+  if (ctx_.network != nullptr) {
+    const std::string dead = sandbox_id_;
+    co_await ctx_.network->detach(dead);
+  }
+  const std::string old = std::exchange(sandbox_id_, "");
+  co_await ctx_.runtime.stop_sandbox(old);
+  retired_.push_back(old);
+  if (retired_.size() > 2) {
+    const std::string oldest = retired_.front();
+    retired_.erase(retired_.begin());
+    co_await ctx_.runtime.remove_sandbox(oldest);
+  }
+  ctx_.events.event(*pod_, "Normal", "SandboxChanged",
+                    "Pod sandbox changed, it will be killed and re-created.");
+  ++sandbox_attempt_;
+  pod_ip_.clear();
+  second_pod_ip_.clear();
+}
+
+Task<Result<void>> PodWorker::create_sandbox() {
+  if (!sandbox_id_.empty()) co_await retire_sandbox();
+  if (!volumes_ready_) {
+    const Result<void> volumes =
+        co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
+    if (!volumes) {
+      // Attaching a volume, and a driver that starts together with the pod, take a moment.
+      const bool early = volumes.error().code == Code::unavailable && sandbox_failures_ < 3;
+      if (!early) ctx_.events.event(*pod_, "Warning", "FailedMount", volumes.error().message);
+      co_return volumes.error();
+    }
+    volumes_ready_ = true;
+  }
+  SKIFF_CO_CHECK(co_await prepare_devices());
+  const auto refuse = [&](const Error& error) {
+    ctx_.events.event(*pod_, "Warning", "FailedCreatePodSandBox",
+                      "Failed to create pod sandbox: " + error.message);
+    return error;
+  };
+  if (!is_host_network(pod_->root()) && ctx_.network == nullptr) {
+    co_return refuse({Code::unavailable,
+                      "this node has no pod network (skiff check says why); only pods with "
+                      "hostNetwork can run here"});
+  }
+  auto config = co_await describe_sandbox();
+  if (!config) co_return refuse(config.error());
+  Result<std::string> id = co_await ctx_.runtime.run_sandbox(std::move(*config));
+  if (!id) co_return refuse(id.error());
+  sandbox_id_ = *id;
+  if (is_host_network(pod_->root())) co_return Result<void>();
+  const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);
+  const Result<network::Bandwidth> bandwidth = bandwidth_of(pod_->root());
+  Result<network::PodAddress> address = Error{Code::unavailable, "the sandbox is gone"};
+  if (sandbox && bandwidth) {
+    const network::Sandbox made{sandbox_id_, sandbox->netns_path, *bandwidth, pod_};
+    address = co_await ctx_.network->attach(made);
+  } else if (sandbox) {
+    address = bandwidth.error();
+  }
+  if (address) {
+    const Result<void> safe = co_await guard(*address);
+    if (!safe) address = safe.error();
+  }
+  if (!address) {
+    const std::string failed = std::exchange(sandbox_id_, "");
+    ++sandbox_attempt_;
+    co_await ctx_.network->detach(failed);
+    co_await ctx_.runtime.remove_sandbox(failed);
+    co_return refuse(annotate(address.error(), "failed to set up pod network"));
+  }
+  set_address(*address);
+  co_return Result<void>();
+}
+
+Task<TimePoint> PodWorker::start_all(std::vector<std::string> names) {
+  TimePoint next = TimePoint::max();
+  for (const std::string& name : names) {
+    if (stopping()) break;
+    const StartTry attempt = co_await start_container(name);
+    if (attempt.started) {
+      waiting_.erase(name);
+      dirty_ = true;
+    } else {
+      next = std::min(next, attempt.retry_at);
+    }
+  }
+  co_return next;
+}
+
+// When a container that ended may run again; empty: now.
+std::optional<TimePoint> PodWorker::restart_delay(const Value& container) {
+  const std::string& name = container["name"].as_string();
+  const auto last = instance(name, false);
+  if (!last || last->state != runtime::ContainerState::exited) return std::nullopt;
+  BackOff& back_off = back_off_[name];
+  // What failed before says nothing about another image.
+  if (last->config.image != container["image"].as_string()) back_off = {};
+  const TimePoint now = env_.clock->now();
+  if (back_off.for_id != last->id) {
+    // A new end. How long ago it was only the calendar knows.
+    const bool ran_long = last->started_at && last->finished_at &&
+                          *last->finished_at - *last->started_at >= kForgiven;
+    if (ran_long) back_off.count = 0;
+    const Duration ago =
+        last->finished_at ? Duration(env_.clock->wall() - *last->finished_at) : Duration(0);
+    const Duration delay =
+        back_off.count == 0
+            ? Duration(0)
+            : std::min<Duration>(kFirstBackOff * (1 << std::min(back_off.count - 1, 5)),
+                                 kMaxBackOff);
+    back_off.for_id = last->id;
+    back_off.until = now + delay - std::clamp<Duration>(ago, Duration(0), delay);
+    ++back_off.count;
+    if (delay > Duration(0)) {
+      const std::string what = "container=" + name + " pod=" + pod_label(pod_->root());
+      set_waiting(name, "CrashLoopBackOff",
+                  "back-off " + whole_seconds(delay) + " restarting failed " + what);
+      ctx_.events.event(
+          *pod_, "Warning", "BackOff",
+          "Back-off restarting failed container " + name + " in pod " + pod_label(pod_->root()),
+          container_field(pod_->root(), name));
+    }
+  }
+  if (back_off.until <= now) return std::nullopt;
+  return back_off.until;
+}
+
+Task<void> PodWorker::wait_stopping() {
+  while (!stopping()) co_await changed_.wait();
+}
+
+// The image, or why there is none; empty when the pod is to end meanwhile.
+Task<std::optional<PullOutcome>> PodWorker::pull(std::string name) {
+  if (co_await ctx_.puller.would_pull(pod_, name)) publish();  // it may take a while
+  Task<PullOutcome> pulling = ctx_.puller.ensure(pod_, name);
+  co_return co_await race_for(std::move(pulling), wait_stopping());
+}
+
+// Images that the container mounts as volumes; empty when all are there.
+Task<std::optional<PullProblem>> PodWorker::bring_image_volumes(std::string name) {
+  const ObjectPtr pod = pod_;
+  for (const Value& m : (*find_container(pod->root(), name))["volumeMounts"].items()) {
+    const std::string volume = m["name"].as_string();
+    const Value* found = find_named((*pod)["spec"]["volumes"], volume);
+    if (found == nullptr || !found->has("image")) continue;
+    Task<PullOutcome> pulling = ctx_.puller.ensure_volume(pod, name, volume);
+    const auto outcome = co_await race_for(std::move(pulling), wait_stopping());
+    if (!outcome) co_return PullProblem{"ContainerCreating", "", TimePoint::max()};
+    if (!outcome->image) co_return outcome->problem;
+    const std::string id = outcome->image->id;
+    std::vector<std::string> layers = outcome->image->layers;
+    const Result<void> mounted =
+        co_await ctx_.volumes.mount_image(pod, volume, id, std::move(layers));
+    if (!mounted) {
+      co_return PullProblem{"CreateContainerError", mounted.error().message,
+                            env_.clock->now() + 10s};
+    }
+    image_volumes_[volume] = id;
+  }
+  co_return std::nullopt;
+}
+
+Task<PodWorker::StartTry> PodWorker::start_container(std::string name) {
+  StartTry result;
+  const Value* container = find_container(pod_->root(), name);
+  if (container == nullptr) {
+    result.retry_at = TimePoint::max();
+    co_return result;
+  }
+  if (const auto later = restart_delay(*container)) {
+    result.retry_at = *later;
+    co_return result;
+  }
+  std::optional<PullOutcome> outcome = co_await pull(name);
+  if (!outcome) co_return result;
+  if (!outcome->image) {
+    set_waiting(name, outcome->problem.reason, outcome->problem.message);
+    result.retry_at = outcome->problem.retry_at;
+    co_return result;
+  }
+  if (auto problem = co_await bring_image_volumes(name)) {
+    set_waiting(name, problem->reason, problem->message);
+    result.retry_at = problem->retry_at;
+    co_return result;
+  }
+  runtime::Image image = std::move(*outcome->image);
+  const Result<void> launched = co_await launch(name, std::move(image));
+  result.started = launched.has_value();
+  if (!launched) result.retry_at = env_.clock->now() + 10s;
+  // What ended at once is dealt with like any other container that ended.
+  const auto now = instance(name, false);
+  if (!launched && now && now->state == runtime::ContainerState::exited) {
+    result.retry_at = env_.clock->now();
+    dirty_ = true;
+  }
+  co_return result;
+}
+
+Task<Result<void>> PodWorker::launch(std::string name, runtime::Image image) {
+  const ObjectPtr pod = pod_;  // a newer state may take its place at every co_await
+  const std::string path = container_field(pod->root(), name);
+  const auto refuse = [&](const char* reason, const Error& error) {
+    set_waiting(name, reason, error.message);
+    ctx_.events.event(*pod, "Warning", "Failed", "Error: " + error.message, path);
+    return error;
+  };
+  Result<Environment> environment =
+      co_await make_environment(pod, name, ctx_.sources(pod_ip_, second_pod_ip_), &ctx_.objects);
+  if (!environment) co_return refuse("CreateContainerConfigError", environment.error());
+  const Value& container = *find_container(pod->root(), name);
+  auto config = container_config(pod->root(), container, image, *environment);
+  if (!config) co_return refuse("CreateContainerConfigError", config.error());
+  auto mounts = ctx_.volumes.mounts(pod->root(), container, *environment);
+  if (!mounts) co_return refuse("CreateContainerConfigError", mounts.error());
+  auto& list = instances_[name];
+  const int attempt = list.empty() ? 0 : list.back().attempt + 1;
+  auto extra = co_await extra_mounts(name, attempt);
+  if (!extra) co_return refuse("CreateContainerError", extra.error());
+  config->mounts = std::move(*mounts);
+  for (runtime::Mount& m : *extra) config->mounts.push_back(std::move(m));
+  auto devices = ctx_.volumes.devices(pod->root(), container);
+  if (!devices) co_return refuse("CreateContainerConfigError", devices.error());
+  config->devices.insert(config->devices.end(), devices->begin(), devices->end());
+  if (ctx_.devices != nullptr) {
+    const auto edits = co_await ctx_.devices->allocate(pod, name);
+    if (!edits) co_return refuse("CreateContainerConfigError", edits.error());
+    edits->apply(*config);
+  }
+  if (ctx_.claims != nullptr) {
+    const auto edits = co_await ctx_.claims->edits(pod, name);
+    if (!edits) co_return refuse("CreateContainerConfigError", edits.error());
+    edits->apply(*config);
+  }
+  config->log_max_bytes = static_cast<std::uint64_t>(ctx_.options.log_max_bytes);
+  config->log_max_files = static_cast<std::uint32_t>(ctx_.options.log_max_files);
+  config->attempt = static_cast<std::uint32_t>(attempt);
+  for (const Value& m : container["volumeMounts"].items()) {
+    const auto volume = image_volumes_.find(m["name"].as_string());
+    if (volume != image_volumes_.end()) config->volume_images.push_back(volume->second);
+  }
+  if (const std::string& target = container["targetContainerName"].as_string(); !target.empty()) {
+    if (const auto status = instance(target, false)) config->process_target = status->id;
+  }
+  config->log_path = name + "/" + std::to_string(attempt) + ".log";
+
+  runtime::ContainerConfig final_config = std::move(*config);
+  const std::string sandbox = sandbox_id_;
+  Result<std::string> id = co_await ctx_.runtime.create_container(sandbox, std::move(final_config));
+  if (!id) {
+    // Where a subPath leads shows only now, and is a fault of the pod's.
+    const bool sub_path = id.error().message.find("subPath") != std::string::npos;
+    co_return refuse(sub_path ? "CreateContainerConfigError" : "CreateContainerError", id.error());
+  }
+  ctx_.events.event(*pod_, "Normal", "Created", "Container created", path);
+  const std::string container_id = *id;
+  instances_[name].push_back({container_id, attempt});
+  in_force_[name] = container["resources"];
+  const Result<void> started = co_await ctx_.runtime.start_container(container_id);
+  if (!started) co_return refuse("RunContainerError", started.error());
+  ctx_.events.event(*pod_, "Normal", "Started", "Container started", path);
+  co_await forget_old_instances(name);
+  if (container["lifecycle"].has("postStart")) co_await run_post_start(pod, name, container_id);
+  co_return Result<void>();
+}
+
+// /etc/hosts and the termination message, both plain files of this pod.
+Task<Result<std::vector<runtime::Mount>>> PodWorker::extra_mounts(std::string name, int attempt) {
+  const Value& root = pod_->root();
+  const Value& container = *find_container(root, name);
+  const std::string base = ctx_.volumes.pod_directory(pod_->uid());
+  std::vector<runtime::Mount> mounts;
+  const auto has_mount = [&](const std::string& path) {
+    for (const Value& m : container["volumeMounts"].items()) {
+      if (m["mountPath"].as_string() == path) return true;
+    }
+    return false;
+  };
+  const bool is_hosts_own = is_host_network(root) && root["spec"]["hostAliases"].empty();
+  const bool managed = !is_hosts_own && !has_mount("/etc/hosts");
+  if (managed) {
+    runtime::Mount m;
+    m.container_path = "/etc/hosts";
+    m.host_path = base + "/etc-hosts";
+    m.relabel = true;
+    mounts.push_back(std::move(m));
+  }
+  const std::string& message_path = container["terminationMessagePath"].as_string();
+  const std::string message_file = base + "/containers/" + name + "/" + std::to_string(attempt);
+  if (!message_path.empty()) {
+    runtime::Mount m;
+    m.container_path = message_path;
+    m.host_path = message_file;
+    m.relabel = true;
+    mounts.push_back(std::move(m));
+  }
+  std::vector<std::string> ips;
+  for (const std::string& ip : {pod_ip_, second_pod_ip_}) {
+    if (!ip.empty()) ips.push_back(ip);
+  }
+  auto write = [managed, pod = pod_, ips, domain = ctx_.options.cluster_domain,
+                hosts_path = base + "/etc-hosts", message_file,
+                with_message = !message_path.empty()]() -> Result<void> {
+    if (managed) SKIFF_CHECK(write_text(hosts_path, hosts_file(pod->root(), ips, domain), 0644));
+    if (with_message) SKIFF_CHECK(write_text(message_file, "", 0666));
+    return {};
+  };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(write)));
+  co_return mounts;
+}
+
+// The newest instance and the one before stay: for `kubectl logs --previous` and lastState.
+Task<void> PodWorker::forget_old_instances(std::string name) {
+  auto& list = instances_[name];
+  while (list.size() > 2) {
+    const std::string id = list.front().id;
+    messages_.erase(id);
+    list.erase(list.begin());
+    co_await ctx_.runtime.remove_container(id);
+  }
+}
+
+}  // namespace skiff::kubelet

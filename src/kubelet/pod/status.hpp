@@ -1,0 +1,55 @@
+// The status of a pod as the API shows it: pure.
+#pragma once
+
+#include <map>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "pod/plan.hpp"
+
+namespace skiff::kubelet {
+
+// Why a container does not run, when it is not (only) the runtime that knows.
+struct Waiting {
+  std::string reason;  // ErrImagePull, CrashLoopBackOff, CreateContainerConfigError, ...
+  std::string message;
+};
+
+// An in-place resize that is not done yet (KEP-1287).
+struct ResizeStatus {
+  std::string pending_reason;  // Deferred, Infeasible; "": the pod has what it asks for
+  std::string pending_message;
+  bool in_progress = false;
+  std::string error;  // why it does not get on
+};
+
+struct StatusInput {
+  Observed observed;
+  std::map<std::string, runtime::ContainerStatus> previous;  // the instance before the newest
+  std::map<std::string, Waiting> waiting;
+  std::map<std::string, int> restarts;
+  std::map<std::string, std::string> termination_messages;  // by container id
+  // By container: the resources it runs with, where they are not those of the spec yet.
+  std::map<std::string, Value> resources;
+  // By container: how the devices fare that it was given.
+  std::map<std::string, Value> device_health;
+  ResizeStatus resize;
+  std::string host_ip, second_host_ip;  // the second: of the other family, or ""
+  std::string pod_ip, second_pod_ip;
+  WallTime now;
+  std::string start_time;  // RFC 3339; "" to keep the pod's or take `now`
+  // The pod is deleted and nothing of it runs any more: its phase says how it ended.
+  bool ended = false;
+  // An end that is not the containers' doing: DeadlineExceeded, Evicted, ...
+  std::string failed_reason;
+  std::string failed_message;
+  bool disrupted = false;  // the node ended it: a DisruptionTarget
+};
+
+// The complete status, as a strategic merge patch: conditions that others own (readiness gates) are
+// not in it, and one that no longer holds is a `$patch: delete`. Conditions carry over
+// lastTransitionTime from `pod`'s present status. `pod` has the resources it was given.
+Value make_status(const Value& pod, const StatusInput& input);
+
+}  // namespace skiff::kubelet

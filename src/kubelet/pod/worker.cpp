@@ -1,0 +1,316 @@
+// The worker's loop and its view of the pod; starting is in pod_start.cpp, ending in pod_stop.cpp.
+#include "pod/worker.hpp"
+
+#include "pod/admission.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+// Waits for `signal` or until `when`.
+Task<void> wait_for(Clock* clock, Signal* signal, TimePoint when) {
+  if (when == TimePoint::max()) {
+    co_await signal->wait();
+  } else {
+    co_await race(signal->wait(), clock->sleep_until(when));
+  }
+}
+
+}  // namespace
+
+PodWorker::PodWorker(const Context& context, ObjectPtr pod)
+    : ctx_(context),
+      env_(context.env),
+      pod_(pod),
+      wanted_(std::move(pod)),
+      changed_(env_.executor),
+      tasks_(env_.executor),
+      prober_(env_, ctx_.runtime, ctx_.probes, ctx_.events, [this] { poke(); }) {}
+
+PodWorker::~PodWorker() = default;
+
+void PodWorker::update(ObjectPtr pod) {
+  if (pod) {
+    wanted_ = std::move(pod);
+    allocate();
+  } else {
+    gone_ = true;
+    ctx_.ledger.release(pod_->uid());
+  }
+  poke();
+}
+
+void PodWorker::poke() {
+  dirty_ = true;
+  changed_.notify_all();
+}
+
+void PodWorker::adopt(const runtime::SandboxStatus& sandbox,
+                      const std::vector<runtime::ContainerStatus>& containers) {
+  if (!sandbox_id_.empty() && sandbox.config.attempt < sandbox_attempt_) {
+    retired_.push_back(sandbox.id);
+  } else {
+    if (!sandbox_id_.empty()) retired_.push_back(sandbox_id_);
+    sandbox_id_ = sandbox.id;
+    sandbox_attempt_ = sandbox.config.attempt;
+    sandbox_adopted_ = true;
+  }
+  for (const auto& c : containers) {
+    auto& list = instances_[c.config.name];
+    list.push_back({c.id, static_cast<int>(c.config.attempt)});
+    std::sort(list.begin(), list.end(),
+              [](const Instance& a, const Instance& b) { return a.attempt < b.attempt; });
+  }
+}
+
+std::optional<runtime::ContainerStatus> PodWorker::instance(const std::string& container,
+                                                            bool previous) const {
+  const auto it = instances_.find(container);
+  const std::size_t back = previous ? 2 : 1;
+  if (it == instances_.end() || it->second.size() < back) return std::nullopt;
+  const auto status = ctx_.runtime.container_status(it->second[it->second.size() - back].id);
+  if (!status) return std::nullopt;
+  return *status;
+}
+
+Observed PodWorker::observe() const {
+  Observed out;
+  out.sandbox_existed = !sandbox_id_.empty();
+  if (!sandbox_id_.empty()) {
+    const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);
+    out.sandbox_ready = sandbox && sandbox->state == runtime::SandboxState::ready &&
+                        (!pod_ip_.empty() || is_host_network(pod_->root()));
+  }
+  for (const auto& [name, list] : instances_) {
+    if (auto status = instance(name, false)) {
+      // What ran in a sandbox that has been replaced has to run again, init containers too; but
+      // somebody's look into the pod happens once.
+      const bool past = out.sandbox_ready && status->sandbox_id != sandbox_id_;
+      if (list.back().replaced || (past && !is_ephemeral(pod_->root(), name))) continue;
+      if (status->state == runtime::ContainerState::running) {
+        out.health[name] = prober_.health(name);
+      }
+      out.containers[name] = std::move(*status);
+    }
+  }
+  return out;
+}
+
+// The API says that the pod has ended: it must not be run again, whatever is here of it.
+bool PodWorker::over_in_api() const {
+  const std::string& phase = (*pod_)["status"]["phase"].as_string();
+  return phase == "Succeeded" || phase == "Failed";
+}
+
+Task<void> PodWorker::run() {
+  std::exception_ptr canceled;
+  try {
+    co_await live();
+  } catch (const boost::system::system_error&) {
+    canceled = std::current_exception();
+  }
+  // From here on the coroutine must get to its end: its tasks use what dies with it.
+  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+  tasks_.cancel();
+  co_await tasks_.join();
+  if (canceled) std::rethrow_exception(canceled);
+}
+
+Task<void> PodWorker::live() {
+  while (!stopping()) {
+    dirty_ = false;
+    const TimePoint next = co_await sync();
+    while (!dirty_ && !stopping() && env_.clock->now() < next) {
+      co_await wait_for(env_.clock, &changed_, next);
+    }
+  }
+  co_await terminate();
+}
+
+TimePoint PodWorker::deadline() const {
+  const Value& seconds = (*pod_)["spec"]["activeDeadlineSeconds"];
+  const auto started = parse_time((*pod_)["status"]["startTime"].as_string());
+  if (!seconds.is_int() || !started) return TimePoint::max();
+  const auto left = *started + std::chrono::seconds(seconds.as_int()) - env_.clock->wall();
+  return env_.clock->now() + left;
+}
+
+void PodWorker::fail(std::string reason, std::string message) {
+  failed_reason_ = std::move(reason);
+  failed_message_ = std::move(message);
+}
+
+void PodWorker::evict(std::string message, Duration grace) {
+  end("Evicted", std::move(message), grace);
+}
+
+void PodWorker::end(std::string reason, std::string message, Duration grace) {
+  if (stopping() || !failed_reason_.empty()) return;
+  ctx_.events.event(*pod_, "Warning", reason, message);
+  disrupted_grace_ = std::min(grace, grace_period());
+  disrupted_ = true;
+  fail(std::move(reason), std::move(message));
+  poke();
+}
+
+bool PodWorker::runs() const {
+  return std::any_of(instances_.begin(), instances_.end(), [this](const auto& entry) {
+    const auto status = instance(entry.first, false);
+    return status && status->state == runtime::ContainerState::running;
+  });
+}
+
+bool PodWorker::admit() {
+  if (admitted_) return true;
+  // What an earlier kubelet let in stays in, even if the node has become smaller since.
+  const bool runs = !sandbox_id_.empty();
+  std::optional<Rejection> no = runs ? std::nullopt : refuse(pod_->root());
+  if (const auto answer = ctx_.ledger.ask(pod_->uid(), requests_of(pod_->root()));
+      !no && !runs && answer.kind != Ledger::Answer::Kind::fits) {
+    no = Rejection{"OutOf" + answer.resource, answer.message};
+  }
+  if (!ctx_.ledger.take_ports(pod_->uid(), pod_->root()) && !no && !runs) {
+    no = Rejection{"NodePorts", "Predicate NodePorts failed"};
+  }
+  if (!no && !runs) no = refuse_under_pressure(pod_->root(), ctx_.pressures);
+  if (!no && !runs && ctx_.devices != nullptr) no = ctx_.devices->refuse(pod_->root());
+  if (no) {
+    ctx_.events.event(*pod_, "Warning", no->reason, no->message);
+    fail(no->reason, "Pod was rejected: " + no->message);
+    return false;
+  }
+  admitted_ = true;
+  allocate();
+  return true;
+}
+
+Task<TimePoint> PodWorker::sync() {
+  if (over_in_api()) {
+    ctx_.ledger.release(pod_->uid());
+    if (!cleaned_) {
+      co_await stop_all();
+      cleaned_ = co_await clean_up();
+    }
+    co_return cleaned_ ? TimePoint::max() : env_.clock->now() + 10s;
+  }
+  if (failed_reason_.empty() && admit() && deadline() <= env_.clock->now()) {
+    fail("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");
+    ctx_.events.event(*pod_, "Normal", "DeadlineExceeded", failed_message_);
+  }
+  if (std::exchange(sandbox_adopted_, false)) co_await take_up_sandbox();
+  co_await read_termination_messages();
+  refresh_probes();
+  const Observed observed = observe();
+  Actions actions = plan(pod_->root(), observed);
+  if (actions.finished || !failed_reason_.empty()) co_return co_await finish();
+  co_return co_await proceed(std::move(actions));
+}
+
+Task<TimePoint> PodWorker::finish() {
+  co_await stop_all();
+  co_await read_termination_messages();
+  const bool devices = co_await give_devices_back();
+  if (!devices) co_return env_.clock->now() + 2s;
+  ctx_.ledger.release(pod_->uid());  // before the scheduler hears of the end and sends others
+  publish();
+  cleaned_ = co_await clean_up();
+  co_return cleaned_ ? TimePoint::max() : env_.clock->now() + 10s;
+}
+
+Task<TimePoint> PodWorker::proceed(Actions actions) {
+  TimePoint next = std::min(deadline(), ctx_.volumes.renewal(pod_->uid()));
+  if (actions.restart_all) {
+    co_await restart_all();
+    dirty_ = true;
+  } else if (!actions.kill.empty()) {
+    co_await kill(actions.kill);
+    dirty_ = true;  // plan again from what is left
+    // A container with a new image starts in the same turn: its pod is not called unready for that
+    // moment, unless the image has to be pulled.
+    if (std::ranges::all_of(actions.kill, &Kill::replace)) co_return TimePoint::min();
+  } else if (actions.create_sandbox) {
+    const Result<void> made = co_await create_sandbox();
+    if (made) {
+      sandbox_failures_ = 0;
+      dirty_ = true;
+      co_return TimePoint::min();  // nothing to report yet: containers start in the same turn
+    }
+    const int doublings = std::min(sandbox_failures_++, 5);
+    next = std::min(next, env_.clock->now() + Duration(1s) * (1 << doublings));
+  } else {
+    next = std::min(next, co_await actuate());
+    next = std::min(next, co_await start_all(actions.start));
+    if (volumes_ready_ && actions.start.empty()) {
+      // ConfigMaps, Secrets and tokens may have changed.
+      const Result<void> fresh =
+          co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
+      if (!fresh) log::warn("kubelet", "volumes not refreshed", {{"error", fresh.error()}});
+    }
+  }
+  if (!stopping()) {
+    refresh_probes();
+    publish();
+  }
+  co_return next;
+}
+
+void PodWorker::refresh_probes() {
+  for (const auto& [name, list] : instances_) {
+    const auto status = instance(name, false);
+    if (status && status->state == runtime::ContainerState::running) {
+      prober_.watch(tasks_, pod_, name, status->id,
+                    is_host_network(pod_->root()) ? ctx_.options.node_ip : pod_ip_);
+    } else {
+      prober_.forget(name);
+    }
+  }
+}
+
+void PodWorker::set_waiting(const std::string& name, std::string reason, std::string message) {
+  waiting_[name] = {std::move(reason), std::move(message)};
+}
+
+std::map<std::string, Value> PodWorker::device_health() const {
+  std::map<std::string, Value> out;
+  for (const Value& container : (*pod_)["spec"]["containers"].items()) {
+    const std::string& name = container["name"].as_string();
+    Value all = Value::array();
+    if (ctx_.claims != nullptr) all = ctx_.claims->health(*pod_, container);
+    if (ctx_.devices != nullptr) {
+      const Value by_number = ctx_.devices->health(pod_->uid(), name);
+      for (const Value& one : by_number.items()) all.push_back(one);
+    }
+    if (!all.empty()) out.emplace(name, std::move(all));
+  }
+  return out;
+}
+
+Value PodWorker::status(bool ended) const {
+  StatusInput in;
+  in.ended = ended;
+  in.observed = observe();
+  for (const auto& [name, list] : instances_) {
+    const bool newest_is_past = !in.observed.containers.contains(name);
+    if (auto before = instance(name, !newest_is_past)) in.previous[name] = std::move(*before);
+    if (!list.empty()) in.restarts[name] = list.back().attempt;
+  }
+  in.waiting = waiting_;
+  in.resources = in_force_;
+  in.device_health = device_health();
+  in.resize = resize_;
+  in.termination_messages = messages_;
+  in.host_ip = ctx_.options.node_ip;
+  in.second_host_ip = ctx_.options.second_node_ip;
+  in.pod_ip = pod_ip_;
+  in.second_pod_ip = second_pod_ip_;
+  in.now = env_.clock->wall();
+  in.failed_reason = failed_reason_;
+  in.failed_message = failed_message_;
+  in.disrupted = disrupted_;
+  return make_status(pod_->root(), in);
+}
+
+void PodWorker::publish() {
+  if (!gone_) ctx_.statuses.set(pod_, status(false));
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,161 @@
+// One pod's life on this node, as one coroutine.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "context.hpp"
+#include "pod/plan.hpp"
+#include "pod/status.hpp"
+#include "prober/prober.hpp"
+
+namespace skiff::kubelet {
+
+class PodWorker {
+ public:
+  PodWorker(const Context& context, ObjectPtr pod);
+  ~PodWorker();
+
+  // The newest state of the pod; null: it is gone from the API. Latest wins.
+  void update(ObjectPtr pod);
+  // Something it depends on changed: a container ended, a ConfigMap was updated, ...
+  void poke();
+  // The node has room again: a resize that was put off may be possible.
+  void try_resize();
+  // Ends the pod, to save the node.
+  void evict(std::string message, Duration grace = Duration(0));
+  // The same for another reason, which is the pod's status.reason.
+  void end(std::string reason, std::string message, Duration grace);
+  // Something of it is running.
+  bool runs() const;
+  const std::string& sandbox() const noexcept { return sandbox_id_; }
+
+  // Takes over a sandbox, with its containers, that an earlier kubelet left. Before run().
+  void adopt(const runtime::SandboxStatus& sandbox,
+             const std::vector<runtime::ContainerStatus>& containers);
+
+  // Returns when nothing of the pod is left on the node, or throws when cancelled (containers
+  // stay).
+  Task<void> run();
+
+  // The newest (or with `previous` the one before) instance of a container, for its log.
+  std::optional<runtime::ContainerStatus> instance(const std::string& container,
+                                                   bool previous) const;
+  ObjectPtr pod() const { return pod_; }
+
+ private:
+  struct Instance {
+    std::string id;
+    int attempt = 0;
+    bool replaced = false;  // what it was is over: the container begins anew
+  };
+  struct StartTry {
+    TimePoint retry_at{};  // min(): at once
+    bool started = false;
+  };
+  struct BackOff {
+    int count = 0;
+    TimePoint until{};
+    std::string for_id;  // the ended instance this back-off follows
+  };
+
+  bool stopping() const { return gone_ || pod_->deleting(); }
+  Observed observe() const;
+  bool over_in_api() const;
+  Task<void> live();
+
+  // One look and what follows from it; returns when to look again unless poked earlier.
+  Task<TimePoint> sync();
+  // What follows when the pod is to go on; finish() when it is not.
+  Task<TimePoint> proceed(Actions actions);
+  Task<TimePoint> finish();
+  // Whether this node takes the pod. False: it has failed, with the reason in failed_reason_.
+  bool admit();
+  void fail(std::string reason, std::string message);
+
+  // In-place resize (pod_resize.cpp): what the spec asks for, what the pod was given of it, and
+  // what its control groups say.
+  void allocate();
+  Task<Result<void>> apply_resources();
+  Task<Result<void>> set_resources(runtime::Resources of_pod, std::vector<std::string> names);
+  Task<Result<void>> check_memory_in_use(std::vector<std::string> names);
+  Task<TimePoint> actuate();
+  void say_resize(const char* type, const char* reason, const std::string& what,
+                  const std::string& error);
+  Task<TimePoint> start_all(std::vector<std::string> names);
+  Task<void> kill(std::vector<Kill> kills);
+  Task<void> restart_all();
+  Task<void> take_up_sandbox();
+  Task<Result<void>> guard(network::PodAddress address);
+  void set_address(const network::PodAddress& address);
+  Task<Result<runtime::SandboxConfig>> describe_sandbox();
+  Task<Result<std::string>> runtime_handler();
+  Task<Result<void>> create_sandbox();
+  Task<void> retire_sandbox();
+  Task<StartTry> start_container(std::string name);
+  Task<std::optional<PullProblem>> bring_image_volumes(std::string name);
+  Task<Result<void>> launch(std::string name, runtime::Image image);
+  Task<Result<std::vector<runtime::Mount>>> extra_mounts(std::string name, int attempt);
+  Task<void> run_post_start(ObjectPtr pod, std::string name, std::string id);
+  // exec, httpGet, tcpSocket or sleep of a lifecycle hook; `limit` zero: as long as it takes.
+  Task<Result<void>> run_hook(ObjectPtr pod, std::string name, std::string id, const Value* hook,
+                              Duration limit);
+  Task<std::optional<PullOutcome>> pull(std::string name);
+  Task<void> wait_stopping();
+  std::optional<TimePoint> restart_delay(const Value& container);
+  void set_waiting(const std::string& name, std::string reason, std::string message);
+
+  // Ending.
+  Task<void> stop_container(std::string name, std::string id, Duration grace, bool hook);
+  Task<void> stop_and_count(std::string name, std::string id, Duration grace,
+                            std::shared_ptr<int> left);
+  Task<void> stop_all();
+  Task<void> terminate();
+  Task<Result<void>> prepare_devices();
+  Task<bool> give_devices_back();
+  Task<bool> clean_up();
+  Duration grace_period() const;
+  TimePoint deadline() const;
+
+  void refresh_probes();
+  Task<void> read_termination_messages();
+  Task<void> forget_old_instances(std::string name);
+  void publish();
+  Value status(bool ended) const;
+  std::map<std::string, Value> device_health() const;
+
+  const Context& ctx_;
+  Env env_;
+  ObjectPtr pod_;     // with the resources that it was given
+  ObjectPtr wanted_;  // as the API has it
+  bool admitted_ = false;
+  Value given_;  // resources by container, "": of the pod; null before the first look
+  std::map<std::string, Value> in_force_;  // the same, as the control groups have them
+  ResizeStatus resize_;
+  bool gone_ = false;
+  bool dirty_ = true;
+  bool volumes_ready_ = false;
+  bool cleaned_ = false;  // nothing but records is left of a pod that ended
+  bool sandbox_adopted_ = false;
+  std::string sandbox_id_;
+  std::uint32_t sandbox_attempt_ = 0;
+  std::vector<std::string> retired_;  // dead sandboxes, kept for what they say of their containers
+  std::string pod_ip_, second_pod_ip_;  // the second: of the other family, or ""
+  int sandbox_failures_ = 0;
+  std::string failed_reason_;  // DeadlineExceeded, Evicted, ...: an end not of its own doing
+  std::string failed_message_;
+  bool disrupted_ = false;  // by the node
+  Duration disrupted_grace_{};
+  std::map<std::string, std::vector<Instance>> instances_;  // oldest first, by container
+  std::map<std::string, Waiting> waiting_;
+  std::map<std::string, std::string> image_volumes_;  // image ids by volume
+  std::map<std::string, BackOff> back_off_;
+  std::map<std::string, std::string> messages_;  // termination messages by container id
+  Signal changed_;
+  TaskGroup tasks_;
+  Prober prober_;
+};
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,93 @@
+#include "prober/actions.hpp"
+
+#include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/write.hpp>
+#include <charconv>
+
+#include "prober/grpc_health.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using Socket = asio::ip::tcp::socket;
+
+Error failure(std::string message) { return {Code::unavailable, std::move(message)}; }
+
+std::string lower_first(std::string text) {
+  if (!text.empty()) text[0] = static_cast<char>(std::tolower(static_cast<unsigned char>(text[0])));
+  return text;
+}
+
+Task<Result<void>> connect(Socket* socket, std::string host, std::uint16_t port) {
+  boost::system::error_code ec;
+  const auto address = asio::ip::make_address(host, ec);
+  if (ec) co_return failure("not an address: " + host);
+  const asio::ip::tcp::endpoint target(address, port);
+  co_await socket->async_connect(target, asio::redirect_error(asio::use_awaitable, ec));
+  if (!ec) co_return Result<void>();
+  co_return failure("dial tcp " + host_port(host, port) +
+                    ": connect: " + lower_first(ec.message()));
+}
+
+}  // namespace
+
+Result<std::int64_t> port_of(const Value& port, const Value& container) {
+  if (port.is_int()) return port.as_int();
+  for (const Value& p : container["ports"].items()) {
+    if (p["name"].as_string() == port.as_string()) return p["containerPort"].as_int();
+  }
+  std::int64_t number = 0;
+  const std::string& text = port.as_string();
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+  if (error == std::errc() && end == text.data() + text.size()) return number;
+  return failure("couldn't find port: " + text);
+}
+
+std::string host_port(const std::string& host, std::int64_t port) {
+  const bool v6 = host.find(':') != std::string::npos;
+  return (v6 ? "[" + host + "]" : host) + ":" + std::to_string(port);
+}
+
+Result<http::ClientRequest> http_request(const Value& get, const Value& container,
+                                         const std::string& address) {
+  SKIFF_TRY(const std::int64_t port, port_of(get["port"], container));
+  const std::string host(get["host"].as_string_or(address));
+  const std::string& path = get["path"].as_string();
+  http::ClientRequest request;
+  request.url = (get["scheme"].as_string() == "HTTPS" ? "https://" : "http://") +
+                host_port(host, port) + (path.rfind('/', 0) == 0 ? "" : "/") + path;
+  request.max_body = 10 << 10;
+  for (const Value& h : get["httpHeaders"].items()) {
+    request.headers.set(h["name"].as_string(), h["value"].as_string());
+  }
+  if (!request.headers.has("Accept")) request.headers.add("Accept", "*/*");
+  return request;
+}
+
+Task<Result<void>> connect_tcp(std::string host, std::uint16_t port) {
+  Socket socket(co_await asio::this_coro::executor);
+  co_return co_await connect(&socket, host, port);
+}
+
+Task<Result<void>> ask_grpc_health(std::string host, std::uint16_t port, std::string service) {
+  Socket socket(co_await asio::this_coro::executor);
+  SKIFF_CO_CHECK(co_await connect(&socket, host, port));
+  std::string out = health_request(host_port(host, port), service);
+  HealthAnswer answer;
+  std::array<char, 4096> buffer;
+  boost::system::error_code ec;
+  while (true) {
+    const auto bytes = asio::buffer(out);
+    co_await asio::async_write(socket, bytes, asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) break;
+    const auto room = asio::buffer(buffer);
+    const std::size_t n =
+        co_await socket.async_read_some(room, asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) break;
+    out = answer.take(std::string_view(buffer.data(), n));
+    if (answer.verdict()) co_return *answer.verdict();
+  }
+  co_return failure("health rpc probe failed: " + lower_first(ec.message()));
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,166 @@
+#include "server/auth.hpp"
+
+#include <algorithm>
+
+#include "server/streams.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using api::Value;
+
+constexpr std::size_t kMostVerdicts = 1024;
+// As upstream's defaults for webhooks have it.
+constexpr Duration kAllowedFor = 2min, kRefusedFor = 30s;
+
+const client::Ref kTokenReviews{"authentication.k8s.io", "v1", "tokenreviews"};
+const client::Ref kAccessReviews{"authorization.k8s.io", "v1", "subjectaccessreviews"};
+
+std::string bearer_token(const http::Request& request) {
+  constexpr std::string_view kScheme = "bearer ";
+  const std::string_view header = request.headers.get("Authorization");
+  const bool bearer =
+      header.size() > kScheme.size() && std::equal(kScheme.begin(), kScheme.end(), header.begin(),
+                                                   [](char a, char b) { return a == (b | 0x20); });
+  return bearer ? std::string(header.substr(kScheme.size())) : "";
+}
+
+// A stream opened by GET runs commands all the same.
+std::string verb_of(const http::Request& request) {
+  if (is_stream_path(request.path)) return "create";
+  switch (request.method) {
+    case http::Method::post:
+      return "create";
+    case http::Method::put:
+      return "update";
+    case http::Method::patch:
+      return "patch";
+    case http::Method::delete_:
+      return "delete";
+    default:
+      return "get";
+  }
+}
+
+bool below(std::string_view path, std::string_view top) {
+  return path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/');
+}
+
+}  // namespace
+
+std::vector<std::string> subresources_for(std::string_view path) {
+  constexpr std::pair<std::string_view, std::string_view> kOwn[] = {{"/stats", "stats"},
+                                                                    {"/metrics", "metrics"},
+                                                                    {"/logs", "log"},
+                                                                    {"/checkpoint", "checkpoint"}};
+  for (const auto& [top, name] : kOwn) {
+    if (below(path, top)) return {std::string(name)};
+  }
+  constexpr std::pair<std::string_view, std::string_view> kFiner[] = {{"/pods", "pods"},
+                                                                      {"/runningpods", "pods"},
+                                                                      {"/healthz", "healthz"},
+                                                                      {"/configz", "configz"}};
+  for (const auto& [top, name] : kFiner) {
+    if (below(path, top)) return {std::string(name), "proxy"};
+  }
+  return {"proxy"};
+}
+
+NodeAccess::NodeAccess(Env env, client::Client& client, const Options& options)
+    : env_(env), client_(client), options_(options) {}
+
+Task<Result<void>> NodeAccess::check(const http::Request* request) {
+  const auto& certificate = request->connection->client_certificate;
+  if (certificate) {
+    const auto& groups = certificate->organizations;
+    const auto& names = options_.api_clients;
+    // Whoever knows a layer's digests was let in by its registry.
+    const bool layer =
+        request->method == http::Method::get && below(request->path, "/images/layers");
+    if ((layer && std::ranges::find(groups, "system:nodes") != groups.end()) ||
+        std::ranges::find(groups, "system:masters") != groups.end() ||
+        std::ranges::find(names, certificate->common_name) != names.end()) {
+      co_return Result<void>();
+    }
+  }
+  const std::string token = bearer_token(*request);
+  if (!certificate && token.empty()) co_return Error{Code::unauthorized, "Unauthorized"};
+  // Images are skiff's own and no matter of roles.
+  if (below(request->path, "/images")) co_return Error{Code::forbidden, "Forbidden"};
+  std::string key = pki::sha256_hex(certificate ? certificate->der : token);
+  key += verb_of(*request) + subresources_for(request->path).front();
+  const auto known = verdicts_.find(key);
+  if (known != verdicts_.end() && known->second.until > env_.clock->now()) {
+    co_return known->second.allowed;
+  }
+  const Result<void> allowed = co_await ask(request);
+  remember(std::move(key), allowed);
+  co_return allowed;
+}
+
+Task<Result<void>> NodeAccess::ask(const http::Request* request) {
+  SKIFF_CO_TRY(const Asked asked, co_await who(request));
+  const std::string verb = verb_of(*request);
+  const std::vector<std::string> names = subresources_for(request->path);
+  for (const std::string& name : names) {
+    SKIFF_CO_TRY(const bool allowed, co_await may(asked, verb, name));
+    if (allowed) co_return Result<void>();
+  }
+  co_return Error{Code::forbidden, "Forbidden (user=" + asked.name + ", verb=" + verb +
+                                       ", resource=nodes, subresource(s)=[" + names.front() + "])"};
+}
+
+Task<Result<NodeAccess::Asked>> NodeAccess::who(const http::Request* request) {
+  const auto& certificate = request->connection->client_certificate;
+  Asked out;
+  if (certificate) {
+    out.name = certificate->common_name;
+    out.groups = certificate->organizations;
+    out.groups.emplace_back("system:authenticated");
+    co_return out;
+  }
+  Value review =
+      Value::object({{"apiVersion", "authentication.k8s.io/v1"}, {"kind", "TokenReview"}});
+  review.member("spec").set("token", bearer_token(*request));
+  SKIFF_CO_TRY(const ObjectPtr answer, co_await client_.create(kTokenReviews, std::move(review)));
+  const Value& status = answer->root()["status"];
+  if (!status["authenticated"].as_bool()) co_return Error{Code::unauthorized, "Unauthorized"};
+  out.name = status["user"]["username"].as_string();
+  for (const Value& group : status["user"]["groups"].items())
+    out.groups.push_back(group.as_string());
+  co_return out;
+}
+
+Task<Result<bool>> NodeAccess::may(Asked who, std::string verb, std::string subresource) {
+  Value groups = Value::array();
+  for (const std::string& group : who.groups) groups.push_back(group);
+  Value wanted = Value::object({{"verb", verb},
+                                {"version", "v1"},
+                                {"resource", "nodes"},
+                                {"subresource", subresource},
+                                {"name", options_.node_name}});
+  Value review =
+      Value::object({{"apiVersion", "authorization.k8s.io/v1"}, {"kind", "SubjectAccessReview"}});
+  Value& spec = review.member("spec");
+  spec.set("user", who.name);
+  spec.set("groups", std::move(groups));
+  spec.set("resourceAttributes", std::move(wanted));
+  SKIFF_CO_TRY(const ObjectPtr answer, co_await client_.create(kAccessReviews, std::move(review)));
+  co_return answer->root()["status"]["allowed"].as_bool();
+}
+
+void NodeAccess::remember(std::string key, const Result<void>& allowed) {
+  // That the API could not be asked says nothing about the client.
+  const Code code = allowed ? Code::unauthorized : allowed.error().code;
+  if (code != Code::unauthorized && code != Code::forbidden) return;
+  const TimePoint now = env_.clock->now();
+  if (verdicts_.size() >= kMostVerdicts) {
+    std::erase_if(verdicts_, [now](const auto& entry) { return entry.second.until <= now; });
+  }
+  if (verdicts_.size() >= kMostVerdicts) verdicts_.clear();
+  verdicts_.insert_or_assign(std::move(key),
+                             Verdict{allowed, now + (allowed ? kAllowedFor : kRefusedFor)});
+}
+
+}  // namespace skiff::kubelet

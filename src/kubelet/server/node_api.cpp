@@ -1,0 +1,190 @@
+#include "server/node_api.hpp"
+
+#include "images/image_api.hpp"
+#include "server/configz.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/http/query_flag.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+std::vector<std::string> split_path(std::string_view path) {
+  std::vector<std::string> parts;
+  while (!path.empty()) {
+    const std::size_t end = std::min(path.find('/'), path.size());
+    if (end > 0) parts.emplace_back(path.substr(0, end));
+    path.remove_prefix(std::min(end + 1, path.size()));
+  }
+  return parts;
+}
+
+Result<std::optional<std::int64_t>> number(const http::Query& query, const char* name,
+                                           std::int64_t minimum) {
+  const std::string* text = query.find(name);
+  if (text == nullptr || text->empty()) return std::optional<std::int64_t>();
+  std::int64_t value = 0;
+  const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
+  if (error != std::errc() || end != text->data() + text->size() || value < minimum) {
+    return Error{Code::bad_request, std::string(name) + ": invalid value \"" + *text + "\""};
+  }
+  return std::optional<std::int64_t>(value);
+}
+
+http::Response json(Value v) {
+  http::Buffers body;
+  body.emplace_back(api::to_json(v));
+  return http::Response::make(200, "application/json", std::move(body));
+}
+
+http::Response refusal(const Error& why) {
+  int status = 500;
+  if (why.code == Code::unauthorized) status = 401;
+  if (why.code == Code::forbidden) status = 403;
+  return http::Response::text(status, why.message + "\n");
+}
+
+}  // namespace
+
+Result<LogOptions> parse_log_options(const http::Query& query, WallTime now) {
+  LogOptions options;
+  options.follow = http::is_on(query, "follow");
+  options.timestamps = http::is_on(query, "timestamps");
+  options.stream = std::string(query.get("stream"));
+  SKIFF_TRY(options.tail_lines, number(query, "tailLines", 0));
+  SKIFF_TRY(options.limit_bytes, number(query, "limitBytes", 1));
+  SKIFF_TRY(const auto seconds, number(query, "sinceSeconds", 1));
+  if (seconds) options.since = now - std::chrono::seconds(*seconds);
+  if (const std::string* time = query.find("sinceTime"); time != nullptr && !time->empty()) {
+    SKIFF_TRY(options.since, parse_time(*time));
+  }
+  return options;
+}
+
+NodeApi::NodeApi(Env env, client::Client& client, const Options& options, runtime::Runtime& runtime,
+                 runtime::ImageStore& images, FindWorker find, ListPods list)
+    : env_(env),
+      options_(options),
+      access_(env, client, options),
+      runtime_(runtime),
+      images_(images),
+      find_(std::move(find)),
+      list_(std::move(list)),
+      stats_(env, options, runtime, images),
+      streams_(env, runtime, find_) {}
+
+Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
+  const std::string_view id = request.headers.get("Audit-ID");  // the API server's
+  log::debug("kubelet", "asked", {{"request", id}, {"path", request.path}});
+  if (const Result<void> allowed = co_await access_.check(&request); !allowed) {
+    exchange.respond(refusal(allowed.error()));
+    co_return;
+  }
+  if (request.path == "/healthz") {
+    exchange.respond(http::Response::text(200, "ok"));
+    co_return;
+  }
+  if (is_layer_path(request.path) && request.method == http::Method::get) {
+    co_await send_layer(env_.blocking, &images_, std::move(request), &exchange);
+    co_return;
+  }
+  if (request.path.rfind("/images", 0) == 0) {
+    exchange.respond(co_await answer_images(&images_, std::move(request)));
+    co_return;
+  }
+  if (is_stream_path(request.path)) {
+    std::vector<std::string> path = split_path(request.path);
+    co_await streams_.handle(std::move(request), &exchange, std::move(path));
+    co_return;
+  }
+  if (request.method != http::Method::get) {
+    exchange.respond(http::Response::text(405, "method not allowed\n"));
+  } else if (request.path.rfind("/containerLogs/", 0) == 0) {
+    co_await container_log(std::move(request), exchange);
+  } else if (request.path == "/pods" || request.path.starts_with("/runningpods")) {
+    Value items = Value::array();
+    for (const ObjectPtr& pod : list_()) {
+      const bool runs = (*pod)["status"]["phase"].as_string() == "Running";
+      if (runs || request.path == "/pods") items.push_back(pod->root());
+    }
+    Value list = Value::object({{"kind", "PodList"}, {"apiVersion", "v1"}});
+    list.set("metadata", Value::object());
+    list.set("items", std::move(items));
+    exchange.respond(json(std::move(list)));
+  } else if (request.path == "/configz") {
+    exchange.respond(json(shown_configuration(options_)));
+  } else if (request.path == "/stats/summary") {
+    exchange.respond(
+        json(co_await stats_.summary(http::is_on(request.query, "only_cpu_and_memory"))));
+  } else if (request.path == "/metrics/resource" || request.path == "/metrics/cadvisor") {
+    http::Buffers body;
+    std::string text;
+    if (request.path.ends_with("cadvisor")) {
+      text = co_await stats_.cadvisor_metrics();
+    } else {
+      text = co_await stats_.resource_metrics();
+    }
+    body.emplace_back(std::move(text));
+    exchange.respond(http::Response::make(200, "text/plain; version=0.0.4", std::move(body)));
+  } else if (request.path == "/metrics") {
+    http::Buffers body;
+    body.emplace_back(env_.metrics->render());
+    exchange.respond(http::Response::make(200, "text/plain; version=0.0.4", std::move(body)));
+  } else {
+    exchange.respond(http::Response::text(404, "404 page not found\n"));
+  }
+}
+
+Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchange) {
+  const std::vector<std::string> parts = split_path(request.path);
+  if (parts.size() != 4) {
+    exchange.respond(http::Response::text(404, "want /containerLogs/NAMESPACE/POD/CONTAINER\n"));
+    co_return;
+  }
+  const auto options = parse_log_options(request.query, env_.clock->wall());
+  if (!options) {
+    exchange.respond(http::Response::text(400, options.error().message));
+    co_return;
+  }
+  const std::string& ns = parts[1];
+  const std::string& name = parts[2];
+  const std::string& container = parts[3];
+  PodWorker* worker = find_(ns, name);
+  if (worker == nullptr) {
+    exchange.respond(
+        http::Response::text(404, "pod \"" + name + "\" not found in namespace \"" + ns + "\""));
+    co_return;
+  }
+  const bool previous = http::is_on(request.query, "previous");
+  const auto status = worker->instance(container, previous);
+  if (!status) {
+    exchange.respond(
+        http::Response::text(400, previous ? "previous terminated container \"" + container +
+                                                 "\" in pod \"" + name + "\" not found"
+                                           : "container \"" + container + "\" in pod \"" + name +
+                                                 "\" is waiting to start: ContainerCreating"));
+    co_return;
+  }
+  http::Response head = http::Response::make(200, "text/plain", {});
+  head.patient = true;
+  if (!co_await exchange.start(std::move(head))) co_return;
+  runtime::Runtime* runtime = &runtime_;
+  auto running = [runtime, id = status->id] {
+    const auto now = runtime->container_status(id);
+    return now && now->state != runtime::ContainerState::exited;
+  };
+  http::Exchange* out = &exchange;
+  auto write = [out](std::string text) -> Task<bool> {
+    http::Buffers body;
+    body.emplace_back(std::move(text));
+    const Result<void> sent = co_await out->write(std::move(body));
+    co_return sent.has_value();
+  };
+  const Result<void> done =
+      co_await read_log(env_, status->log_path, *options, std::move(running), write);
+  if (!done) {
+    log::warn("kubelet", "log not read", {{"pod", name}, {"error", done.error()}});
+    exchange.abort();
+  }
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,43 @@
+// The node's own HTTPS API: what the API server asks for (logs), and what monitoring reads.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+
+#include "pod/worker.hpp"
+#include "server/auth.hpp"
+#include "server/logs.hpp"
+#include "server/streams.hpp"
+#include "skiff/http/server.hpp"
+#include "stats/stats.hpp"
+
+namespace skiff::kubelet {
+
+class NodeApi final : public http::Handler {
+ public:
+  using FindWorker = std::function<PodWorker*(const std::string& ns, const std::string& name)>;
+  using ListPods = std::function<std::vector<ObjectPtr>()>;
+  NodeApi(Env env, client::Client& client, const Options& options, runtime::Runtime& runtime,
+          runtime::ImageStore& images, FindWorker find, ListPods list);
+
+  Task<void> handle(http::Request request, http::Exchange& exchange) override;
+
+ private:
+  Task<void> container_log(http::Request request, http::Exchange& exchange);
+
+  Env env_;
+  const Options& options_;
+  NodeAccess access_;
+  runtime::Runtime& runtime_;
+  runtime::ImageStore& images_;
+  FindWorker find_;
+  ListPods list_;
+  Stats stats_;
+  NodeStreams streams_;
+};
+
+// The query of /containerLogs. bad_request for values that make no sense.
+Result<LogOptions> parse_log_options(const http::Query& query, WallTime now);
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,159 @@
+#include "server/port_forward.hpp"
+
+#include "server/descriptor.hpp"
+
+namespace skiff::kubelet {
+
+using http::Channels;
+
+namespace {
+
+constexpr std::size_t kMostConnections = 1000;  // of one client, whose second stream is missing
+
+Result<std::uint16_t> parse_port(std::string_view text) {
+  std::uint16_t port = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), port);
+  if (error != std::errc() || end != text.data() + text.size() || port == 0) {
+    return Error{Code::bad_request, "unable to parse \"" + std::string(text) + "\" as a port"};
+  }
+  return port;
+}
+
+// What the client says goes to the pod, until the client ends it.
+Task<void> pass_in(Channel<std::string>* from, Descriptor* to) {
+  while (auto bytes = co_await from->pop()) {
+    const bool taken = co_await to->write(std::move(*bytes));
+    if (!taken) break;
+  }
+  from->close();  // what else comes is of no use
+  to->finish();
+}
+
+}  // namespace
+
+Result<std::vector<std::uint16_t>> parse_ports(const http::Query& query) {
+  std::vector<std::uint16_t> ports;
+  for (std::string_view list : query.all("port")) {
+    while (!list.empty()) {
+      const std::size_t comma = std::min(list.find(','), list.size());
+      SKIFF_TRY(const std::uint16_t port, parse_port(list.substr(0, comma)));
+      ports.push_back(port);
+      list.remove_prefix(std::min(comma + 1, list.size()));
+    }
+  }
+  return ports;
+}
+
+PortForward::PortForward(Env env, runtime::Runtime& runtime, std::string sandbox_id,
+                         std::unique_ptr<http::Channels> link)
+    : env_(env),
+      runtime_(runtime),
+      sandbox_id_(std::move(sandbox_id)),
+      link_(std::move(link)),
+      tasks_(env.executor) {}
+
+Task<void> PortForward::run(std::vector<std::uint16_t> ports) {
+  fixed_ = !ports.empty();
+  std::uint32_t channel = 0;
+  for (const std::uint16_t port : ports) {
+    auto connection = std::make_shared<Connection>(env_.executor);
+    connection->port = port;
+    connection->data = channel++;
+    connection->errors = channel++;
+    const std::string number{static_cast<char>(port & 0xffU), static_cast<char>(port >> 8U)};
+    co_await link_->write(*connection->data, number);
+    co_await link_->write(*connection->errors, number);
+    begin(connection);
+  }
+  for (;;) {
+    auto event = co_await link_->next();
+    if (!event) break;
+    if (event->type == Channels::Event::Type::opened) {
+      co_await open(&*event);
+      continue;
+    }
+    const auto it = connected_.find(event->channel);
+    if (it == connected_.end()) continue;
+    const ConnectionPtr connection = it->second;
+    if (event->type == Channels::Event::Type::ended) {
+      connection->from_client.close();
+    } else {
+      // The client waits while the pod does not read.
+      co_await connection->from_client.push(std::move(event->bytes));
+    }
+  }
+  tasks_.cancel();
+  co_await tasks_.join();
+}
+
+Task<void> PortForward::refuse(std::uint32_t channel, std::string why) {
+  co_await link_->write(channel, std::move(why));
+  co_await link_->finish(channel);
+}
+
+// One of the two streams of a connection.
+Task<void> PortForward::open(const Channels::Event* event) {
+  const http::Headers& headers = event->headers;
+  const std::string type(headers.get("streamType"));
+  const Result<std::uint16_t> port = parse_port(headers.get("port"));
+  if (!port) co_return co_await refuse(event->channel, port.error().message);
+  if (type != "data" && type != "error") {
+    co_return co_await refuse(event->channel, "invalid stream type \"" + type + "\"");
+  }
+  std::string request(headers.get("requestID"));
+  // Clients of old open the stream for errors first and say nothing of a request.
+  if (request.empty()) {
+    request = "#" + std::to_string(type == "error" ? event->channel : event->channel - 2);
+  }
+  ConnectionPtr& connection = half_[request];
+  if (!connection) connection = std::make_shared<Connection>(env_.executor);
+  connection->port = *port;
+  (type == "data" ? connection->data : connection->errors) = event->channel;
+  if (connection->data && connection->errors) {
+    begin(connection);
+    half_.erase(request);
+  } else if (half_.size() > kMostConnections) {
+    half_.erase(request);
+    co_await refuse(event->channel, "too many streams without their other half");
+  }
+}
+
+void PortForward::begin(const ConnectionPtr& connection) {
+  connected_[*connection->data] = connection;
+  tasks_.spawn("port forward", forward(connection));
+}
+
+Task<void> PortForward::forward(ConnectionPtr connection) {
+  const std::uint32_t data = *connection->data;
+  const std::uint32_t errors = *connection->errors;
+  const auto dialed = co_await runtime_.dial(sandbox_id_, connection->port);
+  if (dialed) {
+    Descriptor socket(env_.executor, *dialed);
+    auto answer = [](Descriptor* from, Channels* link, std::uint32_t channel) -> Task<void> {
+      for (;;) {
+        std::string bytes = co_await from->read();
+        if (bytes.empty()) co_return;
+        const Result<void> sent = co_await link->write(channel, std::move(bytes));
+        if (!sent) co_return;
+      }
+    };
+    auto ask = [](Channel<std::string>* from, Descriptor* to, Signal* never) -> Task<void> {
+      co_await pass_in(from, to);
+      co_await never->wait();  // a client that has said all still hears the answer
+    };
+    Signal never(env_.executor);
+    auto answering = answer(&socket, link_.get(), data);
+    auto asking = ask(&connection->from_client, &socket, &never);
+    co_await race(std::move(answering), std::move(asking));
+  } else {
+    co_await link_->write(errors, "error forwarding port " + std::to_string(connection->port) +
+                                      " to pod: " + dialed.error().message);
+  }
+  connection->from_client.close();
+  connected_.erase(data);
+  co_await link_->finish(data);
+  co_await link_->finish(errors);
+  if (fixed_ && connected_.empty()) co_await link_->close();
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,248 @@
+#include "server/streams.hpp"
+
+#include <boost/asio/this_coro.hpp>
+#include <csignal>
+
+#include "server/port_forward.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::kubelet {
+
+using http::Channels;
+using http::MessageForm;
+
+namespace {
+
+constexpr Duration kStreamsToCome = 30s;  // for a client to open those that it wants
+constexpr std::string_view kSpdy = "SPDY/3.1";
+constexpr std::string_view kVersionHeader = "X-Stream-Protocol-Version";
+
+// By what clients offer, the forms of messages that a server knows.
+constexpr MessageForm kCommandForms[] = {
+    {"", false, false},
+    {"channel.k8s.io", false, false},
+    {"base64.channel.k8s.io", true, false},
+    {"v4.channel.k8s.io", false, false},
+    {"v4.base64.channel.k8s.io", true, false},
+    {"v5.channel.k8s.io", false, true},
+};
+constexpr MessageForm kForwardForms[] = {
+    {"", false, false},
+    {"v4.channel.k8s.io", false, false},
+    {"v4.base64.channel.k8s.io", true, false},
+    {"SPDY/3.1+portforward.k8s.io", false, false},
+};
+constexpr std::string_view kCommandVersions[] = {"v4.channel.k8s.io", "v3.channel.k8s.io",
+                                                 "v2.channel.k8s.io", "channel.k8s.io"};
+constexpr std::string_view kForwardVersions[] = {"portforward.k8s.io"};
+
+// Answers a request to speak SPDY; the connection, and what `chosen` of the client's wishes.
+Task<Result<http::ByteStream*>> accept_spdy(http::Request request, http::Exchange* exchange,
+                                            std::span<const std::string_view> known,
+                                            std::string* chosen) {
+  const auto wishes = http::offers_of(request.headers, kVersionHeader);
+  if (request.headers.get("Upgrade") != kSpdy) {
+    co_return Error{Code::bad_request, "Upgrade request required: WebSocket or SPDY/3.1"};
+  }
+  if (wishes.empty()) {
+    co_return Error{Code::bad_request, "unable to upgrade: header " + std::string(kVersionHeader) +
+                                           " does not exist in request"};
+  }
+  const auto is_known = [&](const std::string& wish) {
+    return std::find(known.begin(), known.end(), wish) != known.end();
+  };
+  const auto wish = std::find_if(wishes.begin(), wishes.end(), is_known);
+  if (wish == wishes.end()) {
+    co_return Error{Code::forbidden,
+                    "unable to upgrade: unable to negotiate protocol: client supports [" +
+                        join(wishes, " ") + "]"};
+  }
+  *chosen = *wish;
+  http::Headers headers;
+  headers.add("Upgrade", std::string(kSpdy));
+  headers.add(std::string(kVersionHeader), *chosen);
+  auto bytes = co_await exchange->upgrade(std::move(headers));
+  co_return bytes;
+}
+
+// What the client wants to see of a command.
+struct Wants {
+  bool in = false;
+  bool out = false;
+  bool err = false;
+  bool tty = false;
+
+  explicit Wants(const http::Query& q)
+      : in(q.get("input") == "1"),
+        out(q.get("output") == "1"),
+        err(q.get("error") == "1" && q.get("tty") != "1"),  // a terminal has no stderr
+        tty(q.get("tty") == "1") {}
+};
+
+Task<Result<RemoteChannels>> accept_messages(Env env, http::Request request,
+                                             http::Exchange* exchange, Wants wants) {
+  SKIFF_CO_TRY(const MessageForm form, http::choose_form(request, kCommandForms));
+  auto socket = co_await http::WebSocket::accept(env, std::move(request), exchange,
+                                                 std::string(form.protocol));
+  if (!socket) co_return socket.error();
+  RemoteChannels channels;
+  channels.link = http::message_channels(env, std::move(*socket), form);
+  channels.status_documents = form.protocol.starts_with('v');
+  const bool wanted[kRoles] = {wants.in, wants.out, wants.err, true, true};
+  for (std::uint32_t i = 0; i < kRoles; ++i) {
+    if (wanted[i]) channels.numbers[i] = i;
+  }
+  // Clients take the first message, of any channel, for a sign that the other side is there.
+  const Role first = wants.out ? Role::out : wants.err ? Role::err : Role::status;
+  const Result<void> said = co_await channels.link->write(*channels.of(first), std::string());
+  if (!said) co_return said.error();
+  co_return channels;
+}
+
+// Waits for the streams that the client is to open.
+Task<Result<void>> await_streams(RemoteChannels* channels, std::size_t count) {
+  constexpr std::string_view kTypes[kRoles] = {"stdin", "stdout", "stderr", "error", "resize"};
+  while (count > 0) {
+    const auto event = co_await channels->link->next();
+    if (!event) co_return event.error();
+    const auto type =
+        std::find(std::begin(kTypes), std::end(kTypes), event->headers.get("streamType"));
+    if (event->type != Channels::Event::Type::opened || type == std::end(kTypes)) {
+      co_return Error{Code::bad_request, "the client speaks before its streams are open"};
+    }
+    auto& number = channels->numbers[static_cast<std::size_t>(type - std::begin(kTypes))];
+    if (!number) --count;
+    number = event->channel;
+  }
+  co_return Result<void>{};
+}
+
+Task<Result<RemoteChannels>> accept_streams(Env env, http::Request request,
+                                            http::Exchange* exchange, Wants wants) {
+  std::string version;
+  auto bytes = co_await accept_spdy(std::move(request), exchange, kCommandVersions, &version);
+  if (!bytes) co_return bytes.error();
+  RemoteChannels channels;
+  channels.link = http::spdy_channels(env, *bytes);
+  channels.status_documents = version.starts_with("v4");
+  const bool resizes = wants.tty && (version.starts_with("v4") || version.starts_with("v3"));
+  const int count = 1 + int{wants.in} + int{wants.out} + int{wants.err} + int{resizes};
+  auto waiting = await_streams(&channels, static_cast<std::size_t>(count));
+  const Result<void> there =
+      co_await with_timeout(*env.clock, kStreamsToCome, "the client's streams", std::move(waiting));
+  if (!there) co_return there.error();
+  co_return channels;
+}
+
+http::Response refusal(const Error& why) {
+  const int status = why.code == Code::bad_request ? 400
+                     : why.code == Code::forbidden ? 403
+                     : why.code == Code::not_found ? 404
+                                                   : 500;
+  return http::Response::text(status, why.message);
+}
+
+}  // namespace
+
+bool is_stream_path(std::string_view path) {
+  return path.starts_with("/exec/") || path.starts_with("/attach/") ||
+         path.starts_with("/portForward/");
+}
+
+NodeStreams::NodeStreams(Env env, runtime::Runtime& runtime, FindWorker find)
+    : env_(env), runtime_(runtime), find_(std::move(find)) {
+  // A write to a process that has ended is to fail, not to end this program.
+  std::signal(SIGPIPE, SIG_IGN);
+}
+
+Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange,
+                               std::vector<std::string> path) {
+  const bool forwards = path.front() == "portForward";
+  if (path.size() != (forwards ? 3 : 4)) {
+    co_return exchange->respond(http::Response::text(404, "404 page not found\n"));
+  }
+  Result<void> done = Error{Code::not_found, "pod does not exist"};
+  if (PodWorker* worker = find_(path[1], path[2])) {
+    const std::string uid = worker->pod()->uid();
+    if (forwards) {
+      done = co_await forward(std::move(request), exchange, uid);
+    } else if (const auto container = worker->instance(path[3], false)) {
+      const std::string id = container->id;
+      done = co_await command(std::move(request), exchange, id, path.front() == "exec");
+    } else {
+      done = Error{Code::internal, "container not found (\"" + path[3] + "\")"};
+    }
+  }
+  if (!done && !exchange->answered()) exchange->respond(refusal(done.error()));
+}
+
+Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* exchange,
+                                        std::string id, bool exec) {
+  runtime::ExecRequest what;
+  for (const std::string_view part : request.query.all("command")) what.command.emplace_back(part);
+  const Wants wants(request.query);
+  what.tty = wants.tty;
+  what.stdin_open = wants.in;
+  if (!wants.in && !wants.out && !wants.err) {
+    co_return Error{Code::bad_request, "you must specify at least 1 of stdin, stdout, stderr"};
+  }
+  const auto status = runtime_.container_status(id);
+  if (!status || status->state != runtime::ContainerState::running) {
+    co_return Error{Code::internal, "the container is not running"};
+  }
+  // From here on closing the connection is what ends this, also when the server stops: the streams'
+  // tasks have to be joined.
+  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+  const bool messages = http::asks_for_websocket(request);
+  auto accepting = messages ? accept_messages(env_, std::move(request), exchange, wants)
+                            : accept_streams(env_, std::move(request), exchange, wants);
+  auto channels = co_await std::move(accepting);
+  if (!channels) co_return channels.error();
+  using Mode = RemoteCommand::Mode;
+  const Mode attach = status->config.stdin_once ? Mode::attach_once : Mode::attach;
+  RemoteCommand session(env_, std::move(*channels), exec ? Mode::exec : attach);
+  auto start = exec ? runtime_.exec(id, std::move(what)) : runtime_.attach(id);
+  co_await session.run(std::move(start));
+  co_return Result<void>{};
+}
+
+Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* exchange,
+                                        std::string uid) {
+  std::string sandbox;
+  for (const runtime::SandboxStatus& s : runtime_.list_sandboxes()) {
+    if (s.config.uid == uid && s.state == runtime::SandboxState::ready) sandbox = s.id;
+  }
+  if (sandbox.empty()) co_return Error{Code::internal, "the pod is not running"};
+  SKIFF_CO_TRY(std::vector<std::uint16_t> ports, parse_ports(request.query));
+  co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+  std::unique_ptr<http::ByteStream> tunnel;  // SPDY within WebSocket, as kubectl has it
+  std::unique_ptr<Channels> link;
+  if (http::asks_for_websocket(request)) {
+    SKIFF_CO_TRY(const MessageForm form, http::choose_form(request, kForwardForms));
+    const bool tunnelled = form.protocol.starts_with(kSpdy);
+    if (!tunnelled && ports.empty()) {
+      co_return Error{Code::bad_request, "query parameter \"port\" is required"};
+    }
+    auto socket = co_await http::WebSocket::accept(env_, std::move(request), exchange,
+                                                   std::string(form.protocol));
+    if (!socket) co_return socket.error();
+    if (tunnelled) {
+      ports.clear();
+      tunnel = http::bytes_of(std::move(*socket));
+      link = http::spdy_channels(env_, tunnel.get());
+    } else {
+      link = http::message_channels(env_, std::move(*socket), form);
+    }
+  } else {
+    std::string version;
+    auto bytes = co_await accept_spdy(std::move(request), exchange, kForwardVersions, &version);
+    if (!bytes) co_return bytes.error();
+    ports.clear();
+    link = http::spdy_channels(env_, *bytes);
+  }
+  PortForward session(env_, runtime_, sandbox, std::move(link));
+  co_await session.run(std::move(ports));
+  co_return Result<void>{};
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,40 @@
+// The part of the node's API that upgrades: exec, attach and port-forward over WebSocket or
+// SPDY/3.1.
+//
+//   /exec/NAMESPACE/POD/CONTAINER?command=C&command=ARG&input=1&output=1&error=1&tty=1
+//   /attach/NAMESPACE/POD/CONTAINER?input=1&output=1&error=1&tty=1
+//   /portForward/NAMESPACE/POD          with bare WebSocket also ?port=80,443
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "pod/worker.hpp"
+#include "server/remote_command.hpp"
+#include "skiff/http/server.hpp"
+
+namespace skiff::kubelet {
+
+bool is_stream_path(std::string_view path);
+
+class NodeStreams {
+ public:
+  using FindWorker = std::function<PodWorker*(const std::string& ns, const std::string& name)>;
+  // Makes the whole process deaf to SIGPIPE.
+  NodeStreams(Env env, runtime::Runtime& runtime, FindWorker find);
+
+  // Answers a request for one of these paths, whose parts are `path`.
+  Task<void> handle(http::Request request, http::Exchange* exchange, std::vector<std::string> path);
+
+ private:
+  Task<Result<void>> command(http::Request request, http::Exchange* exchange, std::string id,
+                             bool exec);
+  Task<Result<void>> forward(http::Request request, http::Exchange* exchange, std::string sandbox);
+
+  Env env_;
+  runtime::Runtime& runtime_;
+  FindWorker find_;
+};
+
+}  // namespace skiff::kubelet

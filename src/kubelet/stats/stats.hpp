@@ -1,0 +1,48 @@
+// What monitoring reads: the Summary API (k8s.io/kubelet/pkg/apis/stats/v1alpha1) and the metrics
+// of /metrics/resource, from which `kubectl top` and autoscalers live.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "pod/pod.hpp"
+#include "skiff/kubelet/kubelet.hpp"
+#include "stats/node_usage.hpp"
+
+namespace skiff::kubelet {
+
+class Stats {
+ public:
+  // All references outlive this.
+  Stats(Env env, const Options& options, runtime::Runtime& runtime, runtime::ImageStore& images);
+
+  // `only_cpu_and_memory`: without file systems, which take longer to measure.
+  Task<Value> summary(bool only_cpu_and_memory);
+  // Prometheus' text format.
+  Task<std::string> resource_metrics();
+  // /metrics/cadvisor: the series that dashboards and the Prometheus operator's rules read.
+  Task<std::string> cadvisor_metrics();
+
+ private:
+  struct Sample {
+    WallTime at{};
+    std::uint64_t cpu_nanoseconds = 0;
+    std::uint64_t rate = 0;  // nanoseconds a second, as last measured
+  };
+  // The usage of cpu since the last look, from what `key` had used then.
+  std::uint64_t rate_of(const std::string& key, WallTime at, std::uint64_t cpu_nanoseconds);
+  Value usage_of(const std::string& key, const runtime::Usage& usage);
+  Value node_stats(const NodeUsage& usage, WallTime at);
+  Value container_stats(const runtime::ContainerUsage& usage);
+
+  Env env_;
+  const Options& options_;
+  runtime::Runtime& runtime_;
+  runtime::ImageStore& images_;
+  WallTime began_;
+  std::map<std::string, Sample> samples_;  // by container, sandbox, "": the node
+};
+
+}  // namespace skiff::kubelet

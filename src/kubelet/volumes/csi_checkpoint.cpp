@@ -1,0 +1,143 @@
+#include "volumes/csi_checkpoint.hpp"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+#include "skiff/api/value.hpp"
+#include "skiff/base/files.hpp"
+#include "volumes/mount_points.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+constexpr const char* kFile = "/vol_data.json";
+
+std::string pods_volumes(const std::string& root, const std::string& uid) {
+  return root + "/pods/" + uid + "/volumes/kubernetes.io~csi";
+}
+
+std::string directory_of(const std::string& root, const CsiRecord& r) {
+  return pods_volumes(root, r.uid) + "/" + r.name;
+}
+
+Result<void> make(const std::string& path) {
+  std::error_code ec;
+  fs::create_directories(path, ec);
+  return ec ? Result<void>(errno_error(ec.value(), "mkdir " + path)) : Result<void>();
+}
+
+std::optional<CsiRecord> read_record(const fs::path& directory, const std::string& uid) {
+  std::ifstream in(directory.string() + kFile);
+  std::stringstream text;
+  text << in.rdbuf();
+  const auto document = api::parse_json(text.str());
+  if (!document) return std::nullopt;
+  CsiRecord r;
+  r.uid = uid;
+  r.name = directory.filename();
+  r.driver = (*document)["driverName"].as_string();
+  r.handle = (*document)["volumeHandle"].as_string();
+  r.attachment = (*document)["attachmentID"].as_string();
+  r.target = (*document)["targetPath"].as_string();
+  r.staging = (*document)["stagingPath"].as_string();
+  r.block = (*document)["volumeMode"].as_string() == "Block";
+  r.ephemeral = (*document)["volumeLifecycleMode"].as_string() == "Ephemeral";
+  if (r.driver.empty() || r.handle.empty() || r.target.empty()) return std::nullopt;
+  return r;
+}
+
+// As group of a file that it may read, write, and enter where it is a directory.
+Result<void> give_one(const std::string& path, std::int64_t group) {
+  struct stat now {};
+  if (::lstat(path.c_str(), &now) != 0) return errno_error(errno, "stat " + path);
+  if (::lchown(path.c_str(), static_cast<uid_t>(-1), static_cast<gid_t>(group)) != 0) {
+    return errno_error(errno, "chown " + path);
+  }
+  if (S_ISLNK(now.st_mode)) return {};
+  const bool directory = S_ISDIR(now.st_mode);
+  const mode_t mode = (now.st_mode & 07777U) | (directory ? S_ISGID | 0070U : 0060U);
+  if (::chmod(path.c_str(), mode) != 0) return errno_error(errno, "chmod " + path);
+  return {};
+}
+
+}  // namespace
+
+Result<void> write_csi_record(const std::string& root, const CsiRecord& r) {
+  const std::string directory = directory_of(root, r);
+  SKIFF_CHECK(make(directory));
+  SKIFF_CHECK(make(fs::path(r.target).parent_path()));
+  if (!r.staging.empty()) SKIFF_CHECK(make(r.staging));
+  Value out = Value::object({{"driverName", r.driver},
+                             {"volumeHandle", r.handle},
+                             {"specVolID", r.name},
+                             {"attachmentID", r.attachment},
+                             {"targetPath", r.target},
+                             {"stagingPath", r.staging}});
+  out.set("volumeMode", r.block ? "Block" : "Filesystem");
+  out.set("volumeLifecycleMode", r.ephemeral ? "Ephemeral" : "Persistent");
+  return files::write_private(directory + kFile, api::to_json(out));
+}
+
+std::vector<CsiRecord> read_csi_records(const std::string& root, const std::string& uid) {
+  std::vector<CsiRecord> out;
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator(pods_volumes(root, uid), ec)) {
+    if (auto record = read_record(entry.path(), uid)) out.push_back(std::move(*record));
+  }
+  return out;
+}
+
+std::vector<CsiRecord> read_all_csi_records(const std::string& root) {
+  std::vector<CsiRecord> out;
+  std::error_code ec;
+  for (const auto& pod : fs::directory_iterator(root + "/pods", ec)) {
+    for (CsiRecord& r : read_csi_records(root, pod.path().filename())) out.push_back(std::move(r));
+  }
+  return out;
+}
+
+bool csi_volume_used_by_others(const std::string& root, const CsiRecord& record) {
+  const std::vector<CsiRecord> all = read_all_csi_records(root);
+  return std::any_of(all.begin(), all.end(), [&](const CsiRecord& r) {
+    return r.driver == record.driver && r.handle == record.handle && r.uid != record.uid;
+  });
+}
+
+Result<void> remove_csi_record(const std::string& root, const CsiRecord& record, bool last) {
+  std::error_code ec;
+  const std::string directory = directory_of(root, record);
+  // Drivers may leave the mount point itself, which is empty then.
+  ::rmdir(record.target.c_str());
+  if (record.block) ::unlink(record.target.c_str());
+  if (last && !record.staging.empty()) {
+    ::rmdir(record.staging.c_str());
+    ::rmdir(fs::path(record.staging).parent_path().c_str());
+  }
+  if (record.block) ::rmdir(fs::path(record.target).parent_path().c_str());
+  SKIFF_CHECK(check_nothing_mounted(directory));
+  fs::remove_all(directory, ec);
+  return ec ? Result<void>(errno_error(ec.value(), "remove " + directory)) : Result<void>();
+}
+
+Result<void> give_to_group(const std::string& path, std::int64_t group, bool always) {
+  struct stat top {};
+  if (::stat(path.c_str(), &top) != 0) return errno_error(errno, "stat " + path);
+  const bool right = static_cast<std::int64_t>(top.st_gid) == group &&
+                     (top.st_mode & (S_ISGID | 0070U)) == (S_ISGID | 0070U);
+  if (right && !always) return {};
+  std::error_code ec;
+  for (auto it = fs::recursive_directory_iterator(path, ec); it != fs::end(it); it.increment(ec)) {
+    if (ec) return errno_error(ec.value(), "read " + path);
+    SKIFF_CHECK(give_one(it->path(), group));
+  }
+  return give_one(path, group);  // last: it says that all is done
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,123 @@
+#include "volumes/csi_driver.hpp"
+
+#include "skiff/grpc/grpc.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using grpc::Fields;
+using grpc::Message;
+
+constexpr Duration kPatience = 2min;  // as upstream waits for a driver
+
+// VolumeCapability.AccessMode.Mode
+enum AccessMode : std::uint8_t {
+  kSingleNodeWriter = 1,
+  kMultiNodeReaderOnly = 3,
+  kMultiNodeMultiWriter = 5,
+  kSingleNodeSingleWriter = 6,
+  kSingleNodeMultiWriter = 7,
+};
+
+AccessMode access_mode(const std::string& mode, bool tells_writers_apart) {
+  if (mode == "ReadWriteMany") return kMultiNodeMultiWriter;
+  if (mode == "ReadOnlyMany") return kMultiNodeReaderOnly;
+  if (!tells_writers_apart) return kSingleNodeWriter;
+  return mode == "ReadWriteOncePod" ? kSingleNodeSingleWriter : kSingleNodeMultiWriter;
+}
+
+}  // namespace
+
+Task<Result<std::string>> CsiDriver::call(std::string method, std::string request) {
+  return grpc::call(env_, socket_, std::move(method), std::move(request), kPatience);
+}
+
+std::string CsiDriver::capability(const CsiUse& use) const {
+  Message out;
+  if (use.block) {
+    out.item(1, "");
+  } else {
+    Message mount;
+    mount.text(1, use.fs_type);
+    for (const std::string& option : use.mount_options) mount.item(2, option);
+    mount.text(3, use.mount_group);
+    out.item(2, mount.take());
+  }
+  const bool apart = can(CsiAbility::single_node_multi_writer);
+  out.item(3, Message().number(1, access_mode(use.access_mode, apart)).take());
+  return out.take();
+}
+
+Task<Result<CsiNodeInfo>> CsiDriver::introduce() {
+  auto asking = call("/csi.v1.Node/NodeGetCapabilities", "");
+  SKIFF_CO_TRY(const std::string able, co_await std::move(asking));
+  SKIFF_CO_TRY(const Fields abilities, Fields::read(able));
+  abilities_.clear();
+  for (const std::string_view one : abilities.items(1)) {
+    SKIFF_CO_TRY(const Fields capability, Fields::read(one));
+    const std::string text = capability.text(1);
+    SKIFF_CO_TRY(const Fields rpc, Fields::read(text));
+    abilities_.insert(static_cast<CsiAbility>(rpc.number(1)));
+  }
+  auto asking_who = call("/csi.v1.Node/NodeGetInfo", "");
+  SKIFF_CO_TRY(const std::string answer, co_await std::move(asking_who));
+  SKIFF_CO_TRY(const Fields info, Fields::read(answer));
+  CsiNodeInfo out;
+  out.node_id = info.text(1);
+  out.max_volumes = static_cast<std::int64_t>(info.number(2));
+  const std::string topology = info.text(3);
+  SKIFF_CO_TRY(const Fields segments, Fields::read(topology));
+  SKIFF_CO_TRY(out.topology, segments.map(1));
+  if (out.node_id.empty()) {
+    co_return Error{Code::invalid, "driver " + name_ + " has no id for this node"};
+  }
+  co_return out;
+}
+
+Task<Result<void>> CsiDriver::stage(CsiVolume v, std::string staging, Strings secrets) {
+  Message request;
+  request.text(1, v.handle).map(2, v.publish_context).text(3, staging);
+  request.item(4, capability(v.use)).map(5, secrets).map(6, v.volume_context);
+  auto calling = call("/csi.v1.Node/NodeStageVolume", request.take());
+  const auto done = co_await std::move(calling);
+  co_return done ? Result<void>() : done.error();
+}
+
+Task<Result<void>> CsiDriver::unstage(std::string handle, std::string staging) {
+  std::string request = Message().text(1, handle).text(2, staging).take();
+  auto calling = call("/csi.v1.Node/NodeUnstageVolume", std::move(request));
+  const auto done = co_await std::move(calling);
+  co_return done ? Result<void>() : done.error();
+}
+
+Task<Result<void>> CsiDriver::publish(CsiVolume v, std::string staging, std::string target,
+                                      bool read_only, Strings secrets) {
+  Message request;
+  request.text(1, v.handle).map(2, v.publish_context).text(3, staging).text(4, target);
+  request.item(5, capability(v.use)).number(6, read_only ? 1 : 0);
+  request.map(7, secrets).map(8, v.volume_context);
+  auto calling = call("/csi.v1.Node/NodePublishVolume", request.take());
+  const auto done = co_await std::move(calling);
+  co_return done ? Result<void>() : done.error();
+}
+
+Task<Result<void>> CsiDriver::unpublish(std::string handle, std::string target) {
+  std::string request = Message().text(1, handle).text(2, target).take();
+  auto calling = call("/csi.v1.Node/NodeUnpublishVolume", std::move(request));
+  const auto done = co_await std::move(calling);
+  co_return done ? Result<void>() : done.error();
+}
+
+Task<Result<std::int64_t>> CsiDriver::expand(CsiVolume v, std::string staging, std::string target,
+                                             std::int64_t bytes, Strings secrets) {
+  Message request;
+  request.text(1, v.handle).text(2, target);
+  request.item(3, Message().number(1, static_cast<std::uint64_t>(bytes)).take());
+  request.text(4, staging).item(5, capability(v.use)).map(6, secrets);
+  auto calling = call("/csi.v1.Node/NodeExpandVolume", request.take());
+  SKIFF_CO_TRY(const std::string answer, co_await std::move(calling));
+  SKIFF_CO_TRY(const Fields fields, Fields::read(answer));
+  co_return static_cast<std::int64_t>(fields.number(1));
+}
+
+}  // namespace skiff::kubelet

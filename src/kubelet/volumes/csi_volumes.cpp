@@ -1,0 +1,384 @@
+#include "volumes/csi_volumes.hpp"
+
+#include <filesystem>
+#include <fstream>
+
+#include "pod/token.hpp"
+#include "skiff/api/quantity.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/pki/keys.hpp"
+#include "volumes/csi_checkpoint.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+namespace fs = std::filesystem;
+using client::resources::kPersistentVolumeClaims;
+using client::resources::kSecrets;
+
+const client::Ref kCsiDrivers{"storage.k8s.io", "v1", "csidrivers"};
+const client::Ref kAttachments{"storage.k8s.io", "v1", "volumeattachments"};
+constexpr Duration kRepublish = 1min;
+
+Error invalid(std::string message) { return {Code::invalid, std::move(message)}; }
+
+Strings strings_in(const Value& map) {
+  Strings out;
+  for (const auto& [key, value] : map.members()) out[std::string(key)] = value.as_string();
+  return out;
+}
+
+}  // namespace
+
+struct CsiVolumes::Mount {
+  ObjectPtr pod;
+  CsiRecord record;
+  CsiVolume volume;
+  bool read_only = false;
+  bool attach = true;     // it has to be attached before it can be mounted
+  bool pod_info = false;  // the driver wants to know whose it is
+  bool republish = false;
+  std::string group_policy = "ReadWriteOnceWithFSType";
+  Value token_requests;
+  bool tokens_are_secrets = false;  // else they go into the volume's context
+  Strings tokens;
+  Value stage_secret;
+  Value publish_secret;
+  Value expand_secret;
+  TimePoint next = TimePoint::max();
+
+  std::string key() const { return record.driver + "^" + record.handle; }
+  std::string place() const { return record.uid + "/" + record.name; }
+};
+
+CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectWatches& objects, CsiDrivers& drivers,
+                       const Options& options)
+    : env_(env),
+      client_(client),
+      objects_(objects),
+      drivers_(drivers),
+      options_(options),
+      free_(env.executor) {
+  for (const CsiRecord& r : read_all_csi_records(options_.root_dir)) {
+    if (!r.attachment.empty()) in_use_.insert("kubernetes.io/csi/" + r.driver + "^" + r.handle);
+  }
+}
+
+void CsiVolumes::place(Mount& mount) const {
+  CsiRecord& r = mount.record;
+  const std::string root = options_.root_alias.empty() ? options_.root_dir : options_.root_alias;
+  const std::string plugins = root + "/plugins/kubernetes.io/csi/";
+  if (r.block) {
+    r.staging = plugins + "volumeDevices/staging/" + r.name;
+    r.target = plugins + "volumeDevices/publish/" + r.name + "/" + r.uid;
+    return;
+  }
+  r.staging = plugins + r.driver + "/" + pki::sha256_hex(r.handle) + "/globalmount";
+  r.target = root + "/pods/" + r.uid + "/volumes/kubernetes.io~csi/" + r.name + "/mount";
+}
+
+Task<Result<std::string>> CsiVolumes::publish_claim(ObjectPtr pod, std::string name,
+                                                    ObjectPtr claim, ObjectPtr volume) {
+  const auto known = mounted_.find(pod->uid() + "/" + volume->name());
+  if (known != mounted_.end()) {
+    const MountPtr mount = known->second;
+    SKIFF_CO_CHECK(co_await grow(mount, claim, volume));
+    if (mount->next <= env_.clock->now()) co_return co_await publish(mount);
+    co_return mount->record.target;
+  }
+  const Value& spec = (*volume)["spec"];
+  const Value& csi = spec["csi"];
+  const auto mount = std::make_shared<Mount>();
+  mount->pod = pod;
+  mount->record.uid = pod->uid();
+  mount->record.name = volume->name();
+  mount->record.driver = csi["driver"].as_string();
+  mount->record.handle = csi["volumeHandle"].as_string();
+  mount->record.block = spec["volumeMode"].as_string() == "Block";
+  mount->volume.handle = mount->record.handle;
+  mount->volume.volume_context = strings_in(csi["volumeAttributes"]);
+  CsiUse& use = mount->volume.use;
+  use.block = mount->record.block;
+  use.fs_type = csi["fsType"].as_string();
+  for (const Value& option : spec["mountOptions"].items()) {
+    use.mount_options.push_back(option.as_string());
+  }
+  const auto modes = spec["accessModes"].items();
+  if (!modes.empty()) use.access_mode = modes.front().as_string();
+  const Value* asked = find_named((*pod)["spec"]["volumes"], name);
+  mount->read_only = csi["readOnly"].as_bool() ||
+                     (asked != nullptr && (*asked)["persistentVolumeClaim"]["readOnly"].as_bool());
+  mount->stage_secret = csi["nodeStageSecretRef"];
+  mount->publish_secret = csi["nodePublishSecretRef"];
+  mount->expand_secret = csi["nodeExpandSecretRef"];
+  // From now on this pod hears of the claim's growth.
+  objects_.use(pod->uid(), kPersistentVolumeClaims.at(claim->ns(), claim->name()));
+  SKIFF_CO_TRY(std::string target, co_await publish(mount));
+  SKIFF_CO_CHECK(co_await grow(mount, claim, volume));
+  co_return target;
+}
+
+Task<Result<std::string>> CsiVolumes::publish_inline(ObjectPtr pod, std::string name) {
+  const auto known = mounted_.find(pod->uid() + "/" + name);
+  if (known != mounted_.end()) {
+    const MountPtr mount = known->second;
+    if (mount->next <= env_.clock->now()) co_return co_await publish(mount);
+    co_return mount->record.target;
+  }
+  const Value& csi = (*find_named((*pod)["spec"]["volumes"], name))["csi"];
+  const auto mount = std::make_shared<Mount>();
+  mount->pod = pod;
+  mount->record.uid = pod->uid();
+  mount->record.name = name;
+  mount->record.driver = csi["driver"].as_string();
+  mount->record.handle = "csi-" + pki::sha256_hex(pod->uid() + "/" + name);
+  mount->record.ephemeral = true;
+  mount->volume.handle = mount->record.handle;
+  mount->volume.volume_context = strings_in(csi["volumeAttributes"]);
+  mount->volume.use.fs_type = csi["fsType"].as_string();
+  mount->volume.use.access_mode = "ReadWriteOnce";
+  mount->read_only = csi["readOnly"].as_bool();
+  mount->publish_secret = csi["nodePublishSecretRef"];
+  if (mount->publish_secret.is_object()) mount->publish_secret.set("namespace", pod->ns());
+  co_return co_await publish(mount);
+}
+
+// What the cluster's CSIDriver object says of the driver; without one, what upstream assumes.
+Task<Result<void>> CsiVolumes::consult_driver_object(MountPtr mount) {
+  const client::Ref ref = kCsiDrivers.at("", mount->record.driver);
+  const auto object = co_await client_.get(ref);
+  if (!object && object.error().code != Code::not_found) co_return object.error();
+  const Value none;
+  const Value& spec = object ? (**object)["spec"] : none;
+  if (mount->record.ephemeral) {
+    const auto modes = spec["volumeLifecycleModes"].items();
+    if (std::find(modes.begin(), modes.end(), Value("Ephemeral")) == modes.end()) {
+      co_return invalid("volume mode \"Ephemeral\" not supported by driver " +
+                        mount->record.driver + " (see its CSIDriver)");
+    }
+  }
+  mount->attach = !mount->record.ephemeral && spec["attachRequired"].as_bool(true);
+  mount->pod_info = spec["podInfoOnMount"].as_bool();
+  mount->republish = spec["requiresRepublish"].as_bool();
+  mount->group_policy = spec["fsGroupPolicy"].as_string_or("ReadWriteOnceWithFSType");
+  mount->token_requests = spec["tokenRequests"];
+  mount->tokens_are_secrets = spec["serviceAccountTokenInSecrets"].as_bool();
+  co_return Result<void>();
+}
+
+// The attach/detach controller asks for it, and the driver's own controller says when it is done.
+Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
+  const CsiRecord& r = mount->record;
+  // Before it counts as attached: nobody may detach it under us.
+  if (in_use_.insert("kubernetes.io/csi/" + mount->key()).second && report_) co_await report_();
+  const std::string name = "csi-" + pki::sha256_hex(r.handle + r.driver + options_.node_name);
+  mount->record.attachment = name;
+  const client::Ref ref = kAttachments.at("", name);
+  objects_.use(r.uid, ref);
+  const auto attachment = co_await client_.get(ref);
+  if (!attachment && attachment.error().code != Code::not_found) co_return attachment.error();
+  if (!attachment || !(**attachment)["status"]["attached"].as_bool()) {
+    const std::string why =
+        attachment ? (**attachment)["status"]["attachError"]["message"].as_string() : "";
+    co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet" +
+                                           (why.empty() ? "" : ": " + why)};
+  }
+  mount->volume.publish_context = strings_in((**attachment)["status"]["attachmentMetadata"]);
+  co_return Result<void>();
+}
+
+Task<Result<Strings>> CsiVolumes::secrets(Value reference, std::string ns) {
+  if (!reference.is_object()) co_return Strings();
+  const std::string& own = reference["namespace"].as_string();
+  const client::Ref ref = kSecrets.at(own.empty() ? ns : own, reference["name"].as_string());
+  SKIFF_CO_TRY(const ObjectPtr secret, co_await client_.get(ref));
+  Strings out;
+  for (const auto& [key, value] : (*secret)["data"].members()) {
+    SKIFF_CO_TRY(out[std::string(key)], base64_decode(value.as_string()));
+  }
+  co_return out;
+}
+
+// KEP-2047: tokens of the pod's account, for drivers that act in its name.
+Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount) {
+  const ObjectPtr pod = mount->pod;
+  Value tokens = Value::object();
+  for (const Value& wanted : mount->token_requests.items()) {
+    const std::string& audience = wanted["audience"].as_string();
+    const std::int64_t seconds = wanted["expirationSeconds"].as_int(3600);
+    SKIFF_CO_TRY(const ObjectPtr answer, co_await request_token(&client_, pod, audience, seconds));
+    const Value& status = (*answer)["status"];
+    tokens.set(audience, Value::object({{"token", status["token"]},
+                                        {"expirationTimestamp", status["expirationTimestamp"]}}));
+  }
+  Strings& place = mount->tokens_are_secrets ? mount->tokens : mount->volume.volume_context;
+  place["csi.storage.k8s.io/serviceAccount.tokens"] = api::to_json(tokens);
+  co_return Result<void>();
+}
+
+Task<void> CsiVolumes::take_turn(std::string volume) {
+  while (!busy_.insert(volume).second) co_await free_.wait();
+}
+
+void CsiVolumes::end_turn(const std::string& volume) {
+  busy_.erase(volume);
+  free_.notify_all();
+}
+
+Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
+  SKIFF_CO_TRY(const auto driver, drivers_.find(mount->record.driver));
+  SKIFF_CO_CHECK(co_await consult_driver_object(mount));
+  if (mount->attach) SKIFF_CO_CHECK(co_await attach(mount));
+  place(*mount);
+  if (!driver->can(CsiAbility::stage) || mount->record.ephemeral) mount->record.staging.clear();
+  const std::string key = mount->key();
+  co_await take_turn(key);
+  struct End {
+    CsiVolumes* self;
+    const std::string& key;
+    ~End() { self->end_turn(key); }
+  } const end{this, key};
+  SKIFF_CO_CHECK(co_await this->mount(mount, driver));
+  mount->next = mount->republish ? env_.clock->now() + kRepublish : TimePoint::max();
+  mounted_[mount->place()] = mount;
+  co_return mount->record.target;
+}
+
+Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> driver) {
+  const ObjectPtr pod = mount->pod;
+  const std::int64_t group = (*pod)["spec"]["securityContext"]["fsGroup"].as_int(-1);
+  const bool by_driver = group >= 0 && driver->can(CsiAbility::mount_group);
+  if (by_driver) mount->volume.use.mount_group = std::to_string(group);
+  if (mount->pod_info) {
+    Strings& context = mount->volume.volume_context;
+    context["csi.storage.k8s.io/pod.name"] = pod->name();
+    context["csi.storage.k8s.io/pod.namespace"] = pod->ns();
+    context["csi.storage.k8s.io/pod.uid"] = pod->uid();
+    context["csi.storage.k8s.io/serviceAccount.name"] =
+        (*pod)["spec"]["serviceAccountName"].as_string();
+    context["csi.storage.k8s.io/ephemeral"] = mount->record.ephemeral ? "true" : "false";
+  }
+  if (!mount->token_requests.empty()) SKIFF_CO_CHECK(co_await add_tokens(mount));
+  auto write = [root = options_.root_dir, record = mount->record] {
+    return write_csi_record(root, record);
+  };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(write)));
+  const CsiVolume volume = mount->volume;
+  const std::string staging = mount->record.staging;
+  if (!staging.empty()) {
+    SKIFF_CO_TRY(Strings secret, co_await secrets(mount->stage_secret, pod->ns()));
+    SKIFF_CO_CHECK(co_await driver->stage(volume, staging, std::move(secret)));
+  }
+  SKIFF_CO_TRY(Strings secret, co_await secrets(mount->publish_secret, pod->ns()));
+  secret.insert(mount->tokens.begin(), mount->tokens.end());
+  const std::string target = mount->record.target;
+  SKIFF_CO_CHECK(
+      co_await driver->publish(volume, staging, target, mount->read_only, std::move(secret)));
+  const bool once = volume.use.access_mode.starts_with("ReadWriteOnce");
+  const bool by_us =
+      mount->group_policy == "File" ||
+      (mount->group_policy == "ReadWriteOnceWithFSType" && once && !volume.use.fs_type.empty());
+  if (group < 0 || by_driver || !by_us || mount->record.block || mount->read_only) {
+    co_return Result<void>();
+  }
+  const bool always =
+      (*pod)["spec"]["securityContext"]["fsGroupChangePolicy"].as_string() != "OnRootMismatch";
+  auto own = [target, group, always] { return give_to_group(target, group, always); };
+  co_return co_await env_.blocking->run(std::move(own));
+}
+
+// The volume is larger than the claim says: the driver makes the file system fill it.
+Task<Result<void>> CsiVolumes::grow(MountPtr mount, ObjectPtr claim, ObjectPtr volume) {
+  const Value& wanted = (*volume)["spec"]["capacity"]["storage"];
+  const auto size = api::Quantity::parse(wanted.as_string());
+  const auto has = api::Quantity::parse((*claim)["status"]["capacity"]["storage"].as_string());
+  if (!size || !has || !(*has < *size)) co_return Result<void>();
+  SKIFF_CO_TRY(const auto driver, drivers_.find(mount->record.driver));
+  if (driver->can(CsiAbility::expand)) {
+    SKIFF_CO_TRY(Strings secret, co_await secrets(mount->expand_secret, claim->ns()));
+    const CsiVolume what = mount->volume;
+    const auto grown = co_await driver->expand(what, mount->record.staging, mount->record.target,
+                                               size->value(), std::move(secret));
+    if (!grown) co_return annotate(grown.error(), "NodeExpandVolume failed");
+  }
+  Value conditions = Value::array();
+  for (const Value& c : (*claim)["status"]["conditions"].items()) {
+    const std::string& type = c["type"].as_string();
+    if (type != "FileSystemResizePending" && type != "Resizing") conditions.push_back(c);
+  }
+  Value patch = Value::object();
+  Value& status = patch.member("status");
+  status.set("capacity", Value::object({{"storage", wanted}}));
+  status.set("conditions", std::move(conditions));
+  status.set("allocatedResourceStatuses", Value());
+  const client::Ref ref = kPersistentVolumeClaims.at(claim->key()).sub("status");
+  const auto told = co_await client_.patch(ref, api::PatchType::merge, std::move(patch));
+  co_return told ? Result<void>() : told.error();
+}
+
+Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
+  auto read = [root = options_.root_dir, uid] { return read_csi_records(root, uid); };
+  const std::vector<CsiRecord> records = co_await env_.blocking->run(std::move(read));
+  Result<void> result;
+  for (const CsiRecord& record : records) {
+    const auto mount = std::make_shared<Mount>();
+    mount->record = record;
+    const Result<void> undone = co_await unpublish(mount);
+    if (!undone) result = undone;  // the others are undone all the same
+  }
+  co_return result;
+}
+
+Task<Result<void>> CsiVolumes::unpublish(MountPtr mount) {
+  const std::string key = mount->key();
+  co_await take_turn(key);
+  struct End {
+    CsiVolumes* self;
+    const std::string& key;
+    ~End() { self->end_turn(key); }
+  } const end{this, key};
+  const Result<void> undone = co_await undo(mount);
+  if (!undone) {
+    co_return annotate(undone.error(),
+                       "UnmountVolume.TearDown failed for volume \"" + mount->record.name + "\" ");
+  }
+  mounted_.erase(mount->place());
+  auto look = [root = options_.root_dir, record = mount->record] {
+    return csi_volume_used_by_others(root, record);
+  };
+  const bool others = co_await env_.blocking->run(std::move(look));
+  if (!others && in_use_.erase("kubernetes.io/csi/" + key) > 0 && report_) co_await report_();
+  co_return Result<void>();
+}
+
+Task<Result<void>> CsiVolumes::undo(MountPtr mount) {
+  const CsiRecord record = mount->record;
+  SKIFF_CO_TRY(const auto driver, drivers_.find(record.driver));
+  SKIFF_CO_CHECK(co_await driver->unpublish(record.handle, record.target));
+  auto look = [root = options_.root_dir, record] {
+    return csi_volume_used_by_others(root, record);
+  };
+  const bool others = co_await env_.blocking->run(std::move(look));
+  if (!record.staging.empty() && !others) {
+    SKIFF_CO_CHECK(co_await driver->unstage(record.handle, record.staging));
+  }
+  auto remove = [root = options_.root_dir, record, others] {
+    return remove_csi_record(root, record, !others);
+  };
+  co_return co_await env_.blocking->run(std::move(remove));
+}
+
+TimePoint CsiVolumes::renewal(const std::string& uid) const {
+  TimePoint soonest = TimePoint::max();
+  for (auto it = mounted_.lower_bound(uid + "/"); it != mounted_.end(); ++it) {
+    if (!it->first.starts_with(uid + "/")) break;
+    soonest = std::min(soonest, it->second->next);
+  }
+  return soonest;
+}
+
+bool CsiVolumes::holds(const std::string& uid) const {
+  return !read_csi_records(options_.root_dir, uid).empty();
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,102 @@
+// Volumes of storage drivers (CSI) on this node: mounted for each pod that uses them, and unmounted
+// before anything of the pod is removed.
+//
+//   ROOT/pods/UID/volumes/kubernetes.io~csi/NAME/vol_data.json   what has to be undone, written
+//   first ROOT/pods/UID/volumes/kubernetes.io~csi/NAME/mount           the volume, as the pod sees
+//   it ROOT/plugins/kubernetes.io/csi/DRIVER/HASH/globalmount       staged: once for all pods of
+//   the node ROOT/plugins/kubernetes.io/csi/volumeDevices/publish/NAME/UID   the same for block
+//   devices
+//
+// The places are upstream's: drivers' manifests mount them by name. Sources: KEP-178, KEP-596
+// (inline volumes), "CSI Volume Plugins in Kubernetes Design Doc".
+#pragma once
+
+#include <map>
+#include <set>
+#include <string>
+
+#include "object_cache.hpp"
+#include "pod/pod.hpp"
+#include "skiff/kubelet/kubelet.hpp"
+#include "volumes/csi_driver.hpp"
+
+namespace skiff::kubelet {
+
+// The drivers that have made themselves known. The API's CSINode says so, too.
+class CsiDrivers {
+ public:
+  CsiDrivers(Env env, client::Client& client, const Options& options)
+      : env_(env), client_(client), options_(options) {}
+
+  Task<Result<void>> add(std::string name, std::string socket);
+  Task<Result<void>> remove(std::string name);
+  // unavailable when it has not, or no longer.
+  Result<std::shared_ptr<CsiDriver>> find(const std::string& name) const;
+
+ private:
+  // `entry` null: the driver is gone.
+  Task<Result<void>> tell(std::string name, Value entry);
+  Task<Result<void>> label_node(const std::string* name, const CsiNodeInfo* info);
+
+  Env env_;
+  client::Client& client_;
+  const Options& options_;
+  std::map<std::string, std::shared_ptr<CsiDriver>> drivers_;
+};
+
+class CsiVolumes {
+ public:
+  CsiVolumes(Env env, client::Client& client, ObjectWatches& objects, CsiDrivers& drivers,
+             const Options& options);
+
+  // The volume `name` of the pod, which is `claim` bound to `volume`: makes it ready and says where
+  // it is (a directory, or a device). Done already, it looks whether the volume has grown.
+  Task<Result<std::string>> publish_claim(ObjectPtr pod, std::string name, ObjectPtr claim,
+                                          ObjectPtr volume);
+  // A volume that the pod's own document describes, and that lives as long as the pod.
+  Task<Result<std::string>> publish_inline(ObjectPtr pod, std::string name);
+  // Undoes all of the pod's. Success when there is nothing.
+  Task<Result<void>> unpublish_all(std::string uid);
+
+  // When a driver wants to be called again for one of the pod's volumes (requiresRepublish);
+  // TimePoint::max() for never.
+  TimePoint renewal(const std::string& uid) const;
+  // Whether something of the pod's is still to be undone. Blocking, but short.
+  bool holds(const std::string& uid) const;
+
+  // "kubernetes.io/csi/DRIVER^HANDLE" of what may not be detached now: Node.status.volumesInUse.
+  std::vector<std::string> in_use() const { return {in_use_.begin(), in_use_.end()}; }
+  // Called, and waited for, when in_use() has changed.
+  void on_use(std::function<Task<void>()> report) { report_ = std::move(report); }
+
+ private:
+  // All there is to know of one volume of one pod.
+  struct Mount;
+  using MountPtr = std::shared_ptr<Mount>;
+
+  Task<Result<std::string>> publish(MountPtr mount);
+  Task<Result<void>> consult_driver_object(MountPtr mount);
+  Task<Result<void>> attach(MountPtr mount);
+  Task<Result<void>> mount(MountPtr mount, std::shared_ptr<CsiDriver> driver);
+  Task<Result<void>> unpublish(MountPtr mount);
+  Task<Result<void>> undo(MountPtr mount);
+  Task<Result<void>> grow(MountPtr mount, ObjectPtr claim, ObjectPtr volume);
+  Task<Result<void>> add_tokens(MountPtr mount);
+  Task<Result<Strings>> secrets(Value reference, std::string ns);
+  Task<void> take_turn(std::string volume);
+  void end_turn(const std::string& volume);
+  void place(Mount& mount) const;
+
+  Env env_;
+  client::Client& client_;
+  ObjectWatches& objects_;
+  CsiDrivers& drivers_;
+  const Options& options_;
+  std::map<std::string, MountPtr> mounted_;  // by pod uid and volume name
+  std::set<std::string> in_use_;
+  std::set<std::string> busy_;  // volumes that a call is about: one at a time for each
+  Signal free_;
+  std::function<Task<void>()> report_;
+};
+
+}  // namespace skiff::kubelet

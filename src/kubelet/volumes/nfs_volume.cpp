@@ -1,0 +1,100 @@
+#include "volumes/nfs_volume.hpp"
+
+#include <arpa/inet.h>
+#include <netdb.h>
+#include <sys/mount.h>
+#include <sys/socket.h>
+
+#include <algorithm>
+#include <filesystem>
+
+#include "skiff/linux/program.hpp"
+#include "volumes/mount_points.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr Duration kPatience = 3min;  // mount.nfs itself gives up after two
+
+std::string joined(const std::vector<std::string>& words) {
+  std::string out;
+  for (const std::string& w : words) out += (out.empty() ? "" : ",") + w;
+  return out;
+}
+
+bool names_version(const std::string& option) {
+  return option.starts_with("vers=") || option.starts_with("nfsvers=");
+}
+
+Result<std::string> address_of(const std::string& host) {
+  addrinfo hints{};
+  hints.ai_socktype = SOCK_STREAM;
+  addrinfo* found = nullptr;
+  const int error = ::getaddrinfo(host.c_str(), nullptr, &hints, &found);
+  if (error != 0) return Error{Code::unavailable, host + ": " + ::gai_strerror(error)};
+  char text[INET6_ADDRSTRLEN] = "";
+  ::getnameinfo(found->ai_addr, found->ai_addrlen, text, sizeof text, nullptr, 0, NI_NUMERICHOST);
+  ::freeaddrinfo(found);
+  return std::string(text);
+}
+
+// nfs(5): what the helper would have found out stands among the options.
+Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
+                             const std::string& at) {
+  SKIFF_TRY(const std::string address, address_of(share.server));
+  const bool ipv6 = address.find(':') != std::string::npos;
+  std::vector<std::string> options = share.options;
+  unsigned long flags = 0;
+  if (std::erase(options, "ro") > 0) flags |= MS_RDONLY;
+  std::erase(options, "rw");
+  options.push_back("addr=" + address);
+  options.push_back(std::string("clientaddr=") + (ipv6 ? "::" : "0.0.0.0"));  // no callbacks
+  std::vector<std::string> versions = {"vers=4.2", "vers=4.1", "vers=4.0"};
+  if (std::any_of(options.begin(), options.end(), names_version)) versions = {""};
+  int error = 0;
+  for (const std::string& version : versions) {
+    const std::string data = joined(options) + (version.empty() ? "" : "," + version);
+    if (::mount(source.c_str(), at.c_str(), "nfs", flags, data.c_str()) == 0) return {};
+    error = errno;
+    if (error != EPROTONOSUPPORT && error != EINVAL) break;
+  }
+  if (error == ENODEV) {
+    return Error{Code::unavailable,
+                 "this machine has no NFS client: its kernel has none, and there is no mount.nfs "
+                 "(Debian's package nfs-common)"};
+  }
+  return errno_error(error, "mount " + source);
+}
+
+}  // namespace
+
+NfsShare nfs_share(const api::Value& source, const api::Value& mount_options) {
+  NfsShare share{source["server"].as_string(), source["path"].as_string(), {}};
+  if (source["readOnly"].as_bool()) share.options.emplace_back("ro");
+  for (const api::Value& option : mount_options.items()) {
+    share.options.push_back(option.as_string());
+  }
+  return share;
+}
+
+Result<void> mount_nfs(const NfsShare& share, const std::string& at) {
+  if (is_mounted(at)) return {};
+  std::error_code ec;
+  std::filesystem::create_directories(at, ec);
+  if (ec) return errno_error(ec.value(), "mkdir " + at);
+  const bool ipv6 = share.server.find(':') != std::string::npos && !share.server.starts_with('[');
+  const std::string source = (ipv6 ? "[" + share.server + "]" : share.server) + ":" + share.path;
+  sys::Program helper{.words = {"mount.nfs", source, at}, .limit = kPatience};
+  if (!share.options.empty())
+    helper.words.insert(helper.words.end(), {"-o", joined(share.options)});
+  const auto end = sys::run_program(helper);
+  if (!end && end.error().code == Code::not_found) return mount_by_kernel(share, source, at);
+  if (!end) return end.error();
+  if (end->status == 0) return {};
+  return Error{
+      Code::unavailable,
+      "mount " + source + ": " +
+          (end->errors.empty() ? "exit status " + std::to_string(end->status) : end->errors)};
+}
+
+}  // namespace skiff::kubelet

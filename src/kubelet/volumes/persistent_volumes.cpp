@@ -1,0 +1,140 @@
+// Volumes that pods have by a claim: where the claim's volume is on this node.
+#include <sys/stat.h>
+
+#include <filesystem>
+
+#include <fstream>
+#include "skiff/base/text.hpp"
+#include "skiff/linux/program.hpp"
+#include "volumes/csi_checkpoint.hpp"
+#include "volumes/csi_volumes.hpp"
+#include "volumes/mount_points.hpp"
+#include "volumes/volumes.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using client::resources::kPersistentVolumeClaims;
+using client::resources::kPersistentVolumes;
+
+constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
+constexpr const char* kLocalPath = "skiff.io/local-path";
+
+Error invalid(std::string message) { return {Code::invalid, std::move(message)}; }
+
+// The member that says what kind of volume a PersistentVolume is.
+std::string_view type_of_source(const Value& spec) {
+  for (const auto& [name, value] : spec.members()) {
+    const bool other = name == "capacity" || name == "claimRef" || name == "nodeAffinity";
+    if (value.is_object() && !other) return name;
+  }
+  return "";
+}
+
+// Directories of the built-in provisioner are made when a pod first wants them.
+Result<void> prepare(const std::string& path, bool make) {
+  std::error_code ec;
+  const bool exists = std::filesystem::exists(path, ec);
+  if (!exists && !make) return invalid("path \"" + path + "\" does not exist");
+  if (!exists) {
+    std::filesystem::create_directories(path, ec);
+    if (ec) return errno_error(ec.value(), "mkdir " + path);
+    if (::chmod(path.c_str(), 0777) != 0) return errno_error(errno, "chmod " + path);
+  }
+  return {};
+}
+
+Result<void> run(const std::vector<std::string>& words) {
+  SKIFF_TRY(const sys::ProgramEnd end, sys::run_program({.words = words, .limit = 10min}));
+  if (end.status == 0) return {};
+  return invalid(join(words, " ") + ": " + end.errors);
+}
+
+// A disk gets a file system only when nothing is known to be on it, not even a partition table.
+Result<void> mount_disk(const std::string& device, const Value& spec, const std::string& at) {
+  if (is_mounted(at)) return {};
+  const std::string type(spec["local"]["fsType"].as_string_or("ext4"));
+  if (type.find('/') != std::string::npos) return invalid("\"" + type + "\" is no file system");
+  // blkid answers alike for a disk that is empty and one that it cannot read.
+  if (std::ifstream(device).get() == EOF) return invalid("cannot read " + device);
+  constexpr int kNothingFound = 2;
+  SKIFF_TRY(const auto probe, sys::run_program({.words = {"blkid", "-p", device}}));
+  if (probe.status == kNothingFound && probe.errors.empty())
+    SKIFF_CHECK(run({"mkfs." + type, device}));
+  SKIFF_CHECK(prepare(at, true));
+  std::string options = "defaults";
+  for (const Value& option : spec["mountOptions"].items()) options += "," + option.as_string();
+  return run({"mount", "-o", options, device, at});
+}
+
+// Where the files of a volume of the type `local` are: in its directory, or at `spare` for a disk.
+Result<std::string> open_local(const Value& pod, const Value& spec, const std::string& spare) {
+  std::string path = spec["local"]["path"].as_string();
+  std::error_code ec;
+  if (std::filesystem::is_block_file(path, ec)) {
+    SKIFF_CHECK(mount_disk(path, spec, spare));
+    path = spare;
+  }
+  // Not under a database that runs, or has set its files up already: it minds their permissions.
+  if (pod["status"]["phase"].as_string() == "Running") return path;
+  const std::int64_t group = pod["spec"]["securityContext"]["fsGroup"].as_int(-1);
+  if (group >= 0) SKIFF_CHECK(give_to_group(std::filesystem::canonical(path, ec), group, false));
+  return path;
+}
+
+}  // namespace
+
+std::string Volumes::claim_name(const api::Object& pod, const Value& volume) {
+  if (volume["ephemeral"].is_object()) return pod.name() + "-" + volume["name"].as_string();
+  return volume["persistentVolumeClaim"]["claimName"].as_string();
+}
+
+Task<Result<void>> Volumes::set_up_claim(ObjectPtr pod, std::string volume_name,
+                                         std::string claim) {
+  SKIFF_CO_TRY(const ObjectPtr bound,
+               co_await client_.get(kPersistentVolumeClaims.at(pod->ns(), claim)));
+  // A pod that runs keeps its claim, and needs its other volumes refreshed.
+  if (bound->deleting() && (*pod)["status"]["phase"].as_string() != "Running") {
+    co_return invalid("can't start pod because PVC " + pod->ns() + "/" + claim +
+                      " is being deleted");
+  }
+  const std::string& name = (*bound)["spec"]["volumeName"].as_string();
+  if (name.empty() || (*bound)["status"]["phase"].as_string() != "Bound") {
+    co_return invalid("PVC " + pod->ns() + "/" + claim + " is not bound");
+  }
+  SKIFF_CO_TRY(const ObjectPtr volume, co_await client_.get(kPersistentVolumes.at("", name)));
+  const Value& spec = (*volume)["spec"];
+  if (spec["claimRef"]["uid"].as_string() != bound->uid()) {
+    co_return invalid("volume " + name + " belongs to another claim");
+  }
+  if (spec["csi"].is_object()) {
+    if (drivers_ == nullptr) co_return invalid("this node has no storage drivers");
+    SKIFF_CO_TRY(std::string where,
+                 co_await drivers_->publish_claim(pod, volume_name, bound, volume));
+    claims_[pod->uid()][volume_name] = std::move(where);
+    co_return Result<void>();
+  }
+  if (spec["nfs"].is_object()) {
+    co_return co_await set_up_nfs(pod, volume_name, spec["nfs"], spec["mountOptions"]);
+  }
+  const bool local = spec["local"].is_object();
+  if (!local && !spec["hostPath"].is_object()) co_return not_ours(type_of_source(spec));
+  const std::string path = spec[local ? "local" : "hostPath"]["path"].as_string();
+  const std::string& kind = spec["hostPath"]["type"].as_string();
+  const bool block = spec["volumeMode"].as_string() == "Block";
+  const bool make = !block && (volume->annotations()[kProvisionedBy].as_string() == kLocalPath ||
+                               kind == "DirectoryOrCreate" || (!local && kind.empty()));
+  auto work = [path, make] { return prepare(path, make); };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(work)));
+  std::string where = path;
+  if (local && !block) {  // a directory of the host's keeps its owner, as upstream has it
+    const std::string spare = pod_directory(pod->uid()) + "/volumes/local/" + volume_name;
+    auto open = [&root = pod->root(), &spec, &spare] { return open_local(root, spec, spare); };
+    if (!local_thread_) local_thread_ = std::make_unique<BlockingPool>(1);
+    SKIFF_CO_TRY(where, co_await local_thread_->run(std::move(open)));
+  }
+  claims_[pod->uid()][volume_name] = std::move(where);
+  co_return Result<void>();
+}
+
+}  // namespace skiff::kubelet

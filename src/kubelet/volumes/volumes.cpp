@@ -1,0 +1,524 @@
+#include "volumes/volumes.hpp"
+
+#include <fcntl.h>
+#include <linux/openat2.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <array>
+#include <filesystem>
+#include <set>
+
+#include "pod/resources.hpp"
+#include "pod/token.hpp"
+#include "skiff/api/pod_resources.hpp"
+#include "skiff/api/quantity.hpp"
+#include "skiff/base/text.hpp"
+#include "volumes/csi_volumes.hpp"
+#include "volumes/mount_points.hpp"
+#include "volumes/nfs_volume.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+namespace fs = std::filesystem;
+using client::resources::kConfigMaps;
+using client::resources::kSecrets;
+
+constexpr std::size_t kMaxEnvFile = 1 << 20;
+
+Error invalid(std::string message) { return {Code::invalid, std::move(message)}; }
+
+std::int64_t fs_group_of(const Value& pod) {
+  return pod["spec"]["securityContext"]["fsGroup"].as_int(-1);
+}
+
+// Which member of a volume says what it is.
+std::string type_of(const Value& volume) {
+  for (const auto& [name, value] : volume.members()) {
+    if (name != "name" && value.is_object()) return std::string(name);
+  }
+  return "";
+}
+
+Result<void> make_directory(const std::string& path, int mode, std::int64_t group) {
+  std::error_code ec;
+  fs::create_directories(path, ec);
+  if (ec) return errno_error(ec.value(), "mkdir " + path);
+  if (group >= 0) {
+    mode |= S_ISGID | 0070;
+    if (::chown(path.c_str(), static_cast<uid_t>(-1), static_cast<gid_t>(group)) != 0) {
+      return errno_error(errno, "chown " + path);
+    }
+  }
+  if (::chmod(path.c_str(), static_cast<mode_t>(mode)) != 0)
+    return errno_error(errno, "chmod " + path);
+  return {};
+}
+
+// As large as the pod's memory may be, unless the volume says less.
+std::string tmpfs_options(const Value& pod, const Value& source) {
+  std::int64_t size = pod_resources(pod).memory_limit_bytes;
+  const auto limit = api::Quantity::parse(source["sizeLimit"].as_string_or("0"));
+  if (limit && limit->value() > 0 && (size <= 0 || limit->value() < size)) size = limit->value();
+  return size > 0 ? "mode=0777,size=" + std::to_string(size) : "mode=0777";
+}
+
+// `medium` is "HugePages-2Mi", or "HugePages" for a pod that asks for pages of one size.
+Result<std::string> hugetlbfs_options(const Value& pod, std::string_view medium) {
+  constexpr std::string_view kResource = "hugepages-";
+  take_part(medium, '-');
+  std::vector<std::string> fitting;
+  for (const auto& [name, amount] : api::pod_requests(pod)) {
+    if (!name.starts_with(kResource)) continue;
+    const std::string size = name.substr(kResource.size());
+    const auto page = api::Quantity::parse(size);
+    if (!page || (!medium.empty() && medium != size)) continue;
+    fitting.push_back("mode=0777,pagesize=" + std::to_string(page->value()) +
+                      ",size=" + std::to_string(amount.value()));
+  }
+  if (fitting.size() == 1) return fitting.front();
+  return invalid(
+      "the pod has to ask for huge pages of the medium's size, as in hugepages-2Mi: 100Mi");
+}
+
+Result<void> make_empty_dir(const std::string& path, const Value& pod, const Value& source) {
+  const std::string& medium = source["medium"].as_string();
+  const int mode = medium == "Memory" ? 01777 : 0777;
+  SKIFF_CHECK(make_directory(path, mode, fs_group_of(pod)));
+  if (medium.empty() || is_mounted(path)) return {};
+  const bool huge = medium.starts_with("HugePages");
+  if (!huge && medium != "Memory") return invalid("unknown storage medium \"" + medium + '"');
+  SKIFF_TRY(const std::string options,
+            huge ? hugetlbfs_options(pod, medium) : tmpfs_options(pod, source));
+  const std::string type = huge ? "hugetlbfs" : "tmpfs";
+  if (::mount(type.c_str(), path.c_str(), type.c_str(), MS_NOSUID | MS_NODEV, options.c_str()) !=
+      0) {
+    return errno_error(errno, "mount " + type + " on " + path);
+  }
+  return make_directory(path, mode, fs_group_of(pod));
+}
+
+Result<void> check_host_path(const std::string& path, const std::string& type) {
+  struct stat st {};
+  const bool exists = ::stat(path.c_str(), &st) == 0;
+  if (type.empty()) return {};
+  if (type == "DirectoryOrCreate" && !exists) return make_directory(path, 0755, -1);
+  if (type == "FileOrCreate" && !exists) {
+    const int fd = ::open(path.c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0644);
+    if (fd < 0) return errno_error(errno, "create " + path);
+    ::close(fd);
+    return {};
+  }
+  const struct {
+    const char* type;
+    const char* what;
+    mode_t format;
+  } kinds[] = {{"Directory", "directory", S_IFDIR},
+               {"DirectoryOrCreate", "directory", S_IFDIR},
+               {"File", "file", S_IFREG},
+               {"FileOrCreate", "file", S_IFREG},
+               {"Socket", "socket file", S_IFSOCK},
+               {"CharDevice", "character device", S_IFCHR},
+               {"BlockDevice", "block device", S_IFBLK}};
+  for (const auto& kind : kinds) {
+    if (type == kind.type && (!exists || (st.st_mode & S_IFMT) != kind.format)) {
+      return invalid("hostPath type check failed: " + path + " is not a " + kind.what);
+    }
+  }
+  return {};
+}
+
+// The files of a pod are removed only after everything mounted below is gone.
+Result<void> remove_tree(const std::string& path) {
+  // Ours are volumes/TYPE/NAME; what storage drivers mount lies deeper, and is theirs to undo.
+  for (const std::string& point : mounts_at(path + "/volumes")) {
+    const fs::path volumes = fs::path(point).parent_path().parent_path();
+    if (volumes.filename() != "volumes") continue;
+    if (::umount2(point.c_str(), MNT_DETACH | UMOUNT_NOFOLLOW) != 0) {
+      return errno_error(errno, "unmount " + point);
+    }
+  }
+  std::error_code ec;
+  // What is still there is a volume's, and its files are not ours to remove.
+  SKIFF_CHECK(check_nothing_mounted(path));
+  fs::remove_all(path, ec);
+  if (ec) return errno_error(ec.value(), "remove " + path);
+  return {};
+}
+
+Result<std::string> sub_path_of(const Value& mount, const Environment& environment) {
+  std::string path = mount["subPath"].as_string();
+  if (const std::string& expression = mount["subPathExpr"].as_string(); !expression.empty()) {
+    SKIFF_TRY(path, expand_path(expression, environment));
+  }
+  if (path.starts_with('/')) {
+    return invalid("error SubPath `" + path + "` must not be an absolute path");
+  }
+  for (const fs::path& part : fs::path(path)) {
+    if (part == "..")
+      return invalid("unable to provision SubPath `" + path + "`: must not contain '..'");
+  }
+  return path;
+}
+
+// Layers, lowest first, as one read-only directory.
+Result<void> mount_layers(const std::string& path, const std::vector<std::string>& layers) {
+  SKIFF_CHECK(make_directory(path, 0755, -1));
+  if (is_mounted(path)) return {};
+  std::string options = "lowerdir=";
+  for (auto layer = layers.rbegin(); layer != layers.rend(); ++layer) {
+    if (layer != layers.rbegin()) options += ':';
+    options += *layer;
+  }
+  if (::mount("overlay", path.c_str(), "overlay", MS_RDONLY, options.c_str()) != 0) {
+    return errno_error(errno,
+                       "mount an image of " + std::to_string(layers.size()) + " layers on " + path);
+  }
+  return {};
+}
+
+Result<std::string> read_inside(const std::string& root, const std::string& path) {
+  const int top = ::open(root.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
+  if (top < 0) return errno_error(errno, "open " + root);
+  open_how how{};
+  how.flags = O_RDONLY | O_CLOEXEC | O_NONBLOCK;  // a pipe must not hold us up
+  how.resolve = RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS;
+  const auto fd = static_cast<int>(::syscall(SYS_openat2, top, path.c_str(), &how, sizeof how));
+  const int error = errno;
+  ::close(top);
+  if (fd < 0) return errno_error(error, "open " + path);
+  std::string out(kMaxEnvFile + 1, '\0');
+  const ssize_t n = ::read(fd, out.data(), out.size());
+  const int failed = errno;
+  ::close(fd);
+  if (n < 0) return errno_error(failed, "read " + path);
+  if (static_cast<std::size_t>(n) > kMaxEnvFile) return invalid(path + " is longer than 1 MiB");
+  out.resize(static_cast<std::size_t>(n));
+  return out;
+}
+
+bool is_from_api(const std::string& type) {
+  return type == "configMap" || type == "secret" || type == "downwardAPI" || type == "projected";
+}
+
+// Only the pod's user and group read a token, where its spec says who they are.
+VolumeFile token_file(const Value& pod, const std::string& token, int mode) {
+  const Value& context = pod["spec"]["securityContext"];
+  std::set<std::int64_t> users;
+  for (const char* list : {"initContainers", "containers"}) {
+    for (const Value& c : pod["spec"][list].items()) {
+      users.insert(c["securityContext"]["runAsUser"].as_int(context["runAsUser"].as_int(-1)));
+    }
+  }
+  const std::int64_t owner = users.size() == 1 ? *users.begin() : -1;
+  return {token, owner >= 0 || context.has("fsGroup") ? 0600 : mode, owner};
+}
+
+}  // namespace
+
+Volumes::Volumes(Env env, client::Client& client, ObjectWatches& objects, std::string root,
+                 std::string memory)
+    : env_(env),
+      client_(client),
+      objects_(objects),
+      root_(std::move(root)),
+      memory_(memory.empty() ? root_ : std::move(memory)) {}
+
+std::string Volumes::path_of(const Value& pod, const Value& volume) const {
+  const std::string type = type_of(volume);
+  if (type == "hostPath") return volume["hostPath"]["path"].as_string();
+  const bool claimed = type == "persistentVolumeClaim" || type == "ephemeral" || type == "csi";
+  if (type == "image" || claimed) {
+    const auto& places = claimed ? claims_ : images_;
+    const auto of_pod = places.find(pod["metadata"]["uid"].as_string());
+    if (of_pod != places.end()) {
+      const auto it = of_pod->second.find(volume["name"].as_string());
+      if (it != of_pod->second.end()) return it->second;
+    }
+  }
+  const bool in_memory = type == "secret" || type == "projected" || type == "downwardAPI";
+  return (in_memory ? memory_ : root_) + "/pods/" + pod["metadata"]["uid"].as_string() +
+         "/volumes/" + type + "/" + volume["name"].as_string();
+}
+
+Task<Result<void>> Volumes::set_up(ObjectPtr pod, EnvironmentSources sources) {
+  for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
+    Result<void> done = co_await set_up_one(pod, &volume, &sources);
+    if (!done) {
+      co_return annotate(done.error(), "MountVolume.SetUp failed for volume \"" +
+                                           volume["name"].as_string() + "\" ");
+    }
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> Volumes::set_up_one(ObjectPtr pod, const Value* volume,
+                                       EnvironmentSources* sources) {
+  const std::string type = type_of(*volume);
+  const std::string path = path_of(pod->root(), *volume);
+  const std::int64_t group = fs_group_of(pod->root());
+  const Value& source = (*volume)[type];
+  if (type == "emptyDir" || type.empty()) {
+    auto make = [&path, &root = pod->root(), &source] {
+      return make_empty_dir(path, root, source);
+    };
+    co_return co_await env_.blocking->run(std::move(make));
+  }
+  if (type == "hostPath") {
+    auto check = [path, kind = source["type"].as_string()] { return check_host_path(path, kind); };
+    co_return co_await env_.blocking->run(std::move(check));
+  }
+  std::string claim = claim_name(*pod, *volume);
+  if (!claim.empty()) {
+    const std::string name = (*volume)["name"].as_string();
+    co_return co_await set_up_claim(pod, name, std::move(claim));
+  }
+  if (type == "csi") {
+    if (drivers_ == nullptr) co_return invalid("this node has no storage drivers");
+    const std::string name = (*volume)["name"].as_string();
+    SKIFF_CO_TRY(std::string where, co_await drivers_->publish_inline(pod, name));
+    claims_[pod->uid()][name] = std::move(where);
+    co_return Result<void>();
+  }
+  if (type == "image") co_return Result<void>();  // its content comes when a container needs it
+  if (type == "nfs") {
+    const std::string name = (*volume)["name"].as_string();
+    co_return co_await set_up_nfs(pod, name, source, Value());
+  }
+  if (!is_from_api(type)) co_return not_ours(type);
+  VolumeFiles files;
+  const int mode = static_cast<int>(source["defaultMode"].as_int(0644));
+  if (type == "projected") {
+    for (const Value& part : source["sources"].items()) {
+      for (const auto& [name, value] : part.members()) {
+        std::string part_type(name);
+        SKIFF_CO_CHECK(co_await add_source(pod, part_type, &value, mode, sources, &files));
+      }
+    }
+  } else {
+    SKIFF_CO_CHECK(co_await add_source(pod, type, &source, mode, sources, &files));
+  }
+  auto write = [path, files = std::move(files), group] {
+    return write_atomically(path, files, group);
+  };
+  co_return co_await env_.blocking->run(std::move(write));
+}
+
+Task<Result<void>> Volumes::add_source(ObjectPtr pod, std::string type, const Value* source,
+                                       int mode, EnvironmentSources* sources, VolumeFiles* files) {
+  if (type == "configMap" || type == "secret") {
+    co_return co_await add_object(pod, type == "secret", source, mode, files);
+  }
+  if (type == "downwardAPI") {
+    co_return add_downward(pod->root(), *source, mode, *sources, *files);
+  }
+  if (type == "serviceAccountToken") {
+    co_return co_await add_token(pod, source, mode, files);
+  }
+  co_return invalid("projected source " + type + " is not supported by this node");
+}
+
+Task<Result<void>> Volumes::add_object(ObjectPtr pod, bool secret, const Value* source, int mode,
+                                       VolumeFiles* files) {
+  const std::string& name =
+      (*source)[secret && source->has("secretName") ? "secretName" : "name"].as_string();
+  const client::Ref ref = (secret ? kSecrets : kConfigMaps).at(pod->ns(), name);
+  objects_.use(pod->uid(), ref);
+  Result<ObjectPtr> object = co_await objects_.get(ref);
+  const bool optional = (*source)["optional"].as_bool();
+  if (!object) {
+    if (optional && object.error().code == Code::not_found) co_return Result<void>();
+    co_return object.error();
+  }
+  VolumeFiles all;
+  for (const auto& [key, value] : (**object)["data"].members()) {
+    std::string text = value.as_string();
+    if (secret) {
+      SKIFF_CO_TRY(text, base64_decode(text));
+    }
+    all[std::string(key)] = {std::move(text), mode};
+  }
+  for (const auto& [key, value] : (**object)["binaryData"].members()) {
+    SKIFF_CO_TRY(std::string bytes, base64_decode(value.as_string()));
+    all[std::string(key)] = {std::move(bytes), mode};
+  }
+  const Value& items = (*source)["items"];
+  if (items.empty()) {
+    for (auto& [key, file] : all) (*files)[key] = std::move(file);
+    co_return Result<void>();
+  }
+  for (const Value& item : items.items()) {
+    const auto it = all.find(item["key"].as_string());
+    if (it == all.end()) {
+      if (optional) continue;
+      co_return invalid("references non-existent " + std::string(secret ? "secret" : "config") +
+                        " key: " + item["key"].as_string());
+    }
+    (*files)[item["path"].as_string()] = {it->second.content,
+                                          static_cast<int>(item["mode"].as_int(mode))};
+  }
+  co_return Result<void>();
+}
+
+Result<void> Volumes::add_downward(const Value& pod, const Value& source, int mode,
+                                   const EnvironmentSources& sources, VolumeFiles& files) {
+  for (const Value& item : source["items"].items()) {
+    const Value& field = item["fieldRef"];
+    Result<std::string> text = field.is_object()
+                                   ? downward_field(pod, field["fieldPath"].as_string(), sources)
+                                   : downward_resource(pod, "", item["resourceFieldRef"], sources);
+    if (!text) return text.error();
+    files[item["path"].as_string()] = {std::move(*text),
+                                       static_cast<int>(item["mode"].as_int(mode))};
+  }
+  return {};
+}
+
+// KEP-1205: a token bound to the pod, renewed when four fifths of its life are over.
+Task<Result<void>> Volumes::add_token(ObjectPtr pod, const Value* source, int mode,
+                                      VolumeFiles* files) {
+  const std::string& audience = (*source)["audience"].as_string();
+  const std::string& path = (*source)["path"].as_string();
+  const std::int64_t seconds = (*source)["expirationSeconds"].as_int(3600);
+  Token& token = tokens_[pod->uid()][audience + "/" + path];
+  if (token.token.empty() || token.renew_at <= env_.clock->now()) {
+    const TimePoint asked = env_.clock->now();
+    Result<ObjectPtr> answer = co_await request_token(&client_, pod, audience, seconds);
+    if (!answer) co_return annotate(answer.error(), "failed to fetch token");
+    Token& fresh =
+        tokens_[pod->uid()][audience + "/" + path];  // the map may have changed meanwhile
+    fresh.token = (**answer)["status"]["token"].as_string();
+    fresh.renew_at = asked + std::chrono::seconds(seconds) * 4 / 5;
+    (*files)[path] = token_file(pod->root(), fresh.token, mode);
+    co_return Result<void>();
+  }
+  (*files)[path] = token_file(pod->root(), token.token, mode);
+  co_return Result<void>();
+}
+
+// Volumes of other systems than this node's own need a driver.
+Error Volumes::not_ours(std::string_view type) {
+  return invalid("volumes of the type " + std::string(type) +
+                 " are not mounted by the node itself: install a CSI driver for them");
+}
+
+// A server that does not answer holds up who waits for it, and nobody else.
+Task<Result<void>> Volumes::set_up_nfs(ObjectPtr pod, std::string volume, Value source,
+                                       Value options) {
+  const std::string path = pod_directory(pod->uid()) + "/volumes/nfs/" + volume;
+  if (!nfs_thread_) nfs_thread_ = std::make_unique<BlockingPool>(1);
+  auto mount = [share = nfs_share(source, options), path] { return mount_nfs(share, path); };
+  SKIFF_CO_CHECK(co_await nfs_thread_->run(std::move(mount)));
+  claims_[pod->uid()][volume] = path;
+  co_return Result<void>();
+}
+
+Task<Result<void>> Volumes::mount_image(ObjectPtr pod, std::string volume, std::string image,
+                                        std::vector<std::string> layers) {
+  if (layers.size() == 1) {
+    images_[pod->uid()][volume] = layers.front();
+    co_return Result<void>();
+  }
+  // By the image's id as well: a container that starts later may get a newer image.
+  const std::string path =
+      pod_directory(pod->uid()) + "/volumes/image/" + volume + "." + image.substr(image.size() / 2);
+  images_[pod->uid()][volume] = path;
+  auto mount = [path, layers = std::move(layers)] { return mount_layers(path, layers); };
+  co_return co_await env_.blocking->run(std::move(mount));
+}
+
+Task<Result<std::string>> Volumes::read_file(ObjectPtr pod, std::string volume, std::string path) {
+  const Value* found = find_named((*pod)["spec"]["volumes"], volume);
+  if (found == nullptr) co_return invalid("volume " + volume + " not found");
+  auto read = [root = path_of(pod->root(), *found), path] { return read_inside(root, path); };
+  co_return co_await env_.blocking->run(std::move(read));
+}
+
+TimePoint Volumes::renewal(const std::string& uid) const {
+  TimePoint soonest = drivers_ != nullptr ? drivers_->renewal(uid) : TimePoint::max();
+  const auto it = tokens_.find(uid);
+  if (it == tokens_.end()) return soonest;
+  for (const auto& [key, token] : it->second) soonest = std::min(soonest, token.renew_at);
+  return soonest;
+}
+
+void Volumes::forget(const std::string& uid) {
+  tokens_.erase(uid);
+  images_.erase(uid);
+  claims_.erase(uid);
+  objects_.release(uid);
+}
+
+bool Volumes::holds(const std::string& uid) const {
+  return drivers_ != nullptr && drivers_->holds(uid);
+}
+
+Task<Result<void>> Volumes::tear_down(std::string uid) {
+  if (drivers_ != nullptr) SKIFF_CO_CHECK(co_await drivers_->unpublish_all(uid));
+  forget(uid);
+  auto remove = [path = pod_directory(uid), memory = memory_ + "/pods/" + uid]() -> Result<void> {
+    SKIFF_CHECK(remove_tree(memory));
+    return remove_tree(path);
+  };
+  co_return co_await env_.blocking->run(std::move(remove));
+}
+
+Task<std::vector<std::string>> Volumes::pods_on_disk() {
+  auto list = [roots = std::array{root_, memory_}] {
+    std::set<std::string> out;
+    std::error_code ec;
+    for (const std::string& root : roots) {
+      for (const auto& entry : fs::directory_iterator(root + "/pods", ec)) {
+        out.insert(entry.path().filename());
+      }
+    }
+    return std::vector<std::string>(out.begin(), out.end());
+  };
+  co_return co_await env_.blocking->run(std::move(list));
+}
+
+Result<std::vector<runtime::Mount>> Volumes::mounts(const Value& pod, const Value& container,
+                                                    const Environment& environment) const {
+  std::vector<runtime::Mount> out;
+  for (const Value& m : container["volumeMounts"].items()) {
+    const Value* volume = find_named(pod["spec"]["volumes"], m["name"].as_string());
+    if (volume == nullptr) return invalid("volume " + m["name"].as_string() + " not found");
+    runtime::Mount mount;
+    mount.container_path = m["mountPath"].as_string();
+    if (mount.container_path.rfind('/', 0) != 0) mount.container_path.insert(0, "/");
+    mount.host_path = path_of(pod, *volume);
+    SKIFF_TRY(mount.sub_path, sub_path_of(m, environment));
+    // What the API fills may not be written from inside (as upstream since 1.9.6).
+    const std::string type = type_of(*volume);
+    mount.read_only = m["readOnly"].as_bool() || is_from_api(type) || type == "image" ||
+                      (*volume)["persistentVolumeClaim"]["readOnly"].as_bool();
+    mount.no_exec = type == "image";
+    // A claim may stand for any directory of the node: only those in the data directory are ours.
+    const bool ours =
+        is_from_api(type) || mount.host_path.starts_with(root_.substr(0, root_.rfind('/') + 1));
+    mount.relabel = ours && type != "hostPath" && type != "image" && type != "nfs";
+    mount.recursive_read_only = m["recursiveReadOnly"].as_string_or("Disabled") != "Disabled";
+    const std::string& propagation = m["mountPropagation"].as_string();
+    if (propagation == "HostToContainer")
+      mount.propagation = runtime::Propagation::host_to_container;
+    if (propagation == "Bidirectional") mount.propagation = runtime::Propagation::bidirectional;
+    out.push_back(std::move(mount));
+  }
+  return out;
+}
+
+Result<std::vector<runtime::Device>> Volumes::devices(const Value& pod,
+                                                      const Value& container) const {
+  std::vector<runtime::Device> out;
+  for (const Value& d : container["volumeDevices"].items()) {
+    const Value* volume = find_named(pod["spec"]["volumes"], d["name"].as_string());
+    if (volume == nullptr) return invalid("volume " + d["name"].as_string() + " not found");
+    out.push_back({path_of(pod, *volume), d["devicePath"].as_string(), "rwm"});
+  }
+  return out;
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,109 @@
+// A pod's volumes: directories under ROOT/pods/UID/volumes, filled from the API where need be. What
+// may hold secrets and tokens is kept in memory, as upstream does: under MEMORY/pods/UID/volumes, a
+// directory on a tmpfs. (Not a tmpfs of its own per volume: a mount would not be seen by a server
+// that is started again in another mount namespace.)
+//
+// configMap, secret, downwardAPI and projected volumes are written atomically (a new timestamped
+// directory, then one rename of the ..data link), so that a container sees all of a change or
+// nothing of it, and updated live.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "object_cache.hpp"
+#include "pod/environment.hpp"
+#include "pod/pod.hpp"
+#include "skiff/runtime/runtime.hpp"
+
+namespace skiff::kubelet {
+
+class CsiVolumes;
+
+struct VolumeFile {
+  std::string content;
+  int mode = 0644;
+  std::int64_t owner = -1;  // -1: the kubelet's user
+};
+using VolumeFiles = std::map<std::string, VolumeFile>;  // by relative path
+
+class Volumes {
+ public:
+  // `memory` may be empty: then everything is under `root`.
+  Volumes(Env env, client::Client& client, ObjectWatches& objects, std::string root,
+          std::string memory);
+  // Who mounts the volumes of storage drivers; without it there are none. Outlives this.
+  void set_drivers(CsiVolumes* drivers) { drivers_ = drivers; }
+
+  // Makes or refreshes every volume of the pod; idempotent. Errors are worded for a FailedMount
+  // event.
+  Task<Result<void>> set_up(ObjectPtr pod, EnvironmentSources sources);
+  // Unmounts and removes all that set_up made. Success when nothing is there.
+  Task<Result<void>> tear_down(std::string uid);
+  // Pods that have something on disk.
+  Task<std::vector<std::string>> pods_on_disk();
+
+  // Makes an image's files the content of an image volume (KEP-4639), read-only: for containers
+  // that start from now on.
+  Task<Result<void>> mount_image(ObjectPtr pod, std::string volume, std::string image,
+                                 std::vector<std::string> layers);
+  // A file of at most 1 MiB in one of the pod's volumes, whoever wrote it: links do not lead out.
+  Task<Result<std::string>> read_file(ObjectPtr pod, std::string volume, std::string path);
+
+  // The container's mounts of these volumes. invalid when a subPath leads nowhere.
+  Result<std::vector<runtime::Mount>> mounts(const Value& pod, const Value& container,
+                                             const Environment& environment) const;
+  // The container's block devices among these volumes.
+  Result<std::vector<runtime::Device>> devices(const Value& pod, const Value& container) const;
+  // Whether a storage driver still has to undo something of the pod's.
+  bool holds(const std::string& uid) const;
+  std::string pod_directory(const std::string& uid) const { return root_ + "/pods/" + uid; }
+
+  // When the soonest token of the pod wants to be renewed; TimePoint::max() without tokens.
+  TimePoint renewal(const std::string& uid) const;
+  void forget(const std::string& uid);
+
+ private:
+  struct Token {
+    std::string token;
+    TimePoint renew_at;
+  };
+
+  std::string path_of(const Value& pod, const Value& volume) const;
+  // Finds the volume that the claim is bound to, and makes it ready (claims.cpp).
+  Task<Result<void>> set_up_claim(ObjectPtr pod, std::string volume, std::string claim);
+  static std::string claim_name(const api::Object& pod, const Value& volume);
+  static Error not_ours(std::string_view type);
+  Task<Result<void>> set_up_nfs(ObjectPtr pod, std::string volume, Value source, Value options);
+  Task<Result<void>> set_up_one(ObjectPtr pod, const Value* volume, EnvironmentSources* sources);
+  Task<Result<void>> add_source(ObjectPtr pod, std::string type, const Value* source, int mode,
+                                EnvironmentSources* sources, VolumeFiles* files);
+  Task<Result<void>> add_object(ObjectPtr pod, bool secret, const Value* source, int mode,
+                                VolumeFiles* files);
+  Result<void> add_downward(const Value& pod, const Value& source, int mode,
+                            const EnvironmentSources& sources, VolumeFiles& files);
+  Task<Result<void>> add_token(ObjectPtr pod, const Value* source, int mode, VolumeFiles* files);
+
+  Env env_;
+  client::Client& client_;
+  ObjectWatches& objects_;
+  std::string root_;
+  std::string memory_;
+  CsiVolumes* drivers_ = nullptr;
+  std::map<std::string, std::map<std::string, Token>> tokens_;  // pod uid -> audience/path -> token
+  // pod uid -> image volume -> directory
+  std::map<std::string, std::map<std::string, std::string>> images_;
+  // pod uid -> volume -> where the volume is, for those of claims and of servers
+  std::map<std::string, std::map<std::string, std::string>> claims_;
+  std::unique_ptr<BlockingPool> nfs_thread_;    // made when it is first needed
+  std::unique_ptr<BlockingPool> local_thread_;  // likewise; one, so no two pods format one disk
+};
+
+// Writes `files` below `directory` as described above; nothing happens when they are there already.
+// Blocking.
+Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
+                              std::int64_t fs_group);
+
+}  // namespace skiff::kubelet

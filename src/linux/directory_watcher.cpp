@@ -1,0 +1,46 @@
+#include "skiff/linux/directory_watcher.hpp"
+
+#include <sys/inotify.h>
+
+namespace skiff::sys {
+namespace {
+
+constexpr std::uint32_t kEvents =
+    IN_CLOSE_WRITE | IN_MOVE | IN_DELETE | IN_CREATE | IN_DELETE_SELF | IN_ONLYDIR;
+
+Task<void> read_notices(asio::posix::stream_descriptor* from, bool* changed) {
+  char buffer[4096];
+  const auto room = asio::buffer(buffer);
+  co_await from->async_read_some(room, asio::use_awaitable);
+  *changed = true;
+}
+
+}  // namespace
+
+DirectoryNotices::DirectoryNotices(Env env) : env_(env), notices_(env.executor) {
+  const int fd = ::inotify_init1(IN_CLOEXEC | IN_NONBLOCK);
+  if (fd >= 0) notices_.assign(fd);
+}
+
+bool DirectoryNotices::watch(const std::vector<std::string>& directories) {
+  bool all = notices_.is_open();
+  for (const std::string& directory : directories) {
+    if (!notices_.is_open()) break;
+    all &= ::inotify_add_watch(notices_.native_handle(), directory.c_str(), kEvents) >= 0;
+  }
+  return all;
+}
+
+Task<bool> DirectoryNotices::changed(std::optional<Duration> limit) {
+  bool changed = false;
+  if (!notices_.is_open()) {
+    co_await env_.clock->sleep_for(limit.value_or(10s));
+  } else if (limit) {
+    co_await race(read_notices(&notices_, &changed), env_.clock->sleep_for(*limit));
+  } else {
+    co_await read_notices(&notices_, &changed);
+  }
+  co_return changed;
+}
+
+}  // namespace skiff::sys

@@ -1,0 +1,47 @@
+#include "nftables/fragments.hpp"
+
+namespace skiff::proxy {
+
+netlink::Bytes word(std::uint32_t v) {
+  netlink::Bytes b;
+  nft::append_mark(b, v);
+  return b;
+}
+
+Rule& load_front(Rule& rule, const IpHeader& ip) {
+  const Reg protocol = ip.behind(kKey);
+  return rule.payload(Base::network, ip.destination, ip.size, kKey)
+      .meta(Meta::l4proto, protocol)
+      .payload(Base::transport, kDestinationPort, 2,
+               Reg{static_cast<std::uint8_t>(protocol.index + 1)});
+}
+
+Rule& load_node_port(Rule& rule) {
+  return rule.destination_type(Reg{0})
+      .compare_u32(Compare::eq, Reg{0}, kTypeLocal)
+      .meta(Meta::l4proto, Reg{0})
+      .payload(Base::transport, kDestinationPort, 2, Reg{1});
+}
+
+Rule& mark_for_masquerade(Rule& rule) {
+  return rule.meta(Meta::mark, kScratch)
+      .bitwise(kScratch, kScratch, word(~kMasqueradeMark), word(kMasqueradeMark))
+      .set_meta(Meta::mark, kScratch);
+}
+
+Rule& only_new(Rule& rule) {
+  return rule.ct_state(kScratch)
+      .bitwise(kScratch, kScratch, word(nft::kCtNew), word(0))
+      .compare_u32(Compare::neq, kScratch, 0);
+}
+
+Rule& load_key(Rule& rule, const IpHeader& ip, Front front) {
+  return by_node_port(front) ? load_node_port(rule) : load_front(rule, ip);
+}
+
+Rule& from_this_node(Rule& rule, bool yes) {
+  return rule.source_type(kScratch).compare_u32(yes ? Compare::eq : Compare::neq, kScratch,
+                                                kTypeLocal);
+}
+
+}  // namespace skiff::proxy

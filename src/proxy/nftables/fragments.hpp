@@ -1,0 +1,57 @@
+// Pieces that several rules are made of.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "model.hpp"
+#include "nftables/ruleset.hpp"
+#include "skiff/linux/ip_header.hpp"
+
+namespace skiff::proxy {
+
+using nft::Base;
+using nft::Compare;
+using nft::Meta;
+using nft::Reg;
+using nft::Rule;
+using nft::Verdict;
+
+using nft::IpHeader;
+
+inline constexpr std::uint32_t kDestinationPort = 2;  // in the headers of TCP, UDP and SCTP
+inline constexpr std::uint32_t kTypeLocal = 2;        // RTN_LOCAL
+
+// What fronts' elements say of masquerading.
+inline constexpr std::uint32_t kMasqueradeAll = 1;   // every client
+inline constexpr std::uint32_t kMasqueradeNode = 2;  // the node itself
+
+netlink::Bytes word(std::uint32_t v);
+
+// What the rules keep in registers. An IPv6 address takes four of them, an IPv4 address one.
+inline constexpr Reg kKey{0};       // of a front's map: up to six
+inline constexpr Reg kPool{6};      // what that map says: the pool,
+inline constexpr Reg kCount{7};     //   its size; the number drawn takes its place,
+inline constexpr Reg kAffinity{8};  //   seconds,
+inline constexpr Reg kFlags{9};     //   masquerading
+inline constexpr Reg kSticky{10};   // the pool again, before
+inline constexpr Reg kTarget{11};   //   the endpoint's address and port
+inline constexpr Reg kScratch{12};  // where no endpoint is needed
+
+// kKey.. = destination address, protocol, destination port.
+Rule& load_front(Rule& rule, const IpHeader& ip);
+// kKey.. = protocol, destination port; only for packets to one of this machine's addresses.
+Rule& load_node_port(Rule& rule);
+// kKey.. = key of the map for packets of that kind.
+Rule& load_key(Rule& rule, const IpHeader& ip, Front front);
+// The rest use kScratch and leave the others alone.
+Rule& mark_for_masquerade(Rule& rule);
+Rule& only_new(Rule& rule);
+Rule& from_this_node(Rule& rule, bool yes);
+
+inline Verdict jump(std::string chain) { return {Verdict::Type::jump, std::move(chain)}; }
+inline Verdict go(std::string chain) { return {Verdict::Type::go, std::move(chain)}; }
+inline Verdict drop() { return {Verdict::Type::drop, ""}; }
+inline Verdict ret() { return {Verdict::Type::ret, ""}; }
+
+}  // namespace skiff::proxy

@@ -1,0 +1,104 @@
+// Pickers: chains that spread over a pool of a given size. Services share them, so that a service
+// comes, goes and changes by elements alone. (The kernel walks all chains that verdicts lead to
+// whenever a rule or a verdict is added: chains per service would make every change dearer.)
+#include <fmt/format.h>
+
+#include "nftables/fragments.hpp"
+#include "nftables/ruleset.hpp"
+
+namespace skiff::proxy {
+namespace {
+
+// The endpoint of that pool and number.
+Rule& lead_to(Rule& rule) { return rule.map("endpoints", kPool, kTarget); }
+
+Rule& dnat(Rule& rule, const IpHeader& ip) {
+  return rule.dnat(ip.family, kTarget, ip.behind(kTarget));
+}
+
+// Rules can not hand values to each other: each looks its front up again.
+Rule look_up(const IpHeader& ip, Front front) {
+  Rule rule;
+  load_key(rule, ip, front).map(name_of(front), kKey, kPool);
+  return rule;
+}
+
+Rule draw(const IpHeader& ip, Front front, std::uint32_t count) {
+  Rule rule = look_up(ip, front);
+  rule.random(count, kCount);
+  lead_to(rule);
+  return rule;
+}
+
+// kKey.. = pool and client, which the map `affinity` knows.
+Rule& load_client(Rule& rule, const IpHeader& ip) {
+  return rule.bitwise(kPool, kKey, word(~0U), word(0))
+      .payload(Base::network, ip.source, ip.size, Reg{1});
+}
+
+void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, Front front,
+                  const PoolShape& shape) {
+  const std::uint64_t timeout = std::uint64_t{shape.affinity_seconds} * 1000;
+  // The client's last endpoint, as long as the pool still has it.
+  Rule again = look_up(ip, front);
+  load_client(again, ip)
+      .bitwise(kPool, kSticky, word(~0U), word(0))
+      .map("affinity", kKey, kTarget)
+      .in_set("sticky", kSticky)
+      .change_set(Rule::SetOp::update, "affinity", kKey, kTarget, timeout);
+  rules.push_back(dnat(again, ip));
+  // An update does not replace the value of an element that is there: it goes first. A full map
+  // ends this rule, and the next one serves the client without remembering it.
+  Rule remember = draw(ip, front, shape.count);
+  load_client(remember, ip)
+      .change_set(Rule::SetOp::remove, "affinity", kKey, kTarget, 0)
+      .change_set(Rule::SetOp::update, "affinity", kKey, kTarget, timeout);
+  rules.push_back(dnat(remember, ip));
+}
+
+}  // namespace
+
+std::string_view name_of(Front front) {
+  switch (front) {
+    case Front::service_ips:
+      return "service-ips";
+    case Front::node_ports:
+      return "node-ports";
+    case Front::local_ips:
+      return "local-ips";
+    case Front::local_node_ports:
+      return "local-node-ports";
+  }
+  return "";
+}
+
+bool by_node_port(Front front) {
+  return front == Front::node_ports || front == Front::local_node_ports;
+}
+
+std::string picker_map(Front front) { return fmt::format("pick-{}", name_of(front)); }
+
+std::string picker_name(Front front, const PoolShape& shape) {
+  return shape.affinity_seconds == 0
+             ? fmt::format("{}/{}", name_of(front), shape.count)
+             : fmt::format("{}/{}/{}s", name_of(front), shape.count, shape.affinity_seconds);
+}
+
+RulesPtr Pickers::get(Front front, const PoolShape& shape) {
+  auto& cached = cache_[picker_name(front, shape)];
+  if (cached) return cached;
+  std::vector<Rule> rules;
+  if (shape.affinity_seconds != 0) add_affinity(rules, ip_, front, shape);
+  Rule drawn = draw(ip_, front, shape.count);
+  rules.push_back(dnat(drawn, ip_));
+  // The pool may have shrunk between one lookup and the next: what it has as long as it has any is
+  // number 0.
+  Rule first = look_up(ip_, front);
+  first.load(kCount, word(0));
+  lead_to(first);
+  rules.push_back(dnat(first, ip_));
+  cached = std::make_shared<const std::vector<Rule>>(std::move(rules));
+  return cached;
+}
+
+}  // namespace skiff::proxy

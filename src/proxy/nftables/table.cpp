@@ -1,0 +1,159 @@
+#include "nftables/table.hpp"
+
+#include <algorithm>
+
+namespace skiff::proxy {
+
+bool Table::set_zone(const std::string& zone) {
+  if (options_.zone == zone) return false;
+  options_.zone = zone;
+  return true;
+}
+
+std::set<Target> Table::targets(const Port& port) {
+  std::set<Target> all(port.cluster.targets.begin(), port.cluster.targets.end());
+  all.insert(port.local.targets.begin(), port.local.targets.end());
+  return all;
+}
+
+void Table::note_udp(const Port& port, const std::set<Target>& before) {
+  if (port.spec.protocol != Protocol::udp) return;
+  UdpFronts fronts;
+  fronts.live = targets(port);
+  // Additions matter only after there was none: then clients were led nowhere.
+  const bool lost =
+      !std::includes(fronts.live.begin(), fronts.live.end(), before.begin(), before.end());
+  if (!lost && !(before.empty() && !fronts.live.empty())) return;
+  fronts.fronts.insert({port.spec.cluster_ip, port.spec.port});
+  for (const auto& a : port.spec.external_ips) fronts.fronts.insert({a, port.spec.port});
+  for (const auto& a : port.spec.load_balancer_ips) fronts.fronts.insert({a, port.spec.port});
+  fronts.node_port = port.spec.node_port;
+  udp_.push_back(std::move(fronts));
+}
+
+void Table::remove_port(const std::string& id) {
+  const auto it = ports_.find(id);
+  if (it == ports_.end()) return;
+  const auto before = targets(it->second);
+  endpoints_ -= it->second.cluster.targets.size() + it->second.local.targets.size();
+  it->second.cluster.targets.clear();
+  it->second.local.targets.clear();
+  note_udp(it->second, before);
+  ports_.erase(it);
+  ledger_.set(id, {});
+}
+
+void Table::update_port(Port& port, const std::vector<const api::Value*>& slices) {
+  const Place place{options_.node_name, options_.zone};
+  const auto endpoints = endpoints_of(port.spec, slices, place);
+  const Backends backends = choose(endpoints, place);
+  port.any = backends.any;
+  const auto before = targets(port);
+  endpoints_ -= port.cluster.targets.size() + port.local.targets.size();
+  const std::vector<Target> none;
+  port.cluster.targets =
+      arrange(port.cluster.targets, port.spec.uses_cluster() ? backends.cluster : none);
+  port.local.targets = arrange(port.local.targets, port.spec.uses_local() ? backends.local : none);
+  endpoints_ += port.cluster.targets.size() + port.local.targets.size();
+  note_udp(port, before);
+  std::vector<Target> on_this_node;
+  port.ready_here.clear();
+  for (const auto& e : endpoints) {
+    if (e.local) on_this_node.push_back(e.target);
+    if (e.local && e.ready) port.ready_here.insert(e.target.address);
+  }
+  ledger_.set(port.spec.id(),
+              items_of(port.spec, backends, port.cluster, port.local, on_this_node, pickers_));
+}
+
+void Table::add_doors(Doors& out) const {
+  for (const auto& [id, port] : ports_) {
+    proxy::add_doors(port.spec, port.cluster, port.local, port.any, out);
+  }
+  for (const auto& [key, ports] : pods_) {
+    for (const PodPort& port : ports) proxy::add_doors(port.spec, port.pool, out);
+  }
+}
+
+void Table::update_health(const api::NamespacedName& key, const std::vector<std::string>& ids) {
+  std::set<IpAddress> ready;
+  std::uint16_t number = 0;
+  for (const auto& id : ids) {
+    const Port& port = ports_.at(id);
+    number = port.spec.health_port;
+    ready.insert(port.ready_here.begin(), port.ready_here.end());
+  }
+  if (number == 0) {
+    health_.erase(key);
+  } else {
+    health_[key] = {number, ready.size()};
+  }
+}
+
+void Table::note_udp(const PodPort& port, bool live) {
+  if (port.spec.protocol != Protocol::udp) return;
+  UdpFronts fronts;
+  if (live) fronts.live.insert(port.spec.target);
+  if (port.spec.host_ip) {
+    fronts.fronts.insert({*port.spec.host_ip, port.spec.port});
+  } else {
+    fronts.node_port = port.spec.port;
+  }
+  udp_.push_back(std::move(fronts));
+}
+
+void Table::update_pod(const api::NamespacedName& key, const api::Value* pod) {
+  std::vector<HostPort> wanted;
+  if (pod != nullptr) wanted = host_ports(*pod, v6_);
+  std::vector<PodPort>& known = pods_[key];
+  const bool same = std::equal(known.begin(), known.end(), wanted.begin(), wanted.end(),
+                               [](const PodPort& a, const HostPort& b) { return a.spec == b; });
+  if (!same) {
+    const auto owner = [&](std::size_t i) {
+      return "host-port/" + key.to_string() + "/" + std::to_string(i);
+    };
+    for (std::size_t i = 0; i < known.size(); ++i) {
+      note_udp(known[i], false);
+      ledger_.set(owner(i), {});
+    }
+    known.clear();
+    for (std::size_t i = 0; i < wanted.size(); ++i) {
+      PodPort port{wanted[i], {next_pool_++, {wanted[i].target}}};
+      ledger_.set(owner(i), items_of(port.spec, port.pool, pickers_));
+      note_udp(port, true);
+      known.push_back(std::move(port));
+    }
+  }
+  if (known.empty()) pods_.erase(key);
+}
+
+void Table::update(const api::NamespacedName& key, const api::Value* service,
+                   const std::vector<const api::Value*>& slices) {
+  std::vector<ServicePort> wanted;
+  if (service != nullptr) wanted = proxy::service_ports(*service, v6_);
+  std::vector<std::string> ids;
+  for (const auto& p : wanted) ids.push_back(p.id());
+  const auto known = services_.find(key);
+  if (known != services_.end()) {
+    for (const auto& id : known->second) {
+      if (std::find(ids.begin(), ids.end(), id) == ids.end()) remove_port(id);
+    }
+  }
+  for (auto& spec : wanted) {
+    auto [it, fresh] = ports_.try_emplace(spec.id());
+    if (fresh) {
+      it->second.cluster.id = next_pool_++;
+      it->second.local.id = next_pool_++;
+    }
+    it->second.spec = std::move(spec);
+    update_port(it->second, slices);
+  }
+  update_health(key, ids);
+  if (ids.empty()) {
+    services_.erase(key);
+  } else {
+    services_.insert_or_assign(key, std::move(ids));
+  }
+}
+
+}  // namespace skiff::proxy

@@ -1,0 +1,80 @@
+// All services on their way into the table of a family: documents in, changes out. Pure; belongs to
+// the loop.
+#pragma once
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "health_ports.hpp"
+#include "host_ports.hpp"
+#include "nftables/conntrack.hpp"
+#include "userspace/frontends.hpp"
+
+#include "model.hpp"
+#include "nftables/ruleset.hpp"
+#include "skiff/api/object.hpp"
+
+namespace skiff::proxy {
+
+class Table {
+ public:
+  explicit Table(Options options, bool v6 = false)
+      : options_(std::move(options)), v6_(v6), pickers_(v6) {}
+
+  // Where this node is. True when that is new: then every service is to be looked at again.
+  bool set_zone(const std::string& zone);
+
+  // Takes in the present state of one service; null `service`: it is gone.
+  void update(const api::NamespacedName& key, const api::Value* service,
+              const std::vector<const api::Value*>& slices);
+
+  // The same for a pod of this node, which may have ports of the node's (hostPort).
+  void update_pod(const api::NamespacedName& key, const api::Value* pod);
+
+  Changes take_changes() { return ledger_.take_changes(); }
+  Changes take_everything() { return ledger_.take_everything(); }
+  // UDP service ports whose endpoints changed since the last call.
+  std::vector<UdpFronts> take_udp() { return std::exchange(udp_, {}); }
+
+  // The same as doors for a balancer of sockets, added to those of the other family.
+  void add_doors(Doors& out) const;
+
+  const HealthMap& health() const noexcept { return health_; }
+  std::size_t service_ports() const noexcept { return ports_.size(); }
+  std::size_t endpoints() const noexcept { return endpoints_; }
+  const Options& options() const noexcept { return options_; }
+  bool v6() const noexcept { return v6_; }
+
+ private:
+  struct Port {
+    ServicePort spec;
+    Pool cluster, local;
+    bool any = false;                // some endpoint could be reached from somewhere
+    std::set<IpAddress> ready_here;  // addresses of ready endpoints on this node
+  };
+  struct PodPort {
+    HostPort spec;
+    Pool pool;
+  };
+  void update_health(const api::NamespacedName& key, const std::vector<std::string>& ids);
+  void update_port(Port& port, const std::vector<const api::Value*>& slices);
+  void remove_port(const std::string& id);
+  void note_udp(const Port& port, const std::set<Target>& before);
+  void note_udp(const PodPort& port, bool live);
+  static std::set<Target> targets(const Port& port);
+
+  Options options_;
+  bool v6_;
+  Ledger ledger_;
+  Pickers pickers_;
+  std::map<std::string, Port> ports_;                                 // by ServicePort::id()
+  std::map<api::NamespacedName, std::vector<std::string>> services_;  // their ports
+  std::map<api::NamespacedName, std::vector<PodPort>> pods_;          // those that have any
+  HealthMap health_;
+  std::vector<UdpFronts> udp_;
+  std::uint32_t next_pool_ = 1;
+  std::size_t endpoints_ = 0;
+};
+
+}  // namespace skiff::proxy

@@ -1,0 +1,35 @@
+// Which endpoint a client is led to.
+#pragma once
+
+#include <map>
+#include <optional>
+
+#include "skiff/base/env.hpp"
+#include "userspace/frontends.hpp"
+
+namespace skiff::proxy {
+
+class Chooser {
+ public:
+  explicit Chooser(Env env) : env_(env) {}
+
+  // Any endpoint of the pool; with affinity the client's last one, as long as the pool has it.
+  // Empty when the pool is.
+  std::optional<Target> choose(const Pool& pool, std::uint32_t affinity_seconds,
+                               const IpAddress& client);
+  // The client's last one did not answer.
+  void forget(const Pool& pool, const IpAddress& client) { last_.erase({pool.id, client}); }
+
+ private:
+  struct Last {
+    Target target;
+    TimePoint until;
+  };
+  void tidy();
+
+  Env env_;
+  std::map<std::pair<std::uint32_t, IpAddress>, Last> last_;  // by pool and client
+  std::size_t tidy_at_ = 1024;
+};
+
+}  // namespace skiff::proxy

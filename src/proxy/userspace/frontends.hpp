@@ -1,0 +1,46 @@
+// Where clients come in when skiff itself leads them to endpoints: what the nftables table says,
+// for a balancer of sockets (balancer.hpp). Pure.
+#pragma once
+
+#include <compare>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <vector>
+
+#include "host_ports.hpp"
+#include "model.hpp"
+#include "nftables/ruleset.hpp"
+
+namespace skiff::proxy {
+
+struct DoorKey {
+  bool v6 = false;
+  std::optional<IpAddress> address;  // empty: every address of the node
+  Protocol protocol = Protocol::tcp;
+  std::uint16_t port = 0;
+  auto operator<=>(const DoorKey&) const = default;
+};
+
+struct Door {
+  Pool inside;   // for the node itself and the cluster's pods
+  Pool outside;  // for everybody else; the same but under externalTrafficPolicy Local
+  std::uint32_t affinity_seconds = 0;          // 0: no affinity
+  std::optional<std::vector<Prefix>> sources;  // where clients may come from; the node always may
+  bool operator==(const Door&) const = default;
+};
+
+struct Doors {
+  std::map<DoorKey, Door> open;
+  std::set<IpAddress> addresses;  // of services: where there is no door clients are refused
+};
+
+// Adds those of a service port. `any`: some endpoint could be reached from somewhere; without one
+// there is no door, while a door that leads nowhere lets clients wait.
+void add_doors(const ServicePort& port, const Pool& cluster, const Pool& local, bool any,
+               Doors& out);
+// The same for a port of the node that leads to a pod.
+void add_doors(const HostPort& port, const Pool& pool, Doors& out);
+
+}  // namespace skiff::proxy

@@ -1,0 +1,194 @@
+#include "userspace/udp.hpp"
+
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <array>
+
+namespace skiff::proxy {
+namespace {
+
+// As long as the kernel's connection tracking remembers flows.
+constexpr Duration kOnce = 30s, kOften = 2min;
+constexpr Duration kSweep = 5s;
+constexpr std::size_t kMostFlows = 16'384;
+constexpr int kAtOnce = 64;
+
+using Packet = std::array<char, 65'536>;
+
+// One datagram with the address of this machine that it was sent to, or is to be sent from.
+class Letter {
+ public:
+  Letter(char* data, std::size_t size) : part_{data, size} {
+    head_.msg_iov = &part_;
+    head_.msg_iovlen = 1;
+    head_.msg_control = control_.data();
+  }
+  Letter(const Letter&) = delete;
+  Letter& operator=(const Letter&) = delete;
+
+  // False when none waits.
+  bool receive(int fd, SocketAddress* from, IpAddress* asked) {
+    head_.msg_name = from->data();
+    head_.msg_namelen = static_cast<socklen_t>(from->capacity());
+    head_.msg_controllen = control_.size();
+    const ssize_t n = ::recvmsg(fd, &head_, MSG_DONTWAIT);
+    if (n < 0) return false;
+    from->resize(head_.msg_namelen);
+    part_.iov_len = static_cast<std::size_t>(n);
+    for (cmsghdr* c = CMSG_FIRSTHDR(&head_); c != nullptr; c = CMSG_NXTHDR(&head_, c)) {
+      if (c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_PKTINFO) {
+        in_pktinfo info{};
+        std::memcpy(&info, CMSG_DATA(c), sizeof info);
+        *asked = IpAddress::v4(ntohl(info.ipi_addr.s_addr));
+      } else if (c->cmsg_level == IPPROTO_IPV6 && c->cmsg_type == IPV6_PKTINFO) {
+        in6_pktinfo info{};
+        std::memcpy(&info, CMSG_DATA(c), sizeof info);
+        asked->v6 = true;
+        std::memcpy(asked->bytes.data(), &info.ipi6_addr, asked->bytes.size());
+      }
+    }
+    return true;
+  }
+
+  void send(int fd, SocketAddress to, const IpAddress& from) {
+    head_.msg_name = to.data();
+    head_.msg_namelen = static_cast<socklen_t>(to.size());
+    head_.msg_controllen = control_.size();
+    cmsghdr* c = CMSG_FIRSTHDR(&head_);
+    if (from.v6) {
+      in6_pktinfo info{};
+      std::memcpy(&info.ipi6_addr, from.bytes.data(), from.bytes.size());
+      put(c, IPPROTO_IPV6, IPV6_PKTINFO, info);
+    } else {
+      in_pktinfo info{};
+      info.ipi_spec_dst.s_addr = htonl(from.v4_value());
+      put(c, IPPROTO_IP, IP_PKTINFO, info);
+    }
+    (void)::sendmsg(fd, &head_, MSG_DONTWAIT | MSG_NOSIGNAL);
+  }
+
+  std::size_t size() const { return part_.iov_len; }
+
+ private:
+  template <class Info>
+  void put(cmsghdr* c, int level, int type, const Info& info) {
+    c->cmsg_level = level;
+    c->cmsg_type = type;
+    c->cmsg_len = CMSG_LEN(sizeof info);
+    std::memcpy(CMSG_DATA(c), &info, sizeof info);
+    head_.msg_controllen = CMSG_SPACE(sizeof info);
+  }
+
+  iovec part_;
+  msghdr head_{};
+  alignas(cmsghdr) std::array<char, 256> control_{};
+};
+
+}  // namespace
+
+struct Datagrams::Flow {
+  Flow(const Executor& executor, int fd, Target to) : socket(executor, fd), target(to) {}
+  Descriptor socket;
+  Target target;
+  std::shared_ptr<Descriptor> door;
+  TimePoint used;
+  bool answered = false;
+};
+
+Datagrams::~Datagrams() = default;
+
+std::shared_ptr<Datagrams::Flow> Datagrams::flow_for(const std::shared_ptr<Descriptor>& door,
+                                                     const SocketAddress& client,
+                                                     const IpAddress& asked, const Choose& choose) {
+  const Key key{door.get(), client, asked};
+  const auto known = flows_.find(key);
+  if (known != flows_.end()) return known->second;
+  if (flows_.size() >= kMostFlows) end_idle(1s, kOnce);
+  if (flows_.size() >= kMostFlows) return nullptr;
+  const std::optional<Target> target = choose(target_of(client).address);
+  if (!target) return nullptr;
+  const SocketAddress to = socket_address(*target);
+  const int fd = ::socket(target->address.v6 ? AF_INET6 : AF_INET,
+                          SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  if (fd < 0) return nullptr;
+  if (::connect(fd, to.data(), static_cast<socklen_t>(to.size())) != 0) {
+    ::close(fd);
+    return nullptr;
+  }
+  auto flow = std::make_shared<Flow>(env_.executor, fd, *target);
+  flow->door = door;
+  flows_.emplace(key, flow);
+  tasks_.spawn("UDP answers", answer(key, flow));
+  if (!std::exchange(sweeping_, true)) tasks_.spawn("UDP flows", sweep());
+  return flow;
+}
+
+Task<void> Datagrams::serve(std::shared_ptr<Descriptor> door, Choose choose) {
+  const auto packet = std::make_unique<Packet>();
+  boost::system::error_code ec;
+  while (door->is_open()) {
+    co_await door->async_wait(Descriptor::wait_read, asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) break;
+    for (int i = 0; i < kAtOnce; ++i) {
+      SocketAddress client;
+      IpAddress asked;
+      Letter letter(packet->data(), packet->size());
+      if (!letter.receive(door->native_handle(), &client, &asked)) break;
+      const auto flow = flow_for(door, client, asked, choose);
+      if (!flow) continue;
+      flow->used = env_.clock->now();
+      (void)::send(flow->socket.native_handle(), packet->data(), letter.size(),
+                   MSG_DONTWAIT | MSG_NOSIGNAL);
+    }
+  }
+}
+
+Task<void> Datagrams::answer(Key key, std::shared_ptr<Flow> flow) {
+  const auto& [door, client, asked] = key;
+  const auto packet = std::make_unique<Packet>();
+  boost::system::error_code ec;
+  for (;;) {
+    co_await flow->socket.async_wait(Descriptor::wait_read,
+                                     asio::redirect_error(asio::use_awaitable, ec));
+    if (ec || !flow->door->is_open()) break;
+    const ssize_t n =
+        ::recv(flow->socket.native_handle(), packet->data(), packet->size(), MSG_DONTWAIT);
+    if (n < 0 && errno == EAGAIN) continue;
+    if (n < 0) break;  // nobody listens there: the next datagram goes elsewhere
+    flow->used = env_.clock->now();
+    flow->answered = true;
+    Letter letter(packet->data(), static_cast<std::size_t>(n));
+    letter.send(flow->door->native_handle(), client, asked);
+  }
+  const auto known = flows_.find(key);
+  if (known != flows_.end() && known->second == flow) flows_.erase(known);
+}
+
+void Datagrams::keep(const Descriptor* door, const std::set<Target>& live) {
+  std::erase_if(flows_, [&](const auto& entry) {
+    const bool gone = std::get<0>(entry.first) == door && !live.contains(entry.second->target);
+    if (gone) entry.second->socket.close();
+    return gone;
+  });
+}
+
+void Datagrams::end_idle(Duration once, Duration often) {
+  const TimePoint now = env_.clock->now();
+  std::erase_if(flows_, [&](const auto& entry) {
+    const bool gone = now - entry.second->used > (entry.second->answered ? often : once);
+    if (gone) entry.second->socket.close();
+    return gone;
+  });
+}
+
+Task<void> Datagrams::sweep() {
+  while (!flows_.empty()) {
+    co_await env_.clock->sleep_for(kSweep);
+    end_idle(kOnce, kOften);
+  }
+  sweeping_ = false;
+}
+
+}  // namespace skiff::proxy

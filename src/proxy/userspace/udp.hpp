@@ -1,0 +1,49 @@
+// UDP through a balancer of sockets: each client has a socket of its own towards the endpoint that
+// was chosen for it, for as long as datagrams pass.
+#pragma once
+
+#include <boost/asio/posix/stream_descriptor.hpp>
+#include <functional>
+#include <map>
+#include <memory>
+#include <set>
+
+#include "skiff/base/env.hpp"
+#include "userspace/frontend_socket.hpp"
+
+namespace skiff::proxy {
+
+using Descriptor = asio::posix::stream_descriptor;
+
+class Datagrams {
+ public:
+  // Where a client goes; empty: nowhere.
+  using Choose = std::function<std::optional<Target>(const IpAddress& client)>;
+
+  Datagrams(Env env, TaskGroup& tasks) : env_(env), tasks_(tasks) {}
+  ~Datagrams();  // after the group was joined
+
+  // Serves the door's socket until that is closed or the group is cancelled.
+  Task<void> serve(std::shared_ptr<Descriptor> door, Choose choose);
+  // Ends the flows of a door that lead to none of these.
+  void keep(const Descriptor* door, const std::set<Target>& live);
+
+ private:
+  struct Flow;
+  using Key = std::tuple<const Descriptor*, SocketAddress, IpAddress>;  // door, client, asked
+  using Flows = std::map<Key, std::shared_ptr<Flow>>;
+
+  std::shared_ptr<Flow> flow_for(const std::shared_ptr<Descriptor>& door,
+                                 const SocketAddress& client, const IpAddress& asked,
+                                 const Choose& choose);
+  Task<void> answer(Key key, std::shared_ptr<Flow> flow);
+  Task<void> sweep();
+  void end_idle(Duration once, Duration often);
+
+  Env env_;
+  TaskGroup& tasks_;
+  Flows flows_;
+  bool sweeping_ = false;
+};
+
+}  // namespace skiff::proxy

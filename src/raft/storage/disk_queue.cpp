@@ -1,0 +1,121 @@
+#include "storage/disk_queue.hpp"
+
+namespace skiff::raft {
+namespace {
+
+constexpr std::size_t kMaxWaiting = 4096;
+
+}  // namespace
+
+void DiskQueue::loaded(HardState state, SnapshotMark snapshot) {
+  SKIFF_ASSERT(asked_ == 0, "something was to be written before the disk was read");
+  state_ = state;
+  snapshot_ = std::move(snapshot);
+}
+
+Entries::Batch& DiskQueue::ask() {
+  ++asked_;
+  wanted_ = true;
+  asked_signal_.notify_all();
+  return next_;
+}
+
+std::uint64_t DiskQueue::put_state(const HardState& state) {
+  SKIFF_ASSERT(state.term >= state_.term, "a term would be forgotten");
+  SKIFF_ASSERT(state.term > state_.term || state_.vote == 0 || state.vote == state_.vote,
+               "a second vote in one term");
+  state_ = state;
+  ask().state = state;
+  return asked_;
+}
+
+std::uint64_t DiskQueue::put_entries(Index first, std::span<const Entry> entries) {
+  Entries::Batch& batch = ask();
+  if (batch.first == 0 || first < batch.first) {
+    batch.first = first;
+    batch.entries.clear();
+  } else {
+    SKIFF_ASSERT(first <= batch.first + batch.entries.size(), "entries on disk would have a gap");
+    batch.entries.resize(first - batch.first);
+  }
+  batch.entries.insert(batch.entries.end(), entries.begin(), entries.end());
+  return asked_;
+}
+
+std::uint64_t DiskQueue::put_snapshot(SnapshotMark mark, Index keep_from) {
+  SKIFF_ASSERT(mark.index >= snapshot_.index, "a snapshot older than the last one");
+  Entries::Batch& batch = ask();
+  snapshot_ = mark;
+  batch.snapshot = std::move(mark);
+  batch.keep_from = keep_from;
+  return asked_;
+}
+
+std::uint64_t DiskQueue::put_received_snapshot(SnapshotMark mark) {
+  Entries::Batch& batch = ask();
+  snapshot_ = mark;
+  batch.restart = true;
+  batch.committed = mark.index;
+  batch.snapshot = std::move(mark);
+  return asked_;
+}
+
+void DiskQueue::drop_entries() {
+  next_.first = 0;
+  next_.entries.clear();
+}
+
+Task<DiskQueue::Write> DiskQueue::take() {
+  while (!wanted_) co_await asked_signal_.wait();
+  Write out;
+  out.batch = std::move(next_);
+  out.number = asked_;
+  next_ = Entries::Batch{};
+  wanted_ = false;
+  co_return out;
+}
+
+void DiskQueue::written(std::uint64_t number) {
+  SKIFF_ASSERT(number > written_ && number <= asked_, "a write that nobody asked for");
+  written_ = number;
+  written_signal_.notify_all();
+}
+
+bool DiskQueue::failed(const Error& error) {
+  const bool first = trouble_.empty();
+  trouble_ = error.message;
+  return first;
+}
+
+Task<void> DiskQueue::wait_written(std::uint64_t number) {
+  while (written_ < number) co_await written_signal_.wait();
+}
+
+Task<void> DiskQueue::wait_idle() {
+  while (!idle()) co_await written_signal_.wait();
+}
+
+void Outbox::hold_until(std::uint64_t write) {
+  SKIFF_ASSERT(write >= gate_, "messages would leave before what they tell is on disk");
+  gate_ = write;
+}
+
+void Outbox::send(const Server& to, std::string frame) {
+  if (frames_.size() >= kMaxWaiting) return;
+  frames_.push_back(Waiting{gate_, to, std::move(frame)});
+  flush();
+}
+
+void Outbox::written(std::uint64_t write) {
+  written_ = write;
+  flush();
+}
+
+void Outbox::flush() {
+  while (!frames_.empty() && frames_.front().gate <= written_) {
+    network_.send(frames_.front().to, std::move(frames_.front().frame));
+    frames_.pop_front();
+  }
+}
+
+}  // namespace skiff::raft

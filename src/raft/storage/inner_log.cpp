@@ -1,0 +1,179 @@
+#include "storage/inner_log.hpp"
+
+#include <unordered_map>
+
+#include "skiff/base/log.hpp"
+
+namespace skiff::raft {
+
+using store::Record;
+
+namespace {
+
+constexpr Duration kRetry = std::chrono::seconds(1);
+constexpr std::size_t kMostWaiting = 8;  // times what is written at once
+
+std::size_t cost(const Record& record) {
+  return record.item->value.size() + record.item->key.size() + 128;
+}
+
+}  // namespace
+
+// --- What waits.
+
+void InnerBuffer::add(const Record& record) {
+  SKIFF_ASSERT(empty() || records_.back().item->modified < record.item->modified,
+               "the inner log would get records out of order");
+  bytes_ += cost(record);
+  records_.push_back(record);
+}
+
+InnerBuffer::Taken InnerBuffer::take() {
+  Taken out{std::move(records_), bytes_};
+  clear();
+  return out;
+}
+
+void InnerBuffer::put_back(Taken taken) {
+  SKIFF_ASSERT(empty() || taken.records.empty() ||
+                   taken.records.back().item->modified < records_.front().item->modified,
+               "records were put back behind newer ones");
+  records_.insert(records_.begin(), taken.records.begin(), taken.records.end());
+  bytes_ += taken.bytes;
+}
+
+void InnerBuffer::clear() {
+  records_.clear();
+  bytes_ = 0;
+}
+
+std::vector<Record> without_superseded(std::vector<Record> all) {
+  // From the back: the version that is written takes the place of the one that is not.
+  std::unordered_map<std::string_view, std::size_t> later;
+  std::vector<bool> dropped(all.size(), false);
+  for (std::size_t i = all.size(); i-- > 0;) {
+    Record& record = all[i];
+    if (!record.is_volatile) continue;
+    const auto it = later.find(record.item->key);
+    if (it != later.end() && !record.erase && all[it->second].previous == record.item->modified) {
+      all[it->second].previous = record.previous;
+      dropped[i] = true;
+      continue;
+    }
+    later.insert_or_assign(record.item->key, i);
+  }
+  std::vector<Record> out;
+  out.reserve(all.size());
+  for (std::size_t i = 0; i < all.size(); ++i) {
+    if (dropped[i]) continue;
+    // Entries make them durable: the inner log need not treat them in a way of its own, and so its
+    // newest revision says exactly what it has.
+    all[i].is_volatile = false;
+    out.push_back(std::move(all[i]));
+  }
+  return out;
+}
+
+// --- The log.
+
+// Only one at a time works on it.
+class InnerLog::Lock {
+ public:
+  static Task<std::unique_ptr<Lock>> take(InnerLog& log) {
+    while (log.busy_) co_await log.free_signal_.wait();
+    log.busy_ = true;
+    co_return std::unique_ptr<Lock>(new Lock(log));
+  }
+  ~Lock() {
+    log_.busy_ = false;
+    log_.free_signal_.notify_all();
+  }
+  Lock(const Lock&) = delete;
+  Lock& operator=(const Lock&) = delete;
+
+ private:
+  explicit Lock(InnerLog& log) : log_(log) {}
+  InnerLog& log_;
+};
+
+InnerLog::InnerLog(Env env, std::unique_ptr<store::Log> log, Options options,
+                   Complaints& complaints, std::function<void()> written)
+    : env_(env),
+      log_(std::move(log)),
+      options_(options),
+      complaints_(complaints),
+      written_(std::move(written)),
+      flushed_at_(env.clock->now()),
+      free_signal_(env.executor),
+      tasks_(env.executor) {}
+
+void InnerLog::add(std::span<const Record> records) {
+  if (buffer_.empty()) flushed_at_ = env_.clock->now();
+  for (const Record& record : records) buffer_.add(record);
+}
+
+bool InnerLog::due() const {
+  if (buffer_.empty()) return false;
+  return buffer_.bytes() > options_.bytes || env_.clock->now() - flushed_at_ >= options_.age;
+}
+
+bool InnerLog::full() const { return buffer_.bytes() > kMostWaiting * options_.bytes; }
+
+Task<Result<void>> InnerLog::flush() {
+  if (buffer_.empty() && !busy_) co_return Result<void>();
+  const auto waiter = std::make_shared<Waiter>(env_.executor);
+  tasks_.spawn("raft inner log", write(waiter));
+  co_return co_await wait_for(waiter);
+}
+
+Task<void> InnerLog::write(WaiterPtr waiter) {
+  const auto lock = co_await Lock::take(*this);
+  if (buffer_.empty()) {
+    waiter->finish({});
+    co_return;
+  }
+  InnerBuffer::Taken taken = buffer_.take();
+  auto records = std::make_shared<const std::vector<Record>>(without_superseded(taken.records));
+  flushed_at_ = env_.clock->now();
+  const auto outcome = co_await log_->append(std::move(records));
+  if (outcome) {
+    trouble_.clear();
+    written_();
+  } else {
+    buffer_.put_back(std::move(taken));
+    if (trouble_.empty()) {
+      log::warn("raft", "the database takes no writes; entries are kept until it does",
+                {{"error", outcome.error()}});
+    }
+    trouble_ = outcome.error().message;
+  }
+  waiter->finish(outcome);
+}
+
+Task<void> InnerLog::replace(store::Recovered at, store::Records state) {
+  const auto lock = co_await Lock::take(*this);
+  for (;;) {
+    std::vector<Record> copy = *state;
+    auto outcome = co_await log_->replace(at, std::move(copy));
+    if (outcome) outcome = co_await log_->sync();
+    if (outcome) break;
+    trouble_ = "a snapshot cannot be put in place: " + outcome.error().message;
+    complaints_("snapshot", "a snapshot cannot be put in place", outcome.error());
+    co_await env_.clock->sleep_for(kRetry);
+  }
+  trouble_.clear();
+  buffer_.clear();
+}
+
+Task<Result<void>> InnerLog::close(bool flush_first) {
+  co_await tasks_.join();
+  SKIFF_ASSERT(!busy_, "the inner log is closed while somebody works on it");
+  Result<void> outcome;
+  if (flush_first) outcome = co_await flush();
+  co_await tasks_.join();  // it may have told us before its own end
+  const auto closed = co_await log_->close();
+  if (outcome) outcome = closed;
+  co_return outcome;
+}
+
+}  // namespace skiff::raft

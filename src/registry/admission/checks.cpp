@@ -1,0 +1,143 @@
+// Admission plug-ins that only refuse, with the finished document: AlwaysDeny, AlwaysPullImages,
+// DenyServiceExternalIPs, EventRateLimit, PersistentVolumeClaimResize, PodResizeValidator.
+#include <algorithm>
+
+#include "errors.hpp"
+#include "skiff/api/pod_resources.hpp"
+#include "strategy/strategy.hpp"
+
+namespace skiff::registry::admission {
+namespace {
+
+using api::Quantity;
+
+Quantity amount(const api::Amounts& of, std::string_view name) {
+  const auto at = of.find(name);
+  return at == of.end() ? Quantity() : at->second;
+}
+
+Error refuse(const Call& call, const Value& doc, std::string_view why) {
+  return errors::forbidden(call.resource, doc["metadata"]["name"].as_string(), why);
+}
+
+// External addresses let whoever makes a Service take others' traffic (CVE-2020-8554).
+Result<void> external_ips(const Call& call, const Value& doc, const Value* old) {
+  const Value none;
+  const auto known = old ? (*old)["spec"]["externalIPs"].items() : none.items();
+  for (const Value& ip : doc["spec"]["externalIPs"].items()) {
+    if (std::find(known.begin(), known.end(), ip) != known.end()) continue;
+    return refuse(call, doc, "Use of external IPs is denied by admission control");
+  }
+  return {};
+}
+
+std::string class_of(const Value& claim) {
+  constexpr const char* kBeta = "volume.beta.kubernetes.io/storage-class";
+  const std::string& old_way = claim["metadata"]["annotations"][kBeta].as_string();
+  return old_way.empty() ? claim["spec"]["storageClassName"].as_string() : old_way;
+}
+
+Result<void> claim_growth(const Call& call, const Value& doc, const Value& old) {
+  const auto size = [](const Value& claim) {
+    return amount(api::amounts_of(claim["spec"]["resources"]["requests"]), "storage");
+  };
+  if (!(size(doc) > size(old))) return {};
+  if (old["status"]["phase"].as_string() != "Bound") {
+    return refuse(call, doc, "Only bound persistent volume claims can be expanded");
+  }
+  const std::string name = class_of(doc);
+  const ItemPtr item = name.empty() || name != class_of(old)
+                           ? nullptr
+                           : call.core.find("storage.k8s.io", "storageclasses", "", name);
+  if (item && (*object_of(item))["allowVolumeExpansion"].as_bool()) return {};
+  return refuse(call, doc,
+                "only dynamically provisioned pvc can be resized and the storageclass that "
+                "provisions the pvc must support resize");
+}
+
+Error refuse_resize(const Call& call, const Value& pod, const std::string& why,
+                    std::string_view cause) {
+  Error error = refuse(call, pod, why);
+  auto details = std::make_shared<ErrorDetails>(*error.details);
+  details->causes.push_back({std::string(cause), "", ""});
+  error.details = std::move(details);
+  return error;
+}
+
+// What its node can never give is refused now, instead of staying Infeasible.
+Result<void> pod_resize(const Call& call, const Value& pod, const Value& old) {
+  const std::string& name = pod["spec"]["nodeName"].as_string();
+  if (name.empty() || pod["metadata"]["generation"] == old["metadata"]["generation"]) return {};
+  const ItemPtr item = call.core.find("", "nodes", "", name);
+  if (!item) return refuse(call, pod, "node \"" + name + "\" not found");
+  const ObjectPtr node = object_of(item);
+  const std::string_view os = node->metadata()["labels"]["kubernetes.io/os"].as_string();
+  if (!os.empty() && os != "linux") {
+    return refuse_resize(call, pod,
+                         "pod resize is only supported on linux nodes, node \"" + name +
+                             "\" is \"" + std::string(os) + '"',
+                         "UnsupportedPlatform");
+  }
+  const api::Amounts wanted = api::pod_requests(pod);
+  const api::Amounts there = api::amounts_of((*node)["status"]["allocatable"]);
+  std::string missing;
+  const auto compare = [&](std::string_view resource, bool milli) {
+    const Quantity asked = amount(wanted, resource);
+    const Quantity given = amount(there, resource);
+    if (!(asked > given)) return;
+    const auto number = [&](const Quantity& q) {
+      return std::to_string(milli ? q.milli_value() : q.value());
+    };
+    missing += (missing.empty() ? "" : "; ") + std::string(resource) +
+               ", requested: " + number(asked) + ", allocatable: " + number(given);
+  };
+  compare("cpu", true);
+  compare("memory", false);
+  if (missing.empty()) return {};
+  return refuse_resize(call, pod, "node didn't have enough allocatable resources: " + missing,
+                       "NodeCapacity");
+}
+
+}  // namespace
+
+Result<void> checks(Call& call, const AdmissionRequest& request) {
+  Core& core = call.core;
+  if (core.bootstrapping) return {};
+  if (core.has(Plugin::always_deny)) {
+    return errors::forbidden(call.resource, call.target.name,
+                             "admission control is denying all modifications");
+  }
+  if (!request.object || !call.resource.group.empty()) return {};
+  const Value& doc = *request.object;
+  const api::Resource& kind = call.resource;
+  const std::string& part = call.target.subresource;
+  const bool claim_changes = kind.is("", "persistentvolumeclaims") && request.old &&
+                             doc["spec"]["resources"] != (*request.old)["spec"]["resources"];
+  if (part == "resize" || claim_changes) SKIFF_CHECK(check_limit_ranges(call, doc));
+  if (kind.is("", "pods") && part == "resize" && request.old &&
+      core.has(Plugin::pod_resize_validator)) {
+    return pod_resize(call, doc, *request.old);
+  }
+  const bool ephemeral = part == "ephemeralcontainers";
+  if (kind.is("", "pods") && (ephemeral || (part.empty() && !request.old)) &&
+      core.has(Plugin::service_account)) {
+    SKIFF_CHECK(mountable_secrets(call, doc, ephemeral));
+  }
+  if (!part.empty()) return {};
+  if (kind.is("", "pods") && core.has(Plugin::always_pull_images)) {
+    return check_pull_policies(call, doc, request.old);
+  }
+  if (kind.is("", "services") && core.has(Plugin::deny_service_external_ips)) {
+    return external_ips(call, doc, request.old);
+  }
+  if (kind.is("", "persistentvolumeclaims") && request.old &&
+      core.has(Plugin::persistent_volume_claim_resize)) {
+    return claim_growth(call, doc, *request.old);
+  }
+  if (kind.is("", "events") && core.has(Plugin::event_rate_limit)) {
+    return core.event_rate.admit(request, core.env.clock->now());
+  }
+  return {};
+}
+
+}  // namespace skiff::registry::admission

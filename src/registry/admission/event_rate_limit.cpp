@@ -1,0 +1,89 @@
+#include "admission/event_rate_limit.hpp"
+
+#include <algorithm>
+
+#include "skiff/registry/admission.hpp"
+
+namespace skiff::registry {
+namespace {
+
+std::string key_of(EventLimit::Type type, const AdmissionRequest& request) {
+  const Value& event = *request.object;
+  switch (type) {
+    case EventLimit::Type::server:
+      return {};
+    case EventLimit::Type::per_namespace:
+      return request.target->ns;
+    case EventLimit::Type::per_user:
+      return request.context->user ? request.context->user->name : "";
+    case EventLimit::Type::per_source_and_object:
+      break;
+  }
+  std::string key;
+  for (const Value* part : {&event["source"]["component"], &event["source"]["host"]}) {
+    key += part->as_string() + '\n';
+  }
+  for (const char* part : {"kind", "namespace", "name", "uid", "apiVersion"}) {
+    key += event["involvedObject"][part].as_string() + '\n';
+  }
+  return key;
+}
+
+const char* name_of(EventLimit::Type type) {
+  switch (type) {
+    case EventLimit::Type::server:
+      return "Server";
+    case EventLimit::Type::per_namespace:
+      return "Namespace";
+    case EventLimit::Type::per_user:
+      return "User";
+    case EventLimit::Type::per_source_and_object:
+      break;
+  }
+  return "SourceAndObject";
+}
+
+}  // namespace
+
+EventRate::EventRate(const std::vector<EventLimit>& limits) {
+  for (const EventLimit& limit : limits) limits_.push_back({limit, {}, {}});
+}
+
+bool EventRate::Buckets::take(const std::string& key, TimePoint now) {
+  const auto at = by_key.find(key);
+  if (at == by_key.end()) {
+    if (order.size() >= limit.buckets) {
+      by_key.erase(order.back().key);
+      order.pop_back();
+    }
+    order.push_front({key, limit.burst, now});
+    by_key.emplace(order.front().key, order.begin());
+  } else {
+    order.splice(order.begin(), order, at->second);
+  }
+  Bucket& bucket = order.front();
+  const std::chrono::duration<double> since = now - bucket.filled;
+  bucket.tokens = std::min(limit.burst, bucket.tokens + since.count() * limit.per_second);
+  bucket.filled = now;
+  if (bucket.tokens < 1) return false;
+  bucket.tokens -= 1;
+  return true;
+}
+
+Result<void> EventRate::admit(const AdmissionRequest& request, TimePoint now) {
+  const api::Resource& kind = *request.resource;
+  const bool event = request.object && kind.is("", "events");
+  if (limits_.empty() || !event || request.context->dry_run) return {};
+  std::string refused;
+  for (Buckets& buckets : limits_) {
+    const std::string key = key_of(buckets.limit.type, request);
+    if (buckets.take(key, now)) continue;
+    if (!refused.empty()) refused += ", ";
+    refused +=
+        "limit reached on type " + std::string(name_of(buckets.limit.type)) + " for key " + key;
+  }
+  if (refused.empty()) return {};
+  return Error{Code::too_many_requests, refused};
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,224 @@
+// Admission plug-ins that decide where pods may go: PodNodeSelector, PodTolerationRestriction,
+// ExtendedResourceToleration, LimitPodHardAntiAffinityTopology, PodTopologyLabels.
+#include <algorithm>
+#include <map>
+#include <set>
+
+#include "errors.hpp"
+#include "skiff/api/selector.hpp"
+#include "strategy/strategy.hpp"
+
+namespace skiff::registry::admission {
+namespace {
+
+constexpr const char* kNodeSelector = "scheduler.alpha.kubernetes.io/node-selector";
+constexpr const char* kDefaultTolerations = "scheduler.alpha.kubernetes.io/defaultTolerations";
+constexpr const char* kAllowedTolerations = "scheduler.alpha.kubernetes.io/tolerationsWhitelist";
+constexpr std::string_view kDefaultSelector = "clusterDefaultNodeSelector";
+constexpr std::string_view kTopology[] = {"topology.kubernetes.io/zone",
+                                          "topology.kubernetes.io/region"};
+
+using Labels = std::map<std::string, std::string, std::less<>>;
+
+Error refuse(const Call& call, const Value& pod, std::string_view why) {
+  return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(), why);
+}
+
+// `a=b,c=d`; anything else a selector may say has no meaning here.
+Result<Labels> labels_of(const std::string& text) {
+  SKIFF_TRY(const api::LabelSelector selector, api::LabelSelector::parse(text));
+  Labels out;
+  for (const auto& r : selector.requirements()) {
+    if (r.op != api::LabelSelector::Operator::in || r.values.size() != 1) {
+      return Error{Code::bad_request, "invalid selector: " + text + ": want NAME=VALUE,..."};
+    }
+    out[r.key] = r.values.front();
+  }
+  return out;
+}
+
+Value annotations_of_namespace(const Call& call) {
+  const ItemPtr ns = call.core.find("", "namespaces", "", call.target.ns);
+  return ns ? object_of(ns)->metadata()["annotations"] : Value();
+}
+
+std::string configured_selector(const Call& call, std::string_view name) {
+  const auto& all = call.core.options.admission->node_selectors;
+  const auto at = all.find(name);
+  return at == all.end() ? "" : at->second;
+}
+
+// What a toleration leaves out means something: equal, every effect.
+std::string_view operator_of(const Value& toleration) {
+  return toleration["operator"].as_string_or("Equal");
+}
+
+// Whether `wide` tolerates everything that `narrow` does.
+bool covers(const Value& wide, const Value& narrow) {
+  if (wide == narrow) return true;
+  const std::string& key = wide["key"].as_string();
+  const std::string& effect = wide["effect"].as_string();
+  const bool exists = operator_of(wide) == "Exists";
+  if (key != narrow["key"].as_string() && !(key.empty() && exists)) return false;
+  if (!effect.empty() && effect != narrow["effect"].as_string()) return false;
+  const Value& seconds = wide["tolerationSeconds"];
+  if (effect == "NoExecute" && !seconds.is_null()) {
+    const Value& asked = narrow["tolerationSeconds"];
+    if (asked.is_null() || asked.as_int() > seconds.as_int()) return false;
+  }
+  const bool same_value =
+      operator_of(narrow) == "Equal" && narrow["value"].as_string() == wide["value"].as_string();
+  return exists || same_value;
+}
+
+// Both lists in one, without those that another one covers.
+Value merge(const Value& first, const Value& second) {
+  std::vector<Value> all(first.items().begin(), first.items().end());
+  all.insert(all.end(), second.items().begin(), second.items().end());
+  Value merged = Value::array();
+  for (std::size_t i = 0; i < all.size(); ++i) {
+    const auto redundant = [&](const Value& other) { return covers(other, all[i]); };
+    const auto kept = merged.items();
+    if (std::any_of(kept.begin(), kept.end(), redundant)) continue;
+    const auto covered_later = [&](const Value& other) {
+      return !(other == all[i]) && covers(other, all[i]);
+    };
+    const auto next = all.begin() + static_cast<std::ptrdiff_t>(i) + 1;
+    if (std::any_of(next, all.end(), covered_later)) continue;
+    merged.push_back(all[i]);
+  }
+  return merged;
+}
+
+// The list in a namespace's annotation, else the cluster's.
+Result<Value> tolerations_of(const Value& annotations, const char* name, const Value& fallback) {
+  if (!annotations.has(name)) return fallback;
+  const std::string& text = annotations[name].as_string();
+  if (text.empty()) return Value::array();
+  return api::parse_json(text);
+}
+
+Result<void> restrict_nodes(const Call& call, Value& pod) {
+  const Value annotations = annotations_of_namespace(call);
+  const std::string text = annotations.has(kNodeSelector)
+                               ? annotations[kNodeSelector].as_string()
+                               : configured_selector(call, kDefaultSelector);
+  SKIFF_TRY(const Labels wanted, labels_of(text));
+  SKIFF_TRY(const Labels allowed, labels_of(configured_selector(call, call.target.ns)));
+  Value& spec = pod.member("spec");
+  for (const auto& [name, value] : wanted) {
+    const Value* own = spec["nodeSelector"].find(name);
+    if (own && own->as_string() != value) {
+      return refuse(call, pod,
+                    "pod node label selector conflicts with its namespace node label selector");
+    }
+    spec.member("nodeSelector").set(name, value);
+  }
+  if (allowed.empty()) return {};
+  for (const api::Member& m : spec["nodeSelector"].members()) {
+    const auto at = allowed.find(m.name);
+    if (at != allowed.end() && at->second == m.value.as_string()) continue;
+    return refuse(call, pod,
+                  "pod node label selector labels conflict with its namespace whitelist");
+  }
+  return {};
+}
+
+Result<void> restrict_tolerations(const Call& call, Value& pod, bool created) {
+  const AdmissionSettings& settings = *call.core.options.admission;
+  const Value annotations = annotations_of_namespace(call);
+  Value extra = Value::array();
+  if (created) {
+    SKIFF_TRY(extra,
+              tolerations_of(annotations, kDefaultTolerations, settings.default_tolerations));
+  }
+  if (pods::qos_class(pod) != "BestEffort") {
+    extra.push_back(Value::object({{"key", "node.kubernetes.io/memory-pressure"},
+                                   {"operator", "Exists"},
+                                   {"effect", "NoSchedule"}}));
+  }
+  Value& spec = pod.member("spec");
+  if (!extra.empty()) spec.set("tolerations", merge(spec["tolerations"], extra));
+  SKIFF_TRY(const Value allowed,
+            tolerations_of(annotations, kAllowedTolerations, settings.allowed_tolerations));
+  if (allowed.empty()) return {};
+  for (const Value& toleration : spec["tolerations"].items()) {
+    const auto list = allowed.items();
+    const auto wide = [&](const Value& a) { return covers(a, toleration); };
+    if (std::any_of(list.begin(), list.end(), wide)) continue;
+    const char* scope = annotations.has(kAllowedTolerations) ? "namespace" : "cluster";
+    return refuse(call, pod,
+                  "pod tolerations (possibly merged with namespace default tolerations) conflict "
+                  "with its " +
+                      std::string(scope) + " whitelist");
+  }
+  return {};
+}
+
+// Names with a domain that is not Kubernetes' own: "example.com/gpu".
+bool is_extended(std::string_view resource) {
+  const bool own = resource.find('/') == std::string_view::npos ||
+                   resource.find("kubernetes.io/") != std::string_view::npos;
+  return !own && !resource.starts_with("requests.");
+}
+
+// Nodes with rare devices are tainted with the device's name to keep others away.
+void tolerate_devices(Value& pod) {
+  std::set<std::string> devices;
+  for (const char* list : {"containers", "initContainers"}) {
+    for (const Value& c : pod["spec"][list].items()) {
+      for (const api::Member& m : c["resources"]["requests"].members()) {
+        if (is_extended(m.name)) devices.emplace(m.name);
+      }
+    }
+  }
+  for (const std::string& device : devices) {
+    const Value toleration =
+        Value::object({{"key", device}, {"operator", "Exists"}, {"effect", "NoSchedule"}});
+    Value& all = pod.member("spec").member("tolerations");
+    const auto given = all.items();
+    if (std::find(given.begin(), given.end(), toleration) == given.end()) all.push_back(toleration);
+  }
+}
+
+Result<void> limit_anti_affinity(const Call& call, const Value& pod) {
+  constexpr const char* kRequired = "requiredDuringSchedulingIgnoredDuringExecution";
+  constexpr std::string_view kHost = "kubernetes.io/hostname";
+  for (const Value& term : pod["spec"]["affinity"]["podAntiAffinity"][kRequired].items()) {
+    const std::string& key = term["topologyKey"].as_string();
+    if (key == kHost) continue;
+    return refuse(call, pod,
+                  "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey " + key +
+                      " but only key " + std::string(kHost) + " is allowed");
+  }
+  return {};
+}
+
+}  // namespace
+
+void copy_topology(const Core& core, std::string_view node, Value& pod) {
+  if (node.empty() || !core.has(Plugin::pod_topology_labels)) return;
+  const ItemPtr item = core.find("", "nodes", "", node);
+  if (!item) return;
+  const Value& labels = object_of(item)->metadata()["labels"];
+  for (const std::string_view name : kTopology) {
+    if (const Value* zone = labels.find(name)) {
+      pod.member("metadata").member("labels").set(name, *zone);
+    }
+  }
+}
+
+Result<void> placement(const Call& call, Value& pod, bool created) {
+  const Core& core = call.core;
+  if (core.has(Plugin::limit_pod_hard_anti_affinity_topology)) {
+    SKIFF_CHECK(limit_anti_affinity(call, pod));
+  }
+  if (created && core.has(Plugin::pod_node_selector)) SKIFF_CHECK(restrict_nodes(call, pod));
+  if (core.has(Plugin::pod_toleration_restriction)) {
+    SKIFF_CHECK(restrict_tolerations(call, pod, created));
+  }
+  if (core.has(Plugin::extended_resource_toleration)) tolerate_devices(pod);
+  return {};
+}
+
+}  // namespace skiff::registry::admission

@@ -1,0 +1,167 @@
+// PodSecurity admission: see skiff/api/pod_security.hpp for the rules themselves.
+#include <map>
+
+#include "errors.hpp"
+#include "keys.hpp"
+#include "skiff/api/pod_security.hpp"
+#include "strategy/strategy.hpp"
+
+namespace skiff::registry::admission {
+namespace {
+
+namespace rules = api::pod_security;
+using rules::Level;
+using rules::Policies;
+using rules::Policy;
+
+constexpr std::string_view kLabels = "pod-security.kubernetes.io/";
+
+// Where a kind keeps the pod it makes others of; null for kinds without one.
+const Value* template_of(const api::Resource& resource, const Value& doc) {
+  const std::string_view kind = resource.kind;
+  const bool apps = resource.group == "apps" && kind != "ControllerRevision";
+  const bool core = resource.group.empty() && kind == "ReplicationController";
+  if (apps || core || (resource.group == "batch" && kind == "Job")) return &doc["spec"]["template"];
+  if (resource.group == "batch" && kind == "CronJob") {
+    return &doc["spec"]["jobTemplate"]["spec"]["template"];
+  }
+  return resource.group.empty() && kind == "PodTemplate" ? &doc["template"] : nullptr;
+}
+
+// Of what may change in a running pod, only images and new containers matter to the standards.
+bool changes_containers(const Value& pod, const Value& old) {
+  for (const std::string_view list : {"containers", "initContainers", "ephemeralContainers"}) {
+    const auto now = pod["spec"][list].items();
+    const auto before = old["spec"][list].items();
+    if (now.size() != before.size()) return true;
+    for (std::size_t i = 0; i < now.size(); ++i) {
+      if (!(now[i]["image"] == before[i]["image"])) return true;
+    }
+  }
+  return false;
+}
+
+std::string tell(const Policy& policy, const std::vector<rules::Violation>& found) {
+  return " PodSecurity \"" + rules::to_string(policy) + "\": " + rules::describe(found);
+}
+
+Result<void> check(const Call& call, const Policies& policies, const Value& pod, bool enforces) {
+  const Value& metadata = pod["metadata"];
+  const Value& spec = pod["spec"];
+  if (call.context.audit) {
+    const std::string prefix(kLabels);
+    if (enforces)
+      call.context.annotate(prefix + "enforce-policy", rules::to_string(policies.enforce));
+    const auto found = rules::violations(policies.audit, metadata, spec);
+    if (!found.empty())
+      call.context.annotate(prefix + "audit-violations",
+                            "would violate" + tell(policies.audit, found));
+  }
+  if (enforces) {
+    const auto found = rules::violations(policies.enforce, metadata, spec);
+    if (!found.empty()) {
+      return errors::forbidden(call.resource, metadata["name"].as_string(),
+                               "violates" + tell(policies.enforce, found));
+    }
+    if (policies.warn == policies.enforce) return {};
+  }
+  const auto found = rules::violations(policies.warn, metadata, spec);
+  if (!found.empty()) {
+    call.warn("would violate" + tell(policies.warn, found));
+  }
+  return {};
+}
+
+// "web (and 2 other pods): privileged, hostPort", for each thing that is wrong.
+void warn_of_pods(const Call& call, const std::string& ns, const Policy& policy) {
+  std::map<std::string, std::vector<std::string>> names;
+  for (const ItemPtr& item : call.core.all("", "pods", ns)) {
+    const ObjectPtr pod = object_of(item);
+    const auto found = rules::violations(policy, pod->metadata(), pod->root()["spec"]);
+    if (found.empty()) continue;
+    names[rules::describe(found, false)].push_back(pod->name());
+  }
+  if (names.empty()) return;
+  call.warn("existing pods in namespace \"" + ns +
+            "\" violate the new PodSecurity enforce level \"" + rules::to_string(policy) + '"');
+  std::vector<std::string> warnings;
+  for (const auto& [what, pods] : names) {
+    std::string who = pods.front();
+    if (pods.size() == 2) who += " (and 1 other pod)";
+    if (pods.size() > 2) who += " (and " + std::to_string(pods.size() - 1) + " other pods)";
+    warnings.push_back(who + ": " + what);
+  }
+  std::sort(warnings.begin(), warnings.end());
+  for (std::string& w : warnings) call.warn(std::move(w));
+}
+
+Result<void> check_namespace(const Call& call, const AdmissionRequest& request) {
+  const Value& now = (*request.object)["metadata"];
+  const Value& before = request.old ? (*request.old)["metadata"] : now["none"];
+  api::FieldErrors errors;
+  api::FieldErrors known;
+  const Policies& defaults = call.core.options.admission->pod_security;
+  const Policies policies = rules::policies_of(now["labels"], &errors, defaults);
+  const Policies old = rules::policies_of(before["labels"], &known, defaults);
+  const std::string& name = now["name"].as_string();
+  const auto same = [](const Cause& a, const Cause& b) {
+    return a.field == b.field && a.message == b.message;
+  };
+  // Labels that were wrong already do not stand in the way of other changes.
+  if (!std::equal(errors.causes().begin(), errors.causes().end(), known.causes().begin(),
+                  known.causes().end(), same)) {
+    if (!errors.empty()) return errors.to_error("", "Namespace", name);
+  }
+  const bool relaxed =
+      policies.enforce.minor == old.enforce.minor && policies.enforce.level <= old.enforce.level;
+  const bool newly = request.old && !(policies.enforce == old.enforce) && !relaxed;
+  if (newly && policies.enforce.level != Level::privileged) {
+    warn_of_pods(call, name, policies.enforce);
+  }
+  return {};
+}
+
+bool asks_nothing(const Policies& policies) {
+  return policies.enforce.level == Level::privileged && policies.warn.level == Level::privileged &&
+         policies.audit.level == Level::privileged;
+}
+
+// Who the configuration says is not asked.
+bool is_exempt(const Call& call, const Value& pod) {
+  const AdmissionSettings& settings = *call.core.options.admission;
+  const auto has = [](const std::vector<std::string>& list, const std::string& name) {
+    return !name.empty() && std::find(list.begin(), list.end(), name) != list.end();
+  };
+  return has(settings.exempt_namespaces, call.target.ns) ||
+         has(settings.exempt_runtime_classes, pod["spec"]["runtimeClassName"].as_string()) ||
+         (call.context.user && has(settings.exempt_users, call.context.user->name));
+}
+
+}  // namespace
+
+Result<void> pod_security(const Call& call, const AdmissionRequest& request) {
+  if (!request.object || !request.resource || call.core.bootstrapping) return {};
+  if (!call.core.has(Plugin::pod_security)) return {};
+  const api::Resource& resource = *request.resource;
+  const std::string& subresource = request.target->subresource;
+  const bool core = resource.group.empty();
+  if (core && resource.kind == "Namespace" && subresource.empty()) {
+    return check_namespace(call, request);
+  }
+  const bool pod = core && resource.kind == "Pod" && !(*request.object)["spec"].is_null() &&
+                   (subresource.empty() || subresource == "ephemeralcontainers");
+  const Value* made = subresource.empty() ? template_of(resource, *request.object) : nullptr;
+  if (!pod && !made) return {};
+  if (pod && request.old && !changes_containers(*request.object, *request.old)) return {};
+  const ItemPtr ns = call.core.find("", "namespaces", "", request.target->ns);
+  const Policies& defaults = call.core.options.admission->pod_security;
+  // Most namespaces ask for nothing: that shows without reading their labels.
+  if (!ns || (ns->value.find(kLabels) == std::string::npos && asks_nothing(defaults))) return {};
+  const Value& subject = pod ? *request.object : *made;
+  if (is_exempt(call, subject)) return {};
+  const Policies policies =
+      rules::policies_of(object_of(ns)->metadata()["labels"], nullptr, defaults);
+  return check(call, policies, subject, pod);
+}
+
+}  // namespace skiff::registry::admission

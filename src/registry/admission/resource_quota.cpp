@@ -1,0 +1,188 @@
+// ResourceQuota admission.
+#include "admission/quota_usage.hpp"
+#include "errors.hpp"
+#include "keys.hpp"
+#include "skiff/registry/scan.hpp"
+#include "strategy/strategy.hpp"
+
+namespace skiff::registry {
+namespace {
+
+using api::Amounts;
+using api::Quantity;
+
+// Changes that may wait for the next write that asks for them; beyond that, counting anew is
+// cheaper than holding on to what was.
+constexpr std::size_t kMaxPending = 1000;
+
+Quantity of(const Amounts& amounts, const std::string& name) {
+  const auto at = amounts.find(name);
+  return at == amounts.end() ? Quantity() : at->second;
+}
+
+// "cpu=1,pods=2" for the names in `which`.
+std::string list(const Amounts& amounts, const Amounts& which) {
+  std::string out;
+  for (const auto& [name, ignored] : which) {
+    if (!out.empty()) out += ',';
+    out += name + '=' + of(amounts, name).to_string();
+  }
+  return out;
+}
+
+Result<void> check_said(const Call& call, const std::string& quota, const api::QuotaTally& tally,
+                        const Value& pod) {
+  const std::string unsaid = tally.unsaid(pod);
+  if (unsaid.empty()) return {};
+  return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(),
+                           "failed quota: " + quota + ": must specify " + unsaid);
+}
+
+}  // namespace
+
+void QuotaBook::Account::promise(const std::string& key, const Amounts& amounts) {
+  release(key);
+  api::add(all_promised, amounts);
+  promised.emplace(key, amounts);
+}
+
+void QuotaBook::Account::release(std::string_view key) {
+  const auto at = promised.find(key);
+  if (at == promised.end()) return;
+  for (const auto& [name, quantity] : at->second) all_promised[name] -= quantity;
+  promised.erase(at);
+}
+
+QuotaBook::Page& QuotaBook::page_of(const Call& call, const std::string& prefix) {
+  const auto at = pages_.find(prefix);
+  if (at != pages_.end()) return at->second;
+  // A good moment to forget namespaces that have no quotas any more.
+  std::erase_if(pages_, [&](const auto& entry) {
+    const std::string_view ns = keys::namespace_of(entry.first);
+    return call.core.all("", "resourcequotas", ns).empty();
+  });
+  Page& page = pages_[prefix];
+  page.kind = {std::string(call.resource.group), std::string(call.resource.plural)};
+  page.range = store::Range::prefix(prefix);
+  return page;
+}
+
+// Counts every object of the page, for one account or for all.
+void QuotaBook::recount(Page& page, Account* only) {
+  const auto objects = store_.range(page.range);
+  if (!objects) return;
+  if (!page.watch || only == nullptr) {
+    store::WatchOptions options;
+    options.range = page.range;
+    options.after = objects->revision;
+    options.max_pending = kMaxPending;
+    auto watch = store_.watch(std::move(options));
+    if (!watch) return;
+    page.watch = std::move(*watch);
+  }
+  for (auto& [name, account] : page.accounts) {
+    if (only != nullptr && only != &account) continue;
+    account.tally = api::QuotaTally(account.tally.spec());
+    if (!account.tally.kinds().contains(page.kind)) continue;
+    for (const ItemPtr& item : objects->items) {
+      account.tally.change(page.kind, nullptr, &object_of(item)->root());
+    }
+  }
+}
+
+// Takes in what has become durable since the last time.
+void QuotaBook::follow(Page& page) {
+  if (!page.watch) return;
+  const auto events = page.watch->poll();
+  if (!events) {
+    recount(page, nullptr);
+    return;
+  }
+  for (const store::Event& event : *events) {
+    const ObjectPtr before = event.previous ? object_of(event.previous) : nullptr;
+    const bool erased = event.type == store::Event::Type::erase;
+    const ObjectPtr after = erased ? nullptr : object_of(event.item);
+    for (auto& [name, account] : page.accounts) {
+      account.tally.change(page.kind, before ? &before->root() : nullptr,
+                           after ? &after->root() : nullptr);
+      account.release(event.item->key);
+    }
+  }
+}
+
+void QuotaBook::update_accounts(Page& page, const std::vector<ItemPtr>& quotas) {
+  std::set<std::string_view> names;
+  for (const ItemPtr& item : quotas) {
+    const std::string_view name = *names.insert(keys::name_of(item->key)).first;
+    const std::string_view spec = scan::find(item->value, {"spec"});
+    auto at = page.accounts.find(name);
+    if (at != page.accounts.end() && at->second.spec_json == spec) continue;
+    if (at == page.accounts.end()) at = page.accounts.try_emplace(std::string(name)).first;
+    Account& account = at->second;
+    account.spec_json = spec;
+    account.tally = api::QuotaTally(object_of(item)->root()["spec"]);
+    if (account.tally.kinds().contains(page.kind)) recount(page, &account);
+  }
+  if (names.size() == page.accounts.size()) return;
+  std::erase_if(page.accounts, [&](const auto& entry) { return !names.contains(entry.first); });
+}
+
+Result<void> QuotaBook::check(const Call& call, const std::string& quota, const Account& account,
+                              const Value& doc, const Amounts& wanted) {
+  const Amounts hard = api::amounts_of(account.tally.spec()["hard"]);
+  Amounts taken = account.tally.used();
+  api::add(taken, account.all_promised);
+  Amounts exceeded;
+  for (const auto& [resource, quantity] : wanted) {
+    if (of(taken, resource) + quantity > of(hard, resource)) exceeded.emplace(resource, quantity);
+  }
+  if (exceeded.empty()) return {};
+  return errors::forbidden(call.resource, doc["metadata"]["name"].as_string(),
+                           "exceeded quota: " + quota + ", requested: " + list(wanted, exceeded) +
+                               ", used: " + list(taken, exceeded) +
+                               ", limited: " + list(hard, exceeded));
+}
+
+Result<void> QuotaBook::admit(Call& call, const AdmissionRequest& request) {
+  const api::Resource& resource = call.resource;
+  const std::string& part = call.target.subresource;
+  if (!call.core.has(Plugin::resource_quota)) return {};
+  const bool event = resource.is("", "events") || resource.is("events.k8s.io", "events");
+  if (request.object == nullptr || !resource.namespaced || event) return {};
+  if (!part.empty() && part != "resize") return {};
+  const Value& doc = *request.object;
+  const Value* old = request.old;
+  const std::string& ns = call.target.ns;
+  const std::vector<ItemPtr> quotas = call.core.all("", "resourcequotas", ns);
+  if (quotas.empty()) return {};
+  const std::string prefix = keys::of(resource, ns, "");
+  Page& page = page_of(call, prefix);
+  follow(page);
+  update_accounts(page, quotas);
+
+  const std::string key = prefix + doc["metadata"]["name"].as_string();
+  std::vector<std::pair<Account*, Amounts>> charges;
+  for (auto& [name, account] : page.accounts) {
+    account.tally.forget_stuck(call.core.env.clock->wall());
+    if (resource.is("", "pods") && old == nullptr) {
+      SKIFF_CHECK(check_said(call, name, account.tally, doc));
+    }
+    Amounts wanted = account.tally.increase(page.kind, old, &doc);
+    if (wanted.empty()) continue;
+    SKIFF_CHECK(check(call, name, account, doc, wanted));
+    charges.emplace_back(&account, std::move(wanted));
+  }
+  if (charges.empty()) return {};
+  for (const auto& [account, wanted] : charges) account->promise(key, wanted);
+  // A write that happened is among the changes of the next follow().
+  const auto release = [this, prefix, key] {
+    const auto at = pages_.find(prefix);
+    if (at == pages_.end()) return;
+    for (auto& [name, account] : at->second.accounts) account.release(key);
+  };
+  call.reservations.if_committed(release);
+  call.reservations.if_refused(release);
+  return {};
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,273 @@
+// Kinds with a little of their own.
+#include "errors.hpp"
+#include "keys.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/registry/scan.hpp"
+#include "strategy/strategy.hpp"
+
+namespace skiff::registry::kinds {
+namespace {
+
+constexpr std::string_view kNamespaceFinalizer = "kubernetes";
+constexpr std::string_view kNamespaceLabel = "kubernetes.io/metadata.name";
+constexpr std::string_view kDefaultClass = "storageclass.kubernetes.io/is-default-class";
+
+void merge_string_data(Value& doc) {
+  const Value* plain = doc.find("stringData");
+  if (!plain) return;
+  const Value copy = *plain;
+  doc.erase("stringData");
+  for (const api::Member& m : copy.members()) {
+    doc.member("data").set(m.name, base64_encode(m.value.as_string()));
+  }
+}
+
+// podCIDR and podCIDRs[0] say the same; where they differ, the older field is believed.
+void settle_pod_ranges(Value& doc) {
+  if (!doc["spec"].has("podCIDR") && !doc["spec"].has("podCIDRs")) return;
+  constexpr std::size_t kFirst = 0;
+  Value& spec = doc.member("spec");
+  const std::string one = spec["podCIDR"].as_string();
+  const std::string first = spec["podCIDRs"][kFirst].as_string();
+  if (!one.empty() && one != first) spec.set("podCIDRs", Value::array({Value(one)}));
+  if (one.empty() && !first.empty()) spec.set("podCIDR", first);
+}
+
+bool is_ready(const Value& node) {
+  const auto conditions = node["status"]["conditions"].items();
+  return std::any_of(conditions.begin(), conditions.end(), [](const Value& c) {
+    return c["type"].as_string() == "Ready" && c["status"].as_string() == "True";
+  });
+}
+
+// The node life cycle controller would add this taint too, but pods could be faster. It takes it
+// away once the node is ready.
+void keep_pods_away(Value& node) {
+  const Value taint =
+      Value::object({{"key", "node.kubernetes.io/not-ready"}, {"effect", "NoSchedule"}});
+  Value& taints = node.member("spec").member("taints");
+  for (const Value& t : taints.items()) {
+    if (t["key"] == taint["key"] && t["effect"] == taint["effect"]) return;
+  }
+  taints.push_back(taint);
+}
+
+}  // namespace
+
+std::string default_class(const Core& core, std::string_view group, std::string_view plural,
+                          std::string_view mark) {
+  std::string chosen, latest;
+  for (const ItemPtr& item : core.all(group, plural, "")) {
+    if (!scan::equals(scan::find(item->value, {"metadata", "annotations", mark}), "true")) continue;
+    const auto made = scan::find(item->value, {"metadata", "creationTimestamp"});
+    if (!chosen.empty() && made <= latest) continue;
+    chosen = keys::name_of(item->key);
+    latest = made;
+  }
+  return chosen;
+}
+
+Result<void> namespace_create(Call&, Value& doc) {
+  Value& finalizers = doc.member("spec").member("finalizers");
+  const auto have = finalizers.items();
+  if (std::find(have.begin(), have.end(), Value(kNamespaceFinalizer)) == have.end()) {
+    finalizers.push_back(kNamespaceFinalizer);
+  }
+  doc.member("metadata").member("labels").set(kNamespaceLabel, doc["metadata"]["name"]);
+  return {};
+}
+
+Result<void> namespace_update(Call&, Value& doc, const Value& old) {
+  // Only the finalize subresource takes finalizers away.
+  const Value& finalizers = old["spec"]["finalizers"];
+  if (finalizers.is_null()) {
+    doc.member("spec").erase("finalizers");
+  } else {
+    doc.member("spec").set("finalizers", finalizers);
+  }
+  doc.member("metadata").member("labels").set(kNamespaceLabel, doc["metadata"]["name"]);
+  return {};
+}
+
+Result<void> namespace_remove(Call& call, const Value& doc) {
+  const std::string& name = doc["metadata"]["name"].as_string();
+  for (const std::string_view kept : {"default", "kube-system", "kube-public"}) {
+    if (name == kept) {
+      return errors::forbidden(call.resource, name, "this namespace may not be deleted");
+    }
+  }
+  return {};
+}
+
+Result<void> node_create(Call& call, Value& doc) {
+  settle_pod_ranges(doc);
+  if (call.core.has(Plugin::taint_nodes_by_condition) && !is_ready(doc)) keep_pods_away(doc);
+  return {};
+}
+
+Result<void> node_update(Call&, Value& doc, const Value&) {
+  settle_pod_ranges(doc);
+  return {};
+}
+
+Result<void> secret_create(Call&, Value& doc) {
+  merge_string_data(doc);
+  return {};
+}
+
+Result<void> secret_update(Call&, Value& doc, const Value& old) {
+  merge_string_data(doc);
+  if (doc["type"].as_string().empty()) doc.set("type", old["type"]);
+  return {};
+}
+
+Result<void> csr_create(Call& call, Value& doc) {
+  // Who asked is not the asker's to say.
+  const User user = call.context.user ? *call.context.user : User();
+  Value& spec = doc.member("spec");
+  spec.set("username", user.name);
+  spec.erase("uid");
+  if (!user.uid.empty()) spec.set("uid", user.uid);
+  Value groups = Value::array();
+  for (const std::string& g : user.groups) groups.push_back(g);
+  spec.set("groups", std::move(groups));
+  spec.erase("extra");
+  for (const auto& [key, values] : user.extra) {
+    Value list = Value::array();
+    for (const std::string& v : values) list.push_back(v);
+    spec.member("extra").set(key, std::move(list));
+  }
+  return {};
+}
+
+// What this server answers itself is there at once.
+Result<void> api_service_create(Call& call, Value& doc) {
+  if (!doc["spec"]["service"].is_null()) return {};
+  Value local = Value::object({{"type", "Available"}, {"status", "True"}});
+  local.set("lastTransitionTime", call.core.now());
+  local.set("reason", "Local");
+  local.set("message", "Local APIServices are always available");
+  doc.member("status").set("conditions", Value::array({std::move(local)}));
+  return {};
+}
+
+Result<void> csr_update(Call&, Value& doc, const Value& old) {
+  doc.set("spec", old["spec"]);
+  return {};
+}
+
+void csr_status(Call& call, Value& doc, const Value& old) {
+  const bool approval = call.target.subresource == "approval";
+  Value& status = doc.member("status");
+  // Approvers decide, signers sign.
+  if (approval) {
+    status.erase("certificate");
+    if (old["status"].has("certificate")) status.set("certificate", old["status"]["certificate"]);
+  }
+  const std::string now = call.core.now();
+  if (Value* conditions = status.find("conditions")) {
+    for (Value& c : conditions->mutable_items()) {
+      if (c["lastUpdateTime"].is_null()) c.set("lastUpdateTime", now);
+      if (c["lastTransitionTime"].is_null()) c.set("lastTransitionTime", now);
+    }
+  }
+}
+
+Result<void> job_create(Call&, Value& doc) {
+  Value& spec = doc.member("spec");
+  if (spec["manualSelector"].as_bool()) return {};
+  const std::string uid = doc["metadata"]["uid"].as_string();
+  const std::string name = doc["metadata"]["name"].as_string();
+  Value& labels = spec.member("template").member("metadata").member("labels");
+  for (const std::string_view prefix : {"", "batch.kubernetes.io/"}) {
+    labels.set(std::string(prefix) + "controller-uid", uid);
+    labels.set(std::string(prefix) + "job-name", name);
+  }
+  // A job without labels has those of its pods.
+  if (doc["metadata"]["labels"].empty()) doc.member("metadata").set("labels", labels);
+  if (spec["selector"].is_null()) spec.set("selector", Value::object());
+  spec.member("selector").member("matchLabels").set("batch.kubernetes.io/controller-uid", uid);
+  return {};
+}
+
+void deployment_status(Call&, Value& doc, const Value& old) {
+  Value& metadata = doc.member("metadata");
+  const Value& labels = old["metadata"]["labels"];
+  if (labels.is_null()) {
+    metadata.erase("labels");
+  } else {
+    metadata.set("labels", labels);
+  }
+}
+
+Result<void> priority_class_admit(Call& call, Value& doc, const Value*) {
+  if (!doc["globalDefault"].as_bool()) return {};
+  const std::string& name = doc["metadata"]["name"].as_string();
+  for (const ItemPtr& item : call.core.all("scheduling.k8s.io", "priorityclasses", "")) {
+    const std::string_view other = keys::name_of(item->key);
+    if (other == name || scan::find(item->value, {"globalDefault"}) != "true") continue;
+    return errors::forbidden(call.resource, name,
+                             "PriorityClass " + std::string(other) +
+                                 " is already marked as default. Only one default can exist");
+  }
+  return {};
+}
+
+namespace {
+
+// What is in use outlives its deletion until that ends: the protection controllers take this away.
+void protect(Value& doc, std::string_view finalizer) {
+  Value& finalizers = doc.member("metadata").member("finalizers");
+  const auto given = finalizers.items();
+  const bool has = std::any_of(given.begin(), given.end(),
+                               [&](const Value& f) { return f.as_string() == finalizer; });
+  if (!has) finalizers.push_back(finalizer);
+}
+
+// dataSource is the older of two fields that say the same, and names claims and snapshots only
+// (KEP-1495). Provisioners read either.
+void settle_data_source(Value& spec) {
+  if (Value* newer = spec.find("dataSourceRef")) {
+    if (!spec.has("dataSource") && !newer->has("namespace")) spec.set("dataSource", *newer);
+    return;
+  }
+  const Value older = spec["dataSource"];
+  const std::string what = older["apiGroup"].as_string() + "/" + older["kind"].as_string();
+  if (what == "/PersistentVolumeClaim" || what == "snapshot.storage.k8s.io/VolumeSnapshot") {
+    spec.set("dataSourceRef", older);
+  } else {
+    spec.erase("dataSource");
+  }
+}
+
+}  // namespace
+
+// Of volumes, and of the classes of attributes that they have.
+Result<void> volume_admit(Call& call, Value& doc, const Value* old) {
+  const bool protects = call.core.has(Plugin::storage_object_in_use_protection);
+  const bool volume = call.resource.is("", "persistentvolumes");
+  const char* finalizer = volume ? "kubernetes.io/pv-protection" : "kubernetes.io/vac-protection";
+  if (!old && protects) protect(doc, finalizer);
+  return {};
+}
+
+Result<void> claim_admit(Call& call, Value& doc, const Value* old) {
+  if (!old || doc["spec"] != (*old)["spec"]) settle_data_source(doc.member("spec"));
+  if (!old) {
+    if (call.core.has(Plugin::storage_object_in_use_protection)) {
+      protect(doc, "kubernetes.io/pvc-protection");
+    }
+    const bool named =
+        !call.core.has(Plugin::default_storage_class) ||
+        !doc["spec"]["storageClassName"].is_null() ||
+        doc["metadata"]["annotations"].has("volume.beta.kubernetes.io/storage-class");
+    if (!named) {
+      const std::string chosen =
+          default_class(call.core, "storage.k8s.io", "storageclasses", kDefaultClass);
+      if (!chosen.empty()) doc.member("spec").set("storageClassName", chosen);
+    }
+  }
+  return admission::limit_ranges(call, doc);
+}
+
+}  // namespace skiff::registry::kinds

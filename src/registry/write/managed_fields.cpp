@@ -1,0 +1,177 @@
+#include "write/managed_fields.hpp"
+
+#include "conversion.hpp"
+#include "errors.hpp"
+#include "keys.hpp"
+#include "skiff/api/apply.hpp"
+#include "write/encode.hpp"
+
+namespace skiff::registry {
+namespace {
+
+std::string api_version_of(const api::Resource& resource) {
+  return api::GroupVersion{std::string(resource.group), std::string(resource.version)}.to_string();
+}
+
+// The versions that one kind is served in; managers may have written in any of them.
+class ServedVersions final : public api::KindVersions {
+ public:
+  ServedVersions(Catalog& catalog, const api::Resource& served)
+      : catalog_(catalog), served_(served) {}
+
+  const api::Type* type(std::string_view api_version) const override {
+    const api::ResourcePtr other = find(api_version);
+    return other ? other->type : nullptr;  // the catalog keeps it for this turn of the loop
+  }
+  Value convert(const Value& doc, std::string_view api_version) const override {
+    Value out = doc;
+    if (const auto from = find(doc["apiVersion"].as_string())) to_stored(*from, out);
+    if (const auto to = find(api_version)) to_served(*to, out);
+    return out;
+  }
+
+ private:
+  api::ResourcePtr find(std::string_view api_version) const {
+    const auto gv = api::GroupVersion::parse(api_version);
+    api::ResourcePtr other =
+        gv ? catalog_.find(gv->group, gv->version, served_.plural) : api::ResourcePtr();
+    const bool same = other && (served_.custom ? other->group == served_.group
+                                               : &keys::stored(*other) == &keys::stored(served_));
+    return same ? other : api::ResourcePtr();
+  }
+  Catalog& catalog_;
+  const api::Resource& served_;
+};
+
+// What a write by this road cannot set: it is put back to what it was, and nobody comes to own it.
+std::vector<std::string_view> ignored_fields(const api::Resource& r, std::string_view subresource) {
+  const bool requests = r.is("certificates.k8s.io", "certificatesigningrequests");
+  if (subresource == "approval") return {"spec", "status.certificate"};
+  if (subresource != "status") {
+    std::vector<std::string_view> out;
+    if (r.subresource("status")) out.push_back("status");
+    if (requests) out.push_back("spec");
+    return out;
+  }
+  std::vector<std::string_view> out{"spec"};
+  if (requests) out.push_back("status.conditions");
+  if (status_keeps_metadata(r)) out.push_back("metadata");
+  if (r.is("apps", "deployments")) out.push_back("metadata.labels");
+  if (r.is("", "pods")) {
+    out.push_back("metadata.deletionTimestamp");
+    out.push_back("metadata.ownerReferences");
+  }
+  return out;
+}
+
+// The parts of this process name no manager: they are who upstream's programs are.
+std::string_view manager_of(const WriteContext& context) {
+  if (!context.manager.empty()) return context.manager;
+  if (!context.user) return "kube-apiserver";
+  const std::string_view user = context.user->name;
+  if (user.starts_with("system:node:")) return "kubelet";
+  if (user.starts_with("system:serviceaccount:kube-system:")) return "kube-controller-manager";
+  constexpr std::string_view kSystem = "system:kube-";
+  return user.starts_with(kSystem) ? user.substr(kSystem.size() - 5) : std::string_view();
+}
+
+// One write as the rules see it, with all that it points to.
+struct Writer {
+  Writer(const Core& core, const Target& target, const WriteContext& context)
+      : api_version(api_version_of(*target.resource)),
+        now(core.now()),
+        ignored(ignored_fields(*target.resource, target.subresource)),
+        versions(core.catalog, *target.resource) {
+    write.type = target.resource->type;
+    write.kind = target.resource->kind;
+    write.api_version = api_version;
+    write.manager = manager_of(context);
+    write.subresource = target.subresource;
+    write.now = now;
+    write.ignored = ignored;
+    write.versions = &versions;
+  }
+  Writer(const Writer&) = delete;
+  Writer& operator=(const Writer&) = delete;
+
+  std::string api_version;
+  std::string now;
+  std::vector<std::string_view> ignored;
+  ServedVersions versions;
+  api::FieldWrite write;
+};
+
+// The object that is there now, in its served form.
+class Live {
+ public:
+  Live(const api::Resource& served, const ItemPtr& item) {
+    if (!item) return;
+    object_ = object_of(item);
+    if (!keys::converts(served)) return;
+    converted_ = object_->root();
+    to_served(served, converted_);
+  }
+  // Null when there is none.
+  const Value* document() const {
+    if (!object_) return nullptr;
+    return converted_.is_null() ? &object_->root() : &converted_;
+  }
+
+ private:
+  ObjectPtr object_;
+  Value converted_;
+};
+
+}  // namespace
+
+bool status_keeps_metadata(const api::Resource& r) {
+  return r.group == "resource.k8s.io" || r.group == "storage.k8s.io" ||
+         r.group == "flowcontrol.apiserver.k8s.io" || r.group == "apiregistration.k8s.io" ||
+         r.is("networking.k8s.io", "servicecidrs") || r.group == "admissionregistration.k8s.io" ||
+         r.custom;
+}
+
+Value take_managed_fields(Value& doc) {
+  Value* metadata = doc.find("metadata");
+  Value* list = metadata ? metadata->find("managedFields") : nullptr;
+  if (!list) return {};
+  Value taken = std::move(*list);
+  metadata->erase("managedFields");
+  return taken;
+}
+
+void track_fields(const Core& core, const Target& target, const WriteContext& context,
+                  const Value& given, Plan& plan) {
+  const Writer writer(core, target, context);
+  const std::string_view before =
+      plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
+  const Live live(*target.resource, plan.replaces);
+  plan.managed_fields =
+      api::track_fields(writer.write, live.document(), before, given, plan.document);
+}
+
+Result<void> apply_configuration(const Core& core, const Target& target,
+                                 const WriteContext& context, const Value& config, Plan& plan) {
+  const Writer writer(core, target, context);
+  const std::string_view before =
+      plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
+  const std::string& uid = config["metadata"]["uid"].as_string();
+  if (!plan.replaces && !uid.empty()) {
+    return errors::conflict(*target.resource, target.name,
+                            "uid mismatch: the provided object specified uid " + uid +
+                                ", and no existing object was found");
+  }
+  const Live live(*target.resource, plan.replaces);
+  SKIFF_TRY(api::Applied applied,
+            api::apply_configuration(writer.write, live.document(), before, config, context.force));
+  plan.document = std::move(applied.document);
+  plan.managed_fields = std::move(applied.managed_fields);
+  return {};
+}
+
+std::string_view managed_fields_after(const Plan& plan) {
+  if (plan.managed_fields) return *plan.managed_fields;
+  return plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
+}
+
+}  // namespace skiff::registry

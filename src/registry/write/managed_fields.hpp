@@ -1,0 +1,29 @@
+// metadata.managedFields on the write road: who owns what, and server-side apply. The rules are in
+// skiff/api/apply.hpp. Documents on the road do not hold the list; it goes beside them as JSON and
+// joins them when they are encoded.
+#pragma once
+
+#include "write/plan.hpp"
+
+namespace skiff::registry {
+
+// Takes the list that a client sent along out of its document; null when there is none.
+Value take_managed_fields(Value& doc);
+
+// Notes in plan.managed_fields who owns what once plan.document, decoded and in its served form,
+// has replaced plan.replaces. `given` is the client's list.
+void track_fields(const Core& core, const Target& target, const WriteContext& context,
+                  const Value& given, Plan& plan);
+
+// Applies `config` to plan.replaces (null: there is no such object yet). Then plan.document is the
+// outcome, neither decoded nor defaulted.
+Result<void> apply_configuration(const Core& core, const Target& target,
+                                 const WriteContext& context, const Value& config, Plan& plan);
+
+// The list that goes with plan.document when it is committed.
+std::string_view managed_fields_after(const Plan& plan);
+
+// Whose status writes cannot touch metadata either.
+bool status_keeps_metadata(const api::Resource& r);
+
+}  // namespace skiff::registry

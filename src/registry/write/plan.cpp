@@ -1,0 +1,288 @@
+#include "write/plan.hpp"
+
+#include "conversion.hpp"
+#include "errors.hpp"
+#include "keys.hpp"
+#include "read/read.hpp"
+#include "read/selection.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/api/patch.hpp"
+#include "skiff/api/selector.hpp"
+#include "skiff/base/text.hpp"
+#include "write/encode.hpp"
+
+namespace skiff::registry {
+namespace {
+
+// POST .../bindings is about the Pod it names.
+bool is_binding(const api::Resource& r) { return r.is("", "bindings"); }
+
+// `Deployment in version "v1" cannot be handled as a Deployment: ...`
+std::string cannot_handle(const Target& target, const Value& doc, std::string_view why) {
+  const std::string_view kind = target.resource->kind;
+  const std::string_view given = doc["kind"].as_string().empty() ? kind : doc["kind"].as_string();
+  return std::string(given) + " in version \"" + std::string(target.resource->version) +
+         "\" cannot be handled as a " + std::string(kind) + ": " + std::string(why);
+}
+
+// Strategic merge patches are shown themselves, the others by what they made.
+Error bad_patch(const Write& patch, const Value& doc, const std::string& why) {
+  api::FieldErrors causes;
+  const bool strategic = patch.patch_type == api::PatchType::strategic;
+  causes.invalid("patch", strategic ? api::go_text(patch.object) : api::to_json(doc), why);
+  return causes.to_error("", "", "");
+}
+
+Result<void> report_unknown(const Target& target, const Value& doc,
+                            std::vector<std::string> problems, const WriteContext& context,
+                            const Write* patch) {
+  problems.insert(problems.end(), context.duplicate_fields.begin(), context.duplicate_fields.end());
+  if (problems.empty() || context.field_validation == FieldValidation::ignore) return {};
+  if (context.field_validation == FieldValidation::warn) {
+    if (context.warnings) {
+      context.warnings->insert(context.warnings->end(), problems.begin(), problems.end());
+    }
+    return {};
+  }
+  const std::string why = "strict decoding error: " + join(problems, ", ");
+  return patch ? bad_patch(*patch, doc, why) : errors::bad_request(cannot_handle(target, doc, why));
+}
+
+Result<void> check_kind(const Target& target, Value& doc, std::string_view kind,
+                        std::string_view api_version) {
+  const std::string& given_version = doc["apiVersion"].as_string();
+  if (!given_version.empty() && given_version != api_version) {
+    return errors::bad_request("the API version in the data (" + given_version +
+                               ") does not match the expected API version (" +
+                               std::string(api_version) + ")");
+  }
+  const std::string& given_kind = doc["kind"].as_string();
+  if (!given_kind.empty() && given_kind != kind) {
+    return errors::bad_request(cannot_handle(
+        target, doc, "the kind in the data (" + given_kind + ") does not match the expected kind"));
+  }
+  if (given_kind.empty()) doc.set("kind", kind);
+  if (given_version.empty()) doc.set("apiVersion", api_version);
+  return {};
+}
+
+void drop_repeated_owners(Value& metadata) {
+  if (metadata["ownerReferences"].size() < 2) return;
+  std::set<std::string> seen;
+  std::erase_if(metadata.member("ownerReferences").mutable_items(),
+                [&](const Value& owner) { return !seen.insert(api::to_json(owner)).second; });
+}
+
+}  // namespace
+
+Result<void> read_document(const Target& target, const api::Type& type, Value& doc,
+                           const WriteContext& context, const Write* patch) {
+  const api::Resource& resource = *target.resource;
+  if (!doc.is_object()) {
+    return errors::bad_request("the object provided is unrecognized (must be of type " +
+                               std::string(resource.kind) + "): it is not a JSON object");
+  }
+  std::string_view kind = resource.kind;
+  std::string api_version =
+      api::GroupVersion{std::string(resource.group), std::string(resource.version)}.to_string();
+  if (const api::Subresource* sub = resource.subresource(target.subresource)) {
+    kind = sub->kind;
+    if (!sub->version.empty()) {
+      api_version =
+          api::GroupVersion{std::string(sub->group), std::string(sub->version)}.to_string();
+    }
+  }
+  SKIFF_CHECK(check_kind(target, doc, kind, api_version));
+  std::vector<std::string> unknown;
+  const bool strategic = patch && patch->patch_type == api::PatchType::strategic;
+  const bool applied = patch && patch->patch_type == api::PatchType::apply;
+  const auto ok =
+      strategic ? api::decode_patched(type, doc, &unknown) : api::decode(type, doc, &unknown);
+  if (!ok) {
+    if (ok.error().code != Code::bad_request) return ok.error();
+    if (patch && !applied) return bad_patch(*patch, doc, ok.error().message);
+    return errors::bad_request(cannot_handle(target, doc, ok.error().message));
+  }
+  SKIFF_CHECK(report_unknown(target, doc, std::move(unknown), context, patch));
+  Value& metadata = doc.member("metadata");
+  if (metadata.is_null()) metadata = Value::object();
+  metadata.erase("selfLink");
+  drop_repeated_owners(metadata);
+  const std::string& ns = metadata["namespace"].as_string();
+  if (!resource.namespaced) {
+    metadata.erase("namespace");
+  } else if (ns.empty()) {
+    if (!target.ns.empty()) metadata.set("namespace", target.ns);
+  } else if (!target.ns.empty() && ns != target.ns) {
+    return errors::bad_request(
+        target.name.empty()
+            ? "the namespace of the provided object does not match the namespace sent on the "
+              "request"
+            : "the namespace of the object (" + ns +
+                  ") does not match the namespace on the request (" + target.ns + ")");
+  }
+  return {};
+}
+
+Result<void> check_document(Call& call, const Value& doc, const Value* old) {
+  api::FieldErrors problems;
+  const api::Resource& served = *call.target.resource;
+  if (served.custom && keys::converts(served)) {
+    // Each version has a schema of its own, and the caller's counts.
+    Value now = doc, before = old ? *old : Value();
+    to_served(served, now);
+    if (old) to_served(served, before);
+    api::validate(served, now, old ? &before : nullptr, call.target.subresource, problems);
+  } else {
+    api::validate(call.resource, doc, old, call.target.subresource, problems);
+  }
+  const Strategy& strategy = strategy_of(call.resource);
+  if (strategy.check) strategy.check(call, doc, old, problems);
+  if (problems.empty()) {
+    for (const std::string& warning : problems.warnings()) call.warn(warning);
+    return {};
+  }
+  const Value& metadata = doc["metadata"];
+  return errors::invalid(call.resource, metadata["name"].as_string(), problems);
+}
+
+store::Op put_op(const api::Resource& resource, std::string key, const Value& doc,
+                 std::string_view managed_fields, std::optional<Revision> expect) {
+  Encoded encoded = encode(doc, managed_fields);
+  store::Op op;
+  op.key = std::move(key);
+  op.value = std::move(encoded.json);
+  op.revision_slot = encoded.slot;
+  op.expect = expect;
+  op.attributes = attributes_of(resource, doc);
+  op.is_volatile = resource.is_volatile;
+  return op;
+}
+
+store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc) {
+  return put_op(resource, item.key, doc, managed_fields_of(item), item.modified);
+}
+
+store::Op erase_op(const api::Resource& resource, const store::Item& item, const Value& last) {
+  Encoded encoded = encode(last, managed_fields_of(item));
+  store::Op op;
+  op.type = store::Op::Type::erase;
+  op.key = item.key;
+  op.value = std::move(encoded.json);
+  op.revision_slot = encoded.slot;
+  op.expect = item.modified;
+  op.attributes = item.attributes;
+  op.is_volatile = resource.is_volatile;
+  return op;
+}
+
+ItemPtr success_status(const Target&, const ItemPtr& item) {
+  static const std::string kSuccess =
+      R"({"kind":"Status","apiVersion":"v1","metadata":{},"status":"Success","code":201})";
+  return make_item(item->key, kSuccess, item->created, item->modified);
+}
+
+Result<void> check_version(const api::Resource& resource, Value& doc, const Value& old,
+                           Plan& plan) {
+  Value& metadata = doc.member("metadata");
+  const Value& was = old["metadata"];
+  const std::string& name = was["name"].as_string();
+  const std::string& uid = metadata["uid"].as_string();
+  if (!uid.empty() && uid != was["uid"].as_string()) {
+    return errors::conflict(resource, name,
+                            "Precondition failed: UID in precondition: " + uid +
+                                ", UID in object meta: " + was["uid"].as_string());
+  }
+  const std::string& revision = metadata["resourceVersion"].as_string();
+  if (revision.empty() || revision == "0") return {};
+  plan.pinned = true;
+  if (revision == was["resourceVersion"].as_string()) return {};
+  if (revision.find_first_not_of("0123456789") != std::string::npos) {
+    return errors::invalid_field(resource, name, "metadata.resourceVersion", revision,
+                                 "must be the resourceVersion of an object that was read");
+  }
+  return errors::modified(resource, name);
+}
+
+std::vector<std::string> keys_to_lock(const Core& core, const Write& write) {
+  const Target& t = write.target;
+  std::vector<std::string> keys;
+  const bool binding = is_binding(*t.resource);
+  if (write.type == Write::Type::create && t.subresource.empty() && !binding) return keys;
+  if (binding) {
+    keys.push_back(keys::of("", "pods", t.ns, write.object["metadata"]["name"].as_string()));
+    return keys;
+  }
+  keys.push_back(keys::of(*t.resource, t.ns, t.name));
+  if (t.subresource != "eviction") return keys;
+  const ItemPtr pod = core.find("", "pods", t.ns, t.name);
+  if (!pod) return keys;
+  const ObjectPtr object = object_of(pod);
+  for (const ItemPtr& budget : core.all("policy", "poddisruptionbudgets", t.ns)) {
+    const auto selector = api::LabelSelector::from((*object_of(budget))["spec"]["selector"]);
+    if (selector && selector->matches(object->labels())) keys.push_back(budget->key);
+  }
+  return keys;
+}
+
+Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan& plan) {
+  auto item = core.store.get(keys::of(*target.resource, target.ns, target.name));
+  if (!item) return item;
+  if (plan.replaces && plan.replaces->modified == (*item)->modified) *item = plan.replaces;
+  // As its definition has it today: a new default is no change by the caller.
+  return served_item(keys::stored(*target.resource), *item);
+}
+
+Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan) {
+  const Target& t = write.target;
+  plan.dry_run = context.dry_run || write.delete_options.dry_run;
+  switch (write.type) {
+    case Write::Type::create:
+      if (t.subresource == "binding" || is_binding(*t.resource)) {
+        return draft_binding(core, write, plan);
+      }
+      if (t.subresource == "eviction") return draft_eviction(core, write, plan);
+      if (t.subresource == "token") return draft_token(core, write, plan);
+      if (!t.subresource.empty()) return errors::method_not_allowed(*t.resource, "create");
+      return draft_create(core, write, context, plan);
+    case Write::Type::update:
+      return draft_update(core, write, context, plan);
+    case Write::Type::patch:
+      return draft_patch(core, write, context, plan);
+    case Write::Type::remove:
+      if (!t.subresource.empty()) return errors::method_not_allowed(*t.resource, "delete");
+      return draft_remove(core, write, context, plan);
+  }
+  return errors::internal("unknown kind of write");
+}
+
+AdmissionRequest admission_request(const Write& write, const WriteContext& context, Plan& plan) {
+  AdmissionRequest request;
+  request.operation = plan.operation;
+  request.target = &write.target;
+  request.resource = &keys::stored(*write.target.resource);
+  request.context = &context;
+  if (plan.operation != Operation::remove) request.object = &plan.document;
+  if (plan.operation == Operation::remove) request.delete_options = &write.delete_options;
+  if (plan.replaces && plan.operation != Operation::create) {
+    const bool scale = write.target.subresource == "scale";
+    request.before =
+        object_of(scale ? scale_of(*write.target.resource, plan.replaces) : plan.replaces);
+    request.old = &request.before->root();
+  }
+  return request;
+}
+
+Result<void> finish(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
+  Call call{core, write.target, keys::stored(*write.target.resource), context, plan.reservations};
+  SKIFF_CHECK(plan.finish(call, write, plan));
+  // A request for a token writes nothing, and has to be permitted all the same.
+  if (plan.ops.empty() && plan.operation != Operation::create) return {};
+  const AdmissionRequest request = admission_request(write, context, plan);
+  if (core.admission) SKIFF_CHECK(core.admission->permit(request));
+  SKIFF_CHECK(admission::pod_security(call, request));
+  SKIFF_CHECK(admission::checks(call, request));
+  return plan.is_object ? core.quotas.admit(call, request) : Result<void>();
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,108 @@
+// A write on its way. draft() works out what the caller wants of the object, admission may change
+// that, and finish() makes of it what is committed.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "core.hpp"
+#include "skiff/registry/registry.hpp"
+#include "strategy/strategy.hpp"
+
+namespace skiff::registry {
+
+using Write = Registry::Write;
+
+struct Plan {
+  // From draft() on.
+
+  Operation operation = Operation::update;
+  // What is there now, in the version of the write; null for a new object. Set before draft() where
+  // only a webhook can bring it into that version.
+  ItemPtr replaces;
+  // What the caller wants, decoded and defaulted, in the form it is stored in; after finish() what
+  // is committed. A lost race is computed anew from it.
+  Value document;
+  // Who owns what afterwards (managed_fields.hpp); nothing: as it was.
+  std::optional<std::string> managed_fields;
+  // Whether `document` is the object itself. Otherwise it is a request about it: a Scale, a
+  // Binding.
+  bool is_object = true;
+  // The second half of the work, chosen by the first.
+  Result<void> (*finish)(Call& call, const Write& write, Plan& plan) = nullptr;
+  // The caller named the version he replaces: a lost race is his to settle.
+  bool pinned = false;
+  // The name was made up here: another one may be tried.
+  bool generated = false;
+  bool dry_run = false;
+
+  // From finish() on.
+
+  // What to commit; the first is the object itself. Empty: nothing changes, `answer` is the answer.
+  std::vector<store::Op> ops;
+  ItemPtr answer;
+  // How the committed item is shown (a Scale, a Status); null: as it is served.
+  ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
+  bool created = false;
+  bool removed = false;
+  Reservations reservations;
+};
+
+// The keys a write must hold while it is worked out and committed. None: it can only create.
+std::vector<std::string> keys_to_lock(const Core& core, const Write& write);
+
+// The two halves. On failure the plan's reservations still have to be settled. draft() may consume
+// write.object; put plan.document back before drafting the same write again.
+Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan);
+Result<void> finish(Core& core, const Write& write, const WriteContext& context, Plan& plan);
+// The plan as admission sees it.
+AdmissionRequest admission_request(const Write& write, const WriteContext& context, Plan& plan);
+
+// The first half by file; each sets plan.finish.
+Result<void> draft_create(Core& core, Write& write, const WriteContext& context, Plan& plan);
+// The same with plan.document: also what an apply or a PUT makes where nothing was.
+Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan);
+Result<void> draft_update(Core& core, Write& write, const WriteContext& context, Plan& plan);
+Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, Plan& plan);
+Result<void> draft_remove(Core& core, Write& write, const WriteContext& context, Plan& plan);
+Result<void> draft_binding(Core& core, Write& write, Plan& plan);
+Result<void> draft_eviction(Core& core, Write& write, Plan& plan);
+Result<void> draft_token(Core& core, Write& write, Plan& plan);
+// plan.document is a decoded Scale that replaces what is seen of plan.replaces now.
+Result<void> finish_scale(Call& call, const Write& write, Plan& plan);
+// Server-side apply of a Scale: an apply to the one field of the object that it shows. Then
+// plan.document is the Scale that comes of it.
+Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
+                         const Value& scale, Plan& plan);
+
+// The object a write is about, as it is now. not_found when there is none.
+Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan& plan);
+
+// Shared steps.
+
+// Decodes `doc` as the target's kind: shape, unknown fields, kind and apiVersion, namespace.
+// `patch`: what made it of the object that was there, for messages; null: it came as it is.
+Result<void> read_document(const Target& target, const api::Type& type, Value& doc,
+                           const WriteContext& context, const Write* patch = nullptr);
+// The full check of a document in its stored form.
+Result<void> check_document(Call& call, const Value& doc, const Value* old);
+// Replaces what is there by plan.document, or takes it away when nothing holds a deleted object any
+// more.
+Result<void> replace(Call& call, Plan& plan);
+// Fails when `doc` names another version or identity than `item` has.
+Result<void> check_version(const api::Resource& resource, Value& doc, const Value& old, Plan& plan);
+// Marks plan.replaces deleted, or decides that it goes at once; the core of DELETE and of
+// evictions. `doc` is that object, perhaps with a last change.
+Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan);
+
+store::Op put_op(const api::Resource& resource, std::string key, const Value& doc,
+                 std::string_view managed_fields, std::optional<Revision> expect);
+// `doc` in place of `item`, by the server itself: nobody comes to own anything.
+store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc);
+store::Op erase_op(const api::Resource& resource, const store::Item& item, const Value& last);
+
+// {"kind":"Status","status":"Success"}, for subresources that answer with nothing else.
+ItemPtr success_status(const Target& target, const ItemPtr& item);
+
+}  // namespace skiff::registry

@@ -1,0 +1,122 @@
+#include "conversion.hpp"
+#include "errors.hpp"
+#include "keys.hpp"
+#include "skiff/api/crd.hpp"
+#include "strategy/strategy.hpp"
+#include "write/encode.hpp"
+#include "write/managed_fields.hpp"
+#include "write/plan.hpp"
+
+namespace skiff::registry {
+namespace {
+
+// Generated names keep their suffix: the base gives way.
+constexpr std::size_t kMaxNameBase = 58;
+constexpr std::size_t kSuffixLength = 5;
+
+Result<void> name_it(Core& core, const Target& target, Value& metadata, Plan& plan) {
+  if (metadata["name"].as_string().empty() && !target.name.empty()) {
+    metadata.set("name", target.name);  // an applied configuration may leave it to the URL
+  }
+  const std::string& name = metadata["name"].as_string();
+  if (name.empty()) {
+    const std::string base = metadata["generateName"].as_string().substr(0, kMaxNameBase);
+    if (base.empty()) return {};  // validation says what is missing
+    metadata.set("name", base + core.env.random->name_suffix(kSuffixLength));
+    plan.generated = true;
+  } else if (!target.name.empty() && name != target.name) {
+    return errors::bad_request("the name of the object (" + name +
+                               ") does not match the name on the URL (" + target.name + ")");
+  }
+  return {};
+}
+
+void fill_system_fields(Core& core, Value& doc, const Strategy& strategy) {
+  Value& metadata = doc.member("metadata");
+  metadata.set("uid", core.env.random->uuid());
+  metadata.set("creationTimestamp", core.now());
+  for (const std::string_view name :
+       {"deletionTimestamp", "deletionGracePeriodSeconds", "resourceVersion", "generation"}) {
+    metadata.erase(name);
+  }
+  if (strategy.generation) metadata.set("generation", 1);
+}
+
+Result<void> fill_status(const api::Resource& resource, const Strategy& strategy, Value& doc) {
+  if (!strategy.initial_status.empty()) {
+    SKIFF_TRY(Value status, api::parse_json(strategy.initial_status));
+    doc.set("status", std::move(status));
+  } else if (!strategy.keeps_status && resource.subresource("status")) {
+    doc.erase("status");
+  }
+  return {};
+}
+
+Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
+  Value& doc = plan.document;
+  const Strategy& strategy = strategy_of(call.resource);
+  fill_system_fields(call.core, doc, strategy);
+  SKIFF_CHECK(fill_status(call.resource, strategy, doc));
+  if (strategy.on_create) SKIFF_CHECK(strategy.on_create(call, doc));
+  SKIFF_CHECK(check_document(call, doc, nullptr));
+
+  const std::string& name = doc["metadata"]["name"].as_string();
+  std::string key = keys::of(call.resource, write.target.ns, name);
+  if (plan.dry_run && call.core.store.get(key)) {
+    return errors::already_exists(*write.target.resource, name);
+  }
+  plan.ops.push_back(put_op(call.resource, std::move(key), doc, managed_fields_after(plan), 0));
+  plan.created = true;
+  return {};
+}
+
+}  // namespace
+
+Result<void> draft_create(Core& core, Write& write, const WriteContext& context, Plan& plan) {
+  plan.document = std::move(write.object);
+  return draft_new(core, write.target, context, plan);
+}
+
+Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan) {
+  const api::Resource& served = *target.resource;
+  const api::Resource& stored = keys::stored(served);
+  if (served.custom && served.custom->terminating) {
+    return Error{Code::method_not_allowed,
+                 "create not allowed while custom resource definition is terminating"};
+  }
+  if (!served.allows(api::kCreate)) return errors::method_not_allowed(served, "create");
+  plan.operation = Operation::create;
+  plan.finish = finish_create;
+  Value& doc = plan.document;
+  const Value managed_fields = take_managed_fields(doc);
+  SKIFF_CHECK(read_document(target, *served.type, doc, context));
+  Value& metadata = doc.member("metadata");
+  if (served.namespaced && target.ns.empty()) target.ns = metadata["namespace"].as_string();
+  if (served.namespaced && target.ns.empty()) {
+    return errors::bad_request("an empty namespace may not be set during creation");
+  }
+  if (!metadata["resourceVersion"].as_string().empty()) {
+    // A dry run may be asked about an object as it was read.
+    if (!context.dry_run) {
+      return errors::bad_request("resourceVersion should not be set on objects to be created");
+    }
+    metadata.erase("resourceVersion");
+  }
+  SKIFF_CHECK(name_it(core, target, metadata, plan));
+  if (served.namespaced) {
+    SKIFF_CHECK(admission::namespace_usable(core, served, target.ns, metadata["name"].as_string()));
+  }
+  api::apply_defaults(served, doc);
+  // An apply has said already who owns what.
+  if (!plan.managed_fields) track_fields(core, target, context, managed_fields, plan);
+  if (keys::converts(served)) {
+    to_stored(served, doc);
+    api::apply_defaults(stored, doc);
+  }
+  const Strategy& strategy = strategy_of(stored);
+  Call call{core, target, stored, context, plan.reservations};
+  if (strategy.admit) SKIFF_CHECK(strategy.admit(call, doc, nullptr));
+  return {};
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,412 @@
+// PUT and PATCH, also of subresources that show a part of the object.
+#include "conversion.hpp"
+#include "errors.hpp"
+#include "keys.hpp"
+#include "read/read.hpp"
+#include "skiff/api/apply.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/api/patch.hpp"
+#include "skiff/registry/scan.hpp"
+#include "write/encode.hpp"
+#include "write/managed_fields.hpp"
+#include "write/plan.hpp"
+
+namespace skiff::registry {
+namespace {
+
+// Members that are neither system data nor status.
+bool is_own_data(std::string_view member) {
+  return member != "metadata" && member != "status" && member != "kind" && member != "apiVersion";
+}
+
+bool own_data_differs(const Value& a, const Value& b) {
+  for (const api::Member& m : a.members()) {
+    if (is_own_data(m.name) && !(m.value == b[m.name])) return true;
+  }
+  for (const api::Member& m : b.members()) {
+    if (is_own_data(m.name) && !a.has(m.name)) return true;
+  }
+  return false;
+}
+
+void keep(Value& doc, const Value& old, std::string_view member) {
+  if (const Value* was = old.find(member)) {
+    doc.set(member, *was);
+  } else {
+    doc.erase(member);
+  }
+}
+
+// The server's own metadata cannot be written.
+void keep_system_fields(Value& doc, const Value& old) {
+  Value& metadata = doc.member("metadata");
+  const Value& was = old["metadata"];
+  for (const std::string_view name :
+       {"uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation",
+        "resourceVersion"}) {
+    keep(metadata, was, name);
+  }
+}
+
+Result<void> check_name(const Target& target, Value& doc) {
+  Value& metadata = doc.member("metadata");
+  const std::string& name = metadata["name"].as_string();
+  if (name.empty()) {
+    metadata.set("name", target.name);
+  } else if (name != target.name) {
+    return errors::bad_request("the name of the object (" + name +
+                               ") does not match the name on the URL (" + target.name + ")");
+  }
+  return {};
+}
+
+Result<void> check_finalizers(const api::Resource& resource, const Value& doc, const Value& old) {
+  if (old["metadata"]["deletionTimestamp"].is_null()) return {};
+  const auto before = old["metadata"]["finalizers"].items();
+  std::string added;
+  for (const Value& f : doc["metadata"]["finalizers"].items()) {
+    if (std::find(before.begin(), before.end(), f) != before.end()) continue;
+    if (!added.empty()) added += ", ";
+    added += '"' + f.as_string() + '"';
+  }
+  if (added.empty()) return {};
+  api::FieldErrors problems;
+  problems.forbidden("metadata.finalizers",
+                     "no new finalizers can be added if the object is being deleted, found new "
+                     "finalizers []string{" +
+                         added + "}");
+  return errors::invalid(resource, doc["metadata"]["name"].as_string(), problems);
+}
+
+// Tools that retire a version of a custom kind write every object again as it is.
+bool migrates(const Call& call, const Plan& plan) {
+  if (!call.resource.custom || call.resource.custom->stored != &call.resource) return false;
+  const auto stored = call.core.store.get(plan.replaces->key);
+  return stored && !scan::equals(scan::find((*stored)->value, {"apiVersion"}),
+                                 plan.document["apiVersion"].as_string());
+}
+
+// Whether anything is left to do: the same document again is no write.
+bool is_unchanged(const Value& old, Plan& plan) {
+  if (!(plan.document == old)) return false;
+  if (plan.managed_fields &&
+      !api::same_but_times(*plan.managed_fields, managed_fields_of(*plan.replaces))) {
+    return false;
+  }
+  plan.answer = plan.replaces;
+  return true;
+}
+
+Result<void> finish_update(Call& call, const Write&, Plan& plan) {
+  const Strategy& strategy = strategy_of(call.resource);
+  const ObjectPtr object = object_of(plan.replaces);
+  const Value& old = object->root();
+  Value& doc = plan.document;
+  keep_system_fields(doc, old);
+  if (call.resource.subresource("status") || !strategy.initial_status.empty()) {
+    keep(doc, old, "status");
+  }
+  if (strategy.on_update) SKIFF_CHECK(strategy.on_update(call, doc, old));
+  if (strategy.generation && own_data_differs(doc, old)) {
+    doc.member("metadata").set("generation", old["metadata"]["generation"].as_int() + 1);
+  }
+  SKIFF_CHECK(check_finalizers(call.resource, doc, old));
+  if (!migrates(call, plan) && is_unchanged(old, plan)) return {};
+  SKIFF_CHECK(check_document(call, doc, &old));
+  return replace(call, plan);
+}
+
+void keep_all_but(Value& doc, const Value& old, std::string_view member) {
+  Value result = old;
+  result.set("metadata", doc["metadata"]);
+  if (const Value* given = doc.find(member)) {
+    result.set(member, *given);
+  } else {
+    result.erase(member);
+  }
+  doc = std::move(result);
+}
+
+// ephemeralcontainers and resize: one part of a Pod's spec.
+void take_spec_part(Value& doc, const Value& old, std::string_view subresource) {
+  Value result = old;
+  result.set("metadata", doc["metadata"]);
+  Value& spec = result.member("spec");
+  if (subresource == "ephemeralcontainers") {
+    spec.set("ephemeralContainers", doc["spec"]["ephemeralContainers"]);
+    if (spec["ephemeralContainers"].empty()) spec.erase("ephemeralContainers");
+  } else {
+    keep(spec, doc["spec"], "resources");
+    for (const std::string_view list : {"containers", "initContainers"}) {
+      Value* containers = spec.find(list);
+      if (!containers) continue;
+      std::vector<Value>& items = containers->mutable_items();
+      if (doc["spec"][list].size() != items.size()) {
+        *containers = doc["spec"][list];  // for validation to complain about
+        continue;
+      }
+      for (std::size_t i = 0; i < items.size(); ++i) {
+        const Value& given = doc["spec"][list][i];
+        items[i].set("name", given["name"]);
+        for (const std::string_view part : {"resources", "resizePolicy"}) {
+          keep(items[i], given, part);
+        }
+      }
+    }
+  }
+  doc = std::move(result);
+}
+
+// Ephemeral containers are only ever added (KEP-277).
+void check_ephemeral(const Value& doc, const Value& old, api::FieldErrors& problems) {
+  constexpr std::string_view kField = "ephemeralContainers";
+  for (const Value& was : old["spec"][kField].items()) {
+    const std::string& name = was["name"].as_string();
+    const auto now = doc["spec"][kField].items();
+    const auto at = std::find_if(now.begin(), now.end(),
+                                 [&](const Value& c) { return c["name"] == was["name"]; });
+    if (at == now.end()) {
+      problems.forbidden("spec.ephemeralContainers",
+                         "existing ephemeral containers \"" + name + "\" may not be removed");
+    } else if (!(*at == was)) {
+      problems.forbidden("spec.ephemeralContainers",
+                         "existing ephemeral containers \"" + name + "\" may not be changed");
+    }
+  }
+}
+
+// Takes only what the subresource is for from the document.
+Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
+  const Strategy& strategy = strategy_of(call.resource);
+  const ObjectPtr object = object_of(plan.replaces);
+  const Value& old = object->root();
+  const std::string& sub = call.target.subresource;
+  Value& doc = plan.document;
+  keep_system_fields(doc, old);
+  if (sub == "finalize") {
+    const Value finalizers = doc["spec"]["finalizers"];
+    keep_all_but(doc, old, "spec");
+    keep(doc, old, "spec");
+    doc.member("spec").set("finalizers", finalizers);
+    if (finalizers.empty()) doc.member("spec").erase("finalizers");
+  } else if (sub == "ephemeralcontainers" || sub == "resize") {
+    take_spec_part(doc, old, sub);
+    api::FieldErrors problems;
+    if (sub == "ephemeralcontainers") check_ephemeral(doc, old, problems);
+    if (!problems.empty()) return errors::invalid(call.resource, call.target.name, problems);
+    if (strategy.generation && own_data_differs(doc, old)) {
+      doc.member("metadata").set("generation", old["metadata"]["generation"].as_int() + 1);
+    }
+  } else {  // status and approval
+    keep_all_but(doc, old, "status");
+    if (call.resource.custom) keep(doc, old, "metadata");
+    if (status_keeps_metadata(call.resource)) {
+      for (const char* part : {"labels", "finalizers", "ownerReferences"})
+        keep(doc.member("metadata"), old["metadata"], part);
+    }
+    if (strategy.on_status) strategy.on_status(call, doc, old);
+  }
+  SKIFF_CHECK(check_finalizers(call.resource, doc, old));
+  if (is_unchanged(old, plan)) return {};
+  SKIFF_CHECK(check_document(call, doc, &old));
+  if (const auto qos = pods::qos_class(doc); sub == "resize" && qos != pods::qos_class(old)) {
+    api::FieldErrors problems;
+    problems.invalid("spec", qos, "Pod QOS Class may not change as a result of resizing");
+    return errors::invalid(call.resource, call.target.name, problems);
+  }
+  return replace(call, plan);
+}
+
+// Common end of PUT and PATCH: plan.document is decoded, in its served form. `managed_fields`: the
+// list that the client gave.
+Result<void> draft_replacement(Core& core, const Target& target, const WriteContext& context,
+                               const Value& managed_fields, Plan& plan) {
+  const api::Resource& served = *target.resource;
+  const api::Resource& stored = keys::stored(served);
+  Value& doc = plan.document;
+  SKIFF_CHECK(check_name(target, doc));
+  const ObjectPtr old = object_of(plan.replaces);
+  SKIFF_CHECK(check_version(served, doc, old->root(), plan));
+  if (target.subresource == "scale") {
+    plan.is_object = false;
+    plan.finish = finish_scale;
+    return {};
+  }
+  api::apply_defaults(served, doc);
+  // An apply has said already who owns what.
+  if (!plan.managed_fields) track_fields(core, target, context, managed_fields, plan);
+  if (keys::converts(served)) {
+    to_stored(served, doc);
+    api::apply_defaults(stored, doc);
+  }
+  plan.finish = target.subresource.empty() ? finish_update : finish_subresource;
+  const Strategy& strategy = strategy_of(stored);
+  Call call{core, target, stored, context, plan.reservations};
+  if (strategy.admit && target.subresource.empty()) {
+    SKIFF_CHECK(strategy.admit(call, doc, &old->root()));
+  }
+  return {};
+}
+
+Result<const api::Type*> document_type(const Target& target, api::Verb verb,
+                                       std::string_view verb_name) {
+  const api::Resource& resource = *target.resource;
+  if (target.subresource.empty()) {
+    if (!resource.allows(verb)) return errors::method_not_allowed(resource, verb_name);
+    return resource.type;
+  }
+  const api::Subresource* sub = resource.subresource(target.subresource);
+  if (!sub || (sub->verbs & verb) == 0) {
+    return errors::method_not_allowed(resource, verb_name);
+  }
+  return sub->type ? sub->type : resource.type;
+}
+
+}  // namespace
+
+Result<void> replace(Call& call, Plan& plan) {
+  const Strategy& strategy = strategy_of(call.resource);
+  const Value& doc = plan.document;
+  const Value& metadata = doc["metadata"];
+  const store::Item& item = *plan.replaces;
+  const bool held = !metadata["finalizers"].empty() ||
+                    (strategy.empties_first && !doc["spec"]["finalizers"].empty()) ||
+                    metadata["deletionGracePeriodSeconds"].as_int() != 0;
+  if (!metadata["deletionTimestamp"].is_null() && !held) {
+    if (strategy.on_erase) strategy.on_erase(call, doc);
+    plan.ops.push_back(erase_op(call.resource, item, doc));
+    plan.removed = true;
+  } else {
+    plan.ops.push_back(
+        put_op(call.resource, item.key, doc, managed_fields_after(plan), item.modified));
+  }
+  return {};
+}
+
+Result<void> draft_update(Core& core, Write& write, const WriteContext& context, Plan& plan) {
+  const Target& target = write.target;
+  const api::Resource& served = *target.resource;
+  SKIFF_TRY(const api::Type* type, document_type(target, api::kUpdate, "update"));
+  auto item = find_replaced(core, target, plan);
+  if (!item) {
+    if (item.error().code != Code::not_found) return item.error();
+    const Strategy& strategy = strategy_of(keys::stored(served));
+    const Value& metadata = write.object["metadata"];
+    const bool may_create = strategy.create_on_update && target.subresource.empty() &&
+                            metadata["resourceVersion"].as_string().empty() &&
+                            metadata["uid"].as_string().empty();
+    if (!may_create) return errors::not_found(served, target.name);
+    return draft_create(core, write, context, plan);
+  }
+  plan.replaces = std::move(*item);
+  plan.document = std::move(write.object);
+  const Value managed_fields = take_managed_fields(plan.document);
+  SKIFF_CHECK(read_document(target, *type, plan.document, context));
+  const Strategy& strategy = strategy_of(keys::stored(served));
+  if (strategy.needs_revision && target.subresource.empty() &&
+      plan.document["metadata"]["resourceVersion"].as_string().empty()) {
+    return errors::invalid_field(served, target.name, "metadata.resourceVersion", 0,
+                                 "must be specified for an update");
+  }
+  return draft_replacement(core, target, context, managed_fields, plan);
+}
+
+namespace {
+
+// Upstream says only that it was the request's fault; what went wrong is told as the cause.
+Result<void> patch_json(Value& doc, const Value& patch) {
+  const Result<void> done = api::json_patch(doc, patch);
+  if (done || done.error().code != Code::invalid) return done;
+  auto details = std::make_shared<ErrorDetails>();
+  details->causes.push_back({"", done.error().message, ""});
+  return Error{Code::invalid, "the server rejected our request due to an error in our request",
+               std::move(details)};
+}
+
+// Built-in kinds have a status from the start for whoever patches it by path, though an empty one
+// is not stored.
+Result<void> patch_with_status(const api::Resource& served, Value& doc, const Value& patch) {
+  const bool lacks = !served.custom && served.subresource("status") && !doc.has("status");
+  if (lacks) doc.set("status", Value::object());
+  SKIFF_CHECK(patch_json(doc, patch));
+  if (lacks && doc["status"].empty()) doc.erase("status");
+  return {};
+}
+
+// Whether a patch speaks of the one part of the object that documents leave out.
+bool names_managed_fields(api::PatchType type, const Value& patch) {
+  if (type != api::PatchType::json) return patch["metadata"].has("managedFields");
+  const auto operations = patch.items();
+  return std::any_of(operations.begin(), operations.end(), [](const Value& operation) {
+    return operation["path"].as_string().starts_with("/metadata/managedFields");
+  });
+}
+
+// The object, or what the subresource shows of it, patched.
+Result<void> patch_document(const Target& target, const api::Type& type, const Write& write,
+                            Plan& plan) {
+  const api::Resource& served = *target.resource;
+  const bool scale = target.subresource == "scale";
+  const ObjectPtr base = object_of(scale ? scale_of(served, plan.replaces) : plan.replaces);
+  plan.document = base->root();
+  Value& doc = plan.document;
+  if (!scale) to_served(served, doc);
+  const Value& patch = write.object;
+  if (names_managed_fields(write.patch_type, patch)) {
+    const std::string_view managed = managed_fields_of(*plan.replaces);
+    SKIFF_TRY(Value list, api::parse_json(managed.empty() ? std::string_view("[]") : managed));
+    doc.member("metadata").set("managedFields", std::move(list));
+  }
+  switch (write.patch_type) {
+    case api::PatchType::json:
+      return patch_with_status(served, doc, patch);
+    case api::PatchType::merge:
+      api::merge_patch(doc, patch);
+      return {};
+    default:
+      if (served.custom) {
+        return Error{Code::unsupported_media,
+                     "the body of the request was in an unknown format - accepted media types "
+                     "include: application/json-patch+json, application/merge-patch+json, "
+                     "application/apply-patch+yaml"};
+      }
+      return api::strategic_merge_patch(type, doc, patch);
+  }
+}
+
+}  // namespace
+
+Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, Plan& plan) {
+  Target& target = write.target;
+  const api::Resource& served = *target.resource;
+  SKIFF_TRY(const api::Type* type, document_type(target, api::kPatch, "patch"));
+  auto item = find_replaced(core, target, plan);
+  if (!item && item.error().code != Code::not_found) return item.error();
+  if (item) plan.replaces = std::move(*item);
+  const Value& patch = write.object;
+  if (write.patch_type == api::PatchType::apply) {
+    if (!plan.replaces && !target.subresource.empty()) {
+      return errors::not_found(served, target.name);
+    }
+    const bool scale = target.subresource == "scale";
+    SKIFF_CHECK(scale ? apply_scale(core, target, context, patch, plan)
+                      : apply_configuration(core, target, context, patch, plan));
+    if (!plan.replaces) return draft_new(core, target, context, plan);
+  } else if (!plan.replaces) {
+    return errors::not_found(served, target.name);
+  } else {
+    SKIFF_CHECK(patch_document(target, *type, write, plan));
+  }
+  Value& doc = plan.document;
+  const Value managed_fields = take_managed_fields(doc);
+  const bool names_version = patch["metadata"].has("resourceVersion");
+  const ObjectPtr base = object_of(plan.replaces);
+  const bool same = doc["metadata"]["resourceVersion"] == base->metadata()["resourceVersion"];
+  SKIFF_CHECK(read_document(target, *type, doc, context, &write));
+  SKIFF_CHECK(draft_replacement(core, target, context, managed_fields, plan));
+  // The version that came from the base pins nothing.
+  plan.pinned = names_version || !same;
+  return {};
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,197 @@
+// Subresources that show an object as another kind: Scale and TokenRequest.
+#include "errors.hpp"
+#include "keys.hpp"
+#include "read/read.hpp"
+#include "skiff/api/apply.hpp"
+#include "skiff/api/crd.hpp"
+#include "skiff/registry/scan.hpp"
+#include "write/encode.hpp"
+#include "write/managed_fields.hpp"
+#include "write/plan.hpp"
+
+namespace skiff::registry {
+namespace {
+
+constexpr std::int64_t kMinTokenSeconds = 600;
+constexpr std::int64_t kMaxTokenSeconds = std::int64_t{1} << 32U;
+constexpr std::int64_t kDefaultTokenSeconds = 3600;
+
+ItemPtr show_scale(const Target& target, const ItemPtr& item) {
+  return scale_of(*target.resource, item);
+}
+
+Result<std::int64_t> token_lifetime(const Value& request, const std::string& name) {
+  const std::int64_t seconds = request["spec"]["expirationSeconds"].as_int(kDefaultTokenSeconds);
+  api::FieldErrors problems;
+  if (seconds < kMinTokenSeconds) {
+    problems.invalid("spec.expirationSeconds", seconds,
+                     "may not specify a duration less than 10 minutes");
+  } else if (seconds > kMaxTokenSeconds) {
+    problems.invalid("spec.expirationSeconds", seconds,
+                     "may not specify a duration larger than 2^32 seconds");
+  }
+  if (!problems.empty()) return problems.to_error("authentication.k8s.io", "TokenRequest", name);
+  return seconds;
+}
+
+// A token may be bound to a Pod, Secret or Node: it dies with it.
+Result<void> bind_token(const Core& core, const Target& target, const Value& reference,
+                        ServiceAccountClaims& claims) {
+  const std::string& kind = reference["kind"].as_string();
+  if (kind.empty()) return {};
+  claims.bound_kind = kind;
+  claims.bound_name = reference["name"].as_string();
+  const bool node = kind == "Node";
+  const std::string_view plural = kind == "Pod" ? "pods" : kind == "Secret" ? "secrets" : "nodes";
+  if (kind != "Pod" && kind != "Secret" && !node) {
+    return errors::bad_request("cannot bind token for serviceaccount \"" + target.name +
+                               "\" to an object of kind " + kind +
+                               "; it must be a Pod, Secret or Node");
+  }
+  const api::Resource& resource = *api::find_resource("", "v1", plural);
+  const ItemPtr item =
+      core.find("", plural, node ? std::string_view() : target.ns, claims.bound_name);
+  if (!item) return errors::not_found(resource, claims.bound_name);
+  claims.bound_uid = scan::text(scan::find(item->value, {"metadata", "uid"}));
+  const std::string& uid = reference["uid"].as_string();
+  if (!uid.empty() && uid != claims.bound_uid) {
+    return errors::conflict(resource, claims.bound_name,
+                            "the UID in the bound object reference (" + uid +
+                                ") does not match the UID in record. The object might have been "
+                                "deleted and then recreated");
+  }
+  if (kind != "Pod") return {};
+  if (scan::text(scan::find(item->value, {"spec", "serviceAccountName"})) != target.name) {
+    return errors::bad_request("cannot bind token for serviceaccount \"" + target.name +
+                               "\" to pod running with different serviceaccount name.");
+  }
+  claims.node_name = scan::text(scan::find(item->value, {"spec", "nodeName"}));
+  if (const ItemPtr on = core.find("", "nodes", "", claims.node_name)) {
+    claims.node_uid = scan::text(scan::find(on->value, {"metadata", "uid"}));
+  }
+  return {};
+}
+
+// Where the object behind a Scale has its number.
+const std::vector<std::string>& replicas_path(const api::Resource& resource) {
+  static const std::vector<std::string> kUsual = {"spec", "replicas"};
+  return resource.custom ? resource.custom->spec_replicas : kUsual;
+}
+
+}  // namespace
+
+Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
+                         const Value& scale, Plan& plan) {
+  const api::Resource& served = *target.resource;
+  if (scale["kind"].as_string() != "Scale" || scale["apiVersion"].as_string() != "autoscaling/v1") {
+    return errors::bad_request("an apply to the subresource scale needs a Scale of autoscaling/v1");
+  }
+  const api::GroupVersion version{std::string(served.group), std::string(served.version)};
+  Value config = Value::object({{"apiVersion", version.to_string()}, {"kind", served.kind}});
+  config.set("metadata", scale["metadata"]);
+  if (const Value& replicas = scale["spec"]["replicas"]; !replicas.is_null()) {
+    Value* at = &config;
+    for (const std::string& name : replicas_path(served)) at = &at->member(name);
+    *at = replicas;
+  }
+  SKIFF_CHECK(apply_configuration(core, target, context, config, plan));
+  const Value* at = &plan.document;
+  for (const std::string& name : replicas_path(served)) at = &(*at)[name];
+  const std::int64_t replicas = at->as_int();
+  plan.document = object_of(scale_of(served, plan.replaces))->root();
+  plan.document.member("spec").set("replicas", replicas);
+  return {};
+}
+
+Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
+  const Target& target = write.target;
+  const Value& scale = plan.document;
+  const ItemPtr& item = plan.replaces;
+  const std::int64_t replicas = scale["spec"]["replicas"].as_int();
+  if (replicas < 0) {
+    api::FieldErrors problems;
+    problems.invalid("spec.replicas", replicas, "must be greater than or equal to 0");
+    return problems.to_error("autoscaling", "Scale", target.name);
+  }
+  Value doc = object_of(item)->root();
+  Value* at = &doc;
+  for (const std::string& name : replicas_path(*target.resource)) at = &at->member(name);
+  const bool same = at->is_int() && at->as_int() == replicas;
+  const bool same_owners =
+      !plan.managed_fields || api::same_but_times(*plan.managed_fields, managed_fields_of(*item));
+  if (same && same_owners) {
+    plan.answer = scale_of(*target.resource, item);
+    return {};
+  }
+  if (!same) {
+    *at = replicas;
+    Value& metadata = doc.member("metadata");
+    metadata.set("generation", metadata["generation"].as_int() + 1);
+  }
+  Plan changed;
+  changed.replaces = item;
+  changed.document = std::move(doc);
+  changed.managed_fields = plan.managed_fields;
+  if (!changed.managed_fields) {
+    track_fields(call.core, target, call.context, Value(), changed);
+  }
+  plan.ops.push_back(put_op(call.resource, item->key, changed.document,
+                            managed_fields_after(changed), item->modified));
+  plan.render = show_scale;
+  return {};
+}
+
+namespace {
+
+Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
+  const Target& target = write.target;
+  const Core& core = call.core;
+  const ItemPtr& account = plan.replaces;
+  const Value& request = plan.document;
+  ServiceAccountClaims claims;
+  claims.ns = target.ns;
+  claims.name = target.name;
+  claims.uid = scan::text(scan::find(account->value, {"metadata", "uid"}));
+  SKIFF_TRY(claims.expiration_seconds, token_lifetime(request, target.name));
+  for (const Value& a : request["spec"]["audiences"].items()) {
+    claims.audiences.push_back(a.as_string());
+  }
+  SKIFF_CHECK(bind_token(core, target, request["spec"]["boundObjectRef"], claims));
+  SKIFF_TRY(const IssuedToken issued, core.options.tokens->issue(claims));
+
+  Value answer =
+      Value::object({{"kind", "TokenRequest"}, {"apiVersion", "authentication.k8s.io/v1"}});
+  Value metadata = Value::object({{"name", target.name}, {"namespace", target.ns}});
+  metadata.set("creationTimestamp", core.now());
+  answer.set("metadata", std::move(metadata));
+  Value spec = request["spec"].is_object() ? request["spec"] : Value::object();
+  Value audiences = Value::array();
+  for (const std::string& a : issued.audiences) audiences.push_back(a);
+  spec.set("audiences", std::move(audiences));
+  spec.set("expirationSeconds", claims.expiration_seconds);
+  answer.set("spec", std::move(spec));
+  Value status = Value::object({{"token", issued.token}});
+  status.set("expirationTimestamp", format_time(issued.expires));
+  answer.set("status", std::move(status));
+  plan.answer = make_item(account->key, api::to_json(answer), 0, 0);
+  plan.created = true;
+  return {};
+}
+
+}  // namespace
+
+Result<void> draft_token(Core& core, Write& write, Plan& plan) {
+  const Target& target = write.target;
+  plan.replaces = core.find("", "serviceaccounts", target.ns, target.name);
+  if (!plan.replaces) return errors::not_found(*target.resource, target.name);
+  if (!core.options.tokens) {
+    return Error{Code::not_found, "the server could not find the requested resource"};
+  }
+  plan.operation = Operation::create;
+  plan.is_object = false;
+  plan.document = std::move(write.object);
+  plan.finish = finish_token;
+  return {};
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,187 @@
+#include "image/fetch.hpp"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+
+#include "image/digest.hpp"
+#include "skiff/base/log.hpp"
+
+namespace skiff::runtime {
+namespace {
+
+constexpr int kAttempts = 4;
+constexpr std::size_t kWriteBytes = 1U << 20U;
+constexpr Duration kStall = 60s;  // without a byte: the other side has gone or is stuck
+
+std::uint64_t size_of(const std::string& path) {
+  struct stat s {};
+  return ::stat(path.c_str(), &s) == 0 ? static_cast<std::uint64_t>(s.st_size) : 0;
+}
+
+// Appends (or, from the start, writes anew).
+Result<void> append(const std::string& path, const std::string& data, bool anew) {
+  const int fd =
+      ::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | (anew ? O_TRUNC : O_APPEND), 0600);
+  if (fd < 0) return errno_error(errno, "writing " + path);
+  std::string_view rest = data;
+  Result<void> result;
+  while (!rest.empty()) {
+    const ssize_t n = ::write(fd, rest.data(), rest.size());
+    if (n < 0 && errno == EINTR) continue;
+    if (n < 0) {
+      result = errno_error(errno, "writing " + path);
+      break;
+    }
+    rest.remove_prefix(static_cast<std::size_t>(n));
+  }
+  ::close(fd);
+  return result;
+}
+
+bool worth_retrying(const Error& e) {
+  return e.code == Code::unavailable || e.code == Code::timeout ||
+         e.code == Code::too_many_requests;
+}
+
+// The body of one answer into the part file.
+Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
+                           std::unique_ptr<http::ResponseStream> stream, Descriptor layer,
+                           std::string path, std::uint64_t have) {
+  bool anew = stream->status() == 200;
+  if (anew) have = 0;
+  bool ended = stream->status() == 416;
+  while (!ended) {
+    std::string data;
+    std::optional<Error> broken;
+    while (data.size() < kWriteBytes && !ended) {
+      auto reading = stream->read();
+      auto piece = co_await with_timeout(*fetch->state->env.clock, kStall, std::string("waiting"),
+                                         std::move(reading));
+      if (!piece) {
+        broken = piece.error();
+        break;
+      }
+      ended = piece->empty();
+      data += *piece;
+    }
+    have += data.size();
+    if (layer.size != 0 && have > layer.size) {
+      co_return Error{Code::invalid,
+                      fmt::format("more came than the {} bytes that were announced", layer.size)};
+    }
+    const bool first = std::exchange(anew, false);
+    auto write = [path, data = std::move(data), first] { return append(path, data, first); };
+    auto written = co_await fetch->state->env.blocking->run(std::move(write));
+    if (!written) co_return written.error();
+    fetch->note(layer.digest, have);
+    // What came before the break is kept: the next attempt goes on from there.
+    if (broken) co_return *broken;
+  }
+  co_return Result<void>{};
+}
+
+Task<Result<void>> from_registry(std::shared_ptr<Fetch> fetch, Descriptor layer, std::string path) {
+  auto& state = *fetch->state;
+  Duration wait = 500ms;
+  for (int attempt = 1;; ++attempt) {
+    auto look = [path] { return size_of(path); };
+    const std::uint64_t have = co_await state.env.blocking->run(std::move(look));
+    if (layer.size != 0 && have == layer.size) co_return Result<void>{};
+    const std::uint64_t offset = layer.size != 0 && have < layer.size ? have : 0;
+    Result<void> done;
+    auto stream = co_await fetch->repository->blob(layer.digest, offset);
+    if (stream) {
+      done = co_await receive(fetch, std::move(*stream), layer, path, offset);
+    } else {
+      done = stream.error();
+    }
+    if (done || attempt == kAttempts || !worth_retrying(done.error())) co_return done;
+    log::debug("runtime", "layer download broke off, trying again",
+               {{"digest", layer.digest}, {"error", done.error()}});
+    co_await state.env.clock->sleep_for(wait);
+    wait *= 2;
+  }
+}
+
+Task<Result<void>> from_neighbours(std::shared_ptr<Fetch> fetch, Descriptor layer, LayerName name,
+                                   std::string path) {
+  auto& state = *fetch->state;
+  auto look = [path] { return size_of(path); };
+  const std::uint64_t have = co_await state.env.blocking->run(std::move(look));
+  if (layer.size == 0 || have >= layer.size) co_return Error{Code::not_found, "nothing to ask for"};
+  auto asking = state.neighbours(fetch->image, std::move(name), have);
+  auto stream = co_await std::move(asking);
+  if (!stream) co_return stream.error();
+  auto done = co_await receive(fetch, std::move(*stream), layer, path, have);
+  co_return done;
+}
+
+// Checks what came and unpacks it.
+Task<Result<NewLayer>> place(std::shared_ptr<Fetch> fetch, LayerName name, std::string path) {
+  auto& state = *fetch->state;
+  const PackedRule rule = state.packed_rule();
+  auto unpack = [disk = state.disk, path, name, rule, limits = state.options.limits] {
+    auto unpacked = disk.unpack_file(path, name.diff_id, name.packed, limits);
+    if (unpacked) {
+      disk.keep_packed(path, name, rule);
+    } else {
+      ::unlink(path.c_str());
+    }
+    return unpacked;
+  };
+  auto unpacked = co_await state.env.blocking->run(std::move(unpack));
+  co_return unpacked;
+}
+
+Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor layer,
+                                   std::string diff_id) {
+  auto& state = *fetch->state;
+  const LayerName name{diff_id, sha256_of_digest(layer.digest)};
+  const std::string path = state.disk.part_path(name.packed);
+  if (state.neighbours) {
+    auto got = co_await from_neighbours(fetch, layer, name, path);
+    if (got) {
+      auto placed = co_await place(fetch, name, path);
+      if (placed) co_return placed;
+      log::warn("runtime", "another node sent a damaged layer",
+                {{"digest", layer.digest}, {"error", placed.error()}});
+    } else if (got.error().code != Code::not_found) {
+      // It may have been rubbish: the registry shall not have to go on from there.
+      auto remove = [path] { return ::unlink(path.c_str()); };
+      co_await state.env.blocking->run(std::move(remove));
+    }
+    fetch->note(layer.digest, 0);
+  }
+  auto downloaded = co_await from_registry(fetch, layer, path);
+  if (!downloaded) co_return downloaded.error();
+  auto placed = co_await place(fetch, name, path);
+  co_return placed;
+}
+
+}  // namespace
+
+void Fetch::note(const std::string& layer, std::uint64_t bytes) {
+  std::uint64_t& before = arrived[layer];
+  pull->progress.done += bytes - before;
+  before = bytes;
+}
+
+Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
+  while (!fetch->error && fetch->next < fetch->wanted.size()) {
+    const auto [layer, diff_id] = fetch->wanted[fetch->next++];
+    auto got = co_await fetch_layer(fetch, layer, diff_id);
+    if (got) {
+      fetch->state->unpacked[got->diff_id] = got->size;
+    } else if (!fetch->error) {
+      fetch->error = annotate(got.error(), "layer " + layer.digest);
+    }
+  }
+  --fetch->running;
+  fetch->progress.notify_all();
+}
+
+}  // namespace skiff::runtime

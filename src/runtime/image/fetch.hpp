@@ -1,0 +1,36 @@
+// The layers of one pull: several at a time, from other nodes of the cluster or from the registry.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "image/state.hpp"
+
+namespace skiff::runtime {
+
+// Shared by the tasks that fetch them. Belongs to the loop.
+struct Fetch {
+  explicit Fetch(Executor executor) : progress(std::move(executor)) {}
+  // So much of the packed layer is there.
+  void note(const std::string& layer, std::uint64_t bytes);
+
+  std::shared_ptr<ImageStore::State> state;
+  std::shared_ptr<ImageStore::State::Pull> pull;
+  std::shared_ptr<Repository> repository;
+  std::string image;                                       // its name, without tag
+  std::vector<std::pair<Descriptor, std::string>> wanted;  // and its diff id
+  std::map<std::string, std::uint64_t> arrived;            // bytes of a packed layer
+  std::size_t next = 0;
+  std::size_t running = 0;  // tasks; each says so in `progress` when it ends
+  std::optional<Error> error;
+  Signal progress;
+};
+
+// One of the tasks: takes the next layer until none is left or one has failed.
+Task<void> fetch_layers(std::shared_ptr<Fetch> fetch);
+
+}  // namespace skiff::runtime

@@ -1,0 +1,224 @@
+// Pulling: manifest, configuration, layers side by side; visible only when all is there.
+#include <fmt/format.h>
+
+#include <fstream>
+
+#include "image/digest.hpp"
+#include "image/fetch.hpp"
+#include "image/state.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/runtime/image_names.hpp"
+
+namespace skiff::runtime {
+Result<std::unique_ptr<http::Client>> ImageStore::State::make_http(
+    const RegistrySettings& settings) const {
+  http::ClientOptions http;
+  http.tls.insecure_skip_verify = settings.skip_tls_verify;
+  const std::pair<const std::string*, std::string*> files[] = {
+      {&settings.ca_file, &http.tls.ca_pem},
+      {&settings.cert_file, &http.tls.identity.certificate_pem},
+      {&settings.key_file, &http.tls.identity.key_pem}};
+  for (const auto& [path, text] : files) {
+    if (path->empty()) continue;
+    std::ifstream file(*path);
+    text->assign(std::istreambuf_iterator<char>(file), {});
+    if (text->empty()) {
+      return Error{Code::invalid, fmt::format("the registry's file {} can not be read", *path)};
+    }
+  }
+  return std::make_unique<http::Client>(env, std::move(http));
+}
+
+Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
+                                             std::shared_ptr<Repository> repository,
+                                             ImageReference ref) {
+  const auto self = shared_from_this();
+  const std::string what = ref.digest.empty() ? ref.tag : ref.digest;
+  if (!ref.digest.empty() && sha256_of_digest(ref.digest).empty()) {
+    co_return Error{Code::invalid, "images are known by sha256 digests only"};
+  }
+  auto manifest = co_await repository->manifest(what);
+  if (!manifest) {
+    co_return annotate(manifest.error(),
+                       fmt::format("failed to resolve reference \"{}\"", ref.to_string()));
+  }
+  const std::string outer_digest = manifest->digest;
+  auto parsed = parse_manifest(manifest->document);
+  if (!parsed) co_return parsed.error();
+  if (parsed->index) {
+    const auto arch = options.architecture.empty() ? machine_architecture() : options.architecture;
+    const auto* chosen = choose_platform(parsed->manifests, arch);
+    if (chosen == nullptr) {
+      co_return Error{Code::not_found,
+                      fmt::format("no match for platform in manifest: not found (the image has "
+                                  "nothing for linux/{})",
+                                  arch)};
+    }
+    const std::string digest = chosen->digest;
+    manifest = co_await repository->manifest(digest);
+    if (!manifest) co_return manifest.error();
+    parsed = parse_manifest(manifest->document);
+    if (!parsed) co_return parsed.error();
+  }
+  Arrival arrival;
+  auto config = co_await repository->document(parsed->config.digest);
+  if (!config) co_return annotate(config.error(), "the image's configuration");
+  auto config_document = parse_config(*config);
+  if (!config_document) co_return config_document.error();
+  if (config_document->diff_ids.size() != parsed->layers.size()) {
+    co_return Error{Code::invalid,
+                    fmt::format("damaged image: its manifest has {} layers, its "
+                                "configuration {}",
+                                parsed->layers.size(), config_document->diff_ids.size())};
+  }
+  const Lease lease(self, config_document->diff_ids);
+  const auto work = std::make_shared<Fetch>(env.executor);
+  work->state = self;
+  work->pull = pull;
+  work->repository = repository;
+  work->image = ref.name();
+  pull->progress = {pull->progress.ref};
+  std::set<std::string> missing;
+  for (const auto& id : missing_layers(config_document->diff_ids)) missing.insert(id);
+  for (std::size_t i = 0; i < parsed->layers.size(); ++i) {
+    const auto& id = config_document->diff_ids[i];
+    if (missing.erase(id) == 0) continue;
+    work->wanted.emplace_back(parsed->layers[i], id);
+    pull->progress.total += parsed->layers[i].size;
+  }
+  const std::size_t workers =
+      std::min(work->wanted.size(), std::max<std::size_t>(1, options.parallel_layers));
+  work->running = workers;
+  for (std::size_t i = 0; i < workers; ++i) group.spawn("image layer", fetch_layers(work));
+  while (work->running != 0) co_await work->progress.wait();
+  if (work->error) co_return *work->error;
+
+  arrival.config = std::move(*config);
+  arrival.manifest = std::move(manifest->document);
+  arrival.parsed = std::move(*config_document);
+  if (!ref.tag.empty()) arrival.tags.push_back(ref.name() + ":" + ref.tag);
+  arrival.digests.push_back(ref.name() + "@" + outer_digest);
+  auto admitted = co_await admit(std::move(arrival));
+  co_return std::move(admitted);
+}
+
+Task<Result<Image>> ImageStore::State::pull_now(std::shared_ptr<Pull> pull, Keyring keyring) {
+  const std::string text = pull->progress.ref;
+  auto ref = ImageReference::parse(text);
+  if (!ref) co_return ref.error();
+  if (ref->registry.empty()) {
+    if (options.default_registry.empty()) {
+      co_return Error{
+          Code::not_found,
+          fmt::format("failed to pull image \"{}\": not found: it is not present locally "
+                      "and its name has no registry; import it (skiff image import), "
+                      "write the registry's host before its name, or configure a "
+                      "default registry",
+                      text)};
+    }
+  }
+  *ref = at_registry(std::move(*ref), options.default_registry);
+  keyring.add(options.keyring);
+  for (const Mirror& mirror : mirrors_of(ref->registry)) {
+    auto image = co_await pull_from(pull, *ref, keyring, mirror);
+    if (image) co_return std::move(image);
+    log::debug("runtime", "a mirror does not have the image",
+               {{"mirror", mirror.url}, {"error", image.error()}});
+  }
+  const std::string full = ref->to_string();
+  auto image = co_await pull_from(pull, *ref, std::move(keyring), std::nullopt);
+  if (!image) {
+    co_return annotate(image.error(), fmt::format("failed to pull and unpack image \"{}\"", full));
+  }
+  co_return std::move(image);
+}
+
+std::vector<Mirror> ImageStore::State::mirrors_of(const std::string& registry) const {
+  for (const std::string& name : {registry, std::string("*")}) {
+    const auto it = options.mirrors.find(name);
+    if (it != options.mirrors.end()) return it->second;
+  }
+  return {};
+}
+
+Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, ImageReference ref,
+                                                 Keyring keyring, std::optional<Mirror> mirror) {
+  ImageReference there = ref;
+  if (mirror) {
+    const auto url = http::Url::parse(mirror->url);
+    if (!url) co_return url.error();
+    there.registry = url->authority();
+    there.repository = mirror->repository(ref.repository);
+  }
+  const auto configured = options.registries.find(there.registry);
+  RegistrySettings settings =
+      configured == options.registries.end() ? RegistrySettings{} : configured->second;
+  if (mirror) settings.endpoint = mirror->url;
+  auto& http = clients[there.registry];
+  if (!http) {
+    auto made = make_http(settings);
+    if (!made) co_return made.error();
+    http = std::move(*made);
+  }
+  const auto repository =
+      std::make_shared<Repository>(*http, there, keyring.find(there), settings,
+                                   static_cast<std::size_t>(options.limits.document_bytes));
+  auto image = co_await fetch(pull, repository, std::move(ref));
+  co_return std::move(image);
+}
+
+Task<void> ImageStore::State::run_pull(std::string key, Keyring keyring) {
+  const auto self = shared_from_this();
+  const auto pull = pulls.at(key);
+  // However this ends, whoever waits hears of it.
+  struct Ending {
+    State& state;
+    const std::string& key;
+    Pull& pull;
+    ~Ending() {
+      if (!pull.result) pull.result = Error{Code::canceled, "the pull was cancelled"};
+      state.pulls.erase(key);
+      pull.done.notify_all();
+    }
+  };
+  const Ending ending{*this, key, *pull};
+  const auto begun = env.clock->now();
+  auto result = co_await pull_now(pull, std::move(keyring));
+  if (result) {
+    const auto took = std::chrono::duration<double>(env.clock->now() - begun).count();
+    log::info("runtime", "pulled image",
+              {{"image", pull->progress.ref}, {"id", result->id}, {"seconds", took}});
+  }
+  pull->result = std::move(result);
+}
+
+Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring) {
+  const auto state = state_;
+  if (const auto* builtin = state->builtin_tag(ref); builtin != nullptr) {
+    const std::string tag = *builtin;
+    auto image = co_await state->builtin_image(tag);
+    co_return std::move(image);
+  }
+  const std::string key = ref + "\n" + keyring.fingerprint();
+  const auto running = state->pulls.find(key);
+  std::shared_ptr<State::Pull> pull;
+  if (running != state->pulls.end()) {
+    pull = running->second;
+  } else {
+    pull = std::make_shared<State::Pull>(state->env.executor);
+    pull->progress.ref = ref;
+    state->pulls.emplace(key, pull);
+    // May end before spawn() returns, and then is off the list again.
+    state->group.spawn("image pull", state->run_pull(key, std::move(keyring)));
+  }
+  while (!pull->result) co_await pull->done.wait();
+  co_return *pull->result;
+}
+
+std::vector<PullProgress> ImageStore::pulls() const {
+  std::vector<PullProgress> out;
+  for (const auto& [key, pull] : state_->pulls) out.push_back(pull->progress);
+  return out;
+}
+
+}  // namespace skiff::runtime

@@ -1,0 +1,32 @@
+#!/usr/bin/env python3
+"""Every kind of the API with every field filled, as the Go module k8s.io/api carries it in JSON and in protobuf: this server
+reads and writes both alike. The comparison is a unit test of the API server; this fetches what it compares with."""
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+
+import harness
+
+TESTS = harness.ROOT / "build" / "tests" / "test_apiserver"
+
+
+def main():
+    if shutil.which("go") is None:
+        harness.skip("needs Go, to fetch k8s.io/api with")
+    if not TESTS.exists():
+        harness.skip(f"needs {TESTS}")
+    # The version that the clients in Go use: what `go mod download` tells does not need their Go to be new enough.
+    required = (harness.ROOT / "tests" / "e2e" / "apimachinery" / "clients" / "go" / "go.mod").read_text().split("k8s.io/api ")[1].split()[0]
+    done = subprocess.run(["go", "mod", "download", "-json", f"k8s.io/api@{required}"], capture_output=True, text=True, cwd="/",
+                          env=dict(os.environ, GOTOOLCHAIN="local"))
+    if done.returncode != 0:
+        harness.skip("k8s.io/api cannot be fetched: " + (done.stdout + done.stderr)[-500:])
+    files = pathlib.Path(json.loads(done.stdout)["Dir"]) / "testdata" / "HEAD"
+    return subprocess.run([str(TESTS), "[files]"], env=dict(os.environ, SKIFF_PROTOBUF_FILES=str(files))).returncode
+
+
+if __name__ == "__main__":
+    sys.exit(main())

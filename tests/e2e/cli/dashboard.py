@@ -1,0 +1,203 @@
+#!/usr/bin/env python3
+"""docs/operating/page.md in a real browser: every view, and what must not get in. The flows are in page/flows.mjs."""
+import http.client
+import json
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+
+import harness
+from harness import Cluster, check, skip, wait_for
+
+WEB = harness.ROOT / "web"
+FLOWS = pathlib.Path(__file__).with_name("dashboard") / "flows.mjs"
+CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+
+if not (WEB / "node_modules" / "playwright-core").exists():
+    skip("the page's packages are not here: npm could not get them when skiff was built")
+if CHROMIUM is None:
+    skip("needs Chromium: Debian's package chromium")
+harness.fetch_kubectl()
+harness.enter_namespace()
+
+
+def unit_tests():
+    """Pure TypeScript, with node's own runner; and the types of everything."""
+    with tempfile.TemporaryDirectory() as out:
+        tests = [str(p) for p in sorted((WEB / "test").glob("*.test.ts"))]
+        subprocess.run([str(WEB / "node_modules/.bin/esbuild"), *tests, "--bundle", "--platform=node", "--format=esm",
+                        f"--outdir={out}", "--out-extension:.js=.mjs", "--log-level=warning"], check=True)
+        done = subprocess.run(["node", "--test", *map(str, pathlib.Path(out).glob("*.mjs"))], capture_output=True, text=True)
+        check(done.returncode == 0, done.stdout[-3000:])
+    done = subprocess.run(["node", "node_modules/typescript/bin/tsc", "--noEmit"], cwd=WEB, capture_output=True, text=True)
+    check(done.returncode == 0, done.stdout[-3000:])
+
+
+APPS = """
+apiVersion: v1
+kind: Namespace
+metadata: {name: shop}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web, namespace: shop}
+spec:
+  replicas: 2
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: web, image: skiff/demo}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web, namespace: shop}
+spec: {type: NodePort, selector: {app: web}, ports: [{port: 80, targetPort: 8080, nodePort: 30080}]}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: settings, namespace: shop}
+data: {colour: red}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: giant, namespace: shop}
+spec: {containers: [{name: giant, image: skiff/demo, resources: {requests: {cpu: "500"}}}]}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: boats.harbor.example}
+spec:
+  group: harbor.example
+  scope: Namespaced
+  names: {plural: boats, singular: boat, kind: Boat}
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    additionalPrinterColumns: [{name: Home, type: string, jsonPath: .spec.home}]
+    schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, properties: {home: {type: string}}}}}}
+"""
+BOAT = """
+apiVersion: harbor.example/v1
+kind: Boat
+metadata: {name: heron, namespace: shop}
+spec: {home: Lisbon}
+"""
+
+
+class Open:
+    """`skiff open`, as somebody at a terminal has it."""
+
+    def __init__(self, cluster, *flags):
+        self.process = subprocess.Popen([cluster.skiff, "open", "--no-browser", "--kubeconfig", str(cluster.kubeconfig), *flags],
+                                        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        text = ""
+        while not (found := re.search(r"http://(\S+):(\d+)/#key=(\w+)", text)):
+            line = self.process.stdout.readline()
+            check(line, "skiff open ended: " + text)
+            text += line
+        self.link, self.host, self.port, self.key = found.group(0), found.group(1), int(found.group(2)), found.group(3)
+
+    def ask(self, path, method="GET", body=None, **headers):
+        """Status and text; headers with underscores for dashes."""
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
+        fields = {name.replace("_", "-"): value for name, value in headers.items()}
+        connection.request(method, path, body=body, headers=fields)
+        answer = connection.getresponse()
+        text = answer.read()
+        connection.close()
+        return answer.status, answer.headers, text
+
+    def end(self):
+        self.process.terminate()
+        check(self.process.wait(10) == 0, "skiff open did not end well")
+
+
+def hostile(cluster, page):
+    """What must not get in, without a browser's good manners."""
+    nodes = "/api/v1/nodes"
+    check(page.ask(nodes)[0] == 401, "no token")
+    check(page.ask(nodes, Authorization="Bearer " + page.key)[0] == 401, "the link's key is no token")
+    status, headers, _ = page.ask("/")
+    check(status == 200 and "default-src 'none'" in headers["Content-Security-Policy"], str(headers))
+    check("Set-Cookie" not in headers, "a cookie")
+    check(page.ask("/", Host=f"harbor.example:{page.port}")[0] == 403, "a name that somebody points at this machine")
+
+    key = json.dumps({"key": page.key})
+    foreign = page.ask("/page/session", "POST", key, Origin="http://127.0.0.1:30080")[0]
+    check(foreign == 403, "a pod's page on a node port may not begin a session")
+    status, _, text = page.ask("/page/session", "POST", key)
+    check(status == 200, text)
+    token = "Bearer " + json.loads(text)["token"]
+    check(page.ask("/page/session", "POST", key)[0] == 401, "a link works twice")
+    check(page.ask("/page/session", "POST", "{")[0] == 400, "no document")
+
+    check(page.ask(nodes, Authorization=token)[0] == 200, "the token")
+    check(page.ask(nodes, Authorization=token, Origin="http://127.0.0.1:30080")[0] == 403, "another origin with the token")
+    check(page.ask(nodes, Authorization=token, Sec_Fetch_Site="cross-site")[0] == 403, "another site")
+    for path in ("/api/v1/namespaces/shop/services/web:80/proxy/", "/api/v1/namespaces/shop/services/web:80/%70roxy/",
+                 "/api/v1/nodes/x/proxy/metrics"):
+        check(page.ask(path, Authorization=token)[0] == 403, "a pod's page below the page's own address: " + path)
+    for path in ("/nothing", "/page/nothing"):
+        check(page.ask(path, Authorization=token)[0] in (400, 404), path)
+    # Whatever an answer holds, a browser shows none of it as a page.
+    _, headers, _ = page.ask(nodes, Authorization=token)
+    check(headers["X-Content-Type-Options"] == "nosniff" and "sandbox" in headers["Content-Security-Policy"], str(headers))
+
+    refused = cluster.skiff_command("open", "--address", "0.0.0.0", "--kubeconfig", str(cluster.kubeconfig), ok=False)
+    check(refused.returncode == 1 and "this machine alone" in refused.stderr, refused.stderr)
+
+
+def browse(link, *only):
+    with tempfile.TemporaryDirectory(prefix="skiff-e2e-browser-") as profile:
+        environment = dict(os.environ, HOME=profile)
+        done = subprocess.run(["node", str(FLOWS), str(WEB), CHROMIUM, profile, link, *only], env=environment, text=True,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=400)
+    print(done.stdout, flush=True)
+    check(done.returncode == 0, "a flow failed")
+
+
+def flows(cluster, page):
+    browse(page.link)
+    replicas = cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"]
+    check(replicas == 2, f"the undo brought back {replicas} replicas")
+    check(cluster.json("-n", "shop", "get", "configmap", "settings")["data"]["colour"] == "red", "the namespace was not brought back")
+
+
+def few_rights(cluster):
+    made = cluster.skiff_command("user", "add", "jane", "--role", "view", "--namespace", "shop", "--data-dir", str(cluster.data))
+    kubeconfig = cluster.data / "jane"
+    kubeconfig.write_text(made.stdout)
+    page = Open(cluster, "--kubeconfig", str(kubeconfig))
+    try:
+        browse(page.link, "reader")
+    finally:
+        page.end()
+
+
+def main():
+    cluster = Cluster()
+    try:
+        unit_tests()
+        cluster.start()
+        cluster.kubectl("apply", "-f", "-", stdin=APPS)
+        wait_for("the custom kind", lambda: cluster.kubectl("apply", "-f", "-", stdin=BOAT, ok=False).returncode == 0)
+        cluster.kubectl("-n", "shop", "rollout", "status", "deployment/web", "--timeout=60s")
+        for part in (hostile, flows):
+            page = Open(cluster)
+            try:
+                part(cluster, page)
+            finally:
+                page.end()
+        few_rights(cluster)
+    finally:
+        cluster.remove()
+    print("page: ok")
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,187 @@
+#!/usr/bin/env python3
+"""A server and two agents, each a machine of its own (a network namespace on one bridge): they join with a token, run
+configs/examples, tell their logs, keep the data of claims, and go on when the server or they themselves are killed."""
+import json
+import shutil
+import subprocess
+from concurrent import futures
+
+import harness
+from harness import check, wait_for
+from multinode import Lab
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+
+PORT = 8080
+WEB = (harness.ROOT / "configs" / "examples" / "web.yaml").read_text().replace("replicas: 3", "replicas: 6")
+STORE = """
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  serviceName: db
+  replicas: 2
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{name: db, image: skiff/demo, imagePullPolicy: Never, volumeMounts: [{name: data, mountPath: /data}]}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+"""
+REGISTRIES = """
+mirrors:
+  hub.test: {endpoint: ["http://10.77.0.254:5000"]}
+"""
+
+lab = Lab(agents="bc")
+a, b, c = (lab.servers[n] for n in "abc")
+
+
+def objects(kind, *more):
+    return json.loads(a.kubectl("get", kind, "-o", "json", *more).stdout)["items"]
+
+
+def is_ready(o):
+    return any(k["type"] == "Ready" and k["status"] == "True" for k in o["status"].get("conditions", []))
+
+
+def pods(label):
+    """name -> (address, node) of those that are ready and stay."""
+    return {p["metadata"]["name"]: (p["status"]["podIP"], p["spec"]["nodeName"])
+            for p in objects("pods", "-l", label) if is_ready(p) and "deletionTimestamp" not in p["metadata"]}
+
+
+def fetch(server, address):
+    done = subprocess.run(["ip", "netns", "exec", server.space, "curl", "-sS", "-m", "3", f"http://{address}:{PORT}/"],
+                          capture_output=True, text=True)
+    return done.stdout.strip()
+
+
+def two_agents_join():
+    a.start()
+    token = lab.command("token", "create", "--agent").stdout.strip()
+    b.data.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", str(b.data)], check=True)  # a disk with room, whatever this machine's has
+    (lab.directory / "registries.yaml").write_text(REGISTRIES)
+    for agent in (b, c):
+        agent.begin("--server", f"https://{a.ip}:6443", "--token", token, "--registries", str(lab.directory / "registries.yaml"))
+    wait_for("three nodes", lambda: sum(map(is_ready, objects("nodes"))) == 3, 40)
+    words = b.refused("--server", f"https://{a.ip}:6443", "--token", token[:-1] + ("a" if token[-1] != "a" else "b"),
+                      "--data-dir", str(lab.directory / "nobody"))
+    check("the token is not known" in words, words)
+
+
+def pods_run_and_tell_their_logs_everywhere():
+    a.kubectl("apply", "-f", "-", stdin=WEB)
+    wait_for("6 pods", lambda: len(pods("app=web")) == 6, 60)
+    there = pods("app=web")
+    check({node for _, node in there.values()} == set("abc"), str(there))
+    for name, (address, node) in there.items():
+        check("listening" in a.kubectl("logs", name).stdout, f"no log of {name} on {node}")
+        for server in lab.servers.values():
+            check(fetch(server, address) == name, f"{name} on {node} from {server.name}")
+
+
+def layers_come_from_neighbours():
+    """The second node gets one that the registry has lost."""
+    if shutil.which("docker-registry") is None:
+        print("     not tried: needs docker-registry")
+        return
+    registry = harness.Registry(str(lab.directory), host="10.77.0.254")
+    try:
+        registry.push("team/box", "1", ["sh"])
+        lab.command("image", "pull", "hub.test/team/box:1", at="b")
+        layer = harness.digest(harness.busybox_rootfs()).removeprefix("sha256:")
+        (lab.directory / "registry/docker/registry/v2/blobs/sha256" / layer[:2] / layer / "data").unlink()
+        done = lab.command("image", "pull", "hub.test/team/box:1", at="c")
+        check(done.stdout == "hub.test/team/box:1\n", done.stdout)
+    finally:
+        registry.stop()
+
+
+def a_shop_is_open_on_every_node():
+    """Names, policies and Ingresses of configs/examples/shop.yaml, whose parts lie on different machines."""
+    def of(part):
+        return {p["metadata"]["name"]: p["spec"]["nodeName"] for p in objects("pods", "-n", "shop", "-l", f"app={part}")
+                if is_ready(p)}
+
+    def ask(pod, url):
+        """What a pod hears from another part of the shop; "" when it is not let through."""
+        return a.kubectl("exec", "-n", "shop", pod, "--", "/skiff", "demo", "get", url, ok=False).stdout
+    key, certificate = str(lab.directory / "shop.key"), str(lab.directory / "shop.crt")
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=shop.example", "-keyout", key,
+                    "-out", certificate], check=True, capture_output=True)
+    a.kubectl("apply", "-f", str(harness.ROOT / "configs" / "examples" / "shop.yaml"))
+    a.kubectl("-n", "shop", "create", "secret", "tls", "shop-tls", f"--cert={certificate}", f"--key={key}")
+    wait_for("its pods", lambda: [len(of(part)) for part in ("front", "queue", "database")] == [3, 2, 1], 60)
+    check(set(of("front").values()) == set("abc"), f"{of('front')}")
+    for server in lab.servers.values():
+        page = ["curl", "-sS", "-m", "3", "--cacert", certificate, "--resolve", f"shop.example:443:{server.ip}",
+                "https://shop.example/"]
+        wait_for(f"the shop at {server.name}", lambda: "welcome to front-" in subprocess.run(
+            page, capture_output=True, text=True).stdout, 20)
+    for pod, node in of("front").items():
+        wait_for(f"the queue from {node}", lambda: "queue" in ask(pod, "http://queue/"), 20)
+    with futures.ThreadPoolExecutor() as pool:  # each waits until it gives up
+        heard = list(pool.map(lambda pod: ask(pod, "http://database/"), of("front")))
+    check(heard == ["", "", ""], f"the front reaches the database: {heard}")
+    for pod, node in of("queue").items():
+        wait_for(f"the database from {node}", lambda: "database" in ask(pod, "http://database/"), 20)
+    a.kubectl("delete", "namespace", "shop", "--timeout=60s")
+
+
+def a_node_sees_its_own_only():
+    def ask(*words):
+        return subprocess.run(["ip", "netns", "exec", b.space, str(harness.tools_dir() / "kubectl"), "--kubeconfig",
+                               str(b.data / "kubeconfig")] + list(words), capture_output=True, text=True)
+    check(ask("get", "nodes").returncode == 0, "a node cannot see nodes")
+    for words in (["get", "secrets", "-A"], ["get", "pods", "-A"], ["delete", "node", "c"], ["label", "node", "c", "x=y"]):
+        done = ask(*words)
+        check("orbidden" in done.stderr, f"{words}: {done.stdout}{done.stderr}")
+
+
+def claims_keep_their_data():
+    a.kubectl("apply", "-f", "-", stdin=STORE)
+    wait_for("two pods with claims", lambda: len(pods("app=db")) == 2, 60)
+    before = pods("app=db")
+    volume = json.loads(a.kubectl("get", "pvc", "data-db-0", "-o", "json").stdout)["spec"]["volumeName"]
+    node = lab.servers[before["db-0"][1]]
+    (node.data / "storage" / volume / "kept").write_text("data")
+    a.kubectl("delete", "pod", "db-0")
+    wait_for("the pod again", lambda: len(pods("app=db")) == 2, 60)
+    check(pods("app=db")["db-0"][1] == node.name, "the pod left its volume")
+    check((node.data / "storage" / volume / "kept").read_text() == "data", "the data is gone")
+    a.kubectl("delete", "statefulset", "db")
+    a.kubectl("delete", "pvc", "--all")
+    wait_for("no directory", lambda: not (node.data / "storage" / volume).exists(), 30)
+    wait_for("no volumes", lambda: not objects("pv"), 30)
+
+
+def everybody_may_be_killed():
+    before = pods("app=web")
+    b.kill()
+    a.kill()
+    for name, (address, node) in before.items():
+        check(fetch(c, address) == name, f"{name} on {node} without server and agent")
+    b.begin("--server", f"https://{a.ip}:6443")
+    a.start()
+    wait_for("three nodes", lambda: sum(map(is_ready, objects("nodes"))) == 3, 60)
+    wait_for("the same pods", lambda: pods("app=web") == before, 30)
+
+
+def a_node_is_drained_and_removed():
+    a.kubectl("drain", "c", "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=60s")
+    wait_for("6 pods elsewhere", lambda: [n for _, n in pods("app=web").values()].count("c") == 0 and
+             len(pods("app=web")) == 6, 60)
+    c.stop()
+    a.kubectl("delete", "node", "c")
+    check({n["metadata"]["name"] for n in objects("nodes")} == {"a", "b"}, "node c is still there")
+
+
+STEPS = [two_agents_join, pods_run_and_tell_their_logs_everywhere, layers_come_from_neighbours, a_shop_is_open_on_every_node,
+         a_node_sees_its_own_only, claims_keep_their_data, everybody_may_be_killed, a_node_is_drained_and_removed]
+raise SystemExit(harness.run_steps("agents", STEPS, lab))

@@ -1,0 +1,181 @@
+#!/usr/bin/env python3
+"""A server and two agents, one of them behind NAT, run configs/examples: logs, exec, cp, port-forward and proxies reach
+pods on each of them. An agent whose certificate has expired is known again."""
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import time
+
+import harness
+from harness import check, http_get, wait_for
+from multinode import Lab
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+if shutil.which("nft") is None:
+    harness.skip("needs nft, to make a router with NAT")
+
+WEB = (harness.ROOT / "configs" / "examples" / "web.yaml").read_text().replace("replicas: 3", "replicas: 6")
+# With a shell and tar, for cp.
+BOX = """
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: box}
+spec:
+  selector: {matchLabels: {app: box}}
+  template:
+    metadata: {labels: {app: box}}
+    spec:
+      terminationGracePeriodSeconds: 0
+      containers: [{name: box, image: "local/busybox:1", command: [httpd, -f, -p, "8000", -h, /www]}]
+"""
+
+lab = Lab(agents="b", behind_nat="c")
+a, b, c = (lab.servers[n] for n in "abc")
+
+
+def objects(kind, *more):
+    return json.loads(a.kubectl("get", kind, "-o", "json", *more).stdout)["items"]
+
+
+def is_ready(o):
+    return any(k["type"] == "Ready" and k["status"] == "True" for k in o["status"].get("conditions", []))
+
+
+def all_ready():
+    return sum(map(is_ready, objects("nodes"))) == 3
+
+
+def pods(label):
+    """node -> a pod that is ready there"""
+    return {p["spec"]["nodeName"]: p["metadata"]["name"] for p in objects("pods", "-l", label)
+            if is_ready(p) and "deletionTimestamp" not in p["metadata"]}
+
+
+def nodes_join():
+    a.start()
+    token = lab.command("token", "create", "--agent").stdout.strip()
+    for agent in (b, c):
+        # The first of the addresses is nobody's.
+        agent.begin("--server", f"https://10.77.0.99:6443,https://{a.ip}:6443", "--token", token)
+    wait_for("three nodes", all_ready, 60)
+    archive = lab.directory / "busybox.tar"
+    harness.docker_archive(archive, "local/busybox:1", ["sh"])
+    for name in "abc":
+        lab.command("image", "import", str(archive), at=name)
+    refused = lab.command("image", "import", str(archive), "--kubelet-port", "1", at="b", ok=False)
+    check("another skiff has the images" in refused.stderr, f"imported behind the node's back: {refused.stderr}")
+    a.kubectl("apply", "-f", "-", stdin=WEB + "---" + BOX)
+    for label in ("app=web", "app=box"):
+        wait_for(f"{label} on three nodes", lambda: len(pods(label)) == 3, 60)
+
+
+def logs_and_exec_reach_every_node():
+    for node, name in pods("app=web").items():
+        check("listening" in a.kubectl("logs", name).stdout, f"no log of {name} on {node}")
+    for node, name in pods("app=box").items():
+        done = a.kubectl("exec", "-i", name, "--", "cat", stdin=f"to {node}")
+        check(done.stdout == f"to {node}", f"exec on {node}: {done}")
+
+
+def files_are_copied_to_every_node():
+    big = os.urandom(5 << 20)
+    here = lab.directory / "big"
+    here.write_bytes(big)
+    for node, name in pods("app=box").items():
+        a.kubectl("cp", str(here), f"{name}:/tmp/big")
+        a.kubectl("cp", f"{name}:/tmp/big", str(lab.directory / f"back-{node}"))
+        check((lab.directory / f"back-{node}").read_bytes() == big, f"cp changed the file on {node}")
+
+
+def ports_and_proxies_reach_every_node():
+    kubeconfig = str(a.data / "kubeconfig")
+    for node, name in pods("app=box").items():
+        forward = subprocess.Popen([str(harness.tools_dir() / "kubectl"), "--kubeconfig", kubeconfig, "--server",
+                                    f"https://{a.ip}:6443", "port-forward", name, ":8000"],
+                                   stdout=subprocess.PIPE, text=True)
+        try:
+            port = int(forward.stdout.readline().split("127.0.0.1:")[1].split()[0])
+            check("busybox says hello" in http_get("127.0.0.1", port)[1], f"port-forward to {node}")
+        finally:
+            forward.terminate()
+            forward.wait(10)
+        answer = a.kubectl("get", "--raw", f"/api/v1/namespaces/default/pods/{name}:8000/proxy/index.html").stdout
+        check("busybox says hello" in answer, f"a pod's proxy on {node}: {answer}")
+        check(a.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/healthz").stdout == "ok", f"proxy to {node}")
+
+
+def a_server_that_was_away_is_found_again():
+    a.kill()
+    a.start()
+    wait_for("three nodes", all_ready, 60)
+
+    def reached():
+        return all(a.kubectl("exec", name, "--", "true", ok=False).returncode == 0 for name in pods("app=box").values())
+    wait_for("exec on every node", reached, 40)
+
+
+def moment(minutes):
+    """So long ago, as openssl wants it. The authority begins an hour before it was made."""
+    return time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() - 60 * minutes))
+
+
+def expire(agent):
+    """What a year does to the certificate of a machine that is switched off."""
+    pki, ca = agent.data / "pki", a.data / "pki"
+    work = pathlib.Path(lab.directory / "expire")
+    work.mkdir()
+    (work / "index").write_text("")
+    (work / "serial").write_text("1000\n")
+    (work / "conf").write_text(f"""
+[ca]
+default_ca = one
+[one]
+dir = {work}
+new_certs_dir = {work}
+database = {work}/index
+serial = {work}/serial
+default_md = sha256
+policy = any
+x509_extensions = client
+[any]
+commonName = supplied
+organizationName = supplied
+[client]
+extendedKeyUsage = clientAuth
+""")
+    subject = f"/O=system:nodes/CN=system:node:{agent.name}"
+    for words in (["req", "-new", "-key", str(pki / "node.key"), "-subj", subject, "-out", str(work / "csr")],
+                  ["ca", "-batch", "-config", str(work / "conf"), "-cert", str(ca / "ca.crt"), "-keyfile",
+                   str(ca / "ca.key"), "-in", str(work / "csr"), "-out", str(work / "crt"), "-notext",
+                   "-startdate", moment(50), "-enddate", moment(10)]):
+        done = subprocess.run(["openssl"] + words, capture_output=True, text=True)
+        check(done.returncode == 0, done.stderr)
+    (pki / "node.crt").write_bytes((work / "crt").read_bytes())
+
+
+def a_node_comes_back_after_a_year():
+    c.stop()
+    expire(c)
+    c.begin("--server", f"https://{a.ip}:6443")
+    name = pods("app=box")["c"]
+    wait_for("exec on node c", lambda: a.kubectl("exec", name, "--", "true", ok=False).returncode == 0, 40)
+    end = subprocess.run(["openssl", "x509", "-in", str(c.data / "pki" / "node.crt"), "-noout", "-checkend", "86400"],
+                         capture_output=True, text=True)
+    check(end.returncode == 0, "the certificate was not renewed: " + end.stdout)
+
+
+def a_node_that_was_removed_stays_out():
+    c.stop()
+    a.kubectl("delete", "node", "c")
+    shutil.rmtree(lab.directory / "expire")
+    expire(c)
+    words = c.refused("--server", f"https://{a.ip}:6443")
+    check("the cluster has no node c any more" in words, words)
+
+
+STEPS = [nodes_join, logs_and_exec_reach_every_node, files_are_copied_to_every_node, ports_and_proxies_reach_every_node,
+         a_server_that_was_away_is_found_again, a_node_comes_back_after_a_year, a_node_that_was_removed_stays_out]
+raise SystemExit(harness.run_steps("agents behind NAT", STEPS, lab))

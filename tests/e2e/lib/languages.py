@@ -1,0 +1,83 @@
+"""Programs of clients/, made ready by each language's own tools, which fetch the libraries. Call before the harness enters its
+namespace, where there is no network; the script that starts again in it finds what was made."""
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+import harness
+
+SOURCES = harness.ROOT / "tests" / "e2e" / "apimachinery" / "clients"
+TOOLS = harness.tools_dir("clients")
+
+
+class Missing(Exception):
+    """Why a language cannot take part on this machine."""
+
+
+def inside():
+    return "SKIFF_E2E_NETNS" in os.environ
+
+
+def run(words, **more):
+    done = subprocess.run(words, capture_output=True, text=True, **more)
+    return done.returncode, (done.stdout + done.stderr).strip()[-2000:]
+
+
+def go(program):
+    target = TOOLS / program
+    if inside():
+        if not target.exists():
+            raise Missing("see above")
+        return [str(target)]
+    target.unlink(missing_ok=True)
+    if shutil.which("go") is None:
+        raise Missing("needs Go")
+    # Whatever Go this machine has: it may not fetch another.
+    env = dict(os.environ, GOTOOLCHAIN="local", GOFLAGS="-mod=readonly")
+    wanted = re.search(r"^go (\d+)\.(\d+)", (SOURCES / "go" / "go.mod").read_text(), re.M)
+    found = re.match(r"go(\d+)\.(\d+)", run(["go", "env", "GOVERSION"], env=env)[1])
+    if found is None or tuple(map(int, found.groups())) < tuple(map(int, wanted.groups())):
+        raise Missing(f"client-go needs Go {wanted[1]}.{wanted[2]}, here is {found[0] if found else 'an unknown one'}")
+    code, said = run(["go", "mod", "download"], cwd=SOURCES / "go", env=env)
+    if code != 0:
+        raise Missing("its libraries cannot be fetched: " + said)
+    code, said = run(["go", "build", "-o", str(target), "./" + program], cwd=SOURCES / "go", env=env)
+    harness.check(code == 0, "go build: " + said)
+    return [str(target)]
+
+
+def python(_):
+    home = TOOLS / "python"
+    command = [str(home / "bin" / "python"), str(SOURCES / "python" / "main.py")]
+    installed = home / "installed"
+    if not installed.exists():
+        if inside():
+            raise Missing("see above")
+        code, said = run([sys.executable, "-m", "venv", "--clear", str(home)])
+        if code != 0:
+            raise Missing("needs python3-venv: " + said)
+        code, said = run([str(home / "bin" / "pip"), "install", "--quiet", "-r", str(SOURCES / "python" / "requirements.txt")])
+        if code != 0:
+            raise Missing("its client cannot be fetched: " + said)
+        installed.touch()
+    return command
+
+
+def javascript(_):
+    home = TOOLS / "js"
+    command = ["node", str(home / "main.js")]
+    if not inside():
+        if shutil.which("npm") is None:
+            raise Missing("needs Node.js and npm")
+        home.mkdir(exist_ok=True)
+        for file in (SOURCES / "js").iterdir():
+            shutil.copy(file, home)
+        if not (home / "node_modules" / "@kubernetes").exists():
+            code, said = run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--no-package-lock"], cwd=home)
+            if code != 0:
+                raise Missing("its client cannot be fetched: " + said)
+    if not (home / "node_modules" / "@kubernetes").exists():
+        raise Missing("see above")
+    return command

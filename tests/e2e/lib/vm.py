@@ -1,0 +1,100 @@
+#!/usr/bin/env python3
+"""./dev vm NAME...: end-to-end tests under Debian's own kernel, for what this machine's may lack: WireGuard, cgroups v2, AppArmor, SELinux.
+
+The machine is emulated, since KVM inside another virtual machine may hang. It has no network.
+It sees this machine's files, and what it writes stays in its memory."""
+import os
+import pathlib
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+
+import harness
+
+KERNEL = harness.ROOT / "build" / "tools" / "kernel"
+FIRST_MODULES = ["virtio_pci", "9pnet_virtio", "9p", "overlay"]  # what it takes to reach the others
+
+INIT = """#!/busybox sh
+for module in /modules/*; do /busybox insmod $module; done
+/busybox mkdir /host /memory /new
+/busybox mount -t 9p -o ro,trans=virtio,cache=loose,msize=512000 host /host
+/busybox mount -t tmpfs tmpfs /memory
+/busybox mkdir /memory/upper /memory/work
+/busybox mount -t overlay -o lowerdir=/host,upperdir=/memory/upper,workdir=/memory/work overlay /new
+/busybox cp /tests /new/tests.sh
+exec /busybox switch_root /new /bin/sh /tests.sh
+"""
+TESTS = """export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
+mount -t proc proc /proc
+mount -t sysfs sysfs /sys
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount -t securityfs securityfs /sys/kernel/security
+mount -t devtmpfs devtmpfs /dev
+mkdir -p /dev/pts /lib/modules /scratch
+mount -t devpts devpts /dev/pts
+mount -t tmpfs tmpfs /run
+mount -t tmpfs tmpfs /scratch
+mount --bind {modules} /lib/modules
+hostname vm
+echo 8 > /proc/sys/vm/nr_hugepages
+export TMPDIR=/scratch SKIFF_E2E_VM=1
+{commands}
+echo "vm: ended with $?"
+busybox poweroff -f
+"""
+
+
+def output(*words, **more):
+    return subprocess.run(words, check=True, stdout=subprocess.PIPE, **more).stdout
+
+
+def fetch_kernel():
+    """Its release, such as 6.1.0-40-amd64."""
+    if not any(KERNEL.glob("lib/modules/*/modules.dep")):
+        package = re.search(r"Depends: (linux-image-\S+)", output("apt-cache", "depends", "linux-image-amd64", text=True))[1]
+        with tempfile.TemporaryDirectory() as tmp:
+            output("apt-get", "-qq", "download", package, cwd=tmp)
+            output("dpkg-deb", "-x", next(pathlib.Path(tmp).glob("*.deb")), KERNEL)
+        if not (KERNEL / "lib").exists():
+            (KERNEL / "lib").symlink_to("usr/lib")
+        output("depmod", "-b", KERNEL, package.removeprefix("linux-image-"))
+    return next(KERNEL.glob("lib/modules/*")).name
+
+
+def initramfs(root, release, names):
+    (root / "modules").mkdir()
+    needed = output("modprobe", "-d", KERNEL, "-S", release, "--show-depends", "-a", *FIRST_MODULES, text=True)
+    for number, module in enumerate(dict.fromkeys(re.findall(r"^insmod (\S+)", needed, re.M))):
+        shutil.copy(module, root / "modules" / f"{number:02}-{os.path.basename(module)}")
+    shutil.copy("/bin/busybox", root)
+    (root / "init").write_text(INIT)
+    (root / "init").chmod(0o755)
+    commands = " && ".join(shlex.join([str(harness.ROOT / "tests" / "e2e" / "run"), name]) for name in names)
+    (root / "tests").write_text(TESTS.format(modules=shlex.quote(str(KERNEL / "lib" / "modules")), commands=commands))
+    return output("busybox", "cpio", "-o", "-H", "newc", input=output("find", ".", cwd=root), cwd=root)
+
+
+def main(names):
+    harness.fetch_kubectl()
+    release = fetch_kernel()
+    with tempfile.TemporaryDirectory() as tmp, tempfile.NamedTemporaryFile() as archive:
+        archive.write(initramfs(pathlib.Path(tmp), release, names))
+        archive.flush()
+        machine = subprocess.Popen(
+            ["timeout", "1800", "qemu-system-x86_64", "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "4G", "-nodefaults",
+             "-display", "none", "-serial", "stdio", "-no-reboot", "-kernel", KERNEL / "boot" / f"vmlinuz-{release}", "-initrd", archive.name,
+             "-append", "console=ttyS0 quiet panic=-1" + (" lsm=selinux" if "selinux" in names else ""),
+             "-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"],
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, errors="replace")
+        status = 1
+        for line in machine.stdout:
+            print(line, end="", flush=True)
+            if ended := re.match(r"vm: ended with (\d+)", line):
+                status = int(ended[1])
+        return machine.wait() or status
+
+
+sys.exit(main(sys.argv[1:]) if sys.argv[1:] else __doc__)

@@ -1,0 +1,223 @@
+// What is known of expressions before they run: types and costs, as upstream's checker has them.
+#include <catch2/catch_test_macros.hpp>
+
+#include "skiff/api/cel_types.hpp"
+#include "skiff/api/crd.hpp"
+
+namespace skiff::api::cel {
+namespace {
+
+const char* const kSchema = R"(
+type: object
+required: [name]
+properties:
+  name: {type: string, maxLength: 10}
+  text: {type: string}
+  color: {type: string, enum: [red, green]}
+  count: {type: integer}
+  share: {type: number}
+  open: {type: boolean}
+  when: {type: string, format: date-time}
+  port: {x-kubernetes-int-or-string: true}
+  few: {type: array, maxItems: 5, items: {type: string, maxLength: 20}}
+  many: {type: array, items: {type: integer}}
+  tags: {type: object, maxProperties: 3, additionalProperties: {type: string, maxLength: 4}}
+  inner: {type: object, properties: {my-field: {type: string}, in: {type: integer}}}
+)";
+
+// "bool 5": the type of the result and the highest cost; or what is wrong.
+std::string outcome(std::string_view text) {
+  const TypePtr self = type_of_schema(parse_yaml(kSchema).value(), false);
+  const auto checked = cel::check(text, {{"self", self}, {"oldSelf", optional_type(self)}});
+  if (!checked) return checked.error().message;
+  return checked->type->text() + " " + std::to_string(checked->most);
+}
+
+struct Case {
+  const char* text;
+  const char* result;
+};
+
+}  // namespace
+
+TEST_CASE("types and costs of expressions") {
+  const Case cases[] = {
+      {"true", "bool 0"},
+      {"self.open", "bool 2"},
+      {"self.count + 1", "int 3"},
+      {"self.count > 1 && self.share < 1", "bool 6"},
+      {"self.name == 'abc'", "bool 3"},  // three characters to compare
+      {"self.name.startsWith('0123456789ab')", "bool 4"},
+      {"self.text.contains(self.name)", "bool 1258296"},  // a name in 3 MB of text
+      {"self.text.matches('^[a-z]+$')", "bool 629148"},
+      {"has(self.name) || has(self.text)", "bool 2"},
+      {"self.inner.my__dash__field + 'x'", "string 314576"},
+      {"self.inner.__in__", "int 3"},
+      {"self.few[0]", "string 3"},
+      {"self.tags['a']", "string 3"},
+      {"self.few.all(f, f == 'x')", "bool 28"},
+      {"self.many.all(m, m > 0)", "bool 7864318"},
+      {"self.few.map(f, f + '!')", "list(string) 123"},
+      {"self.few.filter(f, f != '')", "list(string) 83"},
+      {"self.few.exists_one(f, true)", "bool 14"},
+      {"[1, 2].size()", "int 11"},
+      {"{'a': 1}.size() + 1", "int 32"},
+      {"size(self.text) > 5 ? 'long' : 'short'", "string 4"},
+      {"oldSelf.hasValue() ? oldSelf.value().count : 0", "int 5"},
+      {"oldSelf.?count.orValue(0)", "int 3"},
+      {"self.port == 80 || self.port == 'http'", "bool 6"},
+      {"type(self.port) == int", "bool 4"},
+      {"quantity('1Gi').isLessThan(quantity('2Gi'))", "bool 3"},
+      {"cel.bind(n, self.count, n + n)", "int 15"},
+      {"self.when > timestamp('2026-01-01T00:00:00Z')", "bool 4"},
+      {"url(self.text).getHost()", "string 314576"},
+  };
+  for (const Case& c : cases) {
+    INFO(c.text);
+    CHECK(outcome(c.text) == c.result);
+  }
+}
+
+// What upstream's estimate says of the same rules: a definition must be taken here if and only if
+// it is taken there. MAX stands for a limit that is left out in the first column.
+TEST_CASE("the costs of rules are upstream's") {
+  struct Row {
+    const char* schema;
+    const char* rule;
+    std::uint64_t unlimited;
+    int limit;
+    std::uint64_t limited;
+  };
+  const char* const numbers = "{type: array, maxItems: MAX, items: {type: number}}";
+  const char* const texts = "{type: array, maxItems: MAX, items: {type: string}}";
+  const char* const short_texts =
+      "{type: array, maxItems: MAX, items: {type: string, maxLength: MAX}}";
+  const char* const text = "{type: string, maxLength: MAX}";
+  const char* const number_map =
+      "{type: object, maxProperties: MAX, additionalProperties: {type: number}}";
+  const char* const time_map =
+      "{type: object, maxProperties: MAX, additionalProperties: {type: string, format: date-time}}";
+  const char* const objects =
+      "{type: array, maxItems: MAX, items: {type: object, required: [required], "
+      "properties: {required: {type: string}, optional: {type: string}}}}";
+  const Row rows[] = {
+      {numbers, "self.all(x, true)", 4718591, 10, 32},
+      {texts, "self.all(x, true)", 3145727, 20, 62},
+      {number_map, "self.all(x, true)", 1348169, 10, 32},
+      {time_map, "self.all(x, true)", 349526, 25, 77},
+      {number_map, "has(self.x)", 1, 100, 1},
+      {text, "self.contains('test')", 314574, 10, 5},
+      {text, "self.startsWith('test')", 2, 15, 2},
+      {text, "size(self + \"hello\") > size(\"hello\")", 314578, 4, 7},
+      {numbers, "self[1] == 0.0", 2, 5000, 2},
+      {texts, "self[1] == self[1]", 314577, 8, 314577},
+      {numbers, "self.all(x, self.all(y, self.all(z, true)))", 0, 10, 3552},
+      {text, "self.matches('x')", 314574, 50, 22},
+      {text, "''.matches('(((((((((())))))))))[0-9]')", 7, 10, 7},
+      {text, "self.matches('')", 1, 100, 1},
+      {text, "self == 'x'", 2, 0, 1},
+      {numbers, "self.all(x, x == 0.0)", 6291454, 6291456, 25165826},
+      {objects, "self[0] == null", 2, 422, 2},
+      {time_map, "self['a'] == self['b']", 8, 7, 8},
+      {text, "self.find('[0-9]+') == ''", 629147, 10, 11},
+      {short_texts, "self.join(' ') == 'aa bb'", 329853068905, 10, 43},
+      {short_texts, "self.isSorted() == true", 329854432052, 10, 52},
+      {text, "self.lowerAscii() == 'lower!'", 314575, 10, 6},
+      {number_map, "oldSelf.size() == self.size()", 5, 10, 5},
+      {"{x-kubernetes-int-or-string: true, maxLength: MAX}", "isQuantity(self)", 314574, 20, 9},
+      {"{type: array, maxItems: MAX, items: {x-kubernetes-int-or-string: true}}", "self[0] == 5", 3,
+       10, 3},
+      {"{type: object, properties: {str: {type: string, maxLength: MAX}, "
+       "before: {type: string, maxLength: 2}, after: {type: string, maxLength: 4}}}",
+       "self.str.replace(self.before, self.after) == 'does not matter'", 629154, 4, 12},
+      {"{type: object, properties: {str: {type: string, maxLength: MAX}, "
+       "separator: {type: string, maxLength: MAX}}}",
+       "self.str.split(self.separator) == []", 629160, 10, 22},
+  };
+  const auto cost = [](std::string schema, const char* rule, const std::string& limit) {
+    for (auto at = schema.find("MAX"); at != std::string::npos; at = schema.find("MAX")) {
+      schema.replace(at, 3, limit);
+    }
+    const TypePtr self = type_of_schema(parse_yaml(schema).value(), false);
+    return cel::check(rule, {{"self", self}, {"oldSelf", self}}).value().most;
+  };
+  for (const Row& row : rows) {
+    INFO(row.schema << " " << row.rule);
+    if (row.unlimited != 0) CHECK(cost(row.schema, row.rule, "null") == row.unlimited);
+    CHECK(cost(row.schema, row.rule, std::to_string(row.limit)) == row.limited);
+  }
+}
+
+TEST_CASE("what can never work is said with its place") {
+  CHECK(outcome("self.count == 'x'") ==
+        "ERROR: <input>:1:12: found no matching overload for '_==_' applied to '(int, string)'\n"
+        " | self.count == 'x'\n | ...........^");
+  CHECK(outcome("self.missing > 1") ==
+        "ERROR: <input>:1:5: undefined field 'missing'\n | self.missing > 1\n | ....^");
+  const Case cases[] = {
+      {"self.count.startsWith('a')",
+       "found no matching overload for 'startsWith' applied to 'int.(string)'"},
+      {"self.count.x", "type 'int' does not support field selection"},
+      {"self.count.all(c, true)", "expression of type 'int' cannot be range of a comprehension"},
+      {"self.few.all(f, f)", "found no matching overload for '_&&_' applied to '(bool, string)'"},
+      {"self.open && 1", "found no matching overload for '_&&_' applied to '(bool, int)'"},
+      {"!self.count", "found no matching overload for '!_' applied to '(int)'"},
+      {"self.open ? 1 : 'a'", "found no matching overload for '_?_:_'"},
+      {"[1, 'a']", "expected type 'int' but found 'string'"},
+      {"self.few['a']",
+       "found no matching overload for '_[_]' applied to '(list(string), string)'"},
+      {"1 in self.few", "found no matching overload for '@in' applied to '(int, list(string))'"},
+      {"self.name == null", "found no matching overload for '_==_' applied to '(string, null)'"},
+  };
+  for (const Case& c : cases) {
+    INFO(c.text);
+    INFO(outcome(c.text));
+    CHECK(outcome(c.text).find(c.result) != std::string::npos);
+  }
+}
+
+TEST_CASE("rules of a definition are checked against its schema") {
+  const auto complaints = [](std::string_view schema) {
+    FieldErrors errors;
+    validate_custom_schema("schema", parse_yaml(schema).value(), errors);
+    std::string out;
+    for (const Cause& c : errors.causes()) out += c.field + ": " + c.message + "\n";
+    return out;
+  };
+  const std::string bounded = R"({type: object, properties: {list: {type: array, maxItems: 10,
+    items: {type: string, maxLength: 10, x-kubernetes-validations: [{rule: "self != ''"}]}}}})";
+  CHECK(complaints(bounded).empty());
+  const std::string endless = complaints(
+      "{type: object, properties: {list: {type: array, items: {type: string, "
+      "x-kubernetes-validations: [{rule: \"self.contains(self)\"}]}}}}");
+  INFO(endless);
+  CHECK(endless.find("estimated rule cost exceeds budget by factor of more than 100x (try "
+                     "simplifying the rule, or adding maxItems, maxProperties, and maxLength where "
+                     "arrays, maps, and strings are declared)") != std::string::npos);
+  CHECK(endless.find("contributed to estimated rule cost total exceeding cost limit for entire "
+                     "OpenAPIv3 schema") != std::string::npos);
+  struct Row {
+    const char* rule;
+    const char* complaint;
+  };
+  const Row rows[] = {
+      {"self.a", "cel expression must evaluate to a bool"},
+      {"self.b == 1", "undefined field 'b'"},
+      {"self.a == 'x'", "found no matching overload"},
+      {"self.metadata.name == self.kind", ""},
+  };
+  for (const Row& row : rows) {
+    const std::string said = complaints(
+        std::string("{type: object, properties: {a: {type: integer}}, x-kubernetes-validations: "
+                    "[{rule: \"") +
+        row.rule + "\"}]}");
+    INFO(row.rule << ": " << said);
+    if (*row.complaint == '\0') {
+      CHECK(said.empty());
+    } else {
+      CHECK(said.find(row.complaint) != std::string::npos);
+    }
+  }
+}
+
+}  // namespace skiff::api::cel

@@ -1,0 +1,80 @@
+#include <catch2/catch_test_macros.hpp>
+
+#include "aggregator/front_proxy_trust.hpp"
+#include "aggregator/remote_discovery.hpp"
+#include "openapi/merge.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "unit/apiserver/cluster.hpp"
+
+using namespace skiff;
+using namespace skiff::apiserver;
+
+TEST_CASE("each server adds its authority to those that others believe") {
+  VirtualClock clock;
+  SeededRandom random(1);
+  const auto make = [&](std::string_view name, Duration life) {
+    return pki::CertificateAuthority::create(clock, random, name, life).certificate().to_pem();
+  };
+  const std::string first = make("first", std::chrono::hours(24));
+  const std::string second = make("second", std::chrono::hours(2400));
+  constexpr const char* kBundle = "requestheader-client-ca-file";
+  const api::Value one = with_trust({}, {"", first}, clock.wall());
+  CHECK(one[kBundle].as_string() == first);
+  CHECK_FALSE(one.has("client-ca-file"));
+  const api::Value both = with_trust(one, {"", second}, clock.wall());
+  CHECK(both[kBundle].as_string() == first + second);
+  CHECK(with_trust(both, {"", first}, clock.wall()) == both);
+  const WallTime later = clock.wall() + std::chrono::hours(48);
+  CHECK(with_trust(both, {"", second}, later)[kBundle].as_string() == second);
+}
+
+TEST_CASE("another server's OpenAPI document joins ours") {
+  auto ours = api::parse_yaml(R"(
+paths: {/apis/: {get: ours}, /apis/apps/v1/: {get: ours}}
+definitions: {Same: {type: string}, Differs: {type: string}}
+)");
+  const auto theirs = api::parse_yaml(R"(
+paths:
+  /apis/: {get: theirs}
+  /version/: {get: theirs}
+  /apis/example.com/v1/: {get: {$ref: '#/definitions/Ship'}}
+definitions:
+  Ship: {properties: {a: {$ref: '#/definitions/Same'}, b: {$ref: '#/definitions/Differs'}}}
+  Same: {type: string}
+  Differs: {type: integer}
+  Unused: {type: integer}
+)");
+  const auto want = api::parse_yaml(R"(
+paths:
+  /apis/: {get: ours}
+  /apis/apps/v1/: {get: ours}
+  /apis/example.com/v1/: {get: {$ref: '#/definitions/Ship'}}
+definitions:
+  Same: {type: string}
+  Differs: {type: string}
+  Ship: {properties: {a: {$ref: '#/definitions/Same'}, b: {$ref: '#/definitions/Differs_v2'}}}
+  Differs_v2: {type: integer}
+)");
+  openapi::merge(*ours, *theirs);
+  CHECK(*ours == *want);
+}
+
+TEST_CASE("an older server's resources in the newer form") {
+  const auto list = api::parse_yaml(R"(
+- {name: ships, singularName: ship, namespaced: true, kind: Ship, verbs: [get], shortNames: [sh]}
+- {name: ships/status, singularName: "", namespaced: true, kind: Ship, verbs: [update]}
+- {name: ships/scale, kind: Scale, group: autoscaling, version: v1, verbs: [get]}
+)");
+  const auto want = api::parse_yaml(R"(
+- resource: ships
+  responseKind: {group: example.com, version: v1, kind: Ship}
+  scope: Namespaced
+  singularResource: ship
+  verbs: [get]
+  shortNames: [sh]
+  subresources:
+  - {subresource: status, responseKind: {group: example.com, version: v1, kind: Ship}, verbs: [update]}
+  - {subresource: scale, responseKind: {group: autoscaling, version: v1, kind: Scale}, verbs: [get]}
+)");
+  CHECK(to_aggregated(*list, "example.com", "v1") == *want);
+}

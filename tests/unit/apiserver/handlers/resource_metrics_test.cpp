@@ -1,0 +1,42 @@
+#include "handlers/resource_metrics.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+using namespace skiff;
+using namespace skiff::apiserver;
+
+TEST_CASE("usage is what was counted between two readings") {
+  const WallTime start = parse_time("2026-01-01T00:00:00Z").value();
+  struct Row {
+    Duration window;
+    std::int64_t before;
+    std::int64_t after;
+    std::string_view usage;  // "" for none
+  };
+  const Row rows[] = {
+      {10s, 0, 2'500'000'000, R"({"cpu":"250000000n","memory":"2Ki"})"},
+      {10s, 7, 7, R"({"cpu":"0","memory":"2Ki"})"},
+      {0s, 0, 1, ""},   // no time has passed
+      {10s, 9, 1, ""},  // it has restarted
+  };
+  for (const Row& row : rows) {
+    const auto window = std::chrono::duration_cast<std::chrono::microseconds>(row.window);
+    const Reading before{start, row.before, 0};
+    const Reading after{start + window, row.after, 2048};
+    const auto usage = usage_between(before, after);
+    CHECK((usage ? api::to_json(*usage) : "") == row.usage);
+  }
+}
+
+TEST_CASE("what a kubelet's summary says") {
+  const auto summary = api::parse_json(R"({"node":{"cpu":{"usageCoreNanoSeconds":5},
+    "memory":{"workingSetBytes":6}},"pods":[{"podRef":{"name":"p","namespace":"n"},
+    "containers":[{"name":"c","cpu":{"usageCoreNanoSeconds":7},"memory":{"workingSetBytes":8}}]},
+    {"podRef":{"name":"q","namespace":"n"}}]})");
+  const NodeReading reading = NodeReading::parse(*summary, WallTime());
+  CHECK(reading.node.cpu_nanoseconds == 5);
+  CHECK(reading.node.memory_bytes == 6);
+  CHECK(reading.pods.size() == 2);
+  CHECK(reading.pods.at("n/p").at("c").cpu_nanoseconds == 7);
+  CHECK(reading.pods.at("n/p").at("c").memory_bytes == 8);
+}

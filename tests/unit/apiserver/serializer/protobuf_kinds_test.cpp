@@ -1,0 +1,172 @@
+// Every field of every kind on its way through protobuf: filled by ourselves, and as Kubernetes'
+// own libraries have written it.
+#include <catch2/catch_test_macros.hpp>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <iterator>
+#include <map>
+
+#include "serializer/protobuf.hpp"
+#include "skiff/api/codec.hpp"
+#include "support/api_objects.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+using api::Field;
+using api::Kind;
+using api::Type;
+using api::Value;
+
+// Makes objects in which no field is missing, and no two scalars are alike.
+class Filler {
+ public:
+  Value object(const Type& type) {
+    Value out = Value::object();
+    int& open = open_[&type];  // schemas hold schemas: two levels of them say enough
+    if (open == 2) return out;
+    ++open;
+    for (const Field& f : type.fields) {
+      // Protobuf says neither of what lies inside an object; the envelope says them of the whole.
+      if (f.number == 0 && (f.name == "kind" || f.name == "apiVersion")) continue;
+      out.set(f.name, field(f));
+    }
+    --open;
+    return out;
+  }
+
+ private:
+  Value field(const Field& f) {
+    if (f.kind == Kind::list) {
+      return Value::array({value(f, f.element_kind), value(f, f.element_kind)});
+    }
+    if (f.kind == Kind::map) {
+      return Value::object({{"a", value(f, f.element_kind)}, {"b/c", value(f, f.element_kind)}});
+    }
+    return value(f, f.kind);
+  }
+
+  Value value(const Field& f, Kind kind) {
+    const std::int64_t n = ++count_;
+    const std::string digits = std::to_string(n);
+    switch (kind) {
+      case Kind::string:
+        return f.enums.empty() ? Value("text " + digits) : Value(f.enums[n % f.enums.size()]);
+      case Kind::boolean:
+        return true;
+      case Kind::int32:
+        return -n;
+      case Kind::int64:
+        return n + (std::int64_t{1} << 40U);
+      case Kind::number:
+        return static_cast<double>(n) + 0.5;
+      case Kind::bytes:
+        return n % 2 == 0 ? "AP8=" : "YWJj";
+      case Kind::quantity:
+        return digits + "Mi";
+      case Kind::int_or_string:
+        return n % 2 == 0 ? Value(n) : Value(digits + "%");
+      case Kind::time:
+        return "2026-01-02T03:04:" + std::to_string(10 + n % 50) + "Z";
+      case Kind::micro_time:
+        return "2026-01-02T03:04:05." + std::to_string(100000 + n % 900000) + "Z";
+      case Kind::duration:
+        return digits + "s";
+      case Kind::object:
+        return f.type ? object(*f.type) : Value::object();
+      case Kind::list:
+        return Value::array({"x" + digits, "y" + digits});
+      case Kind::any:
+        if (f.type) return object(*f.type);
+        return Value::object({{"any", Value::array({n, "text", true, nullptr})}});
+      case Kind::map:
+        break;
+    }
+    return {};
+  }
+
+  std::map<const Type*, int> open_;
+  std::int64_t count_ = 0;
+};
+
+// Fields behind feature gates that v1.36 has switched off: an API server drops them.
+bool is_switched_off(std::string_view unknown) {
+  static constexpr std::string_view kFields[] = {"schedulingGroup",
+                                                 "nodeAllocatableResourceClaimStatuses",
+                                                 "nodeAllocatableResourceMappings",
+                                                 "ints",
+                                                 "bools",
+                                                 "strings",
+                                                 "versions",
+                                                 "preventPodSchedulingIfMissing",
+                                                 "shardInfo"};
+  const std::string_view name = unknown.substr(unknown.rfind('.') + 1);
+  return std::any_of(std::begin(kFields), std::end(kFields),
+                     [&](std::string_view f) { return name == std::string(f) + '"'; });
+}
+
+std::string read(const std::filesystem::path& path) {
+  std::ifstream file(path, std::ios::binary);
+  return {std::istreambuf_iterator<char>(file), {}};
+}
+
+}  // namespace
+
+TEST_CASE("objects in which every field is filled lose nothing in protobuf") {
+  int kinds = 0;
+  for (const api::Resource& r : api::resources()) {
+    if (!protobuf::is_spoken_of(r)) continue;
+    Value doc = Filler().object(*r.type);
+    doc.set("kind", r.kind);
+    doc.set("apiVersion",
+            api::GroupVersion{std::string(r.group), std::string(r.version)}.to_string());
+    INFO(r.group << " " << r.kind);
+    const auto decoded = api::decode(*r.type, doc, nullptr);
+    INFO((decoded ? "" : decoded.error().message));
+    REQUIRE(decoded.has_value());
+    auto back = protobuf::parse_body(protobuf::write_body(*r.type, doc));
+    REQUIRE(back.has_value());
+    REQUIRE(api::decode(*r.type, *back, nullptr).has_value());
+    INFO(api::test::difference(api::to_json(doc), api::to_json(*back)));
+    CHECK(api::to_json(*back) == api::to_json(doc));
+    ++kinds;
+  }
+  CHECK(kinds > 50);
+}
+
+// tests/e2e/apimachinery/protobuf_files.py names a directory in which k8s.io/api keeps each of its
+// kinds twice: KIND.json and KIND.pb.
+TEST_CASE("what Kubernetes' own libraries write is read and written alike", "[.files]") {
+  const char* directory = std::getenv("SKIFF_PROTOBUF_FILES");
+  REQUIRE(directory != nullptr);
+  int files = 0;
+  for (const auto& entry : std::filesystem::directory_iterator(directory)) {
+    if (entry.path().extension() != ".pb") continue;
+    Value wanted =
+        api::parse_json(read(std::filesystem::path(entry.path()).replace_extension(".json")))
+            .value();
+    const Type* type =
+        protobuf::type_of(wanted["apiVersion"].as_string(), wanted["kind"].as_string());
+    if (type == nullptr) continue;  // an alpha or a beta kind
+    ++files;
+    INFO(entry.path().filename().string());
+    std::vector<std::string> unknown;
+    REQUIRE(api::decode(*type, wanted, &unknown).has_value());
+    std::erase_if(unknown, is_switched_off);
+    CHECK(unknown == std::vector<std::string>());
+    auto doc = protobuf::parse_body(read(entry.path()));
+    INFO((doc ? "" : doc.error().message));
+    REQUIRE(doc.has_value());
+    REQUIRE(api::decode(*type, *doc, nullptr).has_value());
+    INFO(api::test::difference(api::to_json(wanted), api::to_json(*doc)));
+    CHECK(api::to_json(*doc) == api::to_json(wanted));
+    auto back = protobuf::parse_body(protobuf::write_body(*type, wanted));
+    REQUIRE(back.has_value());
+    REQUIRE(api::decode(*type, *back, nullptr).has_value());
+    CHECK(api::to_json(*back) == api::to_json(wanted));
+  }
+  CHECK(files > 50);
+}
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,175 @@
+#include "agent/server_list.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+#include "../../support/fake_client.hpp"
+#include "skiff/http/server.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "tunnel/client.hpp"
+#include "unit/app/fixture.hpp"
+
+using namespace skiff;
+using namespace skiff::app;
+using namespace skiff::test;
+
+namespace {
+
+// Real time, on a machine whose calendar begins in 1970.
+class NoBattery final : public Clock {
+ public:
+  TimePoint now() const noexcept override { return real_.now(); }
+  WallTime wall() const noexcept override {
+    return WallTime{} + std::chrono::duration_cast<std::chrono::microseconds>(now() - begin_);
+  }
+  Task<void> sleep_until(TimePoint when) override { return real_.sleep_until(when); }
+
+ private:
+  RealClock real_;
+  TimePoint begin_ = real_.now();
+};
+
+// Says what every server of the cluster says to everybody.
+class Words final : public http::Handler {
+ public:
+  explicit Words(std::string ca) : ca_(std::move(ca)) {}
+  Task<void> handle(http::Request /*request*/, http::Exchange& exchange) override {
+    const api::Value words =
+        api::Value::object({{"ca", ca_}, {"time", format_time(RealClock().wall())}});
+    http::Buffers body;
+    body.emplace_back(api::to_json(words));
+    exchange.respond(http::Response::make(200, "application/json", std::move(body)));
+    co_return;
+  }
+
+ private:
+  std::string ca_;
+};
+
+struct Lab {
+  asio::io_context io{1};
+  NoBattery machine;
+  SteeredClock clock{machine};
+  RealClock real;
+  SystemRandom random;
+  metrics::Registry metrics;
+  BlockingPool blocking{1};
+  Env agent{io.get_executor(), &clock, &random, &metrics, &blocking};
+  Env cluster{io.get_executor(), &real, &random, &metrics, &blocking};
+  Directory directory;
+  pki::CertificateAuthority authority =
+      pki::CertificateAuthority::create(real, random, "skiff-test");
+  std::string ca = authority.certificate().to_pem();
+  Words words{ca};
+
+  std::unique_ptr<http::Server> serve() {
+    pki::LeafOptions leaf;
+    leaf.subject.common_name = "kubernetes";
+    leaf.dns_names = {"kubernetes"};
+    leaf.server = true;
+    const auto pair = authority.issue(real, random, leaf);
+    http::ServerOptions options;
+    options.address = "127.0.0.1";
+    options.tls.emplace();
+    options.tls->identity = {pair->certificate_pem, pair->key_pem};
+    auto server = std::make_unique<http::Server>(cluster, words, std::move(options));
+    REQUIRE(ok(server->listen()));
+    return server;
+  }
+  static std::string url(const http::Server& server) {
+    return "https://127.0.0.1:" + std::to_string(server.port());
+  }
+  void run(Task<void> body) {
+    TaskGroup group(io.get_executor());
+    group.spawn("test", std::move(body));
+    io.restart();
+    io.run_for(30s);
+    REQUIRE(group.size() == 0);
+  }
+  bool knows_the_time() const { return std::chrono::abs(clock.wall() - real.wall()) < 1min; }
+};
+
+}  // namespace
+
+TEST_CASE("an agent asks the first server that answers, and takes its time from there") {
+  Lab lab;
+  const auto server = lab.serve();
+  const std::string there = Lab::url(*server);
+  AgentServers servers(lab.agent, lab.clock, {"https://127.0.0.1:1", there},
+                       lab.directory.path + "/servers");
+  CHECK_FALSE(lab.knows_the_time());
+  auto test = [&]() -> Task<void> {
+    const auto stranger = co_await servers.first_words(std::string(64, 'a'));
+    REQUIRE_FALSE(stranger.has_value());
+    CHECK(stranger.error().code == Code::unauthorized);
+    const auto words = co_await servers.first_words(lab.authority.certificate().fingerprint());
+    REQUIRE(ok(words));
+    co_await server->stop(Duration::zero());
+  };
+  lab.run(test());
+  CHECK(servers.current() == there);
+  CHECK(lab.knows_the_time());
+}
+
+TEST_CASE("an agent moves to another server when its own is gone, and learns which there are") {
+  Lab lab;
+  const auto first = lab.serve();
+  const auto second = lab.serve();
+  const std::string file = lab.directory.path + "/servers";
+  test::FakeClient client(lab.cluster);
+  const client::Ref slices{"discovery.k8s.io", "v1", "endpointslices"};
+  api::Value slice = api::Value::object(
+      {{"endpoints",
+        api::Value::array({api::Value::object({{"addresses", api::Value::array({"127.0.0.1"})}})})},
+       {"ports", api::Value::array({api::Value::object({{"port", second->port()}})})}});
+  slice.set("metadata", api::Value::object({{"name", "kubernetes"}, {"namespace", "default"}}));
+  REQUIRE(ok(client.create_now(slices.at("default", ""), slice)));
+  AgentServers servers(lab.agent, lab.clock, {Lab::url(*first)}, file);
+  Signal happened(lab.io.get_executor());
+  AgentServers::Callbacks callbacks;
+  callbacks.moved = callbacks.learned = callbacks.time_set = [&] { happened.notify_all(); };
+  auto test = [&]() -> Task<void> {
+    TaskGroup following(lab.io.get_executor());
+    following.spawn("follow", servers.follow(lab.ca, &client, callbacks));
+    while (!lab.knows_the_time()) co_await happened.wait();
+    while (servers.all().size() < 2) co_await happened.wait();
+    co_await first->stop(Duration::zero());
+    while (servers.current() != Lab::url(*second)) co_await happened.wait();
+    following.cancel();
+    co_await following.join();
+    co_await second->stop(Duration::zero());
+  };
+  lab.run(test());
+  const AgentServers again(lab.agent, lab.clock, {Lab::url(*first)}, file);
+  CHECK(again.all() == std::vector<std::string>{Lab::url(*first), Lab::url(*second)});
+}
+
+TEST_CASE("a clock is steered only while it is wrong") {
+  VirtualClock machine;
+  SteeredClock clock(machine);
+  const WallTime now = machine.wall();
+  CHECK_FALSE(clock.hear(now + 4min, 5min));
+  CHECK(clock.wall() == now);
+  CHECK(clock.hear(now + 24h, 5min));
+  CHECK(clock.wall() == now + 24h);
+  machine.jump_wall(24h);  // somebody sets it right
+  CHECK_FALSE(clock.hear(now + 24h, 5min));
+  CHECK(clock.wall() == machine.wall());
+}
+
+TEST_CASE("a tunnel leads to the kubelet and to pods") {
+  TunnelOptions options;
+  options.kubelet_host = "127.0.0.1";
+  options.kubelet_port = 10250;
+  options.pods = netlink::Prefix::parse("10.42.0.0/16").value();
+  const auto kubelet = TunnelTarget::parse("", options);
+  REQUIRE(ok(kubelet));
+  CHECK((kubelet->host == "127.0.0.1" && kubelet->port == 10250));
+  const auto pod = TunnelTarget::parse("10.42.3.7:8080", options);
+  REQUIRE(ok(pod));
+  CHECK((pod->host == "10.42.3.7" && pod->port == 8080));
+  for (const char* text : {"10.43.0.1:443", "127.0.0.1:22", "10.42.3.7", "10.42.3.7:0", ":", "x:1",
+                           "10.42.3.7:99999", "10.42.3.7:80x", "[::1]:80"}) {
+    INFO(text);
+    CHECK_FALSE(TunnelTarget::parse(text, options).has_value());
+  }
+}

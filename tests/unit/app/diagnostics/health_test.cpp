@@ -1,0 +1,73 @@
+// What is said about nodes and pods that do not do well.
+#include "diagnostics/health.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+using namespace skiff;
+using namespace skiff::app;
+
+namespace {
+
+Health of(const char* nodes, const char* pods) {
+  return cluster_health(api::Value(), *api::parse_yaml(nodes), *api::parse_yaml(pods));
+}
+
+}  // namespace
+
+TEST_CASE("a healthy cluster is told in two lines") {
+  const Health h =
+      of(R"(items: [{metadata: {name: a}, status: {conditions: [{type: Ready, status: "True"}]}}])",
+         R"(items: [{status: {phase: Running}}, {status: {phase: Succeeded}}])");
+  CHECK(h.nodes == "1 node, 1 ready");
+  CHECK(h.pods == "2 pods: 1 running, 1 succeeded");
+  CHECK(h.warnings.empty());
+}
+
+TEST_CASE("each warning comes with what to do") {
+  const Health h = of(R"(
+items:
+- {metadata: {name: a}, status: {conditions: [{type: Ready, status: Unknown, message: silent}]}}
+- {metadata: {name: b}, spec: {unschedulable: true}, status: {conditions: [{type: Ready, status: "True"}]}}
+)",
+                      R"(
+items:
+- metadata: {name: p, namespace: x}
+  status: {phase: Running, containerStatuses: [{state: {waiting: {reason: CrashLoopBackOff}}}]}
+- metadata: {name: q, namespace: x}
+  status: {phase: Pending, containerStatuses: [{state: {waiting: {reason: ErrImagePull, message: none}}}]}
+- metadata: {name: r, namespace: x}
+  status: {phase: Pending, conditions: [{type: PodScheduled, status: "False", reason: Unschedulable, message: full}]}
+- metadata: {name: s, namespace: x}
+  status: {phase: Pending, containerStatuses: [{state: {waiting: {reason: ContainerCreating}}}]}
+)");
+  REQUIRE(h.warnings.size() == 5);
+  CHECK(h.warnings[0].what == "node a is not ready: silent");
+  CHECK(h.warnings[1].advice == "skiff kubectl uncordon b");
+  CHECK(h.warnings[2].advice == "skiff kubectl logs -p -n x p");
+  CHECK(h.warnings[3].what == "pod x/q has no image: none");
+  CHECK(h.warnings[4].what == "pod x/r fits on no node: full");
+  CHECK(h.warnings[4].advice == "skiff why -n x r");
+}
+
+TEST_CASE("a server that is too busy to answer is told of") {
+  const api::Value none;
+  const auto turn = [&](int ms) {
+    const api::Value server = api::Value::object({{"answeredBy", "a"}, {"longestTurnMs", ms}});
+    return cluster_health(server, none, none).warnings;
+  };
+  CHECK(turn(40).empty());
+  REQUIRE(turn(900).size() == 1);
+  CHECK(turn(900)[0].what.starts_with("server a was busy for 900 ms"));
+}
+
+TEST_CASE("a screen holds them all") {
+  std::string pods = "items:\n";
+  for (int i = 0; i < 50; ++i) {
+    pods +=
+        "- {metadata: {name: p, namespace: x}, status: {containerStatuses: [{state: {waiting: "
+        "{reason: CrashLoopBackOff}}}]}}\n";
+  }
+  const Health h = of("items: []", pods.c_str());
+  CHECK(h.warnings.size() == kMostWarnings);
+  CHECK(h.warnings.back().what == "and 41 more");
+}

@@ -1,0 +1,76 @@
+#include "apimachinery/api_service_plan.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+using namespace skiff;
+using namespace skiff::controllers;
+
+namespace {
+
+Value yaml(std::string_view text) { return api::parse_yaml(text).value(); }
+
+}  // namespace
+
+TEST_CASE("a custom group-version is registered as long as a definition serves it") {
+  const Value wanted = custom_api_service("v1beta1.example.com");
+  CHECK(wanted["spec"]["group"].as_string() == "example.com");
+  CHECK(wanted["spec"]["version"].as_string() == "v1beta1");
+  Value other = wanted;
+  other.member("spec").set("versionPriority", 7);
+  Value taken_over = other;
+  taken_over.member("metadata").erase("labels");
+  struct Row {
+    const Value* present;
+    bool served;
+    Registration plan;
+  };
+  const Row rows[] = {
+      {nullptr, true, Registration::create},     {nullptr, false, Registration::leave},
+      {&wanted, true, Registration::leave},      {&other, true, Registration::update},
+      {&wanted, false, Registration::remove},    {&taken_over, true, Registration::leave},
+      {&taken_over, false, Registration::leave},
+  };
+  for (const Row& row : rows) CHECK(plan_registration(row.present, wanted, row.served) == row.plan);
+}
+
+TEST_CASE("what keeps the server behind an APIService from being asked") {
+  const Value local = yaml("{spec: {group: apps, version: v1}}");
+  const Value remote = yaml(
+      "{spec: {group: example.com, version: v1, service: {namespace: a, name: s, port: 443}}}");
+  const Value service = yaml("{spec: {type: ClusterIP, ports: [{name: https, port: 443}]}}");
+  const Value other_port = yaml("{spec: {type: ClusterIP, ports: [{name: https, port: 80}]}}");
+  const Value elsewhere = yaml("{spec: {type: ExternalName, externalName: api.example.com}}");
+  const auto slice = [](std::string_view ready, std::string_view port) {
+    std::string text = "{ports: [{name: https, port: 8443}], endpoints: [{addresses: [10.0.0.1], ";
+    text += "conditions: {ready: " + std::string(ready) + "}}]}";
+    Value doc = yaml(text);
+    doc.member("ports").mutable_items().front().set("name", port);
+    return api::Object::make(std::move(doc));
+  };
+  using Slices = std::vector<ObjectPtr>;
+  struct Row {
+    const Value* api_service;
+    const Value* service;
+    Slices slices;
+    std::string_view reason;
+    std::string_view endpoint;
+  };
+  const Row rows[] = {
+      {&local, nullptr, {}, "Local", ""},
+      {&remote, nullptr, {}, "ServiceNotFound", ""},
+      {&remote, &other_port, {}, "ServicePortError", ""},
+      {&remote, &service, {}, "EndpointsNotFound", ""},
+      {&remote, &service, Slices{slice("false", "https")}, "MissingEndpoints", ""},
+      {&remote, &service, Slices{slice("true", "metrics")}, "MissingEndpoints", ""},
+      {&remote, &service, Slices{slice("true", "https")}, "Passed", "10.0.0.1:8443"},
+      {&remote, &elsewhere, {}, "Passed", "api.example.com:443"},
+  };
+  for (const Row& row : rows) {
+    const Reach reach = plan_reach(*row.api_service, row.service, row.slices, WallTime());
+    CHECK(reach.condition["reason"].as_string() == row.reason);
+    CHECK((reach.endpoints.empty() ? "" : reach.endpoints.front()) == row.endpoint);
+    const bool good = !row.endpoint.empty() || row.reason == "Local";
+    CHECK(reach.condition["status"].as_string() == (good ? "True" : "False"));
+  }
+  CHECK(probe_url(remote, "[fd00::1]:443") == "https://[fd00::1]:443/apis/example.com/v1");
+}

@@ -1,0 +1,119 @@
+// Rolling updates in any state: never more pods than may be, never fewer available ones, and always
+// an end.
+#include "apps/deployment_plan.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+#include <random>
+
+using namespace skiff;
+using namespace skiff::controllers;
+
+namespace {
+
+Value pod_template(int version) {
+  return *api::parse_yaml("{metadata: {labels: {app: a}}, spec: {v: " + std::to_string(version) +
+                          "}}");
+}
+
+// A Deployment with its ReplicaSets, whose controller does at once what it is told and takes pods
+// that are not available first.
+struct World {
+  struct Set {
+    int version;
+    std::int64_t size;
+    std::int64_t available;
+    std::int64_t noted_size;  // the Deployment's, in annotations
+    std::int64_t noted_most;
+  };
+  std::int64_t wanted = 3;
+  std::string surge = "1";
+  std::string unavailable = "0";
+  int version = 0;
+  std::vector<Set> sets;
+
+  Rollout view() const {
+    Value d =
+        *api::parse_yaml("{spec: {replicas: " + std::to_string(wanted) +
+                         ", strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: " + surge +
+                         ", maxUnavailable: " + unavailable + "}}}}");
+    d.member("spec").set("template", pod_template(version));
+    std::vector<ObjectPtr> objects;
+    for (std::size_t i = 0; i < sets.size(); ++i) {
+      const Set& s = sets[i];
+      Value doc = Value::object();
+      Value& meta = doc.member("metadata");
+      meta.set("name", "s" + std::to_string(s.version));
+      meta.set("creationTimestamp", format_time(WallTime(std::chrono::seconds(1000 + i))));
+      meta.member("annotations").set(kDesiredReplicas, std::to_string(s.noted_size));
+      meta.member("annotations").set(kMaxReplicas, std::to_string(s.noted_most));
+      doc.member("spec").set("replicas", s.size);
+      doc.member("spec").set("template", pod_template(s.version));
+      doc.member("status").set("replicas", s.size);
+      doc.member("status").set("readyReplicas", s.available);
+      doc.member("status").set("availableReplicas", s.available);
+      objects.push_back(api::Object::make(std::move(doc)));
+    }
+    return Rollout(std::move(d), std::move(objects));
+  }
+
+  std::int64_t available() const {
+    std::int64_t sum = 0;
+    for (const Set& s : sets) sum += s.available;
+    return sum;
+  }
+
+  void scale(const Rollout& r, const std::vector<Scale>& plan) {
+    for (const Scale& change : plan) {
+      REQUIRE(change.to >= 0);
+      Set& s = sets[change.set];
+      s = {s.version, change.to, std::min(s.available, change.to), r.wanted(),
+           r.wanted() + r.max_surge()};
+    }
+  }
+
+  // What the controller does when it looks at the Deployment once.
+  void step() {
+    const Rollout before = view();
+    if (scaling_event(before)) return scale(before, plan_proportional(before));
+    if (!before.newest) {
+      sets.push_back({version, new_set_size(before, 0), 0, before.wanted(),
+                      before.wanted() + before.max_surge()});
+    }
+    const Rollout r = view();
+    const std::int64_t were_available = available();
+    scale(r, plan_rolling(r));
+    const std::int64_t least = r.wanted() - r.max_unavailable();
+    REQUIRE(available() >= std::min(were_available, least));
+    REQUIRE(view().total() <= std::max(before.total(), r.wanted() + r.max_surge()));
+  }
+};
+
+}  // namespace
+
+TEST_CASE("a rolling update keeps its promises in any state, and ends") {
+  std::mt19937 random(11);
+  const auto below = [&](int n) { return static_cast<int>(random() % static_cast<unsigned>(n)); };
+  const char* shares[] = {"0", "1", "3", "25%", "50%", "100%"};
+  for (int round = 0; round < 500; ++round) {
+    INFO("round " << round);
+    World w;
+    w.wanted = below(12);
+    w.surge = shares[below(6)];
+    w.unavailable = shares[below(6)];
+    for (int i = 0; i < 40; ++i) {
+      const int what = below(8);
+      if (what == 0) w.version = below(4);
+      if (what == 1) w.wanted = below(12);
+      if (what >= 2 && !w.sets.empty()) {
+        World::Set& s = w.sets[static_cast<std::size_t>(below(static_cast<int>(w.sets.size())))];
+        s.available = what < 6 ? s.size : below(static_cast<int>(s.size) + 1);
+      }
+      w.step();
+    }
+    for (int i = 0; i < 60; ++i) {
+      for (World::Set& s : w.sets) s.available = s.size;
+      w.step();
+    }
+    for (const World::Set& s : w.sets) REQUIRE(s.size == (s.version == w.version ? w.wanted : 0));
+  }
+}

@@ -1,0 +1,200 @@
+#include <catch2/catch_test_macros.hpp>
+#include <random>
+
+#include "apps/revisions.hpp"
+#include "apps/stateful_set.hpp"
+
+using namespace skiff;
+using namespace skiff::controllers;
+
+namespace {
+
+const WallTime kNow{std::chrono::hours(24 * 365 * 50)};
+
+// A set and its pods, which a plan changes and chance makes ready, unready, finished and gone.
+struct World {
+  std::int64_t replicas = 3;
+  std::int64_t start = 0;
+  std::int64_t partition = 0;
+  std::int64_t unavailable = 0;  // maxUnavailable; 0: not given
+  bool ordered = true;
+  bool on_delete = false;
+  std::string current = "db-old";
+  std::string update = "db-old";
+  std::map<std::int64_t, Value> pods;
+  std::int64_t next_uid = 0;
+
+  ObjectPtr set() const {
+    Value strategy = Value::object({{"type", on_delete ? "OnDelete" : "RollingUpdate"}});
+    if (!on_delete) strategy.member("rollingUpdate").set("partition", partition);
+    if (!on_delete && unavailable > 0) {
+      strategy.member("rollingUpdate").set("maxUnavailable", unavailable);
+    }
+    Value spec = Value::object({{"replicas", replicas},
+                                {"ordinals", Value::object({{"start", start}})},
+                                {"podManagementPolicy", ordered ? "OrderedReady" : "Parallel"},
+                                {"updateStrategy", std::move(strategy)}});
+    Value meta = Value::object({{"name", "db"}, {"namespace", "n"}, {"uid", "set"}});
+    return api::Object::make(
+        Value::object({{"metadata", std::move(meta)}, {"spec", std::move(spec)}}));
+  }
+
+  StatefulView view() const {
+    StatefulView v;
+    v.set = set();
+    for (const auto& [ordinal, pod] : pods) v.pods.push_back(api::Object::make(pod));
+    v.current.name = current;
+    v.update.name = update;
+    v.claim = [](const std::string&) { return nullptr; };
+    return v;
+  }
+
+  bool healthy(std::int64_t ordinal) const {
+    const auto at = pods.find(ordinal);
+    return at != pods.end() && pod_ready(at->second) &&
+           at->second["metadata"]["deletionTimestamp"].is_null();
+  }
+
+  void set_ready(Value& pod, bool ready) const {
+    pod.member("status").set("phase", "Running");
+    set_condition(pod.member("status"),
+                  make_condition("Ready", ready ? "True" : "False", "", "", kNow - 1h));
+  }
+
+  void apply(const StatefulPlan& plan) {
+    for (Value pod : plan.new_pods) {
+      const auto ordinal = ordinal_of("db", pod["metadata"]["name"].as_string());
+      REQUIRE(ordinal);
+      REQUIRE_FALSE(pods.contains(*ordinal));
+      pod.member("metadata").set("uid", std::to_string(++next_uid));
+      pod.member("status").set("phase", "Pending");
+      pods.emplace(*ordinal, std::move(pod));
+    }
+    for (const ObjectPtr& pod : plan.removed_pods) {
+      Value& meta = pods.at(*ordinal_of("db", pod->name())).member("metadata");
+      REQUIRE(meta["deletionTimestamp"].is_null());
+      meta.set("deletionTimestamp", format_time(kNow));
+    }
+  }
+
+  void reap() {
+    std::erase_if(
+        pods, [](const auto& p) { return !p.second["metadata"]["deletionTimestamp"].is_null(); });
+  }
+};
+
+// What holds for every plan, whatever the state.
+void check(const World& w, const StatefulPlan& plan) {
+  std::int64_t away = 0;
+  for (std::int64_t i = w.start; i < w.start + w.replicas; ++i) away += w.healthy(i) ? 0 : 1;
+  if (w.ordered) {
+    REQUIRE(plan.new_pods.size() + plan.removed_pods.size() <=
+            static_cast<std::size_t>(std::max<std::int64_t>(1, w.unavailable)));
+    for (const Value& pod : plan.new_pods) {
+      const auto ordinal = *ordinal_of("db", pod["metadata"]["name"].as_string());
+      for (std::int64_t below = w.start; below < ordinal; ++below) REQUIRE(w.healthy(below));
+    }
+  }
+  std::int64_t updated = 0;
+  for (const ObjectPtr& pod : plan.removed_pods) {
+    const auto ordinal = *ordinal_of("db", pod->name());
+    const bool beyond = ordinal < w.start || ordinal >= w.start + w.replicas;
+    if (beyond || pod_finished(pod->root())) continue;
+    // A healthy member only goes for an update, from the partition on.
+    REQUIRE_FALSE(w.on_delete);
+    REQUIRE(pod->labels()[kRevisionLabel].as_string() != w.update);
+    REQUIRE(ordinal - w.start >= w.partition);
+    ++updated;
+  }
+  if (w.unavailable > 0 && updated > 0) REQUIRE(updated + away <= w.unavailable);
+  if (w.unavailable == 0) REQUIRE(updated <= 1);
+}
+
+void settle(World& w) {
+  for (int step = 0; step < 200; ++step) {
+    const StatefulPlan plan = plan_stateful_set(w.view(), kNow);
+    check(w, plan);
+    w.apply(plan);
+    w.current = plan.status["currentRevision"].as_string();
+    w.reap();
+    for (auto& [ordinal, pod] : w.pods) {
+      if (!pod_finished(pod)) w.set_ready(pod, true);
+    }
+  }
+  REQUIRE(std::ssize(w.pods) == w.replicas);
+  for (const auto& [ordinal, pod] : w.pods) {
+    REQUIRE(ordinal >= w.start);
+    REQUIRE(ordinal < w.start + w.replicas);
+    const std::string& revision = pod["metadata"]["labels"][kRevisionLabel].as_string();
+    if (!w.on_delete && ordinal - w.start >= w.partition) REQUIRE(revision == w.update);
+  }
+  const StatefulPlan plan = plan_stateful_set(w.view(), kNow);
+  REQUIRE(plan.new_pods.empty());
+  REQUIRE(plan.removed_pods.empty());
+  REQUIRE(plan.status["readyReplicas"].as_int() == w.replicas);
+}
+
+}  // namespace
+
+TEST_CASE("a StatefulSet keeps its promises in any state, and settles") {
+  std::mt19937 random(11);
+  const auto below = [&](int n) { return static_cast<int>(random() % static_cast<unsigned>(n)); };
+  for (int round = 0; round < 300; ++round) {
+    INFO("round " << round);
+    World w;
+    w.ordered = below(2) == 0;
+    w.on_delete = below(5) == 0;
+    for (int step = 0; step < 40; ++step) {
+      const int what = below(12);
+      if (what == 0) w.replicas = below(6);
+      if (what == 1) w.start = below(3);
+      if (what == 2) w.partition = below(4);
+      if (what == 3) w.unavailable = below(4);
+      if (what == 4) w.update = "db-" + std::to_string(below(3));
+      if (what >= 5 && !w.pods.empty()) {
+        Value& pod = std::next(w.pods.begin(), below(static_cast<int>(w.pods.size())))->second;
+        const bool finished = pod_finished(pod);
+        if (what <= 8 && !finished) w.set_ready(pod, true);
+        if (what == 9 && !finished) w.set_ready(pod, false);
+        if (what == 10) pod.member("status").set("phase", below(2) == 0 ? "Failed" : "Succeeded");
+        if (what == 11) w.reap();
+      }
+      const StatefulPlan plan = plan_stateful_set(w.view(), kNow);
+      check(w, plan);
+      w.apply(plan);
+      w.current = plan.status["currentRevision"].as_string();
+    }
+    settle(w);
+  }
+}
+
+TEST_CASE("ordinals are read from names") {
+  CHECK(ordinal_of("db", "db-0") == 0);
+  CHECK(ordinal_of("db", "db-12") == 12);
+  CHECK(ordinal_of("db-1", "db-1-2") == 2);
+  for (const char* other : {"db", "db-", "db-x", "db-1-2", "web-1", "db--1", "dbx-1"}) {
+    CHECK_FALSE(ordinal_of("db", other));
+  }
+}
+
+TEST_CASE("an undo is a new number for the old revision") {
+  const auto owner = [](const char* image) {
+    return api::Object::make(*api::parse_json(
+        std::string(R"({"apiVersion":"apps/v1","kind":"StatefulSet","metadata":{"name":"db"},)") +
+        R"("spec":{"template":{"metadata":{"labels":{"a":"b"}},"spec":{"containers":[{"name":"c",)" +
+        R"("image":")" + image + R"("}]}}}})"));
+  };
+  const ObjectPtr one = api::Object::make(new_revision(*owner("1"), "hash", 1, 0));
+  const ObjectPtr two = api::Object::make(new_revision(*owner("2"), "hash", 2, 0));
+  const std::vector<ObjectPtr> all{one, two};
+  CHECK(one->name() != two->name());
+  CHECK(template_of(*one) == (*owner("1"))["spec"]["template"]);
+  CHECK(plan_revision(*owner("2"), all).revision == two);
+  CHECK(plan_revision(*owner("2"), all).number == 2);
+  CHECK(plan_revision(*owner("1"), all).revision == one);
+  CHECK(plan_revision(*owner("1"), all).number == 3);
+  CHECK(plan_revision(*owner("3"), all).revision == nullptr);
+  CHECK(plan_revision(*owner("3"), all).number == 3);
+  CHECK(plan_truncation(all, {two->name()}, 0) == std::vector{one});
+  CHECK(plan_truncation(all, {two->name()}, 1).empty());
+}

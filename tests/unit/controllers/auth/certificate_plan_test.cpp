@@ -1,0 +1,104 @@
+#include "auth/certificate_plan.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+#include <sstream>
+
+using namespace skiff;
+using namespace skiff::controllers;
+
+namespace {
+
+constexpr const char* kNodeUsages = "digital signature,client auth";
+constexpr const char* kServeUsages = "digital signature,key encipherment,server auth";
+
+struct Row {
+  const char* signer;
+  const char* who;  // username, then groups
+  const char* common_name;
+  const char* usages;
+  const char* names;  // DNS names and addresses
+  bool may_sign;      // the signer takes it
+  bool approved;      // and nobody needs to look
+};
+
+Value list_of(const std::string& text) {
+  Value out = Value::array();
+  std::istringstream in(text);
+  for (std::string word; std::getline(in, word, ',');) out.push_back(word);
+  return out;
+}
+
+Value request_of(const Row& row) {
+  std::string who = row.who;
+  const auto comma = std::min(who.find(','), who.size());
+  Value spec = Value::object({{"signerName", std::string("kubernetes.io/") + row.signer}});
+  spec.set("username", who.substr(0, comma));
+  spec.set("groups", list_of(comma == who.size() ? "" : who.substr(comma + 1)));
+  spec.set("usages", list_of(row.usages));
+  Value doc = Value::object();
+  doc.set("spec", std::move(spec));
+  return doc;
+}
+
+pki::SigningRequest wanted_of(const Row& row) {
+  pki::SigningRequest out;
+  out.subject = {row.common_name, {"system:nodes"}};
+  std::istringstream in(row.names);
+  for (std::string word; std::getline(in, word, ',');) {
+    (std::isdigit(static_cast<unsigned char>(word[0])) != 0 ? out.ip_addresses : out.dns_names)
+        .push_back(word);
+  }
+  return out;
+}
+
+}  // namespace
+
+TEST_CASE("who gets which certificate without a person's word") {
+  constexpr const char* kClient = "kube-apiserver-client-kubelet";
+  constexpr const char* kServing = "kubelet-serving";
+  constexpr const char* kToken = "system:bootstrap:abcdef,system:bootstrappers";
+  constexpr const char* kNode = "system:node:w,system:nodes";
+  const Row rows[] = {
+      {kClient, kToken, "system:node:w", kNodeUsages, "", true, true},
+      {kClient, kNode, "system:node:w", kNodeUsages, "", true, true},
+      {kClient, kNode, "system:node:other", kNodeUsages, "", true, false},
+      {kClient, "system:node:w,developers", "system:node:w", kNodeUsages, "", true, false},
+      {kClient, kToken, "system:admin", kNodeUsages, "", false, false},
+      {kClient, kToken, "system:node:", kNodeUsages, "", false, false},
+      {kClient, kToken, "system:node:w", kServeUsages, "", false, false},
+      {kClient, kToken, "system:node:w", kNodeUsages, "kubernetes", false, false},
+      {kServing, kNode, "system:node:w", kServeUsages, "w,10.0.0.2", true, true},
+      {kServing, kNode, "system:node:w", kServeUsages, "kubernetes,10.0.0.2", true, false},
+      {kServing, kNode, "system:node:w", kServeUsages, "w,10.43.0.1", true, false},
+      {kServing, kToken, "system:node:w", kServeUsages, "w,10.0.0.2", true, false},
+      {kServing, kNode, "system:node:w", kServeUsages, "", false, false},
+      {"kube-apiserver-client", kNode, "anybody", kNodeUsages, "", true, false},
+      {"kube-apiserver-client", kNode, "anybody", kServeUsages, "", false, false},
+      {"legacy-unknown", kNode, "system:node:w", kNodeUsages, "", false, false},
+  };
+  for (const Row& row : rows) {
+    INFO(row.signer << " " << row.who << " " << row.common_name << " " << row.names);
+    const Value request = request_of(row);
+    const pki::SigningRequest wanted = wanted_of(row);
+    const auto taken = [](const std::string& ip) { return ip == "10.43.0.1"; };
+    CHECK(certificate_for(request, wanted).has_value() == row.may_sign);
+    CHECK(approval(request, wanted, taken).has_value() == row.approved);
+  }
+}
+
+TEST_CASE("a request is looked at until somebody has decided, and signed once") {
+  Value request = Value::object();
+  CHECK(undecided(request));
+  CHECK_FALSE(awaits_signature(request));
+  const auto say = [&](const char* type) {
+    set_condition(request.member("status"), make_condition(type, "True", "r", "m", WallTime{}));
+  };
+  say("Approved");
+  CHECK_FALSE(undecided(request));
+  CHECK(awaits_signature(request));
+  request.member("status").set("certificate", "LS0=");
+  CHECK_FALSE(awaits_signature(request));
+  request.member("status").erase("certificate");
+  say("Denied");
+  CHECK_FALSE(awaits_signature(request));
+}

@@ -1,0 +1,97 @@
+#include <catch2/catch_test_macros.hpp>
+
+#include "batch/cron_job.hpp"
+
+using namespace skiff;
+using namespace skiff::controllers;
+
+namespace {
+
+WallTime at(const char* text) { return *parse_time(text); }
+
+std::string runs(const char* schedule, const TimeZone& zone, const char* after, int count) {
+  const auto parsed = api::Schedule::parse(schedule);
+  REQUIRE(parsed.has_value());
+  std::string out;
+  WallTime t = at(after);
+  for (int i = 0; i < count; ++i) {
+    const auto next = next_run(*parsed, zone, t);
+    if (!next) return out + "never";
+    t = *next;
+    out += format_time(t) + " ";
+  }
+  return out;
+}
+
+}  // namespace
+
+TEST_CASE("runs follow the clocks of their zone") {
+  const auto berlin = TimeZone::find("Europe/Berlin");
+  REQUIRE(berlin.has_value());
+  CHECK(runs("0 3 * * *", *berlin, "2026-03-28T12:00:00Z", 2) ==
+        "2026-03-29T01:00:00Z 2026-03-30T01:00:00Z ");
+  // 2:30 does not happen on 29 March, and happens twice on 25 October.
+  CHECK(runs("30 2 * * *", *berlin, "2026-03-28T00:00:00Z", 2) ==
+        "2026-03-28T01:30:00Z 2026-03-30T00:30:00Z ");
+  CHECK(runs("30 2 * * *", *berlin, "2026-10-24T12:00:00Z", 2) ==
+        "2026-10-25T00:30:00Z 2026-10-25T01:30:00Z ");
+  // Beyond the file's table, by its rule.
+  CHECK(runs("0 12 1 1,7 *", *berlin, "2060-01-02T00:00:00Z", 2) ==
+        "2060-07-01T10:00:00Z 2061-01-01T11:00:00Z ");
+  const auto sydney = TimeZone::find("Australia/Sydney");
+  REQUIRE(sydney.has_value());
+  CHECK(runs("0 12 1 1,7 *", *sydney, "2060-01-02T00:00:00Z", 2) ==
+        "2060-07-01T02:00:00Z 2061-01-01T01:00:00Z ");
+  const auto kolkata = TimeZone::find("Asia/Kolkata");
+  REQUIRE(kolkata.has_value());
+  CHECK(runs("@daily", *kolkata, "2026-01-01T00:00:00Z", 1) == "2026-01-01T18:30:00Z ");
+  for (const char* name : {"", "Mars/Olympus", "../../../etc/passwd", "/etc/passwd", "Europe"}) {
+    CHECK_FALSE(TimeZone::find(name).has_value());
+  }
+}
+
+TEST_CASE("the last run is found however long ago it was") {
+  const TimeZone utc;
+  const auto last = [&](const char* schedule, const char* after, const char* now) {
+    const auto run = last_run(*api::Schedule::parse(schedule), utc, at(after), at(now));
+    return run ? format_time(*run) : std::string("none");
+  };
+  CHECK(last("* * * * *", "2020-01-01T00:00:00Z", "2026-01-01T00:00:30Z") ==
+        "2026-01-01T00:00:00Z");
+  CHECK(last("0 0 1 7 *", "2020-01-01T00:00:00Z", "2026-01-01T00:00:00Z") ==
+        "2025-07-01T00:00:00Z");
+  CHECK(last("0 0 29 2 *", "2001-01-01T00:00:00Z", "2027-01-01T00:00:00Z") ==
+        "2024-02-29T00:00:00Z");
+  CHECK(last("0 * * * *", "2026-01-01T00:00:00Z", "2026-01-01T00:59:59Z") == "none");
+  CHECK(last("@every 90s", "2026-01-01T00:00:00Z", "2026-01-01T00:05:00Z") ==
+        "2026-01-01T00:04:30Z");
+  CHECK(last("0 0 31 2 *", "2001-01-01T00:00:00Z", "2027-01-01T00:00:00Z") == "none");
+}
+
+TEST_CASE("a run that was started before the status said so is not started again") {
+  Value cron = *api::parse_yaml(R"(
+metadata: {name: c, namespace: n, uid: u, creationTimestamp: "2026-01-01T00:00:00Z"}
+spec: {schedule: "* * * * *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}})");
+  const WallTime now = at("2026-01-01T00:10:30Z");
+  const ObjectPtr object = api::Object::make(cron);
+  const CronPlan first = plan_cron_job(*object, {}, TimeZone(), now);
+  REQUIRE_FALSE(first.job.is_null());
+  CHECK(first.job["metadata"]["name"].as_string() == "c-29453770");
+  Value job = first.job;
+  job.member("metadata").set("uid", "j");
+  const CronPlan again = plan_cron_job(*object, {api::Object::make(job)}, TimeZone(), now);
+  CHECK(again.job.is_null());
+  CHECK(again.status["lastScheduleTime"].as_string() == "2026-01-01T00:10:00Z");
+  CHECK(again.status["active"].size() == 1);
+  CHECK(again.look_again == 30s);
+}
+
+TEST_CASE("a schedule that no calendar knows is told of") {
+  const ObjectPtr cron = api::Object::make(*api::parse_yaml(R"(
+metadata: {name: c, namespace: n, uid: u, creationTimestamp: "2026-01-01T00:00:00Z"}
+spec: {schedule: "59 23 31 2 *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}})"));
+  const CronPlan plan = plan_cron_job(*cron, {}, TimeZone(), at("2026-01-01T00:10:30Z"));
+  CHECK(plan.job.is_null());
+  REQUIRE(plan.notices.size() == 1);
+  CHECK(plan.notices[0].reason == std::string("InvalidSchedule"));
+}

@@ -1,0 +1,54 @@
+#include "network/ip_address_plan.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+using namespace skiff;
+using namespace skiff::controllers;
+
+namespace {
+
+ObjectPtr range(std::string name, std::vector<std::string> cidrs) {
+  Value list = Value::array();
+  for (std::string& c : cidrs) list.push_back(std::move(c));
+  Value out = Value::object({{"metadata", Value::object({{"name", name}, {"uid", name}})}});
+  out.set("spec", Value::object({{"cidrs", std::move(list)}}));
+  return api::Object::make(std::move(out));
+}
+
+}  // namespace
+
+TEST_CASE("a range goes when no address is left without one") {
+  Value meta = Value::object({{"name", "web"}, {"namespace", "default"}});
+  const auto service = api::Object::make(Value::object({{"metadata", std::move(meta)}}));
+  const auto address = api::Object::make(address_document("10.2.0.7", *service));
+  CHECK(service_of(*address) == api::NamespacedName{"default", "web"});
+  const ObjectPtr first = range("first", {"10.1.0.0/16"});
+  const ObjectPtr small = range("small", {"10.2.0.0/24", "fd00::/112"});
+  const ObjectPtr large = range("large", {"10.2.0.0/16", "fd00::/108"});
+  const std::vector<ObjectPtr> addresses = {address};
+  struct Row {
+    ObjectPtr leaving;
+    std::vector<ObjectPtr> ranges;
+    bool may;
+  };
+  const std::vector<Row> rows = {
+      {first, {first, small}, true},   // nothing in it
+      {small, {first, small}, false},  // the address would be lost
+      {small, {small, large}, true},   // covered whole
+      {large, {small, large}, true},   // the address is in the other, too
+  };
+  for (const Row& row : rows) {
+    CAPTURE(row.leaving->name(), row.ranges.front()->name());
+    CHECK(may_go(*row.leaving, row.ranges, addresses) == row.may);
+  }
+}
+
+TEST_CASE("ranges and what lies in them") {
+  CHECK(range_contains("10.2.0.0/16", "10.2.255.1"));
+  CHECK(!range_contains("10.2.0.0/16", "10.3.0.1"));
+  CHECK(range_contains("fd00::/112", "fd00::ff"));
+  CHECK(!range_contains("fd00::/112", "10.2.0.1"));
+  CHECK(!range_contains("nonsense", "10.2.0.1"));
+  CHECK(range_contains_range("10.2.0.0/16", "10.2.7.0/24"));
+  CHECK(!range_contains_range("10.2.7.0/24", "10.2.0.0/16"));
+}

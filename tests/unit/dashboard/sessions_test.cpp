@@ -1,0 +1,30 @@
+#include "sessions.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+using namespace skiff;
+
+TEST_CASE("a link is good for one session, and not for ever") {
+  asio::io_context io;
+  VirtualClock clock;
+  SeededRandom random(7);
+  const Env env{io.get_executor(), &clock, &random, nullptr, nullptr};
+  dashboard::Sessions sessions(env, 10min);
+
+  const std::string key = sessions.new_key();
+  CHECK(key.size() == 64);
+  CHECK_FALSE(sessions.knows(key));
+  CHECK_FALSE(sessions.begin("").has_value());
+  const auto token = sessions.begin(key);
+  REQUIRE(token.has_value());
+  CHECK(sessions.knows(*token));
+  CHECK_FALSE(sessions.begin(key).has_value());
+  CHECK_FALSE(sessions.knows(""));
+
+  const std::string late = sessions.new_key();
+  const std::string other = sessions.new_key();
+  CHECK(sessions.begin(other).has_value());
+  clock.run_for(io, 10min);
+  CHECK_FALSE(sessions.begin(late).has_value());
+  CHECK(sessions.knows(*token));
+}

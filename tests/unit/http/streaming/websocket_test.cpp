@@ -1,0 +1,163 @@
+// The client here is Beast's own: two sides that were not written together.
+#include <boost/asio/ip/tcp.hpp>
+#include <boost/beast/core/flat_buffer.hpp>
+#include <boost/beast/websocket.hpp>
+
+#include "skiff/http/channels.hpp"
+#include "unit/http/fixture.hpp"
+
+using namespace skiff;
+using namespace skiff::http;
+using namespace skiff::http::test;
+namespace ws = boost::beast::websocket;
+
+namespace {
+
+// Tells what it hears, one line an event, and repeats data on the next channel.
+class Parrot final : public Handler {
+ public:
+  Parrot(Env env, MessageForm form) : env_(env), form_(form) {}
+  Task<void> handle(Request request, Exchange& exchange) override {
+    auto socket = co_await WebSocket::accept(env_, std::move(request), &exchange,
+                                             std::string(form_.protocol));
+    if (!socket) {
+      if (!exchange.answered()) exchange.respond(Response::text(400, socket.error().message));
+      co_return;
+    }
+    const auto channels = message_channels(env_, std::move(*socket), form_);
+    for (;;) {
+      auto event = co_await channels->next();
+      if (!event) co_return;
+      if (event->type == Channels::Event::Type::ended) {
+        heard += std::to_string(event->channel) + " ended\n";
+        co_await channels->close();
+        co_return;
+      }
+      heard += std::to_string(event->channel) + " " + std::to_string(event->bytes.size()) + "\n";
+      co_await channels->write(event->channel + 1, std::move(event->bytes));
+    }
+  }
+  std::string heard;
+
+ private:
+  Env env_;
+  MessageForm form_;
+};
+
+using ClientSocket = ws::stream<asio::ip::tcp::socket>;
+
+Task<void> connect(ClientSocket* socket, std::uint16_t port, std::string protocol) {
+  co_await socket->next_layer().async_connect({asio::ip::make_address("127.0.0.1"), port},
+                                              asio::use_awaitable);
+  auto ask = [protocol](ws::request_type& r) { r.set("Sec-WebSocket-Protocol", protocol); };
+  socket->set_option(ws::stream_base::decorator(std::move(ask)));
+  ws::response_type answer;
+  co_await socket->async_handshake(answer, "localhost", "/", asio::use_awaitable);
+  CHECK(answer["Sec-WebSocket-Protocol"] == protocol);
+}
+
+Task<std::string> hear(ClientSocket* socket) {
+  boost::beast::flat_buffer buffer;
+  co_await socket->async_read(buffer, asio::use_awaitable);
+  co_return std::string(static_cast<const char*>(buffer.data().data()), buffer.size());
+}
+
+}  // namespace
+
+TEST_CASE("the first byte of a WebSocket message is its channel") {
+  Loop loop;
+  Parrot parrot(loop.env, {"v5.channel.k8s.io", false, true});
+  Server server(loop.env, parrot, plain_options());
+  REQUIRE(server.listen().has_value());
+  const auto talk = [](Loop* l, Server* s) -> Task<void> {
+    ClientSocket socket(l->io);
+    co_await connect(&socket, s->port(), "v5.channel.k8s.io");
+    socket.binary(true);
+    const std::string hello = std::string(1, '\0') + "hello";
+    co_await socket.async_write(asio::buffer(hello), asio::use_awaitable);
+    const std::string echo = co_await hear(&socket);
+    CHECK(echo == "\1hello");
+    // Longer than any buffer: the pieces of one message stay on its channel.
+    const std::string large = std::string(1, '\2') + std::string(300'000, 'x');
+    co_await socket.async_write(asio::buffer(large), asio::use_awaitable);
+    std::size_t came = 0;
+    while (came < large.size() - 1) {
+      const std::string part = co_await hear(&socket);
+      CHECK(part.front() == '\3');
+      came += part.size() - 1;
+    }
+    co_await socket.async_ping({}, asio::use_awaitable);
+    const std::string end = "\xff" + std::string(1, '\0');
+    co_await socket.async_write(asio::buffer(end), asio::use_awaitable);
+    boost::system::error_code error;
+    boost::beast::flat_buffer nothing;
+    co_await socket.async_read(nothing, asio::redirect_error(asio::use_awaitable, error));
+    CHECK(error == ws::error::closed);
+    CHECK(socket.reason().code == ws::close_code::normal);
+    co_await s->stop();
+  };
+  loop.run(talk(&loop, &server));
+  CHECK(parrot.heard.starts_with("0 5\n2 "));
+  CHECK(parrot.heard.ends_with("\n0 ended\n"));
+}
+
+TEST_CASE("messages in base64 begin with a digit") {
+  Loop loop;
+  Parrot parrot(loop.env, {"base64.channel.k8s.io", true, false});
+  Server server(loop.env, parrot, plain_options());
+  REQUIRE(server.listen().has_value());
+  const auto talk = [](Loop* l, Server* s) -> Task<void> {
+    ClientSocket socket(l->io);
+    co_await connect(&socket, s->port(), "base64.channel.k8s.io");
+    for (const std::string text : {"0Zm9vCg==", "0Zm9v", "0", "0Zm9vYg=="}) {
+      co_await socket.async_write(asio::buffer(text), asio::use_awaitable);
+    }
+    for (const std::string wanted : {"1Zm9vCg==", "1Zm9v", "1Zm9vYg=="}) {
+      const std::string heard = co_await hear(&socket);
+      CHECK(heard == wanted);
+    }
+    const std::string broken = "0Zm9";
+    co_await socket.async_write(asio::buffer(broken), asio::use_awaitable);
+    boost::system::error_code error;
+    boost::beast::flat_buffer nothing;
+    co_await socket.async_read(nothing, asio::redirect_error(asio::use_awaitable, error));
+    CHECK(error.failed());
+    co_await s->stop();
+  };
+  loop.run(talk(&loop, &server));
+  CHECK(parrot.heard == "0 4\n0 3\n0 4\n");
+}
+
+TEST_CASE("a request that is no WebSocket handshake is answered") {
+  Loop loop;
+  Parrot parrot(loop.env, {});
+  Server server(loop.env, parrot, plain_options());
+  REQUIRE(server.listen().has_value());
+  const auto talk = [](Loop* l, Server* s) -> Task<void> {
+    Client client(l->env);
+    ClientRequest request = get(url_of(*s, "/"));
+    request.headers.add("Upgrade", "websocket");  // without a key
+    const auto answer = co_await client.request(std::move(request));
+    REQUIRE(answer.has_value());
+    CHECK(answer->status == 400);
+    co_await s->stop();
+  };
+  loop.run(talk(&loop, &server));
+}
+
+TEST_CASE("a server that stops ends what was upgraded") {
+  Loop loop;
+  Parrot parrot(loop.env, {"channel.k8s.io", false, false});
+  Server server(loop.env, parrot, plain_options());
+  REQUIRE(server.listen().has_value());
+  const auto talk = [](Loop* l, Server* s) -> Task<void> {
+    ClientSocket socket(l->io);
+    co_await connect(&socket, s->port(), "channel.k8s.io");
+    co_await s->stop();
+    boost::system::error_code error;
+    boost::beast::flat_buffer nothing;
+    co_await socket.async_read(nothing, asio::redirect_error(asio::use_awaitable, error));
+    CHECK(error.failed());
+  };
+  loop.run(talk(&loop, &server));
+}

@@ -1,0 +1,101 @@
+// Columns, ages, formats of -o, and the small formats that exec and cp speak.
+#include "output.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+#include "channel_client.hpp"
+#include "tar.hpp"
+
+using namespace skiff;
+using namespace skiff::kubectl;
+using api::Value;
+
+namespace {
+
+const Value& list() {
+  static const Value v = *api::parse_yaml(R"(
+kind: List
+items:
+- {apiVersion: v1, kind: Pod, metadata: {name: a, managedFields: [{x: 1}]}, spec: {num: 1, c: [{i: p}, {i: q}]}}
+- {apiVersion: v1, kind: Pod, metadata: {name: b}, spec: {num: 2, t: "<&>"}}
+)");
+  return v;
+}
+
+std::string rendered(const std::string& format) {
+  const auto text = render(format, list());
+  return text ? *text : "error: " + text.error().message;
+}
+
+}  // namespace
+
+TEST_CASE("columns are three spaces apart and at least six wide") {
+  CHECK(columns({{"A", "LONG NAME", "C"}, {"1", "x", "last"}}) ==
+        "A     LONG NAME   C\n1     x           last\n");
+  std::vector<std::size_t> widths;
+  (void)columns({{"longer", "x"}}, &widths);
+  CHECK(columns({{"a", "b"}}, &widths) == "a        b\n");
+}
+
+TEST_CASE("templates and columns of one's own") {
+  const std::pair<const char*, const char*> rows[] = {
+      {"jsonpath={.items[*].metadata.name}", "a b"},
+      {"jsonpath={range .items[*]}{.metadata.name}={.spec.num}{\"\\n\"}{end}", "a=1\nb=2\n"},
+      {"jsonpath={range .items[*]}{range .spec.c[*]}{.i}{end};{end}", "pq;;"},
+      {"jsonpath=x{'{'}y{.kind}", "x{yList"},
+      {"jsonpath={.items[0].spec.c}", R"([{"i":"p"},{"i":"q"}])"},
+      {"custom-columns=N:.metadata.name,I:.spec.c[*].i", "N     I\na     p,q\nb     <none>\n"},
+      {"name", "pod/a\npod/b\n"},
+      {"jsonpath={.a", "error: error parsing jsonpath {.a, unclosed action"},
+      {"jsonpath={end}", "error: error parsing jsonpath {end}, not in range, nothing to end"},
+      {"custom-columns=N",
+       "error: unexpected custom-columns spec: N, expected <header>:<json-path-expr>"}};
+  for (const auto& [format, text] : rows) CHECK(rendered(format) == text);
+  CHECK(rendered("json").find("managedFields") == std::string::npos);
+  CHECK(rendered("json").find("\\u003c\\u0026\\u003e") != std::string::npos);
+  CHECK(rendered("xml").starts_with("error: unable to match a printer"));
+}
+
+TEST_CASE("an archive is read as it was written, however it arrives") {
+  const std::string long_name(300, 'n');
+  std::string archive;
+  for (const auto& [name, text] : {std::pair{std::string("a.txt"), std::string("hello")},
+                                   std::pair{long_name, std::string(600, 'x')},
+                                   std::pair{std::string("empty"), std::string()}}) {
+    TarEntry e;
+    e.name = name;
+    e.size = text.size();
+    archive += tar_header(e) + text + std::string(tar_padding(text.size()), '\0');
+  }
+  archive += std::string(1024, '\0');
+  for (const std::size_t step : {std::size_t{1}, std::size_t{511}, archive.size()}) {
+    std::string seen;
+    TarReader reader(
+        [&](const TarEntry& e) -> Result<void> {
+          seen += "|" + e.name + ":";
+          return {};
+        },
+        [&](std::string_view bytes) -> Result<void> {
+          seen += bytes;
+          return {};
+        });
+    for (std::size_t at = 0; at < archive.size(); at += step) {
+      REQUIRE(reader.feed(std::string_view(archive).substr(at, step)).has_value());
+    }
+    CHECK(seen == "|a.txt:hello|" + long_name + ":" + std::string(600, 'x') + "|empty:");
+  }
+}
+
+TEST_CASE("frames of a WebSocket") {
+  std::string buffer = {'\x82', '\x03', '\x01', 'h', 'i', '\x82'};
+  auto frame = take_frame(buffer);
+  REQUIRE((frame && *frame));
+  CHECK((*frame)->bytes == "\x01hi");
+  CHECK((*frame)->last);
+  CHECK(buffer.size() == 1);
+  frame = take_frame(buffer);
+  CHECK((frame && !*frame));  // more has to come
+  const std::string sent = make_frame(2, std::string(200, 'a'), 0x01020304);
+  CHECK(sent.size() == 4 + 4 + 200);
+  CHECK(static_cast<char>(sent[8] ^ sent[4]) == 'a');
+}

@@ -1,0 +1,179 @@
+// Who gets in at the node's own API, and what it says of the node's settings.
+#include "server/auth.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+#include "server/configz.hpp"
+#include "support/loop.hpp"
+
+using namespace skiff;
+using namespace skiff::kubelet;
+using api::Value;
+
+namespace {
+
+// Knows the token "good" of the user "prometheus", who may `get` nodes/metrics and nodes/pods.
+class Reviewer final : public client::Client {
+ public:
+  Task<Result<api::ObjectPtr>> create(client::Ref ref, Value review,
+                                      client::WriteOptions) override {
+    ++asked;
+    if (away) co_return Error{Code::unavailable, "the API is away"};
+    const Value spec = review["spec"];
+    Value& status = review.member("status");
+    if (ref.resource == "tokenreviews") {
+      const bool good = spec["token"].as_string() == "good";
+      status.set("authenticated", good);
+      if (good) status.member("user").set("username", "prometheus");
+    } else {
+      const Value& wanted = spec["resourceAttributes"];
+      const std::string& sub = wanted["subresource"].as_string();
+      status.set("allowed", spec["user"].as_string() == "prometheus" && !revoked &&
+                                wanted["verb"].as_string() == "get" &&
+                                wanted["name"].as_string() == "n1" &&
+                                (sub == "metrics" || sub == "pods"));
+    }
+    co_return api::Object::make(std::move(review));
+  }
+
+  // Nothing else is asked.
+  Task<Result<api::ObjectPtr>> get(client::Ref) override { co_return other(); }
+  Task<Result<client::List>> list(client::Ref, client::ListOptions) override { co_return other(); }
+  Task<Result<std::unique_ptr<client::WatchStream>>> watch(client::Ref,
+                                                           client::ListOptions) override {
+    co_return other();
+  }
+  Task<Result<api::ObjectPtr>> update(client::Ref, Value, client::WriteOptions) override {
+    co_return other();
+  }
+  Task<Result<api::ObjectPtr>> patch(client::Ref, api::PatchType, Value,
+                                     client::WriteOptions) override {
+    co_return other();
+  }
+  Task<Result<api::ObjectPtr>> remove(client::Ref, client::DeleteOptions) override {
+    co_return other();
+  }
+  Task<std::vector<Result<api::ObjectPtr>>> batch(std::vector<client::Write>) override {
+    co_return std::vector<Result<api::ObjectPtr>>();
+  }
+  static Error other() { return {Code::internal, "this is not asked"}; }
+
+  int asked = 0;
+  bool away = false;
+  bool revoked = false;
+};
+
+std::string name_of(const Result<void>& allowed) {
+  if (allowed) return "in";
+  switch (allowed.error().code) {
+    case Code::unauthorized:
+      return "unauthorized";
+    case Code::forbidden:
+      return "forbidden";
+    default:
+      return allowed.error().message;
+  }
+}
+
+struct Door {
+  skiff::test::Loop loop;
+  skiff::test::Tasks tasks{loop};
+  Reviewer api;
+  Options options = [] {
+    Options o;
+    o.node_name = "n1";
+    return o;
+  }();
+  NodeAccess access{loop.env, api, options};
+
+  // "in", or why not.
+  std::string knock(const std::string& path, const std::string& token,
+                    const std::string& certificate = "", http::Method method = http::Method::get) {
+    http::Request request;
+    request.method = method;
+    request.path = path;
+    if (!token.empty()) request.headers.add("Authorization", "Bearer " + token);
+    auto connection = std::make_shared<http::ConnectionInfo>();
+    if (!certificate.empty()) {
+      http::ClientCertificate shown;
+      shown.common_name = shown.der = certificate;
+      if (certificate.starts_with("system:node:")) shown.organizations = {"system:nodes"};
+      connection->client_certificate = std::move(shown);
+    }
+    request.connection = connection;
+    std::string out = "no answer";
+    tasks.group.spawn("knock", run(this, &request, &out));
+    loop.run();
+    return out;
+  }
+  static Task<void> run(Door* self, const http::Request* request, std::string* out) {
+    *out = name_of(co_await self->access.check(request));
+  }
+};
+
+}  // namespace
+
+TEST_CASE("a token opens what its user's roles say") {
+  Door door;
+  CHECK(door.knock("/metrics/cadvisor", "good") == "in");
+  CHECK(door.knock("/pods", "good") == "in");
+  CHECK(door.knock("/stats/summary", "good") == "forbidden");
+  CHECK(door.knock("/configz", "good") == "forbidden");
+  CHECK(door.knock("/metrics", "good", "", http::Method::post) == "forbidden");
+  CHECK(door.knock("/metrics", "bad") == "unauthorized");
+  CHECK(door.knock("/metrics", "") == "unauthorized");
+}
+
+TEST_CASE("the API server's certificate needs no role, others do") {
+  Door door;
+  CHECK(door.knock("/exec/default/web/c", "", "kube-apiserver-kubelet-client") == "in");
+  CHECK(door.api.asked == 0);
+  CHECK(door.knock("/metrics", "", "prometheus") == "in");
+  CHECK(door.knock("/metrics", "", "somebody") == "forbidden");
+  CHECK(door.knock("/images", "", "prometheus") == "forbidden");
+}
+
+TEST_CASE("another node gets layers of images, and nothing else of theirs") {
+  Door door;
+  CHECK(door.knock("/images/layers/a/b", "", "system:node:n2") == "in");
+  CHECK(door.knock("/images/layers/a/b", "", "system:node:n2", http::Method::post) == "forbidden");
+  CHECK(door.knock("/images/layers/a/b", "", "prometheus") == "forbidden");
+  CHECK(door.knock("/images/layers/a/b", "good") == "forbidden");
+  CHECK(door.knock("/images", "", "system:node:n2") == "forbidden");
+}
+
+TEST_CASE("answers are remembered for a while, failures to ask are not") {
+  Door door;
+  door.api.away = true;
+  CHECK(door.knock("/metrics", "good") == "the API is away");
+  door.api.away = false;
+  CHECK(door.knock("/metrics", "good") == "in");
+  const int asked = door.api.asked;
+  door.api.revoked = true;
+  CHECK(door.knock("/metrics", "good") == "in");
+  CHECK(door.api.asked == asked);
+  door.loop.run(3min);
+  CHECK(door.knock("/metrics", "good") == "forbidden");
+}
+
+TEST_CASE("a path is opened by its own subresource, or by proxy") {
+  using Names = std::vector<std::string>;
+  CHECK(subresources_for("/metrics/resource") == Names{"metrics"});
+  CHECK(subresources_for("/metricsx") == Names{"proxy"});
+  CHECK(subresources_for("/configz") == Names{"configz", "proxy"});
+  CHECK(subresources_for("/exec/default/web/c") == Names{"proxy"});
+}
+
+TEST_CASE("configz has the node's settings under upstream's names") {
+  Options o;
+  o.eviction_soft = "memory.available<1Gi";
+  o.eviction_soft_grace["memory.available"] = 90s;
+  o.node_taints = {"gpu=yes:NoSchedule", "old:NoExecute"};
+  const Value config = shown_configuration(o)["kubeletconfig"];
+  CHECK(config["maxPods"].as_int() == 110);
+  CHECK(config["evictionHard"]["nodefs.available"].as_string() == "5%");
+  CHECK(config["evictionSoftGracePeriod"]["memory.available"].as_string() == "1m30s");
+  CHECK(
+      api::to_json(config["registerWithTaints"]) ==
+      R"([{"key":"gpu","value":"yes","effect":"NoSchedule"},{"key":"old","effect":"NoExecute"}])");
+}

@@ -1,0 +1,215 @@
+// Admission plug-ins that are off by default, and switches for those that are on.
+#include <catch2/catch_test_macros.hpp>
+
+#include "skiff/registry/admission_settings.hpp"
+#include "unit/registry/fixture.hpp"
+
+namespace skiff::test {
+namespace {
+
+using client::resources::kEvents;
+using client::resources::kNamespaces;
+using client::resources::kNodes;
+using client::resources::kPersistentVolumeClaims;
+using client::resources::kPods;
+using client::resources::kServiceAccounts;
+using client::resources::kServices;
+
+using Names = std::vector<std::string>;
+
+registry::Options with(const Names& on, const Names& off = {}, std::string_view config = "null") {
+  registry::Options options;
+  const auto settings = registry::admission_settings(on, off, parse(config));
+  if (!settings) FAIL(settings.error().message);
+  options.admission = std::make_shared<const registry::AdmissionSettings>(*settings);
+  return options;
+}
+
+std::string refusal(const Names& on, const Names& off, std::string_view config = "null") {
+  const auto settings = registry::admission_settings(on, off, parse(config));
+  return settings ? "" : settings.error().message;
+}
+
+std::string said(const Result<ObjectPtr>& result) { return result ? "" : result.error().message; }
+
+std::string pod(std::string_view spec = "", std::string_view name = "p") {
+  return R"({"metadata":{"name":")" + std::string(name) + R"("},"spec":{)" + std::string(spec) +
+         (spec.empty() ? "" : ",") + R"("containers":[{"name":"c","image":"i:1"}]}})";
+}
+
+void give_account(Fixture& f, const std::string& ns = "default") {
+  REQUIRE(said(f.create(kServiceAccounts.in(ns), R"({"metadata":{"name":"default"}})")) == "");
+}
+
+void annotate_default(Fixture& f, const char* name, const std::string& value) {
+  const Value note = Value::object({{name, value}});
+  const Value change = Value::object({{"metadata", Value::object({{"annotations", note}})}});
+  const client::WriteOptions options;
+  const auto done =
+      f.run(f.client->patch(kNamespaces.at("", "default"), api::PatchType::merge, change, options));
+  REQUIRE(said(done) == "");
+}
+
+const client::Ref kDefaultPods = kPods.in("default");
+
+}  // namespace
+
+TEST_CASE("names of plug-ins are checked") {
+  CHECK(refusal({"AlwaysPullImages"}, {"ServiceAccount"}) == "");
+  CHECK(refusal({}, {"PodGroupProtection"}) == "");
+  CHECK(refusal({"Nonsense"}, {}).starts_with("--enable-admission-plugins: there is no plug-in"));
+  CHECK(refusal({"LimitRanger"}, {"LimitRanger"}) != "");
+  CHECK(refusal({"EventRateLimit"}, {}) != "");
+  CHECK(refusal({}, {}, R"({"kind":"Pod"})") != "");
+  CHECK(refusal({}, {}, R"({"kind":"AdmissionConfiguration","plugins":[{"name":"PodSecurity",
+      "configuration":{"defaults":{"enforce":"loose"}}}]})") != "");
+}
+
+TEST_CASE("pods need no account where nobody looks for it") {
+  Fixture f(with({}, {"ServiceAccount"}));
+  CHECK(said(f.create(kDefaultPods, pod())) == "");
+}
+
+TEST_CASE("images are always pulled") {
+  Fixture f(with({"AlwaysPullImages"}));
+  give_account(f);
+  const auto made = f.create(kDefaultPods, pod());
+  REQUIRE(said(made) == "");
+  CHECK((**made)["spec"]["containers"][std::size_t{0}]["imagePullPolicy"].as_string() == "Always");
+}
+
+TEST_CASE("a namespace's node selector becomes its pods'") {
+  Fixture f(with({"PodNodeSelector"}, {}, R"({"kind":"AdmissionConfiguration","plugins":[
+      {"name":"PodNodeSelector","configuration":{"podNodeSelectorPluginConfig":{
+        "clusterDefaultNodeSelector":"pool=all","default":"pool=all,pool2=x,env=test"}}}]})"));
+  give_account(f);
+  const auto made = f.create(kDefaultPods, pod());
+  REQUIRE(said(made) == "");
+  CHECK((**made)["spec"]["nodeSelector"]["pool"].as_string() == "all");
+  CHECK(said(f.create(kDefaultPods, pod(R"("nodeSelector":{"pool":"mine"})", "q"))) ==
+        "pods \"q\" is forbidden: pod node label selector conflicts with its namespace node label "
+        "selector");
+  CHECK(said(f.create(kDefaultPods, pod(R"("nodeSelector":{"other":"a"})", "q"))) ==
+        "pods \"q\" is forbidden: pod node label selector labels conflict with its namespace "
+        "whitelist");
+  annotate_default(f, "scheduler.alpha.kubernetes.io/node-selector", "env=test");
+  const auto second = f.create(kDefaultPods, pod("", "r"));
+  REQUIRE(said(second) == "");
+  CHECK((**second)["spec"]["nodeSelector"] == parse(R"({"env":"test"})"));
+}
+
+TEST_CASE("a namespace says what its pods may tolerate") {
+  Fixture f(with({"PodTolerationRestriction"}));
+  give_account(f);
+  annotate_default(f, "scheduler.alpha.kubernetes.io/defaultTolerations",
+                   R"([{"key":"team","operator":"Exists"}])");
+  const auto made = f.create(kDefaultPods, pod());
+  REQUIRE(said(made) == "");
+  const auto tolerations = (**made)["spec"]["tolerations"].items();
+  CHECK(std::any_of(tolerations.begin(), tolerations.end(),
+                    [](const Value& t) { return t["key"].as_string() == "team"; }));
+  annotate_default(f, "scheduler.alpha.kubernetes.io/tolerationsWhitelist",
+                   R"([{"key":"team","operator":"Exists"},
+                       {"key":"node.kubernetes.io/not-ready","operator":"Exists"},
+                       {"key":"node.kubernetes.io/unreachable","operator":"Exists"}])");
+  CHECK(said(f.create(kDefaultPods, pod("", "q"))) == "");
+  CHECK(said(f.create(kDefaultPods, pod(R"("tolerations":[{"operator":"Exists"}])", "r"))) ==
+        "pods \"r\" is forbidden: pod tolerations (possibly merged with namespace default "
+        "tolerations) conflict with its namespace whitelist");
+}
+
+TEST_CASE("services may take no outside addresses") {
+  Fixture f(with({"DenyServiceExternalIPs"}));
+  const std::string service = R"({"metadata":{"name":"s"},"spec":{"ports":[{"port":80}])";
+  CHECK(said(f.create(kServices.in("default"), service + R"(,"externalIPs":["1.2.3.4"]}})")) ==
+        "services \"s\" is forbidden: Use of external IPs is denied by admission control");
+  CHECK(said(f.create(kServices.in("default"), service + "}}")) == "");
+}
+
+TEST_CASE("an account may lend its pods only the secrets that it names") {
+  Fixture f;
+  REQUIRE(said(f.create(kServiceAccounts.in("default"), R"({"metadata":{"name":"default",
+      "annotations":{"kubernetes.io/enforce-mountable-secrets":"true"}},
+      "secrets":[{"name":"mine"}]})")) == "");
+  const auto volume = [](const std::string& source) {
+    return pod(R"("volumes":[{"name":"v",)" + source + "}]");
+  };
+  const std::string end =
+      " is not allowed because service account default does not reference that secret";
+  CHECK(said(f.create(kDefaultPods, volume(R"("secret":{"secretName":"other"})"))) ==
+        "pods \"p\" is forbidden: volume with secret.secretName=\"other\"" + end);
+  CHECK(said(f.create(kDefaultPods,
+                      volume(R"("projected":{"sources":[{"secret":{"name":"other"}}]})"))) != "");
+  CHECK(
+      said(f.create(kDefaultPods, R"({"metadata":{"name":"p"},"spec":{"containers":[{"name":"c",
+      "image":"i","envFrom":[{"secretRef":{"name":"other"}}]}]}})")) ==
+      "pods \"p\" is forbidden: container c with envFrom referencing secret.secretName=\"other\"" +
+          end);
+  CHECK(said(f.create(kDefaultPods, volume(R"("secret":{"secretName":"mine"})"))) == "");
+}
+
+TEST_CASE("events have a rate") {
+  Fixture f(with({"EventRateLimit"}, {}, R"({"kind":"AdmissionConfiguration","plugins":[
+      {"name":"EventRateLimit","configuration":{"limits":[
+        {"type":"Namespace","qps":1,"burst":2,"cacheSize":1}]}}]})"));
+  const auto write = [&](const std::string& ns, int i) {
+    return said(f.create(kEvents.in(ns), R"({"metadata":{"name":"e)" + std::to_string(i) +
+                                             R"("},"involvedObject":{"namespace":")" + ns +
+                                             R"("}})"));
+  };
+  CHECK(write("default", 1) == "");
+  CHECK(write("default", 2) == "");
+  CHECK(write("default", 3) == "limit reached on type Namespace for key default");
+  f.run(f.clock.sleep_for(1s));
+  CHECK(write("default", 4) == "");
+  CHECK(write("default", 5) != "");
+  // Only one bucket is remembered.
+  CHECK(write("kube-system", 6) == "");
+  CHECK(write("default", 7) == "");
+}
+
+TEST_CASE("the first object makes its namespace") {
+  Fixture f(with({"NamespaceAutoProvision"}));
+  CHECK(said(f.create(kServiceAccounts.in("fresh"), R"({"metadata":{"name":"a"}})")) == "");
+  CHECK(f.get(kNamespaces.at("", "fresh")).has_value());
+}
+
+TEST_CASE("the cluster's security defaults hold where no label says otherwise") {
+  Fixture f(with({}, {}, R"({"kind":"AdmissionConfiguration","plugins":[{"name":"PodSecurity",
+      "configuration":{"defaults":{"enforce":"baseline","enforce-version":"latest"},
+        "exemptions":{"namespaces":["kube-system"]}}}]})"));
+  give_account(f);
+  give_account(f, "kube-system");
+  const std::string host = pod(R"("hostNetwork":true)");
+  CHECK(said(f.create(kDefaultPods, host)).find("violates PodSecurity \"baseline:latest\"") !=
+        std::string::npos);
+  CHECK(said(f.create(kPods.in("kube-system"), host)) == "");
+  CHECK(said(f.create(kDefaultPods, pod())) == "");
+}
+
+TEST_CASE("a node that is not ready gets no pods, and a pod knows its zone") {
+  Fixture f;
+  give_account(f);
+  const auto node = f.create(kNodes, R"({"metadata":{"name":"n","labels":{
+      "topology.kubernetes.io/zone":"z1"}}})");
+  REQUIRE(said(node) == "");
+  CHECK((**node)["spec"]["taints"] ==
+        parse(R"([{"key":"node.kubernetes.io/not-ready","effect":"NoSchedule"}])"));
+  const auto placed = f.create(kDefaultPods, pod(R"("nodeName":"n")"));
+  REQUIRE(said(placed) == "");
+  CHECK((*placed)->metadata()["labels"]["topology.kubernetes.io/zone"].as_string() == "z1");
+}
+
+TEST_CASE("only bound claims of classes that allow it grow") {
+  Fixture f;
+  const client::Ref claims = kPersistentVolumeClaims.in("default");
+  REQUIRE(said(f.create(claims, R"({"metadata":{"name":"c"},"spec":{"accessModes":["ReadWriteOnce"],
+      "resources":{"requests":{"storage":"1Gi"}}}})")) == "");
+  const Value more = parse(R"({"spec":{"resources":{"requests":{"storage":"2Gi"}}}})");
+  const client::WriteOptions options;
+  const auto grown = f.run(f.client->patch(kPersistentVolumeClaims.at("default", "c"),
+                                           api::PatchType::merge, more, options));
+  CHECK(said(grown) != "");
+}
+
+}  // namespace skiff::test

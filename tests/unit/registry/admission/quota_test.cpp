@@ -1,0 +1,139 @@
+// ResourceQuota admission.
+#include <catch2/catch_test_macros.hpp>
+
+#include "unit/registry/fixture.hpp"
+
+namespace skiff::test {
+namespace {
+
+using client::resources::kConfigMaps;
+using client::resources::kPods;
+using client::resources::kResourceQuotas;
+using client::resources::kServiceAccounts;
+
+std::string quota(std::string_view hard, std::string_view name = "q") {
+  return R"({"metadata":{"name":")" + std::string(name) + R"("},"spec":{"hard":)" +
+         std::string(hard) + "}}";
+}
+
+std::string map(std::string_view name) {
+  return R"({"metadata":{"name":")" + std::string(name) + R"("}})";
+}
+
+std::string said(const Result<ObjectPtr>& result) { return result ? "" : result.error().message; }
+
+Result<ObjectPtr> patch(Fixture& f, const client::Ref& ref, const Value& change) {
+  const client::WriteOptions options;
+  return f.run(f.client->patch(ref, api::PatchType::merge, change, options));
+}
+
+Result<ObjectPtr> remove(Fixture& f, const client::Ref& ref) {
+  const client::DeleteOptions options;
+  return f.run(f.client->remove(ref, options));
+}
+
+client::Write creation(const client::Ref& ref, const std::string& json) {
+  client::Write write;
+  write.ref = ref;
+  write.object = parse(json);
+  return write;
+}
+
+const client::Ref kMaps = kConfigMaps.in("default");
+
+}  // namespace
+
+TEST_CASE("a quota refuses what it has no room for") {
+  Fixture f;
+  REQUIRE(said(f.create(kMaps, map("before"))) == "");
+  REQUIRE(said(f.create(kResourceQuotas.in("default"), quota(R"({"configmaps":"2"})"))) == "");
+  CHECK(said(f.create(kMaps, map("a"))) == "");
+  const auto refused = f.create(kMaps, map("b"));
+  REQUIRE_FALSE(refused.has_value());
+  CHECK(refused.error().code == Code::forbidden);
+  CHECK(refused.error().message ==
+        "configmaps \"b\" is forbidden: exceeded quota: q, requested: configmaps=1, used: "
+        "configmaps=2, limited: configmaps=2");
+  CHECK(said(f.create(kConfigMaps.in("kube-public"), map("b"))) == "");
+
+  SECTION("what is deleted makes room") {
+    REQUIRE(said(remove(f, kMaps.at("default", "a"))) == "");
+    CHECK(said(f.create(kMaps, map("b"))) == "");
+    CHECK(said(f.create(kMaps, map("c"))) != "");
+  }
+  SECTION("a quota that changes counts from then on") {
+    const Value more = parse(R"({"spec":{"hard":{"configmaps":"3"}}})");
+    const client::Ref at = kResourceQuotas.at("default", "q");
+    REQUIRE(said(patch(f, at, more)) == "");
+    CHECK(said(f.create(kMaps, map("b"))) == "");
+    CHECK(said(f.create(kMaps, map("c"))) != "");
+    REQUIRE(said(remove(f, kResourceQuotas.at("default", "q"))) == "");
+    CHECK(said(f.create(kMaps, map("c"))) == "");
+  }
+  SECTION("more changes than are kept waiting are counted anew") {
+    const client::Ref one = kMaps.at("default", "a");
+    for (int i = 0; i < 1100; ++i) {
+      const Value data = Value::object({{"data", Value::object({{"n", std::to_string(i)}})}});
+      REQUIRE(said(patch(f, one, data)) == "");
+    }
+    REQUIRE(said(remove(f, one)) == "");
+    CHECK(said(f.create(kMaps, map("b"))) == "");
+    CHECK(said(f.create(kMaps, map("c"))) != "");
+  }
+}
+
+TEST_CASE("writes that are made together do not exceed a quota together") {
+  Fixture f;
+  REQUIRE(said(f.create(kResourceQuotas.in("default"), quota(R"({"count/configmaps":"3"})"))) ==
+          "");
+  for (int round = 0; round < 2; ++round) {
+    std::vector<client::Write> writes;
+    for (int i = 0; i < 5; ++i) {
+      writes.push_back(creation(kMaps, map("m" + std::to_string(i))));
+    }
+    std::size_t made = 0;
+    for (const auto& result : f.run(f.client->batch(std::move(writes)))) made += result ? 1 : 0;
+    CHECK(made == (round == 0 ? 3 : 0));
+  }
+}
+
+TEST_CASE("what is not written in the end takes no room") {
+  Fixture f;
+  REQUIRE(said(f.create(kResourceQuotas.in("default"), quota(R"({"configmaps":"2"})"))) == "");
+  client::WriteOptions dry;
+  dry.dry_run = true;
+  for (int i = 0; i < 3; ++i) {
+    CHECK(said(f.run(f.client->create(kMaps, parse(map("dry")), dry))) == "");
+  }
+  REQUIRE(said(f.create(kMaps, map("a"))) == "");
+  for (int i = 0; i < 3; ++i) {
+    CHECK(said(f.create(kMaps, map("a"))) == "configmaps \"a\" already exists");
+  }
+  CHECK(said(f.create(kMaps, map("b"))) == "");
+}
+
+TEST_CASE("quotas of CPU hold for pods") {
+  Fixture f;
+  REQUIRE(said(f.create(kServiceAccounts.in("default"), map("default"))) == "");
+  REQUIRE(said(f.create(kResourceQuotas.in("default"), quota(R"({"cpu":"1","pods":"5"})"))) == "");
+  const auto pod = [](std::string_view name, std::string_view resources) {
+    return R"({"metadata":{"name":")" + std::string(name) +
+           R"("},"spec":{"containers":[{"name":"c","image":"i","resources":)" +
+           std::string(resources) + "}]}}";
+  };
+  const client::Ref pods = kPods.in("default");
+  CHECK(said(f.create(pods, pod("a", "{}"))) ==
+        "pods \"a\" is forbidden: failed quota: q: must specify cpu for: c");
+  CHECK(said(f.create(pods, pod("a", R"({"requests":{"cpu":"600m"}})"))) == "");
+  CHECK(said(f.create(pods, pod("b", R"({"requests":{"cpu":"500m"}})"))) ==
+        "pods \"b\" is forbidden: exceeded quota: q, requested: cpu=500m, used: cpu=600m, limited: "
+        "cpu=1");
+
+  // A pod that has ended uses nothing.
+  const Value ended = parse(R"({"status":{"phase":"Succeeded"}})");
+  const client::Ref status = kPods.at("default", "a").sub("status");
+  REQUIRE(said(patch(f, status, ended)) == "");
+  CHECK(said(f.create(pods, pod("b", R"({"requests":{"cpu":"500m"}})"))) == "");
+}
+
+}  // namespace skiff::test
