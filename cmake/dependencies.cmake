@@ -8,6 +8,10 @@ endif()
 add_link_options(-fuse-ld=mold)
 add_compile_options(-Wall -Wextra -Werror -Wno-missing-field-initializers
                     "$<$<COMPILE_LANGUAGE:CXX>:-Wno-maybe-uninitialized;-Wno-mismatched-new-delete>" -fpch-preprocess)
+if(SKIFF_UNITY)
+  # GCC takes an included source file for a header. Collecting its garbage below 700 MB only costs time.
+  add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-subobject-linkage> --param=ggc-min-heapsize=700000)
+endif()
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
   # As on amd64, where most tests run: `char` has a sign, and a * b + c is rounded twice.
   add_compile_options(-fsigned-char -ffp-contract=off)

@@ -1,39 +1,73 @@
-# skiff_module(NAME MODULES <modules it may see> LIBS <outside libraries>)
-# A module is a static library of src/NAME/**.cpp. Modules it stands on are linked PUBLIC, so that their doors
-# can be included; a module has nothing else to include. With no source yet it does not exist.
-define_property(GLOBAL PROPERTY SKIFF_MODULES BRIEF_DOCS "modules that exist")
+# skiff_module(NAME [COLD] MODULES <modules it depends on> LIBS <third-party libraries>)
+#
+# A module is the static library of src/NAME/**.cpp. Its dependencies are linked PUBLIC. A COLD module spends its time in
+# system calls or libraries, and is optimized for size. src/NAME/module.cmake may add generated sources, and may list in
+# `separate` the files that must not share a translation unit. See docs/decisions/0023-layout-and-build-time.md.
+define_property(GLOBAL PROPERTY SKIFF_MODULES BRIEF_DOCS "all modules")
+
+set(SKIFF_COLD_OPTIONS $<$<CONFIG:Release>:-Os>)
+add_library(skiff_cold_pch OBJECT cmake/pch.cpp)
+target_include_directories(skiff_cold_pch PRIVATE include)
+target_link_libraries(skiff_cold_pch PRIVATE skiff::asio)
+target_compile_options(skiff_cold_pch PRIVATE ${SKIFF_COLD_OPTIONS})
+target_precompile_headers(skiff_cold_pch PRIVATE src/base/pch.hpp)
+
+# Adds one translation unit for each folder. CMake's own unity files hold absolute paths, which would keep checkouts from
+# sharing a ccache.
+function(skiff_add_unity_sources name)
+  set(units)
+  foreach(source IN LISTS ARGN)
+    get_filename_component(unit ${name}/${source} DIRECTORY)
+    list(APPEND units ${unit})
+    string(APPEND text_${unit} "#include \"${source}\"\n")
+  endforeach()
+  list(REMOVE_DUPLICATES units)
+  foreach(unit IN LISTS units)
+    string(REPLACE "/" "." path ${unit})
+    set(path ${CMAKE_BINARY_DIR}/unity/${path}.cxx)
+    file(CONFIGURE OUTPUT ${path} CONTENT "${text_${unit}}")
+    target_sources(skiff_${name} PRIVATE ${path})
+  endforeach()
+endfunction()
 
 function(skiff_module name)
-  cmake_parse_arguments(ARG "" "" "MODULES;LIBS" ${ARGN})
-  file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/${name}/*.cpp)
-  file(GLOB_RECURSE c_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/${name}/*.c)
-  list(FILTER sources EXCLUDE REGEX "src/app/cmd/main\\.cpp$")
-  list(FILTER sources EXCLUDE REGEX "/tool/")  # programs that run at build time
-  if(NOT sources)
-    return()
+  cmake_parse_arguments(ARG "COLD" "" "MODULES;LIBS" ${ARGN})
+  set(root ${CMAKE_SOURCE_DIR}/src/${name})
+  add_library(skiff_${name} STATIC)
+  target_include_directories(skiff_${name} PUBLIC ${CMAKE_SOURCE_DIR}/include PRIVATE ${root})
+  list(TRANSFORM ARG_MODULES PREPEND skiff_)
+  target_link_libraries(skiff_${name} PUBLIC ${ARG_LIBS} ${ARG_MODULES})
+  set(separate)
+  include(${root}/module.cmake OPTIONAL)
+
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${root} ${root}/*.cpp)
+  list(FILTER sources EXCLUDE REGEX "^cmd/main\\.cpp$|^tool/")  # tool/ holds programs that run at build time
+  if(SKIFF_UNITY)
+    list(REMOVE_ITEM sources ${separate})
+    skiff_add_unity_sources(${name} ${sources})
+    set(sources ${separate})
   endif()
-  add_library(skiff_${name} STATIC ${sources})
-  target_include_directories(skiff_${name} PUBLIC ${CMAKE_SOURCE_DIR}/include
-                             PRIVATE ${CMAKE_SOURCE_DIR}/src/${name})
-  target_link_libraries(skiff_${name} PUBLIC ${ARG_LIBS})
-  foreach(module IN LISTS ARG_MODULES)
-    if(TARGET skiff_${module})
-      target_link_libraries(skiff_${name} PUBLIC skiff_${module})
-    endif()
-  endforeach()
+  list(TRANSFORM sources PREPEND ${root}/)
+  target_sources(skiff_${name} PRIVATE ${sources})
+
+  file(GLOB_RECURSE c_sources CONFIGURE_DEPENDS ${root}/*.c)
   if(c_sources)
-    # By themselves: the precompiled header is C++.
+    # A target of their own, because the precompiled header is C++.
     add_library(skiff_${name}_c OBJECT ${c_sources})
-    target_include_directories(skiff_${name}_c PRIVATE ${CMAKE_SOURCE_DIR}/src/${name})
+    target_include_directories(skiff_${name}_c PRIVATE ${root})
     target_sources(skiff_${name} PRIVATE $<TARGET_OBJECTS:skiff_${name}_c>)
   endif()
+
   if(name STREQUAL "base")
-    target_precompile_headers(skiff_base PRIVATE ${CMAKE_SOURCE_DIR}/src/base/pch.hpp)
+    target_precompile_headers(skiff_base PRIVATE ${root}/pch.hpp)
+  elseif(ARG_COLD)
+    target_compile_options(skiff_${name} PRIVATE ${SKIFF_COLD_OPTIONS})
+    target_precompile_headers(skiff_${name} REUSE_FROM skiff_cold_pch)
   else()
     target_precompile_headers(skiff_${name} REUSE_FROM skiff_base)
   endif()
-  if(EXISTS ${CMAKE_SOURCE_DIR}/src/${name}/module.cmake)
-    include(${CMAKE_SOURCE_DIR}/src/${name}/module.cmake)  # generated sources and the like
+  if(NOT ARG_COLD)
+    set_property(GLOBAL APPEND PROPERTY SKIFF_HOT_LIBRARIES skiff_${name})
   endif()
   set_property(GLOBAL APPEND PROPERTY SKIFF_MODULES ${name})
 endfunction()

@@ -41,3 +41,4 @@ target_sources(skiff_api PRIVATE ${time_zones})
 # was made for the other level and cannot serve here.
 set_source_files_properties(src/api/codec/json_read.cpp PROPERTIES
   COMPILE_OPTIONS $<$<CONFIG:Release>:-O3> SKIP_PRECOMPILE_HEADERS ON)
+list(APPEND separate codec/json_read.cpp)

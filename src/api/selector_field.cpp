@@ -5,8 +5,6 @@
 namespace skiff::api {
 namespace {
 
-Error bad(std::string message) { return Error{Code::bad_request, std::move(message)}; }
-
 // Splits at commas that no backslash stands before.
 std::vector<std::string_view> split_terms(std::string_view text) {
   std::vector<std::string_view> terms;
@@ -29,12 +27,12 @@ Result<std::string> unescape(std::string_view text) {
     if (text[i] == '\\') {
       ++i;
       if (i == text.size() || (text[i] != '\\' && text[i] != ',' && text[i] != '=')) {
-        return bad("invalid field selector: invalid escape sequence: " +
-                   std::string(text.substr(i - 1, 2)));
+        return bad_request("invalid field selector: invalid escape sequence: " +
+                           std::string(text.substr(i - 1, 2)));
       }
     } else if (text[i] == ',' || text[i] == '=') {
-      return bad("invalid field selector: unescaped character in value: " +
-                 std::to_string(static_cast<int>(text[i])));
+      return bad_request("invalid field selector: unescaped character in value: " +
+                         std::to_string(static_cast<int>(text[i])));
     }
     out += text[i];
   }
@@ -78,8 +76,8 @@ Result<FieldSelector> FieldSelector::parse(std::string_view text) {
     // The operator is the first `!=`, `==` or `=` of the term.
     const auto at = term.find('=');
     if (at == std::string_view::npos) {
-      return bad("invalid selector: '" + std::string(text) + "'; can't understand '" +
-                 std::string(term) + "'");
+      return bad_request("invalid selector: '" + std::string(text) + "'; can't understand '" +
+                         std::string(term) + "'");
     }
     Requirement r;
     r.equal = at == 0 || term[at - 1] != '!';

@@ -4,15 +4,13 @@
 
 #include "skiff/api/selector.hpp"
 #include "skiff/base/text.hpp"
-#include "validation/label_checks.hpp"
+#include "validation/formats.hpp"
 
 namespace skiff::api {
 namespace {
 
 using Operator = LabelSelector::Operator;
 using Requirement = LabelSelector::Requirement;
-
-Error bad(std::string message) { return Error{Code::bad_request, std::move(message)}; }
 
 std::string quoted(std::string_view s) { return "'" + std::string(s) + "'"; }
 
@@ -27,7 +25,7 @@ std::optional<std::int64_t> to_int(std::string_view s) noexcept {
 // One problem as it is, several in brackets: as upstream joins them.
 Result<void> refuse(const std::vector<std::string>& problems) {
   if (problems.empty()) return {};
-  return bad(problems.size() == 1 ? problems[0] : "[" + join(problems, ", ") + "]");
+  return bad_request(problems.size() == 1 ? problems[0] : "[" + join(problems, ", ") + "]");
 }
 
 std::string invalid(std::string_view path, const Value& value, std::string_view why) {
@@ -64,18 +62,19 @@ class Parser {
     std::vector<Requirement> out;
     while (next_.token != Token::end) {
       if (!is_value(next_.token) && next_.token != Token::bang) {
-        return bad("found " + quoted(next_.text) + ", expected: !, identifier, or 'end of string'");
+        return bad_request("found " + quoted(next_.text) +
+                           ", expected: !, identifier, or 'end of string'");
       }
       auto r = requirement();
       if (!r) return annotate(r.error(), "unable to parse requirement");
       out.push_back(std::move(*r));
       if (next_.token == Token::end) break;
       if (next_.token != Token::comma) {
-        return bad("found " + quoted(next_.text) + ", expected: ',' or 'end of string'");
+        return bad_request("found " + quoted(next_.text) + ", expected: ',' or 'end of string'");
       }
       take();
       if (!is_value(next_.token) && next_.token != Token::bang) {
-        return bad("found " + quoted(next_.text) + ", expected: identifier after ','");
+        return bad_request("found " + quoted(next_.text) + ", expected: identifier after ','");
       }
     }
     std::stable_sort(out.begin(), out.end(),
@@ -141,9 +140,10 @@ class Parser {
     const bool negated = next_.token == Token::bang;
     if (negated) take();
     const Item key = take();
-    if (!is_value(key.token)) return bad("found " + quoted(key.text) + ", expected: identifier");
+    if (!is_value(key.token))
+      return bad_request("found " + quoted(key.text) + ", expected: identifier");
     const auto wrong = label_key_errors(key.text);
-    if (!wrong.empty()) return bad(invalid("<nil>", key.text, join(wrong, "; ")));
+    if (!wrong.empty()) return bad_request(invalid("<nil>", key.text, join(wrong, "; ")));
     r.key = key.text;
     if (negated || next_.token == Token::end || next_.token == Token::comma) {
       r.op = negated ? Operator::not_exists : Operator::exists;
@@ -171,7 +171,7 @@ class Parser {
         r.op = Operator::less;
         break;
       default:
-        return bad("found " + quoted(op.text) + ", expected: in, notin, =, ==, !=, gt, lt");
+        return bad_request("found " + quoted(op.text) + ", expected: in, notin, =, ==, !=, gt, lt");
     }
     const bool set_based = op.token == Token::in || op.token == Token::not_in;
     SKIFF_CHECK(set_based ? value_set(r.values) : exact_value(r.values));
@@ -186,7 +186,8 @@ class Parser {
       return {};
     }
     const Item item = take();
-    if (!is_value(item.token)) return bad("found " + quoted(item.text) + ", expected: identifier");
+    if (!is_value(item.token))
+      return bad_request("found " + quoted(item.text) + ", expected: identifier");
     values.emplace_back(item.text);
     return {};
   }
@@ -194,9 +195,10 @@ class Parser {
   // `(a, b)`; an empty place stands for "".
   Result<void> value_set(std::vector<std::string>& values) {
     const Item open = take();
-    if (open.token != Token::open) return bad("found " + quoted(open.text) + " expected: '('");
+    if (open.token != Token::open)
+      return bad_request("found " + quoted(open.text) + " expected: '('");
     if (!is_value(next_.token) && next_.token != Token::comma && next_.token != Token::close) {
-      return bad("found " + quoted(next_.text) + ", expected: ',', ')' or identifier");
+      return bad_request("found " + quoted(next_.text) + ", expected: ',', ')' or identifier");
     }
     for (;;) {
       std::string value;
@@ -205,10 +207,10 @@ class Parser {
       const Item item = take();
       if (item.token == Token::close) break;
       if (item.token != Token::comma) {
-        return bad("found " + quoted(item.text) + ", expected: ',' or ')'");
+        return bad_request("found " + quoted(item.text) + ", expected: ',' or ')'");
       }
       if (!is_value(next_.token) && next_.token != Token::comma && next_.token != Token::close) {
-        return bad("found " + quoted(next_.text) + ", expected: ',', or identifier");
+        return bad_request("found " + quoted(next_.text) + ", expected: ',', or identifier");
       }
     }
     std::sort(values.begin(), values.end());
@@ -232,7 +234,7 @@ Result<Operator> operator_of(std::string_view name) {
   if (name == "DoesNotExist") return Operator::not_exists;
   if (name == "Gt") return Operator::greater;
   if (name == "Lt") return Operator::less;
-  return bad("\"" + std::string(name) + "\" is not a valid label selector operator");
+  return bad_request("\"" + std::string(name) + "\" is not a valid label selector operator");
 }
 
 }  // namespace
@@ -299,7 +301,7 @@ Result<LabelSelector> LabelSelector::from(const Value& selector) {
     out.nothing_ = true;
     return out;
   }
-  if (!selector.is_object()) return bad("a label selector must be an object");
+  if (!selector.is_object()) return bad_request("a label selector must be an object");
   for (const Member& m : selector["matchLabels"].members()) {
     Requirement r{m.name, Operator::in, {m.value.as_string()}};
     SKIFF_CHECK(check(r));
@@ -308,7 +310,7 @@ Result<LabelSelector> LabelSelector::from(const Value& selector) {
   for (const Value& expression : selector["matchExpressions"].items()) {
     const std::string& op = expression["operator"].as_string();
     if (op == "Gt" || op == "Lt") {  // only node selectors compare
-      return bad("\"" + op + "\" is not a valid label selector operator");
+      return bad_request("\"" + op + "\" is not a valid label selector operator");
     }
     SKIFF_TRY(Requirement r, requirement(expression));
     out.requirements_.push_back(std::move(r));

@@ -200,4 +200,10 @@ Result<std::string> manager_of(const http::Request& request, std::string_view op
 Result<api::Value> parse_body(const http::Request& request, std::string_view kind,
                               std::vector<std::string>* duplicates);
 
+inline http::Response json_text_response(std::string text) {
+  http::Buffers body;
+  body.emplace_back(std::move(text));
+  return http::Response::make(200, "application/json", std::move(body));
+}
+
 }  // namespace skiff::apiserver

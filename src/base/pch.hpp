@@ -1,6 +1,14 @@
 // The one precompiled header: what nearly every file includes.
 #pragma once
 
+#include <string>
+
+// In C++20 mode libstdc++ instantiates std::string in every file that uses it. string.cpp does it
+// once.
+extern template class std::basic_string<char>;
+
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <array>
 #include <atomic>
@@ -9,6 +17,7 @@
 #include <boost/asio/bind_cancellation_slot.hpp>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/io_context.hpp>
+#include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/redirect_error.hpp>
 #include <boost/asio/steady_timer.hpp>
@@ -22,6 +31,8 @@
 #include <cstdint>
 #include <cstring>
 #include <deque>
+#include <filesystem>
+#include <fstream>
 #include <functional>
 #include <list>
 #include <map>
@@ -30,7 +41,7 @@
 #include <optional>
 #include <set>
 #include <span>
-#include <string>
+#include <sstream>
 #include <string_view>
 #include <thread>
 #include <unordered_map>

@@ -93,4 +93,8 @@ void assertion_failed(const char* condition, const char* message, const char* fi
   std::abort();
 }
 
+Error bad_request(std::string message) { return {Code::bad_request, std::move(message)}; }
+Error invalid(std::string message) { return {Code::invalid, std::move(message)}; }
+Error unavailable(std::string message) { return {Code::unavailable, std::move(message)}; }
+
 }  // namespace skiff

@@ -10,7 +10,8 @@
 namespace skiff::etcd {
 namespace {
 
-constexpr Duration kLongestPause = 1s;  // between attempts: what an outage of etcd costs at its end
+constexpr Duration kMaxElectionBackoff =
+    1s;  // between attempts: what an outage of etcd costs at its end
 
 // Refusals that no waiting mends.
 bool is_final(const Error& error) {
@@ -89,7 +90,7 @@ Task<Result<void>> EtcdElection::campaign() {
     }
     gateway_.move_on();
     co_await env_.clock->sleep_for(pause);
-    pause = std::min<Duration>(pause * 2, kLongestPause);
+    pause = std::min<Duration>(pause * 2, kMaxElectionBackoff);
   }
 }
 

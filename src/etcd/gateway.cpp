@@ -6,7 +6,7 @@ namespace skiff::etcd {
 namespace {
 
 constexpr Duration kFirstPause = 20ms;
-constexpr Duration kLongestPause = 500ms;
+constexpr Duration kMaxRetryBackoff = 500ms;
 
 http::ClientOptions client_options(const EtcdOptions& options) {
   http::ClientOptions out;
@@ -254,7 +254,7 @@ Task<Result<api::Value>> Gateway::call_within(Duration limit, std::string path, 
       continue;
     }
     co_await env_.clock->sleep_for(pause);
-    pause = std::min(pause * 2, kLongestPause);
+    pause = std::min(pause * 2, kMaxRetryBackoff);
   }
 }
 

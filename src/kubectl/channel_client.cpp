@@ -12,8 +12,6 @@ constexpr int kPing = 9;
 constexpr int kPong = 10;
 constexpr std::uint64_t kLargest = 64U << 20U;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 }  // namespace
 
 struct ChannelClient::State {
@@ -31,7 +29,7 @@ Result<std::optional<ServerFrame>> take_frame(std::string& buffer) {
   const auto byte = [&](std::size_t i) { return static_cast<unsigned char>(buffer[i]); };
   if (buffer.size() < 2) return std::optional<ServerFrame>();
   if ((byte(0) & 0x70U) != 0 || (byte(1) & 0x80U) != 0)
-    return bad("the server sent no WebSocket frame");
+    return bad_request("the server sent no WebSocket frame");
   std::uint64_t size = byte(1) & 0x7fU;
   std::size_t head = 2;
   const std::size_t more = size == 126 ? 2 : size == 127 ? 8 : 0;
@@ -42,7 +40,7 @@ Result<std::optional<ServerFrame>> take_frame(std::string& buffer) {
     head += more;
   }
   if (size > kLargest)
-    return bad("the server sent a WebSocket frame of " + std::to_string(size) + " bytes");
+    return bad_request("the server sent a WebSocket frame of " + std::to_string(size) + " bytes");
   if (buffer.size() < head + size) return std::optional<ServerFrame>();
   ServerFrame frame;
   frame.opcode = byte(0) & 0x0fU;

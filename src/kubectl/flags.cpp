@@ -22,8 +22,6 @@ std::size_t distance(std::string_view a, std::string_view b) {
   return row[b.size()];
 }
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 void append_list(std::vector<std::string>& out, std::string_view value) {
   while (!value.empty()) {
     const std::size_t comma = std::min(value.find(','), value.size());
@@ -90,13 +88,13 @@ Error Flags::unknown(std::string_view shown_as, std::string_view name) const {
   } else {
     message += "; --help lists the flags";
   }
-  return bad(std::move(message));
+  return bad_request(std::move(message));
 }
 
 Result<void> Flags::set(Flag& flag, std::string_view value, std::string_view shown_as) {
   const auto refuse = [&](const char* wanted) {
-    return bad("invalid value \"" + std::string(value) + "\" for " + std::string(shown_as) + ": " +
-               wanted);
+    return bad_request("invalid value \"" + std::string(value) + "\" for " + std::string(shown_as) +
+                       ": " + wanted);
   };
   if (auto* text = std::get_if<std::string*>(&flag.target)) {
     **text = std::string(value);
@@ -124,7 +122,7 @@ Result<void> Flags::take_value(Flag& flag, std::string_view shown_as,
   if (std::holds_alternative<bool*>(flag.target)) return set(flag, "true", shown_as);
   if (!flag.implied.empty()) return set(flag, flag.implied, shown_as);
   if (i + 1 < args.size()) return set(flag, args[++i], shown_as);
-  return bad("flag " + std::string(shown_as) + " needs a value");
+  return bad_request("flag " + std::string(shown_as) + " needs a value");
 }
 
 // -n value, -nvalue, -n=value, and switches in a row: -it.
@@ -177,7 +175,7 @@ Result<std::vector<std::string>> Flags::parse(std::span<const std::string> args)
 
 Result<void> Flags::load(const api::Value& document, std::string_view file) {
   if (!document.is_object() && !document.is_null()) {
-    return bad(std::string(file) + ": want a mapping of flag names to values");
+    return bad_request(std::string(file) + ": want a mapping of flag names to values");
   }
   for (const auto& [key, value] : document.members()) {
     const std::string shown = std::string(file) + ": " + std::string(key);

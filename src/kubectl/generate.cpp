@@ -13,8 +13,6 @@ namespace {
 namespace fs = std::filesystem;
 using api::Value;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 Value head(const char* version, const char* kind, const std::string& name) {
   Value v = Value::object({{"apiVersion", version}, {"kind", kind}});
   v.member("metadata").set("name", name);
@@ -39,7 +37,7 @@ std::vector<std::string> split(const std::vector<std::string>& values) {
 
 Result<std::string> read_file(const std::string& path) {
   std::ifstream in(path, std::ios::binary);
-  if (!in) return bad("error reading " + path + ": no such file or directory");
+  if (!in) return bad_request("error reading " + path + ": no such file or directory");
   std::stringstream text;
   text << in.rdbuf();
   return text.str();
@@ -51,7 +49,7 @@ Result<std::map<std::string, std::string>> read_data(const Options& o) {
   for (const std::string& literal : o.list("from-literal")) {
     const std::size_t equals = literal.find('=');
     if (equals == std::string::npos || equals == 0) {
-      return bad("invalid literal source " + literal + ", expected key=value");
+      return bad_request("invalid literal source " + literal + ", expected key=value");
     }
     std::string value = literal.substr(equals + 1);
     const bool quoted =
@@ -115,7 +113,8 @@ Result<Value> secret(const std::string& sort, const std::string& name, const Req
     v.set("type", "kubernetes.io/tls");
     return v;
   }
-  if (sort != "docker-registry") return bad("want create secret generic|tls|docker-registry NAME");
+  if (sort != "docker-registry")
+    return bad_request("want create secret generic|tls|docker-registry NAME");
   const std::string server = o.text("docker-server");
   const std::string user = o.text("docker-username");
   const std::string password = o.text("docker-password");
@@ -132,9 +131,9 @@ Result<Value> secret(const std::string& sort, const std::string& name, const Req
 Result<Value> deployment(const std::string& name, const Request& r) {
   const Options& o = r.options;
   const auto images = split(o.list("image"));
-  if (images.empty()) return bad("required flag(s) \"image\" not set");
+  if (images.empty()) return bad_request("required flag(s) \"image\" not set");
   if (images.size() > 1 && !r.after_dashes.empty()) {
-    return bad("cannot specify multiple --image options and command");
+    return bad_request("cannot specify multiple --image options and command");
   }
   Value v = head("apps/v1", "Deployment", name);
   const Value labels = Value::object({{"app", name}});
@@ -171,7 +170,8 @@ Value job_spec(const std::string& name, const Request& r) {
 }
 
 Result<Value> job(const std::string& name, const Request& r) {
-  if (r.options.list("image").empty()) return bad("either --image or --from must be specified");
+  if (r.options.list("image").empty())
+    return bad_request("either --image or --from must be specified");
   Value v = head("batch/v1", "Job", name);
   v.set("spec", job_spec(name, r));
   v.member("spec").member("template").member("spec").set("restartPolicy", "Never");
@@ -180,8 +180,8 @@ Result<Value> job(const std::string& name, const Request& r) {
 }
 
 Result<Value> cron_job(const std::string& name, const Request& r) {
-  if (r.options.list("image").empty()) return bad("--image must be specified");
-  if (r.options.text("schedule").empty()) return bad("--schedule must be specified");
+  if (r.options.list("image").empty()) return bad_request("--image must be specified");
+  if (r.options.text("schedule").empty()) return bad_request("--schedule must be specified");
   Value v = head("batch/v1", "CronJob", name);
   Value& spec = v.member("spec");
   spec.member("jobTemplate").member("metadata").set("name", name);
@@ -208,7 +208,7 @@ Result<Value> service(const std::string& sort, const std::string& name, const Re
     if (sort == word) type = meaning;
   }
   if (type.empty())
-    return bad("want create service clusterip|nodeport|loadbalancer|externalname NAME");
+    return bad_request("want create service clusterip|nodeport|loadbalancer|externalname NAME");
   const Value labels = Value::object({{"app", name}});
   Value v = head("v1", "Service", name);
   v.member("metadata").set("labels", labels);
@@ -218,7 +218,7 @@ Result<Value> service(const std::string& sort, const std::string& name, const Re
   for (const std::string& pair : split(r.options.list("tcp"))) {
     const std::size_t colon = pair.find(':');
     const std::int64_t port = std::atoll(pair.c_str());
-    if (port < 1 || port > 65535) return bad("invalid port: " + pair);
+    if (port < 1 || port > 65535) return bad_request("invalid port: " + pair);
     Value p = Value::object();
     std::string title = pair;
     std::replace(title.begin(), title.end(), ':', '-');
@@ -244,7 +244,7 @@ Result<Value> service(const std::string& sort, const std::string& name, const Re
 // --verb=get,list --resource=pods,deployments.apps/scale: one rule for each API group.
 Result<Value> rules(const Request& r) {
   const auto verbs = split(r.options.list("verb"));
-  if (verbs.empty()) return bad("at least one verb must be specified");
+  if (verbs.empty()) return bad_request("at least one verb must be specified");
   std::map<std::string, std::vector<std::string>> by_group;
   for (const std::string& given : split(r.options.list("resource"))) {
     const std::size_t slash = given.find('/');
@@ -268,7 +268,7 @@ Result<Value> rules(const Request& r) {
   if (!urls.empty()) {
     out.push_back(Value::object({{"nonResourceURLs", strings(urls)}, {"verbs", strings(verbs)}}));
   }
-  if (out.empty()) return bad("at least one resource must be specified");
+  if (out.empty()) return bad_request("at least one resource must be specified");
   return out;
 }
 
@@ -284,7 +284,7 @@ Result<Value> binding(const char* kind, const std::string& name, const Request& 
   Value v = head("rbac.authorization.k8s.io/v1", kind, name);
   const bool whole = !r.options.text("clusterrole").empty();
   const std::string& to = r.options.text(whole ? "clusterrole" : "role");
-  if (to.empty()) return bad("exactly one of clusterrole or role must be specified");
+  if (to.empty()) return bad_request("exactly one of clusterrole or role must be specified");
   v.set("roleRef",
         Value::object(
             {{"apiGroup", kGroup}, {"kind", whole ? "ClusterRole" : "Role"}, {"name", to}}));
@@ -296,7 +296,7 @@ Result<Value> binding(const char* kind, const std::string& name, const Request& 
   }
   for (const std::string& account : split(r.options.list("serviceaccount"))) {
     const std::size_t colon = account.find(':');
-    if (colon == std::string::npos) return bad("serviceaccount must be <namespace>:<name>");
+    if (colon == std::string::npos) return bad_request("serviceaccount must be <namespace>:<name>");
     subjects.push_back(Value::object({{"kind", "ServiceAccount"},
                                       {"name", account.substr(colon + 1)},
                                       {"namespace", account.substr(0, colon)}}));
@@ -353,7 +353,7 @@ Value& item_with(Value& list, const char* key, const std::string& value) {
 
 // A path that ends with * is a prefix.
 Result<Value> ingress(const std::string& name, const Request& r) {
-  if (r.options.list("rule").empty()) return bad("an ingress needs a --rule");
+  if (r.options.list("rule").empty()) return bad_request("an ingress needs a --rule");
   Value v = head("networking.k8s.io/v1", "Ingress", name);
   v.set("status", Value::object({{"loadBalancer", Value::object()}}));
   Value& spec = v.member("spec");
@@ -370,7 +370,7 @@ Result<Value> ingress(const std::string& name, const Request& r) {
       std::getline(in, *part, end);
     }
     if (service.empty() || port.empty() || (!tls.empty() && tls != "tls")) {
-      return bad("--rule " + rule + ": want HOST/PATH=SERVICE:PORT[,tls[=SECRET]]");
+      return bad_request("--rule " + rule + ": want HOST/PATH=SERVICE:PORT[,tls[=SECRET]]");
     }
     const bool prefix = path.ends_with('*');
     if (prefix) path.pop_back();
@@ -409,8 +409,8 @@ Result<Value> named(const std::string& type, const std::string& name, const Requ
   if (type == "quota" || type == "resourcequota") return quota(name, r);
   if (type == "poddisruptionbudget" || type == "pdb") return budget(name, r);
   if (type == "priorityclass" || type == "pc") return priority_class(name, r);
-  return bad("create does not make a " + type +
-             " from flags: write it as a file (kubectl create -f), or use kubectl itself");
+  return bad_request("create does not make a " + type +
+                     " from flags: write it as a file (kubectl create -f), or use kubectl itself");
 }
 
 }  // namespace
@@ -429,20 +429,21 @@ Result<Value> parse_labels(const std::string& text) {
   std::stringstream in(text);
   for (std::string pair; std::getline(in, pair, ',');) {
     const std::size_t equals = pair.find('=');
-    if (equals == std::string::npos || equals == 0) return bad("unexpected label spec: " + pair);
+    if (equals == std::string::npos || equals == 0)
+      return bad_request("unexpected label spec: " + pair);
     out.set(pair.substr(0, equals), pair.substr(equals + 1));
   }
   return out;
 }
 
 Result<Value> generate(const std::vector<std::string>& words, const Request& r) {
-  if (words.empty()) return bad("must specify one of -f and -k");
+  if (words.empty()) return bad_request("must specify one of -f and -k");
   const std::string& type = words[0];
   const bool two = type == "secret" || type == "service" || type == "svc";
   const std::size_t wanted = two ? 3 : 2;
   if (words.size() != wanted) {
-    return bad("exactly one NAME is required, got " +
-               std::to_string(words.size() + 1 < wanted ? 0 : words.size() + 1 - wanted));
+    return bad_request("exactly one NAME is required, got " +
+                       std::to_string(words.size() + 1 < wanted ? 0 : words.size() + 1 - wanted));
   }
   if (type == "secret") return secret(words[1], words[2], r);
   if (two) return service(words[1], words[2], r);

@@ -11,8 +11,6 @@ namespace {
 using api::JsonPath;
 using api::Value;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 // Go prints the members of objects it has no type for by name, and escapes HTML.
 Value sorted(const Value& v) {
   if (v.is_array()) {
@@ -84,13 +82,13 @@ class TemplateParser {
       SKIFF_TRY(const std::string inside, take_braces());
       if (inside == "end") {
         if (!in_loop)
-          return bad("error parsing jsonpath " + text_ + ", not in range, nothing to end");
+          return bad_request("error parsing jsonpath " + text_ + ", not in range, nothing to end");
         return out;
       }
       SKIFF_TRY(Piece piece, read(inside));
       out.push_back(std::move(piece));
     }
-    if (in_loop) return bad("error parsing jsonpath " + text_ + ", unclosed action");
+    if (in_loop) return bad_request("error parsing jsonpath " + text_ + ", unclosed action");
     return out;
   }
 
@@ -120,7 +118,7 @@ class TemplateParser {
         return first == std::string::npos ? "" : inside.substr(first, last - first + 1);
       }
     }
-    return bad("error parsing jsonpath " + text_ + ", unclosed action");
+    return bad_request("error parsing jsonpath " + text_ + ", unclosed action");
   }
 
   static std::string unquote(const std::string& quoted) {
@@ -153,7 +151,8 @@ class TemplateParser {
     piece.whole = path.empty() || path == ".";
     if (!piece.whole) {
       auto parsed = JsonPath::parse(path);
-      if (!parsed) return bad("error parsing jsonpath " + text_ + ", " + parsed.error().message);
+      if (!parsed)
+        return bad_request("error parsing jsonpath " + text_ + ", " + parsed.error().message);
       piece.path = std::move(*parsed);
     }
     return piece;
@@ -205,7 +204,8 @@ Result<std::string> custom_columns(const std::string& spec, const Value& documen
   for (const std::string& one : parts) {
     const std::size_t colon = one.find(':');
     if (colon == std::string::npos || colon == 0 || colon + 1 == one.size()) {
-      return bad("unexpected custom-columns spec: " + one + ", expected <header>:<json-path-expr>");
+      return bad_request("unexpected custom-columns spec: " + one +
+                         ", expected <header>:<json-path-expr>");
     }
     std::string path = one.substr(colon + 1);
     if (path.starts_with('{')) path = path.substr(1, path.size() - 2);
@@ -280,13 +280,14 @@ Result<std::string> render(const std::string& format, const Value& given, bool m
     return out;
   }
   if ((name == "jsonpath" || name == "custom-columns") && argument.empty()) {
-    return bad(name == "jsonpath" ? "template format specified but no template given"
-                                  : "custom-columns format specified but no custom columns given");
+    return bad_request(name == "jsonpath"
+                           ? "template format specified but no template given"
+                           : "custom-columns format specified but no custom columns given");
   }
   if (name == "jsonpath") return fill_template(argument, document);
   if (name == "custom-columns") return custom_columns(argument, document, headers);
-  return bad("unable to match a printer suitable for the output format \"" + name +
-             "\", allowed formats are: custom-columns,json,jsonpath,name,wide,yaml");
+  return bad_request("unable to match a printer suitable for the output format \"" + name +
+                     "\", allowed formats are: custom-columns,json,jsonpath,name,wide,yaml");
 }
 
 }  // namespace skiff::kubectl

@@ -20,8 +20,6 @@ namespace fs = std::filesystem;
 using api::Resource;
 using api::Value;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 // Whether `word` ("po", "pods", "Deployment", "deployments.apps", "deployments.v1.apps") means this
 // resource.
 bool is_meant(const Resource& r, const std::string& word) {
@@ -69,7 +67,7 @@ Result<void> add_resources(const std::string& list, const std::string& name,
     }
     const Resource* r = find_meant(word);
     if (r == nullptr) {
-      return bad("the server doesn't have a resource type \"" + word + "\"");
+      return bad_request("the server doesn't have a resource type \"" + word + "\"");
     }
     out.push_back({r, name});
   }
@@ -90,9 +88,9 @@ Result<void> read_stream(const std::string& name, const std::string& text,
   return {};
 }
 
-Result<void> read_file(const fs::path& path, std::vector<Value>& out) {
+Result<void> read_manifest(const fs::path& path, std::vector<Value>& out) {
   std::ifstream in(path);
-  if (!in) return bad("the path \"" + path.string() + "\" does not exist");
+  if (!in) return bad_request("the path \"" + path.string() + "\" does not exist");
   std::stringstream text;
   text << in.rdbuf();
   return read_stream(path.string(), text.str(), out);
@@ -114,7 +112,7 @@ Result<void> read_directory(const fs::path& path, bool recursive, std::vector<Va
     }
   }
   std::sort(files.begin(), files.end());
-  for (const fs::path& file : files) SKIFF_CHECK(read_file(file, out));
+  for (const fs::path& file : files) SKIFF_CHECK(read_manifest(file, out));
   return {};
 }
 
@@ -167,7 +165,7 @@ Result<std::vector<Named>> parse_names(const std::vector<std::string>& words) {
     for (const std::string& word : words) {
       const std::size_t slash = word.find('/');
       if (slash == std::string::npos || slash + 1 == word.size()) {
-        return bad(
+        return bad_request(
             "there is no need to specify a resource type as a separate argument when passing "
             "arguments in resource/name form (e.g. 'kubectl get resource/<resource_name>' "
             "instead of 'kubectl get resource resource/<resource_name>'");
@@ -212,20 +210,20 @@ Result<std::vector<Value>> read_manifests(const std::vector<std::string>& files,
     } else if (fs::is_directory(file, ec)) {
       SKIFF_CHECK(read_directory(file, recursive, out));
     } else {
-      SKIFF_CHECK(read_file(file, out));
+      SKIFF_CHECK(read_manifest(file, out));
     }
   }
-  if (out.empty()) return bad("no objects passed to apply");
+  if (out.empty()) return bad_request("no objects passed to apply");
   for (const Value& object : out) {
     if (object["kind"].as_string().empty())
-      return bad("Object 'Kind' is missing in '" + api::to_json(object) + "'");
+      return bad_request("Object 'Kind' is missing in '" + api::to_json(object) + "'");
   }
   return out;
 }
 
 Result<Duration> parse_duration(std::string_view text) {
   if (auto parsed = api::parse_go_duration(text)) return parsed;
-  return bad("invalid duration \"" + std::string(text) + "\"; use forms like 30s, 5m, 1h");
+  return bad_request("invalid duration \"" + std::string(text) + "\"; use forms like 30s, 5m, 1h");
 }
 
 }  // namespace skiff::kubectl

@@ -48,7 +48,7 @@ constexpr Entry kVerbs[] = {
 enum class Kind : std::uint8_t { text, list, number, on };
 
 // A flag that only some verbs have; its value is in Request::options.
-struct Row {
+struct VerbEntry {
   const char* verbs;  // with a space after each
   const char* name;
   Kind kind;
@@ -58,7 +58,7 @@ struct Row {
   const char* standard = "";  // of numbers too
 };
 
-constexpr Row kRows[] = {
+constexpr VerbEntry kRows[] = {
     {"get ", "sort-by", Kind::text, "PATH", "order, such as .metadata.name"},
     {"get ", "label-columns", Kind::list, "LABEL,...", "a column for each", 'L'},
     {"get ", "show-kind", Kind::on, "", "TYPE/ before names"},
@@ -161,7 +161,7 @@ bool has(const char* verbs, const std::string& verb) {
 }
 
 void add_rows(Flags& f, Request& r) {
-  for (const Row& row : kRows) {
+  for (const VerbEntry& row : kRows) {
     if (!has(row.verbs, r.verb)) continue;
     Flags::Target target;
     if (row.kind == Kind::text) target = r.options.add_text(row.name, row.standard);

@@ -32,7 +32,7 @@ profile skiff-default flags=(attach_disconnected,mediate_deleted) {
 }
 )";
 
-std::string text_of(const char* path) {
+std::string read_apparmor_file(const char* path) {
   std::string text;
   real_system().read_file(path, text);
   return text;
@@ -40,7 +40,7 @@ std::string text_of(const char* path) {
 
 bool is_loaded(std::string_view profile) {
   // "NAME (enforce)" a line
-  std::istringstream lines(text_of("/sys/kernel/security/apparmor/profiles"));
+  std::istringstream lines(read_apparmor_file("/sys/kernel/security/apparmor/profiles"));
   for (std::string line; std::getline(lines, line);) {
     if (line.substr(0, line.rfind(" (")) == profile) return true;
   }
@@ -62,7 +62,9 @@ Result<void> load_default() {
 
 }  // namespace
 
-bool has_apparmor() { return text_of("/sys/module/apparmor/parameters/enabled").starts_with('Y'); }
+bool has_apparmor() {
+  return read_apparmor_file("/sys/module/apparmor/parameters/enabled").starts_with('Y');
+}
 
 Result<std::string> apparmor_profile(const std::string& wanted, bool privileged) {
   constexpr std::string_view kLocal = "localhost/";
@@ -74,7 +76,7 @@ Result<std::string> apparmor_profile(const std::string& wanted, bool privileged)
   }
   if (privileged) return std::string();
   // Confined ourselves we may not choose, and need not: containers inherit what holds for us.
-  const bool free = text_of("/proc/self/attr/current").starts_with("unconfined");
+  const bool free = read_apparmor_file("/proc/self/attr/current").starts_with("unconfined");
   const Result<void> loaded =
       free ? load_default() : Error{Code::unavailable, "this process is confined itself"};
   if (loaded) return std::string(kDefault);

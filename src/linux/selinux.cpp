@@ -17,7 +17,7 @@ namespace {
 
 constexpr const char* kAttribute = "security.selinux";
 
-std::string text_of(const std::string& path) {
+std::string read_selinux_file(const std::string& path) {
   std::string text;
   real_system().read_file(path.c_str(), text);
   return text;
@@ -112,12 +112,15 @@ Result<SelinuxLabels> compose_labels(const SelinuxOptions& options, std::string_
 
 Result<SelinuxLabels> selinux_labels(const SelinuxOptions& options, std::string_view pod) {
   // Until a policy is loaded every process is just "kernel".
-  const bool wanted = !options.empty() &&
-                      text_of("/proc/filesystems").find("selinuxfs") != std::string::npos &&
-                      text_of("/proc/self/attr/current").find(':') != std::string::npos;
+  const bool wanted =
+      !options.empty() &&
+      read_selinux_file("/proc/filesystems").find("selinuxfs") != std::string::npos &&
+      read_selinux_file("/proc/self/attr/current").find(':') != std::string::npos;
   if (!wanted) return SelinuxLabels();
-  const std::string policy = setting(text_of("/etc/selinux/config"), "SELINUXTYPE", "targeted");
-  return compose_labels(options, text_of("/etc/selinux/" + policy + "/contexts/lxc_contexts"), pod);
+  const std::string policy =
+      setting(read_selinux_file("/etc/selinux/config"), "SELINUXTYPE", "targeted");
+  return compose_labels(
+      options, read_selinux_file("/etc/selinux/" + policy + "/contexts/lxc_contexts"), pod);
 }
 
 Result<void> relabel(const std::string& path, const std::string& label) {

@@ -16,7 +16,7 @@ using nft::Reg;
 using nft::Rule;
 
 constexpr const char* kTable = "skiff-guard";
-const nft::Verdict kPass{nft::Verdict::Type::accept, ""};
+const nft::Verdict kAcceptFrame{nft::Verdict::Type::accept, ""};
 const nft::Verdict kDrop{nft::Verdict::Type::drop, ""};
 
 struct Kind {
@@ -34,7 +34,7 @@ void write_check(nft::Batch& batch, const Kind& kind) {
       .meta(Meta::iif, Reg{0})
       .payload(Base::network, kind.offset, kind.size, Reg{1})
       .in_set(kind.set, Reg{0})
-      .verdict(kPass);
+      .verdict(kAcceptFrame);
   batch.add_rule("prerouting", known);
   Rule forged;
   forged.meta(Meta::protocol, Reg{0})
@@ -87,7 +87,7 @@ void write_skeleton(nft::Batch& batch) {
   batch.add_set({.name = "senders6", .key = {Part::mark, Part::ipv6}});
   batch.add_chain("prerouting", nft::BaseChain{"filter", nft::Hook::prerouting, nft::kPriorityRaw});
   Rule others;
-  others.meta(Meta::iif, Reg{0}).in_set("pods", Reg{0}, true).verdict(kPass);
+  others.meta(Meta::iif, Reg{0}).in_set("pods", Reg{0}, true).verdict(kAcceptFrame);
   batch.add_rule("prerouting", others);
   write_check(batch, ip);
   write_check(batch, arp);
@@ -101,7 +101,7 @@ void write_skeleton(nft::Batch& batch) {
         .payload(Base::network, ip6.offset, static_cast<std::uint32_t>(mask.size()), Reg{0})
         .bitwise(Reg{0}, Reg{0}, mask, Bytes(mask.size()))
         .compare(Compare::eq, Reg{0}, first)
-        .verdict(kPass);
+        .verdict(kAcceptFrame);
     batch.add_rule("prerouting", local);
   }
   write_check(batch, ip6);

@@ -17,7 +17,7 @@ namespace {
 using api::Value;
 
 constexpr std::size_t kAtOnce = 4;  // plug-ins that run
-constexpr Duration kLookAgain = 250ms, kRetry = 5s;
+constexpr Duration kLookAgain = 250ms, kCniRetryDelay = 5s;
 
 // Sorted; none when there is no such directory.
 std::vector<std::string> names_in(const std::string& directory) {
@@ -175,7 +175,7 @@ struct CniNetwork::State {
       while (abandoned.empty()) co_await abandoned_one.wait();
       const std::set<std::string> ids = abandoned;
       for (const std::string& id : ids) co_await detach(id);
-      co_await env.clock->sleep_for(kRetry);
+      co_await env.clock->sleep_for(kCniRetryDelay);
     }
   }
 

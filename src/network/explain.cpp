@@ -9,19 +9,19 @@ namespace {
 
 using api::ObjectPtr;
 
-struct Peer {
+struct PolicyPeer {
   const api::Object* object = nullptr;  // null: outside
   std::optional<PolicyPod> pod;
 };
 
-bool is_in(const PolicyPods& group, const Peer& peer, const NamespaceLabels& labels_of) {
+bool is_in(const PolicyPods& group, const PolicyPeer& peer, const NamespaceLabels& labels_of) {
   if (peer.object == nullptr) return false;
   const bool there = group.namespaces ? group.namespaces->matches(labels_of(peer.object->ns()))
                                       : group.ns == peer.object->ns();
   return there && group.pods.matches(peer.object->labels());
 }
 
-bool is_in(const PolicyBlock& block, const Peer& peer) {
+bool is_in(const PolicyBlock& block, const PolicyPeer& peer) {
   if (peer.object == nullptr) return false;
   const auto pod = policy_pod(peer.object->root(), block.cidr.address.v6);
   return pod && block.cidr.contains(pod->address) &&
@@ -38,7 +38,7 @@ bool covers(const PolicyPort& port, const Connection& c, const PolicyPod* target
 }
 
 // The policies that close `own` in this direction, when none of them lets the connection through.
-std::string closed_by(const api::Object& own, const Peer& other, const PolicyPod* target,
+std::string closed_by(const api::Object& own, const PolicyPeer& other, const PolicyPod* target,
                       bool ingress, const Connection& c, std::span<const ObjectPtr> policies,
                       const NamespaceLabels& labels_of) {
   std::string names;
@@ -63,7 +63,7 @@ std::string closed_by(const api::Object& own, const Peer& other, const PolicyPod
   return names;
 }
 
-Peer peer_of(const api::Object* pod) {
+PolicyPeer peer_of(const api::Object* pod) {
   if (pod == nullptr) return {};
   auto known = policy_pod(pod->root(), false);
   if (!known) known = policy_pod(pod->root(), true);
@@ -74,8 +74,8 @@ Peer peer_of(const api::Object* pod) {
 
 std::string why_closed(const Connection& c, std::span<const ObjectPtr> policies,
                        const NamespaceLabels& labels_of) {
-  const Peer from = peer_of(c.from);
-  const Peer to = peer_of(c.to);
+  const PolicyPeer from = peer_of(c.from);
+  const PolicyPeer to = peer_of(c.to);
   const PolicyPod* target = to.pod ? &*to.pod : nullptr;
   const std::string port = "port " + std::to_string(c.port);
   if (c.from != nullptr) {

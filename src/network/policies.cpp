@@ -14,7 +14,7 @@ namespace resources = client::resources;
 namespace {
 
 const client::Ref kPolicies{"networking.k8s.io", "v1", "networkpolicies"};
-constexpr Duration kFirstRetry = 1s, kLastRetry = 1min, kPatience = 10s;
+constexpr Duration kFirstRetry = 1s, kLastRetry = 1min, kPolicySyncTimeout = 10s;
 
 client::ListOptions of_node(const std::string& name) {
   client::ListOptions options;
@@ -35,7 +35,7 @@ PolicyPod dns_server(const IpAddress& address) {
 
 // The addresses that a node's own programs come from, seen from other nodes: its own, and the first
 // of its pods' ranges.
-std::vector<IpAddress> addresses_of(const api::Object& node) {
+std::vector<IpAddress> node_source_addresses(const api::Object& node) {
   std::vector<IpAddress> out;
   for (const api::Value& a : node["status"]["addresses"].items()) {
     if (const auto address = IpAddress::parse(a["address"].as_string())) out.push_back(*address);
@@ -150,8 +150,8 @@ struct Policies::State {
 
   // Requests of Ingresses come from the nodes' proxies.
   void take_in_proxy(const ObjectPtr& before, const ObjectPtr& now) {
-    const auto old = before ? addresses_of(*before) : std::vector<IpAddress>();
-    const auto fresh = now ? addresses_of(*now) : std::vector<IpAddress>();
+    const auto old = before ? node_source_addresses(*before) : std::vector<IpAddress>();
+    const auto fresh = now ? node_source_addresses(*now) : std::vector<IpAddress>();
     if (old == fresh) return;
     const std::string& name = (now ? now : before)->name();
     for (std::size_t i = 0; i < std::max(old.size(), fresh.size()); ++i) {
@@ -310,8 +310,8 @@ Task<Result<void>> Policies::protect(ObjectPtr pod, std::vector<IpAddress> addre
   s.take_in_here(pod->key(), pod);
   const std::uint64_t turn = s.wanted;
   Task<Result<void>> waiting = s.in_force(turn);
-  const Result<void> ok =
-      co_await with_timeout(*s.env.clock, kPatience, "network policies", std::move(waiting));
+  const Result<void> ok = co_await with_timeout(*s.env.clock, kPolicySyncTimeout,
+                                                "network policies", std::move(waiting));
   if (ok) co_return ok;
   co_return Error{Code::unavailable, "network policies are not in force" +
                                          (s.trouble.empty() ? "" : ": " + s.trouble)};

@@ -51,4 +51,8 @@ std::string text_of(BIO* bio);
 // No terminal is asked for a pass phrase.
 int no_pass_phrase(char* buffer, int size, int writing, void* arg);
 
+inline const unsigned char* octets(std::string_view text) {
+  return reinterpret_cast<const unsigned char*>(text.data());
+}
+
 }  // namespace skiff::pki

@@ -44,10 +44,6 @@ const Algorithm* algorithm_of(std::string_view name) noexcept {
   return at == kAlgorithms.end() ? nullptr : &*at;
 }
 
-const unsigned char* octets(std::string_view text) {
-  return reinterpret_cast<const unsigned char*>(text.data());
-}
-
 BnPtr number(std::string_view bytes) {
   return BnPtr(BN_bin2bn(octets(bytes), static_cast<int>(bytes.size()), nullptr));
 }

@@ -11,10 +11,6 @@ constexpr std::size_t kMaxToken = 64 * 1024;
 
 using SignaturePtr = std::unique_ptr<ECDSA_SIG, OpensslFree<ECDSA_SIG_free>>;
 
-const unsigned char* octets(std::string_view text) {
-  return reinterpret_cast<const unsigned char*>(text.data());
-}
-
 // OpenSSL speaks DER, tokens carry the two numbers side by side.
 std::string raw_from_der(const std::string& der) {
   const unsigned char* in = octets(der);

@@ -28,7 +28,7 @@ void add_ports(const api::Value& container, const IpAddress& pod_ip, std::vector
 
 namespace {
 
-std::optional<IpAddress> address_of(const api::Value& status, bool v6) {
+std::optional<IpAddress> pod_ip_of(const api::Value& status, bool v6) {
   for (const api::Value& ip : status["podIPs"].items()) {
     const auto address = IpAddress::parse(ip["ip"].as_string());
     if (address && address->v6 == v6) return *address;
@@ -43,7 +43,7 @@ std::optional<IpAddress> address_of(const api::Value& status, bool v6) {
 std::vector<HostPort> host_ports(const api::Value& pod, bool v6) {
   std::vector<HostPort> out;
   const std::string& phase = pod["status"]["phase"].as_string();
-  const auto ip = address_of(pod["status"], v6);
+  const auto ip = pod_ip_of(pod["status"], v6);
   const bool ended = phase == "Succeeded" || phase == "Failed";
   if (!ip || ended || pod["spec"]["hostNetwork"].as_bool()) return out;
   for (const api::Value& c : pod["spec"]["containers"].items()) add_ports(c, *ip, out);

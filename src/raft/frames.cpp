@@ -9,8 +9,6 @@ constexpr std::uint32_t kMagic = 0x72666b73;  // "skfr"
 constexpr std::uint8_t kVersion = 2;
 constexpr std::size_t kFixed = 4 + 1 + 1 + 8;  // magic, version, type, checksum
 
-Error bad(std::string what) { return {Code::bad_request, std::move(what)}; }
-
 }  // namespace
 
 std::string make_frame(const FrameHeader& header, std::string_view payload) {
@@ -33,19 +31,20 @@ std::string make_frame(const FrameHeader& header, std::string_view payload) {
 
 Result<Frame> parse_frame(std::string_view bytes) {
   if (bytes.size() < kFixed || get_fixed(bytes.data(), 4) != kMagic) {
-    return bad("this is no frame of skiff's");
+    return bad_request("this is no frame of skiff's");
   }
   const auto version = static_cast<unsigned char>(bytes[4]);
   const auto type = static_cast<unsigned char>(bytes[5]);
   if (version != kVersion) {
-    return bad("frame of version " + std::to_string(version) + ", this server speaks version " +
-               std::to_string(kVersion) + ": run the same skiff on all servers");
+    return bad_request("frame of version " + std::to_string(version) +
+                       ", this server speaks version " + std::to_string(kVersion) +
+                       ": run the same skiff on all servers");
   }
   if (get_fixed(bytes.data() + 6, 8) != store::checksum(bytes.substr(kFixed), type)) {
-    return bad("a frame is damaged");
+    return bad_request("a frame is damaged");
   }
   if (type < 1 || type > static_cast<unsigned>(FrameType::stranger)) {
-    return bad("a frame is of an unknown type");
+    return bad_request("a frame is of an unknown type");
   }
   WireReader in(bytes.substr(kFixed));
   Frame frame;
@@ -55,7 +54,7 @@ Result<Frame> parse_frame(std::string_view bytes) {
   frame.header.to = in.fixed(8);
   frame.header.address = in.bytes();
   if (!in.ok() || frame.header.from == 0 || frame.header.address.size() > 255) {
-    return bad("a frame's header is damaged");
+    return bad_request("a frame's header is damaged");
   }
   frame.payload = in.rest();
   return frame;
@@ -117,9 +116,10 @@ Result<CoreMessage> decode_core(std::string_view payload) {
   }
   // A snapshot never comes as one message: it is put together from parts.
   if (!in.done() || m.type < 1 || m.type > SKIFF_TIMEOUT_NOW || m.type == SKIFF_SNAPSHOT) {
-    return bad("a message is damaged");
+    return bad_request("a message is damaged");
   }
-  if (n > 0 && m.type != SKIFF_APPEND) return bad("a message has entries that it should not");
+  if (n > 0 && m.type != SKIFF_APPEND)
+    return bad_request("a message has entries that it should not");
   return out;
 }
 
@@ -164,7 +164,7 @@ Result<SnapshotPart> decode_part(std::string_view payload) {
       in.fail();
     }
   }
-  if (!in.ok() || part.term == 0) return bad("a part of a snapshot is damaged");
+  if (!in.ok() || part.term == 0) return bad_request("a part of a snapshot is damaged");
   part.records = in.rest();
   return part;
 }

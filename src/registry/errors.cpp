@@ -57,8 +57,6 @@ Error forbidden(const api::Resource& resource, std::string_view name, std::strin
   return {Code::forbidden, std::move(message), details(resource, name)};
 }
 
-Error bad_request(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 Error method_not_allowed(const api::Resource& resource, std::string_view verb) {
   std::string message(verb);
   message += " is not supported on resources of kind \"" + qualified(resource) + "\"";

@@ -17,7 +17,6 @@ Error already_exists(const api::Resource& resource, std::string_view name);
 Error conflict(const api::Resource& resource, std::string_view name, std::string_view why);
 Error modified(const api::Resource& resource, std::string_view name);
 Error forbidden(const api::Resource& resource, std::string_view name, std::string_view why);
-Error bad_request(std::string message);
 Error method_not_allowed(const api::Resource& resource, std::string_view verb);
 Error invalid(const api::Resource& resource, std::string_view name, const api::FieldErrors& causes);
 // A 422 with one cause.

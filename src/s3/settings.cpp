@@ -15,8 +15,6 @@ constexpr std::string_view kAmazon = ".amazonaws.com";
 constexpr std::size_t kLongestBucket = 63;
 constexpr std::size_t kLongestKey = 1024;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 std::string first_of(const Environment& environment, std::initializer_list<const char*> names) {
   for (const char* name : names) {
     if (std::string value = environment(name); !value.empty()) return value;
@@ -41,7 +39,7 @@ Result<void> Settings::complete(const Environment& environment) {
   if (region.empty()) region = first_of(environment, {"AWS_REGION", "AWS_DEFAULT_REGION"});
   if (region.empty()) region = "us-east-1";
   if (region.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-_") != std::string::npos) {
-    return bad("--s3-region " + region + ": want a name such as eu-central-1");
+    return bad_request("--s3-region " + region + ": want a name such as eu-central-1");
   }
   if (endpoint.empty()) {
     endpoint = first_of(environment, {"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"});
@@ -55,9 +53,9 @@ Result<void> Settings::complete(const Environment& environment) {
   const auto url = http::Url::parse(endpoint);
   if (!url) return annotate(url.error(), "--s3-endpoint");
   if (url->target != "/")
-    return bad("--s3-endpoint " + endpoint + ": want an address without path");
+    return bad_request("--s3-endpoint " + endpoint + ": want an address without path");
   if (!lookup.empty() && lookup != "auto" && lookup != "dns" && lookup != "path") {
-    return bad("--s3-bucket-lookup " + lookup + ": want auto, dns or path");
+    return bad_request("--s3-bucket-lookup " + lookup + ": want auto, dns or path");
   }
   if (ca_file.empty()) ca_file = environment("AWS_CA_BUNDLE");
   if (!ca_file.empty()) {
@@ -127,7 +125,7 @@ Result<Credentials> find_credentials(const std::string& file, const Environment&
 
 Result<Place> Place::parse(std::string_view text) {
   const std::string shown(text);
-  if (!is_one(text)) return bad(shown + ": want s3://BUCKET/NAME");
+  if (!is_one(text)) return bad_request(shown + ": want s3://BUCKET/NAME");
   text.remove_prefix(kScheme.size());
   Place out;
   out.bucket = take_part(text, '/');
@@ -136,12 +134,12 @@ Result<Place> Place::parse(std::string_view text) {
                     out.bucket.find_first_not_of(
                         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
                         "0123456789.-_") == std::string::npos;
-  if (!good) return bad(shown + ": \"" + out.bucket + "\" cannot be the name of a bucket");
+  if (!good) return bad_request(shown + ": \"" + out.bucket + "\" cannot be the name of a bucket");
   const bool odd = std::any_of(out.key.begin(), out.key.end(),
                                [](char c) { return static_cast<unsigned char>(c) < ' '; });
   if (odd || out.key.size() > kLongestKey || out.key.starts_with('/') ||
       out.key.find("//") != std::string::npos) {
-    return bad(shown + ": the name in the bucket cannot be used");
+    return bad_request(shown + ": the name in the bucket cannot be used");
   }
   return out;
 }

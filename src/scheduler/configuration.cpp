@@ -38,14 +38,12 @@ const PluginUse kDefaults[] = {{"SchedulingGates"},
                                {"ImageLocality"},
                                {"DefaultBinder"}};
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 Result<void> check_fields(const Value& document, const std::string& path, Names known) {
-  if (!document.is_null() && !document.is_object()) return bad(path + ": want an object");
+  if (!document.is_null() && !document.is_object()) return bad_request(path + ": want an object");
   for (const api::Member& m : document.members()) {
     if (std::ranges::find(known, std::string_view(m.name)) != known.end()) continue;
     const std::string field = (path.empty() ? "" : path + ".") + std::string(m.name);
-    return bad("strict decoding error: unknown field \"" + field + "\"");
+    return bad_request("strict decoding error: unknown field \"" + field + "\"");
   }
   return {};
 }
@@ -83,7 +81,7 @@ Result<void> check_set(const Value& set, const std::string& path) {
     for (const Value& item : set[list].items()) {
       SKIFF_CHECK(check_fields(item, path + "." + list, {"name", "weight"}));
       if (item["name"].as_string().empty())
-        return bad(path + "." + list + ": a plugin has no name");
+        return bad_request(path + "." + list + ": a plugin has no name");
     }
   }
   return {};
@@ -93,7 +91,7 @@ Result<void> read_plugins(const Value& plugins, const std::string& path, Profile
   for (const api::Member& m : plugins.members()) {
     const std::string point(m.name);
     if (point != "multiPoint" && std::ranges::find(kPoints, point) == std::end(kPoints)) {
-      return bad("strict decoding error: unknown field \"" + path + "." + point + "\"");
+      return bad_request("strict decoding error: unknown field \"" + path + "." + point + "\"");
     }
     SKIFF_CHECK(check_set(m.value, path + "." + point));
   }
@@ -115,7 +113,7 @@ Result<void> read_plugins(const Value& plugins, const std::string& path, Profile
 
 Result<std::int64_t> percentage(const Value& v, const std::string& path) {
   if (v.as_int() >= 0 && v.as_int() <= 100) return v.as_int();
-  return bad(path + ".percentageOfNodesToScore: want a number from 0 to 100");
+  return bad_request(path + ".percentageOfNodesToScore: want a number from 0 to 100");
 }
 
 Result<Profile> read_profile(const Value& v, const std::string& path, std::int64_t share) {
@@ -132,7 +130,7 @@ Result<Profile> read_profile(const Value& v, const std::string& path, std::int64
     SKIFF_CHECK(check_fields(config, path + ".pluginConfig", {"name", "args"}));
     const std::string& name = config["name"].as_string();
     if (!out.args.emplace(name, config["args"]).second) {
-      return bad(path + ".pluginConfig: " + name + " is configured twice");
+      return bad_request(path + ".pluginConfig: " + name + " is configured twice");
     }
   }
   return out;
@@ -155,7 +153,7 @@ Result<std::vector<Profile>> read_profiles(const Value& document) {
       profile.scheduler_name = "default-scheduler";
     }
     if (!names.insert(profile.scheduler_name).second || profile.scheduler_name.empty()) {
-      return bad(path + ".schedulerName: want a name of its own");
+      return bad_request(path + ".schedulerName: want a name of its own");
     }
     out.push_back(std::move(profile));
   }
@@ -167,7 +165,7 @@ Result<std::string> read_pem(const Value& tls, const std::string& what,
   const std::string& data = tls[what + "Data"].as_string();
   const std::string& file = tls[what + "File"].as_string();
   if (data.empty() && file.empty()) return std::string();
-  if (!read) return bad("extenders.tlsConfig: certificates cannot be read here");
+  if (!read) return bad_request("extenders.tlsConfig: certificates cannot be read here");
   return read(data, data.empty() ? file : "");
 }
 
@@ -192,7 +190,8 @@ Result<ExtenderOptions> read_extender(const Value& v, const Configuration::ReadP
   out.url = v["urlPrefix"].as_string();
   while (out.url.ends_with('/')) out.url.pop_back();
   if (!out.url.starts_with("http://") && !out.url.starts_with("https://")) {
-    return bad("extenders.urlPrefix: want http://... or https://..., not \"" + out.url + "\"");
+    return bad_request("extenders.urlPrefix: want http://... or https://..., not \"" + out.url +
+                       "\"");
   }
   out.filter_verb = v["filterVerb"].as_string();
   out.prioritize_verb = v["prioritizeVerb"].as_string();
@@ -200,7 +199,7 @@ Result<ExtenderOptions> read_extender(const Value& v, const Configuration::ReadP
   out.weight = v["weight"].as_int(out.prioritize_verb.empty() ? 1 : 0);
   out.preempt_verb = v["preemptVerb"].as_string();
   if (!out.prioritize_verb.empty() && out.weight < 1) {
-    return bad("extenders.weight: must have a positive weight applied to it");
+    return bad_request("extenders.weight: must have a positive weight applied to it");
   }
   if (!v["httpTimeout"].as_string().empty()) {
     SKIFF_TRY(out.timeout, api::parse_go_duration(v["httpTimeout"].as_string()));
@@ -237,7 +236,7 @@ bool Profile::uses(std::string_view point, std::string_view plugin) const {
 Result<Configuration> Configuration::parse(const Value& document, const ReadPem& read) {
   if (document["apiVersion"].as_string() != kVersion ||
       document["kind"].as_string() != "KubeSchedulerConfiguration") {
-    return bad(std::string("want a KubeSchedulerConfiguration of ") + kVersion);
+    return bad_request(std::string("want a KubeSchedulerConfiguration of ") + kVersion);
   }
   SKIFF_CHECK(check_fields(
       document, "",
@@ -250,14 +249,15 @@ Result<Configuration> Configuration::parse(const Value& document, const ReadPem&
   for (const Value& extender : document["extenders"].items()) {
     SKIFF_TRY(ExtenderOptions options, read_extender(extender, read));
     if (!options.bind_verb.empty() && ++binders > 1) {
-      return bad("extenders: only one can have a bindVerb");
+      return bad_request("extenders: only one can have a bindVerb");
     }
     out.extenders.push_back(std::move(options));
   }
   const std::int64_t first = document["podInitialBackoffSeconds"].as_int(1);
   const std::int64_t longest = document["podMaxBackoffSeconds"].as_int(10);
-  if (first < 1) return bad("podInitialBackoffSeconds: must be greater than 0");
-  if (longest < first) return bad("podMaxBackoffSeconds: must not be less than the initial one");
+  if (first < 1) return bad_request("podInitialBackoffSeconds: must be greater than 0");
+  if (longest < first)
+    return bad_request("podMaxBackoffSeconds: must not be less than the initial one");
   out.first_backoff = std::chrono::seconds(first);
   out.longest_backoff = std::chrono::seconds(longest);
   return out;

@@ -13,7 +13,7 @@
 namespace skiff::store {
 namespace {
 
-constexpr std::size_t kSlice = 1000;            // keys gathered in one turn of the loop
+constexpr std::size_t kKeysPerTurn = 1000;      // keys gathered in one turn of the loop
 constexpr std::size_t kBlockBytes = 1U << 20U;  // a block is closed once it is this large
 
 // A file that is removed again unless it was finished.
@@ -111,7 +111,7 @@ Task<Result<SnapshotInfo>> save_snapshot(Env env, const Store& store, std::strin
   std::vector<ItemPtr> items;
   Range rest;
   for (bool more = true; more;) {
-    auto page = store.range(rest, kSlice, info.revision);
+    auto page = store.range(rest, kKeysPerTurn, info.revision);
     if (!page) {
       co_return annotate(page.error(), "the snapshot could not keep up with the writes: try again");
     }

@@ -65,6 +65,11 @@ struct Error {
 template <class T = void>
 using Result = boost::system::result<T, Error>;
 
+// Errors with the most common codes and no details.
+Error bad_request(std::string message);
+Error invalid(std::string message);
+Error unavailable(std::string message);
+
 // The code's name in lower case, for logs ("not_found").
 std::string_view name_of(Code code) noexcept;
 

@@ -60,13 +60,13 @@ int compare_json(std::string_view a, std::string_view b) {
   return static_cast<unsigned char>(a[i]) < static_cast<unsigned char>(b[i]) ? -1 : 1;
 }
 
-int compare(std::string_view a, std::string_view b) {
+int compare_steps(std::string_view a, std::string_view b) {
   if (a[0] != b[0]) return sort_of_step(a[0]) - sort_of_step(b[0]);
   if (a[0] == 'f') return a.compare(b);
   return a == b ? 0 : compare_json(a.substr(2), b.substr(2));
 }
 
-bool before(const Node& a, const Node& b) { return compare(a.step, b.step) < 0; }
+bool before(const Node& a, const Node& b) { return compare_steps(a.step, b.step) < 0; }
 
 Error malformed(std::string_view what, std::string_view step) {
   return Error{Code::bad_request, std::string(what) + ": " + std::string(step)};
@@ -221,9 +221,9 @@ void FieldSet::sort() {
 }
 
 const FieldSet::Node* FieldSet::find(std::string_view step) const noexcept {
-  const auto at =
-      std::lower_bound(nodes_.begin(), nodes_.end(), step,
-                       [](const Node& n, std::string_view s) { return compare(n.step, s) < 0; });
+  const auto at = std::lower_bound(
+      nodes_.begin(), nodes_.end(), step,
+      [](const Node& n, std::string_view s) { return compare_steps(n.step, s) < 0; });
   return at != nodes_.end() && at->step == step ? &*at : nullptr;
 }
 

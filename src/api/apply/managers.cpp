@@ -9,12 +9,10 @@ namespace {
 constexpr std::size_t kMaxUpdaters = 10;
 constexpr std::string_view kOldUpdates = "ancient-changes";
 
-Error malformed(std::string message) { return Error{Code::bad_request, std::move(message)}; }
-
 Result<Manager> read_manager(const Value& entry, std::size_t index, bool canonical) {
   const std::string& operation = entry["operation"].as_string();
   if (operation != "Apply" && operation != "Update") {
-    return malformed("operation must be `Apply` or `Update`");
+    return bad_request("operation must be `Apply` or `Update`");
   }
   Manager out;
   out.name = entry["manager"].as_string();
@@ -22,12 +20,12 @@ Result<Manager> read_manager(const Value& entry, std::size_t index, bool canonic
   out.api_version = entry["apiVersion"].as_string();
   out.time = entry["time"].as_string();
   out.subresource = entry["subresource"].as_string();
-  if (out.api_version.empty()) return malformed("apiVersion must not be empty");
+  if (out.api_version.empty()) return bad_request("apiVersion must not be empty");
   const std::string& type = entry["fieldsType"].as_string();
   if (type != "FieldsV1") {
     const std::string where = " in managed fields entry " + std::to_string(index);
-    return malformed(type.empty() ? "missing fieldsType" + where
-                                  : "invalid fieldsType " + to_json(Value(type)) + where);
+    return bad_request(type.empty() ? "missing fieldsType" + where
+                                    : "invalid fieldsType " + to_json(Value(type)) + where);
   }
   if (const Value& fields = entry["fieldsV1"]; !fields.is_null()) {
     SKIFF_TRY(out.fields, FieldSet::read(fields, canonical));

@@ -5,15 +5,13 @@
 namespace skiff::api {
 namespace {
 
-Error nameless(std::string message) { return Error{Code::bad_request, std::move(message)}; }
-
 Result<Name> step_by_value(const Value& item) {
   if (item.is_object()) {
-    return nameless("associative list without keys has an element that's a map type");
+    return bad_request("associative list without keys has an element that's a map type");
   }
-  if (item.is_array()) return nameless("not supported: associative list with lists as elements");
+  if (item.is_array()) return bad_request("not supported: associative list with lists as elements");
   if (item.is_null()) {
-    return nameless("associative list without keys has an element that's an explicit null");
+    return bad_request("associative list without keys has an element that's an explicit null");
   }
   std::string out = "v:";
   append_json(out, item);
@@ -127,10 +125,10 @@ Result<Name> item_step(const Shape& list, const std::vector<std::string_view>& k
                        const Value& item) {
   if (keys.empty()) return step_by_value(item);
   if (item.is_null()) {
-    return nameless("associative list with keys may not have a null element");
+    return bad_request("associative list with keys may not have a null element");
   }
   if (!item.is_object()) {
-    return nameless("associative list with keys may not have non-map elements");
+    return bad_request("associative list with keys may not have non-map elements");
   }
   std::string out = "k:{";
   for (const std::string_view key : keys) {
@@ -147,8 +145,8 @@ Result<Name> item_step(const Shape& list, const std::vector<std::string_view>& k
     }
   }
   if (out.size() == 3) {
-    return nameless("associative list with keys has an element that omits all key fields " +
-                    quoted_keys(keys) + " (and doesn't have default values for any key fields)");
+    return bad_request("associative list with keys has an element that omits all key fields " +
+                       quoted_keys(keys) + " (and doesn't have default values for any key fields)");
   }
   return Name(out + "}");
 }

@@ -16,7 +16,7 @@ using Is = Type::Kind;
 constexpr const char* kVariable = "device";
 // Limits of the API: characters of names and values, entries of a device.
 constexpr std::uint64_t kDomain = 63;
-constexpr std::uint64_t kName = 32;
+constexpr std::uint64_t kMaxNameLength = 32;
 constexpr std::uint64_t kText = 64;
 constexpr std::uint64_t kEntries = 32;
 constexpr std::uint64_t kMostCost = 1'000'000;
@@ -31,7 +31,7 @@ TypePtr sized(Is kind, std::uint64_t most, std::vector<TypePtr> inner = {}) {
 }
 
 TypePtr by_domain(const TypePtr& value) {
-  TypePtr named = sized(Is::map, kEntries, {sized(Is::string, kName), value});
+  TypePtr named = sized(Is::map, kEntries, {sized(Is::string, kMaxNameLength), value});
   return sized(Is::map, kEntries, {sized(Is::string, kDomain), std::move(named)});
 }
 

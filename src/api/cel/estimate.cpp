@@ -26,10 +26,10 @@ enum class Cost : std::uint8_t {
   part,            // a text in another one
   argument_text,   // once through the second argument
   argument_items,  // each element of the second argument
-  sum,             // of texts and lists
-  replace,
+  estimate_sum,    // of texts and lists
+  estimate_replace,
   split,
-  join,
+  estimate_join,
   format,
   list_part,     // a list is made of some elements of the first argument
   list_deep,     // of those in the lists inside it
@@ -114,7 +114,7 @@ Call comparison(std::string_view function, const Part& a, const Part& b) {
   return {traversal({shorter > 0 ? 1U : 0U, shorter}), {}};
 }
 
-Call sum(const Part& a, const Part& b) {
+Call estimate_sum(const Part& a, const Part& b) {
   const Kind kind = a.type->kind;
   const Range size = a.measure() + b.measure();
   if (kind == Kind::list) return {Range::exactly(1), size};
@@ -123,7 +123,7 @@ Call sum(const Part& a, const Part& b) {
 }
 
 // As many short pieces as fit are replaced by the longest text.
-Call replace(std::span<const Part> a) {
+Call estimate_replace(std::span<const Part> a) {
   const Range text = a[0].measure();
   const Range from = a[1].measure();
   const Range to = a[2].measure();
@@ -148,7 +148,7 @@ Call replace(std::span<const Part> a) {
   return {text.times(2 * kTraversal), count * to + kept};
 }
 
-Call join(std::span<const Part> a) {
+Call estimate_join(std::span<const Part> a) {
   const Range items = a[0].measure();
   Range size = items * a[0].item;
   if (a.size() > 1) {
@@ -253,16 +253,16 @@ Call cost_of_call(std::string_view function, bool method, std::span<const Part> 
       if (a[1].type->kind != Kind::list) break;
       return {a[1].measure(), {}};
     case Cost::sum:
-      return sum(a[0], a[1]);
+      return estimate_sum(a[0], a[1]);
     case Cost::replace:
-      return replace(a);
+      return estimate_replace(a);
     case Cost::split: {
       const std::uint64_t most =
           a.size() > 2 && a[2].number ? static_cast<std::uint64_t>(*a[2].number) : first.most;
       return {first.times(2 * kTraversal), Range{0, most}};
     }
     case Cost::join:
-      return join(a);
+      return estimate_join(a);
     case Cost::format:
       return {traversal(a[1].measure()).times(kLongestFormat * kPattern), {}};
     case Cost::list_part:

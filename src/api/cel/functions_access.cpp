@@ -36,7 +36,7 @@ Result<Data> service_account(Scope&, Arguments a) {
   return make_thing(std::move(next));
 }
 
-Result<Data> check(Scope& scope, Arguments a) {
+Result<Data> check_access(Scope& scope, Arguments a) {
   const Thing* asked = thing_of(a[0], Thing::Kind::authorizer);
   const auto* verb = a[1].get<std::string>();
   if (!asked || !verb || !scope.bindings.authorizer) return no_overload();
@@ -78,7 +78,7 @@ Result<Data> errored(Scope&, Arguments a) {
   return Data(false);
 }
 
-constexpr FunctionRow kRows[] = {
+constexpr FunctionRow kAccessTable[] = {
     {"group", true, 1, 1, with<kGroup>},
     {"resource", true, 1, 1, with<kResource>},
     {"subresource", true, 1, 1, with<kSubresource>},
@@ -88,7 +88,7 @@ constexpr FunctionRow kRows[] = {
     {"fieldSelector", true, 1, 1, with<kFields>},
     {"labelSelector", true, 1, 1, with<kLabels>},
     {"serviceAccount", true, 2, 2, service_account},
-    {"check", true, 1, 1, check},
+    {"check", true, 1, 1, check_access},
     {"allowed", true, 0, 0, allowed},
     {"reason", true, 0, 0, nothing_said},
     {"error", true, 0, 0, nothing_said},
@@ -97,6 +97,6 @@ constexpr FunctionRow kRows[] = {
 
 }  // namespace
 
-std::span<const FunctionRow> access_functions() { return kRows; }
+std::span<const FunctionRow> access_functions() { return kAccessTable; }
 
 }  // namespace skiff::api::cel

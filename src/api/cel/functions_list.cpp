@@ -12,7 +12,7 @@ namespace {
 using Arguments = std::span<const Data>;
 
 template <bool last>
-Result<Data> index_of(Scope& scope, Arguments a) {
+Result<Data> list_index_of(Scope& scope, Arguments a) {
   if (!is_list(a[0])) return text_index_of(scope, a, last);
   const std::vector<Data> items = items_of(a[0]);
   scope.pay(items.size());
@@ -237,9 +237,9 @@ Result<Data> absolute(Scope&, Arguments a) {
   return no_overload();
 }
 
-constexpr FunctionRow kRows[] = {
-    {"indexOf", true, 1, 2, index_of<false>},
-    {"lastIndexOf", true, 1, 2, index_of<true>},
+constexpr FunctionRow kListTable[] = {
+    {"indexOf", true, 1, 2, list_index_of<false>},
+    {"lastIndexOf", true, 1, 2, list_index_of<true>},
     {"isSorted", true, 0, 0, is_sorted},
     {"sum", true, 0, 0, sum},
     {"min", true, 0, 0, extreme<false>},
@@ -296,6 +296,6 @@ Result<std::vector<Data>> sorted_by(std::vector<Data> items, const std::vector<D
   return out;
 }
 
-std::span<const FunctionRow> list_functions() { return kRows; }
+std::span<const FunctionRow> list_functions() { return kListTable; }
 
 }  // namespace skiff::api::cel

@@ -179,11 +179,11 @@ Result<Data> compare_to(Scope&, Arguments a) {
   SKIFF_TRY(const int order, order_of(a[0], a[1]));
   return Data(std::int64_t{order});
 }
-Result<Data> is_less(Scope&, Arguments a) {
+Result<Data> quantity_is_less(Scope&, Arguments a) {
   SKIFF_TRY(const int order, order_of(a[0], a[1]));
   return Data(order < 0);
 }
-Result<Data> is_greater(Scope&, Arguments a) {
+Result<Data> quantity_is_greater(Scope&, Arguments a) {
   SKIFF_TRY(const int order, order_of(a[0], a[1]));
   return Data(order > 0);
 }
@@ -398,7 +398,7 @@ constexpr char kScheme[] = "scheme";
 constexpr char kHost[] = "host";
 constexpr char kHostname[] = "hostname";
 constexpr char kPort[] = "port";
-constexpr char kPath[] = "path";
+constexpr char kUrlPath[] = "path";
 
 // As a map of lists, since a name may come several times.
 Result<Data> url_query(Scope&, Arguments a) {
@@ -421,7 +421,7 @@ Result<Data> url_query(Scope&, Arguments a) {
   return make_map(std::move(entries));
 }
 
-constexpr FunctionRow kRows[] = {
+constexpr FunctionRow kNetTable[] = {
     {"quantity", false, 1, 1, quantity},
     {"isQuantity", false, 1, 1, is_quantity},
     {"sign", true, 0, 0, sign},
@@ -431,8 +431,8 @@ constexpr FunctionRow kRows[] = {
     {"add", true, 1, 1, quantity_sum<false>},
     {"sub", true, 1, 1, quantity_sum<true>},
     {"compareTo", true, 1, 1, compare_to},
-    {"isLessThan", true, 1, 1, is_less},
-    {"isGreaterThan", true, 1, 1, is_greater},
+    {"isLessThan", true, 1, 1, quantity_is_less},
+    {"isGreaterThan", true, 1, 1, quantity_is_greater},
     {"semver", false, 1, 2, semver},
     {"isSemver", false, 1, 2, is_semver},
     {"major", true, 0, 0, version_number<0>},
@@ -460,12 +460,12 @@ constexpr FunctionRow kRows[] = {
     {"getHost", true, 0, 0, url_part<kHost>},
     {"getHostname", true, 0, 0, url_part<kHostname>},
     {"getPort", true, 0, 0, url_part<kPort>},
-    {"getEscapedPath", true, 0, 0, url_part<kPath>},
+    {"getEscapedPath", true, 0, 0, url_part<kUrlPath>},
     {"getQuery", true, 0, 0, url_query},
 };
 
 }  // namespace
 
-std::span<const FunctionRow> net_functions() { return kRows; }
+std::span<const FunctionRow> net_functions() { return kNetTable; }
 
 }  // namespace skiff::api::cel

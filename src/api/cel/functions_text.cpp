@@ -156,7 +156,7 @@ Result<Data> replace(Scope& scope, Arguments a) {
   return Data(out.append(*s, at));
 }
 
-Result<Data> split(Scope& scope, Arguments a) {
+Result<Data> split_string(Scope& scope, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text by = a[1].get<std::string>();
   if (!s || !by) return no_overload();
@@ -401,7 +401,7 @@ Result<Data> quote(Scope& scope, Arguments a) {
   return Data(out + '"');
 }
 
-constexpr FunctionRow kRows[] = {
+constexpr FunctionRow kTextTable[] = {
     {"contains", true, 1, 1, text_test<has_part>},
     {"startsWith", true, 1, 1, text_test<begins>},
     {"endsWith", true, 1, 1, text_test<ends>},
@@ -414,7 +414,7 @@ constexpr FunctionRow kRows[] = {
     {"upperAscii", true, 0, 0, ascii_case<upper>},
     {"trim", true, 0, 0, trim},
     {"replace", true, 2, 3, replace},
-    {"split", true, 1, 2, split},
+    {"split", true, 1, 2, split_string},
     {"join", true, 0, 1, join},
     {"substring", true, 1, 2, substring},
     {"reverse", true, 0, 0, reverse},
@@ -440,7 +440,7 @@ constexpr FunctionRow kRows[] = {
 
 }  // namespace
 
-std::span<const FunctionRow> text_functions() { return kRows; }
+std::span<const FunctionRow> text_functions() { return kTextTable; }
 
 // `indexOf` and `lastIndexOf` are methods of lists, too.
 Result<Data> text_index_of(Scope& scope, Arguments a, bool last) {

@@ -241,7 +241,7 @@ Result<Data> to_timestamp(Scope&, Arguments a) {
   return failed("parsing time \"" + *s + "\": invalid timestamp");
 }
 
-enum class Part : std::uint8_t {
+enum class TimeField : std::uint8_t {
   year,
   month,
   day_of_month,
@@ -273,15 +273,15 @@ std::optional<std::chrono::seconds> offset_in(const std::string& zone, WallTime 
 
 // Of a timestamp a part of its date or time in UTC or in a time zone; of a duration its whole
 // length in that unit.
-template <Part part>
+template <TimeField part>
 Result<Data> time_part(Scope&, Arguments a) {
   using namespace std::chrono;
   if (const auto* span = a[0].get<Span>()) {
     const auto n = span->value;
-    if (part == Part::hours) return Data(std::int64_t{duration_cast<hours>(n).count()});
-    if (part == Part::minutes) return Data(std::int64_t{duration_cast<minutes>(n).count()});
-    if (part == Part::seconds) return Data(std::int64_t{duration_cast<seconds>(n).count()});
-    if (part == Part::millis)
+    if (part == TimeField::hours) return Data(std::int64_t{duration_cast<hours>(n).count()});
+    if (part == TimeField::minutes) return Data(std::int64_t{duration_cast<minutes>(n).count()});
+    if (part == TimeField::seconds) return Data(std::int64_t{duration_cast<seconds>(n).count()});
+    if (part == TimeField::millis)
       return Data(std::int64_t{duration_cast<milliseconds>(n).count() % 1000});
     return no_overload();
   }
@@ -299,32 +299,32 @@ Result<Data> time_part(Scope&, Arguments a) {
   const year_month_day date{sys_days(day.time_since_epoch())};
   const auto in_day = duration_cast<milliseconds>(t - day).count();
   switch (part) {
-    case Part::year:
+    case TimeField::year:
       return Data(std::int64_t{static_cast<int>(date.year())});
-    case Part::month:
+    case TimeField::month:
       return Data(static_cast<std::int64_t>(static_cast<unsigned>(date.month())) - 1);
-    case Part::day_of_month:
+    case TimeField::day_of_month:
       return Data(static_cast<std::int64_t>(static_cast<unsigned>(date.day())) - 1);
-    case Part::date:
+    case TimeField::date:
       return Data(static_cast<std::int64_t>(static_cast<unsigned>(date.day())));
-    case Part::day_of_week:
+    case TimeField::day_of_week:
       return Data(static_cast<std::int64_t>(weekday(sys_days(date)).c_encoding()));
-    case Part::day_of_year:
+    case TimeField::day_of_year:
       return Data(static_cast<std::int64_t>(
           (sys_days(date) - sys_days(date.year() / January / 1)).count()));
-    case Part::hours:
+    case TimeField::hours:
       return Data(static_cast<std::int64_t>(in_day / 3'600'000));
-    case Part::minutes:
+    case TimeField::minutes:
       return Data(static_cast<std::int64_t>(in_day / 60'000 % 60));
-    case Part::seconds:
+    case TimeField::seconds:
       return Data(static_cast<std::int64_t>(in_day / 1000 % 60));
-    case Part::millis:
+    case TimeField::millis:
       return Data(static_cast<std::int64_t>(in_day % 1000));
   }
   return no_overload();
 }
 
-constexpr FunctionRow kRows[] = {
+constexpr FunctionRow kOperatorsTable[] = {
     {"==", false, 2, 2, equals},
     {"!=", false, 2, 2, differs},
     {"<", false, 2, 2, ordered<is_less>},
@@ -351,20 +351,20 @@ constexpr FunctionRow kRows[] = {
     {"bool", false, 1, 1, to_bool},
     {"duration", false, 1, 1, to_duration},
     {"timestamp", false, 1, 1, to_timestamp},
-    {"getFullYear", true, 0, 1, time_part<Part::year>},
-    {"getMonth", true, 0, 1, time_part<Part::month>},
-    {"getDayOfMonth", true, 0, 1, time_part<Part::day_of_month>},
-    {"getDate", true, 0, 1, time_part<Part::date>},
-    {"getDayOfWeek", true, 0, 1, time_part<Part::day_of_week>},
-    {"getDayOfYear", true, 0, 1, time_part<Part::day_of_year>},
-    {"getHours", true, 0, 1, time_part<Part::hours>},
-    {"getMinutes", true, 0, 1, time_part<Part::minutes>},
-    {"getSeconds", true, 0, 1, time_part<Part::seconds>},
-    {"getMilliseconds", true, 0, 1, time_part<Part::millis>},
+    {"getFullYear", true, 0, 1, time_part<TimeField::year>},
+    {"getMonth", true, 0, 1, time_part<TimeField::month>},
+    {"getDayOfMonth", true, 0, 1, time_part<TimeField::day_of_month>},
+    {"getDate", true, 0, 1, time_part<TimeField::date>},
+    {"getDayOfWeek", true, 0, 1, time_part<TimeField::day_of_week>},
+    {"getDayOfYear", true, 0, 1, time_part<TimeField::day_of_year>},
+    {"getHours", true, 0, 1, time_part<TimeField::hours>},
+    {"getMinutes", true, 0, 1, time_part<TimeField::minutes>},
+    {"getSeconds", true, 0, 1, time_part<TimeField::seconds>},
+    {"getMilliseconds", true, 0, 1, time_part<TimeField::millis>},
 };
 
 }  // namespace
 
-std::span<const FunctionRow> operator_functions() { return kRows; }
+std::span<const FunctionRow> operator_functions() { return kOperatorsTable; }
 
 }  // namespace skiff::api::cel

@@ -18,7 +18,7 @@ struct Row {
 constexpr std::string_view kOrdered = "bool int uint double string bytes duration timestamp";
 constexpr std::string_view kNumbers = "int uint double";
 
-constexpr Row kRows[] = {
+constexpr Row kSignaturesTable[] = {
     // Operators. Numbers of different types may be compared, but not equated.
     {"==", "(A, A) bool"},
     {"!=", "(A, A) bool"},
@@ -290,7 +290,7 @@ using Table = std::map<std::string, std::vector<Signature>, std::less<>>;
 
 Table read_table() {
   Table out;
-  for (const Row& row : kRows) {
+  for (const Row& row : kSignaturesTable) {
     std::string_view rest = row.signatures;
     while (!rest.empty()) {
       const std::string_view one = rest.substr(0, rest.find(';'));

@@ -47,7 +47,7 @@ void append_go_path(const Place* place, std::string& out) {
 }
 
 // "v1.PodSpec" of "io.k8s.api.core.v1.PodSpec".
-std::string_view go_type(const Type& type) {
+std::string_view go_type_name(const Type& type) {
   auto last = type.name.rfind('.');
   auto before = last == std::string_view::npos ? last : type.name.rfind('.', last - 1);
   return before == std::string_view::npos ? type.name : type.name.substr(before + 1);
@@ -66,7 +66,7 @@ std::string go_kind(Kind kind, const Type* type) {
     case Kind::bytes:
       return "[]uint8";
     case Kind::object:
-      return type ? std::string(go_type(*type)) : "object";
+      return type ? std::string(go_type_name(*type)) : "object";
     case Kind::quantity:
       return "resource.Quantity";
     case Kind::list:
@@ -146,7 +146,7 @@ Value zero(Kind kind, const Type* type) {
 // What upstream's converter says of a value that does not fit. Source: apimachinery's
 // runtime/converter.go, which knows Go's kinds alone.
 std::string cannot_convert(const Value& v, Kind wanted, const std::string& go) {
-  const std::string_view given = v.is_object() ? "map" : v.is_array() ? "slice" : go_type(v);
+  const std::string_view given = v.is_object() ? "map" : v.is_array() ? "slice" : go_type_name(v);
   if (wanted == Kind::map) return "cannot restore map from " + std::string(given);
   if (wanted == Kind::list || wanted == Kind::bytes) {
     return "cannot restore slice from " + std::string(given);

@@ -18,7 +18,6 @@ constexpr std::size_t kUsualMembers = 16;
 constexpr std::size_t kUsualDepth = 8;
 constexpr std::size_t kUsualBytes = 16 << 10;
 constexpr std::size_t kAhead = 8;  // how far skip_plain() looks
-constexpr std::size_t kMaxDuplicates = 100;
 
 using Stream = rapidjson::InsituStringStream;
 

@@ -9,8 +9,6 @@
 namespace skiff::api {
 namespace {
 
-Error bad(std::string message) { return Error{Code::bad_request, std::move(message)}; }
-
 std::string number_text(const Value& v) {
   std::array<char, 32> buffer;
   auto end = v.is_int()
@@ -73,15 +71,15 @@ Result<void> canonical_quantity(Value& v) {
 
 Result<void> canonical_time(Value& v, bool micro) {
   if (!v.is_string())
-    return bad("json: cannot unmarshal " + json_type_name(v, false) +
-               " into Go value of type string");
+    return bad_request("json: cannot unmarshal " + json_type_name(v, false) +
+                       " into Go value of type string");
   const std::string& text = v.as_string();
   auto time = parse_time(text);
   if (!time) {
     auto [element, rest] = time_mismatch(text);
-    return bad("parsing time \"" + text + "\" as \"2006-01-02T15:04:05" + (micro ? ".000000" : "") +
-               "Z07:00\": cannot parse \"" + std::string(rest) + "\" as \"" + std::string(element) +
-               "\"");
+    return bad_request("parsing time \"" + text + "\" as \"2006-01-02T15:04:05" +
+                       (micro ? ".000000" : "") + "Z07:00\": cannot parse \"" + std::string(rest) +
+                       "\" as \"" + std::string(element) + "\"");
   }
   std::string canonical = micro ? format_micro_time(*time) : format_time(*time);
   if (text != canonical) v = Value(std::move(canonical));

@@ -20,7 +20,6 @@ namespace {
 // for people, and a bomb goes out at some 25 MB.
 constexpr std::size_t kMaxCopied = 250'000;
 constexpr std::size_t kLinearMembers = 16;
-constexpr std::size_t kMaxDuplicates = 100;
 constexpr std::string_view kTagPrefix = "tag:yaml.org,2002:";
 
 std::size_t weight(const Value& v) {

@@ -9,8 +9,6 @@
 namespace skiff::api {
 namespace {
 
-bool is_digit(char c) noexcept { return c >= '0' && c <= '9'; }
-
 bool any_of(std::string_view s, std::initializer_list<std::string_view> words) noexcept {
   return std::find(words.begin(), words.end(), s) != words.end();
 }

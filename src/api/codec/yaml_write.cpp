@@ -12,7 +12,6 @@
 namespace skiff::api {
 namespace {
 
-bool is_digit(char c) noexcept { return c >= '0' && c <= '9'; }
 bool is_letter(char c) noexcept {
   return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || static_cast<signed char>(c) < 0;
 }
@@ -73,7 +72,7 @@ bool is_base60(std::string_view s) noexcept {
 }
 
 // Whole numbers as JSON has them, others as Go's %g.
-std::string number_text(double v) {
+std::string float_text(double v) {
   if (!std::isfinite(v)) return "null";
   const bool whole = v == std::trunc(v) && std::fabs(v) < 1e21;
   return whole ? to_json(Value(v)) : go_float_text(v, false);
@@ -133,7 +132,7 @@ class Emitter {
         plain(to_json(v));
         break;
       case Value::Type::number:
-        plain(number_text(v.as_double()));
+        plain(float_text(v.as_double()));
         break;
       case Value::Type::string:
         string(v.as_string());

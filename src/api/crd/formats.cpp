@@ -15,7 +15,7 @@ namespace {
 // come and go do not fill the memory.
 constexpr std::size_t kMostPatterns = 4096;
 
-const re2::RE2& compiled(const std::string& pattern) {
+const re2::RE2& compiled_regex(const std::string& pattern) {
   static thread_local std::unordered_map<std::string, std::unique_ptr<re2::RE2>> known;
   if (const auto at = known.find(pattern); at != known.end()) return *at->second;
   if (known.size() >= kMostPatterns) known.clear();
@@ -110,12 +110,12 @@ bool is_credit_card(std::string_view text) {
 }  // namespace
 
 bool matches(const std::string& pattern, std::string_view text) {
-  const re2::RE2& re = compiled(pattern);
+  const re2::RE2& re = compiled_regex(pattern);
   return re.ok() && re2::RE2::PartialMatch({text.data(), text.size()}, re);
 }
 
 std::string pattern_error(const std::string& pattern) {
-  const re2::RE2& re = compiled(pattern);
+  const re2::RE2& re = compiled_regex(pattern);
   return re.ok() ? std::string() : "error parsing regexp: " + re.error();
 }
 

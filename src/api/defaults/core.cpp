@@ -86,7 +86,7 @@ void default_namespace(const Type& type, Value& ns) {
   set_field(*type.field("metadata")->type, *meta, "labels", std::move(labels));
 }
 
-constexpr TypeDefault kDefaults[] = {
+constexpr TypeDefault kCoreDefaults[] = {
     {"io.k8s.api.core.v1.Service", default_service},
     {"io.k8s.api.core.v1.ServiceSpec", default_service_spec},
     {"io.k8s.api.core.v1.ServicePort", default_service_port},
@@ -98,6 +98,6 @@ constexpr TypeDefault kDefaults[] = {
 
 }  // namespace
 
-std::span<const TypeDefault> core_defaults() { return kDefaults; }
+std::span<const TypeDefault> core_defaults() { return kCoreDefaults; }
 
 }  // namespace skiff::api

@@ -128,7 +128,7 @@ void default_device_request(const Type& type, Value& request) {
     default_field(type, request, "count", 1);
 }
 
-constexpr TypeDefault kDefaults[] = {
+constexpr TypeDefault kGroupsDefaults[] = {
     {"io.k8s.api.apps.v1.DeploymentStrategy", default_deployment_strategy},
     {"io.k8s.api.apps.v1.DaemonSetUpdateStrategy", default_daemon_set_strategy},
     {"io.k8s.api.apps.v1.StatefulSetUpdateStrategy", default_stateful_set_strategy},
@@ -148,6 +148,6 @@ constexpr TypeDefault kDefaults[] = {
 
 }  // namespace
 
-std::span<const TypeDefault> group_defaults() { return kDefaults; }
+std::span<const TypeDefault> group_defaults() { return kGroupsDefaults; }
 
 }  // namespace skiff::api

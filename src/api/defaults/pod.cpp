@@ -103,7 +103,7 @@ void default_pod(const Type& type, Value& pod) {
   default_field(spec_type, *spec, "enableServiceLinks", true);
 }
 
-constexpr TypeDefault kDefaults[] = {
+constexpr TypeDefault kPodDefaults[] = {
     {"io.k8s.api.core.v1.Container", default_container},
     {"io.k8s.api.core.v1.EphemeralContainer", default_container},
     {"io.k8s.api.core.v1.Volume", default_volume},
@@ -114,6 +114,6 @@ constexpr TypeDefault kDefaults[] = {
 
 }  // namespace
 
-std::span<const TypeDefault> pod_defaults() { return kDefaults; }
+std::span<const TypeDefault> pod_defaults() { return kPodDefaults; }
 
 }  // namespace skiff::api

@@ -40,8 +40,6 @@ constexpr Shorthand kShorthands[] = {
     {"@hourly", "0 * * * *"},
 };
 
-Error wrong(std::string message) { return Error{Code::bad_request, std::move(message)}; }
-
 std::vector<std::string_view> split(std::string_view text, char separator) {
   std::vector<std::string_view> out;
   while (true) {
@@ -57,7 +55,7 @@ Result<unsigned> number(std::string_view text) {
   const char* end = text.data() + text.size();
   const auto [at, error] = std::from_chars(text.data(), end, value);
   if (text.empty() || error != std::errc{} || at != end) {
-    return wrong("failed to parse int from " + std::string(text));
+    return bad_request("failed to parse int from " + std::string(text));
   }
   return value;
 }
@@ -74,12 +72,12 @@ Result<unsigned> number_or_name(std::string_view text, const Bounds& bounds) {
 Result<std::uint64_t> parse_range(std::string_view text, const Bounds& bounds, bool* any) {
   const std::vector<std::string_view> parts = split(text, '/');
   const std::vector<std::string_view> ends = split(parts[0], '-');
-  if (parts.size() > 2) return wrong("too many slashes: " + std::string(text));
+  if (parts.size() > 2) return bad_request("too many slashes: " + std::string(text));
   unsigned first = bounds.min;
   unsigned last = bounds.max;
   const bool all = ends[0] == "*" || ends[0] == "?";
   if (!all) {
-    if (ends.size() > 2) return wrong("too many hyphens: " + std::string(text));
+    if (ends.size() > 2) return bad_request("too many hyphens: " + std::string(text));
     SKIFF_TRY(first, number_or_name(ends[0], bounds));
     last = first;
     if (ends.size() == 2) {
@@ -92,11 +90,12 @@ Result<std::uint64_t> parse_range(std::string_view text, const Bounds& bounds, b
   if (parts.size() == 2) {
     SKIFF_TRY(step, number(parts[1]));
   }
-  if (step == 0) return wrong("step of range should be a positive number: " + std::string(text));
+  if (step == 0)
+    return bad_request("step of range should be a positive number: " + std::string(text));
   if (all && step == 1) *any = true;
   const auto compare = [&](const char* what, unsigned value, const char* relation, unsigned bound) {
-    return wrong(std::string(what) + " of range (" + std::to_string(value) + ") " + relation +
-                 " (" + std::to_string(bound) + "): " + std::string(text));
+    return bad_request(std::string(what) + " of range (" + std::to_string(value) + ") " + relation +
+                       " (" + std::to_string(bound) + "): " + std::string(text));
   };
   if (first < bounds.min) return compare("beginning", first, "below minimum", bounds.min);
   if (last > bounds.max) return compare("end", last, "above maximum", bounds.max);
@@ -146,7 +145,7 @@ unsigned next_bit(std::uint64_t bits, unsigned from) {
 
 Result<Schedule> Schedule::parse(std::string_view text) {
   Schedule out;
-  if (text.empty()) return wrong("empty spec string");
+  if (text.empty()) return bad_request("empty spec string");
   if (text.starts_with("@every ")) {
     SKIFF_TRY(const Duration every, parse_go_duration(text.substr(7)));
     // Whole seconds, and one at least.
@@ -156,7 +155,7 @@ Result<Schedule> Schedule::parse(std::string_view text) {
   if (text.starts_with('@')) {
     const auto known = std::ranges::find(kShorthands, text, &Shorthand::name);
     if (known == std::end(kShorthands)) {
-      return wrong("unrecognized descriptor: " + std::string(text));
+      return bad_request("unrecognized descriptor: " + std::string(text));
     }
     text = known->schedule;
   }
@@ -164,8 +163,8 @@ Result<Schedule> Schedule::parse(std::string_view text) {
   if (fields.size() != 5) {
     std::string list;
     for (const std::string_view f : fields) list += (list.empty() ? "" : " ") + std::string(f);
-    return wrong("expected exactly 5 fields, found " + std::to_string(fields.size()) + ": [" +
-                 list + "]");
+    return bad_request("expected exactly 5 fields, found " + std::to_string(fields.size()) + ": [" +
+                       list + "]");
   }
   bool any = false;
   SKIFF_TRY(out.minutes_, parse_field(fields[0], kMinute, &any));
@@ -221,7 +220,7 @@ Result<Duration> parse_go_duration(std::string_view text) {
                                                {"s", 1e9},
                                                {"m", 6e10},
                                                {"h", 3.6e12}}};
-  const Error bad = wrong("time: invalid duration \"" + std::string(text) + "\"");
+  const Error bad = bad_request("time: invalid duration \"" + std::string(text) + "\"");
   std::string_view rest = text;
   const bool negative = rest.starts_with('-');
   if (negative || rest.starts_with('+')) rest.remove_prefix(1);

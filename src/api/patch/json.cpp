@@ -12,9 +12,6 @@ constexpr std::size_t kMaxOperations = 10'000;
 constexpr std::size_t kMaxDepth = 1000;             // ParseLimits' default
 constexpr std::size_t kMaxCopiedBytes = 3U << 20U;  // "copy" could double a document every time
 
-Error refused(std::string message) { return Error{Code::invalid, std::move(message)}; }
-Error malformed(std::string message) { return Error{Code::bad_request, std::move(message)}; }
-
 struct Pointer {
   std::string text;
   std::vector<std::string> tokens;
@@ -55,12 +52,12 @@ class JsonPatch {
 };
 
 Error missing(std::string_view kind, std::string_view what, const Pointer& path) {
-  return refused(std::string(kind) + " operation does not apply: doc is missing " +
+  return invalid(std::string(kind) + " operation does not apply: doc is missing " +
                  std::string(what) + ": " + path.text + ": missing value");
 }
 
 Error bad_index(std::string_view kind, const Pointer& path) {
-  return refused("error in " + std::string(kind) + " for path: '" + path.text +
+  return invalid("error in " + std::string(kind) + " for path: '" + path.text +
                  "': Unable to access invalid index: " + path.tokens.back() +
                  ": invalid index referenced");
 }
@@ -68,8 +65,8 @@ Error bad_index(std::string_view kind, const Pointer& path) {
 Result<Pointer> JsonPatch::parse_pointer(std::string_view text) {
   Pointer pointer{std::string(text), {}};
   const auto wrong = [&] {
-    return malformed("invalid JSON pointer \"" + pointer.text +
-                     "\": it must be empty or begin with '/', and '~' must be written '~0'");
+    return bad_request("invalid JSON pointer \"" + pointer.text +
+                       "\": it must be empty or begin with '/', and '~' must be written '~0'");
   };
   if (!text.empty() && text[0] != '/') return wrong();
   for (std::size_t i = 0; i < text.size(); ++i) {
@@ -90,8 +87,8 @@ Result<Pointer> JsonPatch::pointer_of(const Value& operation, std::string_view m
                                       std::string_view kind) {
   const Value* pointer = operation.find(member);
   if (pointer == nullptr || !pointer->is_string()) {
-    return malformed("a JSON patch operation \"" + std::string(kind) + "\" needs a string \"" +
-                     std::string(member) + "\"");
+    return bad_request("a JSON patch operation \"" + std::string(kind) + "\" needs a string \"" +
+                       std::string(member) + "\"");
   }
   return parse_pointer(pointer->as_string());
 }
@@ -129,7 +126,7 @@ Value* JsonPatch::holder(const Pointer& path) noexcept {
 
 Result<void> JsonPatch::add(const Pointer& path, Value value, std::string_view kind) {
   if (path.tokens.size() + value.depth() > kMaxDepth) {
-    return refused(std::string(kind) + " operation does not apply: exceeded max depth");
+    return invalid(std::string(kind) + " operation does not apply: exceeded max depth");
   }
   if (path.tokens.empty()) {
     doc_ = std::move(value);
@@ -156,7 +153,7 @@ Result<Value> JsonPatch::remove(const Pointer& path, std::string_view kind) {
   if (parent->is_object()) {
     Value* target = parent->find(last);
     if (target == nullptr) {
-      return refused("error in " + std::string(kind) + " for path: '" + path.text +
+      return invalid("error in " + std::string(kind) + " for path: '" + path.text +
                      "': Unable to remove nonexistent key: " + last + ": missing value");
     }
     Value removed = std::move(*target);
@@ -176,7 +173,7 @@ Result<Value> JsonPatch::remove(const Pointer& path, std::string_view kind) {
 // object, and clients have come to rely on it.
 Result<void> JsonPatch::replace(const Pointer& path, const Value& value) {
   if (path.tokens.size() + value.depth() > kMaxDepth) {
-    return refused("replace operation does not apply: exceeded max depth");
+    return invalid("replace operation does not apply: exceeded max depth");
   }
   if (path.tokens.empty()) {
     doc_ = value;
@@ -204,13 +201,13 @@ Result<void> JsonPatch::test(const Pointer& path, const Value& value) {
     if (target == nullptr && parent->is_array()) return bad_index("test", path);
   }
   if (target == nullptr ? value.is_null() : *target == value) return {};
-  return refused("testing value " + path.text + " failed: test failed");
+  return invalid("testing value " + path.text + " failed: test failed");
 }
 
 Result<void> JsonPatch::move(const Pointer& from, const Pointer& path) {
   if (from == path && find(from.tokens) != nullptr) return {};
   if (path.inside(from)) {
-    return refused("move operation does not apply: \"" + from.text +
+    return invalid("move operation does not apply: \"" + from.text +
                    "\" cannot be moved into itself");
   }
   SKIFF_TRY(Value value, remove(from, "move"));
@@ -222,7 +219,7 @@ Result<void> JsonPatch::copy(const Pointer& from, const Pointer& path) {
   if (source == nullptr) return missing("copy", "from path", from);
   copied_ += to_json(*source).size();
   if (copied_ > kMaxCopiedBytes) {
-    return refused("Unable to complete the copy, the accumulated size increase of copy is " +
+    return invalid("Unable to complete the copy, the accumulated size increase of copy is " +
                    std::to_string(copied_) + ", exceeding the limit " +
                    std::to_string(kMaxCopiedBytes));
   }
@@ -241,11 +238,11 @@ Result<void> JsonPatch::apply(const Value& operation) {
     return kind == "move" ? move(from, path) : copy(from, path);
   }
   if (kind != "add" && kind != "replace" && kind != "test") {
-    return malformed("Unexpected kind: " + (kind.empty() ? "unknown" : kind));
+    return bad_request("Unexpected kind: " + (kind.empty() ? "unknown" : kind));
   }
   const Value* value = operation.find("value");
   if (value == nullptr) {
-    return malformed("a JSON patch operation \"" + kind + "\" needs a \"value\"");
+    return bad_request("a JSON patch operation \"" + kind + "\" needs a \"value\"");
   }
   if (kind == "add") return add(path, *value, kind);
   return kind == "replace" ? replace(path, *value) : test(path, *value);
@@ -254,7 +251,7 @@ Result<void> JsonPatch::apply(const Value& operation) {
 }  // namespace
 
 Result<void> json_patch(Value& doc, const Value& operations) {
-  if (!operations.is_array()) return malformed("a JSON patch is an array of operations");
+  if (!operations.is_array()) return bad_request("a JSON patch is an array of operations");
   if (operations.size() > kMaxOperations) {
     return Error{Code::too_large, "The allowed maximum operations in a JSON patch is " +
                                       std::to_string(kMaxOperations) + ", got " +
@@ -263,7 +260,7 @@ Result<void> json_patch(Value& doc, const Value& operations) {
   Value result = doc;
   JsonPatch patch(result);
   for (const Value& operation : operations.items()) {
-    if (!operation.is_object()) return malformed("a JSON patch operation is an object");
+    if (!operation.is_object()) return bad_request("a JSON patch operation is an object");
     SKIFF_CHECK(patch.apply(operation));
   }
   doc = std::move(result);

@@ -9,11 +9,8 @@ namespace skiff::api {
 namespace strategic {
 namespace {
 
-Error refused(std::string message) { return Error{Code::invalid, std::move(message)}; }
-Error malformed(std::string message) { return Error{Code::bad_request, std::move(message)}; }
-
 Error expected(std::string_view what, const Value& got) {
-  return malformed("expected a " + std::string(what) + ", but received " + to_json(got));
+  return bad_request("expected a " + std::string(what) + ", but received " + to_json(got));
 }
 
 bool has_prefix(std::string_view name, std::string_view prefix) { return name.starts_with(prefix); }
@@ -23,8 +20,8 @@ Result<std::string> target_of(std::string_view member, std::string_view prefix) 
   if (member.size() > prefix.size() + 1 && member[prefix.size()] == '/') {
     return std::string(member.substr(prefix.size() + 1));
   }
-  return malformed(prefix == kSetOrder ? "invalid patch format of setElementOrder list"
-                                       : "invalid patch format of primitive list");
+  return bad_request(prefix == kSetOrder ? "invalid patch format of setElementOrder list"
+                                         : "invalid patch format of primitive list");
 }
 
 class Merger {
@@ -80,7 +77,7 @@ Result<void> check_order(const Value& list, const Value& order, std::string_view
     const std::string wanted = identity(element, merge_key);
     while (at < order.size() && identity(order[at], merge_key) != wanted) ++at;
     if (at++ < order.size()) continue;
-    return refused("The order in patch list:\n" + to_json(list) + "\n doesn't match " +
+    return invalid("The order in patch list:\n" + to_json(list) + "\n doesn't match " +
                    std::string(kSetOrder) + " list:\n" + to_json(order) + "\n");
   }
   return {};
@@ -158,7 +155,7 @@ Result<Value> Merger::object(Value original, Value patch, const Type* type) {
     }
     if (kind == "delete") return Value::object();
     if (kind != "merge") {
-      return malformed("unknown patch type: " + kind + " in map: " + to_json(patch));
+      return bad_request("unknown patch type: " + kind + " in map: " + to_json(patch));
     }
     patch.erase(kPatch);
   }
@@ -179,7 +176,7 @@ Result<void> Merger::all_members(Value& original, Value& patch, const Type* type
       continue;
     }
     SKIFF_TRY(const std::string name, target_of(m.name, kDeleteFrom));
-    if (!m.value.is_array()) return malformed("invalid patch format of primitive list");
+    if (!m.value.is_array()) return bad_request("invalid patch format of primitive list");
     SKIFF_CHECK(member(members, type, name, std::move(m.value), true));
   }
   for (Member& m : patch.mutable_members()) {
@@ -197,21 +194,21 @@ Result<void> Merger::retain_keys(Value& original, Value& patch) const {
   if (!on_server_) {
     const Value* other = original.find(kRetainKeys);
     if (other != nullptr && *other != keys) {
-      return malformed(to_json(*other) + " and " + to_json(keys) +
-                       " are not deep equal: this may happen when calculating the 3-way diff "
-                       "patch");
+      return bad_request(to_json(*other) + " and " + to_json(keys) +
+                         " are not deep equal: this may happen when calculating the 3-way diff "
+                         "patch");
     }
     original.set(kRetainKeys, keys);
     return {};
   }
-  if (!keys.is_array()) return malformed("invalid patch format of retainKeys");
+  if (!keys.is_array()) return bad_request("invalid patch format of retainKeys");
   std::set<std::string_view> kept;
   for (const Value& key : keys.items()) kept.insert(key.as_string());
   for (const Member& m : patch.members()) {
     if (m.value.is_null() || has_prefix(m.name, kDeleteFrom) || has_prefix(m.name, kSetOrder)) {
       continue;
     }
-    if (!kept.contains(m.name)) return malformed("invalid patch format of retainKeys");
+    if (!kept.contains(m.name)) return bad_request("invalid patch format of retainKeys");
   }
   if (original.is_object()) {
     std::erase_if(original.mutable_members(),
@@ -232,7 +229,7 @@ Result<void> Merger::ordered_lists(Value& original, Value& patch, const Type* ty
     if (!on_server_) {
       const Value* other = original.find(m.name);
       if (other != nullptr && *other != m.value) {
-        return malformed("invalid patch format of setElementOrder list");
+        return bad_request("invalid patch format of setElementOrder list");
       }
       original.set(m.name, m.value);
     }
@@ -243,7 +240,7 @@ Result<void> Merger::ordered_lists(Value& original, Value& patch, const Type* ty
 
 Result<void> Merger::ordered_list(Value& original, Value& patch, const Type* type,
                                   std::string_view directive, const Value& order) {
-  if (!order.is_array()) return malformed("invalid patch format of setElementOrder list");
+  if (!order.is_array()) return bad_request("invalid patch format of setElementOrder list");
   SKIFF_TRY(const std::string name, target_of(directive, kSetOrder));
   Value* live = original.find(name);
   Value* added = patch.find(name);
@@ -332,7 +329,7 @@ Result<Value> Merger::list(Value original, Value patch, const Strategy& strategy
     return arrange(std::move(merged), wanted, live, "");
   }
   const std::string_view key = strategy.merge_key;
-  if (key.empty()) return refused("cannot merge lists without merge key");
+  if (key.empty()) return invalid("cannot merge lists without merge key");
   SKIFF_CHECK(special_elements(merged, elements, key));
   const Order wanted(elements, key);
   const Order live(merged, key);
@@ -356,9 +353,9 @@ Result<void> Merger::special_elements(List& original, List& patch,
     } else if (kind == "replace") {
       replace = true;
     } else if (kind == "merge") {
-      return malformed("merging lists cannot yet be specified in the patch");
+      return bad_request("merging lists cannot yet be specified in the patch");
     } else {
-      return malformed("unknown patch type: " + kind + " in map: " + to_json(element));
+      return bad_request("unknown patch type: " + kind + " in map: " + to_json(element));
     }
   }
   std::erase_if(patch, [](const Value& element) { return element.has(kPatch); });

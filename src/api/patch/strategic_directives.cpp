@@ -5,8 +5,6 @@
 namespace skiff::api::strategic {
 namespace {
 
-Error refused(std::string message) { return Error{Code::invalid, std::move(message)}; }
-
 // The one field of the API whose patch strategy is "replace" in so many words.
 bool replaces(const Type& type, std::string_view member) {
   return member == "selector" && type.name == "io.k8s.api.policy.v1.PodDisruptionBudgetSpec";
@@ -20,7 +18,7 @@ Result<Strategy> strategy_of(const Type* type, std::string_view member) {
   if (field == nullptr) {
     const auto dot = type->name.rfind('.');
     const auto name = dot == std::string_view::npos ? type->name : type->name.substr(dot + 1);
-    return refused("unable to find api field in struct " + std::string(name) +
+    return invalid("unable to find api field in struct " + std::string(name) +
                    " for the json field " + to_json(Value(member)));
   }
   return Strategy{.type = field->type,
@@ -35,13 +33,13 @@ Result<Elements> elements_of(std::span<const Value> a, std::span<const Value> b)
   Value::Type first = Value::Type::null;
   for (const auto list : {a, b}) {
     for (const Value& v : list) {
-      if (v.is_array()) return refused("lists of lists are not supported");
+      if (v.is_array()) return invalid("lists of lists are not supported");
       const Value::Type type = v.is_number() ? Value::Type::number : v.type();
       if (found == Elements::none) {
         first = type;
         found = v.is_object() ? Elements::maps : Elements::scalars;
       } else if (type != first) {
-        return refused("list element types are not identical: " + to_json(v));
+        return invalid("list element types are not identical: " + to_json(v));
       }
     }
   }
@@ -53,7 +51,7 @@ std::string identity(const Value& element, std::string_view merge_key) {
 }
 
 Error missing_merge_key(const Value& element, std::string_view merge_key) {
-  return refused("map: " + to_json(element) +
+  return invalid("map: " + to_json(element) +
                  " does not contain declared merge key: " + std::string(merge_key));
 }
 

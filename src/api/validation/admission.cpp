@@ -165,7 +165,7 @@ void check_actions(FieldErrors& errors, const Path& path, const Value& spec) {
     errors.invalid(here, actions, "must not contain both Deny and Warn");
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kAdmissionRules[] = {
     {"io.k8s.api.admissionregistration.v1.ValidatingWebhookConfiguration", check_webhooks},
     {"io.k8s.api.admissionregistration.v1.MutatingWebhookConfiguration", check_webhooks},
     {"io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicy", check_policy},
@@ -184,7 +184,7 @@ constexpr PartRule kPartRules[] = {
 
 }  // namespace
 
-std::span<const KindRule> admission_rules() { return kRules; }
+std::span<const KindRule> admission_rules() { return kAdmissionRules; }
 std::span<const PartRule> admission_part_rules() { return kPartRules; }
 
 }  // namespace skiff::api

@@ -63,13 +63,13 @@ void check_status(const Subject& s) {
                      "must contain at least one CERTIFICATE PEM block");
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kCertificateRules[] = {
     {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_signing_request},
     {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_status, true},
 };
 
 }  // namespace
 
-std::span<const KindRule> certificate_rules() { return kRules; }
+std::span<const KindRule> certificate_rules() { return kCertificateRules; }
 
 }  // namespace skiff::api

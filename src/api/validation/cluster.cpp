@@ -134,7 +134,7 @@ void check_priority_class(const Subject& s) {
 
 // --- RBAC ---
 
-void check_rule(FieldErrors& errors, const Path& here, const Value& rule, bool namespaced) {
+void check_policy_rule(FieldErrors& errors, const Path& here, const Value& rule, bool namespaced) {
   if (rule["verbs"].empty())
     errors.required(child(here, "verbs"), "verbs must contain at least one value");
   if (!rule["nonResourceURLs"].empty()) {
@@ -156,7 +156,7 @@ void check_rule(FieldErrors& errors, const Path& here, const Value& rule, bool n
 void check_role(const Subject& s) {
   std::size_t index = 0;
   for (const Value& rule : s.doc["rules"].items())
-    check_rule(s.errors, at("rules", index++), rule, s.resource.namespaced);
+    check_policy_rule(s.errors, at("rules", index++), rule, s.resource.namespaced);
 }
 
 void check_subject(FieldErrors& errors, const Path& here, const Value& subject, bool namespaced) {
@@ -244,7 +244,7 @@ void check_runtime_class(const Subject& s) {
   validate_tolerations(s.errors, "scheduling.tolerations", scheduling["tolerations"]);
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kClusterRules[] = {
     {"io.k8s.api.core.v1.Node", check_node},
     {"io.k8s.api.core.v1.Node", check_node_status, true},
     {"io.k8s.api.core.v1.Namespace", check_namespace},
@@ -265,6 +265,6 @@ constexpr KindRule kRules[] = {
 
 }  // namespace
 
-std::span<const KindRule> cluster_rules() { return kRules; }
+std::span<const KindRule> cluster_rules() { return kClusterRules; }
 
 }  // namespace skiff::api

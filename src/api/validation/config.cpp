@@ -178,7 +178,7 @@ void check_quota(const Subject& s) {
     s.errors.invalid("spec.scopes", s.doc["spec"]["scopes"], std::string(kImmutable));
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kConfigRules[] = {
     {"io.k8s.api.core.v1.ConfigMap", check_config_map},
     {"io.k8s.api.core.v1.Secret", check_secret},
     {"io.k8s.api.core.v1.LimitRange", check_limit_range},
@@ -187,6 +187,6 @@ constexpr KindRule kRules[] = {
 
 }  // namespace
 
-std::span<const KindRule> config_rules() { return kRules; }
+std::span<const KindRule> config_rules() { return kConfigRules; }
 
 }  // namespace skiff::api

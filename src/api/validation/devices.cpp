@@ -178,12 +178,12 @@ void check_claim_spec(FieldErrors& errors, const Path& path, const Value& spec) 
   }
 }
 
-void check_claim(const Subject& s) {
+void check_resource_claim(const Subject& s) {
   // It never changes: a second look would only tell its user what nobody can mend.
   if (!s.old) check_claim_spec(s.errors, "spec", s.doc["spec"]);
 }
 
-void check_template(const Subject& s) {
+void check_resource_claim_template(const Subject& s) {
   if (!s.old) check_claim_spec(s.errors, "spec.spec", s.doc["spec"]["spec"]);
 }
 
@@ -295,11 +295,11 @@ void check_device_class(const Subject& s) {
   }
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kDevicesRules[] = {
     {"io.k8s.api.resource.v1.DeviceClass", check_device_class},
-    {"io.k8s.api.resource.v1.ResourceClaim", check_claim},
+    {"io.k8s.api.resource.v1.ResourceClaim", check_resource_claim},
     {"io.k8s.api.resource.v1.ResourceClaim", check_claim_status, true},
-    {"io.k8s.api.resource.v1.ResourceClaimTemplate", check_template},
+    {"io.k8s.api.resource.v1.ResourceClaimTemplate", check_resource_claim_template},
 };
 
 // A container may be given a claim as a whole, or single requests of it, each once.
@@ -446,6 +446,6 @@ void check_binding_conditions(FieldErrors& errors, const Path& path, const Value
   }
 }
 
-std::span<const KindRule> claim_rules() { return kRules; }
+std::span<const KindRule> claim_rules() { return kDevicesRules; }
 
 }  // namespace skiff::api::devices

@@ -205,7 +205,7 @@ void check_priority_level(const Subject& s) {
     s.errors.forbidden("spec.exempt", "must be nil if the type is Limited");
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kExtensionRules[] = {
     {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition",
      check_crd},
     {"io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.APIService", check_api_service},
@@ -214,6 +214,6 @@ constexpr KindRule kRules[] = {
 
 }  // namespace
 
-std::span<const KindRule> extension_rules() { return kRules; }
+std::span<const KindRule> extension_rules() { return kExtensionRules; }
 
 }  // namespace skiff::api

@@ -6,7 +6,6 @@
 #include <charconv>
 
 #include "skiff/base/text.hpp"
-#include "validation/label_checks.hpp"
 
 namespace skiff::api {
 namespace {
@@ -45,6 +44,16 @@ constexpr std::string_view kPercentRule =
     "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or "
     "'93%', regex used for validation is '[0-9]+%')";
 
+constexpr std::string_view kNameRule =
+    "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an "
+    "alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for "
+    "validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')";
+constexpr std::string_view kValueRule =
+    "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or "
+    "'.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value', "
+    " or '12345', regex used for validation is "
+    "'(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')";
+
 bool is_digit(char c) noexcept { return c >= '0' && c <= '9'; }
 bool is_lower(char c) noexcept { return c >= 'a' && c <= 'z'; }
 bool is_upper(char c) noexcept { return c >= 'A' && c <= 'Z'; }
@@ -68,6 +77,12 @@ bool is_subdomain(std::string_view s) noexcept {
     if (dot == std::string_view::npos) return true;
     s.remove_prefix(dot + 1);
   }
+}
+
+bool is_name(std::string_view s) noexcept {
+  return !s.empty() && is_alnum(s.front()) && is_alnum(s.back()) &&
+         std::all_of(s.begin(), s.end(),
+                     [](char c) { return is_alnum(c) || c == '-' || c == '_' || c == '.'; });
 }
 
 std::string too_long(std::size_t max) {
@@ -208,6 +223,44 @@ Complaints format_errors(std::string_view format, std::string_view text) {
   if (format == "ip") return ip_errors(text);
   if (format == "cidr") return cidr_errors(text);
   return {};
+}
+
+Complaints label_key_errors(std::string_view key) {
+  Complaints errors;
+  std::string_view name = key;
+  const auto slash = key.find('/');
+  if (slash != std::string_view::npos) {
+    name = key.substr(slash + 1);
+    if (name.find('/') != std::string_view::npos) {
+      errors.push_back("a valid label key " + std::string(kNameRule) +
+                       " with an optional DNS subdomain prefix and '/' (e.g. "
+                       "'example.com/MyName')");
+      return errors;
+    }
+    const std::string_view prefix = key.substr(0, slash);
+    if (prefix.empty()) {
+      errors.emplace_back("prefix part must be non-empty");
+    } else {
+      if (prefix.size() > kMaxSubdomain) {
+        errors.push_back("prefix part " + too_long(kMaxSubdomain));
+      }
+      if (!is_subdomain(prefix)) errors.push_back("prefix part " + std::string(kSubdomainRule));
+    }
+  }
+  if (name.empty()) {
+    errors.emplace_back("name part must be non-empty");
+  } else if (name.size() > kMaxLabel) {
+    errors.push_back("name part " + too_long(kMaxLabel));
+  }
+  if (!is_name(name)) errors.push_back("name part " + std::string(kNameRule));
+  return errors;
+}
+
+Complaints label_value_errors(std::string_view value) {
+  Complaints errors;
+  if (value.size() > kMaxLabel) errors.push_back(too_long(kMaxLabel));
+  if (!value.empty() && !is_name(value)) errors.emplace_back(kValueRule);
+  return errors;
 }
 
 }  // namespace skiff::api

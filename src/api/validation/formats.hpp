@@ -33,4 +33,7 @@ AddressFamily address_family(std::string_view ip) noexcept;
 std::string range_text(std::int64_t low,
                        std::int64_t high);  // "must be between 1 and 9, inclusive"
 
+Complaints label_key_errors(std::string_view key);
+Complaints label_value_errors(std::string_view value);
+
 }  // namespace skiff::api

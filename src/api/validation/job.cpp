@@ -18,7 +18,7 @@ constexpr std::int64_t kMostIndexes = 100'000;
 constexpr std::int64_t kMostOfMany = 10'000;
 constexpr std::size_t kMostRules = 20;
 constexpr std::size_t kMostExitCodes = 255;
-constexpr std::size_t kMostConditions = 20;
+constexpr std::size_t kMaxPodConditionPatterns = 20;
 constexpr std::size_t kLongestManagedBy = 63;
 constexpr std::size_t kLongestIndexes = std::size_t{64} * 1024;
 
@@ -104,9 +104,9 @@ void check_failure_policy(FieldErrors& errors, const Path& path, const Value& sp
     if (codes)
       check_exit_codes(errors, child(here, "onExitCodes"), rule["onExitCodes"],
                        spec["template"]["spec"]);
-    if (rule["onPodConditions"].size() > kMostConditions)
+    if (rule["onPodConditions"].size() > kMaxPodConditionPatterns)
       errors.too_many(child(here, "onPodConditions"), rule["onPodConditions"].size(),
-                      kMostConditions);
+                      kMaxPodConditionPatterns);
     if (codes && conditions)
       errors.invalid(here, rule,
                      "specifying both OnExitCodes and OnPodConditions is not supported");

@@ -181,7 +181,7 @@ void check_service_cidr(const Subject& s) {
     check_text(s.errors, at("spec.cidrs", index++), cidr, cidr_errors);
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kNetworkRules[] = {
     {"io.k8s.api.networking.v1.Ingress", check_ingress},
     {"io.k8s.api.networking.v1.NetworkPolicy", check_network_policy},
     {"io.k8s.api.networking.v1.IngressClass", check_ingress_class},
@@ -191,6 +191,6 @@ constexpr KindRule kRules[] = {
 
 }  // namespace
 
-std::span<const KindRule> network_rules() { return kRules; }
+std::span<const KindRule> network_rules() { return kNetworkRules; }
 
 }  // namespace skiff::api

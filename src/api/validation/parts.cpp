@@ -135,7 +135,7 @@ void check_overhead(FieldErrors& errors, const Path& path, const Value& overhead
   validate_resources(errors, path, Value::object({{"limits", overhead["podFixed"]}}));
 }
 
-void check_driver(FieldErrors& errors, const Path& path, const Value& spec) {
+void check_csi_driver_spec(FieldErrors& errors, const Path& path, const Value& spec) {
   check_unique(errors, child(path, "tokenRequests"), spec["tokenRequests"], "audience");
   if (spec.has("serviceAccountTokenInSecrets") && spec["tokenRequests"].empty())
     errors.invalid(child(path, "serviceAccountTokenInSecrets"),
@@ -163,7 +163,7 @@ void check_limit_response(FieldErrors& errors, const Path& path, const Value& re
                    "should not be greater than queues (" + to_json(queuing["queues"]) + ")");
 }
 
-constexpr PartRule kRules[] = {
+constexpr PartRule kPartsRules[] = {
     {"io.k8s.api.core.v1.PodAffinityTerm", check_label_keys},
     {"io.k8s.api.core.v1.TopologySpreadConstraint", check_label_keys},
     {"io.k8s.api.core.v1.ConfigMapKeySelector", check_key_selector},
@@ -182,7 +182,7 @@ constexpr PartRule kRules[] = {
     {"io.k8s.api.networking.v1.IngressClassParametersReference", check_class_parameters},
     {"io.k8s.api.discovery.v1.EndpointHints", check_hints},
     {"io.k8s.api.node.v1.Overhead", check_overhead},
-    {"io.k8s.api.storage.v1.CSIDriverSpec", check_driver},
+    {"io.k8s.api.storage.v1.CSIDriverSpec", check_csi_driver_spec},
     {"io.k8s.api.storage.v1.VolumeAttachmentSource", check_attachment_source},
     {"io.k8s.api.flowcontrol.v1.PolicyRulesWithSubjects", check_flow_rule},
     {"io.k8s.api.flowcontrol.v1.LimitResponse", check_limit_response},
@@ -190,6 +190,6 @@ constexpr PartRule kRules[] = {
 
 }  // namespace
 
-std::span<const PartRule> part_rules() { return kRules; }
+std::span<const PartRule> part_rules() { return kPartsRules; }
 
 }  // namespace skiff::api

@@ -395,7 +395,7 @@ void check_binding(const Subject& s) {
   if (target["name"].as_string().empty()) s.errors.required("target.name");
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kPodRules[] = {
     {"io.k8s.api.core.v1.Pod", check_pod},
     {"io.k8s.api.core.v1.Pod", check_pod_status, true},
     {"io.k8s.api.core.v1.PodTemplate", check_pod_template},
@@ -464,6 +464,6 @@ void validate_pod_template(FieldErrors& errors, const Path& path, const Value& p
                      "ephemeral containers not allowed in pod template");
 }
 
-std::span<const KindRule> pod_rules() { return kRules; }
+std::span<const KindRule> pod_rules() { return kPodRules; }
 
 }  // namespace skiff::api

@@ -317,7 +317,7 @@ void check_endpoint_slice(const Subject& s) {
   }
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kServiceRules[] = {
     {"io.k8s.api.core.v1.Service", check_service},
     {"io.k8s.api.core.v1.Service", check_service_status, true},
     {"io.k8s.api.core.v1.Endpoints", check_endpoints},
@@ -326,6 +326,6 @@ constexpr KindRule kRules[] = {
 
 }  // namespace
 
-std::span<const KindRule> service_rules() { return kRules; }
+std::span<const KindRule> service_rules() { return kServiceRules; }
 
 }  // namespace skiff::api

@@ -282,10 +282,10 @@ void check_slice(const Subject& s) {
             });
 }
 
-constexpr KindRule kRules[] = {{"io.k8s.api.resource.v1.ResourceSlice", check_slice}};
+constexpr KindRule kSlicesRules[] = {{"io.k8s.api.resource.v1.ResourceSlice", check_slice}};
 
 }  // namespace
 
-std::span<const KindRule> slice_rules() { return kRules; }
+std::span<const KindRule> slice_rules() { return kSlicesRules; }
 
 }  // namespace skiff::api::devices

@@ -132,7 +132,7 @@ void check_csi_node(const Subject& s) {
   }
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kStorageRules[] = {
     {"io.k8s.api.core.v1.PersistentVolumeClaim", check_claim},
     {"io.k8s.api.core.v1.PersistentVolume", check_volume},
     {"io.k8s.api.storage.v1.StorageClass", check_storage_class},
@@ -165,6 +165,6 @@ void validate_claim_spec(FieldErrors& errors, const Path& path, const Value& spe
     check_text(errors, child(path, "storageClassName"), name, dns1123_subdomain_errors);
 }
 
-std::span<const KindRule> storage_rules() { return kRules; }
+std::span<const KindRule> storage_rules() { return kStorageRules; }
 
 }  // namespace skiff::api

@@ -7,7 +7,6 @@
 
 #include "skiff/api/codec.hpp"
 #include "validation/formats.hpp"
-#include "validation/label_checks.hpp"
 
 namespace skiff::api {
 

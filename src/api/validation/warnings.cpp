@@ -90,7 +90,7 @@ void of_ingress(const Subject& s) {
                 R"(please use 'spec.ingressClassName' instead)");
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kWarningsRules[] = {
     {"io.k8s.api.core.v1.Pod", of_pod},
     {"io.k8s.api.core.v1.ReplicationController", of_workload},
     {"io.k8s.api.apps.v1.Deployment", of_workload},
@@ -106,6 +106,6 @@ constexpr KindRule kRules[] = {
 
 }  // namespace
 
-std::span<const KindRule> warning_rules() { return kRules; }
+std::span<const KindRule> warning_rules() { return kWarningsRules; }
 
 }  // namespace skiff::api

@@ -250,7 +250,7 @@ void check_controller_revision(const Subject& s) {
     s.errors.required("data", "data must be a valid JSON object");
 }
 
-constexpr KindRule kRules[] = {
+constexpr KindRule kWorkloadRules[] = {
     {"io.k8s.api.apps.v1.Deployment", check_deployment},
     {"io.k8s.api.apps.v1.Deployment", check_deployment_status, true},
     {"io.k8s.api.apps.v1.ReplicaSet", check_replica_set},
@@ -268,6 +268,6 @@ constexpr KindRule kRules[] = {
 
 }  // namespace
 
-std::span<const KindRule> workload_rules() { return kRules; }
+std::span<const KindRule> workload_rules() { return kWorkloadRules; }
 
 }  // namespace skiff::api

@@ -26,7 +26,7 @@ std::set<std::string> variables_of(const Value& spec) {
   return out;
 }
 
-Code code_of(std::string_view reason) {
+Code code_of_reason(std::string_view reason) {
   if (reason == "Unauthorized") return Code::unauthorized;
   if (reason == "Forbidden") return Code::forbidden;
   if (reason == "RequestEntityTooLarge") return Code::too_large;
@@ -330,7 +330,7 @@ void Policies::validate_by(const Bound& bound, const ShownWrite& shown, Findings
     if (v.message_program) why = api::cel::as_message(expressions.evaluate(*v.message_program));
     if (why.empty()) why = trim(v.message);
     if (why.empty()) why = "failed expression: " + std::string(trim(v.program.text()));
-    findings.fail(bound, i, code_of(v.reason), why);
+    findings.fail(bound, i, code_of_reason(v.reason), why);
   }
   for (const auto& [key, program] : policy.audit_annotations) {
     const auto value = expressions.evaluate(program);

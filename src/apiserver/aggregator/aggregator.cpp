@@ -8,7 +8,7 @@ namespace {
 
 using api::Value;
 
-constexpr Duration kPatience = 5s;
+constexpr Duration kAvailabilityTimeout = 5s;
 constexpr std::string_view kOwnGroup = "apiregistration.k8s.io";
 
 bool is_available(const Value& doc) {
@@ -111,7 +111,7 @@ Task<Result<http::ClientResponse>> Aggregator::ask(ApiServicePtr service, std::s
   SKIFF_CO_TRY(const std::string url, url_of(*service));
   http::ClientRequest request;
   request.url = url + path;
-  request.timeout = kPatience;
+  request.timeout = kAvailabilityTimeout;
   request.headers.add("Accept", std::move(accept));
   request.headers.add("X-Remote-User", "system:kube-aggregator");
   request.headers.add("X-Remote-Group", "system:masters");

@@ -9,7 +9,8 @@ namespace skiff::apiserver {
 namespace {
 
 constexpr Duration kDiscoveryPatience = 5s;
-constexpr Duration kPatience = 1h;  // for the first word of an answer: some wait for events
+constexpr Duration kResponseHeaderTimeout =
+    1h;  // for the first word of an answer: some wait for events
 
 // A user's extra keys as parts of header names: what may not stand there is percent-encoded.
 std::string header_key(std::string_view key) { return http::percent_encode(key, "!#$&'*+^`|"); }
@@ -77,7 +78,7 @@ Task<Result<void>> Service::delegate(std::unique_ptr<Context>* context, http::Ex
   request.headers.set("Audit-ID", c.audit_id);
   identify_as(*c.user, request.headers);
   request.body = std::move(c.request.body);
-  request.timeout = c.info.is_resource ? kPatience : kDiscoveryPatience;
+  request.timeout = c.info.is_resource ? kResponseHeaderTimeout : kDiscoveryPatience;
   const std::shared_ptr<http::Client> client = service->client;
   auto answer = co_await client->stream(std::move(request));
   if (!answer) {

@@ -10,7 +10,6 @@ using api::cel::Program;
 Error wrong(const std::string& field, const std::string& why) {
   return {Code::bad_request, field + ": " + why};
 }
-Error refused(std::string why) { return {Code::unauthorized, "oidc: " + std::move(why)}; }
 
 Result<Program> compile(const std::string& text, const std::string& field, const char* variable) {
   auto program = Program::compile(text, {variable});
@@ -32,9 +31,9 @@ Result<std::vector<std::string>> texts(const Value& value, const std::string& wh
     if (!value.as_string().empty()) out.push_back(value.as_string());
     return out;
   }
-  if (!value.is_array()) return refused(what + " is neither a text nor a list of texts");
+  if (!value.is_array()) return oidc_error(what + " is neither a text nor a list of texts");
   for (const Value& one : value.items()) {
-    if (!one.is_string()) return refused(what + " has something in it that is no text");
+    if (!one.is_string()) return oidc_error(what + " has something in it that is no text");
     if (!one.as_string().empty()) out.push_back(one.as_string());
   }
   return out;
@@ -148,17 +147,17 @@ Result<void> ClaimRules::check(const std::vector<Rule>& rules, const char* varia
   for (const Rule& rule : rules) {
     if (!rule.expression) {
       const Value* claim = document.find(rule.claim);
-      if (!claim) return refused("required claim " + rule.claim + " not present in ID token");
+      if (!claim) return oidc_error("required claim " + rule.claim + " not present in ID token");
       if (!claim->is_string() || claim->as_string() != rule.value) {
-        return refused("required claim " + rule.claim + " value does not match");
+        return oidc_error("required claim " + rule.claim + " value does not match");
       }
       continue;
     }
     const auto verdict = evaluate(*rule.expression, variable, document);
-    if (!verdict) return refused("validation expression failed: " + verdict.error().message);
+    if (!verdict) return oidc_error("validation expression failed: " + verdict.error().message);
     if (verdict->as_bool()) continue;
-    return refused(rule.message.empty() ? "validation expression '" + rule.text + "' failed"
-                                        : rule.message);
+    return oidc_error(rule.message.empty() ? "validation expression '" + rule.text + "' failed"
+                                           : rule.message);
   }
   return {};
 }
@@ -166,17 +165,17 @@ Result<void> ClaimRules::check(const std::vector<Rule>& rules, const char* varia
 Result<std::string> ClaimRules::username(const Value& claims) const {
   if (username_.expression) {
     const auto name = evaluate(*username_.expression, "claims", claims);
-    if (!name) return refused("username expression: " + name.error().message);
-    if (name->as_string().empty()) return refused("the username expression gives no name");
+    if (!name) return oidc_error("username expression: " + name.error().message);
+    if (name->as_string().empty()) return oidc_error("the username expression gives no name");
     return name->as_string();
   }
   const Value& claim = claims[username_.claim];
   if (!claim.is_string() || claim.as_string().empty()) {
-    return refused("claim " + username_.claim + " holds no username");
+    return oidc_error("claim " + username_.claim + " holds no username");
   }
   const Value* verified = claims.find("email_verified");
   if (username_.claim == "email" && verified && !verified->as_bool()) {
-    return refused("email not verified");
+    return oidc_error("email not verified");
   }
   return username_.prefix + claim.as_string();
 }
@@ -184,7 +183,7 @@ Result<std::string> ClaimRules::username(const Value& claims) const {
 Result<std::vector<std::string>> ClaimRules::groups(const Value& claims) const {
   if (groups_.expression) {
     const auto found = evaluate(*groups_.expression, "claims", claims);
-    if (!found) return refused("group expression: " + found.error().message);
+    if (!found) return oidc_error("group expression: " + found.error().message);
     return texts(*found, "the group expression's result");
   }
   if (groups_.claim.empty()) return std::vector<std::string>();
@@ -200,7 +199,7 @@ Result<registry::User> ClaimRules::user_of(const Value& claims) const {
   if (!uid_.claim.empty()) user.uid = claims[uid_.claim].as_string();
   if (uid_.expression) {
     const auto uid = evaluate(*uid_.expression, "claims", claims);
-    if (!uid) return refused("uid expression: " + uid.error().message);
+    if (!uid) return oidc_error("uid expression: " + uid.error().message);
     user.uid = uid->as_string();
   }
   if (const std::string& jti = claims["jti"].as_string(); !jti.empty()) {
@@ -209,7 +208,7 @@ Result<registry::User> ClaimRules::user_of(const Value& claims) const {
   }
   for (const auto& [key, program] : extra_) {
     const auto value = evaluate(program, "claims", claims);
-    if (!value) return refused("extra " + key + ": " + value.error().message);
+    if (!value) return oidc_error("extra " + key + ": " + value.error().message);
     SKIFF_TRY(auto list, texts(*value, "extra " + key));
     if (!list.empty()) user.extra.emplace_back(key, std::move(list));
   }

@@ -12,10 +12,8 @@ using api::Value;
 
 constexpr std::size_t kMaxDocument = 1U << 20U;
 constexpr std::size_t kMaxToken = 64U << 10U;
-constexpr std::int64_t kLeeway = 300;  // seconds that a token may be from the future
+constexpr std::int64_t kNotBeforeLeeway = 300;  // seconds that a token may be from the future
 constexpr std::string_view kDiscovery = "/.well-known/openid-configuration";
-
-Error refused(std::string why) { return {Code::unauthorized, "oidc: " + std::move(why)}; }
 
 Result<pki::VerificationKey> key_of(const Value& key) {
   const auto number = [&](const char* field) {
@@ -60,13 +58,13 @@ Result<ParsedToken> ParsedToken::parse(std::string_view token) {
   const std::size_t last = token.rfind('.');
   const bool three = first != std::string_view::npos && first != last &&
                      token.find('.', first + 1) == last && token.size() <= kMaxToken;
-  if (!three) return refused("not a signed JSON Web Token");
+  if (!three) return oidc_error("not a signed JSON Web Token");
   ParsedToken out;
   SKIFF_TRY(out.header, part(token.substr(0, first)));
   SKIFF_TRY(out.claims, part(token.substr(first + 1, last - first - 1)));
   SKIFF_TRY(out.signature, pki::base64url_decode(token.substr(last + 1)));
   out.message = token.substr(0, last);
-  if (!out.header.is_object() || !out.claims.is_object()) return refused("malformed token");
+  if (!out.header.is_object() || !out.claims.is_object()) return oidc_error("malformed token");
   return out;
 }
 
@@ -126,9 +124,9 @@ Result<void> JwtIssuer::check_claims(const Value& claims) const {
   const auto now =
       std::chrono::duration_cast<std::chrono::seconds>(env_.clock->wall().time_since_epoch());
   const double seconds = static_cast<double>(now.count());
-  if (claims["exp"].as_double() <= seconds) return refused("verify token: token is expired");
-  if (claims["nbf"].as_double() > seconds + kLeeway) {
-    return refused("verify token: the token is not valid yet");
+  if (claims["exp"].as_double() <= seconds) return oidc_error("verify token: token is expired");
+  if (claims["nbf"].as_double() > seconds + kNotBeforeLeeway) {
+    return oidc_error("verify token: the token is not valid yet");
   }
   const Value& aud = claims["aud"];
   const auto is_for = [&](const std::string& wanted) {
@@ -138,7 +136,7 @@ Result<void> JwtIssuer::check_claims(const Value& claims) const {
                        [&](const Value& a) { return a.is_string() && a.as_string() == wanted; });
   };
   if (std::any_of(audiences_.begin(), audiences_.end(), is_for)) return {};
-  return refused("verify token: the token is for another audience");
+  return oidc_error("verify token: the token is for another audience");
 }
 
 Task<Result<registry::User>> JwtIssuer::authenticate(std::string text) {
@@ -147,7 +145,7 @@ Task<Result<registry::User>> JwtIssuer::authenticate(std::string text) {
   if (!signed_by_known_key(token)) {
     co_await refresh();
     if (!signed_by_known_key(token)) {
-      co_return refused("verify token: failed to verify signature");
+      co_return oidc_error("verify token: failed to verify signature");
     }
   }
   co_return rules_.user_of(token.claims);

@@ -108,4 +108,6 @@ class JwtIssuer {
   Signal fetched_;
 };
 
+inline Error oidc_error(std::string why) { return {Code::unauthorized, "oidc: " + std::move(why)}; }
+
 }  // namespace skiff::apiserver

@@ -6,12 +6,6 @@ namespace {
 
 using api::Value;
 
-http::Response json(std::string text) {
-  http::Buffers body;
-  body.emplace_back(std::move(text));
-  return http::Response::make(200, "application/json", std::move(body));
-}
-
 constexpr std::string_view platform() {
 #if defined(__aarch64__)
   return "linux/arm64";
@@ -147,16 +141,16 @@ Result<http::Response> Service::plain_path(Context& c, std::vector<Value> docume
     }
   }
   if (path == "/version" || path == "/version/") return version(c);
-  if (path == "/") return json(api::to_json(root_paths(registry_.catalog()), 2));
+  if (path == "/") return json_text_response(api::to_json(root_paths(registry_.catalog()), 2));
   if (path == "/metrics" && env_.metrics) {
     http::Buffers body;
     body.emplace_back(env_.metrics->render());
     return http::Response::make(200, "text/plain; version=0.0.4; charset=utf-8", std::move(body));
   }
   if (tokens_ && path == "/.well-known/openid-configuration") {
-    return json(openid_configuration(*tokens_));
+    return json_text_response(openid_configuration(*tokens_));
   }
-  if (tokens_ && path == "/openid/v1/jwks") return json(tokens_->key_set_json());
+  if (tokens_ && path == "/openid/v1/jwks") return json_text_response(tokens_->key_set_json());
   if (auto found = discovery_.answer(c.request)) return std::move(*found);
   if (auto found = openapi_.answer(c.request, std::move(documents))) return std::move(*found);
   return not_found_path();

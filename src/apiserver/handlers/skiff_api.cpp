@@ -27,12 +27,6 @@ Result<std::int64_t> number(const http::Query& query, std::string_view name,
   return value;
 }
 
-http::Response json(std::string text) {
-  http::Buffers body;
-  body.emplace_back(std::move(text));
-  return http::Response::make(200, "application/json", std::move(body));
-}
-
 std::string_view verb_name(Change::Verb verb) {
   switch (verb) {
     case Change::Verb::created:
@@ -138,7 +132,7 @@ Task<Result<http::Response>> Service::history(Context* c) {
     append_change(out, change, change.previous && !seen.contains(change.item->key), heads);
     seen.insert(change.item->key);
   }
-  co_return json(out + "]}");
+  co_return json_text_response(out + "]}");
 }
 
 http::Response Service::store_status() const {
@@ -151,7 +145,7 @@ http::Response Service::store_status() const {
   doc.set("serviceCIDR", o.service_cidr);
   doc.set("nodePorts", std::to_string(o.node_port_min) + "-" + std::to_string(o.node_port_max));
   doc.set("version", options_.git_version);
-  return json(api::to_json(doc));
+  return json_text_response(api::to_json(doc));
 }
 
 Task<Result<http::Response>> Service::snapshots(Context* c) {
@@ -164,10 +158,10 @@ Task<Result<http::Response>> Service::snapshots(Context* c) {
     doc.set("keys", static_cast<std::int64_t>(info.keys));
     doc.set("bytes", static_cast<std::int64_t>(info.bytes));
     doc.set("time", format_time(info.time));
-    co_return json(api::to_json(doc));
+    co_return json_text_response(api::to_json(doc));
   }
   SKIFF_CO_TRY(const Value report, co_await options_.backups->report());
-  co_return json(api::to_json(report));
+  co_return json_text_response(api::to_json(report));
 }
 
 Task<Result<void>> Service::stream_snapshot(Context* c, http::Exchange* exchange) {

@@ -18,10 +18,10 @@ struct Operation {
 constexpr Operation kCollection[] = {{"get", "list", api::kList},
                                      {"post", "post", api::kCreate},
                                      {"delete", "deletecollection", api::kDeleteCollection}};
-constexpr Operation kItem[] = {{"get", "get", api::kGet},
-                               {"put", "put", api::kUpdate},
-                               {"patch", "patch", api::kPatch},
-                               {"delete", "delete", api::kDelete}};
+constexpr Operation kItemOperations[] = {{"get", "get", api::kGet},
+                                         {"put", "put", api::kUpdate},
+                                         {"patch", "patch", api::kPatch},
+                                         {"delete", "delete", api::kDelete}};
 constexpr Operation kSub[] = {{"get", "get", api::kGet},
                               {"post", "post", api::kCreate},
                               {"put", "put", api::kUpdate},
@@ -321,7 +321,7 @@ Value paths(Dialect dialect, std::span<const api::ResourcePtr> resources) {
       add(root + plural, path_item(dialect, r, kCollection, r.verbs, nullptr, false, true));
     }
     add(base, path_item(dialect, r, kCollection, r.verbs, nullptr, false, false));
-    add(base + "/{name}", path_item(dialect, r, kItem, r.verbs, nullptr, true, false));
+    add(base + "/{name}", path_item(dialect, r, kItemOperations, r.verbs, nullptr, true, false));
     for (const api::Subresource& s : r.subresources) {
       add(base + "/{name}/" + std::string(s.name),
           s.type ? path_item(dialect, r, kSub, s.verbs, &s, true, false)

@@ -5,8 +5,6 @@
 namespace skiff::apiserver::print {
 namespace {
 
-std::string number(const Value& v) { return std::to_string(v.as_int()); }
-
 // Addresses of status.loadBalancer.
 std::string balancer(const Value& status) {
   std::vector<std::string> out;
@@ -31,8 +29,8 @@ std::string external_ip(const Value& o) {
 std::string service_ports(const Value& ports) {
   std::vector<std::string> parts;
   for (const Value& p : ports.items()) {
-    std::string one = number(p["port"]);
-    if (p["nodePort"].as_int() > 0) one += ":" + number(p["nodePort"]);
+    std::string one = integer_cell(p["port"]);
+    if (p["nodePort"].as_int() > 0) one += ":" + integer_cell(p["nodePort"]);
     parts.push_back(one + "/" + p["protocol"].as_string());
   }
   return or_none(join(parts, ","));
@@ -67,7 +65,7 @@ Cells endpoints(const Value& o, WallTime now) {
     }
     for (const Value& p : subset["ports"].items()) {
       for (const Value& a : subset["addresses"].items()) {
-        all.push_back(with_port(a["ip"].as_string(), number(p["port"])));
+        all.push_back(with_port(a["ip"].as_string(), integer_cell(p["port"])));
       }
     }
   }
@@ -81,7 +79,7 @@ Cells endpoints(const Value& o, WallTime now) {
 Cells endpoint_slice(const Value& o, WallTime now) {
   std::vector<std::string> ports;
   for (const Value& p : o["ports"].items()) {
-    ports.push_back(p["port"].is_null() ? "*" : number(p["port"]));
+    ports.push_back(p["port"].is_null() ? "*" : integer_cell(p["port"]));
   }
   std::vector<std::string> addresses;
   for (const Value& e : o["endpoints"].items()) {

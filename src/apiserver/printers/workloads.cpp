@@ -6,8 +6,6 @@
 namespace skiff::apiserver::print {
 namespace {
 
-std::string number(const Value& v) { return std::to_string(v.as_int()); }
-
 bool is_true(const Value& o, std::string_view type) {
   for (const Value& c : o["status"]["conditions"].items()) {
     if (c["type"].as_string() == type) return c["status"].as_string() == "True";
@@ -38,8 +36,9 @@ std::string job_status(const Value& o) {
 }
 
 std::string completions(const Value& o) {
-  const std::string done = number(o["status"]["succeeded"]);
-  if (!o["spec"]["completions"].is_null()) return done + "/" + number(o["spec"]["completions"]);
+  const std::string done = integer_cell(o["status"]["succeeded"]);
+  if (!o["spec"]["completions"].is_null())
+    return done + "/" + integer_cell(o["spec"]["completions"]);
   const std::int64_t parallel = o["spec"]["parallelism"].as_int();
   return done + (parallel > 1 ? "/1 of " + std::to_string(parallel) : "/1");
 }
@@ -80,8 +79,8 @@ std::string target(const Value& metric, const Value& statuses) {
       metric[source].has("name") ? metric[source]["name"].as_string() + ": " : std::string();
   if (wanted.has("averageUtilization")) {
     const Value& have = current["averageUtilization"];
-    return label + (have.is_null() ? std::string(kUnknown) : number(have) + "%") + "/" +
-           number(wanted["averageUtilization"]) + "%";
+    return label + (have.is_null() ? std::string(kUnknown) : integer_cell(have) + "%") + "/" +
+           integer_cell(wanted["averageUtilization"]) + "%";
   }
   const bool average = wanted.has("averageValue");
   const std::string_view field = average ? "averageValue" : "value";
@@ -96,8 +95,8 @@ std::string targets(const Value& o) {
   const Value& spec = o["spec"];
   if (spec.has("targetCPUUtilizationPercentage")) {
     const Value& have = o["status"]["currentCPUUtilizationPercentage"];
-    return "cpu: " + (have.is_null() ? std::string(kUnknown) : number(have) + "%") + "/" +
-           number(spec["targetCPUUtilizationPercentage"]) + "%";
+    return "cpu: " + (have.is_null() ? std::string(kUnknown) : integer_cell(have) + "%") + "/" +
+           integer_cell(spec["targetCPUUtilizationPercentage"]) + "%";
   }
   const auto metrics = spec["metrics"].items();
   if (metrics.empty()) return std::string(kNone);
@@ -112,7 +111,7 @@ std::string targets(const Value& o) {
 
 std::string number_or(const Value& v, std::string_view absent) {
   if (v.is_null()) return std::string(absent);
-  return v.is_string() ? v.as_string() : number(v);
+  return v.is_string() ? v.as_string() : integer_cell(v);
 }
 
 }  // namespace
@@ -121,7 +120,8 @@ Cells deployment(const Value& o, WallTime now) {
   const Value& status = o["status"];
   Cells cells;
   cells.emplace_back(name(o));
-  cells.emplace_back(number(status["readyReplicas"]) + "/" + number(o["spec"]["replicas"]));
+  cells.emplace_back(integer_cell(status["readyReplicas"]) + "/" +
+                     integer_cell(o["spec"]["replicas"]));
   cells.emplace_back(status["updatedReplicas"].as_int());
   cells.emplace_back(status["availableReplicas"].as_int());
   cells.emplace_back(age(o, now));
@@ -161,7 +161,8 @@ Cells daemon_set(const Value& o, WallTime now) {
 Cells stateful_set(const Value& o, WallTime now) {
   Cells cells;
   cells.emplace_back(name(o));
-  cells.emplace_back(number(o["status"]["readyReplicas"]) + "/" + number(o["spec"]["replicas"]));
+  cells.emplace_back(integer_cell(o["status"]["readyReplicas"]) + "/" +
+                     integer_cell(o["spec"]["replicas"]));
   cells.emplace_back(age(o, now));
   append_containers(cells, o["spec"]["template"]["spec"]);
   return cells;

@@ -15,8 +15,6 @@ using api::Value;
 const client::Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
 constexpr const char* kNodeClient = "kubernetes.io/kube-apiserver-client-kubelet";
 constexpr const char* kNodeServer = "kubernetes.io/kubelet-serving";
-// Every server's certificate says it, whatever address it is reached by.
-constexpr const char* kServerName = "kubernetes";
 constexpr Duration kPatience = 20s;  // then the log says what is waited for
 
 std::string pki_dir(const ServerOptions& options) { return options.data_dir + "/pki"; }

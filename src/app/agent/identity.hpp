@@ -41,4 +41,7 @@ Task<Result<NodeIdentity>> join_as_node(Env env, ServerOptions options, api::Val
 Task<Result<NodeIdentity>> renew_node_identity(Env env, ServerOptions options, NodeIdentity old,
                                                bool all);
 
+// Every server's certificate says it, whatever address it is reached by.
+inline constexpr const char* kServerName = "kubernetes";
+
 }  // namespace skiff::app

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <sstream>
 
+#include "agent/identity.hpp"
 #include "cluster/join.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
@@ -11,8 +12,6 @@
 namespace skiff::app {
 namespace {
 
-// Every server's certificate says it, whatever address it is reached by.
-constexpr const char* kServerName = "kubernetes";
 constexpr Duration kCheck = 10s;  // whether the server in use still answers
 constexpr Duration kRetry = 2s;   // while none does
 constexpr Duration kAnswer = 3s;

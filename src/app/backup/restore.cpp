@@ -27,8 +27,6 @@ using store::SnapshotInfo;
 // How far a server may have gone on after a snapshot, when nobody can tell any more.
 constexpr Revision kUnknownWay = 1'000'000'000;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 // Where everything is made ready. Nothing of it stays, nor a data directory that was made for it.
 class Stage {
  public:
@@ -117,16 +115,17 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
 Result<void> check_fits(const SnapshotInfo& info, const RestoreRequest& r) {
   std::error_code ec;
   if (fs::exists(r.data_dir + "/server.json", ec)) {
-    return bad(r.data_dir +
-               " belongs to a cluster of several servers, whose log is elsewhere: restore into an "
-               "empty data directory and let the others join it anew");
+    return bad_request(
+        r.data_dir +
+        " belongs to a cluster of several servers, whose log is elsewhere: restore into an "
+        "empty data directory and let the others join it anew");
   }
   const auto pem = files::read(r.data_dir + "/pki/ca.crt");
   const auto own = pem ? pki::Certificate::from_pem(*pem) : pem.error();
   const bool other = own && !info.cluster.empty() && own->fingerprint() != info.cluster;
   if (other && !r.force) {
-    return bad(r.from + " is of another cluster than " + r.data_dir +
-               ": --force restores it all the same");
+    return bad_request(r.from + " is of another cluster than " + r.data_dir +
+                       ": --force restores it all the same");
   }
   return {};
 }
@@ -142,8 +141,8 @@ Result<std::string> newest(std::vector<std::string> names, const std::string& wh
   };
   for (const std::string& name : names) {
     if (cluster(name) == cluster(names.back()) || cluster(name).empty()) continue;
-    return bad(where + " holds snapshots of several clusters: name the one you want (" + name +
-               ", " + names.back() + ", ...)");
+    return bad_request(where + " holds snapshots of several clusters: name the one you want (" +
+                       name + ", " + names.back() + ", ...)");
   }
   return names.back();
 }
@@ -181,7 +180,7 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
 Result<std::string> type_passphrase() {
   termios before{};
   if (::tcgetattr(STDIN_FILENO, &before) != 0) {
-    return bad("it is sealed: give --passphrase-file FILE");
+    return bad_request("it is sealed: give --passphrase-file FILE");
   }
   std::fputs("passphrase: ", stderr);
   termios silent = before;
@@ -198,7 +197,7 @@ Result<std::string> type_passphrase() {
   }
   ::tcsetattr(STDIN_FILENO, TCSAFLUSH, &before);
   std::fputs("\n", stderr);
-  if (out.empty()) return bad("no passphrase was given");
+  if (out.empty()) return bad_request("no passphrase was given");
   return out;
 }
 
@@ -234,7 +233,7 @@ Result<Sealers> find_sealers(Env env, const RestoreRequest& r, const Found& foun
   if (!has_keys(r, pki)) {
     // The server encrypts at its first start what is to be.
     if (found.pki.empty()) return out;
-    return bad(
+    return bad_request(
         "this cluster's encryption keys are printed by a command and not in its snapshots: give "
         "--encryption-keys-command as its server has it");
   }
@@ -298,7 +297,7 @@ Result<std::string> put_in_place(const Found& found, const RestoreRequest& r,
 bool names_file(const s3::Place& place) { return place.key.ends_with(".age"); }
 
 Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
-  if (r.from.empty()) co_return bad("which one? skiff snapshot restore FILE");
+  if (r.from.empty()) co_return bad_request("which one? skiff snapshot restore FILE");
   SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
   Stage stage(r.data_dir);
   SKIFF_CO_CHECK(stage.make());
@@ -315,8 +314,9 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   };
   const auto loaded = store::load_snapshot(found.snapshot, how, each);
   if (!loaded && !sealers.opens) {
-    co_return bad(loaded.error().message + ". They are in the pki directory of its server: copy " +
-                  "that into " + r.data_dir + ", or restore a sealed snapshot, which has them");
+    co_return bad_request(loaded.error().message +
+                          ". They are in the pki directory of its server: copy " + "that into " +
+                          r.data_dir + ", or restore a sealed snapshot, which has them");
   }
   if (!loaded) co_return loaded.error();
   const std::string fresh = stage.path() + "/state.db";

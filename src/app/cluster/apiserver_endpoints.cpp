@@ -8,7 +8,7 @@ namespace skiff::app {
 namespace {
 
 constexpr Duration kSettle = 1s;  // several servers may change at once, and a stumble is no fall
-constexpr Duration kLook = 10s;   // health changes without a word
+constexpr Duration kEndpointsSyncPeriod = 10s;  // health changes without a word
 
 std::string host_of(const std::string& address) {
   const auto url = http::Url::parse(address);
@@ -120,7 +120,7 @@ Task<void> ServerGroup::keep_endpoints() {
       co_await log_->status_changed();
       co_await env_.clock->sleep_for(kSettle);
     } else {
-      co_await env_.clock->sleep_for(kLook);
+      co_await env_.clock->sleep_for(kEndpointsSyncPeriod);
     }
   }
 }

@@ -11,7 +11,7 @@ namespace {
 
 constexpr std::size_t kPage = 64;
 constexpr Duration kBreath = 5ms;  // between pages: other writers come first
-constexpr Duration kRetry = 5s;
+constexpr Duration kRewriteRetryDelay = 5s;
 constexpr Duration kRetireCheck = 10min;
 
 }  // namespace
@@ -103,7 +103,7 @@ Task<void> Encryption::rewrite() {
       for (bool more = true; more;) {
         const bool went = co_await rewrite_page(prefix, &from);
         more = !went || !from.empty();
-        if (more) co_await env_.clock->sleep_for(went ? kBreath : kRetry);
+        if (more) co_await env_.clock->sleep_for(went ? kBreath : kRewriteRetryDelay);
       }
     }
     progress_ = {id, kinds_, store_->revision()};

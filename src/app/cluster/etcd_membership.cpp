@@ -11,13 +11,8 @@
 namespace skiff::app {
 namespace {
 
-constexpr Duration kLook = 5s;       // at who lives, while this server leads
-constexpr Duration kLeadCheck = 2s;  // whether it does
-
-bool exists(const std::string& path) {
-  std::error_code ec;
-  return std::filesystem::exists(path, ec);
-}
+constexpr Duration kLivenessCheckPeriod = 5s;  // at who lives, while this server leads
+constexpr Duration kLeadCheck = 2s;            // whether it does
 
 std::string start_of(const std::string& cluster) { return cluster.substr(0, 12) + "..."; }
 
@@ -28,12 +23,12 @@ Siblings::Siblings(Env env, ServerOptions options)
 
 Task<Result<void>> Siblings::prepare() {
   const std::string& directory = options_.data_dir;
-  if (exists(directory + "/server.json")) {
+  if (path_exists(directory + "/server.json")) {
     co_return Error{Code::conflict, directory +
                                         " is of a server that keeps the cluster's state with "
                                         "others: over an etcd, start with another --data-dir"};
   }
-  if (exists(directory + "/pki/ca.crt")) co_return Result<void>();
+  if (path_exists(directory + "/pki/ca.crt")) co_return Result<void>();
   SKIFF_CO_TRY(const etcd::EtcdOptions settings, etcd_options(options_, ""));
   SKIFF_CO_TRY(const std::string cluster, co_await etcd::read_cluster(env_, settings));
   const std::string place = "\"" + settings.prefix + "\" in etcd";
@@ -65,7 +60,7 @@ Result<void> Siblings::connect(const Identity& identity) {
   SKIFF_TRY(settings_, etcd_options(options_, identity.cluster_id));
   const ServerRecord me{options_.node_name, "", options_.own_url(), kubernetes_version()};
   SKIFF_TRY(election_, etcd::open_election(env_, settings_, me.name, me.to_json()));
-  if (exists(options_.data_dir + "/state.db")) {
+  if (path_exists(options_.data_dir + "/state.db")) {
     log::warn("app", "the data directory holds a database that is not used: etcd has the state",
               {{"file", options_.data_dir + "/state.db"}});
   }
@@ -86,7 +81,7 @@ Task<void> Siblings::keep_endpoints() {
     bool leads = election_->leads();
     if (leads) leads = co_await refresh_endpoints(&written);
     if (!leads) written.clear();
-    co_await env_.clock->sleep_for(leads ? kLook : kLeadCheck);
+    co_await env_.clock->sleep_for(leads ? kLivenessCheckPeriod : kLeadCheck);
   }
 }
 

@@ -14,11 +14,6 @@ constexpr Duration kRetry = 1s;
 
 std::string membership_path(const std::string& data_dir) { return data_dir + "/server.json"; }
 
-bool exists(const std::string& path) {
-  std::error_code ec;
-  return std::filesystem::exists(path, ec);
-}
-
 http::TlsClientOptions peer_tls(const Identity& identity) {
   http::TlsClientOptions tls;
   tls.ca_pem = identity.ca_pem;
@@ -91,12 +86,12 @@ ServerGroup::~ServerGroup() = default;
 
 bool ServerGroup::shares(const ServerOptions& options) {
   return options.cluster_init || options.cluster_reset || !options.server.empty() ||
-         exists(membership_path(options.data_dir));
+         path_exists(membership_path(options.data_dir));
 }
 
 Result<void> ServerGroup::check_new_directory() const {
   for (const char* name : {"/state.db", "/pki/ca.crt"}) {
-    if (!exists(options_.data_dir + name)) continue;
+    if (!path_exists(options_.data_dir + name)) continue;
     return Error{Code::conflict,
                  options_.data_dir +
                      " holds a cluster already: join with an empty --data-dir, or leave out "

@@ -112,4 +112,9 @@ class ServerGroup {
   std::optional<raft::Index> settle_mark_;
 };
 
+inline bool path_exists(const std::string& path) {
+  std::error_code ec;
+  return std::filesystem::exists(path, ec);
+}
+
 }  // namespace skiff::app

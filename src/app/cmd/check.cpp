@@ -25,7 +25,7 @@ sys::Finding finding(const char* what, const Result<void>& result, const char* l
   return f;
 }
 
-std::string human(std::uint64_t bytes) {
+std::string format_bytes(std::uint64_t bytes) {
   const auto n = static_cast<double>(bytes);
   if (n < 1e6) return fmt::format("{:.1f} kB", n / 1e3);
   return n < 1e9 ? fmt::format("{:.1f} MB", n / 1e6) : fmt::format("{:.1f} GB", n / 1e9);
@@ -56,19 +56,19 @@ void print_writes(const std::string& data_dir) {
   constexpr std::uint64_t kHoursOfADay = 24;
   const bool an_hour_old = writes.per_day > 0 && writes.per_day <= kHoursOfADay * writes.bytes;
   std::printf("\nThe server has written %s to its database since it started",
-              human(writes.bytes).c_str());
+              format_bytes(writes.bytes).c_str());
   if (an_hour_old) {
-    std::printf("; at this rate %s a day.\n", human(writes.per_day).c_str());
+    std::printf("; at this rate %s a day.\n", format_bytes(writes.per_day).c_str());
   } else {
     std::printf(". What that makes a day can be told after an hour.\n");
   }
   std::uint64_t rest = 0;
   for (std::size_t i = 0; i < writes.records.size(); ++i) {
     const auto& [what, bytes] = writes.records[i];
-    if (i < kShown) std::printf("  %-40s %s\n", what.c_str(), human(bytes).c_str());
+    if (i < kShown) std::printf("  %-40s %s\n", what.c_str(), format_bytes(bytes).c_str());
     if (i >= kShown) rest += bytes;
   }
-  if (rest > 0) std::printf("  %-40s %s\n", "all else", human(rest).c_str());
+  if (rest > 0) std::printf("  %-40s %s\n", "all else", format_bytes(rest).c_str());
 }
 
 }  // namespace

@@ -22,7 +22,7 @@ namespace fs = std::filesystem;
 
 constexpr const char* kDirectoryPath = "/skiff/data-dir";
 
-int complain(const char* program, const std::string& message) {
+int fail_program(const char* program, const std::string& message) {
   std::fprintf(stderr, "%s: %s\n", program, message.c_str());
   return 1;
 }
@@ -197,7 +197,7 @@ int envtest_main(std::vector<std::string> args) {
   const fs::path self = fs::read_symlink("/proc/self/exe", ec);
   for (const char* name : {"etcd", "kube-apiserver", "kubectl"}) {
     if (const auto made = link_to(self, directory / name); !made) {
-      return complain("skiff envtest", made.error().message);
+      return fail_program("skiff envtest", made.error().message);
     }
   }
   std::printf("%s\n", directory.c_str());
@@ -219,7 +219,7 @@ int etcd_main(std::vector<std::string> args) {
   }
   flags.add("help", &help, "", "show this", 'h');
   const auto rest = flags.parse(args);
-  if (!rest) return complain("etcd", rest.error().message);
+  if (!rest) return fail_program("etcd", rest.error().message);
   if (help) {
     std::printf("skiff envtest's etcd\n\n%s", flags.help().c_str());
     return 0;
@@ -238,14 +238,14 @@ int kube_apiserver_main(std::vector<std::string> args) {
   kubectl::Flags flags;
   add_api_flags(flags, a, o);
   const auto rest = flags.parse(args);
-  if (!rest) return complain("kube-apiserver", rest.error().message);
+  if (!rest) return fail_program("kube-apiserver", rest.error().message);
   if (a.help) {
     std::printf("skiff envtest's kube-apiserver\n\n%s", flags.help().c_str());
     return 0;
   }
   Result<void> good = check_flags(a);
   if (good) good = choose_store(a, o);
-  if (!good) return complain("kube-apiserver", good.error().message);
+  if (!good) return fail_program("kube-apiserver", good.error().message);
   o.given.certificate = a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;
   o.given.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;
   if (::access(o.given.certificate.c_str(), R_OK) != 0) o.given.certificate.clear();  // our own

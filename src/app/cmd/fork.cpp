@@ -18,7 +18,7 @@ namespace {
 namespace fs = std::filesystem;
 using api::Value;
 
-constexpr const char* kUsage =
+constexpr const char* kForkUsage =
     "usage: skiff fork      a copy of the cluster on another port, to try things out on\n"
     "\n"
     "Controllers and scheduler work on the copy; no container runs: pods that are scheduled are "
@@ -27,7 +27,7 @@ constexpr const char* kUsage =
 // A line holds one object, and those are bounded.
 constexpr std::size_t kLongestLine = 16U << 20U;
 
-struct Asked {
+struct ForkArguments {
   std::string data_dir = default_data_dir();
   std::string kubeconfig;
   std::int64_t https_port = 7443;
@@ -77,7 +77,7 @@ Result<void> take_line(const std::string& line, State* state) {
   return {};
 }
 
-Task<Result<void>> read_state(Env env, Asked asked, State* state) {
+Task<Result<void>> read_state(Env env, ForkArguments asked, State* state) {
   SKIFF_CO_TRY(const auto client, co_await connect_remote(env, asked.data_dir, asked.kubeconfig));
   http::ClientRequest request;
   request.url = "/skiff/v1/state";
@@ -106,7 +106,7 @@ Task<Result<void>> read_state(Env env, Asked asked, State* state) {
   co_return Error{Code::unavailable, "the state did not come through whole: try again"};
 }
 
-Task<Result<void>> build(Env env, Asked asked, ServerOptions options, State* state,
+Task<Result<void>> build(Env env, ForkArguments asked, ServerOptions options, State* state,
                          std::string* service_cidr) {
   SKIFF_CO_CHECK(co_await read_state(env, asked, state));
   *service_cidr = state->service_cidr;
@@ -119,7 +119,7 @@ Task<Result<void>> build(Env env, Asked asked, ServerOptions options, State* sta
   co_return co_await build_database(env, std::move(sqlite), std::move(records), state->revision);
 }
 
-int run_fork(const Asked& asked, const std::string& directory) {
+int run_fork(const ForkArguments& asked, const std::string& directory) {
   // Nobody watches the copy's nodes, so nobody would take the taint off that new ones get.
   const std::vector<std::string> flags{"--data-dir=" + directory,
                                        "--bind-address=127.0.0.1",
@@ -152,7 +152,7 @@ int run_fork(const Asked& asked, const std::string& directory) {
 }  // namespace
 
 int fork_main(std::vector<std::string> args) {
-  Asked asked;
+  ForkArguments asked;
   kubectl::Flags flags;
   flags.add("data-dir", &asked.data_dir, "DIR",
             "directory of the server to copy (default " + default_data_dir() + ")", 'd');
@@ -167,7 +167,7 @@ int fork_main(std::vector<std::string> args) {
     return 1;
   }
   if (asked.help || !words->empty() || asked.revision < 0) {
-    std::fputs((kUsage + flags.help()).c_str(), asked.help ? stdout : stderr);
+    std::fputs((kForkUsage + flags.help()).c_str(), asked.help ? stdout : stderr);
     return asked.help ? 0 : 1;
   }
   std::string directory = (fs::temp_directory_path() / "skiff-fork-XXXXXX").string();

@@ -24,7 +24,7 @@
 namespace skiff::app {
 namespace {
 
-constexpr const char* kUsage =
+constexpr const char* kImageUsage =
     "usage: skiff image import FILE|- [--name NAME]   load a docker or OCI archive\n"
     "       skiff image pull NAME                     fetch from its registry\n"
     "       skiff image ls                            list images\n"
@@ -70,7 +70,7 @@ class Spool {
   std::string path_;
 };
 
-std::string human(std::int64_t bytes) {
+std::string format_image_size(std::int64_t bytes) {
   if (bytes < 1'000'000) return fmt::format("{:.1f}kB", static_cast<double>(bytes) / 1e3);
   return fmt::format("{:.1f}MB", static_cast<double>(bytes) / 1e6);
 }
@@ -84,10 +84,10 @@ void print_images(const api::Value& list) {
     if (names.empty()) names = image["digests"].items();
     if (names.empty())
       std::printf("%-50s %-14s %s\n", "<none>", short_id.c_str(),
-                  human(image["size"].as_int()).c_str());
+                  format_image_size(image["size"].as_int()).c_str());
     for (const api::Value& name : names) {
       std::printf("%-50s %-14s %s\n", name.as_string().c_str(), short_id.c_str(),
-                  human(image["size"].as_int()).c_str());
+                  format_image_size(image["size"].as_int()).c_str());
     }
   }
 }
@@ -240,7 +240,7 @@ Task<Result<api::Value>> work_alone(Env env, std::string data_dir, std::string v
   co_return describe(*images);
 }
 
-Task<Result<api::Value>> carry_out(Env env, Arguments args) {
+Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
   const std::string verb = args.words[0];
   std::vector<std::string> words(args.words.begin() + 1, args.words.end());
   SKIFF_CO_TRY(const std::optional<Desk> desk, desk_for(args));
@@ -296,7 +296,7 @@ std::vector<std::string> names_to_tell(const Arguments& args, const api::Value& 
 }
 
 Task<void> run(Env env, Arguments args, int* exit_code) {
-  const Result<api::Value> result = co_await carry_out(env, args);
+  const Result<api::Value> result = co_await execute_image_command(env, args);
   const std::string& verb = args.words[0];
   if (!result) {
     std::fprintf(stderr, "skiff image %s: %s\n", verb.c_str(), result.error().message.c_str());
@@ -333,7 +333,7 @@ int image_main(std::vector<std::string> args) {
       {"import", 2}, {"pull", 2}, {"ls", 1}, {"tag", 3}, {"rm", 2}};
   const auto it = parsed.words.empty() ? wanted.end() : wanted.find(parsed.words[0]);
   if (parsed.help || it == wanted.end() || it->second != parsed.words.size()) {
-    std::fprintf(parsed.help ? stdout : stderr, "%s%s", kUsage, flags.help().c_str());
+    std::fprintf(parsed.help ? stdout : stderr, "%s%s", kImageUsage, flags.help().c_str());
     return parsed.help ? 0 : 1;
   }
   int exit_code = 0;

@@ -218,7 +218,7 @@ Task<Result<void>> uninstall(Env env, bool keep_data) {
   co_return Result<void>();
 }
 
-int complain(const char* command, const std::string& why) {
+int fail_command(const char* command, const std::string& why) {
   std::fprintf(stderr, "skiff %s: %s\n", command, why.c_str());
   return 1;
 }
@@ -232,7 +232,7 @@ int install_main(std::vector<std::string> args) {
   flags.add("agent", &asked.agent, "", "a further node of a cluster, not a server");
   flags.add("help", &help, "", "show this", 'h');
   auto rest = flags.parse(args);
-  if (!rest) return complain("install", rest.error().message);
+  if (!rest) return fail_command("install", rest.error().message);
   if (help) {
     std::printf(
         "usage: skiff install [-- FLAGS OF skiff server]\n"
@@ -243,10 +243,10 @@ int install_main(std::vector<std::string> args) {
         flags.help().c_str());
     return 0;
   }
-  if (::geteuid() != 0) return complain("install", "only root can do that");
+  if (::geteuid() != 0) return fail_command("install", "only root can do that");
   asked.flags = std::move(*rest);
   const auto options = parse_options(asked.agent, asked.flags);
-  if (!options) return complain("install", options.error().message);
+  if (!options) return fail_command("install", options.error().message);
   return run_command("install", [asked](Env env) { return install(env, asked); });
 }
 
@@ -258,7 +258,7 @@ int uninstall_main(std::vector<std::string> args) {
   flags.add("help", &help, "", "show this", 'h');
   const auto rest = flags.parse(args);
   if (!rest || !rest->empty()) {
-    return complain("uninstall", rest ? "takes no arguments" : rest.error().message);
+    return fail_command("uninstall", rest ? "takes no arguments" : rest.error().message);
   }
   if (help) {
     std::printf(
@@ -267,7 +267,7 @@ int uninstall_main(std::vector<std::string> args) {
         flags.help().c_str());
     return 0;
   }
-  if (::geteuid() != 0) return complain("uninstall", "only root can do that");
+  if (::geteuid() != 0) return fail_command("uninstall", "only root can do that");
   return run_command("uninstall", [keep_data](Env env) { return uninstall(env, keep_data); });
 }
 

@@ -22,7 +22,7 @@ namespace {
 
 using api::Value;
 
-struct Asked {
+struct OpenArguments {
   std::string kubeconfig;
   std::string context;
   std::string data_dir;
@@ -126,7 +126,7 @@ Task<void> more_links(Env env, dashboard::Page* page) {
   }
 }
 
-Task<Result<void>> serve(Env env, Asked asked) {
+Task<Result<void>> serve(Env env, OpenArguments asked) {
   const std::string own = asked.data_dir.empty() ? "" : asked.data_dir + "/kubeconfig";
   const std::string file =
       kubectl::find_kubeconfig(asked.kubeconfig.empty() ? own : asked.kubeconfig);
@@ -161,7 +161,7 @@ Task<Result<void>> serve(Env env, Asked asked) {
   co_return Result<void>();
 }
 
-int complain(const std::string& message) {
+int fail_open(const std::string& message) {
   std::fprintf(stderr, "skiff open: %s\n", message.c_str());
   return 1;
 }
@@ -169,7 +169,7 @@ int complain(const std::string& message) {
 }  // namespace
 
 int open_main(std::vector<std::string> args) {
-  Asked asked;
+  OpenArguments asked;
   bool help = false;
   kubectl::Flags flags;
   flags.add("kubeconfig", &asked.kubeconfig, "FILE",
@@ -184,7 +184,7 @@ int open_main(std::vector<std::string> args) {
             "the KubeSchedulerConfiguration that the server has, if it has one");
   flags.add("help", &help, "", "show this", 'h');
   const auto words = flags.parse(args);
-  if (!words) return complain(words.error().message);
+  if (!words) return fail_open(words.error().message);
   if (help || words->size() > 1) {
     std::fprintf(help ? stdout : stderr,
                  "usage: skiff open [NAME]      the cluster in a browser, with your own rights\n\n"
@@ -194,13 +194,13 @@ int open_main(std::vector<std::string> args) {
     return help ? 0 : 1;
   }
   if (!dashboard::has_page())
-    return complain("this skiff was built without the page: npm was missing");
+    return fail_open("this skiff was built without the page: npm was missing");
   constexpr std::int64_t kLastPort = 65535;
-  if (asked.port < 0 || asked.port > kLastPort) return complain("--port: want 0 to 65535");
+  if (asked.port < 0 || asked.port > kLastPort) return fail_open("--port: want 0 to 65535");
   if (!words->empty()) {
     const auto desk = Desk::named(words->front());
-    if (!desk) return complain(desk.error().message);
-    if (!desk->exists()) return complain("no cluster \"" + words->front() + "\": see skiff ls");
+    if (!desk) return fail_open(desk.error().message);
+    if (!desk->exists()) return fail_open("no cluster \"" + words->front() + "\": see skiff ls");
     asked.kubeconfig = desk->kubeconfig();
   }
   return run_command("open", [asked](Env env) { return serve(env, asked); });

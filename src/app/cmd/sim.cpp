@@ -114,7 +114,7 @@ std::string checksum(Cluster& cluster) {
   return text;
 }
 
-Result<void> carry_out(Cluster& cluster, const SimEvent& event) {
+Result<void> apply_event(Cluster& cluster, const SimEvent& event) {
   if (event.kind == SimEvent::Kind::apply) return cluster.apply(event.manifest);
   if (event.kind == SimEvent::Kind::restart) {
     cluster.restart_controllers();
@@ -151,7 +151,7 @@ Result<SimReport> play(const std::string& name, SimScenario scenario) {
     const Duration at = scenario.lasts * i / kSamples;
     for (; next != scenario.events.end() && next->at <= at; ++next) {
       run_to(next->at);
-      const Result<void> done = carry_out(cluster, *next);
+      const Result<void> done = apply_event(cluster, *next);
       if (!done) return annotate(done.error(), next->text);
     }
     run_to(at);
@@ -164,7 +164,7 @@ Result<SimReport> play(const std::string& name, SimScenario scenario) {
   return out;
 }
 
-int complain(const Error& error) {
+int fail_sim(const Error& error) {
   std::fprintf(stderr, "skiff sim: %s\n", error.message.c_str());
   return 1;
 }
@@ -190,16 +190,16 @@ int sim_main(std::vector<std::string> args) {
   }
   log::set_level(log::Level::error);  // what happens is in the report
   auto scenario = read_scenario(rest->front());
-  if (!scenario) return complain(scenario.error());
+  if (!scenario) return fail_sim(scenario.error());
   if (seed >= 0) scenario->seed = static_cast<std::uint64_t>(seed);
   const auto report = play(rest->front(), std::move(*scenario));
-  if (!report) return complain(report.error());
+  if (!report) return fail_sim(report.error());
   std::printf("%s", as_text(*report).c_str());
   if (html.empty()) return 0;
   std::ofstream out(html);
   out << as_html(*report);
   out.close();
-  if (!out) return complain({Code::unavailable, "cannot write " + html});
+  if (!out) return fail_sim({Code::unavailable, "cannot write " + html});
   std::printf("\nCharts: %s\n", html.c_str());
   return 0;
 }

@@ -27,7 +27,7 @@ namespace fs = std::filesystem;
 using api::Value;
 using store::SnapshotInfo;
 
-constexpr const char* kUsage =
+constexpr const char* kSnapshotUsage =
     "usage: skiff snapshot save [FILE]     the cluster's state to a file, while it runs or not\n"
     "       skiff snapshot restore FILE    a data directory made of it; not while its server runs\n"
     "       skiff snapshot ls [DIR]        the snapshots in a directory, each read to its end\n"
@@ -36,7 +36,7 @@ constexpr const char* kUsage =
     "that a new machine needs. FILE and DIR may be s3://BUCKET/FOLDER.\n"
     "\nFlags:\n";
 
-struct Asked {
+struct SnapshotArguments {
   std::string verb;
   std::string path;
   std::string data_dir = default_data_dir();
@@ -54,9 +54,7 @@ void print_saved(const SnapshotInfo& info, const std::string& path) {
               static_cast<unsigned long long>(info.bytes));
 }
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
-Task<Result<SnapshotInfo>> save_online(Env env, Asked asked) {
+Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments asked) {
   SKIFF_CO_TRY(const auto client, co_await connect_remote(env, asked.data_dir, asked.kubeconfig));
   http::ClientRequest request;
   request.url = "/skiff/v1/snapshot";
@@ -86,7 +84,7 @@ Result<std::string> cluster_of(const std::string& data_dir) {
   return certificate.fingerprint();
 }
 
-Result<ServerOptions> options_of(const Asked& asked) {
+Result<ServerOptions> options_of(const SnapshotArguments& asked) {
   std::vector<std::string> flags{"--data-dir", asked.data_dir};
   if (!asked.encryption_keys.empty()) {
     flags.insert(flags.end(), {"--encryption-keys", asked.encryption_keys});
@@ -98,7 +96,7 @@ Result<ServerOptions> options_of(const Asked& asked) {
 }
 
 // No server runs: from its database.
-Task<Result<SnapshotInfo>> save_offline(Env env, Asked asked) {
+Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments asked) {
   SKIFF_CO_TRY(const ServerOptions options, options_of(asked));
   SKIFF_CO_TRY(const auto encryption, Encryption::open(env, options));
   store::SqliteOptions sqlite;
@@ -117,7 +115,7 @@ Task<Result<SnapshotInfo>> save_offline(Env env, Asked asked) {
 }
 
 // By the running server, or without one from its database.
-Task<Result<SnapshotInfo>> save_state(Env env, Asked asked) {
+Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments asked) {
   Result<SnapshotInfo> saved = co_await save_online(env, asked);
   std::error_code ec;
   const bool local = asked.kubeconfig.empty() && fs::exists(asked.data_dir + "/state.db", ec);
@@ -129,7 +127,7 @@ Task<Result<SnapshotInfo>> save_state(Env env, Asked asked) {
 
 // What goes into a sealed snapshot beside the state. Keys never travel through the API: they are
 // read where the server has them.
-Task<Result<ClusterKeys>> find_keys(Env env, Asked asked) {
+Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments asked) {
   ClusterKeys out;
   out.directory = asked.data_dir + "/pki";
   const auto client = co_await connect_remote(env, asked.data_dir, "");
@@ -178,9 +176,9 @@ std::string sealed_name(Env env, const SnapshotInfo& info) {
   return name.to_string();
 }
 
-Task<Result<void>> save_sealed(Env env, Asked asked) {
+Task<Result<void>> save_sealed(Env env, SnapshotArguments asked) {
   if (!asked.kubeconfig.empty()) {
-    co_return bad(
+    co_return bad_request(
         "a sealed snapshot holds the cluster's keys, which are in its server's data directory: run "
         "this there, without --kubeconfig");
   }
@@ -191,7 +189,7 @@ Task<Result<void>> save_sealed(Env env, Asked asked) {
     SKIFF_CO_TRY(place, s3::Place::parse(asked.path));
     SKIFF_CO_CHECK(asked.s3.complete(s3::process_environment()));
   }
-  Asked plain = asked;
+  SnapshotArguments plain = asked;
   const Passing state{state_on_the_way(asked.data_dir)};
   plain.path = state.path;
   SKIFF_CO_TRY(SnapshotInfo info, co_await save_state(env, plain));
@@ -217,10 +215,10 @@ Task<Result<void>> save_sealed(Env env, Asked asked) {
   co_return Result<void>();
 }
 
-Task<Result<void>> save(Env env, Asked asked) {
+Task<Result<void>> save(Env env, SnapshotArguments asked) {
   if (!asked.passphrase_file.empty()) co_return co_await save_sealed(env, std::move(asked));
   if (s3::Place::is_one(asked.path)) {
-    co_return bad("what leaves this machine is sealed: give --passphrase-file FILE");
+    co_return bad_request("what leaves this machine is sealed: give --passphrase-file FILE");
   }
   if (asked.path.empty()) {
     std::string now = format_time(env.clock->wall());
@@ -255,7 +253,7 @@ void print_list(const Value& items) {
   }
 }
 
-Task<Result<void>> list_bucket(Env env, Asked asked) {
+Task<Result<void>> list_bucket(Env env, SnapshotArguments asked) {
   SKIFF_CO_TRY(const s3::Place place, s3::Place::parse(asked.path));
   SKIFF_CO_CHECK(asked.s3.complete(s3::process_environment()));
   s3::Bucket bucket(env, place.bucket, asked.s3);
@@ -283,7 +281,7 @@ void print_trouble(const char* what, const Value& about) {
   if (trouble) std::printf("%s: %s\n", what, trouble->as_string().c_str());
 }
 
-Task<Result<void>> ls(Env env, Asked asked) {
+Task<Result<void>> ls(Env env, SnapshotArguments asked) {
   if (s3::Place::is_one(asked.path)) co_return co_await list_bucket(env, std::move(asked));
   if (!asked.path.empty()) {
     std::string passphrase;
@@ -316,7 +314,7 @@ Task<Result<void>> ls(Env env, Asked asked) {
   co_return Result<void>();
 }
 
-Task<Result<void>> restore(Env env, Asked asked) {
+Task<Result<void>> restore(Env env, SnapshotArguments asked) {
   RestoreRequest r;
   r.from = asked.path;
   r.data_dir = asked.data_dir;
@@ -328,7 +326,7 @@ Task<Result<void>> restore(Env env, Asked asked) {
   return restore_snapshot(env, std::move(r));
 }
 
-Task<Result<void>> carry_out(Env env, Asked asked) {
+Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments asked) {
   if (asked.verb == "save") return save(env, std::move(asked));
   if (asked.verb == "restore") return restore(env, std::move(asked));
   return ls(env, std::move(asked));
@@ -337,7 +335,7 @@ Task<Result<void>> carry_out(Env env, Asked asked) {
 }  // namespace
 
 int snapshot_main(std::vector<std::string> args) {
-  Asked asked;
+  SnapshotArguments asked;
   bool help = false;
   kubectl::Flags flags;
   flags.add("data-dir", &asked.data_dir, "DIR",
@@ -359,11 +357,12 @@ int snapshot_main(std::vector<std::string> args) {
   if (words->size() > 1) asked.path = (*words)[1];
   const bool known = asked.verb == "save" || asked.verb == "restore" || asked.verb == "ls";
   if (help || !known || words->size() > 2) {
-    std::fputs((kUsage + flags.help()).c_str(), help ? stdout : stderr);
+    std::fputs((kSnapshotUsage + flags.help()).c_str(), help ? stdout : stderr);
     return help ? 0 : 1;
   }
-  Asked copy = asked;
-  return run_command("snapshot " + asked.verb, [copy](Env env) { return carry_out(env, copy); });
+  SnapshotArguments copy = asked;
+  return run_command("snapshot " + asked.verb,
+                     [copy](Env env) { return execute_snapshot_command(env, copy); });
 }
 
 }  // namespace skiff::app

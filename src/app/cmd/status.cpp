@@ -18,7 +18,7 @@
 namespace skiff::app {
 namespace {
 
-struct Asked {
+struct StatusArguments {
   std::string data_dir = default_data_dir();
   std::string kubeconfig;
   std::string server;
@@ -30,9 +30,9 @@ struct Asked {
   std::vector<std::string> words;
 };
 
-using Action = std::function<Task<Result<void>>(Env env, Asked asked)>;
+using Action = std::function<Task<Result<void>>(Env env, StatusArguments asked)>;
 
-Task<Result<std::shared_ptr<client::HttpClient>>> connect(Env env, Asked asked) {
+Task<Result<std::shared_ptr<client::HttpClient>>> connect(Env env, StatusArguments asked) {
   std::string path = kubeconfig_for(asked.data_dir, asked.kubeconfig);
   auto access = co_await client::load_kubeconfig(env, std::move(path), "");
   if (!access) co_return annotate(access.error(), kNoCluster);
@@ -132,7 +132,7 @@ Task<void> print_health(client::HttpClient* client, const api::Value* server) {
   std::printf("\n");
 }
 
-Task<Result<void>> show_status(Env env, Asked asked) {
+Task<Result<void>> show_status(Env env, StatusArguments asked) {
   SKIFF_CO_TRY(const auto client, co_await connect(env, asked));
   SKIFF_CO_TRY(const api::Value status,
                co_await ask(client.get(), http::Method::get, "/skiff/v1/status"));
@@ -146,7 +146,7 @@ Task<Result<void>> show_status(Env env, Asked asked) {
   co_return Result<void>();
 }
 
-Task<Result<void>> remove_server(Env env, Asked asked) {
+Task<Result<void>> remove_server(Env env, StatusArguments asked) {
   SKIFF_CO_TRY(const auto client, co_await connect(env, asked));
   const std::string name = asked.words[0];
   SKIFF_CO_CHECK(co_await ask(client.get(), http::Method::delete_,
@@ -155,7 +155,7 @@ Task<Result<void>> remove_server(Env env, Asked asked) {
   co_return Result<void>();
 }
 
-Task<Result<void>> create_token(Env env, Asked asked) {
+Task<Result<void>> create_token(Env env, StatusArguments asked) {
   auto life = parse_span(asked.span);
   if (!life || *life <= Duration::zero()) {
     co_return Error{Code::bad_request, "--ttl " + asked.span + ": write 30m, 24h or 7d"};
@@ -178,7 +178,7 @@ struct Peer {
 };
 
 // Every server of the cluster: what encrypts is each server's own.
-Task<Result<std::vector<Peer>>> all_servers(Env env, Asked asked) {
+Task<Result<std::vector<Peer>>> all_servers(Env env, StatusArguments asked) {
   SKIFF_CO_TRY(const auto client, co_await connect(env, asked));
   SKIFF_CO_TRY(const api::Value status,
                co_await ask(client.get(), http::Method::get, "/skiff/v1/status"));
@@ -194,7 +194,7 @@ Task<Result<std::vector<Peer>>> all_servers(Env env, Asked asked) {
       out.push_back({s["name"].as_string(), client});
       break;
     }
-    Asked there = asked;
+    StatusArguments there = asked;
     there.server = s["address"].as_string();
     SKIFF_CO_TRY(auto other, co_await connect(env, there));
     out.push_back({s["name"].as_string(), std::move(other)});
@@ -232,7 +232,7 @@ Task<Result<void>> tell_all(std::vector<Peer>* servers, std::string path, std::s
   co_return Result<void>();
 }
 
-Task<Result<void>> encryption(Env env, Asked asked) {
+Task<Result<void>> encryption(Env env, StatusArguments asked) {
   SKIFF_CO_TRY(auto servers, co_await all_servers(env, asked));
   const std::string root = "/skiff/v1/encryption";
   const std::string verb = asked.words[0];
@@ -249,19 +249,19 @@ Task<Result<void>> encryption(Env env, Asked asked) {
   co_return co_await tell_all(&servers, root + "/keys", std::move(text), true);
 }
 
-int carry_out(Asked asked, const char* command, const Action& action) {
+int run_action(StatusArguments asked, const char* command, const Action& action) {
   return run_command(command, [&](Env env) { return action(env, std::move(asked)); });
 }
 
-void add_common(kubectl::Flags& flags, Asked& asked) {
+void add_common(kubectl::Flags& flags, StatusArguments& asked) {
   flags.add("data-dir", &asked.data_dir, "DIR", "the server's data directory", 'd');
   flags.add("kubeconfig", &asked.kubeconfig, "FILE", "instead of DIR/kubeconfig");
   flags.add("help", &asked.help, "", "show this", 'h');
 }
 
 // Parses; -1: go on.
-int parse(kubectl::Flags& flags, Asked& asked, const std::vector<std::string>& args,
-          const char* command, const char* usage, bool (*fits)(const Asked&)) {
+int parse(kubectl::Flags& flags, StatusArguments& asked, const std::vector<std::string>& args,
+          const char* command, const char* usage, bool (*fits)(const StatusArguments&)) {
   auto rest = flags.parse(args);
   if (!rest) {
     std::fprintf(stderr, "skiff %s: %s\n", command, rest.error().message.c_str());
@@ -276,30 +276,32 @@ int parse(kubectl::Flags& flags, Asked& asked, const std::vector<std::string>& a
 }  // namespace
 
 int status_main(std::vector<std::string> args) {
-  Asked asked;
+  StatusArguments asked;
   kubectl::Flags flags;
   add_common(flags, asked);
   flags.add("output", &asked.output, "json", "the whole answer as JSON", 'o');
-  const int code = parse(
-      flags, asked, args, "status",
-      "usage: skiff status        how the cluster is, and what to do about each warning\n",
-      [](const Asked& a) { return a.words.empty() && (a.output.empty() || a.output == "json"); });
-  return code >= 0 ? code : carry_out(std::move(asked), "status", show_status);
+  const int code =
+      parse(flags, asked, args, "status",
+            "usage: skiff status        how the cluster is, and what to do about each warning\n",
+            [](const StatusArguments& a) {
+              return a.words.empty() && (a.output.empty() || a.output == "json");
+            });
+  return code >= 0 ? code : run_action(std::move(asked), "status", show_status);
 }
 
 int server_remove_main(std::vector<std::string> args) {
-  Asked asked;
+  StatusArguments asked;
   kubectl::Flags flags;
   add_common(flags, asked);
   const int code = parse(flags, asked, args, "server remove",
                          "usage: skiff server remove NAME      takes a server out of the cluster; "
                          "it stops by itself\n",
-                         [](const Asked& a) { return a.words.size() == 1; });
-  return code >= 0 ? code : carry_out(std::move(asked), "server remove", remove_server);
+                         [](const StatusArguments& a) { return a.words.size() == 1; });
+  return code >= 0 ? code : run_action(std::move(asked), "server remove", remove_server);
 }
 
 int token_main(std::vector<std::string> args) {
-  Asked asked;
+  StatusArguments asked;
   kubectl::Flags flags;
   add_common(flags, asked);
   flags.add("ttl", &asked.span, "SPAN", "how long it is good (default 24h)");
@@ -311,12 +313,12 @@ int token_main(std::vector<std::string> args) {
             "       skiff token create --agent     lets nodes join\n\n"
             "Tokens are Secrets in kube-system: kubectl -n kube-system get secrets "
             "--field-selector type=bootstrap.kubernetes.io/token\n",
-            [](const Asked& a) { return a.words == std::vector<std::string>{"create"}; });
-  return code >= 0 ? code : carry_out(std::move(asked), "token create", create_token);
+            [](const StatusArguments& a) { return a.words == std::vector<std::string>{"create"}; });
+  return code >= 0 ? code : run_action(std::move(asked), "token create", create_token);
 }
 
 int encryption_main(std::vector<std::string> args) {
-  Asked asked;
+  StatusArguments asked;
   kubectl::Flags flags;
   add_common(flags, asked);
   const int code =
@@ -324,11 +326,11 @@ int encryption_main(std::vector<std::string> args) {
             "usage: skiff encryption status     keys, and how far a change of keys has come\n"
             "       skiff encryption rotate     a new key, and everything encrypted anew with it\n"
             "       skiff encryption reload     read the file or command of the keys again\n",
-            [](const Asked& a) {
+            [](const StatusArguments& a) {
               return a.words.size() == 1 &&
                      (a.words[0] == "status" || a.words[0] == "rotate" || a.words[0] == "reload");
             });
-  return code >= 0 ? code : carry_out(std::move(asked), "encryption", encryption);
+  return code >= 0 ? code : run_action(std::move(asked), "encryption", encryption);
 }
 
 }  // namespace skiff::app

@@ -14,7 +14,7 @@
 namespace skiff::app {
 namespace {
 
-struct Asked {
+struct SupportArguments {
   std::string data_dir = default_data_dir();
   std::string kubeconfig;
   std::string output;
@@ -115,7 +115,7 @@ Task<std::string> text_at(client::HttpClient* client, std::string path) {
   co_return answer ? answer->body : "not to be had: " + answer.error().message + "\n";
 }
 
-Task<Result<void>> collect(Env env, Asked asked) {
+Task<Result<void>> collect(Env env, SupportArguments asked) {
   Bundle bundle(asked.output);
   bundle.add("machine.txt", machine());
   bundle.add("journal.txt", journal());
@@ -147,7 +147,7 @@ Task<Result<void>> collect(Env env, Asked asked) {
 }  // namespace
 
 int support_main(std::vector<std::string> args) {
-  Asked asked;
+  SupportArguments asked;
   asked.output = "skiff-support.tar.gz";
   bool help = false;
   kubectl::Flags flags;

@@ -27,7 +27,7 @@ namespace {
 namespace fs = std::filesystem;
 using api::Value;
 
-struct Asked {
+struct UpArguments {
   std::string name = "default";
   std::int64_t nodes = 0;
   std::int64_t simulated_nodes = 0;
@@ -124,7 +124,7 @@ std::string context_before(const std::string& current) {
   return current;
 }
 
-Result<void> merge_kubeconfig(const Desk& desk, DeskSettings& settings, const Asked& asked) {
+Result<void> merge_kubeconfig(const Desk& desk, DeskSettings& settings, const UpArguments& asked) {
   const std::optional<DeskUser> user = user_behind_sudo();
   const std::string home = user ? user->home : variable("HOME");
   settings.kubeconfig = fs::absolute(
@@ -179,7 +179,7 @@ void print_way_on(const Desk& desk, const DeskSettings& settings) {
       name.c_str(), name.c_str());
 }
 
-Result<DeskSettings> settings_for(const Desk& desk, const Asked& asked, bool fresh) {
+Result<DeskSettings> settings_for(const Desk& desk, const UpArguments& asked, bool fresh) {
   DeskSettings settings;
   if (!fresh) {
     SKIFF_TRY(settings, desk.settings());
@@ -221,7 +221,7 @@ Result<void> remove_files(const Desk& desk) {
   return {};
 }
 
-Task<Result<void>> up(Env env, Asked asked) {
+Task<Result<void>> up(Env env, UpArguments asked) {
   SKIFF_CO_TRY(const Desk desk, Desk::named(asked.name));
   const TimePoint began = env.clock->now();
   const bool fresh = !desk.exists();
@@ -279,7 +279,7 @@ std::string ports_of(const Desk& desk) {
   return out.empty() ? "-" : out;
 }
 
-int list() {
+int list_clusters() {
   const std::vector<Desk> all = Desk::all();
   if (all.empty()) {
     std::printf("No clusters. Make one: skiff up\n");
@@ -351,7 +351,7 @@ Result<void> down(const Desk& desk) {
 }
 
 // Parses [NAME]; -1: go on.
-int parse(kubectl::Flags& flags, Asked& asked, const std::vector<std::string>& args,
+int parse(kubectl::Flags& flags, UpArguments& asked, const std::vector<std::string>& args,
           const char* command, const char* usage) {
   flags.add("help", &asked.help, "", "show this", 'h');
   auto rest = flags.parse(args);
@@ -374,7 +374,7 @@ int parse(kubectl::Flags& flags, Asked& asked, const std::vector<std::string>& a
 // pause, resume and down: the same for one cluster or for all.
 int for_each(const char* command, const char* usage, const std::vector<std::string>& args,
              const char* done, Result<void> (*change)(const Desk& desk)) {
-  Asked asked;
+  UpArguments asked;
   kubectl::Flags flags;
   flags.add("all", &asked.all, "", "every cluster of skiff ls", 'a');
   if (const int code = parse(flags, asked, args, command, usage); code >= 0) return code;
@@ -404,7 +404,7 @@ int for_each(const char* command, const char* usage, const std::vector<std::stri
 }  // namespace
 
 int up_main(std::vector<std::string> args) {
-  Asked asked;
+  UpArguments asked;
   kubectl::Flags flags;
   flags.add("nodes", &asked.nodes, "N", "how many (default 1); more can be added later", 'n');
   flags.add("sim-nodes", &asked.simulated_nodes, "N",
@@ -426,11 +426,11 @@ int up_main(std::vector<std::string> args) {
 }
 
 int ls_main(std::vector<std::string> args) {
-  Asked asked;
+  UpArguments asked;
   kubectl::Flags flags;
   const int code =
       parse(flags, asked, args, "ls", "usage: skiff ls      the clusters of skiff up\n");
-  return code >= 0 ? code : list();
+  return code >= 0 ? code : list_clusters();
 }
 
 int pause_main(std::vector<std::string> args) {

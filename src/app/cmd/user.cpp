@@ -21,7 +21,7 @@ const Ref kRoles{"rbac.authorization.k8s.io", "v1", "roles"};
 const Ref kClusterBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
 const Ref kBindings{"rbac.authorization.k8s.io", "v1", "rolebindings"};
 
-constexpr const char* kUsage =
+constexpr const char* kUserUsage =
     "usage: skiff user add NAME --role ROLE [--namespace NS]   prints a kubeconfig for somebody "
     "new\n"
     "       skiff user rm NAME                                 takes his roles away\n"
@@ -29,7 +29,7 @@ constexpr const char* kUsage =
     "ROLE is view, edit, admin, cluster-admin or any other ClusterRole, or with --namespace a Role "
     "there.\n";
 
-struct Asked {
+struct UserArguments {
   std::string data_dir = default_data_dir();
   std::string kubeconfig;
   std::string server;
@@ -46,12 +46,12 @@ using ClientPtr = std::shared_ptr<client::HttpClient>;
 // All that `skiff user add` gives a user begins with it; names of RBAC may hold colons.
 std::string prefix_of(const std::string& user) { return "skiff:user:" + user + ":"; }
 
-Task<Result<ClientPtr>> connect(Env env, Asked asked) {
+Task<Result<ClientPtr>> connect(Env env, UserArguments asked) {
   return connect_remote(env, std::move(asked.data_dir), std::move(asked.kubeconfig));
 }
 
 // The role, as bindings refer to it.
-Task<Result<Value>> find_role(client::HttpClient* client, Asked asked) {
+Task<Result<Value>> find_role(client::HttpClient* client, UserArguments asked) {
   Value ref = Value::object({{"apiGroup", "rbac.authorization.k8s.io"}});
   if (!asked.ns.empty()) {
     const auto own = co_await client->get(kRoles.at(asked.ns, asked.role));
@@ -72,7 +72,7 @@ Task<Result<Value>> find_role(client::HttpClient* client, Asked asked) {
   co_return ref;
 }
 
-Task<Result<void>> bind(client::HttpClient* client, Asked asked, Value role) {
+Task<Result<void>> bind(client::HttpClient* client, UserArguments asked, Value role) {
   const std::string& user = asked.words[1];
   const bool everywhere = asked.ns.empty();
   Value subject =
@@ -89,7 +89,7 @@ Task<Result<void>> bind(client::HttpClient* client, Asked asked, Value role) {
 }
 
 // Signed by the cluster's own authority, through its API: that works from any machine.
-Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, Asked asked,
+Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, UserArguments asked,
                                    Duration life) {
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
   const pki::Subject subject{asked.words[1], asked.groups};
@@ -132,7 +132,7 @@ Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, Asked as
   }
 }
 
-Task<Result<void>> add(Env env, Asked asked) {
+Task<Result<void>> add(Env env, UserArguments asked) {
   const auto life = parse_span(asked.span);
   if (!life || *life < 10min) {
     co_return Error{Code::bad_request, "--ttl " + asked.span + ": write 12h or 30d"};
@@ -169,15 +169,15 @@ Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> bindings(client::Ht
   std::vector<std::pair<Ref, client::ObjectPtr>> out;
   const client::ListOptions all;
   for (const Ref* kind : {&kClusterBindings, &kBindings}) {
-    SKIFF_CO_TRY(const client::List list, co_await client->list(*kind, all));
-    for (const client::ObjectPtr& binding : list.items) {
+    SKIFF_CO_TRY(const client::List list_users, co_await client->list(*kind, all));
+    for (const client::ObjectPtr& binding : list_users.items) {
       if (binding->name().starts_with(prefix)) out.emplace_back(*kind, binding);
     }
   }
   co_return out;
 }
 
-Task<Result<void>> remove(Env env, Asked asked) {
+Task<Result<void>> remove(Env env, UserArguments asked) {
   SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, asked));
   std::string prefix = prefix_of(asked.words[1]);
   SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
@@ -195,7 +195,7 @@ Task<Result<void>> remove(Env env, Asked asked) {
   co_return Result<void>();
 }
 
-Task<Result<void>> list(Env env, Asked asked) {
+Task<Result<void>> list_users(Env env, UserArguments asked) {
   SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, asked));
   std::string prefix = "skiff:user:";
   SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
@@ -209,7 +209,7 @@ Task<Result<void>> list(Env env, Asked asked) {
   co_return Result<void>();
 }
 
-bool fits(const Asked& a) {
+bool fits(const UserArguments& a) {
   if (a.words.empty()) return false;
   if (a.words[0] == "add") return a.words.size() == 2 && !a.role.empty();
   if (a.words[0] == "rm") return a.words.size() == 2;
@@ -219,7 +219,7 @@ bool fits(const Asked& a) {
 }  // namespace
 
 int user_main(std::vector<std::string> args) {
-  Asked asked;
+  UserArguments asked;
   kubectl::Flags flags;
   flags.add("role", &asked.role, "ROLE", "what he may do");
   flags.add("namespace", &asked.ns, "NS", "only there", 'n');
@@ -238,13 +238,13 @@ int user_main(std::vector<std::string> args) {
   }
   asked.words = std::move(*rest);
   if (asked.help || !fits(asked)) {
-    std::fprintf(asked.help ? stdout : stderr, "%s\nFlags:\n%s", kUsage, flags.help().c_str());
+    std::fprintf(asked.help ? stdout : stderr, "%s\nFlags:\n%s", kUserUsage, flags.help().c_str());
     return asked.help ? 0 : 1;
   }
   const std::string verb = asked.words[0];
   return run_command("user " + verb, [&](Env env) {
     if (verb == "add") return add(env, asked);
-    return verb == "rm" ? remove(env, asked) : list(env, asked);
+    return verb == "rm" ? remove(env, asked) : list_users(env, asked);
   });
 }
 

@@ -70,13 +70,11 @@ void add_other_flags(kubectl::Flags& f, AccessOptions& o) {
         "(default 30s)");
 }
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 // The --oidc-... flags as an entry of an AuthenticationConfiguration.
 Result<Value> oidc_entry(const AccessOptions& o) {
   if (o.oidc_issuer.empty() && o.oidc_client.empty()) return Value();
   if (o.oidc_issuer.empty() || o.oidc_client.empty()) {
-    return bad("--oidc-issuer-url and --oidc-client-id: give both or none");
+    return bad_request("--oidc-issuer-url and --oidc-client-id: give both or none");
   }
   Value issuer = Value::object({{"url", o.oidc_issuer}});
   issuer.set("audiences", Value::array({o.oidc_client}));
@@ -97,7 +95,7 @@ Result<Value> oidc_entry(const AccessOptions& o) {
   for (const std::string& required : o.oidc_required) {
     const std::size_t equals = required.find('=');
     if (equals == std::string::npos || equals == 0) {
-      return bad("--oidc-required-claim " + required + ": want CLAIM=VALUE");
+      return bad_request("--oidc-required-claim " + required + ": want CLAIM=VALUE");
     }
     rules.push_back(Value::object(
         {{"claim", required.substr(0, equals)}, {"requiredValue", required.substr(equals + 1)}}));
@@ -149,7 +147,7 @@ Result<apiserver::AccessSettings> access_settings(const AccessOptions& o,
   const auto& modes = out.authorization.modes;
   const bool webhook = std::find(modes.begin(), modes.end(), "Webhook") != modes.end();
   if (webhook == out.authorization.webhook_config.empty()) {
-    return bad(
+    return bad_request(
         "--authorization-mode Webhook and --authorization-webhook-config-file: give both or "
         "none");
   }

@@ -175,8 +175,6 @@ void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
         "cni: the plug-ins (default /opt/cni/bin,/usr/lib/cni)");
 }
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 std::string host_name() {
   utsname names{};
   ::uname(&names);
@@ -190,7 +188,8 @@ std::string host_name() {
 
 Result<api::Value> read_config(const std::string& path) {
   std::ifstream in(path);
-  if (!in) return bad("cannot read --config " + path + ": no such file, or no right to read it");
+  if (!in)
+    return bad_request("cannot read --config " + path + ": no such file, or no right to read it");
   std::stringstream text;
   text << in.rdbuf();
   auto document = api::parse_yaml(text.str());
@@ -200,45 +199,46 @@ Result<api::Value> read_config(const std::string& path) {
 
 Result<void> check_cluster(const ServerOptions& o) {
   if (o.cluster_init && !o.server.empty()) {
-    return bad("--cluster-init begins a cluster and --server joins one: give one of them");
+    return bad_request("--cluster-init begins a cluster and --server joins one: give one of them");
   }
   if (o.cluster_reset && (o.cluster_init || !o.server.empty())) {
-    return bad("--cluster-reset goes with neither --cluster-init nor --server");
+    return bad_request("--cluster-reset goes with neither --cluster-init nor --server");
   }
   const bool several = o.cluster_init || o.cluster_reset || !o.server.empty();
   if (o.external_datastore() && (o.cluster_init || o.cluster_reset)) {
-    return bad(
+    return bad_request(
         "servers over one etcd are a cluster without more ado: leave out --cluster-init and "
         "--cluster-reset");
   }
   if (several && !o.external_datastore() && o.datastore != "sqlite") {
-    return bad("several servers keep their state on disk: leave out --datastore " + o.datastore);
+    return bad_request("several servers keep their state on disk: leave out --datastore " +
+                       o.datastore);
   }
   if (!o.server.empty() && !o.server.starts_with("https://")) {
-    return bad("--server " + o.server + ": want https://HOST:PORT");
+    return bad_request("--server " + o.server + ": want https://HOST:PORT");
   }
   return {};
 }
 
 Result<void> check_store(ServerOptions& o) {
   if (o.datastore != "sqlite" && o.datastore != "memory" && !o.external_datastore()) {
-    return bad("unknown --datastore \"" + o.datastore +
-               "\": use sqlite, memory or the http(s):// address of an etcd");
+    return bad_request("unknown --datastore \"" + o.datastore +
+                       "\": use sqlite, memory or the http(s):// address of an etcd");
   }
   if (o.durability != "full" && o.durability != "relaxed") {
-    return bad("unknown --durability \"" + o.durability + "\": use full or relaxed");
+    return bad_request("unknown --durability \"" + o.durability + "\": use full or relaxed");
   }
   const std::string* needs_etcd[] = {&o.datastore_ca, &o.datastore_cert, &o.datastore_key,
                                      &o.datastore_user, &o.datastore_password};
   for (const std::string* value : needs_etcd) {
     if (o.external_datastore() || value->empty()) continue;
-    return bad("--datastore-... flags are for an etcd: give its address with --datastore");
+    return bad_request("--datastore-... flags are for an etcd: give its address with --datastore");
   }
   if (o.datastore_user.empty() != o.datastore_password.empty()) {
-    return bad("--datastore-user and --datastore-password-file: give both or none");
+    return bad_request("--datastore-user and --datastore-password-file: give both or none");
   }
   if (o.datastore_cert.empty() != o.datastore_key.empty()) {
-    return bad("--datastore-certfile and --datastore-keyfile: give both or none");
+    return bad_request("--datastore-certfile and --datastore-keyfile: give both or none");
   }
   if (o.history.empty()) o.history = o.external_datastore() ? "1h" : "24h";
   const auto age = parse_span(o.history);
@@ -246,16 +246,16 @@ Result<void> check_store(ServerOptions& o) {
   o.history_age = *age;
   const auto size = api::Quantity::parse(o.history_bytes);
   if (!size || size->negative()) {
-    return bad("--history-bytes " + o.history_bytes + ": want a size such as 256Mi or 1G");
+    return bad_request("--history-bytes " + o.history_bytes + ": want a size such as 256Mi or 1G");
   }
   o.history_size = static_cast<std::size_t>(size->value());
   const auto every = parse_span(o.snapshot_schedule);
   if (!every) return annotate(every.error(), "--snapshot-schedule");
   o.snapshot_every = *every;
-  if (o.snapshot_retention < 1) return bad("--snapshot-retention: want 1 or more");
+  if (o.snapshot_retention < 1) return bad_request("--snapshot-retention: want 1 or more");
   SKIFF_CHECK(check_snapshot_places(o.snapshots, o.snapshot_every > Duration::zero()));
   if (!o.encryption_keys.empty() && !o.encryption_keys_command.empty()) {
-    return bad("--encryption-keys and --encryption-keys-command: give one of them");
+    return bad_request("--encryption-keys and --encryption-keys-command: give one of them");
   }
   return {};
 }
@@ -273,8 +273,8 @@ Result<void> check_addresses(ServerOptions& o) {
   const bool bad_second =
       !o.second_node_ip.empty() && (!second || !first || first->v6 == second->v6);
   if (bad_first || bad_second) {
-    return bad("--node-ip " + given +
-               ": want an address, or one of IPv4 and one of IPv6 with a comma");
+    return bad_request("--node-ip " + given +
+                       ": want an address, or one of IPv4 and one of IPv6 with a comma");
   }
   if (o.agent) return {};
   const ServerOptions usual;
@@ -288,9 +288,9 @@ Result<void> check_addresses(ServerOptions& o) {
   if (!services) return annotate(services.error(), "--service-cidr");
   for (const netlink::Prefix& range : services->list) {
     if (pods->of(range.address.v6) != nullptr || o.disabled("kubelet")) continue;
-    return bad("--service-cidr " + range.to_string() +
-               " needs pods of the same family: name a range "
-               "for them in --cluster-cidr too");
+    return bad_request("--service-cidr " + range.to_string() +
+                       " needs pods of the same family: name a range "
+                       "for them in --cluster-cidr too");
   }
   return {};
 }
@@ -298,34 +298,34 @@ Result<void> check_addresses(ServerOptions& o) {
 Result<void> check_node(const ServerOptions& o, std::span<const std::string_view> components) {
   for (const std::string& label : o.node_labels) {
     if (label.find('=') == std::string::npos)
-      return bad("--node-label " + label + ": want KEY=VALUE");
+      return bad_request("--node-label " + label + ": want KEY=VALUE");
   }
   for (const std::string& taint : o.node_taints) {
     const bool effect = taint.ends_with(":NoSchedule") || taint.ends_with(":PreferNoSchedule") ||
                         taint.ends_with(":NoExecute");
     if (!effect) {
-      return bad("--node-taint " + taint +
-                 ": want KEY=VALUE:EFFECT, with NoSchedule, PreferNoSchedule or NoExecute");
+      return bad_request("--node-taint " + taint +
+                         ": want KEY=VALUE:EFFECT, with NoSchedule, PreferNoSchedule or NoExecute");
     }
   }
   if (o.https_port < 1 || o.https_port > 65535 || o.kubelet_port < 1 || o.kubelet_port > 65535) {
-    return bad("ports lie between 1 and 65535");
+    return bad_request("ports lie between 1 and 65535");
   }
   SKIFF_CHECK(parse_ingress_ports(o.ingress_ports));
   const std::string& mode = o.proxy_mode;
   if (!mode.empty() && mode != "nftables" && mode != "userspace") {
-    return bad("--proxy-mode " + mode + ": want nftables or userspace");
+    return bad_request("--proxy-mode " + mode + ": want nftables or userspace");
   }
   const std::string& network = o.pod_network;
   if (!network.empty() && network != "plain" && network != "wireguard" && network != "cni") {
-    return bad("--pod-network " + network + ": want plain, wireguard or cni");
+    return bad_request("--pod-network " + network + ": want plain, wireguard or cni");
   }
   for (const std::string& name : o.disable) {
     if (std::find(components.begin(), components.end(), name) != components.end()) continue;
     std::string known;
     for (const std::string_view c : components)
       known += (known.empty() ? "" : ", ") + std::string(c);
-    return bad("unknown component \"" + name + "\" for --disable: use " + known);
+    return bad_request("unknown component \"" + name + "\" for --disable: use " + known);
   }
   return {};
 }
@@ -336,13 +336,13 @@ Result<void> check(ServerOptions& o) {
   SKIFF_CHECK(check_addresses(o));
   const auto period = parse_span(o.autoscaler_period);
   if (!period || *period < 1s) {
-    return bad("--horizontal-pod-autoscaler-sync-period " + o.autoscaler_period +
-               ": want a span of time such as 15s");
+    return bad_request("--horizontal-pod-autoscaler-sync-period " + o.autoscaler_period +
+                       ": want a span of time such as 15s");
   }
   o.autoscaler_every = *period;
   constexpr std::int64_t kMostSimulated = 1'000'000;
   if (o.simulated_nodes < 0 || o.simulated_nodes > kMostSimulated) {
-    return bad("--sim-nodes: want a number from 0 to 1000000");
+    return bad_request("--sim-nodes: want a number from 0 to 1000000");
   }
   return check_node(o, kComponents);
 }
@@ -350,10 +350,10 @@ Result<void> check(ServerOptions& o) {
 Result<void> check_agent(ServerOptions& o) {
   const std::string wanted =
       "skiff agent takes --server https://HOST:6443, the address of the cluster's server";
-  if (o.servers.empty()) return bad(wanted);
+  if (o.servers.empty()) return bad_request(wanted);
   for (std::string& server : o.servers) {
     while (server.ends_with('/')) server.pop_back();
-    if (!server.starts_with("https://")) return bad(wanted + ", not " + server);
+    if (!server.starts_with("https://")) return bad_request(wanted + ", not " + server);
   }
   o.server = o.servers.front();
   o.agent = true;
@@ -368,7 +368,7 @@ Result<ServerOptions> parse(std::span<const std::string> args,
   add(flags, options);
   add_node_flags(flags, options);
   SKIFF_TRY(const auto rest, flags.parse(args));
-  if (!rest.empty()) return bad("unexpected argument \"" + rest.front() + "\"");
+  if (!rest.empty()) return bad_request("unexpected argument \"" + rest.front() + "\"");
   if (options.help) return options;
   if (!options.config.empty()) {
     SKIFF_TRY(const auto document, read_config(options.config));
@@ -428,7 +428,7 @@ Result<Duration> parse_span(std::string_view text) {
   if (good && unit == "d" && number <= kMost / 576)
     return Duration(std::chrono::hours(24 * number));
   if (good && unit.empty() && number == 0) return Duration::zero();
-  return bad("\"" + std::string(text) + "\" is no span of time: write 90s, 30m, 24h or 7d");
+  return bad_request("\"" + std::string(text) + "\" is no span of time: write 90s, 30m, 24h or 7d");
 }
 
 Result<std::pair<std::uint16_t, std::uint16_t>> parse_ingress_ports(std::string_view text) {

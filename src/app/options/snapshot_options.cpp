@@ -8,8 +8,6 @@ namespace {
 
 constexpr std::size_t kShortestPassphrase = 12;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 }  // namespace
 
 void add_s3_flags(kubectl::Flags& f, s3::Settings& s) {
@@ -37,15 +35,15 @@ void add_snapshot_flags(kubectl::Flags& f, SnapshotPlaces& p) {
 }
 
 Result<void> check_snapshot_places(const SnapshotPlaces& p, bool scheduled) {
-  if (p.bucket_keeps < 0) return bad("--snapshot-s3-retention: want 1 or more");
+  if (p.bucket_keeps < 0) return bad_request("--snapshot-s3-retention: want 1 or more");
   if (p.bucket.empty()) return {};
   const auto place = s3::Place::parse(p.bucket);
   if (!place) return annotate(place.error(), "--snapshot-s3");
   if (p.passphrase_file.empty()) {
-    return bad(
+    return bad_request(
         "--snapshot-s3 needs --snapshot-passphrase-file: what leaves this machine is sealed");
   }
-  if (!scheduled) return bad("--snapshot-s3 needs --snapshot-schedule, such as 6h");
+  if (!scheduled) return bad_request("--snapshot-s3 needs --snapshot-schedule, such as 6h");
   return {};
 }
 
@@ -53,11 +51,11 @@ Result<std::string> read_passphrase(const std::string& file, bool to_seal) {
   const auto text = files::read(file);
   if (!text) return annotate(text.error(), "the passphrase");
   std::string out(trim(std::string_view(*text).substr(0, text->find('\n')), "\r"));
-  if (out.empty()) return bad("the passphrase: the first line of " + file + " is empty");
+  if (out.empty()) return bad_request("the passphrase: the first line of " + file + " is empty");
   if (to_seal && out.size() < kShortestPassphrase) {
-    return bad("the passphrase in " + file + " is too short: want " +
-               std::to_string(kShortestPassphrase) +
-               " characters or more; \"openssl rand -base64 24\" prints a good one");
+    return bad_request("the passphrase in " + file + " is too short: want " +
+                       std::to_string(kShortestPassphrase) +
+                       " characters or more; \"openssl rand -base64 24\" prints a good one");
   }
   return out;
 }

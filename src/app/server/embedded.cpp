@@ -5,7 +5,7 @@ namespace skiff::app {
 namespace {
 
 constexpr Duration kKindPatience = 10s;
-constexpr const char* kManager = "apply";
+constexpr const char* kApplyFieldManager = "apply";
 
 client::Ref ref_of(const api::Resource& resource) {
   return {std::string(resource.group),
@@ -136,7 +136,7 @@ struct Cluster::State {
       ref.ns = "default";
     }
     client::WriteOptions how;
-    how.field_manager = kManager;
+    how.field_manager = kApplyFieldManager;
     how.force = true;
     const auto done = co_await client->patch(std::move(ref), api::PatchType::apply,
                                              std::move(document), std::move(how));

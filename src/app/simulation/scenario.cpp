@@ -13,10 +13,8 @@ namespace {
 using api::Value;
 using Kind = SimEvent::Kind;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 Result<std::string> read_manifest(const std::filesystem::path& directory, const Value& name) {
-  if (name.as_string().empty()) return bad("want the name of a file with manifests");
+  if (name.as_string().empty()) return bad_request("want the name of a file with manifests");
   return files::read(directory / name.as_string());
 }
 
@@ -32,7 +30,8 @@ Result<SimEvent> parse_event(const Value& document, const std::filesystem::path&
   for (const api::Member& m : document.members()) {
     const std::string_view name = m.name;
     if (name == "at") continue;
-    if (!out.text.empty()) return bad("an event is one thing: apply, silent, back or restart");
+    if (!out.text.empty())
+      return bad_request("an event is one thing: apply, silent, back or restart");
     if (name == "apply") {
       SKIFF_TRY(out.manifest, read_manifest(directory, m.value));
       out.text = m.value.as_string() + " is applied";
@@ -44,10 +43,10 @@ Result<SimEvent> parse_event(const Value& document, const std::filesystem::path&
       out.kind = Kind::restart;
       out.text = "the control plane is killed and starts again";
     } else {
-      return bad("unknown field \"" + std::string(name) + "\"");
+      return bad_request("unknown field \"" + std::string(name) + "\"");
     }
   }
-  if (out.text.empty()) return bad("want one of apply, silent, back and restart");
+  if (out.text.empty()) return bad_request("want one of apply, silent, back and restart");
   return out;
 }
 
@@ -55,7 +54,7 @@ Result<void> read_field(std::string_view name, const Value& value,
                         const std::filesystem::path& directory, SimScenario& out) {
   if (name == "nodes") {
     out.nodes = value.as_int(-1);
-    if (out.nodes < 0) return bad("want a number");
+    if (out.nodes < 0) return bad_request("want a number");
   } else if (name == "seed") {
     out.seed = static_cast<std::uint64_t>(value.as_int());
   } else if (name == "lasts") {
@@ -71,7 +70,8 @@ Result<void> read_field(std::string_view name, const Value& value,
       SKIFF_TRY(out.events.emplace_back(), parse_event(event, directory));
     }
   } else if (name != "pods") {
-    return bad("there is no such field; there are nodes, seed, lasts, manifests, pods and events");
+    return bad_request(
+        "there is no such field; there are nodes, seed, lasts, manifests, pods and events");
   }
   return {};
 }

@@ -12,7 +12,7 @@ namespace {
 
 constexpr int kSpares = 2;        // connections that wait
 constexpr Duration kLook = 5min;  // whether one is needed by now
-constexpr Duration kConnect = 10s;
+constexpr Duration kConnectTimeout = 10s;
 constexpr Duration kFirstPause = 500ms;
 constexpr Duration kLongestPause = 30s;
 constexpr std::size_t kLongestTarget = 64;
@@ -100,7 +100,7 @@ Task<void> AgentTunnel::lead(std::unique_ptr<http::ByteStream> server, std::stri
     log::warn("app", "a connection of the server's leads nowhere", {{"error", to.error()}});
     co_return;
   }
-  const auto there = co_await PlainStream::connect(env_, to->host, to->port, kConnect);
+  const auto there = co_await PlainStream::connect(env_, to->host, to->port, kConnectTimeout);
   // Closing tells the server enough: for it this is a connection that was refused.
   if (there) co_await http::join(env_.clock, server.get(), there->get());
 }

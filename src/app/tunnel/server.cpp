@@ -12,9 +12,9 @@ namespace {
 using asio::ip::tcp;
 
 constexpr std::string_view kUserPrefix = "system:node:";
-constexpr Duration kConnect = 2s;        // until a node counts as out of reach
-constexpr Duration kPatience = 10s;      // for a connection that the node opens
-constexpr std::size_t kMostPorts = 100;  // of one node
+constexpr Duration kDirectConnectTimeout = 2s;  // until a node counts as out of reach
+constexpr Duration kPatience = 10s;             // for a connection that the node opens
+constexpr std::size_t kMostPorts = 100;         // of one node
 const std::string kHere = "127.0.0.1:";
 
 std::string address_of(const api::Object& node) {
@@ -54,8 +54,8 @@ Task<bool> Tunnels::reachable(std::string name, std::string peer) {
   const registry::ObjectPtr node = registry::object_of(*item);
   if (address_of(*node) != peer) co_return false;
   const auto port = (*node)["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_int(10250);
-  const auto connected =
-      co_await PlainStream::connect(env_, peer, static_cast<std::uint16_t>(port), kConnect);
+  const auto connected = co_await PlainStream::connect(env_, peer, static_cast<std::uint16_t>(port),
+                                                       kDirectConnectTimeout);
   co_return connected.has_value();
 }
 

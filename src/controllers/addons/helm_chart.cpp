@@ -15,7 +15,6 @@ const Ref kConfigs{"helm.cattle.io", "v1", "helmchartconfigs"};
 const Ref kBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
 
 constexpr const char* kFinalizer = "helmcharts.helm.cattle.io/uninstall";
-constexpr const char* kManager = "helm-controller";
 constexpr Duration kFirstWait = 50ms;  // for the kinds to be served
 constexpr Duration kLongestWait = 10s;
 constexpr Duration kLookAtSecrets = 60s;
@@ -163,7 +162,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
 
 Task<Result<void>> HelmController::make(HelmInstall plan, Outcome* outcome) {
   client::WriteOptions options;
-  options.field_manager = kManager;
+  options.field_manager = kHelmController;
   options.force = true;
   for (Value& object : plan.needed) {
     const std::string& kind = object["kind"].as_string();

@@ -10,7 +10,6 @@ namespace {
 
 constexpr const char* kUnmanaged = "helmcharts.helm.cattle.io/unmanaged";
 constexpr const char* kManagedBy = "helmcharts.cattle.io/managed-by";
-constexpr const char* kManager = "helm-controller";
 constexpr const char* kValuesType = "helmcharts.helm.cattle.io/values";
 
 const std::string& text(const Value& spec, const char* field) { return spec[field].as_string(); }
@@ -322,7 +321,7 @@ std::string helm_not_ours(const Value& chart) {
   const Value& annotations = chart["metadata"]["annotations"];
   if (annotations.has(kUnmanaged)) return "its annotation says that nobody is to";
   const std::string& manager = annotations[kManagedBy].as_string();
-  if (!manager.empty() && manager != kManager) return manager + " does";
+  if (!manager.empty() && manager != kHelmController) return manager + " does";
   if (text(spec, "chart").empty() && text(spec, "chartContent").empty()) {
     return "it names no chart";
   }

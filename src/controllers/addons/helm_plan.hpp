@@ -46,4 +46,6 @@ std::string helm_target_namespace(const Value& chart);
 // status of a chart whose Job is `job` (null: not made yet).
 Value helm_status(const Value& chart, const Value& job);
 
+inline constexpr const char* kHelmController = "helm-controller";
+
 }  // namespace skiff::controllers

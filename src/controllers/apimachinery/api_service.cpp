@@ -11,7 +11,6 @@
 namespace skiff::controllers {
 namespace {
 
-const Ref kApiServices{"apiregistration.k8s.io", "v1", "apiservices", "", "", ""};
 constexpr const char* kByGroupVersion = "served-group-version";
 
 bool is_built_in(const std::string& name) {
@@ -94,7 +93,7 @@ class ApiServiceRegistration final : public LoopController {
 };
 
 // One that answers is asked again after a while: nobody tells when a network breaks.
-constexpr Duration kLookAgain = 30s;
+constexpr Duration kAvailabilityCheckPeriod = 30s;
 constexpr Duration kFirstRetry = 250ms;
 constexpr Duration kPatience = 5s;
 constexpr std::size_t kAttempts = 5;
@@ -188,10 +187,10 @@ Task<Result<Outcome>> ApiServiceAvailability::reconcile(NamespacedName key) {
   if (reference.is_null()) co_return outcome;
   if (available) {
     retries_.erase(key.name);
-    outcome.again_after = kLookAgain;
+    outcome.again_after = kAvailabilityCheckPeriod;
   } else {
     Duration& retry = retries_[key.name];
-    retry = retry == Duration{} ? kFirstRetry : std::min(retry * 2, kLookAgain);
+    retry = retry == Duration{} ? kFirstRetry : std::min(retry * 2, kAvailabilityCheckPeriod);
     outcome.again_after = retry;
   }
   co_return outcome;

@@ -8,7 +8,7 @@ namespace {
 
 constexpr std::string_view kCleanup = "customresourcecleanup.apiextensions.k8s.io";
 constexpr std::int64_t kPage = 500;
-constexpr Duration kLookAgain = 500ms;  // at objects that their own finalizers hold
+constexpr Duration kFinalizerPollPeriod = 500ms;  // at objects that their own finalizers hold
 
 bool has_condition(const Value& definition, std::string_view type, std::string_view status) {
   for (const Value& c : definition["status"]["conditions"].items()) {
@@ -109,7 +109,7 @@ Task<Result<Outcome>> DefinitionController::clean_up(ObjectPtr definition) {
   if (const auto custom = custom_resource(definition->root())) {
     SKIFF_CO_TRY(const std::size_t remain, co_await remove_objects(*custom));
     if (remain != 0) {
-      outcome.again_after = kLookAgain;
+      outcome.again_after = kFinalizerPollPeriod;
       co_return outcome;
     }
   }

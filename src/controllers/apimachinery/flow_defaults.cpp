@@ -16,7 +16,7 @@ struct Level {
   bool mandatory = false;
 };
 
-constexpr Level kLevels[] = {
+constexpr Level kDefaultLevels[] = {
     {"catch-all", 5, 0, 0, 0, true},    {"system", 30, 33, 64, 6},
     {"node-high", 40, 25, 64, 6},       {"leader-election", 10, 0, 16, 4},
     {"workload-high", 40, 50, 128, 6},  {"workload-low", 100, 90, 128, 6},
@@ -40,7 +40,7 @@ constexpr std::string_view kEverybody = "Group:system:unauthenticated,Group:syst
 constexpr std::string_view kAll = "* * * c";
 constexpr std::string_view kAnyPath = "* *";
 
-constexpr Schema kSchemas[] = {
+constexpr Schema kDefaultSchemas[] = {
     {"exempt", "exempt", 1, "", "Group:system:masters", kAll, kAnyPath, true},
     {"catch-all", "catch-all", 10000, "ByUser", kEverybody, kAll, kAnyPath, true},
     {"probes", "exempt", 2, "", kEverybody, "", "get /healthz,/readyz,/livez"},
@@ -157,8 +157,8 @@ const std::vector<FlowDefault>& flow_defaults() {
   static const std::vector<FlowDefault> all = [] {
     std::vector<FlowDefault> out;
     out.push_back({exempt_level(), true});
-    for (const Level& l : kLevels) out.push_back({level(l), l.mandatory});
-    for (const Schema& s : kSchemas) out.push_back({schema(s), s.mandatory});
+    for (const Level& l : kDefaultLevels) out.push_back({level(l), l.mandatory});
+    for (const Schema& s : kDefaultSchemas) out.push_back({schema(s), s.mandatory});
     return out;
   }();
   return all;

@@ -6,7 +6,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr std::int64_t kPage = 200;
+constexpr std::int64_t kMigrationPageSize = 200;
 const Ref kMigrations{"storagemigration.k8s.io", "v1beta1", "storageversionmigrations", "", "", ""};
 
 bool holds(const api::Object& migration, std::string_view type) {
@@ -109,7 +109,7 @@ Task<Result<void>> MigrationController::migrate(std::string group, std::string p
 
 Task<Result<void>> MigrationController::rewrite_all(Ref all) {
   client::ListOptions options;
-  options.limit = kPage;
+  options.limit = kMigrationPageSize;
   do {
     SKIFF_CO_TRY(client::List page, co_await context_.client->list(all, options));
     options.continue_token = std::move(page.continue_token);

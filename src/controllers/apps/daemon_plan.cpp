@@ -20,9 +20,9 @@ bool older(const ObjectPtr& a, const ObjectPtr& b) {
   return rank(*a) < rank(*b);
 }
 
-class Planner {
+class DaemonPlanner {
  public:
-  Planner(const DaemonView& view, WallTime now)
+  DaemonPlanner(const DaemonView& view, WallTime now)
       : view_(view),
         set_(*view.set),
         strategy_(set_["spec"]["updateStrategy"]),
@@ -84,7 +84,7 @@ class Planner {
   DaemonPlan plan_;
 };
 
-void Planner::lay_out() {
+void DaemonPlanner::lay_out() {
   const NodeFit fit(daemon_spec(set_["spec"]["template"]["spec"]));
   std::unordered_map<std::string, std::size_t> at;
   for (const ObjectPtr& node : view_.nodes) {
@@ -105,7 +105,7 @@ void Planner::lay_out() {
 }
 
 // Makes a pod where there ought to be one, deletes those that ought not to be.
-void Planner::tend(const Place& place) {
+void DaemonPlanner::tend(const Place& place) {
   if (place.verdict == NodeFit::Verdict::no) {
     for (const ObjectPtr& pod : place.pods) {
       if (!pod->deleting()) plan_.removed.push_back(pod);
@@ -132,7 +132,7 @@ void Planner::tend(const Place& place) {
   prune(std::move(running));
 }
 
-void Planner::tend_failed(const ObjectPtr& pod, const std::string& node) {
+void DaemonPlanner::tend_failed(const ObjectPtr& pod, const std::string& node) {
   if ((*pod)["status"]["phase"].as_string() == "Failed") {
     const Duration wait = view_.failure_wait(node);
     if (wait > Duration{}) {
@@ -145,7 +145,7 @@ void Planner::tend_failed(const ObjectPtr& pod, const std::string& node) {
 }
 
 // One pod a node; with a surge two for a moment, an old one that is ready and its successor.
-void Planner::prune(std::vector<ObjectPtr> running) {
+void DaemonPlanner::prune(std::vector<ObjectPtr> running) {
   if (running.size() < 2) return;
   if (surge() == 0) {
     plan_.removed.insert(plan_.removed.end(), running.begin() + 1, running.end());
@@ -164,7 +164,7 @@ void Planner::prune(std::vector<ObjectPtr> running) {
   if (fresh && old && (!pod_ready(old->root()) || available(fresh))) plan_.removed.push_back(old);
 }
 
-Planner::Pair Planner::pair_on(const Place& place) const {
+DaemonPlanner::Pair DaemonPlanner::pair_on(const Place& place) const {
   Pair pair;
   for (const ObjectPtr& pod : place.pods) {
     if (pod->deleting()) continue;
@@ -176,7 +176,7 @@ Planner::Pair Planner::pair_on(const Place& place) const {
 }
 
 // Deletes old pods, as many as may be missing at once; tend() makes their successors.
-void Planner::update_within_unavailable() {
+void DaemonPlanner::update_within_unavailable() {
   std::int64_t missing = 0;
   std::vector<ObjectPtr> candidates;
   for (const Place& place : places_) {
@@ -201,7 +201,7 @@ void Planner::update_within_unavailable() {
 
 // Makes successors beside old pods; an old one goes when its successor is available, which tend()
 // sees to.
-void Planner::update_with_surge() {
+void DaemonPlanner::update_with_surge() {
   std::int64_t surging = 0;
   std::int64_t now_available = 0;
   std::vector<std::string> candidates;
@@ -232,7 +232,7 @@ void Planner::update_with_surge() {
   plan_.new_on.insert(plan_.new_on.end(), candidates.begin(), candidates.begin() + room);
 }
 
-void Planner::write_status() {
+void DaemonPlanner::write_status() {
   std::int64_t scheduled = 0;
   std::int64_t misscheduled = 0;
   std::int64_t ready = 0;
@@ -265,7 +265,7 @@ void Planner::write_status() {
 }  // namespace
 
 DaemonPlan plan_daemon_set(const DaemonView& view, WallTime now) {
-  return Planner(view, now).run();
+  return DaemonPlanner(view, now).run();
 }
 
 }  // namespace skiff::controllers

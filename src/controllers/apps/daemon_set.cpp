@@ -7,7 +7,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr std::size_t kBurst = 250;  // pods made or deleted at a time, as upstream
+constexpr std::size_t kDaemonSetBurst = 250;  // pods made or deleted at a time, as upstream
 constexpr Duration kFirstWait = 1s;
 constexpr Duration kLongestWait = 15min;
 
@@ -123,8 +123,8 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
 
 Task<Result<void>> DaemonSetController::carry_out(ObjectPtr set, std::string hash, DaemonPlan plan,
                                                   Outcome* outcome) {
-  if (plan.new_on.size() > kBurst) plan.new_on.resize(kBurst);
-  if (plan.removed.size() > kBurst) plan.removed.resize(kBurst);
+  if (plan.new_on.size() > kDaemonSetBurst) plan.new_on.resize(kDaemonSetBurst);
+  if (plan.removed.size() > kDaemonSetBurst) plan.removed.resize(kDaemonSetBurst);
   std::vector<Value> fresh;
   for (const std::string& node : plan.new_on) fresh.push_back(daemon_pod(*set, hash, node));
   const auto made = co_await control_.create(set, std::move(fresh), outcome);

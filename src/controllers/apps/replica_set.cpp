@@ -7,7 +7,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr std::int64_t kBurst = 500;  // pods made or deleted at a time, as upstream
+constexpr std::int64_t kReplicaSetBurst = 500;  // pods made or deleted at a time, as upstream
 
 struct Flavor {
   const char* name;
@@ -98,14 +98,15 @@ Task<Result<void>> ReplicaSetController::manage(ObjectPtr owner, std::vector<Obj
   const std::int64_t wanted = (*owner)["spec"]["replicas"].as_int(1);
   const std::int64_t missing = wanted - static_cast<std::int64_t>(active.size());
   // A large set does several bursts for one look at all of its pods; the next look follows at once.
-  const std::int64_t count = std::min(std::abs(missing), std::max(kBurst, std::ssize(active) / 2));
+  const std::int64_t count =
+      std::min(std::abs(missing), std::max(kReplicaSetBurst, std::ssize(active) / 2));
   std::vector<ObjectPtr> victims;
   if (missing < 0) {
     const std::map<std::string, int> crowded = crowding(*owner, active);
     victims = choose_victims(std::move(active), static_cast<std::size_t>(count), crowded, now());
   }
-  for (std::int64_t at = 0; at < count; at += kBurst) {
-    const std::int64_t burst = std::min(kBurst, count - at);
+  for (std::int64_t at = 0; at < count; at += kReplicaSetBurst) {
+    const std::int64_t burst = std::min(kReplicaSetBurst, count - at);
     Result<void> done;
     if (missing > 0) {
       std::vector<Value> fresh(static_cast<std::size_t>(burst),

@@ -101,9 +101,9 @@ class ClaimOwners {
 };
 
 // One look at a set. `kStop`: whatever comes later waits for what was found or done.
-class Planner {
+class StatefulPlanner {
  public:
-  Planner(const StatefulView& view, WallTime now)
+  StatefulPlanner(const StatefulView& view, WallTime now)
       : view_(view),
         set_(*view.set),
         spec_(set_["spec"]),
@@ -172,7 +172,7 @@ class Planner {
   StatefulPlan plan_;
 };
 
-Planner::Next Planner::keep_replicas() {
+StatefulPlanner::Next StatefulPlanner::keep_replicas() {
   for (std::size_t i = 0; i < replicas_.size(); ++i) {
     const Next next = keep(replicas_[i], start_ + static_cast<std::int64_t>(i));
     if (next == Next::stop && ordered_) return Next::stop;
@@ -181,7 +181,7 @@ Planner::Next Planner::keep_replicas() {
 }
 
 // `stop`: this replica is not what it should be yet, and in an ordered set the others wait for it.
-Planner::Next Planner::keep(ObjectPtr& pod, std::int64_t ordinal) {
+StatefulPlanner::Next StatefulPlanner::keep(ObjectPtr& pod, std::int64_t ordinal) {
   if (!pod) {
     make(ordinal);
     return Next::stop;
@@ -199,7 +199,7 @@ Planner::Next Planner::keep(ObjectPtr& pod, std::int64_t ordinal) {
 }
 
 // Not while a claim of its name is on its way out: the pod waits for that to be gone.
-void Planner::make(std::int64_t ordinal) {
+void StatefulPlanner::make(std::int64_t ordinal) {
   for (const Value& claim_template : spec_["volumeClaimTemplates"].items()) {
     const ObjectPtr claim = view_.claim(claim_name(set_, claim_template, ordinal));
     if (claim && (claim->deleting() || owners_.stale(*claim, pod_name(set_, ordinal)))) {
@@ -211,7 +211,7 @@ void Planner::make(std::int64_t ordinal) {
   plan_.new_pods.push_back(stateful_pod(set_, old ? view_.current : view_.update, ordinal));
 }
 
-void Planner::add_missing_claims(std::int64_t ordinal) {
+void StatefulPlanner::add_missing_claims(std::int64_t ordinal) {
   for (const Value& claim_template : spec_["volumeClaimTemplates"].items()) {
     if (view_.claim(claim_name(set_, claim_template, ordinal))) continue;
     Value claim = new_claim(set_, claim_template, ordinal);
@@ -220,7 +220,7 @@ void Planner::add_missing_claims(std::int64_t ordinal) {
   }
 }
 
-void Planner::correct_claims(const api::Object& pod, std::int64_t ordinal) {
+void StatefulPlanner::correct_claims(const api::Object& pod, std::int64_t ordinal) {
   for (const Value& claim_template : spec_["volumeClaimTemplates"].items()) {
     const ObjectPtr claim = view_.claim(claim_name(set_, claim_template, ordinal));
     if (!claim) continue;
@@ -229,7 +229,7 @@ void Planner::correct_claims(const api::Object& pod, std::int64_t ordinal) {
   }
 }
 
-void Planner::correct_labels(const api::Object& pod, std::int64_t ordinal) {
+void StatefulPlanner::correct_labels(const api::Object& pod, std::int64_t ordinal) {
   if (pod.labels()[kPodNameLabel].as_string() == pod.name()) return;
   Value next = pod.root();
   Value& labels = next.member("metadata").member("labels");
@@ -241,7 +241,7 @@ void Planner::correct_labels(const api::Object& pod, std::int64_t ordinal) {
 // Removes pods beyond the replicas: the highest first and one at a time in an ordered set, where
 // a sick one waits while there is a sick one below it. A finished pod will never be well again: it
 // does not wait.
-Planner::Next Planner::remove_condemned() {
+StatefulPlanner::Next StatefulPlanner::remove_condemned() {
   for (const auto& [ordinal, pod] : condemned_) correct_claims(*pod, ordinal);
   if (!ordered_) {
     for (const auto& [ordinal, pod] : condemned_) {
@@ -261,7 +261,7 @@ Planner::Next Planner::remove_condemned() {
 }
 
 // A rolling update: the highest ordinal first.
-void Planner::update() {
+void StatefulPlanner::update() {
   const Value& strategy = spec_["updateStrategy"];
   if (strategy["type"].as_string() == "OnDelete") return;
   const Value& most = strategy["rollingUpdate"]["maxUnavailable"];
@@ -278,7 +278,7 @@ void Planner::update() {
   }
 }
 
-void Planner::update_within(std::int64_t unavailable_allowed) {
+void StatefulPlanner::update_within(std::int64_t unavailable_allowed) {
   std::int64_t left = unavailable_allowed - std::ranges::count_if(replicas_, [&](const auto& pod) {
                         return !available(pod);
                       });
@@ -290,7 +290,7 @@ void Planner::update_within(std::int64_t unavailable_allowed) {
   }
 }
 
-void Planner::write_status() {
+void StatefulPlanner::write_status() {
   std::int64_t ready = 0;
   std::int64_t now_available = 0;
   std::int64_t current = 0;
@@ -323,7 +323,7 @@ void Planner::write_status() {
 }  // namespace
 
 StatefulPlan plan_stateful_set(const StatefulView& view, WallTime now) {
-  return Planner(view, now).run();
+  return StatefulPlanner(view, now).run();
 }
 
 std::optional<std::int64_t> ordinal_of(std::string_view set, std::string_view pod) {

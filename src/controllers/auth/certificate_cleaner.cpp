@@ -6,7 +6,6 @@
 namespace skiff::controllers {
 namespace {
 
-const Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
 constexpr std::chrono::hours kKeepDecided{1};
 constexpr std::chrono::hours kKeepPending{24};
 
@@ -25,7 +24,7 @@ WallTime outdated_at(const api::Object& request) {
 class CertificateCleaner final : public LoopController {
  public:
   explicit CertificateCleaner(Context context)
-      : LoopController(context), requests_(informer(kRequests)) {}
+      : LoopController(context), requests_(informer(kSigningRequests)) {}
 
   std::string_view name() const override { return "csrcleaner"; }
 
@@ -44,7 +43,7 @@ class CertificateCleaner final : public LoopController {
       outcome.again_after = end - now() + 1s;
       co_return outcome;
     }
-    SKIFF_CO_CHECK(co_await remove(kRequests, request));
+    SKIFF_CO_CHECK(co_await remove(kSigningRequests, request));
     outcome.removed(requests_, *request);
     co_return outcome;
   }

@@ -36,15 +36,13 @@ bool nameless(const pki::SigningRequest& r) {
          r.uris.empty();
 }
 
-Error broken(std::string message) { return {Code::invalid, std::move(message)}; }
-
 // `purpose` must be there; "key encipherment" may be.
 Result<void> check_usages(const Usages& usages, const std::string& purpose) {
   Usages rest = usages;
   rest.erase("key encipherment");
   if (rest == Usages{"digital signature", purpose}) return {};
-  return broken("usages did not match: want \"digital signature\", \"" + purpose +
-                "\" and perhaps \"key encipherment\"");
+  return invalid("usages did not match: want \"digital signature\", \"" + purpose +
+                 "\" and perhaps \"key encipherment\"");
 }
 
 // For people: "client auth", and what goes with it where it is wanted.
@@ -53,18 +51,18 @@ Result<void> check_client_usages(const Usages& usages) {
   rest.erase("digital signature");
   rest.erase("key encipherment");
   if (rest == Usages{"client auth"}) return {};
-  return broken(
+  return invalid(
       "usages did not match: want \"client auth\", and nothing beyond \"digital "
       "signature\" and \"key encipherment\"");
 }
 
 Result<void> check_node_name(const pki::Subject& subject) {
   if (subject.organizations != std::vector<std::string>{kNodes}) {
-    return broken("subject organization is not system:nodes");
+    return invalid("subject organization is not system:nodes");
   }
   const std::string& name = subject.common_name;
   if (!name.starts_with(kNodePrefix) || name.size() == kNodePrefix.size()) {
-    return broken("subject common name does not begin with system:node:");
+    return invalid("subject common name does not begin with system:node:");
   }
   return {};
 }
@@ -118,14 +116,14 @@ Result<pki::LeafOptions> certificate_for(const Value& request, const pki::Signin
   } else if (signer == kNodeClient) {
     SKIFF_CHECK(check_node_name(wanted.subject));
     SKIFF_CHECK(check_usages(usages, "client auth"));
-    if (!nameless(wanted)) return broken("names are not allowed in a client certificate");
+    if (!nameless(wanted)) return invalid("names are not allowed in a client certificate");
     leaf.client = true;
   } else if (signer == kNodeServer) {
     SKIFF_CHECK(check_node_name(wanted.subject));
     SKIFF_CHECK(check_usages(usages, "server auth"));
     const bool none = wanted.dns_names.empty() && wanted.ip_addresses.empty();
     if (none || !wanted.email_addresses.empty() || !wanted.uris.empty()) {
-      return broken("want DNS names or addresses, and nothing else");
+      return invalid("want DNS names or addresses, and nothing else");
     }
     leaf.server = true;
   } else {

@@ -7,8 +7,6 @@
 namespace skiff::controllers {
 namespace {
 
-const Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
-
 Result<pki::SigningRequest> wanted_by(const api::Object& request) {
   SKIFF_TRY(const std::string pem, pki::base64_decode(request["spec"]["request"].as_string()));
   return pki::SigningRequest::from_pem(pem);
@@ -18,7 +16,7 @@ Result<pki::SigningRequest> wanted_by(const api::Object& request) {
 class RequestController : public LoopController {
  public:
   explicit RequestController(Context context)
-      : LoopController(context), requests_(informer(kRequests)) {}
+      : LoopController(context), requests_(informer(kSigningRequests)) {}
 
   void watch(WorkQueue& queue) override {
     requests_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
@@ -35,7 +33,7 @@ class RequestController : public LoopController {
     if (subresource == nullptr) co_return outcome;
     Value next = request->root();
     next.set("status", std::move(status));
-    Ref at = kRequests.at(key).sub(subresource);
+    Ref at = kSigningRequests.at(key).sub(subresource);
     SKIFF_CO_TRY(const ObjectPtr written, co_await update(std::move(at), std::move(next)));
     outcome.wrote(requests_, *written);
     co_return outcome;

@@ -6,7 +6,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kAccount = "default";
+constexpr const char* kDefaultServiceAccount = "default";
 constexpr const char* kConfigMap = "kube-root-ca.crt";
 constexpr const char* kCaKey = "ca.crt";
 
@@ -76,15 +76,16 @@ class PerNamespace : public LoopController {
 class ServiceAccountController final : public PerNamespace {
  public:
   explicit ServiceAccountController(Context context)
-      : PerNamespace(context, resources::kServiceAccounts, kAccount) {}
+      : PerNamespace(context, resources::kServiceAccounts, kDefaultServiceAccount) {}
   std::string_view name() const override { return "serviceaccount"; }
 
  protected:
   bool fits(const api::Object&) const override { return true; }
   Value make(const std::string& ns, const ObjectPtr&) const override {
-    return Value::object({{"apiVersion", "v1"},
-                          {"kind", "ServiceAccount"},
-                          {"metadata", Value::object({{"name", kAccount}, {"namespace", ns}})}});
+    return Value::object(
+        {{"apiVersion", "v1"},
+         {"kind", "ServiceAccount"},
+         {"metadata", Value::object({{"name", kDefaultServiceAccount}, {"namespace", ns}})}});
   }
 };
 

@@ -7,7 +7,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kType = "bootstrap.kubernetes.io/token";
+constexpr const char* kBootstrapTokenType = "bootstrap.kubernetes.io/token";
 
 class TokenCleaner final : public LoopController {
  public:
@@ -44,7 +44,7 @@ class TokenCleaner final : public LoopController {
   static Ref in_kube_system() { return resources::kSecrets.in("kube-system"); }
   static client::ListOptions of_type() {
     client::ListOptions options;
-    options.field_selector = std::string("type=") + kType;
+    options.field_selector = std::string("type=") + kBootstrapTokenType;
     return options;
   }
   Informer& tokens_;

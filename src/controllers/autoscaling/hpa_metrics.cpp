@@ -11,7 +11,7 @@ namespace {
 
 constexpr Duration kUsualWindow = 1min;  // of adapters that do not say
 
-std::optional<std::int64_t> milli_of(const Value& text) {
+std::optional<std::int64_t> parse_milli(const Value& text) {
   const auto q = api::Quantity::parse(text.as_string());
   return q ? std::optional(q->milli_value()) : std::nullopt;
 }
@@ -28,7 +28,7 @@ std::optional<std::int64_t> usage_of(const Value& pod, const std::string& resour
   std::optional<std::int64_t> sum;
   for (const Value& c : pod["containers"].items()) {
     if (!container.empty() && c["name"].as_string() != container) continue;
-    const auto used = milli_of(c["usage"][resource]);
+    const auto used = parse_milli(c["usage"][resource]);
     if (!used) return std::nullopt;
     sum = sum.value_or(0) + *used;
   }
@@ -95,7 +95,7 @@ Task<Result<Samples>> MetricsReader::of_pods(std::string ns, std::string pods, V
   for (const Value& item : (*list)["items"].items()) {
     const Value& seconds = item["windowSeconds"];
     Sample sample;
-    sample.value = milli_of(item["value"]).value_or(0);
+    sample.value = parse_milli(item["value"]).value_or(0);
     sample.at = time_of(item["timestamp"]).value_or(WallTime::max());
     sample.window = seconds.is_int() ? std::chrono::seconds(seconds.as_int()) : kUsualWindow;
     out[item["describedObject"]["name"].as_string()] = sample;
@@ -114,7 +114,7 @@ Task<Result<std::int64_t>> MetricsReader::of_object(std::string ns, std::string 
   const auto list = co_await get(std::move(path), std::move(query));
   if (!list) co_return unreachable("custom", list.error());
   const Value& items = (*list)["items"];
-  const auto value = milli_of(items[std::size_t{0}]["value"]);
+  const auto value = parse_milli(items[std::size_t{0}]["value"]);
   if (items.size() == 1 && value) co_return *value;
   co_return Error{Code::unavailable, "the custom metrics API server returned " +
                                          std::to_string(items.size()) +
@@ -131,7 +131,7 @@ Task<Result<std::int64_t>> MetricsReader::external(std::string ns, Value metric)
   if ((*list)["items"].empty()) co_return nothing_from("external");
   std::int64_t sum = 0;
   for (const Value& item : (*list)["items"].items()) {
-    const std::int64_t value = milli_of(item["value"]).value_or(0);
+    const std::int64_t value = parse_milli(item["value"]).value_or(0);
     const bool full = value > 0 && sum > std::numeric_limits<std::int64_t>::max() - value;
     sum = full ? std::numeric_limits<std::int64_t>::max() : sum + value;
   }

@@ -69,9 +69,9 @@ Value new_job(const api::Object& cron, WallTime run, const TimeZone& zone) {
                         {"spec", job_template["spec"]}});
 }
 
-class Planner {
+class CronPlanner {
  public:
-  Planner(const api::Object& cron, std::vector<ObjectPtr> jobs, WallTime now)
+  CronPlanner(const api::Object& cron, std::vector<ObjectPtr> jobs, WallTime now)
       : cron_(cron), spec_(cron["spec"]), jobs_(std::move(jobs)), now_(now) {
     plan_.status = cron["status"].is_object() ? cron["status"] : Value::object();
   }
@@ -105,7 +105,7 @@ class Planner {
   CronPlan plan_;
 };
 
-void Planner::look_at_jobs() {
+void CronPlanner::look_at_jobs() {
   last_ = time_of(plan_.status["lastScheduleTime"]);
   std::set<std::string> listed;
   for (const Value& job : plan_.status["active"].items()) listed.insert(job["uid"].as_string());
@@ -129,7 +129,7 @@ void Planner::look_at_jobs() {
   if (last_) plan_.status.set("lastScheduleTime", format_time(*last_));
 }
 
-void Planner::saw_end(const api::Object& job, bool listed) {
+void CronPlanner::saw_end(const api::Object& job, bool listed) {
   const std::string& how = job_end(job.root())["type"].as_string();
   if (listed) {
     tell("Normal", "SawCompletedJob", "Saw completed job: " + job.name() + ", condition: " + how);
@@ -142,7 +142,7 @@ void Planner::saw_end(const api::Object& job, bool listed) {
   }
 }
 
-void Planner::trim_history(bool success, const char* limit) {
+void CronPlanner::trim_history(bool success, const char* limit) {
   const Value& most = spec_[limit];
   if (most.is_null()) return;
   std::vector<ObjectPtr> ended;
@@ -159,7 +159,7 @@ void Planner::trim_history(bool success, const char* limit) {
   plan_.removed.insert(plan_.removed.end(), ended.begin(), ended.begin() + excess);
 }
 
-void Planner::schedule(const Result<TimeZone>& zone) {
+void CronPlanner::schedule(const Result<TimeZone>& zone) {
   if (!zone) {
     return tell(
         "Warning", "UnknownTimeZone",
@@ -200,7 +200,7 @@ void Planner::schedule(const Result<TimeZone>& zone) {
   }
 }
 
-void Planner::start(WallTime run, const TimeZone& zone) {
+void CronPlanner::start(WallTime run, const TimeZone& zone) {
   // Jobs are named after their minute: `@every 20s` runs once in each.
   const auto minute = [](WallTime t) { return std::chrono::floor<std::chrono::minutes>(t); };
   if (last_ && minute(*last_) == minute(run)) return;
@@ -217,7 +217,7 @@ void Planner::start(WallTime run, const TimeZone& zone) {
   plan_.job = new_job(cron_, run, zone);
 }
 
-void Planner::write_active() {
+void CronPlanner::write_active() {
   std::map<std::string, ObjectPtr> running;
   for (const ObjectPtr& job : active_) running.emplace(job->uid(), job);
   Value active = Value::array();
@@ -274,7 +274,7 @@ std::optional<WallTime> last_run(const api::Schedule& schedule, const TimeZone& 
 
 CronPlan plan_cron_job(const api::Object& cron, std::vector<ObjectPtr> jobs,
                        const Result<TimeZone>& zone, WallTime now) {
-  return Planner(cron, std::move(jobs), now).run(zone);
+  return CronPlanner(cron, std::move(jobs), now).run(zone);
 }
 
 Value started(Value status, const api::Object& job) {

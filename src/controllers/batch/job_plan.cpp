@@ -45,9 +45,9 @@ std::set<std::string> uids(const Value& list) {
 
 bool succeeded(const api::Object& pod) { return pod["status"]["phase"].as_string() == "Succeeded"; }
 
-class Planner {
+class JobPlanner {
  public:
-  Planner(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now);
+  JobPlanner(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now);
   JobPlan run();
 
  private:
@@ -125,7 +125,7 @@ class Planner {
   JobPlan plan_;
 };
 
-Planner::Planner(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now)
+JobPlanner::Planner(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now)
     : job_(job),
       spec_(job["spec"]),
       now_(now),
@@ -143,7 +143,7 @@ Planner::Planner(const api::Object& job, std::vector<ObjectPtr> pods, WallTime n
   }
 }
 
-JobPlan Planner::run() {
+JobPlan JobPlanner::run() {
   settle_uncounted();
   tally();
   if (status_["startTime"].is_null() && !suspended()) status_.set("startTime", format_time(now_));
@@ -167,7 +167,7 @@ JobPlan Planner::run() {
 }
 
 // Pods that were noted as finished and have lost their finalizer since move to the counters.
-void Planner::settle_uncounted() {
+void JobPlanner::settle_uncounted() {
   std::set<std::string> held;
   for (const ObjectPtr& pod : pods_) {
     if (has_job_finalizer(pod->root())) held.insert(pod->uid());
@@ -191,7 +191,7 @@ void Planner::settle_uncounted() {
   set_count(status_, "failed", all_failed);
 }
 
-void Planner::tally() {
+void JobPlanner::tally() {
   succeeded_ = status_["succeeded"].as_int() + std::ssize(uncounted_succeeded_.items());
   failed_ = status_["failed"].as_int() + std::ssize(uncounted_failed_.items());
   for (const ObjectPtr& pod : pods_) {
@@ -203,7 +203,7 @@ void Planner::tally() {
   if (indexed_) tally_indexes();
 }
 
-void Planner::tally_indexes() {
+void JobPlanner::tally_indexes() {
   counted_indexes_ = IndexSet::parse(status_["completedIndexes"].as_string(), completions_);
   succeeded_indexes_ = counted_indexes_;
   failed_indexes_ = IndexSet::parse(status_["failedIndexes"].as_string(), completions_);
@@ -225,7 +225,7 @@ void Planner::tally_indexes() {
   if (per_index_) find_waiting();
 }
 
-void Planner::find_waiting() {
+void JobPlanner::find_waiting() {
   const auto rank = [](const api::Object& pod) {
     return std::pair(failures_at_index(pod), finished_at(pod.root()));
   };
@@ -242,7 +242,7 @@ void Planner::find_waiting() {
 }
 
 // Whether the job has to end now. What an earlier plan decided stands.
-std::optional<Planner::End> Planner::judge() {
+std::optional<JobPlanner::End> JobPlanner::judge() {
   if (auto end = judge_past()) return end;
   for (const ObjectPtr& pod : pods_) {
     if (!failed(*pod)) continue;
@@ -255,7 +255,7 @@ std::optional<Planner::End> Planner::judge() {
   return indexed_ ? judge_indexes() : std::nullopt;
 }
 
-std::optional<Planner::End> Planner::judge_past() const {
+std::optional<JobPlanner::End> JobPlanner::judge_past() const {
   for (const bool success : {true, false}) {
     const Value& c = condition(status_, success ? "SuccessCriteriaMet" : "FailureTarget");
     if (c["status"].as_string() != "True") continue;
@@ -264,7 +264,7 @@ std::optional<Planner::End> Planner::judge_past() const {
   return std::nullopt;
 }
 
-std::optional<Planner::End> Planner::judge_limits() {
+std::optional<JobPlanner::End> JobPlanner::judge_limits() {
   const std::int64_t limit = spec_["backoffLimit"].as_int(6);
   const std::int64_t again = restarts();
   if (failed_ > limit || (again > 0 && again >= limit)) {
@@ -282,7 +282,7 @@ std::optional<Planner::End> Planner::judge_limits() {
 }
 
 // Of containers that are started again in their pods: these failures are seen nowhere else.
-std::int64_t Planner::restarts() const {
+std::int64_t JobPlanner::restarts() const {
   if (spec_["template"]["spec"]["restartPolicy"].as_string() != "OnFailure") return 0;
   std::int64_t sum = 0;
   for (const ObjectPtr& pod : pods_) {
@@ -294,7 +294,7 @@ std::int64_t Planner::restarts() const {
   return sum;
 }
 
-std::optional<Planner::End> Planner::judge_indexes() const {
+std::optional<JobPlanner::End> JobPlanner::judge_indexes() const {
   const Value& most = spec_["maxFailedIndexes"];
   const std::int64_t lost = failed_indexes_.size();
   if (per_index_ && !most.is_null() && lost > most.as_int()) {
@@ -310,7 +310,7 @@ std::optional<Planner::End> Planner::judge_indexes() const {
 }
 
 // As many pods as may run; in one plan it either takes some away or makes some.
-void Planner::manage() {
+void JobPlanner::manage() {
   const std::int64_t wanted = suspended() ? 0 : wanted_active();
   std::vector<ObjectPtr> surplus = misplaced();
   const std::int64_t more = std::ssize(active_) - wanted;
@@ -332,7 +332,7 @@ void Planner::manage() {
   if (missing > 0) make(std::min(missing, kBurst));
 }
 
-std::int64_t Planner::wanted_active() const {
+std::int64_t JobPlanner::wanted_active() const {
   const std::int64_t parallelism = spec_["parallelism"].as_int(1);
   // Without a number of completions the first success ends it: the others may finish.
   if (completions_ < 0) return succeeded_ > 0 ? std::ssize(active_) : parallelism;
@@ -340,7 +340,7 @@ std::int64_t Planner::wanted_active() const {
 }
 
 // Takes active pods out whose index is none, or has another pod already.
-std::vector<ObjectPtr> Planner::misplaced() {
+std::vector<ObjectPtr> JobPlanner::misplaced() {
   std::vector<ObjectPtr> out;
   if (!indexed_) return out;
   std::map<std::int64_t, std::vector<ObjectPtr>> at;
@@ -357,7 +357,7 @@ std::vector<ObjectPtr> Planner::misplaced() {
   return out;
 }
 
-void Planner::make(std::int64_t count) {
+void JobPlanner::make(std::int64_t count) {
   if (!per_index_) {
     if (const Duration left = backoff_left(); left > Duration{}) return look_again(left);
   }
@@ -367,7 +367,7 @@ void Planner::make(std::int64_t count) {
 
 // The pods themselves tell how many failed since the last success, so a new controller waits as
 // long as the old one would have.
-Duration Planner::backoff_left() const {
+Duration JobPlanner::backoff_left() const {
   WallTime success{};
   WallTime last{};
   for (const ObjectPtr& pod : pods_) {
@@ -384,7 +384,7 @@ Duration Planner::backoff_left() const {
   return failures == 0 ? Duration{} : last + failure_backoff(failures) - now_;
 }
 
-void Planner::make_indexed(std::int64_t count) {
+void JobPlanner::make_indexed(std::int64_t count) {
   IndexSet taken = active_indexes_;
   taken.insert(succeeded_indexes_);
   taken.insert(failed_indexes_);
@@ -408,7 +408,7 @@ void Planner::make_indexed(std::int64_t count) {
   }
 }
 
-Value Planner::new_pod() const {
+Value JobPlanner::new_pod() const {
   Value pod = pod_from_template(job_, spec_["template"]);
   if (!has_job_finalizer(pod)) {
     pod.member("metadata").member("finalizers").push_back(kJobFinalizer);
@@ -416,7 +416,7 @@ Value Planner::new_pod() const {
   return pod;
 }
 
-Value Planner::new_indexed_pod(std::int64_t index) const {
+Value JobPlanner::new_indexed_pod(std::int64_t index) const {
   Value pod = new_pod();
   const std::string number = std::to_string(index);
   const std::string tail = "-" + number + "-";
@@ -455,7 +455,7 @@ Value Planner::new_indexed_pod(std::int64_t index) const {
 }
 
 // Notes finished pods in the status and lets them go.
-void Planner::collect() {
+void JobPlanner::collect() {
   for (const ObjectPtr& pod : pods_) {
     if (!has_job_finalizer(pod->root()) || !collectable(pod)) continue;
     plan_.released.push_back(pod);
@@ -464,7 +464,7 @@ void Planner::collect() {
   }
 }
 
-bool Planner::collectable(const ObjectPtr& pod) const {
+bool JobPlanner::collectable(const ObjectPtr& pod) const {
   if (std::ranges::find(plan_.uncounted, pod) != plan_.uncounted.end()) return false;
   if (job_.deleting() || end_ || succeeded(*pod)) return true;
   if (!failed(*pod)) return false;
@@ -473,7 +473,7 @@ bool Planner::collectable(const ObjectPtr& pod) const {
   return last == waiting_.end() || last->second != pod;
 }
 
-void Planner::count(const api::Object& pod) {
+void JobPlanner::count(const api::Object& pod) {
   if (succeeded(pod)) {
     if (indexed_) {
       if (valid_index(pod)) counted_indexes_.insert(*index_of(pod));
@@ -490,7 +490,7 @@ void Planner::count(const api::Object& pod) {
   known_.insert(pod.uid());
 }
 
-void Planner::note_suspension() {
+void JobPlanner::note_suspension() {
   const Value& present = condition(status_, "Suspended");
   if (suspended() == (present["status"].as_string() == "True")) return;
   if (suspended()) {
@@ -503,7 +503,7 @@ void Planner::note_suspension() {
   status_.set("startTime", format_time(now_));
 }
 
-void Planner::write_status() {
+void JobPlanner::write_status() {
   const auto ready =
       std::ranges::count_if(active_, [](const ObjectPtr& pod) { return pod_ready(pod->root()); });
   set_count(status_, "active", std::ssize(active_) + std::ssize(plan_.created));
@@ -531,7 +531,7 @@ void Planner::write_status() {
   if (all_counted && plan_.released.empty() && terminating_ == 0) write_end();
 }
 
-void Planner::write_end() {
+void JobPlanner::write_end() {
   const char* type = end_->success ? "Complete" : "Failed";
   set_condition(status_, job_condition(type, "True", end_->reason, end_->message, now_));
   if (end_->success) status_.set("completionTime", format_time(now_));
@@ -540,7 +540,7 @@ void Planner::write_end() {
 }  // namespace
 
 JobPlan plan_job(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now) {
-  return Planner(job, std::move(pods), now).run();
+  return JobPlanner(job, std::move(pods), now).run();
 }
 
 }  // namespace skiff::controllers

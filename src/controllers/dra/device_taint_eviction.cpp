@@ -2,12 +2,12 @@
 
 #include <algorithm>
 
+#include "controller.hpp"
 #include "node/node_plan.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-const Ref kClaims{"resource.k8s.io", "v1", "resourceclaims"};
 const Ref kSlices{"resource.k8s.io", "v1", "resourceslices"};
 constexpr const char* kByPool = "driver and pool";
 constexpr const char* kNoExecute = "NoExecute";
@@ -83,7 +83,7 @@ class DeviceTaintEviction final : public LoopController {
   explicit DeviceTaintEviction(Context context)
       : LoopController(context),
         pods_(informer(resources::kPods)),
-        claims_(informer(kClaims)),
+        claims_(informer(kResourceClaims)),
         slices_(informer(kSlices)) {
     claims_.add_index(kByPool, pools_of);
     slices_.add_index(kByPool, [](const api::Object& slice) {

@@ -2,11 +2,11 @@
 #include "dra/resource_claim.hpp"
 
 #include <algorithm>
+#include "controller.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-const Ref kClaims{"resource.k8s.io", "v1", "resourceclaims"};
 const Ref kTemplates{"resource.k8s.io", "v1", "resourceclaimtemplates"};
 constexpr const char* kEntryAnnotation = "resource.kubernetes.io/pod-claim-name";
 constexpr const char* kPodsByClaim = "device claim";
@@ -190,7 +190,7 @@ class PodClaims final : public LoopController {
   explicit PodClaims(Context context)
       : LoopController(context),
         pods_(informer(resources::kPods)),
-        claims_(informer(kClaims)),
+        claims_(informer(kResourceClaims)),
         templates_(informer(kTemplates)) {
     pods_.add_index(kPodsByClaim, [](const api::Object& pod) {
       return has_claims(pod) ? keys_in(pod.ns(), claims_of(pod)) : std::vector<std::string>();
@@ -255,7 +255,7 @@ Task<Result<Outcome>> PodClaims::reconcile(NamespacedName key) {
                  "\": resourceclaimtemplate.resource.k8s.io \"" + pattern + "\" not found");
   }
   for (PodClaimsPlan::Missing& missing : plan.create) {
-    Ref at = kClaims.in(key.ns);
+    Ref at = kResourceClaims.in(key.ns);
     const auto made = co_await create(std::move(at), std::move(missing.claim));
     if (made) {
       outcome.wrote(claims_, **made);
@@ -305,7 +305,9 @@ Task<Result<void>> PodClaims::tell(ObjectPtr pod,
 class ClaimKeeper final : public LoopController {
  public:
   explicit ClaimKeeper(Context context)
-      : LoopController(context), pods_(informer(resources::kPods)), claims_(informer(kClaims)) {}
+      : LoopController(context),
+        pods_(informer(resources::kPods)),
+        claims_(informer(kResourceClaims)) {}
 
   std::string_view name() const override { return "resourceclaim-keeper"; }
 
@@ -360,7 +362,7 @@ Task<Result<Outcome>> ClaimKeeper::reconcile(NamespacedName key) {
   DeviceClaimPlan plan = plan_claim(
       *claim, done, owner != nullptr ? pods_.get(key.ns, (*owner)["name"].as_string()) : nullptr);
   if (plan.status) {
-    const auto written = co_await update_status(kClaims, claim, std::move(*plan.status));
+    const auto written = co_await update_status(kResourceClaims, claim, std::move(*plan.status));
     if (!written && written.error().code == Code::not_found) co_return outcome;
     if (!written) co_return written.error();
     claim = *written;
@@ -370,7 +372,7 @@ Task<Result<Outcome>> ClaimKeeper::reconcile(NamespacedName key) {
     SKIFF_CO_CHECK(co_await unprotect(claim, &outcome));
   }
   if (plan.remove) {
-    const auto removed = co_await remove(kClaims, claim);
+    const auto removed = co_await remove(kResourceClaims, claim);
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
     outcome.removed(claims_, *claim);
   }
@@ -390,7 +392,7 @@ Task<Result<void>> ClaimKeeper::unprotect(ObjectPtr claim, Outcome* outcome) con
   } else {
     metadata.set("finalizers", std::move(left));
   }
-  Ref at = kClaims.at(claim->key());
+  Ref at = kResourceClaims.at(claim->key());
   const auto written = co_await update(std::move(at), std::move(document));
   if (!written) {
     if (written.error().code != Code::not_found) co_return written.error();

@@ -14,9 +14,8 @@ namespace {
 constexpr const char* kForeground = "foregroundDeletion";
 constexpr const char* kOrphan = "orphan";
 constexpr const char* kServer = "server";  // as a key's namespace: look what an APIService has
-const Ref kApiServices{"apiregistration.k8s.io", "v1", "apiservices", "", "", ""};
-constexpr Duration kLookAgain = 1min;  // nobody tells when another server learns a kind
-constexpr Duration kPatience = 30s;    // for the first list of another server's kind
+constexpr Duration kLookAgain = 1min;      // nobody tells when another server learns a kind
+constexpr Duration kPatience = 30s;        // for the first list of another server's kind
 constexpr std::size_t kWorkers = 16;
 
 struct Resource {

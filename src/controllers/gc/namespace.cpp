@@ -9,7 +9,6 @@ namespace skiff::controllers {
 namespace {
 
 constexpr std::string_view kFinalizer = "kubernetes";
-const Ref kApiServices{"apiregistration.k8s.io", "v1", "apiservices", "", "", ""};
 constexpr std::int64_t kPage = 500;
 // Content that is on its way out but held by finalizers or grace periods: pods tell us when they
 // are gone, for the rest we look again, ever less often.

@@ -13,7 +13,7 @@ namespace {
 
 constexpr const char* kNamespace = "kube-system";
 constexpr const char* kName = "kube-dns";
-constexpr const char* kManager = "cluster-dns-controller.skiff";
+constexpr const char* kDnsFieldManager = "cluster-dns-controller.skiff";
 
 Value port_of(const char* name, const char* protocol) {
   return Value::object({{"name", name}, {"port", 53}, {"protocol", protocol}});
@@ -63,7 +63,7 @@ Value slice_document(const api::Object& service, const std::string& address) {
                                {"uid", service.uid()},
                                {"controller", true}});
   Value meta = Value::object({{"name", slice_name(service, address)}, {"namespace", kNamespace}});
-  meta.set("labels", Value::object({{kServiceName, kName}, {kManagedBy, kManager}}));
+  meta.set("labels", Value::object({{kServiceName, kName}, {kManagedBy, kDnsFieldManager}}));
   meta.set("ownerReferences", Value::array({std::move(owner)}));
   Value endpoint = Value::object(
       {{"addresses", Value::array({address})}, {"conditions", Value::object({{"ready", true}})}});

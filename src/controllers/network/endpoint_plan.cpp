@@ -58,9 +58,9 @@ void fill(Draft& draft, std::vector<Value>& left) {
   }
 }
 
-class Planner {
+class EndpointPlanner {
  public:
-  Planner(const Value& frame, std::span<const ObjectPtr> existing) : frame_(frame) {
+  EndpointPlanner(const Value& frame, std::span<const ObjectPtr> existing) : frame_(frame) {
     for (const ObjectPtr& slice : existing) {
       if (slice->deleting()) continue;
       const std::string key = group_key((*slice)["addressType"].as_string(), (*slice)["ports"]);
@@ -204,7 +204,7 @@ std::vector<std::string> service_of_slice(const api::Object& slice) {
 
 SliceChanges plan_slices(std::vector<EndpointGroup> wanted, std::span<const ObjectPtr> existing,
                          const Value& frame, std::span<const std::string> placeholders) {
-  Planner planner(frame, existing);
+  EndpointPlanner planner(frame, existing);
   for (EndpointGroup& group : wanted) planner.group(std::move(group));
   return planner.finish(placeholders);
 }

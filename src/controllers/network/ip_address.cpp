@@ -1,21 +1,21 @@
 // IPAddresses: one for each address that a Service holds, and none besides. (The registry takes the
 // addresses themselves, when the Service is written.)
+#include "controller.hpp"
 #include "network/ip_address_plan.hpp"
 #include "network/network.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-const Ref kAddresses{"networking.k8s.io", "v1", "ipaddresses"};
-constexpr const char* kByService = "address-service";
+constexpr const char* kAddressesByService = "address-service";
 
 class ServiceAddressController final : public LoopController {
  public:
   explicit ServiceAddressController(Context context)
       : LoopController(context),
         services_(informer(resources::kServices)),
-        addresses_(informer(kAddresses)) {
-    addresses_.add_index(kByService, [](const api::Object& address) {
+        addresses_(informer(kIpAddresses)) {
+    addresses_.add_index(kAddressesByService, [](const api::Object& address) {
       return std::vector<std::string>{service_of(address).to_string()};
     });
   }
@@ -40,7 +40,7 @@ class ServiceAddressController final : public LoopController {
     std::vector<std::string> wanted;
     if (service) wanted = cluster_ips(service->root());
     std::vector<Write> writes;
-    for (const ObjectPtr& known : addresses_.by_index(kByService, key.to_string())) {
+    for (const ObjectPtr& known : addresses_.by_index(kAddressesByService, key.to_string())) {
       const auto it = std::find(wanted.begin(), wanted.end(), known->name());
       if (it != wanted.end()) {
         wanted.erase(it);
@@ -48,14 +48,14 @@ class ServiceAddressController final : public LoopController {
       }
       Write write;
       write.type = Write::Type::remove;
-      write.ref = kAddresses.at("", known->name());
+      write.ref = kIpAddresses.at("", known->name());
       write.delete_options.uid = known->uid();
       writes.push_back(std::move(write));
       outcome.removed(addresses_, *known);
     }
     for (const std::string& address : wanted) {
       Write write;
-      write.ref = kAddresses;
+      write.ref = kIpAddresses;
       write.object = address_document(address, *service);
       writes.push_back(std::move(write));
     }

@@ -1,5 +1,6 @@
 // ServiceCIDRs: ready as soon as they are there, and gone only when no address would be left
 // without a range.
+#include "controller.hpp"
 #include "network/ip_address_plan.hpp"
 #include "network/network.hpp"
 
@@ -7,7 +8,6 @@ namespace skiff::controllers {
 namespace {
 
 const Ref kRanges{"networking.k8s.io", "v1", "servicecidrs"};
-const Ref kAddresses{"networking.k8s.io", "v1", "ipaddresses"};
 constexpr const char* kFinalizer = "networking.k8s.io/service-cidr-finalizer";
 constexpr Duration kSettle = 10s;  // until every server has stopped to take addresses from it
 
@@ -20,7 +20,7 @@ std::vector<ObjectPtr> all_of(const Informer& informer) {
 class ServiceCidrController final : public LoopController {
  public:
   explicit ServiceCidrController(Context context)
-      : LoopController(context), ranges_(informer(kRanges)), addresses_(informer(kAddresses)) {}
+      : LoopController(context), ranges_(informer(kRanges)), addresses_(informer(kIpAddresses)) {}
 
   std::string_view name() const override { return "service-cidr"; }
 

@@ -9,7 +9,7 @@ namespace skiff::controllers {
 namespace {
 
 // Attachments that others have made for purposes of their own are left alone.
-bool is_ours(std::string_view name) {
+bool is_managed_name(std::string_view name) {
   constexpr std::string_view kPrefix = "csi-";
   constexpr std::size_t kDigest = 64;
   return name.starts_with(kPrefix) && name.size() == kPrefix.size() + kDigest &&
@@ -68,7 +68,7 @@ AttachmentPlan plan_attachments(const std::string& node, std::span<const Attacha
   }
   for (const ObjectPtr& a : present) {
     const bool keep = names.contains(a->name()) || held.contains(a->name()) || a->deleting() ||
-                      !is_ours(a->name());
+                      !is_managed_name(a->name());
     if (!keep) out.detach.push_back(a);
   }
   return out;

@@ -9,7 +9,7 @@ namespace {
 
 // How long a client may go on with a request that has been answered. Many read the answer only when
 // they have said all, and take a reset for a failure.
-constexpr Duration kLinger = 2s;
+constexpr Duration kStreamLinger = 2s;
 
 ssize_t on_read_body(nghttp2_session* /*session*/, std::int32_t /*stream*/, std::uint8_t* into,
                      std::size_t size, std::uint32_t* flags, nghttp2_data_source* source,
@@ -289,7 +289,7 @@ void Http2Exchange::reset(std::uint32_t error_code) {
   nghttp2_submit_rst_stream(http2_.session(), NGHTTP2_FLAG_NONE, stream_, error_code);
 }
 
-void Http2Exchange::answered_early() { arm(kLinger); }
+void Http2Exchange::answered_early() { arm(kStreamLinger); }
 
 void Http2Exchange::closed() {
   if (std::exchange(closed_, true)) return;

@@ -16,8 +16,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 // [[NAMESPACE/]POD:]PATH
 struct Place {
   std::string ns;
@@ -122,7 +120,7 @@ class Unpacker {
     if (!name.starts_with(source_)) return {};
     const fs::path rest = name.substr(std::min(name.size(), source_.size() + 1));
     for (const fs::path& part : rest) {
-      if (part == "..") return bad("the archive holds a path that leaves it: " + e.name);
+      if (part == "..") return bad_request("the archive holds a path that leaves it: " + e.name);
     }
     const fs::path path = rest.empty() ? target_ : target_ / rest;
     if (e.type != '0' && e.type != '5') {
@@ -157,7 +155,7 @@ class Unpacker {
 
 Task<Result<int>> copy_in(Session* s, std::string from, Place to) {
   std::error_code ec;
-  if (!fs::exists(from, ec)) co_return bad(from + " doesn't exist in local filesystem");
+  if (!fs::exists(from, ec)) co_return bad_request(from + " doesn't exist in local filesystem");
   Output quiet;
   quiet.quiet = true;
   const std::vector<std::string> test = {"test", "-d", to.path};
@@ -191,14 +189,14 @@ Task<Result<int>> copy_out(Session* s, Place from, std::string to) {
 }  // namespace
 
 Task<Result<int>> run_cp(Session* s) {
-  if (s->request.words.size() != 2) co_return bad("source and destination are required");
+  if (s->request.words.size() != 2) co_return bad_request("source and destination are required");
   const Place from = parse_place(s->request.words[0]);
   const Place to = parse_place(s->request.words[1]);
   if (from.pod.empty() == to.pod.empty()) {
-    co_return bad("one of src or dest must be a local file specification");
+    co_return bad_request("one of src or dest must be a local file specification");
   }
   const Place& there = from.pod.empty() ? to : from;
-  if (there.path.empty()) co_return bad("filepath can not be empty");
+  if (there.path.empty()) co_return bad_request("filepath can not be empty");
   if (!there.ns.empty()) s->ns = there.ns;
   SKIFF_CO_CHECK(co_await choose_container(s, there.pod));
   if (from.pod.empty()) co_return co_await copy_in(s, from.path, to);

@@ -9,8 +9,6 @@ namespace {
 
 using api::Value;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 // `create token ACCOUNT` prints a token and makes no object.
 Task<Result<int>> create_token(Session* s, std::string account) {
   Value request = Value::object({{"apiVersion", "authentication.k8s.io/v1"},
@@ -32,7 +30,7 @@ Task<Result<Value>> job_from_cron_job(Session* s, std::string name) {
   std::vector<std::string> from(1, s->request.options.text("from"));
   SKIFF_CO_TRY(const auto found, co_await find_targets(s, std::move(from)));
   if (found.size() != 1 || !found[0].resource->is("batch", "cronjobs")) {
-    co_return bad("--from wants cronjob/NAME");
+    co_return bad_request("--from wants cronjob/NAME");
   }
   const api::Object& cron = *found[0].object;
   Value job = cron["spec"]["jobTemplate"];
@@ -158,8 +156,8 @@ Result<Value> service_for(const Value& object, const Request& r) {
     SKIFF_TRY(selector, parse_labels(r.selector));
   }
   if (selector.empty()) {
-    return bad("couldn't retrieve selectors via --selector flag or introspection: the " +
-               object["kind"].as_string() + " has no labels and cannot be exposed");
+    return bad_request("couldn't retrieve selectors via --selector flag or introspection: the " +
+                       object["kind"].as_string() + " has no labels and cannot be exposed");
   }
   const std::string& given = o.text("name");
   const std::string name = given.empty() ? object["metadata"]["name"].as_string() : given;
@@ -176,7 +174,7 @@ Result<Value> service_for(const Value& object, const Request& r) {
     ports = {{o.number("port"), protocol}};
   }
   if (ports.empty() && o.text("cluster-ip") != "None") {
-    return bad("couldn't find port via --port flag or introspection");
+    return bad_request("couldn't find port via --port flag or introspection");
   }
   Value list = Value::array();
   for (const auto& [port, protocol] : ports) {
@@ -220,7 +218,7 @@ Error refused(const Error& e, const std::vector<std::string>& words) {
       if (words[1] == word) what = std::string(type) + " service:";
     }
   }
-  return bad("failed to create " + what + " " + e.message);
+  return bad_request("failed to create " + what + " " + e.message);
 }
 
 Task<Result<int>> run_create(Session* s) {
@@ -249,8 +247,8 @@ Task<Result<int>> run_create(Session* s) {
 
 Task<Result<int>> run_run(Session* s) {
   const auto& images = s->request.options.list("image");
-  if (s->request.words.empty()) co_return bad("NAME is required for run");
-  if (images.empty()) co_return bad("required flag(s) \"image\" not set");
+  if (s->request.words.empty()) co_return bad_request("NAME is required for run");
+  if (images.empty()) co_return bad_request("required flag(s) \"image\" not set");
   const std::string name = s->request.words[0];
   Value pod = run_pod(name, s->request, images[0]);
   if (!s->request.options.text("labels").empty()) {
@@ -275,12 +273,13 @@ Task<Result<int>> run_expose(Session* s) {
     for (const Target& t : targets) objects.push_back(t.object->root());
   }
   for (const Named& n : names) {
-    if (n.name.empty()) co_return bad("resource(s) were provided, but no name was specified");
+    if (n.name.empty())
+      co_return bad_request("resource(s) were provided, but no name was specified");
     SKIFF_CO_TRY(const auto object, co_await s->client.get(s->ref_of(*n.resource, n.name)));
     objects.push_back(object->root());
   }
   if (objects.empty()) {
-    co_return bad("You must provide one or more resources by argument or filename.");
+    co_return bad_request("You must provide one or more resources by argument or filename.");
   }
   for (const Value& object : objects) {
     SKIFF_CO_TRY(Value service, service_for(object, s->request));
@@ -292,8 +291,8 @@ Task<Result<int>> run_expose(Session* s) {
 Task<Result<int>> run_autoscale(Session* s) {
   const Options& o = s->request.options;
   if (o.number("max") < 1) {
-    co_return bad("--max=MAXPODS is required and must be at least 1, max: " +
-                  std::to_string(o.number("max")));
+    co_return bad_request("--max=MAXPODS is required and must be at least 1, max: " +
+                          std::to_string(o.number("max")));
   }
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
   for (const Target& t : targets) {

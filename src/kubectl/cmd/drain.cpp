@@ -9,8 +9,6 @@ namespace {
 using api::ObjectPtr;
 using api::Value;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 bool finished(const ObjectPtr& pod) {
   const std::string& phase = (*pod)["status"]["phase"].as_string();
   return phase == "Succeeded" || phase == "Failed";
@@ -75,14 +73,15 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint end) {
     std::fprintf(stderr, "error when evicting pods/\"%s\" -n \"%s\" (will retry after 5s): %s\n",
                  pod->name().c_str(), pod->ns().c_str(), done.error().message.c_str());
     if (s->env.clock->now() + kAgain > end)
-      co_return bad("drain did not complete within the timeout");
+      co_return bad_request("drain did not complete within the timeout");
     co_await s->env.clock->sleep_for(kAgain);
   }
   for (;;) {
     const auto now = co_await s->client.get(ref);
     if (!now && now.error().code == Code::not_found) break;
     if (now && (*now)->uid() != pod->uid()) break;
-    if (s->env.clock->now() > end) co_return bad("drain did not complete within the timeout");
+    if (s->env.clock->now() > end)
+      co_return bad_request("drain did not complete within the timeout");
     co_await s->env.clock->sleep_for(100ms);
   }
   std::printf("pod/%s evicted\n", pod->name().c_str());
@@ -101,7 +100,7 @@ Task<Result<void>> drain_one(Session* s, std::string node, TimePoint end) {
     for (const auto& [reason, which] : choice.refused) {
       why += (why.empty() ? "" : ", ") + reason + ": " + which;
     }
-    co_return bad("unable to drain node \"" + node + "\" due to error: " + why);
+    co_return bad_request("unable to drain node \"" + node + "\" due to error: " + why);
   }
   if (!choice.ignored.empty()) {
     std::fprintf(stderr, "Warning: ignoring DaemonSet-managed Pods: %s\n", choice.ignored.c_str());

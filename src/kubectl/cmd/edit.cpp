@@ -18,8 +18,6 @@ namespace {
 namespace fs = std::filesystem;
 using api::Value;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 // A directory that goes when the command ends.
 class Scratch {
  public:
@@ -69,13 +67,13 @@ std::string file_name(const api::Resource& r, const Value& object) {
 Task<Result<void>> edit_one(Session* s, Target target) {
   const std::string before = render("yaml", target.object->root()).value();
   const Scratch scratch("kubectl-edit");
-  if (scratch.path().empty()) co_return bad("no directory for temporary files");
+  if (scratch.path().empty()) co_return bad_request("no directory for temporary files");
   const std::string file = scratch.path() + "/" + target.ref.name + ".yaml";
   std::ofstream(file) << "# Please edit the object below. Lines beginning with a '#' will be "
                          "ignored,\n# and an empty file will abort the edit.\n#\n"
                       << before;
   if (run_shell(editor() + " " + quoted(file)) != 0)
-    co_return bad("the editor failed: " + editor());
+    co_return bad_request("the editor failed: " + editor());
   std::stringstream text;
   text << std::ifstream(file).rdbuf();
   SKIFF_CO_TRY(const Value old, api::parse_yaml(before));
@@ -92,7 +90,7 @@ Result<api::PatchType> patch_type(const std::string& name) {
   if (name.empty() || name == "strategic") return api::PatchType::strategic;
   if (name == "merge") return api::PatchType::merge;
   if (name == "json") return api::PatchType::json;
-  return bad("--type must be one of [json merge strategic], not \"" + name + "\"");
+  return bad_request("--type must be one of [json merge strategic], not \"" + name + "\"");
 }
 
 }  // namespace
@@ -106,7 +104,8 @@ Task<Result<int>> run_patch(Session* s) {
     text = in.str();
   }
   if (text.empty())
-    co_return bad("must specify --patch or --patch-file containing the contents of the patch");
+    co_return bad_request(
+        "must specify --patch or --patch-file containing the contents of the patch");
   SKIFF_CO_TRY(auto type, patch_type(s->request.options.text("type")));
   SKIFF_CO_TRY(const Value patch, api::parse_yaml(text));
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
@@ -123,13 +122,13 @@ Task<Result<int>> run_patch(Session* s) {
 }
 
 Task<Result<int>> run_replace(Session* s) {
-  if (s->request.files.empty()) co_return bad("must specify one of -f and -k");
+  if (s->request.files.empty()) co_return bad_request("must specify one of -f and -k");
   SKIFF_CO_TRY(const auto objects, co_await find_manifests(s));
   for (const Value& object : objects) {
     const api::Resource& r = *resource_of(object);
     const client::Ref ref = ref_for(*s, r, object);
     if (s->request.force && s->request.dry_run != "none") {
-      co_return bad("--dry-run can not be used when --force is set");
+      co_return bad_request("--dry-run can not be used when --force is set");
     }
     if (s->request.force) {
       client::DeleteOptions now;
@@ -162,12 +161,12 @@ Task<Result<int>> run_edit(Session* s) {
 }
 
 Task<Result<int>> run_diff(Session* s) {
-  if (s->request.files.empty()) co_return bad("must specify one of -f and -k");
+  if (s->request.files.empty()) co_return bad_request("must specify one of -f and -k");
   SKIFF_CO_TRY(std::vector<Value> objects, co_await find_manifests(s));
   const Scratch live("LIVE");
   const Scratch merged("MERGED");
   if (live.path().empty() || merged.path().empty())
-    co_return bad("no directory for temporary files");
+    co_return bad_request("no directory for temporary files");
   s->request.dry_run = "server";
   for (Value& object : objects) {
     const api::Resource& r = *resource_of(object);

@@ -10,8 +10,6 @@ namespace {
 
 using api::Value;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 // Lines of at most `width` columns, each after `indent` spaces.
 std::string wrapped(const std::string& text, std::size_t width, std::size_t indent) {
   std::string out;
@@ -144,7 +142,7 @@ class Explainer {
 
 Task<Result<int>> run_explain(Session* s) {
   if (s->request.words.size() != 1) {
-    co_return bad("You must specify the type of resource to explain.");
+    co_return bad_request("You must specify the type of resource to explain.");
   }
   std::vector<std::string> path;
   std::istringstream parts(s->request.words[0]);
@@ -163,13 +161,13 @@ Task<Result<int>> run_explain(Session* s) {
   const Explainer explainer(document);
   const Value* schema = explainer.find_kind(r);
   if (schema == nullptr)
-    co_return bad("GVR (" + std::string(r.plural) + ") not found in OpenAPI schema");
+    co_return bad_request("GVR (" + std::string(r.plural) + ") not found in OpenAPI schema");
   std::string out;
   if (!r.group.empty()) out += "GROUP:      " + std::string(r.group) + "\n";
   out += "KIND:       " + std::string(r.kind) + "\nVERSION:    " + std::string(r.version) + "\n\n";
   for (std::size_t i = 1; i < path.size(); ++i) {
     schema = explainer.inner(*schema)["properties"].find(path[i]);
-    if (schema == nullptr) co_return bad("field \"" + path[i] + "\" does not exist");
+    if (schema == nullptr) co_return bad_request("field \"" + path[i] + "\" does not exist");
     if (i + 1 == path.size()) {
       out += "FIELD: " + path[i] + " <" + explainer.type_of(*schema) + ">\n\n\n";
     }

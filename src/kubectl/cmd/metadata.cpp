@@ -8,8 +8,6 @@ namespace {
 
 using api::Value;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 // "pod web app=x tier-" is what, and then what is to change: KEY=VALUE and KEY-.
 struct Changes {
   std::vector<std::string> words;
@@ -17,7 +15,7 @@ struct Changes {
   std::vector<std::string> removed;
 };
 
-Result<Changes> split(const std::vector<std::string>& words, const char* what) {
+Result<Changes> parse_changes(const std::vector<std::string>& words, const char* what) {
   Changes out;
   for (const std::string& word : words) {
     const std::size_t equals = word.find('=');
@@ -26,8 +24,9 @@ Result<Changes> split(const std::vector<std::string>& words, const char* what) {
     } else if (word.size() > 1 && word.ends_with('-')) {
       out.removed.push_back(word.substr(0, word.size() - 1));
     } else if (!out.set.empty() || !out.removed.empty()) {
-      return bad("unexpected argument \"" + word + "\": all resources must be specified before " +
-                 what + " changes: " + word);
+      return bad_request("unexpected argument \"" + word +
+                         "\": all resources must be specified before " + what +
+                         " changes: " + word);
     } else {
       out.words.push_back(word);
     }
@@ -37,10 +36,10 @@ Result<Changes> split(const std::vector<std::string>& words, const char* what) {
 
 Task<Result<int>> change_metadata(Session* s, std::string field, std::string what,
                                   std::string done) {
-  SKIFF_CO_TRY(const Changes changes, split(s->request.words, what.c_str()));
+  SKIFF_CO_TRY(const Changes changes, parse_changes(s->request.words, what.c_str()));
   const bool list = s->request.options.on("list");
   if (changes.set.empty() && changes.removed.empty() && !list) {
-    co_return bad("at least one " + what + " update is required");
+    co_return bad_request("at least one " + what + " update is required");
   }
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, changes.words));
   for (const Target& t : targets) {
@@ -58,10 +57,11 @@ Task<Result<int>> change_metadata(Session* s, std::string field, std::string wha
       const Value* old = now.find(key);
       if (old != nullptr && old->as_string() != value && !s->request.options.on("overwrite")) {
         const std::string there = "'" + key + "' already has a value (" + old->as_string() + ")";
-        co_return bad(field == "labels" ? there + ", and --overwrite is false"
-                                        : "--overwrite is false but found the following declared "
-                                          "annotation(s): " +
-                                              there);
+        co_return bad_request(field == "labels"
+                                  ? there + ", and --overwrite is false"
+                                  : "--overwrite is false but found the following declared "
+                                    "annotation(s): " +
+                                        there);
       }
       adds |= old == nullptr || old->as_string() != value;
       map.set(key, value);
@@ -82,10 +82,10 @@ Task<Result<int>> change_metadata(Session* s, std::string field, std::string wha
 // KEY=VALUE:EFFECT, KEY:EFFECT.
 Result<Value> parse_taint(const std::string& key, const std::string& rest) {
   const std::size_t colon = rest.find(':');
-  if (colon == std::string::npos) return bad("invalid taint spec: " + key + "=" + rest);
+  if (colon == std::string::npos) return bad_request("invalid taint spec: " + key + "=" + rest);
   const std::string effect = rest.substr(colon + 1);
   if (effect != "NoSchedule" && effect != "PreferNoSchedule" && effect != "NoExecute") {
-    return bad("invalid taint effect: " + effect + ", unsupported taint effect");
+    return bad_request("invalid taint effect: " + effect + ", unsupported taint effect");
   }
   Value taint = Value::object({{"effect", effect}, {"key", key}});
   if (colon > 0) taint.set("value", rest.substr(0, colon));
@@ -127,7 +127,7 @@ Task<Result<int>> set_schedulable(Session* s, bool wanted) {
   const auto& given = s->request.words;
   words.insert(words.end(), given.begin(), given.end());
   if (given.empty() && s->request.selector.empty()) {
-    co_return bad("USAGE: " + s->request.verb + " NODE [flags]");
+    co_return bad_request("USAGE: " + s->request.verb + " NODE [flags]");
   }
   SKIFF_CO_TRY(const auto nodes, co_await find_targets(s, words));
   const std::string word = wanted ? "uncordoned" : "cordoned";
@@ -156,7 +156,7 @@ Task<Result<int>> run_annotate(Session* s) {
 Task<Result<int>> run_taint(Session* s) {
   std::vector<std::string> words = s->request.words;
   SKIFF_CO_TRY(const auto changes, parse_taints(words));
-  if (changes.empty()) co_return bad("at least one taint update is required");
+  if (changes.empty()) co_return bad_request("at least one taint update is required");
   SKIFF_CO_TRY(const auto nodes, co_await find_targets(s, words));
   for (const Target& node : nodes) {
     std::vector<Value> taints;
@@ -170,12 +170,12 @@ Task<Result<int>> run_taint(Session* s) {
       };
       const bool there = std::any_of(taints.begin(), taints.end(), same);
       if (!there && change.taint.is_null()) {
-        co_return bad("taint \"" + change.key + (change.effect.empty() ? "" : ":" + change.effect) +
-                      "\" not found");
+        co_return bad_request("taint \"" + change.key +
+                              (change.effect.empty() ? "" : ":" + change.effect) + "\" not found");
       }
       if (there && !change.taint.is_null() && !s->request.options.on("overwrite")) {
-        co_return bad("node " + node.ref.name + " already has " + change.key +
-                      " taint(s) with same effect(s) and --overwrite is false");
+        co_return bad_request("node " + node.ref.name + " already has " + change.key +
+                              " taint(s) with same effect(s) and --overwrite is false");
       }
       std::erase_if(taints, same);
       if (change.taint.is_null()) continue;

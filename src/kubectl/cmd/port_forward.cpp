@@ -15,8 +15,6 @@ using asio::ip::tcp;
 constexpr int kData = 0;
 constexpr int kErrors = 1;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 struct Door {
   std::uint16_t local = 0;
   std::uint16_t remote = 0;
@@ -42,7 +40,7 @@ Result<std::uint16_t> find_port(const std::string& text, const Value& pod, const
       }
     }
   }
-  return bad("invalid port format '" + text + "'");
+  return bad_request("invalid port format '" + text + "'");
 }
 
 Result<Door> parse_door(const std::string& text, const Value& pod, const Value& service) {
@@ -118,7 +116,7 @@ Task<void> accept(Session* s, tcp::acceptor* acceptor, Door door, std::string pa
 Task<Result<int>> run_port_forward(Session* s) {
   std::vector<std::string> words = s->request.words;
   if (words.size() < 2) {
-    co_return bad("TYPE/NAME and list of ports are required for port-forward");
+    co_return bad_request("TYPE/NAME and list of ports are required for port-forward");
   }
   const std::string what = words[0];
   SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, what));

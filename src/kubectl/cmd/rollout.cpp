@@ -14,8 +14,6 @@ using client::resources::kReplicaSets;
 constexpr const char* kRevision = "deployment.kubernetes.io/revision";
 constexpr const char* kChangeCause = "kubernetes.io/change-cause";
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 // Where a rollout stands, as kubectl words it; done once finished.
 struct Progress {
   std::string text;
@@ -28,7 +26,7 @@ Result<Progress> progress_of_deployment(const api::Object& d) {
   for (const Value& c : status["conditions"].items()) {
     if (c["type"].as_string() == "Progressing" &&
         c["reason"].as_string() == "ProgressDeadlineExceeded") {
-      return bad("deployment \"" + name + "\" exceeded its progress deadline");
+      return bad_request("deployment \"" + name + "\" exceeded its progress deadline");
     }
   }
   const std::string waiting = "Waiting for deployment \"" + name + "\" rollout to finish: ";
@@ -129,7 +127,7 @@ Task<Result<int>> status(Session* s, Named named) {
     said = progress.text;
     std::fflush(stdout);
     if (progress.done) co_return 0;
-    if (s->env.clock->now() >= end) co_return bad("timed out waiting for the condition");
+    if (s->env.clock->now() >= end) co_return bad_request("timed out waiting for the condition");
     if (!s->request.wait) co_return 0;
     co_await s->env.clock->sleep_for(100ms);
   }
@@ -172,17 +170,17 @@ Task<Result<int>> history(Session* s, Named named) {
   co_return 0;
 }
 
-Task<Result<int>> undo(Session* s, Named named) {
+Task<Result<int>> rollout_undo(Session* s, Named named) {
   const client::Ref ref = s->ref_of(*named.resource, named.name);
   SKIFF_CO_TRY(const ObjectPtr d, co_await s->client.get(ref));
   SKIFF_CO_TRY(const Past past, co_await past_of(s, d));
   const std::int64_t want = s->request.to_revision;
   const auto target = want == 0 && past.size() >= 2 ? std::prev(past.end(), 2) : past.find(want);
   if (target == past.end()) {
-    co_return bad(want == 0 ? "no rollout history found for " +
-                                  std::string(named.resource->singular) + " \"" + named.name + "\""
-                            : "unable to find specified revision " + std::to_string(want) +
-                                  " in history");
+    co_return bad_request(
+        want == 0 ? "no rollout history found for " + std::string(named.resource->singular) +
+                        " \"" + named.name + "\""
+                  : "unable to find specified revision " + std::to_string(want) + " in history");
   }
   Value operation = Value::object();
   operation.set("op", "replace");
@@ -202,7 +200,7 @@ Task<Result<int>> undo(Session* s, Named named) {
 // restart, pause, resume: one merge patch each.
 Task<Result<int>> nudge(Session* s, Named named, std::string what) {
   const bool dry = s->request.dry_run == "client" || s->request.dry_run == "server";
-  if (dry) co_return bad("rollout " + what + " has no --dry-run");
+  if (dry) co_return bad_request("rollout " + what + " has no --dry-run");
   Value patch = Value::object();
   if (what == "restart") {
     patch.member("spec")
@@ -223,7 +221,7 @@ Task<Result<int>> nudge(Session* s, Named named, std::string what) {
 Task<Result<int>> roll(Session* s, Named named, const std::string& what) {
   if (what == "status") return status(s, std::move(named));
   if (what == "history") return history(s, std::move(named));
-  if (what == "undo") return undo(s, std::move(named));
+  if (what == "undo") return rollout_undo(s, std::move(named));
   return nudge(s, std::move(named), what);
 }
 
@@ -234,11 +232,12 @@ Task<Result<int>> run_rollout(Session* s) {
                                                   "resume",  "status", "undo"};
   std::vector<std::string> words = s->request.words;
   if (words.empty() || !kCommands.contains(words.front())) {
-    co_return bad("want rollout history|pause|restart|resume|status|undo");
+    co_return bad_request("want rollout history|pause|restart|resume|status|undo");
   }
   const std::string what = words.front();
   words.erase(words.begin());
-  if (words.empty() && s->request.files.empty()) co_return bad("required resource not specified");
+  if (words.empty() && s->request.files.empty())
+    co_return bad_request("required resource not specified");
   s->request.all = true;  // a type without a name
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, std::move(words)));
   if (targets.empty()) std::fprintf(stderr, "No resources found in %s namespace.\n", s->ns.c_str());
@@ -247,7 +246,7 @@ Task<Result<int>> run_rollout(Session* s) {
     const bool pauses = what == "pause" || what == "resume";
     const bool can = r.is("apps", "deployments") ||
                      (!pauses && (r.is("apps", "daemonsets") || r.is("apps", "statefulsets")));
-    if (!can) co_return bad(std::string(r.plural) + " have no rollout " + what);
+    if (!can) co_return bad_request(std::string(r.plural) + " have no rollout " + what);
     s->ns = t.ref.ns;
     Named named{t.resource, t.ref.name};
     SKIFF_CO_CHECK(co_await roll(s, std::move(named), what));
@@ -257,7 +256,7 @@ Task<Result<int>> run_rollout(Session* s) {
 
 Task<Result<int>> run_scale(Session* s) {
   if (s->request.replicas < 0) {
-    co_return bad(
+    co_return bad_request(
         "The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0");
   }
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, s->request.words));
@@ -265,8 +264,8 @@ Task<Result<int>> run_scale(Session* s) {
   for (const Target& t : targets) {
     const std::int64_t now = (*t.object)["spec"]["replicas"].as_int();
     if (current >= 0 && current != now) {
-      co_return bad("Expected replicas to be " + std::to_string(current) + ", was " +
-                    std::to_string(now));
+      co_return bad_request("Expected replicas to be " + std::to_string(current) + ", was " +
+                            std::to_string(now));
     }
     Value patch = Value::object();
     patch.member("spec").set("replicas", s->request.replicas);

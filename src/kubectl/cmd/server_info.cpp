@@ -10,8 +10,6 @@ namespace {
 
 using api::Value;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 Task<Result<Value>> ask(Session* s, std::string path) {
   SKIFF_CO_TRY(const auto answer, co_await s->get(std::move(path), "application/json"));
   if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
@@ -36,7 +34,7 @@ std::string joined(const Value& list) {
 
 Task<Result<int>> can_i(Session* s, std::vector<std::string> words) {
   if (words.size() < 2)
-    co_return bad(
+    co_return bad_request(
         "you must specify two or three arguments: verb, resource, and optional resourceName");
   Value review = Value::object(
       {{"apiVersion", "authorization.k8s.io/v1"}, {"kind", "SelfSubjectAccessReview"}});
@@ -169,7 +167,7 @@ Task<Result<int>> run_auth(Session* s) {
   std::vector<std::string> words = s->request.words;
   const std::string what = words.empty() ? "" : words.front();
   if (what == "whoami") co_return co_await who_am_i(s);
-  if (what != "can-i") co_return bad("want auth can-i VERB TYPE, or auth whoami");
+  if (what != "can-i") co_return bad_request("want auth can-i VERB TYPE, or auth whoami");
   words.erase(words.begin());
   co_return co_await can_i(s, std::move(words));
 }

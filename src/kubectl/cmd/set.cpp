@@ -8,8 +8,6 @@ namespace {
 
 using api::Value;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 // Where the pod's specification stands in an object of this kind.
 std::vector<std::string> path_to_pod(const Value& object) {
   const std::string& kind = object["kind"].as_string();
@@ -38,7 +36,7 @@ struct Words {
   std::vector<std::string> changes;
 };
 
-Words split(const std::vector<std::string>& words) {
+Words parse_arguments(const std::vector<std::string>& words) {
   Words out;
   for (const std::string& word : words) {
     const bool change = word.find('=') != std::string::npos || word.ends_with('-');
@@ -64,7 +62,7 @@ Result<Value> change_images(const Value& object, const std::vector<std::string>&
         patch.member(list).push_back(Value::object({{"name", c["name"]}, {"image", image}}));
       }
     }
-    if (!found) return bad("unable to find container named \"" + name + "\"");
+    if (!found) return bad_request("unable to find container named \"" + name + "\"");
   }
   return patch;
 }
@@ -104,7 +102,7 @@ Result<Value> change_resources(const Value& object, const Request& r) {
     resources.set(what, std::move(amounts));
   }
   if (resources.empty())
-    return bad(
+    return bad_request(
         "you must specify an update to requests or limits (in the form of --requests/--limits)");
   Value patch = Value::object();
   for (const Value& c : pod_of(object)["containers"].items()) {
@@ -129,20 +127,21 @@ void list_environment(const Target& t) {
 
 Task<Result<int>> run_set(Session* s) {
   std::vector<std::string> words = s->request.words;
-  if (words.empty()) co_return bad("want set image|env|resources|serviceaccount");
+  if (words.empty()) co_return bad_request("want set image|env|resources|serviceaccount");
   const std::string what = words.front();
   words.erase(words.begin());
   std::string account;
   if (what == "serviceaccount" || what == "sa") {
-    if (words.size() < 2) co_return bad("resource and serviceaccount are required");
+    if (words.size() < 2) co_return bad_request("resource and serviceaccount are required");
     account = words.back();
     words.pop_back();
   } else if (what != "image" && what != "env" && what != "resources") {
-    co_return bad("unknown command \"" + what + "\": want image, env, resources or serviceaccount");
+    co_return bad_request("unknown command \"" + what +
+                          "\": want image, env, resources or serviceaccount");
   }
-  const Words given = split(words);
+  const Words given = parse_arguments(words);
   if (what == "image" && given.changes.empty()) {
-    co_return bad("at least one image update is required");
+    co_return bad_request("at least one image update is required");
   }
   SKIFF_CO_TRY(const auto targets, co_await find_targets(s, given.names));
   for (const Target& t : targets) {

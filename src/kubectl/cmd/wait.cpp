@@ -10,8 +10,6 @@ namespace {
 
 using api::Value;
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 struct Condition {
   enum class Type : std::uint8_t { deleted, created, condition, path };
   Type type = Type::condition;
@@ -43,7 +41,7 @@ Result<Condition> parse_condition(const std::string& text) {
     // '{.status.phase}'=Running; the path may have equal signs of its own, in filters.
     const std::size_t close = rest.rfind('}');
     if (close == std::string::npos) {
-      return bad(
+      return bad_request(
           "jsonpath wait format must be --for=jsonpath='{.status.readyReplicas}'=3 or "
           "--for=jsonpath='{.status.readyReplicas}'");
     }
@@ -53,7 +51,7 @@ Result<Condition> parse_condition(const std::string& text) {
     if (!out.any) out.value = rest.substr(close + 2);
     return out;
   }
-  return bad("unrecognized condition: \"" + text + "\"");
+  return bad_request("unrecognized condition: \"" + text + "\"");
 }
 
 bool holds(const Condition& c, const Value& object) {
@@ -86,8 +84,8 @@ Task<Result<void>> wait_for_one(Session* s, const api::Resource* r, client::Ref 
     if (met) break;
     if (missing && wanted.type != Condition::Type::created) co_return now.error();
     if (s->env.clock->now() >= end) {
-      co_return bad(at_once ? "condition not met for " + on
-                            : "timed out waiting for the condition on " + on);
+      co_return bad_request(at_once ? "condition not met for " + on
+                                    : "timed out waiting for the condition on " + on);
     }
     co_await s->env.clock->sleep_for(50ms);
   }
@@ -112,7 +110,7 @@ Task<Result<int>> run_wait(Session* s) {
     for (const Target& t : targets) refs.emplace_back(t.resource, t.ref);
   }
   if (refs.empty() && wanted.type != Condition::Type::deleted) {
-    co_return bad("no matching resources found");
+    co_return bad_request("no matching resources found");
   }
   int exit_code = 0;
   for (const auto& [resource, ref] : refs) {

@@ -18,7 +18,7 @@ using grpc::Fields;
 using grpc::Message;
 
 constexpr const char* kVersion = "v1beta1";
-constexpr Duration kPatience = 30s;
+constexpr Duration kDevicePluginTimeout = 30s;
 
 // What it asks for of resources that are no machine's by itself: "example.com/gpu" -> 2.
 std::map<std::string, std::int64_t> extended_resources(const Value& container) {
@@ -203,7 +203,7 @@ Task<Result<void>> Devices::grant(const Value* pod, std::string container, std::
   for (const std::string& id : ids) wanted.item(1, id);
   const std::string socket = resources_.at(resource).socket;
   auto calling = grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
-                            Message().item(1, wanted.take()).take(), kPatience);
+                            Message().item(1, wanted.take()).take(), kDevicePluginTimeout);
   const auto answer = co_await std::move(calling);
   Grant* grant = find(uid, container, resource);
   if (grant == nullptr) co_return Error{Code::canceled, "the pod is gone"};
@@ -235,7 +235,7 @@ Task<Result<DeviceEdits>> Devices::allocate(ObjectPtr pod, std::string container
       for (const std::string& id : grant->ids) ids.item(1, id);
       const std::string socket = resources_.at(resource).socket;
       auto calling = grpc::call(env_, socket, "/v1beta1.DevicePlugin/PreStartContainer", ids.take(),
-                                kPatience);
+                                kDevicePluginTimeout);
       const auto ready = co_await std::move(calling);
       if (!ready) co_return annotate(ready.error(), "PreStartContainer failed");
     }

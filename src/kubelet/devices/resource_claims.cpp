@@ -16,9 +16,9 @@ using grpc::Message;
 
 const client::Ref kClaims{"resource.k8s.io", "v1", "resourceclaims"};
 const client::Ref kSlices{"resource.k8s.io", "v1", "resourceslices"};
-constexpr Duration kPatience = 45s;  // with a driver's answer
-constexpr Duration kAbsence = 30s;   // that a driver may take to start again
-constexpr Duration kLook = 5s;       // at drivers
+constexpr Duration kDraDriverTimeout = 45s;  // with a driver's answer
+constexpr Duration kAbsence = 30s;           // that a driver may take to start again
+constexpr Duration kLook = 5s;               // at drivers
 constexpr Duration kMostBackOff = 5min;
 
 // What drivers may offer when they register, and what gRPC calls it.
@@ -226,7 +226,7 @@ Task<Result<void>> ResourceClaims::call(std::string driver, std::string method,
     request.item(1, Message().text(1, claim.ns).text(2, uid).text(3, claim.name).take());
   }
   auto asking = grpc::call(env_, endpoint.socket, "/" + endpoint.service + "/" + method,
-                           request.take(), kPatience);
+                           request.take(), kDraDriverTimeout);
   const auto answer = co_await std::move(asking);
   if (!answer) co_return annotate(answer.error(), method);
   SKIFF_CO_TRY(const Fields fields, Fields::read(*answer));

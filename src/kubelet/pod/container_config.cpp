@@ -9,8 +9,6 @@ namespace {
 
 constexpr std::size_t kMaxHostname = 64;  // the kernel's
 
-Error invalid(std::string message) { return {Code::invalid, std::move(message)}; }
-
 // The container's own setting, else the pod's.
 const Value& setting(const Value& pod, const Value& container, const char* name) {
   const Value& own = container["securityContext"][name];

@@ -12,8 +12,6 @@ namespace {
 using client::resources::kConfigMaps;
 using client::resources::kSecrets;
 
-Error invalid(std::string message) { return {Code::invalid, std::move(message)}; }
-
 void put(Environment& env, const std::string& name, std::string value) {
   for (auto& [n, v] : env) {
     if (n == name) {

@@ -8,7 +8,7 @@
 namespace skiff::kubelet {
 namespace {
 
-constexpr Duration kRetry = 5s;
+constexpr Duration kResizeRetryDelay = 5s;
 constexpr const char* kLists[] = {"containers", "initContainers"};
 
 // Resources by container name; "" is the pod's own.
@@ -240,7 +240,7 @@ Task<TimePoint> PodWorker::actuate() {
     resize_.error = done.error().message;
     say_resize("Warning", "ResizeError", "Pod resize error", resize_.error);
   }
-  co_return env_.clock->now() + kRetry;
+  co_return env_.clock->now() + kResizeRetryDelay;
 }
 
 }  // namespace skiff::kubelet

@@ -20,7 +20,7 @@ constexpr const char* kHash = "kubernetes.io/config.hash";
 constexpr const char* kMirror = "kubernetes.io/config.mirror";
 constexpr const char* kSource = "kubernetes.io/config.source";
 constexpr Duration kSettle = 100ms;  // editors write in several steps
-constexpr Duration kRetry = 10s;
+constexpr Duration kStaticPodRetryDelay = 10s;
 constexpr std::size_t kMaxManifest = 1 << 20;
 
 bool is_manifest(const fs::path& path) {
@@ -124,7 +124,8 @@ Task<void> StaticPods::run() {
     if (old && !now && old->annotations()[kSource].as_string() == "file") changed_.notify_all();
   });
   // Out of watches: look now and then.
-  const std::optional<Duration> limit = watched ? std::nullopt : std::optional<Duration>(kRetry);
+  const std::optional<Duration> limit =
+      watched ? std::nullopt : std::optional<Duration>(kStaticPodRetryDelay);
   for (;;) {
     co_await reconcile();
     auto files = notices.changed(limit);

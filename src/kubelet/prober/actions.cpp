@@ -11,8 +11,6 @@ namespace {
 
 using Socket = asio::ip::tcp::socket;
 
-Error failure(std::string message) { return {Code::unavailable, std::move(message)}; }
-
 std::string lower_first(std::string text) {
   if (!text.empty()) text[0] = static_cast<char>(std::tolower(static_cast<unsigned char>(text[0])));
   return text;
@@ -21,12 +19,12 @@ std::string lower_first(std::string text) {
 Task<Result<void>> connect(Socket* socket, std::string host, std::uint16_t port) {
   boost::system::error_code ec;
   const auto address = asio::ip::make_address(host, ec);
-  if (ec) co_return failure("not an address: " + host);
+  if (ec) co_return unavailable("not an address: " + host);
   const asio::ip::tcp::endpoint target(address, port);
   co_await socket->async_connect(target, asio::redirect_error(asio::use_awaitable, ec));
   if (!ec) co_return Result<void>();
-  co_return failure("dial tcp " + host_port(host, port) +
-                    ": connect: " + lower_first(ec.message()));
+  co_return unavailable("dial tcp " + host_port(host, port) +
+                        ": connect: " + lower_first(ec.message()));
 }
 
 }  // namespace
@@ -40,7 +38,7 @@ Result<std::int64_t> port_of(const Value& port, const Value& container) {
   const std::string& text = port.as_string();
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
   if (error == std::errc() && end == text.data() + text.size()) return number;
-  return failure("couldn't find port: " + text);
+  return unavailable("couldn't find port: " + text);
 }
 
 std::string host_port(const std::string& host, std::int64_t port) {
@@ -87,7 +85,7 @@ Task<Result<void>> ask_grpc_health(std::string host, std::uint16_t port, std::st
     out = answer.take(std::string_view(buffer.data(), n));
     if (answer.verdict()) co_return *answer.verdict();
   }
-  co_return failure("health rpc probe failed: " + lower_first(ec.message()));
+  co_return unavailable("health rpc probe failed: " + lower_first(ec.message()));
 }
 
 }  // namespace skiff::kubelet

@@ -23,8 +23,6 @@ constexpr std::size_t kMaxFrame = 16384;   // as long as we announce nothing els
 constexpr std::size_t kMaxMessage = 1024;  // the answer has one small number
 constexpr std::size_t kMaxInput = 256 << 10;
 
-Error failure(std::string message) { return {Code::unavailable, std::move(message)}; }
-
 std::string make_frame(unsigned type, unsigned flags, std::uint32_t stream,
                        std::string_view payload) {
   std::string out;
@@ -105,7 +103,7 @@ std::string HealthAnswer::take(std::string_view bytes) {
     const auto byte = [&](std::size_t i) { return static_cast<unsigned char>(input_[at + i]); };
     const std::size_t size = (std::size_t{byte(0)} << 16) | (std::size_t{byte(1)} << 8) | byte(2);
     if (size > kMaxFrame) {
-      verdict_ = failure("the answer is not gRPC");
+      verdict_ = unavailable("the answer is not gRPC");
       break;
     }
     if (input_.size() - at < kHeader + size) break;
@@ -113,7 +111,7 @@ std::string HealthAnswer::take(std::string_view bytes) {
     at += kHeader + size;
   }
   input_.erase(0, at);
-  if (!verdict_ && input_.size() > kMaxInput) verdict_ = failure("the answer is too long");
+  if (!verdict_ && input_.size() > kMaxInput) verdict_ = unavailable("the answer is too long");
   return reply;
 }
 
@@ -131,14 +129,14 @@ void HealthAnswer::frame(unsigned type, unsigned flags, std::string_view payload
     case kHeaders:
       // Trailers without a message before them: the call failed.
       if ((flags & kEndStream) != 0) {
-        verdict_ = failure(
+        verdict_ = unavailable(
             "health rpc probe failed: the server has no grpc.health.v1.Health, or does not know "
             "this service");
       }
       return;
     case kReset:
     case kGoAway:
-      verdict_ = failure("health rpc probe failed: the server ended the connection");
+      verdict_ = unavailable("health rpc probe failed: the server ended the connection");
       return;
     default:
       return;
@@ -149,7 +147,7 @@ void HealthAnswer::data(unsigned flags, std::string_view payload) {
   if ((flags & kPadded) != 0) {
     const std::size_t padding = payload.empty() ? 0 : static_cast<unsigned char>(payload[0]);
     if (payload.size() < padding + 1) {
-      verdict_ = failure("the answer is not gRPC");
+      verdict_ = unavailable("the answer is not gRPC");
       return;
     }
     payload = payload.substr(1, payload.size() - 1 - padding);
@@ -157,7 +155,7 @@ void HealthAnswer::data(unsigned flags, std::string_view payload) {
   message_ += payload;
   judge_message();
   if (!verdict_ && ((flags & kEndStream) != 0 || message_.size() > kMaxMessage)) {
-    verdict_ = failure("the answer is not gRPC");
+    verdict_ = unavailable("the answer is not gRPC");
   }
 }
 
@@ -170,15 +168,15 @@ void HealthAnswer::judge_message() {
   if (message_.size() - 5 < size) return;
   std::uint64_t status = 0;  // a field that is left out is zero
   if (byte(0) != 0 || (size > 0 && (size < 2 || byte(5) != 0x08))) {
-    verdict_ = failure("the answer is not a HealthCheckResponse");
+    verdict_ = unavailable("the answer is not a HealthCheckResponse");
     return;
   }
   if (size > 0) status = byte(6);
   if (status == 1) {
     verdict_ = Result<void>();
   } else {
-    verdict_ =
-        failure(std::string("service unhealthy (responded with \"") + status_name(status) + "\")");
+    verdict_ = unavailable(std::string("service unhealthy (responded with \"") +
+                           status_name(status) + "\")");
   }
 }
 

@@ -6,8 +6,6 @@
 namespace skiff::kubelet {
 namespace {
 
-Error failure(std::string message) { return {Code::unavailable, std::move(message)}; }
-
 const char* name_of(bool startup, bool liveness) {
   if (startup) return "Startup";
   return liveness ? "Liveness" : "Readiness";
@@ -182,10 +180,10 @@ Task<Result<void>> Prober::probe_http(WatchedPtr w, const Value* probe, Duration
     const Result<http::ClientResponse> answer = co_await http_.request(request);
     if (!answer) {
       if (answer.error().code == Code::too_large) co_return Result<void>();  // it does answer
-      co_return failure("Get \"" + request.url + "\": " + answer.error().message);
+      co_return unavailable("Get \"" + request.url + "\": " + answer.error().message);
     }
     if (answer->status < 200 || answer->status >= 400) {
-      co_return failure("HTTP probe failed with statuscode: " + std::to_string(answer->status));
+      co_return unavailable("HTTP probe failed with statuscode: " + std::to_string(answer->status));
     }
     auto next = redirect_of(request.url, *answer);
     if (!next && answer->status >= 300) {
@@ -195,7 +193,7 @@ Task<Result<void>> Prober::probe_http(WatchedPtr w, const Value* probe, Duration
     if (!next) co_return Result<void>();
     request.url = std::move(*next);
   }
-  co_return failure("Get \"" + request.url + "\": too many redirects");
+  co_return unavailable("Get \"" + request.url + "\": too many redirects");
 }
 
 Task<Result<void>> Prober::probe_tcp(WatchedPtr w, const Value* probe, Duration timeout) {
@@ -227,14 +225,14 @@ Task<Result<void>> Prober::probe_exec(WatchedPtr w, const Value* probe, Duration
       co_await runtime_.exec_sync(id, std::move(command), timeout);
   if (!result) {
     if (result.error().code == Code::timeout) {
-      co_return failure(
+      co_return unavailable(
           "command timed out after " +
           std::to_string(std::chrono::duration_cast<std::chrono::seconds>(timeout).count()) + "s");
     }
     co_return result.error();
   }
   if (result->exit_code == 0) co_return Result<void>();
-  co_return failure(result->out + result->err);
+  co_return unavailable(result->out + result->err);
 }
 
 }  // namespace skiff::kubelet

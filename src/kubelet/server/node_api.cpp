@@ -36,7 +36,7 @@ http::Response json(Value v) {
   return http::Response::make(200, "application/json", std::move(body));
 }
 
-http::Response refusal(const Error& why) {
+http::Response error_response(const Error& why) {
   int status = 500;
   if (why.code == Code::unauthorized) status = 401;
   if (why.code == Code::forbidden) status = 403;
@@ -76,7 +76,7 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
   const std::string_view id = request.headers.get("Audit-ID");  // the API server's
   log::debug("kubelet", "asked", {{"request", id}, {"path", request.path}});
   if (const Result<void> allowed = co_await access_.check(&request); !allowed) {
-    exchange.respond(refusal(allowed.error()));
+    exchange.respond(error_response(allowed.error()));
     co_return;
   }
   if (request.path == "/healthz") {

@@ -134,7 +134,7 @@ Task<Result<RemoteChannels>> accept_streams(Env env, http::Request request,
   co_return channels;
 }
 
-http::Response refusal(const Error& why) {
+http::Response stream_error_response(const Error& why) {
   const int status = why.code == Code::bad_request ? 400
                      : why.code == Code::forbidden ? 403
                      : why.code == Code::not_found ? 404
@@ -173,7 +173,7 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange,
       done = Error{Code::internal, "container not found (\"" + path[3] + "\")"};
     }
   }
-  if (!done && !exchange->answered()) exchange->respond(refusal(done.error()));
+  if (!done && !exchange->answered()) exchange->respond(stream_error_response(done.error()));
 }
 
 Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* exchange,

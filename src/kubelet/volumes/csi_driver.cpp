@@ -8,7 +8,7 @@ namespace {
 using grpc::Fields;
 using grpc::Message;
 
-constexpr Duration kPatience = 2min;  // as upstream waits for a driver
+constexpr Duration kCsiTimeout = 2min;  // as upstream waits for a driver
 
 // VolumeCapability.AccessMode.Mode
 enum AccessMode : std::uint8_t {
@@ -29,7 +29,7 @@ AccessMode access_mode(const std::string& mode, bool tells_writers_apart) {
 }  // namespace
 
 Task<Result<std::string>> CsiDriver::call(std::string method, std::string request) {
-  return grpc::call(env_, socket_, std::move(method), std::move(request), kPatience);
+  return grpc::call(env_, socket_, std::move(method), std::move(request), kCsiTimeout);
 }
 
 std::string CsiDriver::capability(const CsiUse& use) const {

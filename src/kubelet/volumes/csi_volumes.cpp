@@ -20,8 +20,6 @@ const client::Ref kCsiDrivers{"storage.k8s.io", "v1", "csidrivers"};
 const client::Ref kAttachments{"storage.k8s.io", "v1", "volumeattachments"};
 constexpr Duration kRepublish = 1min;
 
-Error invalid(std::string message) { return {Code::invalid, std::move(message)}; }
-
 Strings strings_in(const Value& map) {
   Strings out;
   for (const auto& [key, value] : map.members()) out[std::string(key)] = value.as_string();

@@ -14,7 +14,7 @@
 namespace skiff::kubelet {
 namespace {
 
-constexpr Duration kPatience = 3min;  // mount.nfs itself gives up after two
+constexpr Duration kNfsMountTimeout = 3min;  // mount.nfs itself gives up after two
 
 std::string joined(const std::vector<std::string>& words) {
   std::string out;
@@ -84,7 +84,7 @@ Result<void> mount_nfs(const NfsShare& share, const std::string& at) {
   if (ec) return errno_error(ec.value(), "mkdir " + at);
   const bool ipv6 = share.server.find(':') != std::string::npos && !share.server.starts_with('[');
   const std::string source = (ipv6 ? "[" + share.server + "]" : share.server) + ":" + share.path;
-  sys::Program helper{.words = {"mount.nfs", source, at}, .limit = kPatience};
+  sys::Program helper{.words = {"mount.nfs", source, at}, .limit = kNfsMountTimeout};
   if (!share.options.empty())
     helper.words.insert(helper.words.end(), {"-o", joined(share.options)});
   const auto end = sys::run_program(helper);

@@ -20,8 +20,6 @@ using client::resources::kPersistentVolumes;
 constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
 constexpr const char* kLocalPath = "skiff.io/local-path";
 
-Error invalid(std::string message) { return {Code::invalid, std::move(message)}; }
-
 // The member that says what kind of volume a PersistentVolume is.
 std::string_view type_of_source(const Value& spec) {
   for (const auto& [name, value] : spec.members()) {

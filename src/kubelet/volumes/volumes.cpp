@@ -29,8 +29,6 @@ using client::resources::kSecrets;
 
 constexpr std::size_t kMaxEnvFile = 1 << 20;
 
-Error invalid(std::string message) { return {Code::invalid, std::move(message)}; }
-
 std::int64_t fs_group_of(const Value& pod) {
   return pod["spec"]["securityContext"]["fsGroup"].as_int(-1);
 }

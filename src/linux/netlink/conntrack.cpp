@@ -11,11 +11,11 @@
 namespace skiff::netlink {
 namespace {
 
-constexpr std::uint16_t message_type(std::uint16_t kind) {
+constexpr std::uint16_t conntrack_message_type(std::uint16_t kind) {
   return static_cast<std::uint16_t>(NFNL_SUBSYS_CTNETLINK << 8U | kind);
 }
 
-nfgenmsg generic(bool v6) {
+nfgenmsg conntrack_header(bool v6) {
   nfgenmsg head{};
   head.nfgen_family = v6 ? AF_INET6 : AF_INET;
   head.version = NFNETLINK_V0;
@@ -78,8 +78,8 @@ Result<Conntrack> Conntrack::open() {
 Result<void> Conntrack::for_each(bool v6, std::uint8_t protocol,
                                  const std::function<void(const Flow&)>& visit) {
   Writer w;
-  w.begin_message(message_type(IPCTNL_MSG_CT_GET), NLM_F_DUMP);
-  w.header(generic(v6));
+  w.begin_message(conntrack_message_type(IPCTNL_MSG_CT_GET), NLM_F_DUMP);
+  w.header(conntrack_header(v6));
   w.end_message();
   SKIFF_TRY(auto reply, socket_->exchange(w.bytes(), Until::done));
   if (!reply.refusals.empty()) return refusal_error(reply.refusals.front(), "listing flows");
@@ -99,8 +99,8 @@ Result<void> Conntrack::for_each(bool v6, std::uint8_t protocol,
 
 Result<void> Conntrack::remove(const Flow& flow) {
   Writer w;
-  w.begin_message(message_type(IPCTNL_MSG_CT_DELETE), NLM_F_ACK);
-  w.header(generic(flow.original.source.v6));
+  w.begin_message(conntrack_message_type(IPCTNL_MSG_CT_DELETE), NLM_F_ACK);
+  w.header(conntrack_header(flow.original.source.v6));
   write_tuple(w, CTA_TUPLE_ORIG, flow.original, flow.protocol);
   w.end_message();
   SKIFF_TRY(auto reply, socket_->exchange(w.bytes(), Until::ack));

@@ -49,9 +49,9 @@ void apply_defaults_of(Value& pod, const Value& limit) {
 }
 
 // Checks one set of requests and limits against one item of a LimitRange.
-class Checker {
+class LimitChecker {
  public:
-  Checker(const Value& limit, std::vector<std::string>& refusals)
+  LimitChecker(const Value& limit, std::vector<std::string>& refusals)
       : limit_(limit), type_(limit["type"].as_string()), refusals_(refusals) {}
 
   void check(const Amounts& requests, const Amounts& limits) {
@@ -125,7 +125,7 @@ class Checker {
 };
 
 void check_pod(const Value& pod, const Value& limit, std::vector<std::string>& refusals) {
-  Checker checker(limit, refusals);
+  LimitChecker checker(limit, refusals);
   const std::string& type = limit["type"].as_string();
   if (type == "Pod") checker.check(api::pod_requests(pod), api::pod_limits(pod));
   if (type != "Container") return;
@@ -167,7 +167,7 @@ Result<void> check_limit_ranges(Call& call, const Value& doc) {
         check_pod(doc, limit, refusals);
       } else if (limit["type"].as_string() == "PersistentVolumeClaim") {
         const Value& resources = doc["spec"]["resources"];
-        Checker(limit, refusals)
+        LimitChecker(limit, refusals)
             .check(api::amounts_of(resources["requests"]), api::amounts_of(resources["limits"]));
       }
     }

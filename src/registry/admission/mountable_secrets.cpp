@@ -17,9 +17,9 @@ bool names(const Value& references, const Value& secret) {
 }
 
 // Complains of the first secret that the account does not lend.
-class Checker {
+class SecretChecker {
  public:
-  explicit Checker(const api::Object& account)
+  explicit SecretChecker(const api::Object& account)
       : name_(account.name()), secrets_(account["secrets"]), pulls_(account["imagePullSecrets"]) {}
 
   void volumes(const Value& pod) {
@@ -78,7 +78,7 @@ Result<void> mountable_secrets(const Call& call, const Value& pod, bool only_eph
   if (!item || item->value.find(kMark) == std::string::npos) return {};
   const ObjectPtr account = object_of(item);
   if (account->metadata()["annotations"][kMark].as_string() != "true") return {};
-  Checker checker(*account);
+  SecretChecker checker(*account);
   if (only_ephemeral) {
     checker.containers(pod, "ephemeralContainers", "ephemeral container");
   } else {

@@ -20,7 +20,7 @@ constexpr std::string_view kTopology[] = {"topology.kubernetes.io/zone",
 
 using Labels = std::map<std::string, std::string, std::less<>>;
 
-Error refuse(const Call& call, const Value& pod, std::string_view why) {
+Error forbid_pod(const Call& call, const Value& pod, std::string_view why) {
   return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(), why);
 }
 
@@ -109,8 +109,8 @@ Result<void> restrict_nodes(const Call& call, Value& pod) {
   for (const auto& [name, value] : wanted) {
     const Value* own = spec["nodeSelector"].find(name);
     if (own && own->as_string() != value) {
-      return refuse(call, pod,
-                    "pod node label selector conflicts with its namespace node label selector");
+      return forbid_pod(call, pod,
+                        "pod node label selector conflicts with its namespace node label selector");
     }
     spec.member("nodeSelector").set(name, value);
   }
@@ -118,8 +118,8 @@ Result<void> restrict_nodes(const Call& call, Value& pod) {
   for (const api::Member& m : spec["nodeSelector"].members()) {
     const auto at = allowed.find(m.name);
     if (at != allowed.end() && at->second == m.value.as_string()) continue;
-    return refuse(call, pod,
-                  "pod node label selector labels conflict with its namespace whitelist");
+    return forbid_pod(call, pod,
+                      "pod node label selector labels conflict with its namespace whitelist");
   }
   return {};
 }
@@ -147,10 +147,11 @@ Result<void> restrict_tolerations(const Call& call, Value& pod, bool created) {
     const auto wide = [&](const Value& a) { return covers(a, toleration); };
     if (std::any_of(list.begin(), list.end(), wide)) continue;
     const char* scope = annotations.has(kAllowedTolerations) ? "namespace" : "cluster";
-    return refuse(call, pod,
-                  "pod tolerations (possibly merged with namespace default tolerations) conflict "
-                  "with its " +
-                      std::string(scope) + " whitelist");
+    return forbid_pod(
+        call, pod,
+        "pod tolerations (possibly merged with namespace default tolerations) conflict "
+        "with its " +
+            std::string(scope) + " whitelist");
   }
   return {};
 }
@@ -187,9 +188,9 @@ Result<void> limit_anti_affinity(const Call& call, const Value& pod) {
   for (const Value& term : pod["spec"]["affinity"]["podAntiAffinity"][kRequired].items()) {
     const std::string& key = term["topologyKey"].as_string();
     if (key == kHost) continue;
-    return refuse(call, pod,
-                  "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey " + key +
-                      " but only key " + std::string(kHost) + " is allowed");
+    return forbid_pod(call, pod,
+                      "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey " + key +
+                          " but only key " + std::string(kHost) + " is allowed");
   }
   return {};
 }

@@ -60,8 +60,6 @@ constexpr std::string_view kIdle[] = {"ClusterTrustBundleAttest", "JobValidation
                                       "NodeDeclaredFeatureValidator", "PodGroupProtection",
                                       "PodGroupWorkloadExists"};
 
-Error bad(std::string message) { return {Code::bad_request, std::move(message)}; }
-
 std::string all_names() {
   std::string out;
   for (const Row& row : kPlugins) out += (out.empty() ? "" : ", ") + std::string(row.name);
@@ -72,8 +70,8 @@ Result<std::size_t> index_of(std::string_view name, std::string_view flag) {
   const auto at = std::find_if(kPlugins.begin(), kPlugins.end(),
                                [&](const Row& row) { return row.name == name; });
   if (at != kPlugins.end()) return static_cast<std::size_t>(at - kPlugins.begin());
-  return bad(std::string(flag) + ": there is no plug-in " + std::string(name) + "; there are " +
-             all_names());
+  return bad_request(std::string(flag) + ": there is no plug-in " + std::string(name) +
+                     "; there are " + all_names());
 }
 
 Result<void> turn(const std::vector<std::string>& names, bool on, std::string_view flag,
@@ -100,7 +98,7 @@ Result<void> read_pod_security(const Value& c, AdmissionSettings& out) {
   }
   api::FieldErrors errors;
   out.pod_security = api::pod_security::policies_of(labels, &errors);
-  if (!errors.empty()) return bad("defaults: " + errors.causes().front().message);
+  if (!errors.empty()) return bad_request("defaults: " + errors.causes().front().message);
   const Value& exemptions = c["exemptions"];
   out.exempt_users = texts(exemptions["usernames"]);
   out.exempt_namespaces = texts(exemptions["namespaces"]);
@@ -129,19 +127,21 @@ Result<EventLimit> read_event_limit(const Value& c) {
   } else if (type == "SourceAndObject") {
     out.type = EventLimit::Type::per_source_and_object;
   } else {
-    return bad("limits: type \"" + type + "\": want Server, Namespace, User or SourceAndObject");
+    return bad_request("limits: type \"" + type +
+                       "\": want Server, Namespace, User or SourceAndObject");
   }
   out.per_second = c["qps"].as_double();
   out.burst = c["burst"].as_double();
-  if (out.per_second <= 0 || out.burst <= 0) return bad("limits: qps and burst must be above 0");
+  if (out.per_second <= 0 || out.burst <= 0)
+    return bad_request("limits: qps and burst must be above 0");
   const std::int64_t buckets = c["cacheSize"].as_int(4096);
-  if (buckets < 0) return bad("limits: cacheSize must not be below 0");
+  if (buckets < 0) return bad_request("limits: cacheSize must not be below 0");
   if (buckets > 0) out.buckets = static_cast<std::size_t>(buckets);
   return out;
 }
 
 Result<void> read_event_limits(const Value& c, AdmissionSettings& out) {
-  if (c["limits"].empty()) return bad("limits: at least one is needed");
+  if (c["limits"].empty()) return bad_request("limits: at least one is needed");
   for (const Value& limit : c["limits"].items()) {
     SKIFF_TRY(out.event_limits.emplace_back(), read_event_limit(limit));
   }
@@ -169,7 +169,7 @@ Result<void> read_plugin(const Value& entry, AdmissionSettings& out) {
     case Plugin::event_rate_limit:
       return read_event_limits(c, out);
     default:
-      return bad("takes no configuration");
+      return bad_request("takes no configuration");
   }
 }
 
@@ -187,17 +187,18 @@ Result<AdmissionSettings> admission_settings(const std::vector<std::string>& ena
   SKIFF_CHECK(turn(enable, true, "--enable-admission-plugins", out));
   for (const std::string& name : enable) {
     if (std::find(disable.begin(), disable.end(), name) == disable.end()) continue;
-    return bad("--enable- and --disable-admission-plugins both name " + name);
+    return bad_request("--enable- and --disable-admission-plugins both name " + name);
   }
   if (!configuration.is_null() && configuration["kind"].as_string() != "AdmissionConfiguration") {
-    return bad("want a document of kind AdmissionConfiguration (apiserver.config.k8s.io/v1)");
+    return bad_request(
+        "want a document of kind AdmissionConfiguration (apiserver.config.k8s.io/v1)");
   }
   for (const Value& entry : configuration["plugins"].items()) {
     const Result<void> read = read_plugin(entry, out);
     if (!read) return annotate(read.error(), "plugin \"" + entry["name"].as_string() + "\"");
   }
   if (out.has(Plugin::event_rate_limit) && out.event_limits.empty()) {
-    return bad(
+    return bad_request(
         "EventRateLimit needs a configuration with limits (--admission-control-config-file)");
   }
   return out;

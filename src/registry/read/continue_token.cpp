@@ -8,13 +8,6 @@ namespace {
 constexpr std::string_view kVersion = "s2";
 constexpr std::string_view kDigits = "0123456789abcdef";
 
-std::optional<std::int64_t> number(std::string_view text) {
-  std::int64_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc() || end != text.data() + text.size()) return std::nullopt;
-  return value;
-}
-
 std::optional<std::string> unhex(std::string_view text) {
   if (text.size() % 2 != 0) return std::nullopt;
   std::string out;
@@ -45,9 +38,9 @@ Result<ContinueToken> ContinueToken::decode(std::string_view text) {
     parts[i] = text.substr(0, dot);
     text.remove_prefix(std::min(dot + 1, text.size()));
   }
-  const auto revision = number(parts[1]);
-  const auto remaining = number(parts[2]);
-  const auto begun = number(parts[3]);
+  const auto revision = parse_int64(parts[1]);
+  const auto remaining = parse_int64(parts[2]);
+  const auto begun = parse_int64(parts[3]);
   auto after = unhex(parts[4]);
   if (parts[0] != kVersion || !revision || !remaining || !begun || !after || *revision < -1 ||
       *revision == 0) {

@@ -81,7 +81,7 @@ Result<ReadPoint> find_point(const Core& core, const ListOptions& o) {
       std::chrono::floor<std::chrono::seconds>(core.env.clock->wall()).time_since_epoch().count();
   if (!o.continue_token.empty()) {
     if (!o.resource_version.empty() && o.resource_version != "0") {
-      return errors::bad_request("specifying resource version is not allowed when using continue");
+      return bad_request("specifying resource version is not allowed when using continue");
     }
     SKIFF_TRY(ContinueToken token, ContinueToken::decode(o.continue_token));
     const bool old = point.begun - token.begun > kTokenSeconds;
@@ -167,8 +167,8 @@ Result<Revision> parse_revision(std::string_view text) {
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   if (error != std::errc() || end != text.data() + text.size() || value < 0) {
     const std::string quoted = '"' + std::string(text) + '"';
-    return errors::bad_request("resourceVersion: Invalid value: " + quoted +
-                               ": strconv.ParseUint: parsing " + quoted + ": invalid syntax");
+    return bad_request("resourceVersion: Invalid value: " + quoted +
+                       ": strconv.ParseUint: parsing " + quoted + ": invalid syntax");
   }
   return value;
 }
@@ -211,7 +211,7 @@ Result<Reading> begin_list(const Core& core, const Target& target, const ListOpt
   SKIFF_TRY(Selection selection,
             Selection::make(served, options.label_selector, options.field_selector));
   SKIFF_TRY(ReadPoint point, find_point(core, options));
-  if (options.limit < 0) return errors::bad_request("limit must not be negative");
+  if (options.limit < 0) return bad_request("limit must not be negative");
   store::Range range = selection.range(served, target.ns);
   std::string prefix = keys::collection(served);
   if (point.continued) {

@@ -2,6 +2,7 @@
 
 #include "errors.hpp"
 #include "keys.hpp"
+#include "read/continue_token.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/registry/scan.hpp"
 
@@ -88,13 +89,6 @@ const api::CustomKind::Selectable* find_custom(const api::Resource& served,
   return nullptr;
 }
 
-std::optional<std::int64_t> number(std::string_view text) {
-  std::int64_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc() || end != text.data() + text.size()) return std::nullopt;
-  return value;
-}
-
 bool holds(const api::LabelSelector::Requirement& r, std::string_view raw) {
   using Operator = api::LabelSelector::Operator;
   const auto listed = [&] {
@@ -113,8 +107,8 @@ bool holds(const api::LabelSelector::Requirement& r, std::string_view raw) {
     case Operator::greater:
     case Operator::less: {
       if (raw.empty() || r.values.empty()) return false;
-      const auto have = number(scan::text(raw));
-      const auto want = number(r.values.front());
+      const auto have = parse_int64(scan::text(raw));
+      const auto want = parse_int64(r.values.front());
       if (!have || !want) return false;
       return r.op == Operator::greater ? *have > *want : *have < *want;
     }
@@ -129,12 +123,12 @@ Result<Selection> Selection::make(const api::Resource& served, std::string_view 
   Selection s;
   if (!labels.empty()) {
     auto parsed = api::LabelSelector::parse(labels);
-    if (!parsed) return errors::bad_request(parsed.error().message);
+    if (!parsed) return bad_request(parsed.error().message);
     s.labels_ = std::move(*parsed);
   }
   if (fields.empty()) return s;
   const auto parsed = api::FieldSelector::parse(fields);
-  if (!parsed) return errors::bad_request(parsed.error().message);
+  if (!parsed) return bad_request(parsed.error().message);
   for (const auto& r : parsed->requirements()) {
     FieldTest test;
     test.label = r.field;
@@ -154,11 +148,11 @@ Result<Selection> Selection::make(const api::Resource& served, std::string_view 
       test.absent = found->absent;
       test.instead = found->instead;
     } else if (has_own || served.custom) {
-      return errors::bad_request("field label not supported: " + r.field);
+      return bad_request("field label not supported: " + r.field);
     } else {
-      return errors::bad_request("\"" + r.field +
-                                 "\" is not a known field selector: only \"metadata.name\", "
-                                 "\"metadata.namespace\"");
+      return bad_request("\"" + r.field +
+                         "\" is not a known field selector: only \"metadata.name\", "
+                         "\"metadata.namespace\"");
     }
     s.fields_.push_back(std::move(test));
   }

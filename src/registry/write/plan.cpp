@@ -45,20 +45,20 @@ Result<void> report_unknown(const Target& target, const Value& doc,
     return {};
   }
   const std::string why = "strict decoding error: " + join(problems, ", ");
-  return patch ? bad_patch(*patch, doc, why) : errors::bad_request(cannot_handle(target, doc, why));
+  return patch ? bad_patch(*patch, doc, why) : bad_request(cannot_handle(target, doc, why));
 }
 
 Result<void> check_kind(const Target& target, Value& doc, std::string_view kind,
                         std::string_view api_version) {
   const std::string& given_version = doc["apiVersion"].as_string();
   if (!given_version.empty() && given_version != api_version) {
-    return errors::bad_request("the API version in the data (" + given_version +
-                               ") does not match the expected API version (" +
-                               std::string(api_version) + ")");
+    return bad_request("the API version in the data (" + given_version +
+                       ") does not match the expected API version (" + std::string(api_version) +
+                       ")");
   }
   const std::string& given_kind = doc["kind"].as_string();
   if (!given_kind.empty() && given_kind != kind) {
-    return errors::bad_request(cannot_handle(
+    return bad_request(cannot_handle(
         target, doc, "the kind in the data (" + given_kind + ") does not match the expected kind"));
   }
   if (given_kind.empty()) doc.set("kind", kind);
@@ -79,8 +79,8 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
                            const WriteContext& context, const Write* patch) {
   const api::Resource& resource = *target.resource;
   if (!doc.is_object()) {
-    return errors::bad_request("the object provided is unrecognized (must be of type " +
-                               std::string(resource.kind) + "): it is not a JSON object");
+    return bad_request("the object provided is unrecognized (must be of type " +
+                       std::string(resource.kind) + "): it is not a JSON object");
   }
   std::string_view kind = resource.kind;
   std::string api_version =
@@ -101,7 +101,7 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
   if (!ok) {
     if (ok.error().code != Code::bad_request) return ok.error();
     if (patch && !applied) return bad_patch(*patch, doc, ok.error().message);
-    return errors::bad_request(cannot_handle(target, doc, ok.error().message));
+    return bad_request(cannot_handle(target, doc, ok.error().message));
   }
   SKIFF_CHECK(report_unknown(target, doc, std::move(unknown), context, patch));
   Value& metadata = doc.member("metadata");
@@ -114,7 +114,7 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
   } else if (ns.empty()) {
     if (!target.ns.empty()) metadata.set("namespace", target.ns);
   } else if (!target.ns.empty() && ns != target.ns) {
-    return errors::bad_request(
+    return bad_request(
         target.name.empty()
             ? "the namespace of the provided object does not match the namespace sent on the "
               "request"

@@ -25,8 +25,8 @@ Result<void> name_it(Core& core, const Target& target, Value& metadata, Plan& pl
     metadata.set("name", base + core.env.random->name_suffix(kSuffixLength));
     plan.generated = true;
   } else if (!target.name.empty() && name != target.name) {
-    return errors::bad_request("the name of the object (" + name +
-                               ") does not match the name on the URL (" + target.name + ")");
+    return bad_request("the name of the object (" + name +
+                       ") does not match the name on the URL (" + target.name + ")");
   }
   return {};
 }
@@ -93,12 +93,12 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
   Value& metadata = doc.member("metadata");
   if (served.namespaced && target.ns.empty()) target.ns = metadata["namespace"].as_string();
   if (served.namespaced && target.ns.empty()) {
-    return errors::bad_request("an empty namespace may not be set during creation");
+    return bad_request("an empty namespace may not be set during creation");
   }
   if (!metadata["resourceVersion"].as_string().empty()) {
     // A dry run may be asked about an object as it was read.
     if (!context.dry_run) {
-      return errors::bad_request("resourceVersion should not be set on objects to be created");
+      return bad_request("resourceVersion should not be set on objects to be created");
     }
     metadata.erase("resourceVersion");
   }

@@ -200,10 +200,10 @@ Result<void> draft_remove(Core& core, Write& write, const WriteContext&, Plan& p
 Result<DeleteOptions> parse_delete_options(const Value& document) {
   DeleteOptions out;
   if (document.is_null()) return out;
-  if (!document.is_object()) return errors::bad_request("DeleteOptions must be a JSON object");
+  if (!document.is_object()) return bad_request("DeleteOptions must be a JSON object");
   const std::string& kind = document["kind"].as_string();
   if (!kind.empty() && kind != "DeleteOptions") {
-    return errors::bad_request("the body of a delete must be DeleteOptions, not " + kind);
+    return bad_request("the body of a delete must be DeleteOptions, not " + kind);
   }
   if (document["gracePeriodSeconds"].is_int()) {
     out.grace_period_seconds = document["gracePeriodSeconds"].as_int();

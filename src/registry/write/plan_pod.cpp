@@ -200,8 +200,8 @@ Result<void> draft_binding(Core& core, Write& write, Plan& plan) {
   const std::string& given = binding["metadata"]["name"].as_string();
   const std::string name = target.subresource.empty() ? given : target.name;
   if (!given.empty() && given != name) {
-    return errors::bad_request("the name of the object (" + given +
-                               ") does not match the name on the URL (" + name + ")");
+    return bad_request("the name of the object (" + given +
+                       ") does not match the name on the URL (" + name + ")");
   }
   const std::string& kind = binding["target"]["kind"].as_string();
   api::FieldErrors problems;
@@ -240,7 +240,7 @@ Result<void> draft_eviction(Core& core, Write& write, Plan& plan) {
   const std::string name = write.target.name;
   const std::string& given = write.object["metadata"]["name"].as_string();
   if (!given.empty() && given != name) {
-    return errors::bad_request("name in URL does not match name in Eviction object");
+    return bad_request("name in URL does not match name in Eviction object");
   }
   // `kubectl drain --dry-run=server` says it here, not in the URL.
   plan.dry_run = plan.dry_run || !write.object["deleteOptions"]["dryRun"].empty();

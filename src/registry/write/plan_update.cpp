@@ -54,8 +54,8 @@ Result<void> check_name(const Target& target, Value& doc) {
   if (name.empty()) {
     metadata.set("name", target.name);
   } else if (name != target.name) {
-    return errors::bad_request("the name of the object (" + name +
-                               ") does not match the name on the URL (" + target.name + ")");
+    return bad_request("the name of the object (" + name +
+                       ") does not match the name on the URL (" + target.name + ")");
   }
   return {};
 }

@@ -44,9 +44,8 @@ Result<void> bind_token(const Core& core, const Target& target, const Value& ref
   const bool node = kind == "Node";
   const std::string_view plural = kind == "Pod" ? "pods" : kind == "Secret" ? "secrets" : "nodes";
   if (kind != "Pod" && kind != "Secret" && !node) {
-    return errors::bad_request("cannot bind token for serviceaccount \"" + target.name +
-                               "\" to an object of kind " + kind +
-                               "; it must be a Pod, Secret or Node");
+    return bad_request("cannot bind token for serviceaccount \"" + target.name +
+                       "\" to an object of kind " + kind + "; it must be a Pod, Secret or Node");
   }
   const api::Resource& resource = *api::find_resource("", "v1", plural);
   const ItemPtr item =
@@ -62,8 +61,8 @@ Result<void> bind_token(const Core& core, const Target& target, const Value& ref
   }
   if (kind != "Pod") return {};
   if (scan::text(scan::find(item->value, {"spec", "serviceAccountName"})) != target.name) {
-    return errors::bad_request("cannot bind token for serviceaccount \"" + target.name +
-                               "\" to pod running with different serviceaccount name.");
+    return bad_request("cannot bind token for serviceaccount \"" + target.name +
+                       "\" to pod running with different serviceaccount name.");
   }
   claims.node_name = scan::text(scan::find(item->value, {"spec", "nodeName"}));
   if (const ItemPtr on = core.find("", "nodes", "", claims.node_name)) {
@@ -84,7 +83,7 @@ Result<void> apply_scale(const Core& core, const Target& target, const WriteCont
                          const Value& scale, Plan& plan) {
   const api::Resource& served = *target.resource;
   if (scale["kind"].as_string() != "Scale" || scale["apiVersion"].as_string() != "autoscaling/v1") {
-    return errors::bad_request("an apply to the subresource scale needs a Scale of autoscaling/v1");
+    return bad_request("an apply to the subresource scale needs a Scale of autoscaling/v1");
   }
   const api::GroupVersion version{std::string(served.group), std::string(served.version)};
   Value config = Value::object({{"apiVersion", version.to_string()}, {"kind", served.kind}});

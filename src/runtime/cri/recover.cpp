@@ -7,6 +7,7 @@
 
 #include "cri/codec.hpp"
 #include "cri/runtime_impl.hpp"
+#include "cri/shim_client.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::runtime {
@@ -18,7 +19,6 @@ using protocol::State;
 using protocol::Tag;
 using protocol::Type;
 
-constexpr Duration shim_answer_limit = 15s;
 constexpr int unknown_exit_code = 255;  // what CRI runtimes report for an end nobody saw
 
 struct FoundContainer {
@@ -154,8 +154,8 @@ Task<void> RuntimeBody::adopt(SandboxPtr sandbox) {
     auto shim = sandbox->shim;
     auto request = shim->next_request();
     auto call = shim->call(request, Frame(Type::list, request).finish());
-    auto answer = co_await with_timeout(*env_.clock, shim_answer_limit, "listing containers",
-                                        std::move(call));
+    auto answer =
+        co_await with_timeout(*env_.clock, kShimTimeout, "listing containers", std::move(call));
     if (answer) {
       for (const auto& entry : (*answer)->entries) note_entry(entry->message);
       sandbox->status.state = SandboxState::ready;

@@ -4,6 +4,7 @@
 #include <csignal>
 
 #include "cri/runtime_impl.hpp"
+#include "cri/shim_client.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/linux/users.hpp"
@@ -17,7 +18,6 @@ using protocol::Message;
 using protocol::Tag;
 using protocol::Type;
 
-constexpr Duration shim_answer_limit = 15s;
 constexpr const char* qos_classes[] = {"guaranteed", "burstable", "besteffort"};
 
 Result<void> check(const SandboxConfig& config) {
@@ -229,8 +229,8 @@ Task<Result<void>> RuntimeBody::connect(SandboxPtr sandbox, std::string director
   auto request = shim->next_request();
   std::string frame = Frame(Type::hello, request).put(Tag::version, protocol::version).finish();
   auto hello = shim->call(request, std::move(frame));
-  auto answer = co_await with_timeout(*env_.clock, shim_answer_limit, "greeting the pod's shim",
-                                      std::move(hello));
+  auto answer =
+      co_await with_timeout(*env_.clock, kShimTimeout, "greeting the pod's shim", std::move(hello));
   if (!answer) {
     shim->close();
     co_return answer.error();
@@ -268,8 +268,8 @@ Task<Result<void>> RuntimeBody::end_shim(SandboxPtr sandbox) {
   auto request = shim->next_request();
   std::string frame = Frame(Type::shutdown, request).finish();
   auto call = shim->call(request, std::move(frame));
-  auto answer = co_await with_timeout(*env_.clock, shim_answer_limit, "ending the pod's shim",
-                                      std::move(call));
+  auto answer =
+      co_await with_timeout(*env_.clock, kShimTimeout, "ending the pod's shim", std::move(call));
   if (!answer && answer.error().code == Code::timeout && sandbox->status.shim_pid > 0) {
     log::warn("runtime", "a pod's shim does not end and is killed",
               {{"sandbox", sandbox->status.id}});

@@ -111,4 +111,6 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   TaskGroup writer_;
 };
 
+inline constexpr Duration kShimTimeout = 15s;
+
 }  // namespace skiff::runtime

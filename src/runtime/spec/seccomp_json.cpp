@@ -16,13 +16,13 @@ constexpr std::string_view native_arch = "other";
 constexpr std::string_view native_scmp = "";
 #endif
 
-Value strings(const std::vector<std::string>& list) {
+Value name_list(const std::vector<std::string>& list) {
   Value out = Value::array();
   for (const auto& s : list) out.push_back(s);
   return out;
 }
 
-std::vector<std::string> strings(const Value& list) {
+std::vector<std::string> name_list(const Value& list) {
   std::vector<std::string> out;
   for (const auto& item : list.items()) out.push_back(item.as_string());
   return out;
@@ -45,7 +45,7 @@ Condition evaluate(const Value& condition, sys::CapabilitySet capabilities) {
     note(number && ((capabilities >> static_cast<unsigned>(*number)) & 1U) != 0);
   }
   if (condition["arches"].size() > 0) {
-    auto arches = strings(condition["arches"]);
+    auto arches = name_list(condition["arches"]);
     note(std::find(arches.begin(), arches.end(), native_arch) != arches.end());
   }
   // "minKernel" is older than any kernel skiff runs on.
@@ -64,7 +64,7 @@ std::optional<unsigned> optional_errno(const Value& v) {
 
 sys::SeccompRule parse_rule(const Value& item) {
   sys::SeccompRule rule;
-  rule.names = strings(item["names"]);
+  rule.names = name_list(item["names"]);
   if (item["name"].is_string()) rule.names.push_back(item["name"].as_string());
   rule.action = item["action"].as_string();
   rule.errno_ret = optional_errno(item["errnoRet"]);
@@ -87,11 +87,11 @@ Value seccomp_to_json(const sys::SeccompProfile& profile) {
   if (profile.default_errno_ret) out.set("defaultErrnoRet", *profile.default_errno_ret);
   std::vector<std::string> architectures = {std::string(native_scmp)};
   for (const auto& a : profile.architectures) architectures.push_back(a);
-  out.set("architectures", strings(architectures));
+  out.set("architectures", name_list(architectures));
   Value& rules = out.set("syscalls", Value::array());
   for (const auto& rule : profile.rules) {
     Value& item = rules.push_back(Value::object());
-    item.set("names", strings(rule.names));
+    item.set("names", name_list(rule.names));
     item.set("action", rule.action);
     if (rule.errno_ret) item.set("errnoRet", *rule.errno_ret);
     if (rule.args.empty()) continue;
@@ -114,10 +114,10 @@ Result<sys::SeccompProfile> seccomp_from_json(const Value& json, sys::Capability
     return Error{Code::invalid, "seccomp profile: \"defaultAction\" is missing"};
   }
   profile.default_errno_ret = optional_errno(json["defaultErrnoRet"]);
-  profile.architectures = strings(json["architectures"]);
+  profile.architectures = name_list(json["architectures"]);
   for (const auto& entry : json["archMap"].items()) {
     if (entry["architecture"].as_string() != native_scmp) continue;
-    for (auto& a : strings(entry["subArchitectures"])) profile.architectures.push_back(a);
+    for (auto& a : name_list(entry["subArchitectures"])) profile.architectures.push_back(a);
   }
   for (const auto& item : json["syscalls"].items()) {
     if (!item["includes"].empty() && !evaluate(item["includes"], capabilities).all_match) continue;

@@ -14,8 +14,6 @@ using api::Value;
 constexpr std::size_t kMostDevices = 32;  // of a claim, as the API has it
 constexpr std::size_t kMostClaims = 64;   // of a pod, so that the search stays shallow
 
-Error refused(std::string why) { return {Code::bad_request, std::move(why)}; }
-
 bool tolerates(const Value& toleration, const Value& taint) {
   const auto other = [&](const char* field) {
     const std::string& wanted = toleration[field].as_string();
@@ -72,7 +70,7 @@ struct DeviceSearch {
     for (const auto& [expression, place] : wish.selectors) {
       const Result<bool>& answer = device.satisfies(expression);
       if (!answer) {
-        problem = refused(place + ": " + answer.error().message);
+        problem = bad_request(place + ": " + answer.error().message);
         return false;
       }
       if (!*answer) return false;
@@ -236,7 +234,7 @@ struct DeviceSearch {
         continue;
       }
       if (tries == 0) {
-        problem = refused("too many combinations of devices: the search was given up");
+        problem = bad_request("too many combinations of devices: the search was given up");
         return false;
       }
       --tries;
@@ -276,7 +274,8 @@ Result<ClaimWishes> read_wishes(const api::ObjectPtr& claim, const FindClass& fi
       const std::string& class_name = document["deviceClassName"].as_string();
       wish.device_class = find_class(class_name);
       if (!wish.device_class) {
-        return refused("request " + wish.name + ": device class " + class_name + " does not exist");
+        return bad_request("request " + wish.name + ": device class " + class_name +
+                           " does not exist");
       }
       wish.all = document["allocationMode"].as_string() == "All";
       wish.admin = document["adminAccess"].as_bool();
@@ -302,7 +301,7 @@ Result<ClaimWishes> read_wishes(const api::ObjectPtr& claim, const FindClass& fi
       SKIFF_CHECK(add(alternative, name + "/" + alternative["name"].as_string()));
     }
     if (alternatives.empty())
-      return refused(where + ", request " + name + ": unknown request type");
+      return bad_request(where + ", request " + name + ": unknown request type");
     std::size_t fewest = kMostDevices + 1;
     for (const DeviceWish& wish : alternatives)
       fewest = std::min(fewest, wish.all ? 1 : wish.count);
@@ -310,15 +309,15 @@ Result<ClaimWishes> read_wishes(const api::ObjectPtr& claim, const FindClass& fi
     out.requests.push_back(std::move(alternatives));
   }
   if (least > kMostDevices) {
-    return refused(where + ": more devices are requested than the " + std::to_string(kMostDevices) +
-                   " that a claim can have");
+    return bad_request(where + ": more devices are requested than the " +
+                       std::to_string(kMostDevices) + " that a claim can have");
   }
   return out;
 }
 
 Result<Choice> Allocator::allocate(const NodeInfo& node) {
   if (claims_.size() > kMostClaims) {
-    return refused("more than " + std::to_string(kMostClaims) + " claims wait for devices");
+    return bad_request("more than " + std::to_string(kMostClaims) + " claims wait for devices");
   }
   const std::size_t tries = std::min(kMostTries, tries_);
   DeviceSearch search(inventory_, ledger_, claims_, node, tries);
@@ -327,9 +326,10 @@ Result<Choice> Allocator::allocate(const NodeInfo& node) {
     for (const ClaimWishes& claim : claims_) {
       for (const auto& alternatives : claim.requests) {
         if (std::ranges::none_of(alternatives, &DeviceWish::all)) continue;
-        return refused("claim " + claim.claim->key().to_string() + ", request " +
-                       alternatives.front().request + ": asks for all devices, but resource pool " +
-                       pool.name + " cannot be used: " + pool.problem);
+        return bad_request("claim " + claim.claim->key().to_string() + ", request " +
+                           alternatives.front().request +
+                           ": asks for all devices, but resource pool " + pool.name +
+                           " cannot be used: " + pool.problem);
       }
     }
   }

@@ -1,0 +1,1 @@
+// The empty source of the targets that only own a precompiled header.
