@@ -178,7 +178,7 @@ filters: &filters
         properties: {group: *group, kind: *kind, name: *name}
 )yaml";
 
-constexpr const char* kClass = R"yaml(
+constexpr const char* kClassDefinition = R"yaml(
 names: {kind: GatewayClass, plural: gatewayclasses, singular: gatewayclass, shortNames: [gc]}
 scope: Cluster
 versions: [v1, v1beta1]
@@ -473,7 +473,8 @@ api::Value definition_of(const char* text) {
 
 std::vector<api::Value> gateway_definitions() {
   std::vector<api::Value> out;
-  for (const char* text : {kClass, kGateway, kRoute, kGrant}) out.push_back(definition_of(text));
+  for (const char* text : {kClassDefinition, kGateway, kRoute, kGrant})
+    out.push_back(definition_of(text));
   return out;
 }
 

@@ -26,10 +26,10 @@ enum class Cost : std::uint8_t {
   part,            // a text in another one
   argument_text,   // once through the second argument
   argument_items,  // each element of the second argument
-  estimate_sum,    // of texts and lists
-  estimate_replace,
+  sum,             // of texts and lists
+  replace,
   split,
-  estimate_join,
+  join,
   format,
   list_part,     // a list is made of some elements of the first argument
   list_deep,     // of those in the lists inside it

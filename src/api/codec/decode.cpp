@@ -146,7 +146,7 @@ Value zero(Kind kind, const Type* type) {
 // What upstream's converter says of a value that does not fit. Source: apimachinery's
 // runtime/converter.go, which knows Go's kinds alone.
 std::string cannot_convert(const Value& v, Kind wanted, const std::string& go) {
-  const std::string_view given = v.is_object() ? "map" : v.is_array() ? "slice" : go_type_name(v);
+  const std::string_view given = v.is_object() ? "map" : v.is_array() ? "slice" : go_type(v);
   if (wanted == Kind::map) return "cannot restore map from " + std::string(given);
   if (wanted == Kind::list || wanted == Kind::bytes) {
     return "cannot restore slice from " + std::string(given);

@@ -55,7 +55,7 @@ std::string_view json_type(const Value& v) {
   return "";
 }
 
-std::string child(const std::string& path, std::string_view name) {
+std::string child_path(const std::string& path, std::string_view name) {
   return path.empty() ? std::string(name) : path + "." + std::string(name);
 }
 
@@ -310,16 +310,16 @@ class Validator {
         known = &additional;
       }
       const Value* before = old ? old->find(m.name) : nullptr;
-      out.merge(check(*known, m.value, before, child(path, m.name)));
+      out.merge(check(*known, m.value, before, child_path(path, m.name)));
     }
     for (const char* name : {"apiVersion", "kind"}) {
       if (!is_embedded(schema) || !value[name].as_string().empty()) continue;
-      out.problems.push_back({Problem::Type::required, child(path, name), {}, "", {}, 0, 0});
+      out.problems.push_back({Problem::Type::required, child_path(path, name), {}, "", {}, 0, 0});
     }
     for (const Value& name : schema["required"].items()) {
       if (value.has(name.as_string())) continue;
       out.problems.push_back(
-          {Problem::Type::required, child(path, name.as_string()), {}, "", {}, 0, 0});
+          {Problem::Type::required, child_path(path, name.as_string()), {}, "", {}, 0, 0});
     }
     ++out.checks;
   }
@@ -359,7 +359,7 @@ void list_types(const Value& schema, const Value& value, const std::string& path
     for (const Member& m : value.members()) {
       const Value* known = schema["properties"].find(m.name);
       if (known) {
-        list_types(*known, m.value, child(path, m.name), errors);
+        list_types(*known, m.value, child_path(path, m.name), errors);
       } else if (const Value& additional = schema["additionalProperties"]; additional.is_object()) {
         list_types(additional, m.value, path + "[" + std::string(m.name) + "]", errors);
       }

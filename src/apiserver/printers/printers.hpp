@@ -103,6 +103,6 @@ Cells resource_claim(const Value& o, WallTime now);
 Cells resource_slice(const Value& o, WallTime now);
 
 }  // namespace print
-inline std::string integer_cell(const Value& v) { return std::to_string(v.as_int()); }
+inline std::string integer_cell(const api::Value& v) { return std::to_string(v.as_int()); }
 
 }  // namespace skiff::apiserver

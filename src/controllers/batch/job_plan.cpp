@@ -125,7 +125,7 @@ class JobPlanner {
   JobPlan plan_;
 };
 
-JobPlanner::Planner(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now)
+JobPlanner::JobPlanner(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now)
     : job_(job),
       spec_(job["spec"]),
       now_(now),

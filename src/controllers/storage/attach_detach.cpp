@@ -13,7 +13,7 @@ const Ref kAttachments{"storage.k8s.io", "v1", "volumeattachments"};
 const Ref kDrivers{"storage.k8s.io", "v1", "csidrivers"};
 constexpr const char* kByNode = "attachment-node";
 constexpr const char* kByVolume = "attachment-volume";
-constexpr const char* kPodsByClaim = "attach-claim";
+constexpr const char* kAttachPodsByClaim = "attach-claim";
 constexpr Duration kBlocked = 2s;  // until it is looked whether another node has let go
 
 bool ended(const api::Object& pod) {
@@ -32,7 +32,7 @@ class AttachDetach final : public LoopController {
         attachments_(informer(kAttachments)),
         drivers_(informer(kDrivers)) {
     pods_.add_index(kPodsByNode, node_of_pod);
-    pods_.add_index(kPodsByClaim, claims_of);
+    pods_.add_index(kAttachPodsByClaim, claims_of);
     attachments_.add_index(kByNode, [](const api::Object& a) {
       return std::vector<std::string>{a["spec"]["nodeName"].as_string()};
     });
@@ -54,7 +54,7 @@ class AttachDetach final : public LoopController {
     });
     claims_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
       if (!current) return;
-      for (const ObjectPtr& pod : pods_.by_index(kPodsByClaim, current->key().to_string())) {
+      for (const ObjectPtr& pod : pods_.by_index(kAttachPodsByClaim, current->key().to_string())) {
         const std::string& node = (*pod)["spec"]["nodeName"].as_string();
         if (!node.empty()) queue.add({"", node});
       }
@@ -128,7 +128,7 @@ class AttachDetach final : public LoopController {
     const ObjectPtr object = volumes_.get("", volume.volume);
     const Value& claim = (*object)["spec"]["claimRef"];
     const std::string key = claim["namespace"].as_string() + "/" + claim["name"].as_string();
-    for (const ObjectPtr& pod : pods_.by_index(kPodsByClaim, key)) {
+    for (const ObjectPtr& pod : pods_.by_index(kAttachPodsByClaim, key)) {
       if ((*pod)["spec"]["nodeName"].as_string() != node) continue;
       event(*pod, "Warning", "FailedAttachVolume",
             "Multi-Attach error for volume \"" + volume.volume +

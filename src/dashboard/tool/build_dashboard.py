@@ -55,12 +55,12 @@ def source_of(files, folder):
         lines.append(f'asm(".section .rodata\\n{symbol}:\\n.incbin \\"{packed}\\"\\n.previous\\n.globl {symbol}\\n");')
         lines.append(f'extern "C" const char {symbol}[];  // {hashlib.sha256(data).hexdigest()}')
         rows.append(f'      {{"{name}", "{kind}", {{{symbol}, {len(data)}}}}},')
-    lines += ["", "namespace skiff::web {", "", "std::span<const Asset> assets() noexcept {"]
+    lines += ["", "namespace skiff::dashboard {", "", "std::span<const Asset> assets() noexcept {"]
     if rows:
         lines += ["  static const Asset all[] = {", *rows, "  };", "  return all;"]
     else:
         lines.append("  return {};")
-    return "\n".join(lines + ["}", "", "}  // namespace skiff::web", ""])
+    return "\n".join(lines + ["}", "", "}  // namespace skiff::dashboard", ""])
 
 
 def build(web, output):

@@ -10,7 +10,7 @@ namespace {
 using api::ObjectPtr;
 using api::Value;
 
-Result<std::string> query_of(const Request& r) {
+Result<std::string> log_query(const Request& r) {
   http::Query query;
   if (!r.container.empty()) query.add("container", r.container);
   if (r.follow) query.add("follow", "true");
@@ -85,7 +85,7 @@ struct Source {
 
 Task<Result<void>> copy_log(Session* s, Source source, bool prefixed) {
   s->request.container = source.container;
-  SKIFF_CO_TRY(const std::string query, query_of(s->request));
+  SKIFF_CO_TRY(const std::string query, log_query(s->request));
   http::ClientRequest get;
   get.url = client::path_of(client::resources::kPods.at(s->ns, source.pod).sub("log")) + query;
   SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(get)));

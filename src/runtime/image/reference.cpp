@@ -10,17 +10,17 @@ namespace {
 
 constexpr std::size_t kMaxName = 255;
 
-bool lower(char c) { return c >= 'a' && c <= 'z'; }
+bool is_lower(char c) { return c >= 'a' && c <= 'z'; }
 bool upper(char c) { return c >= 'A' && c <= 'Z'; }
 bool digit(char c) { return c >= '0' && c <= '9'; }
-bool word(char c) { return lower(c) || upper(c) || digit(c) || c == '_'; }
+bool word(char c) { return is_lower(c) || upper(c) || digit(c) || c == '_'; }
 
 // Runs of [a-z0-9] joined by one of ".", "_", "__" or any number of "-".
 bool path_component(std::string_view s) {
   std::size_t i = 0;
   const auto run = [&] {
     const std::size_t from = i;
-    while (i < s.size() && (lower(s[i]) || digit(s[i]))) ++i;
+    while (i < s.size() && (is_lower(s[i]) || digit(s[i]))) ++i;
     return i > from;
   };
   if (!run()) return false;
@@ -50,7 +50,7 @@ bool path(std::string_view s) {
 }
 
 bool host_label(std::string_view s) {
-  const auto good = [](char c) { return lower(c) || upper(c) || digit(c) || c == '-'; };
+  const auto good = [](char c) { return is_lower(c) || upper(c) || digit(c) || c == '-'; };
   return !s.empty() && s.front() != '-' && s.back() != '-' && std::all_of(s.begin(), s.end(), good);
 }
 
