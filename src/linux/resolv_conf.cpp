@@ -15,7 +15,8 @@ constexpr std::size_t kMaxBytes = 64U << 10U;
 std::vector<std::string> words_of(std::string_view line) {
   std::vector<std::string> words;
   std::istringstream in{std::string(line)};
-  for (std::string word; in >> word;) words.push_back(std::move(word));
+  for (std::string word; in >> word && word[0] != '#' && word[0] != ';';)
+    words.push_back(std::move(word));
   return words;
 }
 
@@ -42,12 +43,17 @@ ResolvConf parse_resolv_conf(std::string_view text) {
     const std::size_t end = std::min(text.find('\n'), text.size());
     std::vector<std::string> words = words_of(text.substr(0, end));
     text.remove_prefix(std::min(end + 1, text.size()));
-    if (words.size() < 2 || words[0][0] == '#' || words[0][0] == ';') continue;
+    if (words.size() < 2) continue;
     if (words[0] == "nameserver") {
       // "fe80::1%eth0" names a link too, which means nothing elsewhere.
       if (netlink::IpAddress::parse(words[1])) conf.servers.push_back(words[1]);
     } else if (words[0] == "search" || words[0] == "domain") {
       conf.searches.assign(words.begin() + 1, words.end());
+      for (std::string& domain : conf.searches) {
+        if (domain.ends_with('.')) domain.pop_back();
+      }
+      // systemd-resolved writes "search ." for no domain, which breaks lookups with musl.
+      std::erase(conf.searches, "");
     } else if (words[0] == "options") {
       conf.options.insert(conf.options.end(), words.begin() + 1, words.end());
     }

@@ -9,6 +9,7 @@ namespace {
 // Resolvers read no more than three servers (resolv.conf(5)); the limits of search domains are
 // those Kubernetes documents.
 constexpr std::size_t kMaxServers = 3, kMaxSearches = 32, kMaxSearchBytes = 2048;
+constexpr std::size_t kMaxDomainBytes = 253;  // some versions of glibc abort on a longer one
 
 void add_once(std::vector<std::string>& list, const std::string& item) {
   if (std::find(list.begin(), list.end(), item) == list.end()) list.push_back(item);
@@ -37,6 +38,12 @@ std::string fit(runtime::DnsConfig& dns) {
     dns.servers.resize(kMaxServers);
     left_out = "some nameservers have been left out: resolvers read no more than three";
   }
+  if (std::erase_if(dns.searches, [](const auto& s) {
+        return s.size() - (s.ends_with('.') ? 1 : 0) > kMaxDomainBytes;
+      }) > 0) {
+    left_out += left_out.empty() ? "" : "; ";
+    left_out += "search domains longer than 253 characters have been omitted";
+  }
   std::size_t bytes = 0, kept = 0;
   for (; kept < std::min(dns.searches.size(), kMaxSearches); ++kept) {
     bytes += dns.searches[kept].size() + (kept == 0 ? 0 : 1);
@@ -64,7 +71,9 @@ PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& 
     for (const std::string& search : host.searches) add_once(dns.searches, search);
     dns.options = {"ndots:5"};
   } else if (pod["spec"]["dnsPolicy"].as_string() != "None") {
-    dns = {host.servers, host.searches, host.options};
+    for (const std::string& server : host.servers) add_once(dns.servers, server);
+    for (const std::string& search : host.searches) add_once(dns.searches, search);
+    for (const std::string& option : host.options) set_option(dns.options, option);
   }
   const Value& extra = pod["spec"]["dnsConfig"];
   for (const Value& v : extra["nameservers"].items()) add_once(dns.servers, v.as_string());

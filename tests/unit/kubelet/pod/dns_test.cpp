@@ -80,3 +80,15 @@ TEST_CASE("what resolvers would pass over is left out, and said") {
   CHECK(long_list.left_out.find("search domains") != std::string::npos);
   CHECK(pod_dns(made::pod("{}"), options, kHost).left_out.empty());
 }
+
+TEST_CASE("the host's resolv.conf is normalized for pods") {
+  const auto from = [](const std::string& text, const char* spec = "{dnsPolicy: Default}") {
+    return pod_dns(made::pod(spec), Options(), sys::parse_resolv_conf(text)).config;
+  };
+  CHECK(from("search old.example\nsearch .").searches.empty());
+  CHECK(from("search a.example. . a.example # comment").searches == Words{"a.example"});
+  CHECK(from("search " + std::string(254, 'x') + " b").searches == Words{"b"});
+  CHECK(from("options ndots:1 edns0\noptions ndots:3").options == Words{"edns0", "ndots:3"});
+  CHECK(from("nameserver 192.0.2.1\nnameserver 192.0.2.1").servers == Words{"192.0.2.1"});
+  CHECK(from("", "{dnsPolicy: None, dnsConfig: {searches: ['.']}}").searches == Words{"."});
+}
