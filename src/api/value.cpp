@@ -132,7 +132,8 @@ const std::string& Value::as_string() const noexcept {
 }
 
 std::string_view Value::as_string_or(std::string_view fallback) const noexcept {
-  return is_string() ? std::string_view(*data_.string) : fallback;
+  // Go programs, which write most of what is read here, use the empty string for "not set".
+  return is_string() && !data_.string->empty() ? std::string_view(*data_.string) : fallback;
 }
 
 std::span<const Value> Value::items() const noexcept {

@@ -85,7 +85,8 @@ std::string sysctl_name(std::string name) {
 
 std::optional<Rejection> refuse(const Value& pod) {
   const Value& spec = pod["spec"];
-  if (spec["nodeSelector"]["kubernetes.io/os"].as_string_or("linux") != "linux") {
+  const Value& os_label = spec["nodeSelector"]["kubernetes.io/os"];
+  if (os_label.is_string() && os_label.as_string() != "linux") {
     return Rejection{
         "PodOSSelectorNodeLabelDoesNotMatch",
         "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label"};

@@ -383,7 +383,7 @@ def a_disk_is_formatted_once():
     try:
         common = {"storageClassName": "disks", "accessModes": ["ReadWriteOnce"]}
         here = {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "disk", "operator": "Exists"}]}]}}
-        for kind, spec in (("PersistentVolume", {"capacity": {"storage": "16Mi"}, "local": {"path": device}, "nodeAffinity": here}),
+        for kind, spec in (("PersistentVolume", {"capacity": {"storage": "16Mi"}, "local": {"path": device, "fsType": ""}, "nodeAffinity": here}),
                            ("PersistentVolumeClaim", {"resources": {"requests": {"storage": "1Mi"}}})):
             cluster.kubectl("create", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": "disk"}, "spec": {**common, **spec}}))
         for lines in ("x\n", "x\nx\n"):
