@@ -91,6 +91,9 @@ struct Loop {
     if (!result) return failed(key, result.error());
     if (result->retry) {
       failed(key, *result->retry);
+    } else if (result->again_after && *result->again_after <= Duration{} && result->empty()) {
+      // Nothing was written, so an immediate retry would give the same result forever.
+      queue.add_rate_limited(key);
     } else {
       queue.forget(key);
       if (result->again_after) queue.add_after(key, *result->again_after);
@@ -103,7 +106,10 @@ struct Loop {
 
 Task<void> worker(std::shared_ptr<Loop> loop) {
   co_await loop->informers->wait_synced();
-  for (;;) {
+  // Neither a non-empty queue nor a reconciler has to suspend.
+  constexpr std::size_t kKeysPerYield = 64;
+  for (std::size_t count = 1;; ++count) {
+    if (count % kKeysPerYield == 0) co_await yield();
     std::optional<api::NamespacedName> key = co_await loop->queue.get();
     if (!key) co_return;
     if (!loop->must_wait(*key)) {

@@ -110,7 +110,9 @@ void WorkQueue::add(api::NamespacedName key) { state_->add(std::move(key)); }
 
 void WorkQueue::add_after(api::NamespacedName key, Duration delay) {
   if (delay <= Duration{}) return add(std::move(key));
-  state_->add_at(key, state_->env.clock->now() + delay);
+  // Delays come from API objects. One that overflows the clock would be due at once, every time.
+  constexpr Duration kMaxDelay = 24h * 365;
+  state_->add_at(key, state_->env.clock->now() + std::min(delay, kMaxDelay));
 }
 
 void WorkQueue::add_rate_limited(api::NamespacedName key) {

@@ -37,6 +37,7 @@ class Copier final : public client::Reconciler {
   Task<Result<Outcome>> reconcile(api::NamespacedName) override {
     ++runs;
     Outcome outcome;
+    if (runs < 1000) outcome.again_after = requeue_after;
     if (fail_first && runs == 1) co_return Error{Code::unavailable, "not yet"};
     if (maps_.get("a", "copy")) co_return outcome;
     const auto written = api_.create_now(kMaps.in("a"), map("copy"));
@@ -52,6 +53,7 @@ class Copier final : public client::Reconciler {
 
   int runs = 0;
   int conflicts = 0;
+  std::optional<Duration> requeue_after;
   bool fail_first = false;
   bool error_after = false;
 
@@ -118,4 +120,14 @@ TEST_CASE("a removal has settled once the cache shows it") {
   CHECK_FALSE(outcome.settled());
   loop.run();
   CHECK(outcome.settled());
+}
+
+TEST_CASE("a requeue delay that is not positive or overflows does not spin") {
+  for (const Duration delay : {Duration(-1s), Duration::zero(), Duration::max()}) {
+    Fixture f;
+    f.loop.run(1h);
+    f.copier.requeue_after = delay;
+    f.start();
+    CHECK(f.copier.runs < 20);
+  }
 }
