@@ -199,6 +199,8 @@ class Agent {
       const Result<void> used = fresh ? adopt(*fresh) : fresh.error();
       if (used) {
         log::info("app", "certificates renewed", {{"next", format_time(identity_.renew_at())}});
+        // New certificates are already due if the CA is about to expire or this clock is ahead.
+        if (identity_.renew_at() <= clock_.wall()) co_await clock_.sleep_for(kRetry);
         continue;
       }
       log::error("app", "certificates cannot be renewed; trying again", {{"error", used.error()}});
