@@ -9,8 +9,20 @@ namespace {
 constexpr const char* kPodsByClaim = "claim";
 constexpr const char* kByAttributesClass = "attributes class";
 
-// Kubelets refuse pods whose claim is being deleted: one without a node does not count.
-bool uses(const ObjectPtr& pod) { return !(*pod)["spec"]["nodeName"].as_string().empty(); }
+// The kubelet has stopped the pod, or it was deleted by force: only finalizers keep it.
+bool is_shut_down(const api::Object& pod) {
+  return pod.deleting() && pod.metadata()["deletionGracePeriodSeconds"].as_int(-1) == 0;
+}
+
+bool uses(const api::Object& pod, const api::Object& claim) {
+  // Kubelets refuse pods whose claim is being deleted: one without a node does not count.
+  if (pod["spec"]["nodeName"].as_string().empty()) return false;
+  // In a foreground deletion the pod waits for the PVCs that it owns (ephemeral volumes, or those
+  // of a scaled-down StatefulSet), so they must not wait for the pod.
+  const auto is_pod = [&](const Value& owner) { return owner["uid"].as_string() == pod.uid(); };
+  return !is_shut_down(pod) ||
+         std::ranges::none_of(claim.metadata()["ownerReferences"].items(), is_pod);
+}
 
 class ProtectionController : public LoopController {
  public:
@@ -73,7 +85,8 @@ class ClaimProtection final : public ProtectionController {
   void watch(WorkQueue& queue) override {
     ProtectionController::watch(queue);
     pods_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (current) return;
+      if (!previous) return;
+      if (current && current->uid() == previous->uid() && !is_shut_down(*current)) return;
       for (const std::string& claim : claims_of(*previous)) {
         queue.add({previous->ns(), claim.substr(previous->ns().size() + 1)});
       }
@@ -82,7 +95,8 @@ class ClaimProtection final : public ProtectionController {
 
  private:
   bool in_use(const api::Object& claim) const override {
-    return std::ranges::any_of(pods_.by_index(kPodsByClaim, claim.ns() + "/" + claim.name()), uses);
+    return std::ranges::any_of(pods_.by_index(kPodsByClaim, claim.ns() + "/" + claim.name()),
+                               [&](const ObjectPtr& pod) { return uses(*pod, claim); });
   }
 
   Informer& pods_;
