@@ -65,6 +65,10 @@ class AttachDetach final : public LoopController {
           (*previous)["status"]["volumesInUse"] == (*current)["status"]["volumesInUse"];
       if (!same) queue.add((current ? current : previous)->key());
     });
+    // attachRequired changes when a CSIDriver is created or deleted.
+    drivers_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr&) {
+      for (const auto& [key, node] : nodes_.all()) queue.add(key);
+    });
     attachments_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
       queue.add({"", (*(current ? current : previous))["spec"]["nodeName"].as_string()});
     });

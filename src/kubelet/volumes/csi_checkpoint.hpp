@@ -19,6 +19,8 @@ struct CsiRecord {
   std::string staging;  // "": the driver does not stage
   bool block = false;
   bool ephemeral = false;
+
+  std::string key() const { return driver + "^" + handle; }
 };
 
 // Makes the directories that a driver expects, too.

@@ -45,7 +45,7 @@ struct CsiVolumes::Mount {
   Value expand_secret;
   TimePoint next = TimePoint::max();
 
-  std::string key() const { return record.driver + "^" + record.handle; }
+  std::string key() const { return record.key(); }
   std::string place() const { return record.uid + "/" + record.name; }
 };
 
@@ -58,8 +58,27 @@ CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectWatches& objects, 
       options_(options),
       free_(env.executor) {
   for (const CsiRecord& r : read_all_csi_records(options_.root_dir)) {
-    if (!r.attachment.empty()) in_use_.insert("kubernetes.io/csi/" + r.driver + "^" + r.handle);
+    if (!r.attachment.empty()) in_use_.emplace(r.uid, r.key());
   }
+}
+
+std::vector<std::string> CsiVolumes::in_use() const {
+  std::set<std::string> names;
+  for (const auto& [uid, key] : in_use_) names.insert("kubernetes.io/csi/" + key);
+  return {names.begin(), names.end()};
+}
+
+Task<void> CsiVolumes::release_unmounted(std::string uid, std::string key) {
+  const auto selected = [&](const auto& use) {
+    return use.first == uid && (key.empty() || use.second == key);
+  };
+  if (std::ranges::none_of(in_use_, selected)) co_return;
+  auto read = [root = options_.root_dir, uid] { return read_csi_records(root, uid); };
+  const std::vector<CsiRecord> records = co_await env_.blocking->run(std::move(read));
+  const std::size_t released = std::erase_if(in_use_, [&](const auto& use) {
+    return selected(use) && std::ranges::count(records, use.second, &CsiRecord::key) == 0;
+  });
+  if (released > 0 && report_) co_await report_();
 }
 
 void CsiVolumes::place(Mount& mount) const {
@@ -168,14 +187,14 @@ Task<Result<void>> CsiVolumes::consult_driver_object(MountPtr mount) {
 Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
   const CsiRecord& r = mount->record;
   // Before it counts as attached: nobody may detach it under us.
-  if (in_use_.insert("kubernetes.io/csi/" + mount->key()).second && report_) co_await report_();
+  if (in_use_.emplace(r.uid, mount->key()).second && report_) co_await report_();
   const std::string name = "csi-" + pki::sha256_hex(r.handle + r.driver + options_.node_name);
   mount->record.attachment = name;
   const client::Ref ref = kAttachments.at("", name);
   objects_.use(r.uid, ref);
   const auto attachment = co_await client_.get(ref);
   if (!attachment && attachment.error().code != Code::not_found) co_return attachment.error();
-  if (!attachment || !(**attachment)["status"]["attached"].as_bool()) {
+  if (!attachment || (*attachment)->deleting() || !(**attachment)["status"]["attached"].as_bool()) {
     const std::string why =
         attachment ? (**attachment)["status"]["attachError"]["message"].as_string() : "";
     co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet" +
@@ -226,10 +245,15 @@ void CsiVolumes::end_turn(const std::string& volume) {
 Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
   SKIFF_CO_TRY(const auto driver, drivers_.find(mount->record.driver));
   SKIFF_CO_CHECK(co_await consult_driver_object(mount));
-  if (mount->attach) SKIFF_CO_CHECK(co_await attach(mount));
+  const std::string key = mount->key();
+  if (mount->attach) {
+    SKIFF_CO_CHECK(co_await attach(mount));
+  } else {
+    // The CSIDriver may have changed while the pod was waiting for an attachment.
+    co_await release_unmounted(mount->record.uid, key);
+  }
   place(*mount);
   if (!driver->can(CsiAbility::stage) || mount->record.ephemeral) mount->record.staging.clear();
-  const std::string key = mount->key();
   co_await take_turn(key);
   struct End {
     CsiVolumes* self;
@@ -324,6 +348,8 @@ Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
     const Result<void> undone = co_await unpublish(mount);
     if (!undone) result = undone;  // the others are undone all the same
   }
+  const std::string all_volumes;
+  co_await release_unmounted(uid, all_volumes);
   co_return result;
 }
 
@@ -341,11 +367,6 @@ Task<Result<void>> CsiVolumes::unpublish(MountPtr mount) {
                        "UnmountVolume.TearDown failed for volume \"" + mount->record.name + "\" ");
   }
   mounted_.erase(mount->place());
-  auto look = [root = options_.root_dir, record = mount->record] {
-    return csi_volume_used_by_others(root, record);
-  };
-  const bool others = co_await env_.blocking->run(std::move(look));
-  if (!others && in_use_.erase("kubernetes.io/csi/" + key) > 0 && report_) co_await report_();
   co_return Result<void>();
 }
 

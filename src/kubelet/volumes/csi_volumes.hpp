@@ -65,7 +65,7 @@ class CsiVolumes {
   bool holds(const std::string& uid) const;
 
   // "kubernetes.io/csi/DRIVER^HANDLE" of what may not be detached now: Node.status.volumesInUse.
-  std::vector<std::string> in_use() const { return {in_use_.begin(), in_use_.end()}; }
+  std::vector<std::string> in_use() const;
   // Called, and waited for, when in_use() has changed.
   void on_use(std::function<Task<void>()> report) { report_ = std::move(report); }
 
@@ -77,6 +77,9 @@ class CsiVolumes {
   Task<Result<std::string>> publish(MountPtr mount);
   Task<Result<void>> consult_driver_object(MountPtr mount);
   Task<Result<void>> attach(MountPtr mount);
+  // Ends the pod's use of the attachments that it has no checkpoint for, and so has not mounted:
+  // of the volume `key`, or of all volumes if that is empty.
+  Task<void> release_unmounted(std::string uid, std::string key);
   Task<Result<void>> mount(MountPtr mount, std::shared_ptr<CsiDriver> driver);
   Task<Result<void>> unpublish(MountPtr mount);
   Task<Result<void>> undo(MountPtr mount);
@@ -93,7 +96,8 @@ class CsiVolumes {
   CsiDrivers& drivers_;
   const Options& options_;
   std::map<std::string, MountPtr> mounted_;  // by pod uid and volume name
-  std::set<std::string> in_use_;
+  // Pod UID and "DRIVER^HANDLE", from when the pod starts to wait for the attachment.
+  std::set<std::pair<std::string, std::string>> in_use_;
   std::set<std::string> busy_;  // volumes that a call is about: one at a time for each
   Signal free_;
   std::function<Task<void>()> report_;

@@ -96,6 +96,27 @@ def a_driver_registers():
     apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "key"}, "stringData": {"word": "open"}})
 
 
+def unfinished_attachments_are_removed():
+    def in_use():
+        return cluster.json("get", "nodes")["items"][0]["status"].get("volumesInUse")
+
+    def attachments():
+        return cluster.json("get", "volumeattachments")["items"]
+    waiting = pod("waiting", [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}],
+                  {"volumeMounts": [{"name": "d", "mountPath": "/d"}]})
+    cluster.kubectl("delete", "csidriver", DRIVER)
+    apply(waiting)
+    wait_for("a pending attachment", lambda: in_use() and attachments())
+    cluster.kubectl("delete", "pod", "waiting")
+    wait_for("its removal with the pod", lambda: not in_use() and not attachments())
+    apply(waiting)
+    wait_for("a pending attachment", lambda: in_use() and attachments())
+    apply({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER}, "spec": {"attachRequired": False}})
+    ready("waiting")
+    wait_for("its removal once the driver needs none", lambda: not in_use() and not attachments())
+    cluster.kubectl("delete", "pod", "waiting")
+
+
 def a_claim_is_attached_staged_and_mounted():
     apply(*volume("data", "vol-1"), pod("one", [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}],
                                         {"volumeMounts": [{"name": "d", "mountPath": "/d"}]}))
@@ -172,7 +193,8 @@ def devices_are_given_to_containers():
 
 
 STEPS = [a_driver_registers, a_claim_is_attached_staged_and_mounted, a_volume_grows, blocks_and_inline_volumes,
-         volumes_survive_and_are_given_back, a_driver_says_no, devices_are_given_to_containers]
+         volumes_survive_and_are_given_back, unfinished_attachments_are_removed, a_driver_says_no,
+         devices_are_given_to_containers]
 try:
     code = harness.run_steps("plug-ins", STEPS, cluster)
 finally:
