@@ -6,6 +6,7 @@
 #include "node.hpp"
 #include "plugin_watcher.hpp"
 #include "pod/static_pods.hpp"
+#include "pod/terminal_state.hpp"
 #include "pod/worker.hpp"
 #include "server/node_api.hpp"
 #include "volumes/csi_volumes.hpp"
@@ -288,6 +289,10 @@ class Kubelet::Impl {
     for (const std::string& uid : claims_.pods()) {
       if (!known.contains(uid)) worker_tasks_.spawn("devices of " + uid, give_devices_back(uid));
     }
+    std::set<std::string> uids;
+    for (const auto& [uid, pod] : known) uids.insert(uid);
+    auto prune = [&root = options_.root_dir, &uids] { prune_terminal_states(root, uids); };
+    co_await env_.blocking->run(std::move(prune));
   }
 
   PodWorker& worker(const ObjectPtr& pod) {

@@ -166,6 +166,10 @@ Result<ObjectPtr> FakeClient::create_now(const Ref& ref, Value object) {
     if (auto error = refuse("create", ref)) return *error;
   }
   if (ref.subresource == "binding") return bind(ref, object);
+  if (ref.subresource == "token") {
+    object.member("status").set("token", format_time(env_.clock->wall()));  // the time of issue
+    return api::Object::make(std::move(object));
+  }
   Value& meta = object.member("metadata");
   if (!ref.ns.empty()) meta.set("namespace", ref.ns);
   if (meta["name"].as_string().empty()) {

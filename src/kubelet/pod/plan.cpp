@@ -29,7 +29,8 @@ bool exited_well(const ContainerStatus* s) {
 // Some main container was made already: the init containers had done their part before.
 bool any_main_exists(const Value& pod, const Observed& observed) {
   for (const Value& c : pod["spec"]["containers"].items()) {
-    if (latest(observed, c["name"].as_string()) != nullptr) return true;
+    const std::string& name = c["name"].as_string();
+    if (latest(observed, name) != nullptr && !observed.from_old_sandbox.contains(name)) return true;
   }
   return false;
 }
@@ -64,6 +65,32 @@ bool asks_to_restart_all(const Value& pod, const Observed& observed) {
     }
   }
   return false;
+}
+
+// A container that is still running when its sandbox is lost counts as killed.
+bool restarts_after_sandbox_loss(const Value& pod, const Value& container,
+                                 const ContainerStatus& status) {
+  constexpr int kKilled = 137;
+  if (status.state == ContainerState::created) return true;
+  return after_exit(pod, container, is_running(&status) ? kKilled : status.exit_code) !=
+         AfterExit::stay;
+}
+
+// A new sandbox runs the init containers again. With restartPolicy Never that is allowed only if
+// nothing but sidecars has run yet, or if a container's own policy or rules ask for a restart.
+bool may_replace_sandbox(const Value& pod, const Observed& observed) {
+  if (restart_policy_of(pod) != RestartPolicy::never) return true;
+  bool any_ran = false;
+  for (const std::string_view list : {"initContainers", "containers"}) {
+    for (const Value& c : pod["spec"][list].items()) {
+      const ContainerStatus* s = latest(observed, c["name"].as_string());
+      const bool sidecar = list == "initContainers" && is_sidecar(c);
+      if (s == nullptr || s->state == ContainerState::created || sidecar) continue;
+      if (restarts_after_sandbox_loss(pod, c, *s)) return true;
+      any_ran = any_ran || !observed.from_old_sandbox.contains(c["name"].as_string());
+    }
+  }
+  return !any_ran;
 }
 
 void check_running(const Value& container, const Observed& observed, Actions& actions) {
@@ -101,11 +128,7 @@ bool plan_init(const Value& pod, const Observed& observed, Actions& actions) {
       check_running(c, observed, actions);
       return false;
     }
-    if (s == nullptr || s->state == ContainerState::created || should_restart(pod, c, *s)) {
-      actions.start.push_back(name);
-    } else {
-      actions.finished = true;  // it failed for good, and so did the pod
-    }
+    actions.start.push_back(name);
     return false;
   }
   return true;
@@ -133,6 +156,20 @@ bool should_restart(const Value& pod, const Value& container, const ContainerSta
   return after_exit(pod, container, status.exit_code) != AfterExit::stay;
 }
 
+bool runs_in_new_sandbox(const Value& pod, const std::string& name, const ContainerStatus& status) {
+  const Value* container = find_named(pod["spec"]["containers"], name);
+  if (container == nullptr) return !is_ephemeral(pod, name);
+  return restarts_after_sandbox_loss(pod, *container, status);
+}
+
+bool init_failed(const Value& pod, const Observed& observed) {
+  return std::ranges::any_of(pod["spec"]["initContainers"].items(), [&](const Value& c) {
+    const ContainerStatus* s = latest(observed, c["name"].as_string());
+    return s != nullptr && s->state == ContainerState::exited && s->exit_code != 0 &&
+           !should_restart(pod, c, *s);
+  });
+}
+
 bool initialized(const Value& pod, const Observed& observed) {
   if (any_main_exists(pod, observed)) return true;
   for (const Value& c : pod["spec"]["initContainers"].items()) {
@@ -150,11 +187,13 @@ bool initialized(const Value& pod, const Observed& observed) {
 
 Actions plan(const Value& pod, const Observed& observed) {
   Actions actions;
-  if (observed.sandbox_ready && asks_to_restart_all(pod, observed)) {
+  if (asks_to_restart_all(pod, observed)) {
     actions.restart_all = true;
     return actions;
   }
-  if (any_main_exists(pod, observed) && !any_main_left(pod, observed)) {
+  const bool sandbox_lost = observed.sandbox_existed && !observed.sandbox_ready;
+  if (init_failed(pod, observed) || !any_main_left(pod, observed) ||
+      (sandbox_lost && !may_replace_sandbox(pod, observed))) {
     actions.finished = true;
     return actions;
   }
@@ -171,7 +210,7 @@ Actions plan(const Value& pod, const Observed& observed) {
     }
   }
   const bool mains_may_start = plan_init(pod, observed, actions);
-  if (!mains_may_start || actions.finished) return actions;
+  if (!mains_may_start) return actions;
   for (const Value& c : pod["spec"]["containers"].items()) {
     const std::string& name = c["name"].as_string();
     const ContainerStatus* s = latest(observed, name);

@@ -3,6 +3,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -23,6 +24,7 @@ struct Observed {
   bool sandbox_existed = false;
   std::map<std::string, runtime::ContainerStatus> containers;  // newest instance by name
   std::map<std::string, Health> health;                        // of running containers
+  std::set<std::string> from_old_sandbox;  // containers that completed in an earlier sandbox
 };
 
 struct Kill {
@@ -49,6 +51,12 @@ AfterExit after_exit(const Value& pod, const Value& container, int exit_code);
 // Whether a container that exited is to run again.
 bool should_restart(const Value& pod, const Value& container,
                     const runtime::ContainerStatus& status);
+// Whether a container runs again when its sandbox is replaced: init containers always, ephemeral
+// containers never, the others according to their restart policy.
+bool runs_in_new_sandbox(const Value& pod, const std::string& name,
+                         const runtime::ContainerStatus& status);
+// An init container failed and is not restarted, which fails the pod.
+bool init_failed(const Value& pod, const Observed& observed);
 // Every init container has done its part (a sidecar: has started).
 bool initialized(const Value& pod, const Observed& observed);
 

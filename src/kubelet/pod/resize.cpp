@@ -214,7 +214,7 @@ Task<Result<void>> PodWorker::apply_resources() {
   // First, for their old limits would keep the pod's from shrinking.
   if (!kills.empty()) {
     co_await kill(std::move(kills));
-    dirty_ = true;
+    sync_trigger_.request();
   }
   const runtime::Resources of_pod = pod_resources(pod_->root());
   const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);

@@ -60,12 +60,18 @@ Result<network::Bandwidth> bandwidth_of(const Value& pod) {
 Task<void> PodWorker::take_up_sandbox() {
   const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);
   if (!sandbox || sandbox->state != runtime::SandboxState::ready) co_return;
-  if (is_host_network(pod_->root())) {
-    volumes_ready_ = true;
-    co_return;
+  if (!is_host_network(pod_->root()) && ctx_.network != nullptr) {
+    co_await restore_network(sandbox->netns_path);
   }
-  if (ctx_.network == nullptr) co_return;
-  const network::Sandbox found{sandbox_id_, sandbox->netns_path, {}, pod_};
+  // Rebuilds the volume paths and watches. The refresh task reports and retries a failure.
+  const Result<void> restored =
+      co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
+  if (!restored) refresh_trigger_.request();
+  start_volume_refresh();
+}
+
+Task<void> PodWorker::restore_network(std::string netns_path) {
+  const network::Sandbox found{sandbox_id_, netns_path, {}, pod_};
   const Result<network::PodAddress> address = co_await ctx_.network->attach(found);
   if (!address) {
     log::warn("kubelet", "sandbox has no network",
@@ -77,11 +83,6 @@ Task<void> PodWorker::take_up_sandbox() {
               {{"pod", pod_->key().to_string()}, {"error", safe.error()}});
   }
   set_address(*address);
-  volumes_ready_ = true;
-  // Volumes stand already; using them again declares what this pod wants to hear of.
-  const Result<void> fresh =
-      co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
-  if (!fresh) log::warn("kubelet", "volumes not refreshed", {{"error", fresh.error()}});
 }
 
 // What NetworkPolicies say of the pod is in force once this returns.
@@ -139,6 +140,14 @@ Task<Result<void>> PodWorker::prepare_devices() {
 
 // The sandbox has died, and all its containers with it.
 Task<void> PodWorker::retire_sandbox() {
+  // A container that is interrupted here has not completed, even if it exits with 0.
+  for (auto& [name, list] : instances_) {
+    const auto status = instance(name, false);
+    if (status && status->state == runtime::ContainerState::running &&
+        runs_in_new_sandbox(pod_->root(), name, *status)) {
+      list.back().replaced = true;
+    }
+  }
   co_await stop_all();
   if (ctx_.network != nullptr) {
     const std::string dead = sandbox_id_;
@@ -147,9 +156,16 @@ Task<void> PodWorker::retire_sandbox() {
   const std::string old = std::exchange(sandbox_id_, "");
   co_await ctx_.runtime.stop_sandbox(old);
   retired_.push_back(old);
-  if (retired_.size() > 2) {
-    const std::string oldest = retired_.front();
-    retired_.erase(retired_.begin());
+  // The record of a completed container is what keeps it from running again.
+  const auto unused = std::ranges::find_if(retired_, [this](const std::string& id) {
+    return std::ranges::none_of(instances_, [&](const auto& entry) {
+      const auto status = instance(entry.first, false);
+      return status && status->sandbox_id == id;
+    });
+  });
+  if (retired_.size() > 2 && unused != retired_.end()) {
+    const std::string oldest = *unused;
+    retired_.erase(unused);
     co_await ctx_.runtime.remove_sandbox(oldest);
   }
   ctx_.events.event(*pod_, "Normal", "SandboxChanged",
@@ -170,7 +186,7 @@ Task<Result<void>> PodWorker::create_sandbox() {
       if (!early) ctx_.events.event(*pod_, "Warning", "FailedMount", volumes.error().message);
       co_return volumes.error();
     }
-    volumes_ready_ = true;
+    start_volume_refresh();
   }
   SKIFF_CO_CHECK(co_await prepare_devices());
   const auto refuse = [&](const Error& error) {
@@ -220,7 +236,7 @@ Task<TimePoint> PodWorker::start_all(std::vector<std::string> names) {
     const StartTry attempt = co_await start_container(name);
     if (attempt.started) {
       waiting_.erase(name);
-      dirty_ = true;
+      sync_trigger_.request();
     } else {
       next = std::min(next, attempt.retry_at);
     }
@@ -325,25 +341,31 @@ Task<PodWorker::StartTry> PodWorker::start_container(std::string name) {
     co_return result;
   }
   runtime::Image image = std::move(*outcome->image);
+  const auto before = instance(name, false);
   const Result<void> launched = co_await launch(name, std::move(image));
   result.started = launched.has_value();
   if (!launched) result.retry_at = env_.clock->now() + 10s;
   // What ended at once is dealt with like any other container that ended.
   const auto now = instance(name, false);
-  if (!launched && now && now->state == runtime::ContainerState::exited) {
+  const bool created = now && (!before || before->id != now->id);
+  if (!launched && created && now->state == runtime::ContainerState::exited) {
     result.retry_at = env_.clock->now();
-    dirty_ = true;
+    sync_trigger_.request();
   }
   co_return result;
 }
 
+Error PodWorker::start_failed(const std::string& name, const char* reason, const Error& error) {
+  set_waiting(name, reason, error.message);
+  ctx_.events.event(*pod_, "Warning", "Failed", "Error: " + error.message,
+                    container_field(pod_->root(), name));
+  return error;
+}
+
 Task<Result<void>> PodWorker::launch(std::string name, runtime::Image image) {
   const ObjectPtr pod = pod_;  // a newer state may take its place at every co_await
-  const std::string path = container_field(pod->root(), name);
   const auto refuse = [&](const char* reason, const Error& error) {
-    set_waiting(name, reason, error.message);
-    ctx_.events.event(*pod, "Warning", "Failed", "Error: " + error.message, path);
-    return error;
+    return start_failed(name, reason, error);
   };
   Result<Environment> environment =
       co_await make_environment(pod, name, ctx_.sources(pod_ip_, second_pod_ip_), &ctx_.objects);
@@ -384,6 +406,9 @@ Task<Result<void>> PodWorker::launch(std::string name, runtime::Image image) {
   }
   config->log_path = name + "/" + std::to_string(attempt) + ".log";
 
+  Volumes::Lock lock = co_await ctx_.volumes.lock(pod->uid());
+  const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config->mounts);
+  if (!prepared) co_return refuse("CreateContainerError", prepared.error());
   runtime::ContainerConfig final_config = std::move(*config);
   const std::string sandbox = sandbox_id_;
   Result<std::string> id = co_await ctx_.runtime.create_container(sandbox, std::move(final_config));
@@ -392,11 +417,13 @@ Task<Result<void>> PodWorker::launch(std::string name, runtime::Image image) {
     const bool sub_path = id.error().message.find("subPath") != std::string::npos;
     co_return refuse(sub_path ? "CreateContainerConfigError" : "CreateContainerError", id.error());
   }
+  const std::string path = container_field(pod->root(), name);
   ctx_.events.event(*pod_, "Normal", "Created", "Container created", path);
   const std::string container_id = *id;
   instances_[name].push_back({container_id, attempt});
   in_force_[name] = container["resources"];
   const Result<void> started = co_await ctx_.runtime.start_container(container_id);
+  lock.reset();
   if (!started) co_return refuse("RunContainerError", started.error());
   ctx_.events.event(*pod_, "Normal", "Started", "Container started", path);
   co_await forget_old_instances(name);

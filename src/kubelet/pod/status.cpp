@@ -136,14 +136,7 @@ bool any_runs_again(const Value& pod, const StatusInput& in) {
 
 // Upstream's rule (pod lifecycle, "pod phase").
 std::string phase_of(const Value& pod, const StatusInput& in, const Value& mains, bool init_done) {
-  if (!in.failed_reason.empty()) return "Failed";
-  for (const Value& c : pod["spec"]["initContainers"].items()) {
-    const auto it = in.observed.containers.find(c["name"].as_string());
-    const bool failed = it != in.observed.containers.end() && !is_sidecar(c) &&
-                        it->second.state == ContainerState::exited && it->second.exit_code != 0 &&
-                        !should_restart(pod, c, it->second);
-    if (failed) return "Failed";
-  }
+  if (!in.failed_reason.empty() || init_failed(pod, in.observed)) return "Failed";
   if (!init_done) return in.ended ? "Failed" : "Pending";
   std::size_t running = 0, waiting = 0, ended = 0, succeeded = 0;
   for (const Value& status : mains.items()) {
@@ -292,7 +285,44 @@ Value ip_list(const std::string& first, const std::string& second) {
   return out;
 }
 
+// A container that was last reported as running counts as killed.
+ContainerStatus from_reported_status(const Value& reported, WallTime now) {
+  const Value& terminated = reported["state"]["terminated"];
+  const Value& state = terminated.is_object() ? terminated : reported["state"]["running"];
+  const std::string& id = reported["containerID"].as_string();
+  ContainerStatus out;
+  out.id = id.substr(id.rfind('/') + 1);
+  out.config.image_id = reported["imageID"].as_string();
+  out.state = ContainerState::exited;
+  out.exit_code = static_cast<int>(state["exitCode"].as_int(137));
+  out.reason = state["reason"].as_string_or("ContainerStatusUnknown");
+  out.message = state["message"].as_string();
+  if (const auto started = parse_time(state["startedAt"].as_string())) out.started_at = *started;
+  const auto finished = parse_time(state["finishedAt"].as_string());
+  out.finished_at = finished ? *finished : now;
+  return out;
+}
+
 }  // namespace
+
+Value final_status_after_reboot(const Value& pod, WallTime now) {
+  StatusInput in;
+  in.now = now;
+  in.ended = true;
+  in.observed.sandbox_existed = true;
+  for (const char* list :
+       {"initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"}) {
+    for (const Value& reported : pod["status"][list].items()) {
+      const std::string& name = reported["name"].as_string();
+      const Value& state = reported["state"];
+      in.restarts[name] = static_cast<int>(reported["restartCount"].as_int());
+      if (state.has("running") || state.has("terminated")) {
+        in.observed.containers[name] = from_reported_status(reported, now);
+      }
+    }
+  }
+  return plan(pod, in.observed).finished ? make_status(pod, in) : Value();
+}
 
 Value make_status(const Value& pod, const StatusInput& in) {
   const Value& spec = pod["spec"];

@@ -39,7 +39,7 @@ struct StatusInput {
   std::string pod_ip, second_pod_ip;
   WallTime now;
   std::string start_time;  // RFC 3339; "" to keep the pod's or take `now`
-  // The pod is deleted and nothing of it runs any more: its phase says how it ended.
+  // The pod is deleted or terminal and nothing of it runs any more: its phase says how it ended.
   bool ended = false;
   // An end that is not the containers' doing: DeadlineExceeded, Evicted, ...
   std::string failed_reason;
@@ -51,5 +51,9 @@ struct StatusInput {
 // not in it, and one that no longer holds is a `$patch: delete`. Conditions carry over
 // lastTransitionTime from `pod`'s present status. `pod` has the resources it was given.
 Value make_status(const Value& pod, const StatusInput& input);
+
+// For a pod of which the runtime has no record, as after a reboot. If `pod`'s status shows
+// containers that ran and may not run again, returns its final status; otherwise null.
+Value final_status_after_reboot(const Value& pod, WallTime now);
 
 }  // namespace skiff::kubelet

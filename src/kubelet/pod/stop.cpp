@@ -3,6 +3,7 @@
 #include <fstream>
 
 #include "pod/container_config.hpp"
+#include "pod/terminal_state.hpp"
 #include "pod/worker.hpp"
 #include "server/logs.hpp"
 
@@ -171,6 +172,7 @@ Task<bool> PodWorker::give_devices_back() {
 
 // Frees everything but the containers' records and logs. False when something resists.
 Task<bool> PodWorker::clean_up() {
+  co_await stop_volume_refresh();
   bool clean = true;
   if (!sandbox_id_.empty()) {
     const std::string id = sandbox_id_;
@@ -191,7 +193,6 @@ Task<bool> PodWorker::clean_up() {
               {{"pod", pod_->key().to_string()}, {"error", volumes.error()}});
     clean = false;
   }
-  volumes_ready_ = false;
   const bool devices = co_await give_devices_back();
   clean = clean && devices;
   if (clean && ctx_.devices != nullptr) ctx_.devices->release(pod_->uid());
@@ -205,7 +206,9 @@ Task<void> PodWorker::terminate() {
   std::optional<Value> last;
   // A pod that ended before keeps what was said of it then, also if finalizers hold it: whoever
   // looks at it again has no instances to tell from.
-  if (!gone_ && !(over_in_api() && instances_.empty())) last = status(true);
+  if (!gone_ && !(over_in_api() && instances_.empty())) {
+    last = final_status_.is_null() ? status(true) : final_status_;
+  }
   // What a storage driver has mounted is waited for: others may not have the volume before.
   for (int attempt = 0; !co_await clean_up(); ++attempt) {
     const bool devices = ctx_.claims != nullptr && ctx_.claims->holds(pod_->uid());
@@ -214,11 +217,12 @@ Task<void> PodWorker::terminate() {
   }
   if (!sandbox_id_.empty()) retired_.push_back(sandbox_id_);
   for (const std::string& id : retired_) co_await ctx_.runtime.remove_sandbox(id);
-  auto remove_logs = [path = ctx_.options.log_dir + "/" + log_directory_name(pod_->root())] {
+  auto remove_files = [&options = ctx_.options, pod = pod_] {
     std::error_code ec;
-    fs::remove_all(path, ec);
+    fs::remove_all(options.log_dir + "/" + log_directory_name(pod->root()), ec);
+    remove_terminal_state(options.root_dir, pod->uid());
   };
-  co_await env_.blocking->run(std::move(remove_logs));
+  co_await env_.blocking->run(std::move(remove_files));
   ctx_.puller.forget(pod_->uid());
   while (!gone_) {
     std::optional<Value> final_status = last;

@@ -2,20 +2,9 @@
 #include "pod/worker.hpp"
 
 #include "pod/admission.hpp"
+#include "pod/terminal_state.hpp"
 
 namespace skiff::kubelet {
-namespace {
-
-// Waits for `signal` or until `when`.
-Task<void> wait_for(Clock* clock, Signal* signal, TimePoint when) {
-  if (when == TimePoint::max()) {
-    co_await signal->wait();
-  } else {
-    co_await race(signal->wait(), clock->sleep_until(when));
-  }
-}
-
-}  // namespace
 
 PodWorker::PodWorker(const Context& context, ObjectPtr pod)
     : ctx_(context),
@@ -23,6 +12,8 @@ PodWorker::PodWorker(const Context& context, ObjectPtr pod)
       pod_(pod),
       wanted_(std::move(pod)),
       changed_(env_.executor),
+      sync_trigger_(env_),
+      refresh_trigger_(env_),
       tasks_(env_.executor),
       prober_(env_, ctx_.runtime, ctx_.probes, ctx_.events, [this] { poke(); }) {}
 
@@ -40,7 +31,8 @@ void PodWorker::update(ObjectPtr pod) {
 }
 
 void PodWorker::poke() {
-  dirty_ = true;
+  sync_trigger_.request();
+  refresh_trigger_.request();
   changed_.notify_all();
 }
 
@@ -82,10 +74,11 @@ Observed PodWorker::observe() const {
   }
   for (const auto& [name, list] : instances_) {
     if (auto status = instance(name, false)) {
-      // What ran in a sandbox that has been replaced has to run again, init containers too; but
-      // somebody's look into the pod happens once.
-      const bool past = out.sandbox_ready && status->sandbox_id != sandbox_id_;
-      if (list.back().replaced || (past && !is_ephemeral(pod_->root(), name))) continue;
+      if (list.back().replaced) continue;
+      if (!sandbox_id_.empty() && status->sandbox_id != sandbox_id_) {
+        if (runs_in_new_sandbox(pod_->root(), name, *status)) continue;
+        out.from_old_sandbox.insert(name);
+      }
       if (status->state == runtime::ContainerState::running) {
         out.health[name] = prober_.health(name);
       }
@@ -116,12 +109,10 @@ Task<void> PodWorker::run() {
 }
 
 Task<void> PodWorker::live() {
+  co_await load_terminal_state();
   while (!stopping()) {
-    dirty_ = false;
     const TimePoint next = co_await sync();
-    while (!dirty_ && !stopping() && env_.clock->now() < next) {
-      co_await wait_for(env_.clock, &changed_, next);
-    }
+    co_await sync_trigger_.wait(next);
   }
   co_await terminate();
 }
@@ -144,7 +135,7 @@ void PodWorker::evict(std::string message, Duration grace) {
 }
 
 void PodWorker::end(std::string reason, std::string message, Duration grace) {
-  if (stopping() || !failed_reason_.empty()) return;
+  if (stopping() || terminal_ || !failed_reason_.empty()) return;
   ctx_.events.event(*pod_, "Warning", reason, message);
   disrupted_grace_ = std::min(grace, grace_period());
   disrupted_ = true;
@@ -192,7 +183,7 @@ Task<TimePoint> PodWorker::sync() {
     }
     co_return cleaned_ ? TimePoint::max() : env_.clock->now() + 10s;
   }
-  if (failed_reason_.empty() && admit() && deadline() <= env_.clock->now()) {
+  if (!terminal_ && failed_reason_.empty() && admit() && deadline() <= env_.clock->now()) {
     fail("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");
     ctx_.events.event(*pod_, "Normal", "DeadlineExceeded", failed_message_);
   }
@@ -201,29 +192,68 @@ Task<TimePoint> PodWorker::sync() {
   refresh_probes();
   const Observed observed = observe();
   Actions actions = plan(pod_->root(), observed);
-  if (actions.finished || !failed_reason_.empty()) co_return co_await finish();
+  if (terminal_ || actions.finished || !failed_reason_.empty()) co_return co_await finish();
   co_return co_await proceed(std::move(actions));
 }
 
+Task<void> PodWorker::save_terminal_state() {
+  const TerminalState state{failed_reason_, failed_message_, disrupted_, final_status_};
+  auto write = [&root = ctx_.options.root_dir, uid = pod_->uid(), &state] {
+    return write_terminal_state(root, uid, state);
+  };
+  const Result<void> written = co_await env_.blocking->run(std::move(write));
+  // The pod is stopped regardless: it may have been evicted because the disk is full.
+  if (!written) {
+    log::warn("kubelet", "failed to write the terminal state of a pod",
+              {{"pod", pod_->key().to_string()}, {"error", written.error()}});
+  }
+}
+
+Task<void> PodWorker::load_terminal_state() {
+  auto read = [&root = ctx_.options.root_dir, uid = pod_->uid()] {
+    return read_terminal_state(root, uid);
+  };
+  Result<TerminalState> state = co_await env_.blocking->run(std::move(read));
+  if (state) {
+    terminal_ = true;
+    fail(std::move(state->reason), std::move(state->message));
+    disrupted_ = state->disrupted;
+    final_status_ = std::move(state->status);
+  } else if (state.error().code != Code::not_found) {
+    log::warn("kubelet", "failed to read the terminal state of a pod",
+              {{"pod", pod_->key().to_string()}, {"error", state.error()}});
+  }
+  if (!terminal_ && sandbox_id_.empty() && !over_in_api()) {
+    final_status_ = final_status_after_reboot(pod_->root(), env_.clock->wall());
+    terminal_ = !final_status_.is_null();
+  }
+}
+
 Task<TimePoint> PodWorker::finish() {
+  // Saved first: the exit codes of the containers stopped here must not cause a restart.
+  if (!std::exchange(terminal_, true) && runs()) co_await save_terminal_state();
   co_await stop_all();
   co_await read_termination_messages();
+  if (final_status_.is_null()) {
+    final_status_ = status(true);
+    co_await save_terminal_state();
+  }
   const bool devices = co_await give_devices_back();
   if (!devices) co_return env_.clock->now() + 2s;
   ctx_.ledger.release(pod_->uid());  // before the scheduler hears of the end and sends others
-  publish();
-  cleaned_ = co_await clean_up();
+  if (!gone_) ctx_.statuses.set(pod_, final_status_);
+  if (!cleaned_) cleaned_ = co_await clean_up();
   co_return cleaned_ ? TimePoint::max() : env_.clock->now() + 10s;
 }
 
 Task<TimePoint> PodWorker::proceed(Actions actions) {
-  TimePoint next = std::min(deadline(), ctx_.volumes.renewal(pod_->uid()));
+  TimePoint next = deadline();
   if (actions.restart_all) {
     co_await restart_all();
-    dirty_ = true;
+    sync_trigger_.request();
   } else if (!actions.kill.empty()) {
     co_await kill(actions.kill);
-    dirty_ = true;  // plan again from what is left
+    sync_trigger_.request();  // plan again from what is left
     // A container with a new image starts in the same turn: its pod is not called unready for that
     // moment, unless the image has to be pulled.
     if (std::ranges::all_of(actions.kill, &Kill::replace)) co_return TimePoint::min();
@@ -231,20 +261,13 @@ Task<TimePoint> PodWorker::proceed(Actions actions) {
     const Result<void> made = co_await create_sandbox();
     if (made) {
       sandbox_failures_ = 0;
-      dirty_ = true;
+      sync_trigger_.request();
       co_return TimePoint::min();  // nothing to report yet: containers start in the same turn
     }
-    const int doublings = std::min(sandbox_failures_++, 5);
-    next = std::min(next, env_.clock->now() + Duration(1s) * (1 << doublings));
+    next = std::min(next, env_.clock->now() + set_up_retry_delay(sandbox_failures_++));
   } else {
     next = std::min(next, co_await actuate());
     next = std::min(next, co_await start_all(actions.start));
-    if (volumes_ready_ && actions.start.empty()) {
-      // ConfigMaps, Secrets and tokens may have changed.
-      const Result<void> fresh =
-          co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
-      if (!fresh) log::warn("kubelet", "volumes not refreshed", {{"error", fresh.error()}});
-    }
   }
   if (!stopping()) {
     refresh_probes();

@@ -9,6 +9,7 @@
 #include "context.hpp"
 #include "pod/plan.hpp"
 #include "pod/status.hpp"
+#include "pod/sync_trigger.hpp"
 #include "prober/prober.hpp"
 
 namespace skiff::kubelet {
@@ -71,6 +72,8 @@ class PodWorker {
   // What follows when the pod is to go on; finish() when it is not.
   Task<TimePoint> proceed(Actions actions);
   Task<TimePoint> finish();
+  Task<void> save_terminal_state();
+  Task<void> load_terminal_state();
   // Whether this node takes the pod. False: it has failed, with the reason in failed_reason_.
   bool admit();
   void fail(std::string reason, std::string message);
@@ -88,6 +91,7 @@ class PodWorker {
   Task<void> kill(std::vector<Kill> kills);
   Task<void> restart_all();
   Task<void> take_up_sandbox();
+  Task<void> restore_network(std::string netns_path);
   Task<Result<void>> guard(network::PodAddress address);
   void set_address(const network::PodAddress& address);
   Task<Result<runtime::SandboxConfig>> describe_sandbox();
@@ -96,6 +100,8 @@ class PodWorker {
   Task<void> retire_sandbox();
   Task<StartTry> start_container(std::string name);
   Task<std::optional<PullProblem>> bring_image_volumes(std::string name);
+  // Reports the error in the status and as an Event, and returns it.
+  Error start_failed(const std::string& name, const char* reason, const Error& error);
   Task<Result<void>> launch(std::string name, runtime::Image image);
   Task<Result<std::vector<runtime::Mount>>> extra_mounts(std::string name, int attempt);
   Task<void> run_post_start(ObjectPtr pod, std::string name, std::string id);
@@ -106,6 +112,12 @@ class PodWorker {
   Task<void> wait_stopping();
   std::optional<TimePoint> restart_delay(const Value& container);
   void set_waiting(const std::string& name, std::string reason, std::string message);
+
+  // Volumes are refreshed from their first set-up until clean_up() (volume_refresh.cpp).
+  void start_volume_refresh();
+  Task<void> stop_volume_refresh();
+  Task<void> run_volume_refresh();
+  Task<void> refresh_volumes();
 
   // Ending.
   Task<void> stop_container(std::string name, std::string id, Duration grace, bool hook);
@@ -135,7 +147,9 @@ class PodWorker {
   std::map<std::string, Value> in_force_;  // the same, as the control groups have them
   ResizeStatus resize_;
   bool gone_ = false;
-  bool dirty_ = true;
+  bool terminal_ = false;  // no container may start again; never reset
+  Value final_status_;     // set once all containers of a terminal pod have stopped
+  bool refresh_running_ = false;
   bool volumes_ready_ = false;
   bool cleaned_ = false;  // nothing but records is left of a pod that ended
   bool sandbox_adopted_ = false;
@@ -154,6 +168,8 @@ class PodWorker {
   std::map<std::string, BackOff> back_off_;
   std::map<std::string, std::string> messages_;  // termination messages by container id
   Signal changed_;
+  SyncTrigger sync_trigger_;
+  SyncTrigger refresh_trigger_;
   TaskGroup tasks_;
   Prober prober_;
 };

@@ -1,18 +1,25 @@
 #include <dirent.h>
 #include <fcntl.h>
+#include <linux/openat2.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <cstdio>
 #include <filesystem>
 #include <set>
 
+#include "skiff/base/files.hpp"
+#include "skiff/linux/system.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
 namespace fs = std::filesystem;
+
+// Marks an empty file that is only a mount point. The API allows no mode above 0777.
+constexpr int kMountPointMode = S_ISVTX | 0644;
 
 Result<void> write_file(const fs::path& path, const VolumeFile& file, std::int64_t group) {
   const std::string& content = file.content;
@@ -41,6 +48,7 @@ bool holds_already(const fs::path& data, const VolumeFiles& files) {
   std::size_t found = 0;
   for (fs::recursive_directory_iterator it(data, ec), end; !ec && it != end; it.increment(ec)) {
     if (!it->is_regular_file(ec)) continue;
+    if (it->status(ec).permissions() == fs::perms(kMountPointMode)) continue;
     const auto file = files.find(it->path().lexically_relative(data).string());
     if (file == files.end() || it->file_size(ec) != file->second.content.size()) return false;
     std::string content(file->second.content.size(), '\0');
@@ -54,31 +62,135 @@ bool holds_already(const fs::path& data, const VolumeFiles& files) {
   return !ec && found == files.size();
 }
 
-// The first path components, which are what shows in the volume as links into ..data.
-std::set<std::string> top_names(const VolumeFiles& files) {
-  std::set<std::string> out;
-  for (const auto& [path, file] : files) out.insert(path.substr(0, path.find('/')));
-  return out;
-}
-
-Result<void> link_names(const fs::path& directory, const std::set<std::string>& names) {
-  std::error_code ec;
-  for (const auto& entry : fs::directory_iterator(directory, ec)) {
-    const std::string name = entry.path().filename();
-    if (entry.is_symlink() && name.rfind("..", 0) != 0 && !names.contains(name)) {
-      fs::remove(entry.path(), ec);
-    }
+// Gives the mount point `target` the content of the key that it hides, for containers that mount
+// nothing there. It is written in place: replacing it would detach the mount.
+Result<void> copy_key(const fs::path& key, const fs::path& target) {
+  VolumeFile file{"", kMountPointMode};
+  struct stat st {};
+  const bool exists = ::stat(key.c_str(), &st) == 0 && S_ISREG(st.st_mode);
+  if (exists) {
+    SKIFF_TRY(file.content, files::read(key));
+    file.mode = static_cast<int>(st.st_mode & 0777U);
   }
-  for (const std::string& name : names) {
-    const fs::path link = directory / name;
-    if (fs::is_symlink(fs::symlink_status(link, ec))) continue;
-    fs::create_symlink(fs::path("..data") / name, link, ec);
-    if (ec) return errno_error(ec.value(), "link " + link.string());
+  if (const auto current = files::read(target); current && *current == file.content) return {};
+  SKIFF_CHECK(write_file(target, file, -1));
+  if (exists && ::chown(target.c_str(), st.st_uid, st.st_gid) != 0) {
+    return errno_error(errno, "chown " + target.string());
   }
   return {};
 }
 
+// Makes `directory` show the entries of `data`, a path relative to it, as symbolic links. Entries
+// that are not links are mount points or their parents, and stay.
+Result<void> link_names(const fs::path& directory, const fs::path& data) {
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator(directory, ec)) {
+    const std::string name = entry.path().filename();
+    if (data == "..data" && name.starts_with("..")) continue;
+    if (entry.is_symlink(ec)) {
+      if (!fs::exists(entry.path(), ec)) fs::remove(entry.path(), ec);
+    } else if (entry.is_directory(ec)) {
+      SKIFF_CHECK(link_names(entry.path(), ".." / data / name));
+    } else {
+      SKIFF_CHECK(copy_key(directory / data / name, entry.path()));
+    }
+  }
+  for (const auto& entry : fs::directory_iterator(directory / data, ec)) {
+    const fs::path link = directory / entry.path().filename();
+    fs::create_symlink(data / link.filename(), link, ec);
+    if (ec && ec != std::errc::file_exists) return errno_error(ec.value(), "link " + link.string());
+  }
+  return {};
+}
+
+// Makes `path` a real directory or file. A link into ..data cannot hold a mount, because the next
+// update removes its target. `data` is that target, relative to the parent of `path`.
+Result<void> make_real_entry(const fs::path& path, const fs::path& data, bool directory) {
+  std::error_code ec;
+  const fs::file_status status = fs::symlink_status(path, ec);
+  const bool replace = fs::is_symlink(status);
+  if (fs::exists(status) && !replace) return {};
+  const fs::path made = replace ? path.parent_path() / "..mount_tmp" : path;
+  fs::remove_all(made, ec);
+  if (!directory) {
+    SKIFF_CHECK(copy_key(path, made));
+  } else if (::mkdir(made.c_str(), 0755) != 0 || ::chmod(made.c_str(), 0755) != 0) {
+    return errno_error(errno, "mkdir " + made.string());
+  }
+  if (!replace) return {};
+  if (directory) SKIFF_CHECK(link_names(made, ".." / data));
+  // Other containers may be reading through the link.
+  if (::renameat2(AT_FDCWD, made.c_str(), AT_FDCWD, path.c_str(), RENAME_EXCHANGE) != 0) {
+    return errno_error(errno, "rename " + path.string());
+  }
+  fs::remove(made, ec);
+  return {};
+}
+
+// `relative` is normalized and has no "..". Containers cannot write to the volume, so all links in
+// it are the kubelet's own.
+Result<void> make_mount_point(const fs::path& volume, const fs::path& relative, bool directory) {
+  fs::path path = volume;
+  fs::path data = "..data";
+  for (const fs::path& name : relative) {
+    path /= name;
+    if (path == volume / "..data") continue;
+    SKIFF_CHECK(make_real_entry(path, data / name, directory || path != volume / relative));
+    data = ".." / data / name;
+  }
+  return {};
+}
+
+// The runtime creates a missing source as a directory, and refuses one outside its volume.
+bool source_is_directory(const runtime::Mount& mount) {
+  auto& system = sys::real_system();
+  int fd = system.open_at(AT_FDCWD, mount.host_path.c_str(), O_PATH, 0, 0);
+  if (fd >= 0 && !mount.sub_path.empty()) {
+    const int volume = fd;
+    fd = system.open_at(volume, mount.sub_path.c_str(), O_PATH, 0, RESOLVE_BENEATH);
+    system.close(volume);
+  }
+  if (fd < 0) return true;
+  const bool directory = system.is_directory(fd) != 0;
+  system.close(fd);
+  return directory;
+}
+
+// Absolute and normalized, with a trailing slash.
+std::string mount_prefix(const runtime::Mount& mount) {
+  return fs::path("/./" + mount.container_path + "/").lexically_normal();
+}
+
 }  // namespace
+
+Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
+                                   std::vector<runtime::Mount>& mounts) {
+  std::map<std::string, const runtime::Mount*> by_path;
+  for (runtime::Mount& mount : mounts) {
+    by_path[mount_prefix(mount)] = &mount;
+    if (mount.sub_path.empty() || !volumes.contains(mount.host_path)) continue;
+    if (fs::path(mount.sub_path).lexically_normal() == ".") continue;
+    // The visible entry may be a mount point, or a directory of links that lead out of it.
+    const std::string in_data = "..data/" + mount.sub_path;
+    std::error_code ec;
+    if (fs::exists(fs::path(mount.host_path) / in_data, ec)) mount.sub_path = in_data;
+  }
+  std::vector<std::string> parents;  // the mounts around the current one, outermost first
+  for (const auto& [path, mount] : by_path) {
+    while (!parents.empty() && !path.starts_with(parents.back())) parents.pop_back();
+    const runtime::Mount* outer = parents.empty() ? nullptr : by_path.at(parents.back());
+    if (outer != nullptr && volumes.contains(outer->host_path)) {
+      const fs::path inside = fs::path(outer->sub_path) / path.substr(parents.back().size());
+      const Result<void> made = make_mount_point(
+          outer->host_path, inside.lexically_normal().parent_path(), source_is_directory(*mount));
+      if (!made) {
+        return annotate(made.error(), "failed to create the mount point " + mount->container_path);
+      }
+    }
+    parents.push_back(path);
+  }
+  return {};
+}
 
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
                               std::int64_t fs_group) {
@@ -87,7 +199,7 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   std::error_code ec;
   fs::create_directories(root, ec);
   if (ec) return errno_error(ec.value(), "mkdir " + directory);
-  if (fs::exists(data, ec) && holds_already(data, files)) return {};
+  if (fs::exists(data, ec) && holds_already(data, files)) return link_names(root, "..data");
 
   std::string fresh = (root / "..XXXXXX").string();
   if (::mkdtemp(fresh.data()) == nullptr) return errno_error(errno, "mkdir " + fresh);
@@ -95,7 +207,10 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   for (const auto& [path, file] : files) {
     const fs::path target = fs::path(fresh) / path;
     fs::create_directories(target.parent_path(), ec);
-    SKIFF_CHECK(write_file(target, file, fs_group));
+    if (Result<void> written = write_file(target, file, fs_group); !written) {
+      fs::remove_all(fresh, ec);  // or every retry would leave a directory behind
+      return written;
+    }
   }
   const fs::path old =
       fs::is_symlink(fs::symlink_status(data, ec)) ? fs::read_symlink(data, ec) : fs::path();
@@ -105,9 +220,8 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   if (ec) return errno_error(ec.value(), "link " + temporary.string());
   fs::rename(temporary, data, ec);
   if (ec) return errno_error(ec.value(), "rename " + data.string());
-  SKIFF_CHECK(link_names(root, top_names(files)));
   if (!old.empty()) fs::remove_all(root / old, ec);
-  return {};
+  return link_names(root, "..data");
 }
 
 }  // namespace skiff::kubelet

@@ -198,6 +198,10 @@ Result<std::string> read_inside(const std::string& root, const std::string& path
   return out;
 }
 
+Error not_set_up(const Value& volume) {
+  return {Code::unavailable, "volume " + volume["name"].as_string() + " is not set up yet"};
+}
+
 bool is_from_api(const std::string& type) {
   return type == "configMap" || type == "secret" || type == "downwardAPI" || type == "projected";
 }
@@ -223,7 +227,8 @@ Volumes::Volumes(Env env, client::Client& client, ObjectWatches& objects, std::s
       client_(client),
       objects_(objects),
       root_(std::move(root)),
-      memory_(memory.empty() ? root_ : std::move(memory)) {}
+      memory_(memory.empty() ? root_ : std::move(memory)),
+      unlocked_(env.executor) {}
 
 std::string Volumes::path_of(const Value& pod, const Value& volume) const {
   const std::string type = type_of(volume);
@@ -236,6 +241,7 @@ std::string Volumes::path_of(const Value& pod, const Value& volume) const {
       const auto it = of_pod->second.find(volume["name"].as_string());
       if (it != of_pod->second.end()) return it->second;
     }
+    if (claimed) return "";
   }
   const bool in_memory = type == "secret" || type == "projected" || type == "downwardAPI";
   return (in_memory ? memory_ : root_) + "/pods/" + pod["metadata"]["uid"].as_string() +
@@ -243,14 +249,33 @@ std::string Volumes::path_of(const Value& pod, const Value& volume) const {
 }
 
 Task<Result<void>> Volumes::set_up(ObjectPtr pod, EnvironmentSources sources) {
+  Result<void> result;
   for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
     Result<void> done = co_await set_up_one(pod, &volume, &sources);
-    if (!done) {
-      co_return annotate(done.error(), "MountVolume.SetUp failed for volume \"" +
-                                           volume["name"].as_string() + "\" ");
+    if (!done && result) {
+      result = annotate(done.error(), "MountVolume.SetUp failed for volume \"" +
+                                          volume["name"].as_string() + "\" ");
     }
   }
-  co_return Result<void>();
+  co_return result;
+}
+
+Task<Volumes::Lock> Volumes::lock(std::string uid) {
+  while (!locked_.insert(uid).second) co_await unlocked_.wait();
+  auto unlock = [this, uid](void*) {
+    locked_.erase(uid);
+    unlocked_.notify_all();
+  };
+  co_return Lock(nullptr, std::move(unlock));
+}
+
+Task<Result<void>> Volumes::prepare_mounts(ObjectPtr pod, std::vector<runtime::Mount>* mounts) {
+  std::set<std::string> volumes;
+  for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
+    if (is_from_api(type_of(volume))) volumes.insert(path_of(pod->root(), volume));
+  }
+  auto prepare = [&volumes, mounts] { return prepare_nested_mounts(volumes, *mounts); };
+  co_return co_await env_.blocking->run(std::move(prepare));
 }
 
 Task<Result<void>> Volumes::set_up_one(ObjectPtr pod, const Value* volume,
@@ -299,6 +324,7 @@ Task<Result<void>> Volumes::set_up_one(ObjectPtr pod, const Value* volume,
   } else {
     SKIFF_CO_CHECK(co_await add_source(pod, type, &source, mode, sources, &files));
   }
+  const Lock held = co_await lock(pod->uid());
   auto write = [path, files = std::move(files), group] {
     return write_atomically(path, files, group);
   };
@@ -375,23 +401,33 @@ Result<void> Volumes::add_downward(const Value& pod, const Value& source, int mo
   return {};
 }
 
-// KEP-1205: a token bound to the pod, renewed when four fifths of its life are over.
+// KEP-1205: a token bound to the pod, renewed when four fifths of its life are over, and at
+// least once a day.
 Task<Result<void>> Volumes::add_token(ObjectPtr pod, const Value* source, int mode,
                                       VolumeFiles* files) {
   const std::string& audience = (*source)["audience"].as_string();
   const std::string& path = (*source)["path"].as_string();
   const std::int64_t seconds = (*source)["expirationSeconds"].as_int(3600);
-  Token& token = tokens_[pod->uid()][audience + "/" + path];
+  const std::string key = std::to_string(seconds) + "/" + audience + "//" + path;
+  Token token = tokens_[pod->uid()][key];
   if (token.token.empty() || token.renew_at <= env_.clock->now()) {
     const TimePoint asked = env_.clock->now();
     Result<ObjectPtr> answer = co_await request_token(&client_, pod, audience, seconds);
-    if (!answer) co_return annotate(answer.error(), "failed to fetch token");
-    Token& fresh =
-        tokens_[pod->uid()][audience + "/" + path];  // the map may have changed meanwhile
-    fresh.token = (**answer)["status"]["token"].as_string();
-    fresh.renew_at = asked + std::chrono::seconds(seconds) * 4 / 5;
-    (*files)[path] = token_file(pod->root(), fresh.token, mode);
-    co_return Result<void>();
+    if (answer) {
+      // The API server may grant a shorter lifetime than was requested.
+      const std::chrono::seconds lifetime((**answer)["spec"]["expirationSeconds"].as_int(seconds));
+      token.token = (**answer)["status"]["token"].as_string();
+      token.renew_at = asked + std::min<std::chrono::seconds>(lifetime * 4 / 5, 24h);
+      token.failures = 0;
+    } else if (token.token.empty()) {
+      co_return annotate(answer.error(), "failed to fetch token");
+    } else {
+      // The old token stays, so that the volume's other sources are still updated.
+      token.renew_at = env_.clock->now() + set_up_retry_delay(token.failures++);
+      log::warn("kubelet", "failed to renew a service account token",
+                {{"pod", pod->key().to_string()}, {"error", answer.error()}});
+    }
+    tokens_[pod->uid()][key] = token;
   }
   (*files)[path] = token_file(pod->root(), token.token, mode);
   co_return Result<void>();
@@ -488,6 +524,7 @@ Result<std::vector<runtime::Mount>> Volumes::mounts(const Value& pod, const Valu
     mount.container_path = m["mountPath"].as_string();
     if (mount.container_path.rfind('/', 0) != 0) mount.container_path.insert(0, "/");
     mount.host_path = path_of(pod, *volume);
+    if (mount.host_path.empty()) return not_set_up(*volume);
     SKIFF_TRY(mount.sub_path, sub_path_of(m, environment));
     // What the API fills may not be written from inside (as upstream since 1.9.6).
     const std::string type = type_of(*volume);
@@ -514,7 +551,9 @@ Result<std::vector<runtime::Device>> Volumes::devices(const Value& pod,
   for (const Value& d : container["volumeDevices"].items()) {
     const Value* volume = find_named(pod["spec"]["volumes"], d["name"].as_string());
     if (volume == nullptr) return invalid("volume " + d["name"].as_string() + " not found");
-    out.push_back({path_of(pod, *volume), d["devicePath"].as_string(), "rwm"});
+    const std::string path = path_of(pod, *volume);
+    if (path.empty()) return not_set_up(*volume);
+    out.push_back({path, d["devicePath"].as_string(), "rwm"});
   }
   return out;
 }

@@ -10,6 +10,7 @@
 
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -29,6 +30,11 @@ struct VolumeFile {
 };
 using VolumeFiles = std::map<std::string, VolumeFile>;  // by relative path
 
+// Back-off for setting up a volume, a token or a sandbox: 1 s, doubling up to 32 s.
+inline Duration set_up_retry_delay(int earlier_failures) {
+  return 1s * (1 << std::min(earlier_failures, 5));
+}
+
 class Volumes {
  public:
   // `memory` may be empty: then everything is under `root`.
@@ -37,8 +43,8 @@ class Volumes {
   // Who mounts the volumes of storage drivers; without it there are none. Outlives this.
   void set_drivers(CsiVolumes* drivers) { drivers_ = drivers; }
 
-  // Makes or refreshes every volume of the pod; idempotent. Errors are worded for a FailedMount
-  // event.
+  // Makes or refreshes every volume of the pod; idempotent. A volume that fails does not keep the
+  // others from being refreshed. Returns the first error, worded for a FailedMount event.
   Task<Result<void>> set_up(ObjectPtr pod, EnvironmentSources sources);
   // Unmounts and removes all that set_up made. Success when nothing is there.
   Task<Result<void>> tear_down(std::string uid);
@@ -55,6 +61,12 @@ class Volumes {
   // The container's mounts of these volumes. invalid when a subPath leads nowhere.
   Result<std::vector<runtime::Mount>> mounts(const Value& pod, const Value& container,
                                              const Environment& environment) const;
+  // While the lock is held, set_up() does not replace the pod's files. An update removes the
+  // directory that a subPath was resolved to, so it must not overlap with a container's start.
+  using Lock = std::shared_ptr<void>;
+  Task<Lock> lock(std::string uid);
+  // Applies prepare_nested_mounts() to all mounts of one container. Requires the lock.
+  Task<Result<void>> prepare_mounts(ObjectPtr pod, std::vector<runtime::Mount>* mounts);
   // The container's block devices among these volumes.
   Result<std::vector<runtime::Device>> devices(const Value& pod, const Value& container) const;
   // Whether a storage driver still has to undo something of the pod's.
@@ -69,8 +81,10 @@ class Volumes {
   struct Token {
     std::string token;
     TimePoint renew_at;
+    int failures = 0;  // consecutive failed renewals
   };
 
+  // Empty for a PVC or CSI volume that has not been set up since the kubelet started.
   std::string path_of(const Value& pod, const Value& volume) const;
   // Finds the volume that the claim is bound to, and makes it ready (claims.cpp).
   Task<Result<void>> set_up_claim(ObjectPtr pod, std::string volume, std::string claim);
@@ -92,7 +106,9 @@ class Volumes {
   std::string root_;
   std::string memory_;
   CsiVolumes* drivers_ = nullptr;
-  std::map<std::string, std::map<std::string, Token>> tokens_;  // pod uid -> audience/path -> token
+  std::set<std::string> locked_;  // pod UIDs
+  Signal unlocked_;
+  std::map<std::string, std::map<std::string, Token>> tokens_;  // by pod UID, then by request
   // pod uid -> image volume -> directory
   std::map<std::string, std::map<std::string, std::string>> images_;
   // pod uid -> volume -> where the volume is, for those of claims and of servers
@@ -105,5 +121,11 @@ class Volumes {
 // Blocking.
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
                               std::int64_t fs_group);
+
+// Creates the mount points of the `mounts` that are nested in one of `volumes`, the directories
+// written by write_atomically(). The runtime cannot, because these are mounted read-only. The mount
+// points survive updates. May rewrite the subPaths into `volumes`. Blocking.
+Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
+                                   std::vector<runtime::Mount>& mounts);
 
 }  // namespace skiff::kubelet

@@ -1,134 +1,13 @@
 // A pod's life under virtual time: everything is real but the runtime and the API server.
-#include <catch2/catch_test_macros.hpp>
-#include <filesystem>
-#include <fstream>
-
-#include "pod/worker.hpp"
-#include "support/fake_client.hpp"
-#include "support/loop.hpp"
-#include "unit/kubelet/builders.hpp"
-#include "unit/kubelet/fake_runtime.hpp"
+#include "unit/kubelet/pod/worker_fixture.hpp"
 
 using namespace skiff;
 using namespace skiff::kubelet;
-using client::resources::kPods;
+using made::kDemo;
+using made::kPod;
+using made::Node;
 using made::yaml;
 namespace fs = std::filesystem;
-
-namespace {
-
-const client::Ref kPod = kPods.at("default", "web");
-
-struct Directory {
-  Directory() {
-    std::string name = (fs::temp_directory_path() / "skiff-worker-XXXXXX").string();
-    REQUIRE(::mkdtemp(name.data()) != nullptr);
-    path = name;
-  }
-  ~Directory() { fs::remove_all(path); }
-  std::string path;
-};
-
-runtime::ImageOptions image_options(const std::string& root) {
-  runtime::ImageOptions options;
-  options.root = root + "/images";
-  return options;
-}
-
-Options kubelet_options(const std::string& root) {
-  Options options;
-  options.node_name = "n1";
-  options.node_ip = "192.0.2.1";
-  options.root_dir = root + "/kubelet";
-  options.memory_dir = root + "/memory";
-  options.log_dir = root + "/logs";
-  return options;
-}
-
-// A node that runs one pod on the host's network.
-struct Node {
-  skiff::test::Loop loop;
-  Directory directory;
-  skiff::test::FakeClient api{loop.env};
-  made::FakeRuntime runtime{loop.env};
-  runtime::ImageStore images{loop.env, image_options(directory.path)};
-  Options options = kubelet_options(directory.path);
-  ObjectWatches objects{loop.env, api};
-  Volumes volumes{loop.env, api, objects, options.root_dir, options.memory_dir};
-  client::EventRecorder events{loop.env, api, "kubelet", "n1"};
-  ImagePuller puller{loop.env, api, images, objects, events, options};
-  StatusWriter statuses{loop.env, api};
-  http::Client probes{loop.env};
-  client::Informer services{loop.env, api, client::resources::kServices};
-  client::Informer pods{loop.env, api, kPods};
-  std::map<std::string, std::string> allocatable;
-  Ledger ledger{allocatable};
-  PressureSet pressures;
-  Context context{loop.env, api,    runtime, nullptr,  options,     objects, volumes,  puller,
-                  statuses, events, probes,  services, allocatable, ledger,  pressures};
-  std::unique_ptr<PodWorker> worker;
-  bool ended = false;
-  skiff::test::Tasks tasks{loop};
-
-  explicit Node(const std::string& spec, const std::string& status = "{}") {
-    const std::string program = directory.path + "/program";
-    std::ofstream(program) << "not to be run";
-    images.register_builtin("demo:1", program, {});
-    tasks.group.spawn("open images", open(&images));
-    loop.run();
-    Value pod = made::pod(spec);
-    pod.member("spec").set("hostNetwork", true);
-    pod.member("spec").set("nodeName", "n1");
-    if (!pod["spec"].has("terminationGracePeriodSeconds"))
-      pod.member("spec").set("terminationGracePeriodSeconds", 30);
-    pod.set("status", yaml(status));
-    REQUIRE(api.create_now(kPod, std::move(pod)).has_value());
-    events.start(tasks.group);
-    tasks.group.spawn("statuses", statuses.run());
-    worker = std::make_unique<PodWorker>(context, api.find(kPod));
-    pods.add_handler([this](const ObjectPtr&, const ObjectPtr& now) {
-      if (!ended) worker->update(now);
-    });
-    pods.start(tasks.group);
-  }
-  ~Node() {
-    tasks.group.cancel();
-    loop.run();
-    tasks.group.spawn("stop watches", objects.stop());
-    loop.run();
-  }
-  void start() {
-    tasks.group.spawn("worker", run(this));
-    loop.run(10ms);
-  }
-  static Task<void> open(runtime::ImageStore* images) {
-    const Result<void> opened = co_await images->open();
-    CHECK(opened.has_value());
-  }
-  static Task<void> run(Node* self) {
-    co_await self->worker->run();
-    self->ended = true;
-  }
-  void exit(const std::string& name, int code) {
-    runtime.exit(name, code);
-    worker->poke();
-    loop.run(10ms);
-  }
-  Value status() { return Value((*api.find(kPod))["status"]); }
-  Value container(std::size_t i = 0) { return Value(status()["containerStatuses"][i]); }
-  std::string waiting() { return container()["state"]["waiting"]["reason"].as_string(); }
-  std::size_t events_of(const std::string& reason) {
-    loop.run(5s);
-    std::size_t n = 0;
-    for (const auto& e : api.all(client::resources::kEvents))
-      n += (*e)["reason"].as_string() == reason ? 1 : 0;
-    return n;
-  }
-};
-
-const std::string kDemo = "image: 'demo:1', imagePullPolicy: IfNotPresent";
-
-}  // namespace
 
 TEST_CASE("a pod starts and says so") {
   Node node("{containers: [{name: a, " + kDemo + "}, {name: b, " + kDemo + "}]}");
@@ -388,16 +267,8 @@ TEST_CASE("a new kubelet adopts what runs") {
   Node node("{containers: [{name: a, " + kDemo + "}]}");
   node.start();
   const std::string id = node.runtime.newest("a")->id;
-  const auto sandbox = node.runtime.sandboxes.begin()->second;
-
-  // The first worker is cancelled, as at a restart; containers stay.
-  node.tasks.group.cancel();
-  node.loop.run();
+  node.restart_kubelet();
   CHECK(node.runtime.running() == 1);
-  node.ended = true;  // no informer any more
-  node.worker = std::make_unique<PodWorker>(node.context, node.api.find(kPod));
-  node.worker->adopt(sandbox, {*node.runtime.newest("a")});
-  node.start();
   node.loop.run(1min);
   CHECK(node.runtime.history == std::vector<std::string>{"run a"});
   CHECK(node.worker->instance("a", false)->id == id);

@@ -1,0 +1,30 @@
+// Paces a level-triggered loop, so that no result of its body can make it spin.
+#pragma once
+
+#include "skiff/base/env.hpp"
+
+namespace skiff::kubelet {
+
+class SyncTrigger {
+ public:
+  explicit SyncTrigger(Env env) : clock_(env.clock), changed_(env.executor) {}
+
+  // Requests another iteration. Requests made before it starts are merged.
+  void request();
+
+  // Returns when the next iteration should start: after request(), or at `deadline`
+  // (TimePoint::max() for none). Always suspends. After a burst of 100 it returns at most ten times
+  // per second, and a deadline that the previous iteration did not advance is delayed by a second.
+  Task<void> wait(TimePoint deadline);
+
+ private:
+  Task<void> wait_requested();
+
+  Clock* clock_;
+  Signal changed_;
+  bool requested_ = false;
+  TimePoint last_start_ = TimePoint::min();
+  TimePoint next_slot_ = TimePoint::min();  // state of the rate limiter
+};
+
+}  // namespace skiff::kubelet

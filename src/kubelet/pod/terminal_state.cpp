@@ -1,0 +1,49 @@
+#include "pod/terminal_state.hpp"
+
+#include <filesystem>
+
+#include "skiff/base/files.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+constexpr const char* kDisruptedKey = "disrupted";
+
+std::string terminal_state_directory(const std::string& root) { return root + "/terminated/"; }
+
+}  // namespace
+
+Result<void> write_terminal_state(const std::string& root, const std::string& uid,
+                                  const TerminalState& state) {
+  api::Value out = api::Value::object({{"reason", state.reason}, {"message", state.message}});
+  out.set(kDisruptedKey, state.disrupted);
+  out.set("status", state.status);
+  return files::write_private(terminal_state_directory(root) + uid, api::to_json(out));
+}
+
+Result<TerminalState> read_terminal_state(const std::string& root, const std::string& uid) {
+  SKIFF_TRY(const std::string json, files::read(terminal_state_directory(root) + uid));
+  SKIFF_TRY(const api::Value in, api::parse_json(json));
+  TerminalState state;
+  state.reason = in["reason"].as_string();
+  state.message = in["message"].as_string();
+  state.disrupted = in[kDisruptedKey].as_bool();
+  state.status = in["status"];
+  return state;
+}
+
+void remove_terminal_state(const std::string& root, const std::string& uid) {
+  std::error_code ec;
+  std::filesystem::remove(terminal_state_directory(root) + uid, ec);
+}
+
+void prune_terminal_states(const std::string& root, const std::set<std::string>& keep) {
+  std::error_code ec;
+  for (const auto& entry :
+       std::filesystem::directory_iterator(terminal_state_directory(root), ec)) {
+    const std::string uid = entry.path().filename();
+    if (!keep.contains(uid)) remove_terminal_state(root, uid);
+  }
+}
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,28 @@
+// Checkpoints of pods that must never run again, in ROOT/terminated/UID. The API server may be
+// unreachable when a pod ends, and the kubelet may restart before it is back. All functions block.
+#pragma once
+
+#include <set>
+#include <string>
+
+#include "skiff/api/value.hpp"
+
+namespace skiff::kubelet {
+
+struct TerminalState {
+  std::string reason;  // Evicted, DeadlineExceeded, ...; empty if the containers ended the pod
+  std::string message;
+  bool disrupted = false;
+  api::Value status;  // the final pod status; null until all containers have stopped
+};
+
+Result<void> write_terminal_state(const std::string& root, const std::string& uid,
+                                  const TerminalState& state);
+// not_found if the pod has no checkpoint.
+Result<TerminalState> read_terminal_state(const std::string& root, const std::string& uid);
+// Best effort: the next prune_terminal_states() removes what is left.
+void remove_terminal_state(const std::string& root, const std::string& uid);
+// Removes the checkpoints of all pods whose UID is not in `keep`.
+void prune_terminal_states(const std::string& root, const std::set<std::string>& keep);
+
+}  // namespace skiff::kubelet

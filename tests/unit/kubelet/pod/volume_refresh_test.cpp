@@ -1,0 +1,116 @@
+#include "skiff/base/files.hpp"
+#include "unit/kubelet/pod/worker_fixture.hpp"
+
+using namespace skiff;
+using namespace skiff::kubelet;
+using made::kDemo;
+using made::kPod;
+using made::Node;
+using made::yaml;
+
+namespace {
+
+const client::Ref kSettings = client::resources::kConfigMaps.at("default", "settings");
+const client::Ref kOther = client::resources::kConfigMaps.at("default", "other");
+const client::Ref kSecret = client::resources::kSecrets.at("default", "secret");
+
+struct NodeWithVolumes : Node {
+  explicit NodeWithVolumes(const std::string& fields)
+      : Node("{" + fields + R"(, volumes: [{name: o, configMap: {name: other}},
+          {name: v, projected: {sources: [
+            {serviceAccountToken: {path: token, expirationSeconds: 600}},
+            {configMap: {name: settings}}, {secret: {name: secret}},
+            {downwardAPI: {items: [{path: labels, fieldRef: {fieldPath: metadata.labels}}]}}]}}]})") {
+    for (const client::Ref& ref : {kSettings, kOther, kSecret}) {
+      REQUIRE(api.create_now(ref, yaml("{metadata: {name: " + ref.name + "}}")).has_value());
+    }
+    start();
+  }
+  std::string read(const std::string& name) const {
+    const auto text = files::read(options.memory_dir + "/pods/u1/volumes/projected/v/" + name);
+    return text ? *text : text.error().message;
+  }
+  Duration token_age() const { return loop.clock.wall() - parse_time(read("token")).value(); }
+  void check_updates_arrive() {
+    REQUIRE(api.patch_now(kSettings, yaml("{data: {setting: new}}")).has_value());
+    REQUIRE(api.patch_now(kSecret, yaml("{data: {password: bmV3}}")).has_value());
+    REQUIRE(api.patch_now(kPod, yaml("{metadata: {labels: {a: new}}}")).has_value());
+    loop.run(1s);
+    CHECK(read("setting") == "new");
+    CHECK(read("password") == "new");
+    CHECK(read("labels") == "a=\"new\"");
+  }
+};
+
+}  // namespace
+
+TEST_CASE("volumes are refreshed for hours in every unhealthy pod state") {
+  const std::string healthy = "containers: [{name: a, " + kDemo + "}";
+  const std::string crash = "{name: crash, " + kDemo;
+  const std::string second = healthy + ", {name: b, ";
+  const std::map<std::string, std::string> states = {
+      {"crash loop", healthy + ", " + crash + "}]"},
+      {"init crash loop", healthy + "], initContainers: [" + crash + "}]"},
+      {"sidecar crash loop",
+       healthy + "], initContainers: [" + crash + ", restartPolicy: Always}]"},
+      {"pull back-off", second + "image: 'absent:1'}]"},
+      {"never pull", second + "image: 'absent:1', imagePullPolicy: Never}]"},
+      {"invalid image", second + "image: 'NOT VALID'}]"},
+      {"config error", second + kDemo + ", envFrom: [{secretRef: {name: absent}}]}]"},
+      {"blocked hook", second + kDemo + ", lifecycle: {postStart: {sleep: {seconds: 99999}}}}]"},
+      {"no sandbox", healthy + "], runtimeClassName: absent"},
+      {"terminating", healthy + "], terminationGracePeriodSeconds: 99999"},
+      {"deleted source", healthy + ", " + crash + ", envFrom: [{configMapRef: {name: other}}]}]"},
+  };
+  for (const auto& [state, fields] : states) {
+    INFO(state);
+    NodeWithVolumes node(fields);
+    if (state == "deleted source") REQUIRE(node.api.remove_now(kOther).has_value());
+    if (state == "terminating") {
+      node.runtime.stop_takes = 24h;
+      REQUIRE(node.api.remove_now(kPod).has_value());
+    }
+    for (int minute = 0; minute < 180; ++minute) {
+      const auto* crashing = node.runtime.newest("crash");
+      if (crashing != nullptr && !crashing->finished_at) node.exit("crash", 1);
+      node.loop.run(1min);
+      REQUIRE(node.token_age() < 9min);
+    }
+    node.check_updates_arrive();
+  }
+}
+
+TEST_CASE("a failed token renewal backs off and does not block other sources") {
+  NodeWithVolumes node("containers: [{name: a, " + kDemo + "}]");
+  int requests = 0;
+  node.api.refuse = [&](std::string_view, const client::Ref& ref) -> std::optional<Error> {
+    if (ref.subresource != "token") return std::nullopt;
+    ++requests;
+    return Error{Code::unavailable, "refused by the test"};
+  };
+  node.loop.run(18min);
+  CHECK(requests > 10);
+  CHECK(requests < 30);
+  node.check_updates_arrive();
+  node.api.refuse = nullptr;
+  node.loop.run(40s);
+  CHECK(node.token_age() <= 40s);
+}
+
+TEST_CASE("a sync loop cannot spin") {
+  const auto run = [](SyncTrigger* trigger, bool request, int* count) -> Task<void> {
+    for (; *count < 10'000; ++*count) {
+      if (request) trigger->request();
+      co_await trigger->wait(TimePoint::min());
+    }
+  };
+  for (const bool request : {false, true}) {
+    skiff::test::Loop loop;
+    SyncTrigger trigger(loop.env);
+    int count = 0;
+    skiff::test::Tasks tasks(loop);
+    tasks.group.spawn("loop", run(&trigger, request, &count));
+    loop.run(1min);
+    CHECK(count == (request ? 700 : 60));
+  }
+}
