@@ -22,6 +22,10 @@ Task<void> ApiServer::handle(http::Request request, http::Exchange& exchange) {
 
 void ApiServer::start(TaskGroup& group) { state_->service.start(group); }
 
+void ApiServer::mount(std::string prefix, http::Handler* handler) {
+  state_->service.mount(std::move(prefix), handler);
+}
+
 void ApiServer::set_front_proxy(http::TlsIdentity identity) {
   state_->service.set_front_proxy(std::move(identity));
 }

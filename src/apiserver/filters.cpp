@@ -16,10 +16,6 @@ std::string bearer_token(const http::Request& request) {
   return std::string(header.substr(kBearer.size()));
 }
 
-bool is_master(const User& user) {
-  return std::find(user.groups.begin(), user.groups.end(), "system:masters") != user.groups.end();
-}
-
 }  // namespace
 
 // The cluster's own credentials count first: nobody outside is told of them.
@@ -28,42 +24,20 @@ Task<Result<void>> Service::identify_by_others(Context* c) {
   std::string token = bearer_token(c->request);
   if (known || known.error().code != Code::unauthorized || token.empty()) co_return known;
   SKIFF_CO_TRY(c->real_user, co_await options_.access->state().authenticate(std::move(token)));
-  SKIFF_CO_TRY(c->user, impersonate(*c, c->real_user));
   co_return Result<void>();
-}
-
-Task<Result<void>> Service::authorize_by_others(const UserPtr* user, Attributes a,
-                                                std::string* reason) {
-  using Kind = Access::State::Authority::Kind;
-  if (is_master(**user)) co_return Result<void>();  // nothing can lock an administrator out
-  const auto& authorities = options_.access->state().authorities;
-  if (authorities.empty() && authorizer_.allows(**user, a)) co_return Result<void>();
-  for (const auto& authority : authorities) {
-    if (authority.kind == Kind::everything) co_return Result<void>();
-    if (authority.kind == Kind::nothing) break;
-    if (authority.kind == Kind::roles) {
-      if (authorizer_.allows(**user, a)) co_return Result<void>();
-      continue;
-    }
-    UserPtr who = *user;
-    Attributes what = a;
-    const Decision decision =
-        co_await authority.webhook->decide(std::move(who), std::move(what), reason);
-    if (decision == Decision::allow) co_return Result<void>();
-    if (decision == Decision::deny) break;
-  }
-  Error refusal = Authorizer::refusal(**user, a);
-  if (!reason->empty()) refusal.message += ": " + *reason;
-  co_return refusal;
 }
 
 Task<void> Service::ask_others(std::unique_ptr<Context> context, http::Exchange* exchange,
                                TimePoint begin) {
   Context& c = *context;
   Result<void> allowed = co_await identify_by_others(&c);
-  if (allowed && !is_public_path(c.info.path)) {
-    Attributes a = attributes_of(c);
-    allowed = co_await authorize_by_others(&c.user, std::move(a), &c.reason);
+  if (allowed) {
+    AccessChecks checks(authorizer_);
+    for (;;) {
+      allowed = authorize(c, checks);
+      if (!checks.pending()) break;
+      co_await checks.resolve();
+    }
   }
   auto entry = audit(c, allowed);
   if (entry) {

@@ -129,6 +129,11 @@ void note_answer(const Context& c, const http::Response& response) {
               {"why", why}});
 }
 
+std::vector<Authorizer::Member> configured_authorizers(const Options& options) {
+  if (options.access) return options.access->state().authorizers;
+  return {{Authorizer::Mode::node, nullptr}, {Authorizer::Mode::rbac, nullptr}};
+}
+
 FlowControl::Options flow_options(const Options& options) {
   FlowControl::Options out;
   out.seats = static_cast<int>(options.max_in_flight);
@@ -145,7 +150,7 @@ Service::Service(Env env, registry::Registry& registry, ServiceAccountTokens* to
       tokens_(tokens),
       options_(std::move(options)),
       authenticator_(env, registry, tokens, options_.static_tokens),
-      authorizer_(registry.store()),
+      authorizer_(registry.store(), configured_authorizers(options_)),
       admission_(env, registry, authorizer_, options_.own_node),
       flow_control_(env, registry, flow_options(options_)),
       aggregator_(env, registry, options_.front_proxy),
@@ -171,6 +176,7 @@ void Service::start(TaskGroup& group) {
 }
 
 Attributes Service::attributes_of(const Context& c) const {
+  if (c.history) return c.history->attributes;
   Attributes a;
   a.verb = c.info.verb;
   a.is_resource = c.info.is_resource;
@@ -184,7 +190,6 @@ Attributes Service::attributes_of(const Context& c) const {
   const bool enters =
       a.subresource == "exec" || a.subresource == "attach" || a.subresource == "portforward";
   if (enters && a.group.empty() && a.resource == "pods") a.verb = "create";
-  if (a.path == "/skiff/v1/history") history_attributes(c.request.query, a);
   a.narrow(c.request.query.get("labelSelector"), c.request.query.get("fieldSelector"));
   return a;
 }
@@ -196,15 +201,14 @@ Result<void> Service::identify(Context& c) {
     user = Authenticator::anonymous();
   }
   c.real_user = user;
-  SKIFF_TRY(c.user, impersonate(c, user));
   return {};
 }
 
-Result<void> Service::authorize(const Context& c) {
+Result<void> Service::authorize(Context& c, AccessChecks& checks) {
+  c.user = nullptr;
+  SKIFF_TRY(c.user, impersonate(c, c.real_user, checks));
   if (!c.info.is_resource && is_public_path(c.info.path)) return {};
-  const Attributes a = attributes_of(c);
-  if (authorizer_.allows(*c.user, a)) return {};
-  return Authorizer::refusal(*c.user, a);
+  return checks.require(*c.user, attributes_of(c), &c.reason);
 }
 
 Task<Result<FlowControl::Seat>> Service::take_seat(Context* c) {
@@ -255,7 +259,8 @@ void Service::warn_of_deprecation(Context& c) const {
 bool Service::is_streamed(const Context& c) const {
   if (!c.resource) return false;
   const std::string& sub = c.info.subresource;
-  if (sub.empty()) return c.info.verb == "watch";
+  // Permission on a subresource must not open a watch of the object itself.
+  if (c.info.verb == "watch") return sub.empty();
   if (sub == "log") return c.info.verb == "get" && c.resource->is("", "pods");
   return is_connected(sub) && c.resource->subresource(sub) != nullptr;
 }
@@ -303,13 +308,15 @@ Task<void> Service::handle(http::Request request, http::Exchange& exchange) {
   c.request = std::move(request);
   take_token_from_protocols(c.request.headers);
   c.info = parse_request(c.request);
+  c.history = parse_history_request(registry_.catalog(), c.request);
   const std::string_view given = c.request.headers.get("Audit-ID");
   c.audit_id = given.empty() ? env_.random->uuid() : std::string(given.substr(0, 64));
   if (options_.access && options_.access->state().asks_others()) {
     return ask_others(std::move(context), &exchange, begin);
   }
   Result<void> allowed = identify(c);
-  if (allowed) allowed = authorize(c);
+  AccessChecks checks(authorizer_);  // never pending: no webhook is configured
+  if (allowed) allowed = authorize(c, checks);
   if (auto entry = audit(c, allowed)) {
     return noted(std::move(context), &exchange, begin, std::move(allowed), std::move(entry));
   }
@@ -320,6 +327,9 @@ Task<void> Service::proceed(std::unique_ptr<Context> context, http::Exchange* ex
                             TimePoint begin, Result<void> allowed) {
   Context& c = *context;
   if (!allowed) return refuse(std::move(context), exchange, allowed.error());
+  for (const auto& [prefix, handler] : mounts_) {
+    if (c.info.path.starts_with(prefix)) return handler->handle(std::move(c.request), *exchange);
+  }
   c.flow = flow_control_.classify(*c.user, c.info);
   if (ApiServicePtr other = answered_elsewhere(c.info)) {
     return pass_on(std::move(context), exchange, std::move(other));

@@ -7,7 +7,7 @@
 #include "aggregator/aggregator.hpp"
 #include "aggregator/remote_discovery.hpp"
 #include "authn/authenticate.hpp"
-#include "authz/rbac.hpp"
+#include "authz/authorizer.hpp"
 #include "flowcontrol/flow_control.hpp"
 #include "handlers/discovery.hpp"
 #include "handlers/resource_metrics.hpp"
@@ -23,11 +23,19 @@
 
 namespace skiff::apiserver {
 
+// The objects that a request to /skiff/v1/history selects. Parsed once, so that the handler serves
+// exactly what was authorized.
+struct HistoryRequest {
+  Attributes attributes;
+  Result<registry::Target> target;  // an error is reported only after authorization
+};
+
 // One request on its way. Gone as soon as a watch has begun: that may last for days.
 struct Context {
   http::Request request;
   RequestInfo info;
-  UserPtr user;        // on whose behalf
+  std::unique_ptr<const HistoryRequest> history;  // null for other paths
+  UserPtr user;                                   // on whose behalf
   UserPtr real_user;   // who asks: another one only with Impersonate-User
   std::string reason;  // why it is allowed, where somebody said so
   api::ResourcePtr resource;
@@ -50,6 +58,9 @@ class Service {
   Task<void> handle(http::Request request, http::Exchange& exchange);
   void set_ready(bool ready) noexcept { ready_ = ready; }
   void start(TaskGroup& group);
+  void mount(std::string prefix, http::Handler* handler) {
+    mounts_.emplace_back(std::move(prefix), handler);
+  }
   void set_front_proxy(http::TlsIdentity identity) {
     aggregator_.set_front_proxy(std::move(identity));
   }
@@ -58,7 +69,8 @@ class Service {
   // service.cpp
   Task<http::Response> answer(Context* c);
   Result<void> identify(Context& c);
-  Result<void> authorize(const Context& c);
+  // Applies impersonation, which sets c.user, and authorizes the request.
+  Result<void> authorize(Context& c, AccessChecks& checks);
   // The request goes on, allowed or not.
   Task<void> proceed(std::unique_ptr<Context> context, http::Exchange* exchange, TimePoint begin,
                      Result<void> allowed);
@@ -72,13 +84,12 @@ class Service {
   Task<void> refuse(std::unique_ptr<Context> c, http::Exchange* exchange, Error why);
   void finish(Context& c, http::Response& response);
   Attributes attributes_of(const Context& c) const;
-  Result<UserPtr> impersonate(const Context& c, const UserPtr& real);
+  Result<UserPtr> impersonate(const Context& c, const UserPtr& real, AccessChecks& checks);
 
   // gate.cpp
   Task<void> ask_others(std::unique_ptr<Context> context, http::Exchange* exchange,
                         TimePoint begin);
   Task<Result<void>> identify_by_others(Context* c);
-  Task<Result<void>> authorize_by_others(const UserPtr* user, Attributes a, std::string* reason);
   std::unique_ptr<AuditEntry> audit(const Context& c, const Result<void>& allowed) const;
   Task<void> noted(std::unique_ptr<Context> context, http::Exchange* exchange, TimePoint begin,
                    Result<void> allowed, std::unique_ptr<AuditEntry> entry);
@@ -117,6 +128,7 @@ class Service {
   // own_paths.cpp, own_state.cpp
   Task<void> own_path(Context* c, http::Exchange* exchange);
   Task<Result<http::Response>> history(Context* c);
+  Task<void> drop_forbidden_changes(Context* c, std::vector<registry::Change>* changes);
   http::Response store_status() const;
   Task<Result<http::Response>> snapshots(Context* c);
   Task<Result<void>> stream_snapshot(Context* c, http::Exchange* exchange);
@@ -174,6 +186,7 @@ class Service {
   Discovery discovery_;
   OpenApi openapi_;
   Usage usage_;
+  std::vector<std::pair<std::string, http::Handler*>> mounts_;  // by path prefix
   bool ready_ = false;
   WatchPace watch_pace_;
   EventCache protobuf_events_;
@@ -190,8 +203,9 @@ class Service {
 bool is_public_path(std::string_view path);
 // Whether `path` is one of skiff's own.
 bool is_own_path(std::string_view path);
-// What history() asks the authorizer.
-void history_attributes(const http::Query& query, Attributes& out);
+// Null unless `request` is for /skiff/v1/history.
+std::unique_ptr<const HistoryRequest> parse_history_request(registry::Catalog& catalog,
+                                                            const http::Request& request);
 // Who writes, for history: ?fieldManager, or what the User-Agent begins with. Checked as upstream
 // checks it.
 Result<std::string> manager_of(const http::Request& request, std::string_view options_kind);

@@ -57,19 +57,20 @@ User master_user(std::string name) { return user_in(std::move(name), {"system:ma
 DirectClient::DirectClient(Registry& registry, User user)
     : registry_(registry), user_(std::make_shared<const User>(std::move(user))) {}
 
-Result<Target> DirectClient::target_of(std::string_view verb, const client::Ref& ref,
-                                       const ListOptions& options) const {
-  api::ResourcePtr resource = registry_.catalog().find(ref.group, ref.version, ref.resource);
+Task<Result<Target>> DirectClient::target_of(std::string_view verb, const client::Ref* ref,
+                                             const ListOptions* options) const {
+  api::ResourcePtr resource = registry_.catalog().find(ref->group, ref->version, ref->resource);
   if (!resource) {
-    return Error{Code::not_found, "the server could not find the requested resource (" + ref.group +
-                                      "/" + ref.version + " " + ref.resource + ")"};
+    co_return Error{Code::not_found, "the server could not find the requested resource (" +
+                                         ref->group + "/" + ref->version + " " + ref->resource +
+                                         ")"};
   }
-  std::string ns = resource->namespaced ? ref.ns : "";
-  Target target{std::move(resource), std::move(ns), ref.name, ref.subresource};
+  std::string ns = resource->namespaced ? ref->ns : "";
+  Target target{std::move(resource), std::move(ns), ref->name, ref->subresource};
   if (Admission* admission = registry_.admission()) {
-    SKIFF_CHECK(admission->authorize(*user_, verb, target, options));
+    SKIFF_CO_CHECK(co_await admission->authorize(user_.get(), verb, &target, options));
   }
-  return target;
+  co_return target;
 }
 
 WriteContext DirectClient::context(client::WriteOptions options) const {
@@ -82,14 +83,14 @@ WriteContext DirectClient::context(client::WriteOptions options) const {
 }
 
 Task<Result<ObjectPtr>> DirectClient::get(client::Ref ref) {
-  SKIFF_CO_TRY(const Target target, target_of("get", ref));
+  SKIFF_CO_TRY(const Target target, co_await target_of("get", &ref));
   const auto item = co_await registry_.fetch(target, ListOptions());
   if (!item) co_return item.error();
   co_return object_of(*item);
 }
 
 Task<Result<client::List>> DirectClient::list(client::Ref ref, ListOptions options) {
-  SKIFF_CO_TRY(const Target target, target_of("list", ref, options));
+  SKIFF_CO_TRY(const Target target, co_await target_of("list", &ref, &options));
   SKIFF_CO_TRY(const Listing listing, co_await registry_.fetch_list(target, std::move(options)));
   client::List out;
   out.items.reserve(listing.items.size());
@@ -102,7 +103,7 @@ Task<Result<client::List>> DirectClient::list(client::Ref ref, ListOptions optio
 
 Task<Result<std::unique_ptr<client::WatchStream>>> DirectClient::watch(client::Ref ref,
                                                                        ListOptions options) {
-  SKIFF_CO_TRY(const Target target, target_of("watch", ref, options));
+  SKIFF_CO_TRY(const Target target, co_await target_of("watch", &ref, &options));
   // In process a watcher that falls behind lists again from memory: bookmarks would only wake it.
   options.bookmarks = false;
   SKIFF_CO_TRY(std::unique_ptr<Watcher> watcher, registry_.watch(target, options));
@@ -111,28 +112,29 @@ Task<Result<std::unique_ptr<client::WatchStream>>> DirectClient::watch(client::R
 
 Task<Result<ObjectPtr>> DirectClient::create(client::Ref ref, Value object,
                                              client::WriteOptions options) {
-  SKIFF_CO_TRY(Target target, target_of("create", ref));
+  SKIFF_CO_TRY(Target target, co_await target_of("create", &ref));
   WriteContext c = context(std::move(options));
   co_return shown(co_await registry_.create(std::move(target), std::move(object), std::move(c)));
 }
 
 Task<Result<ObjectPtr>> DirectClient::update(client::Ref ref, Value object,
                                              client::WriteOptions options) {
-  SKIFF_CO_TRY(Target target, target_of("update", ref.of(object)));
+  ref = ref.of(object);
+  SKIFF_CO_TRY(Target target, co_await target_of("update", &ref));
   WriteContext c = context(std::move(options));
   co_return shown(co_await registry_.update(std::move(target), std::move(object), std::move(c)));
 }
 
 Task<Result<ObjectPtr>> DirectClient::patch(client::Ref ref, api::PatchType type, Value patch,
                                             client::WriteOptions options) {
-  SKIFF_CO_TRY(Target target, target_of("patch", ref));
+  SKIFF_CO_TRY(Target target, co_await target_of("patch", &ref));
   WriteContext c = context(std::move(options));
   co_return shown(
       co_await registry_.patch(std::move(target), type, std::move(patch), std::move(c)));
 }
 
 Task<Result<ObjectPtr>> DirectClient::remove(client::Ref ref, DeleteOptions options) {
-  SKIFF_CO_TRY(Target target, target_of("delete", ref));
+  SKIFF_CO_TRY(Target target, co_await target_of("delete", &ref));
   WriteContext c = context();
   co_return shown(co_await registry_.remove(std::move(target), std::move(options), std::move(c)));
 }
@@ -144,7 +146,7 @@ Task<std::vector<Result<ObjectPtr>>> DirectClient::batch(std::vector<client::Wri
   for (std::size_t i = 0; i < writes.size(); ++i) {
     client::Write& w = writes[i];
     if (w.type == client::Write::Type::update) w.ref = w.ref.of(w.object);
-    auto target = target_of(verb_of(w), w.ref);
+    auto target = co_await target_of(verb_of(w), &w.ref);
     if (!target) {
       results[i] = target.error();
       continue;

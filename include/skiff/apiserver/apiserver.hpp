@@ -25,7 +25,7 @@
 // - without any: only /healthz, /livez, /readyz and /version, all else is 401;
 // - history asks for the verb get or list on the subresource "history" of what it is about, the
 //   other paths of skiff's for get or post on the URL (nonResourceURLs);
-// - group system:masters may do everything; everybody else what Roles and ClusterRoles allow.
+// - group system:masters may do everything; everybody else what the authorizer chain allows.
 #pragma once
 
 #include <functional>
@@ -155,6 +155,9 @@ class ApiServer final : public http::Handler {
 
   // Spawns what goes on beside requests; `group` is cancelled and joined before this dies.
   void start(TaskGroup& group);
+  // Passes requests whose path starts with `prefix` to `handler` after they were authenticated,
+  // authorized as non-resource URLs and audited. `handler` outlives all requests.
+  void mount(std::string prefix, http::Handler* handler);
   // The front proxy's certificate was renewed.
   void set_front_proxy(http::TlsIdentity identity);
 

@@ -38,13 +38,16 @@ class Admission {
 
   // Whether `user` may do this at all; `verb` is one of the API's ("get", "deletecollection", ...).
   // Asked for whoever speaks in the server's process (DirectClient); a request that came by HTTP
-  // was asked about when it arrived.
-  virtual Result<void> authorize(const User& user, std::string_view verb, const Target& target,
-                                 const ListOptions& options) = 0;
+  // was asked about when it arrived. `options` is null except for list and watch. The arguments
+  // outlive the call.
+  virtual Task<Result<void>> authorize(const User* user, std::string_view verb,
+                                       const Target* target, const ListOptions* options) = 0;
 
-  // Whether the caller may make this of the object. Decided from memory, for every write that
-  // changes something, with the document as it will be committed.
-  virtual Result<void> permit(const AdmissionRequest& request) = 0;
+  // Checks the permissions that depend on the document as it will be committed. Called for every
+  // write that changes something. Empty if an authorization webhook has to be called: the write
+  // must then pass permit() before it is committed.
+  virtual std::optional<Result<void>> try_permit(const AdmissionRequest& request) = 0;
+  virtual Task<Result<void>> permit(const AdmissionRequest* request) = 0;
 
   // Whether somebody has to be asked about such a write: only then are the two below called.
   virtual bool asks(Operation operation, const Target& target) = 0;

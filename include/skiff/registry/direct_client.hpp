@@ -28,8 +28,8 @@ class DirectClient final : public client::Client {
   Task<std::vector<Result<ObjectPtr>>> batch(std::vector<client::Write> writes) override;
 
  private:
-  Result<Target> target_of(std::string_view verb, const client::Ref& ref,
-                           const ListOptions& options = {}) const;
+  Task<Result<Target>> target_of(std::string_view verb, const client::Ref* ref,
+                                 const ListOptions* options = nullptr) const;
   WriteContext context(client::WriteOptions options = client::WriteOptions()) const;
   Registry& registry_;
   UserPtr user_;

@@ -9,7 +9,7 @@ namespace skiff::apiserver {
 namespace {
 
 using api::Value;
-using Authority = Access::State::Authority;
+using Mode = Authorizer::Mode;
 
 constexpr std::size_t kMostIssuers = 64;
 constexpr std::string_view kGroup = "apiserver.config.k8s.io/";
@@ -74,33 +74,22 @@ Result<AccessWebhookOptions> webhook_options(const Value& authorizer) {
   return out;
 }
 
-Result<Authority> builtin(const std::string& type) {
-  Authority out;
-  if (type == "Node" || type == "RBAC") return out;
-  if (type == "AlwaysAllow") out.kind = Authority::Kind::everything;
-  if (type == "AlwaysDeny") out.kind = Authority::Kind::nothing;
-  if (out.kind != Authority::Kind::roles) return out;
+Result<Mode> builtin_mode(const std::string& type) {
+  if (type == "Node") return Mode::node;
+  if (type == "RBAC") return Mode::rbac;
+  if (type == "AlwaysAllow") return Mode::always_allow;
+  if (type == "AlwaysDeny") return Mode::always_deny;
   return wrong("authorization mode \"" + type +
                "\" is not supported: use Node, RBAC, Webhook, AlwaysAllow or AlwaysDeny");
-}
-
-// Roles decide for nodes and all others in one step: where the first of the two stands.
-void add_builtin(Access::State& state, Authority authority) {
-  for (const Authority& known : state.authorities) {
-    if (known.kind == authority.kind && known.kind != Authority::Kind::webhook) return;
-  }
-  state.authorities.push_back(std::move(authority));
 }
 
 Task<Result<void>> add_webhook(Access::State* state, std::string kubeconfig,
                                AccessWebhookOptions options) {
   auto access = co_await client::load_kubeconfig(state->env, kubeconfig);
   if (!access) co_return access.error();
-  Authority authority;
-  authority.kind = Authority::Kind::webhook;
-  authority.webhook =
-      std::make_unique<AccessWebhook>(state->env, std::move(*access), std::move(options));
-  state->authorities.push_back(std::move(authority));
+  auto webhook =
+      std::make_shared<AccessWebhook>(state->env, std::move(*access), std::move(options));
+  state->authorizers.push_back({Mode::webhook, std::move(webhook)});
   co_return Result<void>();
 }
 
@@ -144,8 +133,8 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
   if (settings.config_file.empty()) {
     for (const std::string& mode : settings.modes) {
       if (mode != "Webhook") {
-        SKIFF_CO_TRY(Authority authority, builtin(mode));
-        add_builtin(*state, std::move(authority));
+        SKIFF_CO_TRY(const Mode builtin, builtin_mode(mode));
+        state->authorizers.push_back({builtin, nullptr});
         continue;
       }
       AccessWebhookOptions options;
@@ -163,8 +152,8 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
     for (const Value& authorizer : document["authorizers"].items()) {
       const std::string& type = authorizer["type"].as_string();
       if (type != "Webhook") {
-        SKIFF_CO_TRY(Authority authority, builtin(type));
-        add_builtin(*state, std::move(authority));
+        SKIFF_CO_TRY(const Mode builtin, builtin_mode(type));
+        state->authorizers.push_back({builtin, nullptr});
         continue;
       }
       const Value& place = authorizer["webhook"]["connectionInfo"];
@@ -177,12 +166,15 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
       const auto added = co_await add_webhook(state, std::move(kubeconfig), std::move(*options));
       if (!added) co_return annotate(added.error(), settings.config_file);
     }
-    if (state->authorities.empty()) co_return wrong(settings.config_file + ": no authorizers");
+    if (state->authorizers.empty()) co_return wrong(settings.config_file + ": no authorizers");
   }
-  // Roles alone are what there is anyway, and need nobody to wait.
-  const bool usual =
-      state->authorities.size() == 1 && state->authorities.front().kind == Authority::Kind::roles;
-  if (usual) state->authorities.clear();
+  if (state->authorizers.empty()) co_return wrong("--authorization-mode: no authorizers");
+  if (!state->uses(Mode::always_allow) && !(state->uses(Mode::node) && state->uses(Mode::rbac))) {
+    log::warn("apiserver",
+              "the Node or RBAC authorizer is disabled; kubelets, controllers and the scheduler "
+              "work only if another authorizer allows their requests",
+              {});
+  }
   co_return Result<void>();
 }
 

@@ -4,6 +4,7 @@
 #include "access/webhooks.hpp"
 #include "audit/audit.hpp"
 #include "authn/jwt_issuer.hpp"
+#include "authz/authorizer.hpp"
 #include "skiff/apiserver/access.hpp"
 
 namespace skiff::apiserver {
@@ -11,15 +12,11 @@ namespace skiff::apiserver {
 struct Access::State {
   explicit State(Env e) : env(e) {}
 
-  // One after the other is asked until one decides.
-  struct Authority {
-    enum class Kind : std::uint8_t { roles, webhook, everything, nothing };
-    Kind kind = Kind::roles;
-    std::unique_ptr<AccessWebhook> webhook;
-  };
-
   // Whether somebody else has a say, so that a request may have to wait.
-  bool asks_others() const { return !issuers.empty() || tokens || !authorities.empty(); }
+  bool asks_others() const { return !issuers.empty() || tokens || uses(Authorizer::Mode::webhook); }
+  bool uses(Authorizer::Mode mode) const {
+    return std::ranges::count(authorizers, mode, &Authorizer::Member::mode) > 0;
+  }
   // Who a token speaks for that is none of this cluster's own. unauthorized when nobody knows.
   Task<Result<registry::UserPtr>> authenticate(std::string token);
 
@@ -28,7 +25,7 @@ struct Access::State {
   std::vector<std::unique_ptr<JwtIssuer>> issuers;
   std::unique_ptr<TokenWebhook> tokens;
   AnswerCache<registry::UserPtr> known_tokens;
-  std::vector<Authority> authorities;  // empty: roles decide
+  std::vector<Authorizer::Member> authorizers;  // in the configured order
 };
 
 // access_config.cpp: reads what the settings name into `state`.

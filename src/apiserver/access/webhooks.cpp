@@ -130,31 +130,34 @@ Task<Result<Value>> AccessWebhook::ask(Value spec) {
   return post(&client_, std::move(review), options_.timeout);
 }
 
-Task<Decision> AccessWebhook::decide(registry::UserPtr user, Attributes attributes,
-                                     std::string* reason) {
-  Value spec = question(*user, attributes);
-  if (const auto decided = before_asking(spec)) co_return *decided;
+std::optional<Authorization> AccessWebhook::decide_locally(const User& user,
+                                                           const Attributes& a) const {
+  const Value spec = question(user, a);
+  if (const auto decided = before_asking(spec)) return Authorization{*decided, ""};
+  if (const auto* known = known_.find(api::to_json(spec), env_.clock->now())) return *known;
+  return std::nullopt;
+}
+
+Task<Authorization> AccessWebhook::call(const User* user, const Attributes* a) {
+  Value spec = question(*user, *a);
   const std::string key = api::to_json(spec);
-  if (const auto* known = known_.find(key, env_.clock->now())) {
-    *reason = known->second;
-    co_return known->first;
-  }
+  Authorization result;
   const auto answer = co_await ask(std::move(spec));
   if (!answer) {
     log::warn("apiserver", "an authorization webhook does not answer",
               {{"webhook", options_.name}, {"error", answer.error()}});
-    co_return options_.deny_on_error ? Decision::deny : Decision::no_opinion;
+    if (options_.deny_on_error) result.decision = Decision::deny;
+    co_return result;
   }
   const Value& status = (*answer)["status"];
-  const bool allowed = status["allowed"].as_bool();
-  Decision decision = allowed ? Decision::allow : Decision::no_opinion;
-  if (status["denied"].as_bool()) decision = Decision::deny;
-  *reason = status["reason"].as_string();
-  const Duration keep = allowed ? options_.keep_allowed : options_.keep_refused;
+  if (status["allowed"].as_bool()) result.decision = Decision::allow;
+  if (status["denied"].as_bool()) result.decision = Decision::deny;
+  result.reason = status["reason"].as_string();
+  const Duration keep = result.allowed() ? options_.keep_allowed : options_.keep_refused;
   if (keep > Duration::zero() && key.size() <= kMaxKey) {
-    known_.add(key, env_.clock->now() + keep, std::pair(decision, *reason));
+    known_.add(key, env_.clock->now() + keep, result);
   }
-  co_return decision;
+  co_return result;
 }
 
 }  // namespace skiff::apiserver

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "authz/rbac.hpp"
+#include "authz/attributes.hpp"
 #include "skiff/api/cel.hpp"
 #include "skiff/client/http_client.hpp"
 
@@ -45,8 +45,6 @@ class TokenWebhook {
   AnswerCache<registry::User> known_;
 };
 
-enum class Decision : std::uint8_t { no_opinion, allow, deny };
-
 struct AccessWebhookOptions {
   std::string name;
   std::string version = "v1";  // of authorization.k8s.io
@@ -60,8 +58,10 @@ struct AccessWebhookOptions {
 class AccessWebhook {
  public:
   AccessWebhook(Env env, client::ClusterAccess access, AccessWebhookOptions options);
-  // `reason` receives what the webhook says.
-  Task<Decision> decide(registry::UserPtr user, Attributes attributes, std::string* reason);
+  // The result according to the match conditions or the cache; empty if call() is needed.
+  std::optional<Authorization> decide_locally(const User& user, const Attributes& a) const;
+  // Sends a SubjectAccessReview. `user` and `a` outlive the call.
+  Task<Authorization> call(const User* user, const Attributes* a);
 
  private:
   // Empty: it has no say in this.
@@ -71,7 +71,7 @@ class AccessWebhook {
   Env env_;
   client::HttpClient client_;
   AccessWebhookOptions options_;
-  AnswerCache<std::pair<Decision, std::string>> known_;
+  AnswerCache<Authorization> known_;
 };
 
 }  // namespace skiff::apiserver

@@ -13,19 +13,19 @@ using registry::AdmissionRequest;
 using registry::Plugin;
 
 // Signers may be allowed one by one or by domain ("example.com/*").
-bool may_use_signer(Authorizer& authorizer, const User& user, std::string_view verb,
+bool may_use_signer(AccessChecks& checks, const User& user, std::string_view verb,
                     const std::string& signer) {
   Attributes a{.verb = std::string(verb),
                .group = "certificates.k8s.io",
                .resource = "signers",
                .name = signer};
-  if (authorizer.allows(user, a)) return true;
+  if (checks.allows(user, a)) return true;
   a.name = signer.substr(0, signer.find('/')) + "/*";
-  return authorizer.allows(user, a);
+  return checks.allows(user, a);
 }
 
 // PUT and PATCH were allowed as such; where they make an object, that needs its own permission.
-Result<void> permit_creation(Authorizer& authorizer, const AdmissionRequest& request) {
+Result<void> permit_creation(AccessChecks& checks, const AdmissionRequest& request) {
   const registry::Target& target = *request.target;
   const bool by_name = !target.name.empty() && target.subresource.empty();
   if (request.operation != registry::Operation::create || !by_name) return {};
@@ -34,15 +34,14 @@ Result<void> permit_creation(Authorizer& authorizer, const AdmissionRequest& req
                      .resource = std::string(target.resource->plural),
                      .ns = target.ns,
                      .name = target.name};
-  if (authorizer.allows(*request.context->user, a)) return {};
-  return Authorizer::refusal(*request.context->user, a);
+  return checks.require(*request.context->user, a);
 }
 
 Error refuse(const AdmissionRequest& request, const std::string& why) {
   return refusal(request, Code::forbidden, why);
 }
 
-// A client certificate with this group would be an administrator's, whatever RBAC says.
+// A client certificate with one of these groups would be an administrator's, whatever RBAC says.
 Result<void> restrict_subject(const AdmissionRequest& request) {
   constexpr std::string_view kSigner = "kubernetes.io/kube-apiserver-client";
   constexpr const char* kMasters = "system:masters";
@@ -53,9 +52,12 @@ Result<void> restrict_subject(const AdmissionRequest& request) {
       pem ? pki::SigningRequest::from_pem(*pem) : Result<pki::SigningRequest>(pem.error());
   if (!asked) return refuse(request, "failed to parse CSR: " + asked.error().message);
   const auto& groups = asked->subject.organizations;
-  if (std::find(groups.begin(), groups.end(), kMasters) == groups.end()) return {};
-  return refuse(request, "use of " + std::string(kSigner) +
-                             " signer with system:masters group is not allowed");
+  for (const std::string& group : groups) {
+    if (group != kMasters && group != kServersGroup) continue;
+    return refuse(request, "use of " + std::string(kSigner) + " signer with " + group +
+                               " group is not allowed");
+  }
+  return {};
 }
 
 // What the garbage collector does to a role grants nothing.
@@ -85,21 +87,26 @@ std::vector<const Value*> newly_blocked(const AdmissionRequest& request) {
 
 }  // namespace
 
-Result<void> AdmissionChain::authorize(const User& user, std::string_view verb,
-                                       const registry::Target& target,
-                                       const registry::ListOptions& options) {
+Task<Result<void>> AdmissionChain::authorize(const User* user, std::string_view verb,
+                                             const registry::Target* target,
+                                             const registry::ListOptions* options) {
   Attributes a{.verb = std::string(verb),
-               .group = std::string(target.resource->group),
-               .resource = std::string(target.resource->plural),
-               .subresource = target.subresource,
-               .ns = target.ns,
-               .name = target.name};
-  a.narrow(options.label_selector, options.field_selector);
-  if (authorizer_.allows(user, a)) return {};
-  return Authorizer::refusal(user, a);
+               .group = std::string(target->resource->group),
+               .resource = std::string(target->resource->plural),
+               .subresource = target->subresource,
+               .ns = target->ns,
+               .name = target->name};
+  a.narrow(options ? options->label_selector : "", options ? options->field_selector : "");
+  AccessChecks checks(authorizer_);
+  for (;;) {
+    Result<void> result = checks.require(*user, a);
+    if (!checks.pending()) co_return result;
+    co_await checks.resolve();
+  }
 }
 
-Result<void> AdmissionChain::permit_certificate(const AdmissionRequest& request) {
+Result<void> AdmissionChain::permit_certificate(AccessChecks& checks,
+                                                const AdmissionRequest& request) {
   const std::string& subresource = request.target->subresource;
   if (!request.old && has(Plugin::certificate_subject_restriction)) {
     return restrict_subject(request);
@@ -113,7 +120,7 @@ Result<void> AdmissionChain::permit_certificate(const AdmissionRequest& request)
   if ((!approves && !signs) || !has(plugin)) return {};
   const std::string_view verb = approves ? "approve" : "sign";
   const std::string& signer = old["spec"]["signerName"].as_string();
-  if (may_use_signer(authorizer_, *request.context->user, verb, signer)) return {};
+  if (may_use_signer(checks, *request.context->user, verb, signer)) return {};
   return Error{Code::forbidden, "certificatesigningrequests.certificates.k8s.io \"" +
                                     request.target->name +
                                     "\" is forbidden: user not permitted to " + std::string(verb) +
@@ -122,7 +129,7 @@ Result<void> AdmissionChain::permit_certificate(const AdmissionRequest& request)
 
 // OwnerReferencesPermissionEnforcement: an owner reference lets the garbage collector delete the
 // object, and may keep its owner from going.
-Result<void> AdmissionChain::permit_owners(const AdmissionRequest& request) {
+Result<void> AdmissionChain::permit_owners(AccessChecks& checks, const AdmissionRequest& request) {
   const registry::Target& target = *request.target;
   const User& user = *request.context->user;
   const Value none;
@@ -137,7 +144,7 @@ Result<void> AdmissionChain::permit_owners(const AdmissionRequest& request) {
                        .subresource = target.subresource,
                        .ns = target.ns,
                        .name = target.name};
-    if (!authorizer_.allows(user, a)) {
+    if (!checks.allows(user, a)) {
       return refuse(request, "cannot set an ownerRef on a resource you can't delete");
     }
   }
@@ -159,7 +166,7 @@ Result<void> AdmissionChain::permit_owners(const AdmissionRequest& request) {
                        .subresource = "finalizers",
                        .ns = kind->namespaced ? target.ns : "",
                        .name = (*owner)["name"].as_string()};
-    if (!authorizer_.allows(user, a)) {
+    if (!checks.allows(user, a)) {
       return refuse(request,
                     "cannot set blockOwnerDeletion if an ownerReference refers to a resource you "
                     "can't set finalizers on");
@@ -168,7 +175,8 @@ Result<void> AdmissionChain::permit_owners(const AdmissionRequest& request) {
   return {};
 }
 
-Result<void> AdmissionChain::permit(const AdmissionRequest& request) {
+Result<void> AdmissionChain::check_permissions(AccessChecks& checks,
+                                               const AdmissionRequest& request) {
   if (!request.context->user) return {};
   const std::string node = NodeAccess::node_of(*request.context->user);
   if (!node.empty() && has(Plugin::node_restriction)) {
@@ -176,15 +184,32 @@ Result<void> AdmissionChain::permit(const AdmissionRequest& request) {
   }
   if (!request.object) return {};
   const api::Resource& resource = *request.resource;
-  SKIFF_CHECK(permit_creation(authorizer_, request));
-  if (has(Plugin::owner_references_permission_enforcement)) SKIFF_CHECK(permit_owners(request));
+  SKIFF_CHECK(permit_creation(checks, request));
+  if (has(Plugin::owner_references_permission_enforcement))
+    SKIFF_CHECK(permit_owners(checks, request));
   if (resource.group == "rbac.authorization.k8s.io" && !only_for_collection(request)) {
-    return authorizer_.check_escalation(*request.context->user, resource, request.target->ns,
-                                        *request.object);
+    return authorizer_.check_escalation(checks, *request.context->user, resource,
+                                        request.target->ns, *request.object);
   }
-  if (resource.group == "certificates.k8s.io") return permit_certificate(request);
-  if (resource.group == "resource.k8s.io") return permit_claim_status(authorizer_, request);
+  if (resource.group == "certificates.k8s.io") return permit_certificate(checks, request);
+  if (resource.group == "resource.k8s.io") return permit_claim_status(checks, request);
   return {};
+}
+
+std::optional<Result<void>> AdmissionChain::try_permit(const AdmissionRequest& request) {
+  AccessChecks checks(authorizer_);
+  Result<void> result = check_permissions(checks, request);
+  if (checks.pending()) return std::nullopt;
+  return result;
+}
+
+Task<Result<void>> AdmissionChain::permit(const AdmissionRequest* request) {
+  AccessChecks checks(authorizer_);
+  for (;;) {
+    Result<void> result = check_permissions(checks, *request);
+    if (!checks.pending()) co_return result;
+    co_await checks.resolve();
+  }
 }
 
 bool AdmissionChain::asks(registry::Operation operation, const registry::Target& target) {

@@ -3,7 +3,7 @@
 
 #include "admission/policies.hpp"
 #include "admission/webhooks.hpp"
-#include "authz/rbac.hpp"
+#include "authz/authorizer.hpp"
 #include "skiff/registry/admission.hpp"
 #include "skiff/registry/admission_settings.hpp"
 
@@ -22,12 +22,14 @@ class AdmissionChain final : public registry::Admission {
         policies_(registry, authorizer, converter_),
         webhooks_(env, registry, authorizer, client_, converter_) {}
 
-  Result<void> authorize(const User& user, std::string_view verb, const registry::Target& target,
-                         const registry::ListOptions& options) override;
+  Task<Result<void>> authorize(const User* user, std::string_view verb,
+                               const registry::Target* target,
+                               const registry::ListOptions* options) override;
 
   // Permissions that depend on the document: granting roles (RBAC, "Privilege escalation
   // prevention"), approving and signing certificates.
-  Result<void> permit(const registry::AdmissionRequest& request) override;
+  Task<Result<void>> permit(const registry::AdmissionRequest* request) override;
+  std::optional<Result<void>> try_permit(const registry::AdmissionRequest& request) override;
 
   bool asks(registry::Operation operation, const registry::Target& target) override;
   Task<Result<void>> mutate(registry::AdmissionRequest request) override;
@@ -37,8 +39,9 @@ class AdmissionChain final : public registry::Admission {
 
  private:
   bool has(registry::Plugin plugin) const { return registry_.options().admission->has(plugin); }
-  Result<void> permit_certificate(const registry::AdmissionRequest& request);
-  Result<void> permit_owners(const registry::AdmissionRequest& request);
+  Result<void> check_permissions(AccessChecks& checks, const registry::AdmissionRequest& request);
+  Result<void> permit_certificate(AccessChecks& checks, const registry::AdmissionRequest& request);
+  Result<void> permit_owners(AccessChecks& checks, const registry::AdmissionRequest& request);
 
   registry::Registry& registry_;
   Authorizer& authorizer_;

@@ -131,7 +131,8 @@ api::ObjectPtr namespace_of(registry::Registry& registry, const AdmissionRequest
 
 RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer& authorizer,
                                        const ShownWrite& shown, const AdmissionRequest& request)
-    : request_(request_document(*shown.asked, request)),
+    : checks_(authorizer),
+      request_(request_document(*shown.asked, request)),
       namespace_(namespace_of(registry, request)) {
   set("object", &shown.object);
   set("oldObject", &shown.old);
@@ -144,7 +145,7 @@ RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer&
   bindings_.request.ns = target.ns;
   bindings_.request.name = request.name();
   const registry::UserPtr user = request.context->user;
-  bindings_.authorizer = [&authorizer, user](const api::cel::AccessQuestion& q) {
+  bindings_.authorizer = [this, user](const api::cel::AccessQuestion& q) {
     Attributes a;
     a.verb = q.verb;
     a.is_resource = q.path.empty();
@@ -155,38 +156,46 @@ RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer&
     a.ns = q.ns;
     a.name = q.name;
     a.narrow(q.label_selector, q.field_selector);
-    if (q.user.empty()) return authorizer.allows(*user, a);
+    if (q.user.empty()) return checks_.allows(*user, a);
     User account;
     account.name = q.user;
     const std::string ns = q.user.substr(q.user.find(':', 7) + 1);
     account.groups = {"system:serviceaccounts", "system:authenticated",
                       "system:serviceaccounts:" + ns.substr(0, ns.find(':'))};
-    return authorizer.allows(account, a);
+    return checks_.allows(account, a);
   };
 }
 
-Result<Value> RequestExpressions::evaluate(const api::cel::Program& program) {
-  Result<Value> value = program.evaluate(bindings_, budget_);
-  if (value) return value;
+Task<Result<Value>> RequestExpressions::evaluate(const api::cel::Program* program) {
+  const std::uint64_t budget = budget_;
+  Result<Value> value = program->evaluate(bindings_, budget_);
+  while (checks_.pending()) {
+    co_await checks_.resolve();
+    budget_ = budget;
+    bindings_.known.reset();  // a variable may hold a provisional result
+    value = program->evaluate(bindings_, budget_);
+  }
+  if (value) co_return value;
   if (budget_ == 0)
-    return Error{Code::too_large,
-                 "validation failed due to running out of cost budget, no further validation rules "
-                 "will be run"};
-  return annotate(value.error(), "expression '" + program.text() + "' resulted in error");
+    co_return Error{
+        Code::too_large,
+        "validation failed due to running out of cost budget, no further validation rules "
+        "will be run"};
+  co_return annotate(value.error(), "expression '" + program->text() + "' resulted in error");
 }
 
-Result<bool> RequestExpressions::all_hold(const std::vector<api::cel::Program>& conditions) {
+Task<Result<bool>> RequestExpressions::all_hold(const std::vector<api::cel::Program>* conditions) {
   std::optional<Error> failure;
-  for (const api::cel::Program& c : conditions) {
-    const auto verdict = evaluate(c);
+  for (const api::cel::Program& c : *conditions) {
+    const auto verdict = co_await evaluate(&c);
     if (!verdict) {
       failure = verdict.error();
     } else if (!verdict->as_bool()) {
-      return false;
+      co_return false;
     }
   }
-  if (failure) return *failure;
-  return true;
+  if (failure) co_return *failure;
+  co_return true;
 }
 
 }  // namespace skiff::apiserver

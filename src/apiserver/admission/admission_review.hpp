@@ -2,7 +2,7 @@
 // `request`.
 #pragma once
 
-#include "authz/rbac.hpp"
+#include "authz/authorizer.hpp"
 #include "skiff/api/cel.hpp"
 #include "skiff/registry/admission.hpp"
 
@@ -65,12 +65,13 @@ class RequestExpressions {
     bindings_.variables = variables;
     bindings_.known.reset();
   }
-  // Errors name the expression.
-  Result<api::Value> evaluate(const api::cel::Program& program);
+  // Errors name the expression. Suspends only to call an authorization webhook.
+  Task<Result<api::Value>> evaluate(const api::cel::Program* program);
   // Whether every condition holds. An error unless one that does not hold settles it.
-  Result<bool> all_hold(const std::vector<api::cel::Program>& conditions);
+  Task<Result<bool>> all_hold(const std::vector<api::cel::Program>* conditions);
 
  private:
+  AccessChecks checks_;
   api::Value request_;
   api::ObjectPtr namespace_;
   api::cel::Bindings bindings_;

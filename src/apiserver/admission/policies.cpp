@@ -233,22 +233,22 @@ Result<std::vector<Policies::Bound>> Policies::bound_to(const AdmissionRequest& 
   return out;
 }
 
-Result<bool> Policies::mutate_by(const Bound& bound, ShownWrite& shown,
-                                 const AdmissionRequest& request) {
-  const Policy& policy = *bound.policy;
-  RequestExpressions expressions(registry_, authorizer_, shown, request);
-  expressions.set("params", bound.params ? &bound.params->root() : nullptr);
+Task<Result<bool>> Policies::mutate_by(const Bound* bound, ShownWrite* shown,
+                                       const AdmissionRequest* request) {
+  const Policy& policy = *bound->policy;
+  RequestExpressions expressions(registry_, authorizer_, *shown, *request);
+  expressions.set("params", bound->params ? &bound->params->root() : nullptr);
   expressions.set_variables(policy.variables);
-  SKIFF_TRY(const bool wanted, expressions.all_hold(policy.conditions));
-  if (!wanted) return false;
+  SKIFF_CO_TRY(const bool wanted, co_await expressions.all_hold(&policy.conditions));
+  if (!wanted) co_return false;
   for (const Mutation& m : policy.mutations) {
     expressions.set_variables(policy.variables);  // the mutation before has changed the object
-    Result<Value> next = expressions.evaluate(m.program);
-    if (next) next = mutated(shown, std::move(*next), m.json_patch);
-    const Result<void> done = next ? shown.change(std::move(*next)) : next.error();
-    if (!done && policy.fails_closed) return done.error();
+    Result<Value> next = co_await expressions.evaluate(&m.program);
+    if (next) next = mutated(*shown, std::move(*next), m.json_patch);
+    const Result<void> done = next ? shown->change(std::move(*next)) : next.error();
+    if (!done && policy.fails_closed) co_return done.error();
   }
-  return true;
+  co_return true;
 }
 
 Task<Result<void>> Policies::mutate(const AdmissionRequest* request, MutationRounds* rounds) {
@@ -259,7 +259,7 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, MutationRou
     if (!rounds->is_due(who)) continue;
     SKIFF_CO_TRY(ShownWrite shown, co_await converter_.show(bound.asked, request));
     const Value before = shown.object;
-    const Result<bool> applied = mutate_by(bound, shown, *request);
+    const Result<bool> applied = co_await mutate_by(&bound, &shown, request);
     if (!applied && bound.policy->fails_closed)
       co_return bound.denial(*request, Code::invalid, applied.error().message);
     if (!applied || !*applied) continue;
@@ -310,34 +310,37 @@ struct Policies::Findings {
   }
 };
 
-void Policies::validate_by(const Bound& bound, const ShownWrite& shown, Findings& findings) {
-  const Policy& policy = *bound.policy;
+Task<void> Policies::validate_by(const Bound* bound, const ShownWrite* shown, Findings* findings) {
+  const Policy& policy = *bound->policy;
   const auto broken = [&](std::size_t index, const Error& error) {
-    if (policy.fails_closed) findings.fail(bound, index, Code::invalid, error.message);
+    if (policy.fails_closed) findings->fail(*bound, index, Code::invalid, error.message);
   };
-  RequestExpressions expressions(registry_, authorizer_, shown, findings.request);
-  expressions.set("params", bound.params ? &bound.params->root() : nullptr);
+  RequestExpressions expressions(registry_, authorizer_, *shown, findings->request);
+  expressions.set("params", bound->params ? &bound->params->root() : nullptr);
   expressions.set_variables(policy.variables);
-  const auto wanted = expressions.all_hold(policy.conditions);
-  if (!wanted) return broken(0, wanted.error());
-  if (!*wanted) return;
+  const auto wanted = co_await expressions.all_hold(&policy.conditions);
+  if (!wanted) broken(0, wanted.error());
+  if (!wanted || !*wanted) co_return;
   for (std::size_t i = 0; i < policy.validations.size(); ++i) {
     const Validation& v = policy.validations[i];
-    const auto verdict = expressions.evaluate(v.program);
+    const auto verdict = co_await expressions.evaluate(&v.program);
     if (!verdict) broken(i, verdict.error());
     if (!verdict || verdict->as_bool()) continue;
     std::string why;
-    if (v.message_program) why = api::cel::as_message(expressions.evaluate(*v.message_program));
+    if (v.message_program) {
+      const auto message = co_await expressions.evaluate(&*v.message_program);
+      why = api::cel::as_message(message);
+    }
     if (why.empty()) why = trim(v.message);
     if (why.empty()) why = "failed expression: " + std::string(trim(v.program.text()));
-    findings.fail(bound, i, code_of_reason(v.reason), why);
+    findings->fail(*bound, i, code_of_reason(v.reason), why);
   }
-  for (const auto& [key, program] : policy.audit_annotations) {
-    const auto value = expressions.evaluate(program);
+  for (const api::cel::Variable& annotation : policy.audit_annotations) {
+    const auto value = co_await expressions.evaluate(&annotation.program);
     if (value) {
-      findings.annotate(policy.name + "/" + key, value->as_string());
-    } else if (policy.fails_closed && findings.verdict) {
-      findings.verdict = bound.denial(findings.request, Code::invalid, value.error().message);
+      findings->annotate(policy.name + "/" + annotation.name, value->as_string());
+    } else if (policy.fails_closed && findings->verdict) {
+      findings->verdict = bound->denial(findings->request, Code::invalid, value.error().message);
     }
   }
 }
@@ -350,7 +353,7 @@ Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
     if (shown.asked.get() != bound.asked.get()) {
       SKIFF_CO_TRY(shown, co_await converter_.show(bound.asked, request));
     }
-    validate_by(bound, shown, findings);
+    co_await validate_by(&bound, &shown, &findings);
   }
   findings.publish();
   co_return findings.verdict;

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "admission/write_matcher.hpp"
-#include "authz/rbac.hpp"
+#include "authz/authorizer.hpp"
 #include "converter.hpp"
 #include "skiff/api/cel.hpp"
 
@@ -24,7 +24,7 @@ class Policies {
         rules_(registry.store(), kAdmissionRules) {}
 
   bool any(registry::Operation operation, const registry::Target& target);
-  // One round. Both wait only where a conversion webhook has to be asked.
+  // One round. Both wait only where a conversion or authorization webhook has to be asked.
   Task<Result<void>> mutate(const registry::AdmissionRequest* request, MutationRounds* rounds);
   Task<Result<void>> validate(const registry::AdmissionRequest* request);
 
@@ -79,9 +79,9 @@ class Policies {
   Result<std::vector<api::ObjectPtr>> parameters(const Policy& policy, const Binding& binding,
                                                  const registry::AdmissionRequest& request) const;
   // False: its conditions do not hold.
-  Result<bool> mutate_by(const Bound& bound, ShownWrite& shown,
-                         const registry::AdmissionRequest& request);
-  void validate_by(const Bound& bound, const ShownWrite& shown, Findings& findings);
+  Task<Result<bool>> mutate_by(const Bound* bound, ShownWrite* shown,
+                               const registry::AdmissionRequest* request);
+  Task<void> validate_by(const Bound* bound, const ShownWrite* shown, Findings* findings);
 
   registry::Registry& registry_;
   Authorizer& authorizer_;

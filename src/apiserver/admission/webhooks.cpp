@@ -127,8 +127,8 @@ Task<Result<void>> Webhooks::ask(Question* q) {
   if (!asked) co_return Result<void>();
   SKIFF_CO_TRY(q->shown, co_await converter_.show(asked, &request));
   if (!hook.conditions.empty()) {
-    const auto wanted =
-        RequestExpressions(registry_, authorizer_, q->shown, request).all_hold(hook.conditions);
+    RequestExpressions expressions(registry_, authorizer_, q->shown, request);
+    const auto wanted = co_await expressions.all_hold(&hook.conditions);
     if (!wanted && hook.fails_closed)
       co_return refusal(request, Code::forbidden, wanted.error().message);
     if (!wanted || !*wanted) co_return Result<void>();

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "admission/webhook_rules.hpp"
-#include "authz/rbac.hpp"
+#include "authz/authorizer.hpp"
 #include "converter.hpp"
 
 namespace skiff::apiserver {

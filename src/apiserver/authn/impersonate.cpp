@@ -70,15 +70,15 @@ bool runs_on(const User& user, const std::string& node) {
 
 // Constrained impersonation (KEP-5284) takes two rights: to be somebody of a sort, and to make this
 // very request as such a one.
-bool may_for_request(Authorizer& authorizer, const User& real, const User& wanted,
+bool may_for_request(AccessChecks& checks, const User& real, const User& wanted,
                      std::vector<Attributes> grants, const Attributes& request) {
   const auto may_as = [&](const std::string& sort) {
     Attributes action = request;
     action.verb = "impersonate-on:" + sort + ":" + request.verb;
-    return authorizer.allows(real, action) && std::ranges::all_of(grants, [&](Attributes a) {
+    return checks.allows(real, action) && std::ranges::all_of(grants, [&](Attributes a) {
              a.verb = "impersonate:" + sort;
              a.group = kGroup;
-             return !a.name.empty() && authorizer.allows(real, a);
+             return !a.name.empty() && checks.allows(real, a);
            });
   };
   const bool only_a_name = grants.size() == 1;
@@ -93,7 +93,7 @@ bool may_for_request(Authorizer& authorizer, const User& real, const User& wante
 
 }  // namespace
 
-Result<UserPtr> Service::impersonate(const Context& c, const UserPtr& real) {
+Result<UserPtr> Service::impersonate(const Context& c, const UserPtr& real, AccessChecks& checks) {
   const http::Headers& headers = c.request.headers;
   auto user = std::make_shared<User>();
   user->name = headers.get("Impersonate-User");
@@ -108,11 +108,11 @@ Result<UserPtr> Service::impersonate(const Context& c, const UserPtr& real) {
                  "requested a group, uid or extra to impersonate without a user"};
   }
   SKIFF_TRY(const std::vector<Attributes> grants, grants_for(*user));
-  if (may_for_request(authorizer_, *real, *user, grants, attributes_of(c))) {
+  if (may_for_request(checks, *real, *user, grants, attributes_of(c))) {
     if (user->name.starts_with(kNode)) user->groups = {"system:nodes"};
   } else {
     for (const Attributes& a : grants) {
-      if (!authorizer_.allows(*real, a)) return Authorizer::refusal(*real, a);
+      SKIFF_CHECK(checks.require(*real, a));
     }
   }
   if (user->groups.empty() && user->name.starts_with(kAccount)) {

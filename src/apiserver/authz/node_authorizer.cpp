@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "authz/rbac.hpp"
+#include "authz/attributes.hpp"
 #include "skiff/registry/scan.hpp"
 
 namespace skiff::apiserver {

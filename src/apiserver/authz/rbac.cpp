@@ -1,13 +1,11 @@
 #include "authz/rbac.hpp"
-#include "skiff/api/selector.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
 using api::Value;
 
-constexpr std::string_view kPrefix = Authorizer::kRules;
-constexpr std::string_view kMasters = "system:masters";
+constexpr std::string_view kPrefix = Rbac::kRules;
 
 std::vector<std::string> strings(const Value& list) {
   std::vector<std::string> out;
@@ -62,30 +60,7 @@ std::string role_key(bool cluster, const std::string& ns, const std::string& nam
   return cluster ? key + "clusterroles/" + name : key + "roles/" + ns + "/" + name;
 }
 
-const PolicyRule kEverything{{"*"}, {"*"}, {"*"}, {}, {}};
-const PolicyRule kEveryUrl{{"*"}, {}, {}, {}, {"*"}};
-
-bool is_master(const User& user) { return has(user.groups, kMasters); }
-
 }  // namespace
-
-void Attributes::narrow(std::string_view label_selector, std::string_view field_selector) {
-  constexpr std::string_view kVolumesOf = "skiff.io/node=";
-  if (verb == "list" || verb == "watch") {
-    const bool one_node = resource == "persistentvolumes" &&
-                          label_selector.starts_with(kVolumesOf) &&
-                          label_selector.find(',') == std::string_view::npos;
-    if (one_node) node_name = label_selector.substr(kVolumesOf.size());
-    // By the parser that selects: two readings of one text could be played off against each other.
-    if (const auto selector = api::FieldSelector::parse(field_selector)) {
-      for (const auto& [field, equal, value] : selector->requirements()) {
-        if (equal && field == "metadata.name" && name.empty()) name = value;
-        if (equal && field == "spec.nodeName") node_name = value;
-      }
-    }
-  }
-  if (group.empty() && resource == "namespaces" && ns.empty()) ns = name;
-}
 
 std::vector<PolicyRule> PolicyRule::parse(const Value& rules) {
   std::vector<PolicyRule> out;
@@ -130,7 +105,7 @@ bool PolicyRule::covered(const PolicyRule& other, const std::vector<const Policy
   return true;
 }
 
-void Authorizer::apply(const store::Item& item, bool erased) {
+void Rbac::apply(const store::Item& item, bool erased) {
   const std::string_view rest = std::string_view(item.key).substr(kPrefix.size());
   const std::string_view plural = rest.substr(0, rest.find('/'));
   const bool binding = plural == "rolebindings" || plural == "clusterrolebindings";
@@ -159,7 +134,7 @@ void Authorizer::apply(const store::Item& item, bool erased) {
   bindings_.emplace(item.key, std::move(b));
 }
 
-void Authorizer::refresh() {
+void Rbac::refresh() {
   const auto clear = [&] {
     roles_.clear();
     bindings_.clear();
@@ -169,7 +144,7 @@ void Authorizer::refresh() {
 }
 
 template <class F>
-void Authorizer::visit(const User& user, const std::string& ns, F&& each) {
+void Rbac::visit(const User& user, const std::string& ns, F&& each) {
   refresh();
   const auto visit_subject = [&](const std::string& subject) {
     const auto at = by_subject_.find(subject);
@@ -192,17 +167,7 @@ void Authorizer::visit(const User& user, const std::string& ns, F&& each) {
   }
 }
 
-bool Authorizer::allows_node(const std::string& node, const Attributes& a) {
-  const std::vector<PolicyRule>* rules = role(true, "", "system:node");
-  const auto allows = [&](const PolicyRule& rule) { return rule.allows(a); };
-  const bool kind = rules && std::any_of(rules->begin(), rules->end(), allows);
-  return kind && nodes_.concerns(node, a);
-}
-
-bool Authorizer::allows(const User& user, const Attributes& a) {
-  if (is_master(user)) return true;
-  const std::string node = NodeAccess::node_of(user);
-  if (!node.empty() && allows_node(node, a)) return true;
+bool Rbac::allows(const User& user, const Attributes& a) {
   bool allowed = false;
   visit(user, a.ns, [&](const PolicyRule& rule) {
     allowed = rule.allows(a);
@@ -211,9 +176,8 @@ bool Authorizer::allows(const User& user, const Attributes& a) {
   return allowed;
 }
 
-std::vector<const PolicyRule*> Authorizer::rules_for(const User& user, const std::string& ns) {
+std::vector<const PolicyRule*> Rbac::rules_for(const User& user, const std::string& ns) {
   std::vector<const PolicyRule*> out;
-  if (is_master(user)) out = {&kEverything, &kEveryUrl};
   visit(user, ns, [&](const PolicyRule& rule) {
     out.push_back(&rule);
     return true;
@@ -221,68 +185,11 @@ std::vector<const PolicyRule*> Authorizer::rules_for(const User& user, const std
   return out;
 }
 
-const std::vector<PolicyRule>* Authorizer::role(bool cluster, const std::string& ns,
-                                                const std::string& name) {
+const std::vector<PolicyRule>* Rbac::role(bool cluster, const std::string& ns,
+                                          const std::string& name) {
   refresh();
   const auto at = roles_.find(role_key(cluster, ns, name));
   return at == roles_.end() ? nullptr : &at->second;
-}
-
-Result<void> Authorizer::check_escalation(const User& user, const api::Resource& resource,
-                                          const std::string& ns, const Value& doc) {
-  if (is_master(user)) return {};
-  const bool binding = resource.plural.ends_with("bindings");
-  const std::string& name = doc["metadata"]["name"].as_string();
-  Attributes a{.verb = binding ? "bind" : "escalate",
-               .group = std::string(resource.group),
-               .resource = std::string(resource.plural),
-               .ns = ns,
-               .name = name};
-  std::vector<PolicyRule> granted;
-  if (binding) {
-    const bool cluster = doc["roleRef"]["kind"].as_string() == "ClusterRole";
-    a.resource = cluster ? "clusterroles" : "roles";
-    a.name = doc["roleRef"]["name"].as_string();
-    if (allows(user, a)) return {};
-    const std::vector<PolicyRule>* rules = role(cluster, ns, a.name);
-    if (rules) granted = *rules;
-    if (!rules) return refusal(user, a);
-  } else {
-    if (allows(user, a)) return {};
-    granted = PolicyRule::parse(doc["rules"]);
-    // It may gather the rules of any role there is.
-    if (doc.has("aggregationRule")) granted = {kEverything, kEveryUrl};
-  }
-  const auto owned = rules_for(user, ns);
-  for (const PolicyRule& rule : granted) {
-    if (PolicyRule::covered(rule, owned)) continue;
-    std::string message = std::string(resource.plural) + "." + std::string(resource.group) + " \"" +
-                          name + "\" is forbidden: user \"" + user.name +
-                          "\" is attempting to grant RBAC permissions not currently held";
-    return Error{Code::forbidden, std::move(message)};
-  }
-  return {};
-}
-
-Error Authorizer::refusal(const User& user, const Attributes& a) {
-  if (!a.is_resource) {
-    return {Code::forbidden,
-            "forbidden: User \"" + user.name + "\" cannot " + a.verb + " path \"" + a.path + "\""};
-  }
-  std::string qualified = a.resource;
-  if (!a.group.empty()) qualified += "." + a.group;
-  const std::string resource =
-      a.subresource.empty() ? a.resource : a.resource + "/" + a.subresource;
-  std::string message = qualified;
-  if (!a.name.empty()) message += " \"" + a.name + "\"";
-  message += " is forbidden: User \"" + user.name + "\" cannot " + a.verb + " resource \"" +
-             resource + "\" in API group \"" + a.group + "\"";
-  message += a.ns.empty() ? " at the cluster scope" : " in the namespace \"" + a.ns + "\"";
-  auto details = std::make_shared<ErrorDetails>();
-  details->name = a.name;
-  details->group = a.group;
-  details->kind = a.resource;
-  return {Code::forbidden, std::move(message), std::move(details)};
 }
 
 }  // namespace skiff::apiserver

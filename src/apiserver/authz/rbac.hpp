@@ -1,6 +1,5 @@
 // Role-based access control ("Using RBAC Authorization"): rules compiled from Roles and bindings,
-// kept up to date from the store's own changes, looked at when somebody asks. Nodes may do what the
-// role system:node says, with the objects that concern them.
+// kept up to date from the store's own changes, looked at when somebody asks.
 #pragma once
 
 #include <map>
@@ -10,29 +9,11 @@
 #include <unordered_map>
 #include <vector>
 
-#include "authz/node_authorizer.hpp"
+#include "authz/attributes.hpp"
 #include "skiff/registry/registry.hpp"
 #include "store_mirror.hpp"
 
 namespace skiff::apiserver {
-
-using registry::User;
-
-struct Attributes {
-  std::string verb;
-  bool is_resource = true;
-  std::string group;
-  std::string resource;
-  std::string subresource;
-  std::string ns;
-  std::string name;
-  std::string path;
-  std::string node_name;  // that a list or watch asks for with a selector
-
-  // A list or watch of one object, or of one node's, is asked for with a selector. Also: a
-  // namespace itself counts as lying in that namespace.
-  void narrow(std::string_view label_selector, std::string_view field_selector);
-};
 
 struct PolicyRule {
   std::vector<std::string> verbs;
@@ -47,26 +28,22 @@ struct PolicyRule {
   static bool covered(const PolicyRule& other, const std::vector<const PolicyRule*>& owned);
 };
 
-class Authorizer {
+// Private to Authorizer, so that no check can bypass the other members of the chain.
+class Rbac {
  public:
   static constexpr std::string_view kRules = "/rbac.authorization.k8s.io/";  // their keys
 
-  explicit Authorizer(store::Store& store) : nodes_(store), rules_(store, kRules) {}
+ private:
+  friend class Authorizer;
+
+  explicit Rbac(store::Store& store) : rules_(store, kRules) {}
 
   bool allows(const User& user, const Attributes& a);
   // Every rule that counts for `user` in `ns` ("" for cluster scope only).
   std::vector<const PolicyRule*> rules_for(const User& user, const std::string& ns);
   // The rules of a role, or null.
   const std::vector<PolicyRule>* role(bool cluster, const std::string& ns, const std::string& name);
-  // Nobody hands out what he does not have: `doc` is a Role, ClusterRole or binding about to be
-  // written. forbidden if it would.
-  Result<void> check_escalation(const User& user, const api::Resource& resource,
-                                const std::string& ns, const api::Value& doc);
 
-  // `pods is forbidden: User "x" cannot list resource "pods" in API group "" in the namespace "y"`
-  static Error refusal(const User& user, const Attributes& a);
-
- private:
   struct Binding {
     std::string ns;  // "" for ClusterRoleBindings
     bool cluster_role = true;
@@ -75,11 +52,9 @@ class Authorizer {
   };
   void refresh();
   void apply(const store::Item& item, bool erased);
-  bool allows_node(const std::string& node, const Attributes& a);
   template <class F>
   void visit(const User& user, const std::string& ns, F&& each);
 
-  NodeAccess nodes_;
   Followed rules_;
   std::unordered_map<std::string, std::vector<PolicyRule>> roles_;  // by store key
   std::unordered_map<std::string, Binding> bindings_;               // by store key

@@ -12,7 +12,7 @@ using api::Value;
 constexpr const char* kNodeOfToken = "authentication.kubernetes.io/node-name";
 
 // Empty: one of the verbs is allowed. Else why the first is not.
-std::string refusal(Authorizer& authorizer, const User& user, const std::vector<std::string>& verbs,
+std::string refusal(AccessChecks& checks, const User& user, const std::vector<std::string>& verbs,
                     std::string_view subresource, const std::string& ns, const std::string& name) {
   std::string first;
   for (const std::string& verb : verbs) {
@@ -22,8 +22,8 @@ std::string refusal(Authorizer& authorizer, const User& user, const std::vector<
                        .subresource = std::string(subresource),
                        .ns = ns,
                        .name = name};
-    if (authorizer.allows(user, a)) return "";
-    if (first.empty()) first = Authorizer::refusal(user, a).message;
+    if (checks.allows(user, a)) return "";
+    if (first.empty()) first = forbidden_error(user, a).message;
   }
   return first;
 }
@@ -61,8 +61,7 @@ std::set<std::string> changed_drivers(const Value& now, const Value& before) {
 
 }  // namespace
 
-Result<void> permit_claim_status(Authorizer& authorizer,
-                                 const registry::AdmissionRequest& request) {
+Result<void> permit_claim_status(AccessChecks& checks, const registry::AdmissionRequest& request) {
   const api::Resource& kind = *request.resource;
   const bool concerns = kind.is("resource.k8s.io", "resourceclaims") && request.old &&
                         request.object && request.target->subresource == "status";
@@ -74,7 +73,7 @@ Result<void> permit_claim_status(Authorizer& authorizer,
   const bool binds =
       now["allocation"] != before["allocation"] || now["reservedFor"] != before["reservedFor"];
   const std::string why =
-      binds ? refusal(authorizer, user, {"update", "patch"}, "binding", "", "") : "";
+      binds ? refusal(checks, user, {"update", "patch"}, "binding", "", "") : "";
   if (!why.empty()) {
     errors.forbidden("status.allocation",
                      "changing status.allocation or status.reservedFor requires "
@@ -87,7 +86,7 @@ Result<void> permit_claim_status(Authorizer& authorizer,
       verbs.insert(verbs.begin(), {"associated-node:update", "associated-node:patch"});
     }
     for (const std::string& driver : changed_drivers(now["devices"], before["devices"])) {
-      const std::string no = refusal(authorizer, user, verbs, "driver", request.target->ns, driver);
+      const std::string no = refusal(checks, user, verbs, "driver", request.target->ns, driver);
       if (no.empty()) continue;
       errors.forbidden("status.devices",
                        "changing status.devices requires resource=\"resourceclaims/driver\", "

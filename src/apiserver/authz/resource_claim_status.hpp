@@ -2,12 +2,12 @@
 // has, each driver speaks of its own (KEP-5018, "resourceclaims/binding" and "/driver").
 #pragma once
 
-#include "authz/rbac.hpp"
+#include "authz/authorizer.hpp"
 #include "skiff/registry/admission.hpp"
 
 namespace skiff::apiserver {
 
 // invalid, with the field that the caller may not change. Other requests are fine.
-Result<void> permit_claim_status(Authorizer& authorizer, const registry::AdmissionRequest& request);
+Result<void> permit_claim_status(AccessChecks& checks, const registry::AdmissionRequest& request);
 
 }  // namespace skiff::apiserver

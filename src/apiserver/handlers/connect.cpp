@@ -120,10 +120,6 @@ Task<Result<void>> Service::connect(std::unique_ptr<Context>* context, http::Exc
   Context& c = **context;
   const http::Method method = c.request.method;
   if (method != http::Method::get && method != http::Method::post) co_return method_not_allowed();
-  // Browsers can only GET a WebSocket; who may create exec is asked in any case.
-  Attributes creating = attributes_of(c);
-  creating.verb = "create";
-  if (!authorizer_.allows(*c.user, creating)) co_return Authorizer::refusal(*c.user, creating);
   SKIFF_CO_TRY(std::string url, connect_url(c));
   if (!http::asks_for_upgrade(c.request)) {
     co_return Error{Code::bad_request, "Upgrade request required"};

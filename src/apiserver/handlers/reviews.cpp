@@ -141,18 +141,10 @@ Task<Result<Value>> Service::access_review(const Context* context, Value doc) {
     problems.invalid("spec.resourceAttributes.namespace", a.ns, "must match metadata.namespace");
     co_return problems.to_error(c.resource->group, kind, "");
   }
-  Value status = Value::object();
-  if (options_.access && options_.access->state().asks_others()) {
-    const UserPtr who = std::make_shared<const User>(std::move(user));
-    std::string reason;
-    const Result<void> allowed = co_await authorize_by_others(&who, std::move(a), &reason);
-    status.set("allowed", allowed.has_value());
-    if (!reason.empty()) status.set("reason", std::move(reason));
-  } else {
-    const bool allowed = authorizer_.allows(user, a);
-    status.set("allowed", allowed);
-    if (allowed) status.set("reason", "RBAC: allowed");
-  }
+  const Authorization result = co_await authorizer_.authorize(&user, &a);
+  Value status = Value::object({{"allowed", result.allowed()}});
+  if (result.decision == Decision::deny) status.set("denied", true);
+  if (!result.reason.empty()) status.set("reason", result.reason);
   doc.set("status", std::move(status));
   co_return doc;
 }
@@ -162,12 +154,15 @@ Result<Value> Service::rules_review(const Context& c, Value doc) {
   if (ns.empty()) return Error{Code::bad_request, "no namespace on request"};
   Value resources = Value::array();
   Value urls = Value::array();
-  for (const PolicyRule* rule : authorizer_.rules_for(*c.user, ns)) {
+  const Authorizer::Rules found = authorizer_.rules_for(*c.user, ns);
+  for (const PolicyRule* rule : found.rules) {
     (rule->urls.empty() ? resources : urls).push_back(rule_value(*rule));
   }
   Value status = Value::object({{"resourceRules", std::move(resources)}});
   status.set("nonResourceRules", std::move(urls));
-  status.set("incomplete", false);
+  status.set("incomplete", found.incomplete);
+  if (found.incomplete)
+    status.set("evaluationError", "the Webhook and Node authorizers cannot list their rules");
   doc.set("status", std::move(status));
   return doc;
 }

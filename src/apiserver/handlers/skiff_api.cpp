@@ -41,19 +41,34 @@ std::string_view verb_name(Change::Verb verb) {
   return {};
 }
 
-// The resource a query names; null when it names none.
-Result<api::ResourcePtr> resource_of(registry::Catalog& catalog, const http::Query& q) {
-  if (q.get("resource").empty()) return api::ResourcePtr();
-  const std::string_view group = q.get("group");
-  const std::string_view version = q.get("version");
-  api::ResourcePtr found = version.empty() ? catalog.stored(group, q.get("resource"))
-                                           : catalog.find(group, version, q.get("resource"));
-  if (!found) {
-    return Error{Code::not_found, "the server knows no resource \"" +
-                                      std::string(q.get("resource")) + "\" in API group \"" +
-                                      std::string(group) + "\""};
+// Resolves the resource that `a` names, if any, and corrects `a` to the scope that is served.
+Result<registry::Target> history_target(registry::Catalog& catalog, std::string_view version,
+                                        Attributes& a) {
+  registry::Target target;
+  if (a.resource.empty()) {
+    const bool narrowed = !a.name.empty() || !a.group.empty() || !version.empty();
+    a.resource = a.group = "*";
+    if (narrowed)
+      return Error{Code::bad_request, "history: name, group and version require a resource"};
+  } else {
+    target.resource = version.empty() ? catalog.stored(a.group, a.resource)
+                                      : catalog.find(a.group, version, a.resource);
+    if (!target.resource) {
+      return Error{Code::not_found, "the server knows no resource \"" + a.resource +
+                                        "\" in API group \"" + a.group + "\""};
+    }
+    if (!target.resource->namespaced) {
+      a.ns.clear();
+    } else if (a.ns.empty() && !a.name.empty()) {
+      return Error{Code::bad_request, "history: the namespace of the object is missing"};
+    }
   }
-  return found;
+  if ((a.ns + a.name).find('/') != std::string::npos) {
+    return Error{Code::bad_request, "history: namespace and name must not contain '/'"};
+  }
+  target.ns = a.ns;
+  target.name = a.name;
+  return target;
 }
 
 // As much of an object as tells which one it is, and whether more than its status changed.
@@ -94,26 +109,44 @@ std::string_view decider_name(store::Decider d) {
 
 bool is_own_path(std::string_view path) { return path.starts_with(kOwn); }
 
-void history_attributes(const http::Query& query, Attributes& out) {
-  out.is_resource = true;
-  out.verb = query.get("name").empty() ? "list" : "get";
-  out.group = query.get("group");
-  out.resource = query.get("resource");
-  if (out.resource.empty()) out.resource = out.group = "*";
-  out.subresource = "history";
-  out.ns = query.get("namespace");
-  out.name = query.get("name");
+std::unique_ptr<const HistoryRequest> parse_history_request(registry::Catalog& catalog,
+                                                            const http::Request& request) {
+  if (request.path != "/skiff/v1/history") return nullptr;
+  const http::Query& query = request.query;
+  Attributes a;
+  a.group = query.get("group");
+  a.resource = query.get("resource");
+  a.subresource = "history";
+  a.ns = query.get("namespace");
+  a.name = query.get("name");
+  a.verb = a.name.empty() ? "list" : "get";
+  Result<registry::Target> target = history_target(catalog, query.get("version"), a);
+  a.narrow("", "");  // history has no selectors
+  return std::make_unique<HistoryRequest>(HistoryRequest{std::move(a), std::move(target)});
+}
+
+// A request for all resources is authorized as "*", which a webhook that denies access to one
+// resource does not recognize.
+Task<void> Service::drop_forbidden_changes(Context* c, std::vector<Change>* changes) {
+  std::map<const api::Resource*, bool> allowed;
+  Attributes a = c->history->attributes;
+  for (const Change& change : *changes) {
+    if (allowed.contains(change.resource.get())) continue;
+    a.group = change.resource->group;
+    a.resource = change.resource->plural;
+    const Authorization result = co_await authorizer_.authorize(c->user.get(), &a);
+    allowed[change.resource.get()] = result.allowed();
+    if (!result.allowed()) c->warnings.push_back(forbidden_error(*c->user, a).message);
+  }
+  std::erase_if(*changes, [&](const Change& change) { return !allowed[change.resource.get()]; });
 }
 
 Task<Result<http::Response>> Service::history(Context* c) {
   const http::Query& q = c->request.query;
-  registry::Target target;
-  SKIFF_CO_TRY(target.resource, resource_of(registry_.catalog(), q));
-  target.ns = q.get("namespace");
-  target.name = q.get("name");
-  if (target.resource && !target.resource->namespaced) target.ns.clear();
-  if (target.resource && target.resource->namespaced && target.ns.empty() && !target.name.empty()) {
-    co_return Error{Code::bad_request, "history: the namespace of the object is missing"};
+  if (!c->history->target) co_return c->history->target.error();
+  const registry::Target target = *c->history->target;
+  if (!q.get("fieldSelector").empty() || !q.get("labelSelector").empty()) {
+    c->warnings.emplace_back("history does not support selectors; the result is not filtered");
   }
   SKIFF_CO_TRY(const std::int64_t limit, number(q, "limit", kUsualChanges));
   registry::HistoryOptions options;
@@ -122,7 +155,8 @@ Task<Result<http::Response>> Service::history(Context* c) {
   SKIFF_CO_TRY(options.after, number(q, "after", 0));
   SKIFF_CO_TRY(options.until, number(q, "until", 0));
   SKIFF_CO_CHECK(co_await registry_.catch_up("", &c->warnings));
-  SKIFF_CO_TRY(const registry::History found, co_await registry_.history(target, options));
+  SKIFF_CO_TRY(registry::History found, co_await registry_.history(target, options));
+  if (!target.resource) co_await drop_forbidden_changes(c, &found.changes);
   std::string out = "{\"revision\":" + std::to_string(found.revision) +
                     ",\"compacted\":" + std::to_string(found.compacted) + ",\"changes\":[";
   const bool heads = q.get("objects") == "heads";
@@ -207,7 +241,7 @@ Task<void> Service::own_path(Context* c, http::Exchange* exchange) {
   if (!get && !post) {
     response = Error{Code::method_not_allowed,
                      "the server does not allow this method on the requested resource"};
-  } else if (path == "history") {
+  } else if (c->history) {
     response = co_await history(c);
   } else if (path == "store") {
     response = store_status();

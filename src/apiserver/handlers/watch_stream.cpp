@@ -189,8 +189,14 @@ Result<Wanted> parse_options(const Context& c, Duration usual, Random& random) {
   w.options.label_selector = q.get("labelSelector");
   w.options.field_selector = q.get("fieldSelector");
   if (!c.info.name.empty()) {  // /api/v1/watch/.../NAME
-    if (!w.options.field_selector.empty()) w.options.field_selector += ',';
-    w.options.field_selector += "metadata.name=" + c.info.name;
+    // The authorized name is escaped and comes first, so that no other text can alter its term.
+    std::string term = "metadata.name=";
+    for (const char letter : c.info.name) {
+      if (letter == '\\' || letter == ',' || letter == '=') term += '\\';
+      term += letter;
+    }
+    if (!w.options.field_selector.empty()) term += ',';
+    w.options.field_selector.insert(0, term);
   }
   w.options.bookmarks = http::is_on(q, "allowWatchBookmarks");
   if (q.has("sendInitialEvents"))

@@ -39,15 +39,6 @@ Task<void> ClusterApi::handle(http::Request request, http::Exchange& exchange) {
   exchange.respond(result ? as_json(200, *result) : apiserver::status_response(result.error()));
 }
 
-bool ClusterApi::allowed(const http::Request& request) const {
-  const auto& certificate = request.connection->client_certificate;
-  if (!certificate || certificate->not_after < env_.clock->wall()) return false;
-  for (const std::string& organization : certificate->organizations) {
-    if (organization == "system:masters" || organization == "skiff:servers") return true;
-  }
-  return false;
-}
-
 Task<ClusterApi::Answer> ClusterApi::answer(const http::Request* request) {
   const std::string path = request->path.substr(std::min(kRoot.size(), request->path.size()));
   const http::Method method = request->method;
@@ -60,11 +51,6 @@ Task<ClusterApi::Answer> ClusterApi::answer(const http::Request* request) {
   if (path == "join" && method == http::Method::post) co_return co_await join(request);
   if (path == "node-certificate" && method == http::Method::post) {
     co_return co_await node_certificate(request);
-  }
-  if (!allowed(*request)) {
-    co_return Error{Code::forbidden,
-                    "this asks for a client certificate of the cluster's administrator: use the "
-                    "kubeconfig in the server's data directory"};
   }
   if (path == "status" && method == http::Method::get) {
     co_return co_await status(request->query.get("local") == "true");

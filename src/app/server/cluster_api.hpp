@@ -12,8 +12,7 @@
 //   POST   encryption/keys     {"key": TEXT, "seal": BOOL}
 //   POST   encryption/reload   reads the keys' file or command again
 //
-// All but the first three ask for a client certificate of the cluster whose organization is
-// system:masters (the kubeconfig's) or skiff:servers (another server's).
+// All but the first three are authorized by the API server, as non-resource URLs.
 #pragma once
 
 #include "backup/server_snapshots.hpp"
@@ -26,10 +25,12 @@ namespace skiff::app {
 
 class ClusterApi final : public http::Handler {
  public:
-  // What it answers; the API server has other paths below /skiff/v1/.
-  static constexpr std::string_view kPaths[] = {
-      "/skiff/v1/ca",     "/skiff/v1/join",     "/skiff/v1/node-certificate",
-      "/skiff/v1/status", "/skiff/v1/servers/", "/skiff/v1/encryption"};
+  // Path prefixes for clients without API credentials; the handlers verify the request body.
+  static constexpr std::string_view kBootstrapPaths[] = {"/skiff/v1/ca", "/skiff/v1/join",
+                                                         "/skiff/v1/node-certificate"};
+  // Path prefixes that must only be reachable through ApiServer::mount().
+  static constexpr std::string_view kAuthorizedPaths[] = {"/skiff/v1/status", "/skiff/v1/servers/",
+                                                          "/skiff/v1/encryption"};
 
   // `cluster` is null for a server alone, `siblings` where there is no etcd. All outlive this.
   ClusterApi(Env env, const ServerOptions& options, const Identity& identity,
@@ -41,7 +42,6 @@ class ClusterApi final : public http::Handler {
  private:
   using Answer = Result<api::Value>;
   Task<Answer> answer(const http::Request* request);
-  bool allowed(const http::Request& request) const;
   Task<Answer> join(const http::Request* request);
   Task<Answer> node_certificate(const http::Request* request);
   Task<Answer> status(bool local);

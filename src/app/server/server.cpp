@@ -265,10 +265,13 @@ class Server {
     if (siblings_) siblings_->know(*registry_);
     own_api_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_, *encryption_,
                                             *snapshots_, cluster_.get(), siblings_.get());
-    for (const std::string_view path : ClusterApi::kPaths) {
+    for (const std::string_view path : ClusterApi::kBootstrapPaths) {
       front_.mount(std::string(path), own_api_.get());
     }
-    front_.mount(kTunnelPath, tunnels_.get());
+    for (const std::string_view path : ClusterApi::kAuthorizedPaths) {
+      api_->mount(std::string(path), own_api_.get());
+    }
+    api_->mount(kTunnelPath, tunnels_.get());
     front_.mount("/", api_.get());
     api_->start(core_);
     api_->set_ready();

@@ -127,6 +127,8 @@ Task<Result<NodeAccess::Asked>> NodeAccess::who(const http::Request* request) {
   const Value& status = answer->root()["status"];
   if (!status["authenticated"].as_bool()) co_return Error{Code::unauthorized, "Unauthorized"};
   out.name = status["user"]["username"].as_string();
+  out.uid = status["user"]["uid"].as_string();
+  out.extra = status["user"]["extra"];
   for (const Value& group : status["user"]["groups"].items())
     out.groups.push_back(group.as_string());
   co_return out;
@@ -144,6 +146,8 @@ Task<Result<bool>> NodeAccess::may(Asked who, std::string verb, std::string subr
       Value::object({{"apiVersion", "authorization.k8s.io/v1"}, {"kind", "SubjectAccessReview"}});
   Value& spec = review.member("spec");
   spec.set("user", who.name);
+  if (!who.uid.empty()) spec.set("uid", who.uid);
+  if (who.extra.is_object()) spec.set("extra", who.extra);
   spec.set("groups", std::move(groups));
   spec.set("resourceAttributes", std::move(wanted));
   SKIFF_CO_TRY(const ObjectPtr answer, co_await client_.create(kAccessReviews, std::move(review)));

@@ -30,6 +30,8 @@ class NodeAccess {
   struct Asked {
     std::string name;
     std::vector<std::string> groups;
+    std::string uid;
+    api::Value extra;
   };
   struct Verdict {
     Result<void> allowed;

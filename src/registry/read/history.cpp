@@ -84,6 +84,8 @@ Task<void> find_previous(Core* core, std::vector<Change>* changes) {
 }  // namespace
 
 Task<Result<History>> read_history(Core* core, Target target, HistoryOptions options) {
+  if (!target.resource && !target.name.empty())
+    co_return bad_request("history: a name requires a resource");
   History out;
   out.revision = core->store.revision();
   if (options.until == 0 || options.until > out.revision) options.until = out.revision;

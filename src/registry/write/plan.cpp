@@ -279,7 +279,11 @@ Result<void> finish(Core& core, const Write& write, const WriteContext& context,
   // A request for a token writes nothing, and has to be permitted all the same.
   if (plan.ops.empty() && plan.operation != Operation::create) return {};
   const AdmissionRequest request = admission_request(write, context, plan);
-  if (core.admission) SKIFF_CHECK(core.admission->permit(request));
+  if (core.admission) {
+    const std::optional<Result<void>> permitted = core.admission->try_permit(request);
+    plan.needs_permit = !permitted.has_value();
+    if (permitted.has_value()) SKIFF_CHECK(*permitted);
+  }
   SKIFF_CHECK(admission::pod_security(call, request));
   SKIFF_CHECK(admission::checks(call, request));
   return plan.is_object ? core.quotas.admit(call, request) : Result<void>();

@@ -46,6 +46,8 @@ struct Plan {
   ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
   bool created = false;
   bool removed = false;
+  // Admission::permit() has yet to allow the write.
+  bool needs_permit = false;
   Reservations reservations;
 };
 

@@ -214,14 +214,20 @@ Task<Result<void>> work_out_asking(Core* core, Write* write, const WriteContext*
   SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
   *guard = {};
   const AdmissionRequest request = admission_request(*write, *context, *plan);
+  if (plan->needs_permit) {
+    SKIFF_CO_CHECK(co_await core->admission->permit(&request));
+  }
   SKIFF_CO_CHECK(co_await core->admission->validate(request));
   if (!keys.empty()) *guard = co_await core->locks.lock(std::move(keys));
   co_return Result<void>();
 }
 
-Result<void> work_out(Core& core, Write& write, const WriteContext& context, Plan& plan) {
-  SKIFF_CHECK(draft(core, write, context, plan));
-  return finish(core, write, context, plan);
+Task<Result<void>> work_out(Core* core, Write* write, const WriteContext* context, Plan* plan) {
+  SKIFF_CO_CHECK(draft(*core, *write, *context, *plan));
+  SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
+  if (!plan->needs_permit) co_return Result<void>();
+  const AdmissionRequest request = admission_request(*write, *context, *plan);
+  co_return co_await core->admission->permit(&request);
 }
 
 // With several servers: what only one of them may have is taken before the object is written.
@@ -258,7 +264,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
     if (asks) {
       ready = co_await work_out_asking(core, &write, &context, &plan, &guard, std::move(keys));
     } else {
-      ready = work_out(*core, write, context, plan);
+      ready = co_await work_out(core, &write, &context, &plan);
     }
     if (!ready) {
       plan.reservations.settle(false);
@@ -400,7 +406,8 @@ Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> wri
     for (const std::size_t i : round.members) {
       Plan plan;
       Value original = copy_for_another_try(*core, writes[i]);
-      if (auto ok = work_out(*core, writes[i], context, plan); !ok) {
+      const Result<void> ok = co_await work_out(core, &writes[i], &context, &plan);
+      if (!ok) {
         plan.reservations.settle(false);
         results[i] = ok.error();
       } else if (plan.ops.empty() || plan.dry_run) {

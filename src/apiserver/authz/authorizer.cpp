@@ -1,0 +1,161 @@
+#include "authz/authorizer.hpp"
+
+#include <algorithm>
+
+#include "access/webhooks.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+const PolicyRule kEverything{{"*"}, {"*"}, {"*"}, {}, {}};
+const PolicyRule kEveryUrl{{"*"}, {}, {}, {}, {"*"}};
+
+bool in_group(const User& user, std::string_view group) {
+  return std::ranges::find(user.groups, group) != user.groups.end();
+}
+
+bool is_master(const User& user) { return in_group(user, "system:masters"); }
+
+// A follower reads the status from the leader, which must work with any configuration.
+bool is_peer_status_request(const User& user, const Attributes& a) {
+  return !a.is_resource && a.verb == "get" && a.path == "/skiff/v1/status" &&
+         in_group(user, kServersGroup);
+}
+
+// The reason of an authorizer without an opinion is kept in case no later one decides.
+void merge_result(Authorization& result, Authorization next) {
+  if (next.decision != Decision::no_opinion || !next.reason.empty()) result = std::move(next);
+}
+
+}  // namespace
+
+// The role system:node lists the resources; NodeAccess selects the objects.
+bool Authorizer::allows_node(const User& user, const Attributes& a) {
+  const std::string node = NodeAccess::node_of(user);
+  if (node.empty()) return false;
+  if (!a.is_resource && a.path == "/skiff/v1/tunnel") return true;
+  const std::vector<PolicyRule>* rules = rbac_.role(true, "", "system:node");
+  const auto allows = [&](const PolicyRule& rule) { return rule.allows(a); };
+  return rules && std::ranges::any_of(*rules, allows) && nodes_.concerns(node, a);
+}
+
+std::optional<Authorization> Authorizer::consult(const Member& member, const User& user,
+                                                 const Attributes& a) {
+  switch (member.mode) {
+    case Mode::node:
+      if (allows_node(user, a)) return Authorization{Decision::allow, ""};
+      break;
+    case Mode::rbac:
+      if (rbac_.allows(user, a)) return Authorization{Decision::allow, "RBAC: allowed"};
+      break;
+    case Mode::webhook:
+      return member.webhook->decide_locally(user, a);
+    case Mode::always_allow:
+      return Authorization{Decision::allow, ""};
+    case Mode::always_deny:
+      // As in kube-apiserver, a later authorizer can still allow the request.
+      return Authorization{Decision::no_opinion, "Everything is forbidden."};
+  }
+  return Authorization();
+}
+
+bool Authorizer::advance(const User& user, const Attributes& a, std::size_t& next,
+                         Authorization& result) {
+  if (is_master(user) || is_peer_status_request(user, a)) result.decision = Decision::allow;
+  for (; next < members_.size() && result.decision == Decision::no_opinion; ++next) {
+    std::optional<Authorization> known = consult(members_[next], user, a);
+    if (!known) return false;
+    merge_result(result, std::move(*known));
+  }
+  return true;
+}
+
+Task<Authorization> Authorizer::authorize(const User* user, const Attributes* a) {
+  Authorization result;
+  for (std::size_t next = 0; !advance(*user, *a, next, result); ++next) {
+    Authorization response = co_await members_[next].webhook->call(user, a);
+    merge_result(result, std::move(response));
+  }
+  co_return result;
+}
+
+Authorizer::Rules Authorizer::rules_for(const User& user, const std::string& ns) {
+  const auto uses = [&](Mode mode) {
+    return std::ranges::count(members_, mode, &Member::mode) > 0;
+  };
+  Rules out;
+  if (uses(Mode::rbac)) out.rules = rbac_.rules_for(user, ns);
+  if (is_master(user) || uses(Mode::always_allow)) {
+    out.rules.insert(out.rules.begin(), {&kEverything, &kEveryUrl});
+  }
+  out.incomplete = uses(Mode::webhook) || (uses(Mode::node) && !NodeAccess::node_of(user).empty());
+  return out;
+}
+
+Result<void> Authorizer::check_escalation(AccessChecks& checks, const User& user,
+                                          const api::Resource& resource, const std::string& ns,
+                                          const api::Value& doc) {
+  const bool binding = resource.plural.ends_with("bindings");
+  const std::string& name = doc["metadata"]["name"].as_string();
+  Attributes a{.verb = binding ? "bind" : "escalate",
+               .group = std::string(resource.group),
+               .resource = std::string(resource.plural),
+               .ns = ns,
+               .name = name};
+  std::vector<PolicyRule> granted;
+  if (binding) {
+    const bool cluster = doc["roleRef"]["kind"].as_string() == "ClusterRole";
+    a.resource = cluster ? "clusterroles" : "roles";
+    a.name = doc["roleRef"]["name"].as_string();
+    if (checks.allows(user, a)) return {};
+    const std::vector<PolicyRule>* rules = rbac_.role(cluster, ns, a.name);
+    if (rules) granted = *rules;
+    if (!rules) return forbidden_error(user, a);
+  } else {
+    if (checks.allows(user, a)) return {};
+    granted = PolicyRule::parse(doc["rules"]);
+    // It may gather the rules of any role there is.
+    if (doc.has("aggregationRule")) granted = {kEverything, kEveryUrl};
+  }
+  const auto owned = rbac_.rules_for(user, ns);
+  for (const PolicyRule& rule : granted) {
+    if (PolicyRule::covered(rule, owned)) continue;
+    std::string message = std::string(resource.plural) + "." + std::string(resource.group) + " \"" +
+                          name + "\" is forbidden: user \"" + user.name +
+                          "\" is attempting to grant RBAC permissions not currently held";
+    return Error{Code::forbidden, std::move(message)};
+  }
+  return {};
+}
+
+Authorization AccessChecks::decide(const User& user, const Attributes& a) {
+  if (pending_) return {};
+  Authorization result;
+  std::size_t next = 0;
+  if (authorizer_.advance(user, a, next, result)) return result;
+  if (const auto known = resolved_.find(key(user, a)); known != resolved_.end()) {
+    return known->second;
+  }
+  if (resolved_.size() >= kMaxWebhookChecks) {
+    return {Decision::deny, "the request needs too many authorization webhook calls"};
+  }
+  pending_ = std::make_unique<std::pair<User, Attributes>>(user, a);
+  return {};
+}
+
+Result<void> AccessChecks::require(const User& user, const Attributes& a, std::string* reason) {
+  const Authorization result = decide(user, a);
+  if (reason) *reason = result.reason;
+  if (result.allowed()) return {};
+  Error error = forbidden_error(user, a);
+  if (!result.reason.empty()) error.message += ": " + result.reason;
+  return error;
+}
+
+Task<void> AccessChecks::resolve() {
+  Authorization result = co_await authorizer_.authorize(&pending_->first, &pending_->second);
+  resolved_.emplace(key(pending_->first, pending_->second), std::move(result));
+  pending_.reset();
+}
+
+}  // namespace skiff::apiserver

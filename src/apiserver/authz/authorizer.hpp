@@ -1,0 +1,99 @@
+// The authorizer chain, which decides every authorization check of the API server. Members of
+// system:masters are always allowed. For other users the configured authorizers are consulted in
+// order until one allows or denies; a request on which none has an opinion is forbidden.
+//
+// Source: "Authorization" in the Kubernetes documentation. Used on the event loop only.
+#pragma once
+
+#include <optional>
+#include <tuple>
+
+#include "authz/node_authorizer.hpp"
+#include "authz/rbac.hpp"
+
+namespace skiff::apiserver {
+
+class AccessChecks;
+class AccessWebhook;
+
+// The group in the client certificates that servers present to each other.
+inline constexpr std::string_view kServersGroup = "skiff:servers";
+
+class Authorizer {
+ public:
+  enum class Mode : std::uint8_t { node, rbac, webhook, always_allow, always_deny };
+  struct Member {
+    Mode mode = Mode::always_deny;
+    std::shared_ptr<AccessWebhook> webhook;  // set for Mode::webhook
+  };
+  struct Rules {
+    std::vector<const PolicyRule*> rules;  // valid until the next call of the Authorizer
+    bool incomplete = false;               // an authorizer cannot list its rules
+  };
+
+  // `store` outlives this.
+  Authorizer(store::Store& store, std::vector<Member> members)
+      : members_(std::move(members)), nodes_(store), rbac_(store) {}
+
+  // `user` and `a` outlive the call.
+  Task<Authorization> authorize(const User* user, const Attributes* a);
+  // What `user` may do in `ns`. For display only: a webhook may deny what a rule allows.
+  Rules rules_for(const User& user, const std::string& ns);
+  // Code::forbidden if `doc`, a role or a binding, grants permissions that the user's own roles
+  // lack, unless the chain allows the verb `escalate` or `bind`.
+  Result<void> check_escalation(AccessChecks& checks, const User& user,
+                                const api::Resource& resource, const std::string& ns,
+                                const api::Value& doc);
+
+ private:
+  friend class AccessChecks;
+
+  // Consults members from `next` on. Returns false, with `next` at a webhook, if that webhook has
+  // to be called; otherwise `result` is final.
+  bool advance(const User& user, const Attributes& a, std::size_t& next, Authorization& result);
+  std::optional<Authorization> consult(const Member& member, const User& user, const Attributes& a);
+  bool allows_node(const User& user, const Attributes& a);
+
+  std::vector<Member> members_;
+  NodeAccess nodes_;
+  Rbac rbac_;
+};
+
+// Lets code that cannot suspend, such as a CEL expression, use the chain. A check that needs a
+// webhook call is provisionally refused, and the code is run again once the response is known:
+//
+//   for (;;) {
+//     auto result = function_without_side_effects(checks);
+//     if (!checks.pending()) co_return result;
+//     co_await checks.resolve();
+//   }
+//
+// An instance serves one request.
+class AccessChecks {
+ public:
+  explicit AccessChecks(Authorizer& authorizer) : authorizer_(authorizer) {}
+
+  Authorization decide(const User& user, const Attributes& a);
+  bool allows(const User& user, const Attributes& a) { return decide(user, a).allowed(); }
+  // Code::forbidden unless allowed. `reason`, if not null, receives the authorizer's reason.
+  Result<void> require(const User& user, const Attributes& a, std::string* reason = nullptr);
+
+  // Whether a result since the last resolve() was provisional.
+  bool pending() const { return pending_ != nullptr; }
+  // Requires pending().
+  Task<void> resolve();
+
+ private:
+  static constexpr std::size_t kMaxWebhookChecks = 1024;  // further checks are denied
+  using Key = std::tuple<std::string, std::string, decltype(User::groups), decltype(User::extra),
+                         Attributes>;
+  static Key key(const User& u, const Attributes& a) {
+    return {u.name, u.uid, u.groups, u.extra, a};
+  }
+
+  Authorizer& authorizer_;
+  std::unique_ptr<std::pair<User, Attributes>> pending_;
+  std::map<Key, Authorization> resolved_;
+};
+
+}  // namespace skiff::apiserver
