@@ -1,5 +1,7 @@
 #include "skiff/api/object.hpp"
 
+#include "skiff/base/log.hpp"
+
 namespace skiff::api {
 
 Result<GroupVersion> GroupVersion::parse(std::string_view api_version) {
@@ -27,7 +29,11 @@ ObjectPtr Object::make(Value root) {
 const Value& Object::root() const {
   if (!root_) {
     auto parsed = parse_json(json_, {.max_bytes = SIZE_MAX, .max_depth = SIZE_MAX});
-    SKIFF_ASSERT(parsed.has_value(), "an object holds bytes that are not JSON");
+    if (!parsed || !parsed->is_object()) {
+      // The bytes come from storage or the network, so this must not end the process.
+      log::warn("api", "failed to decode an object: not a JSON object; treating it as empty", {});
+      return root_.emplace(Value::object());
+    }
     // Half of many objects, and hardly anybody looks at it: whoever does reads json().
     if (Value* metadata = parsed->find("metadata")) metadata->erase("managedFields");
     root_ = std::move(*parsed);

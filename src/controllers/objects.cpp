@@ -155,9 +155,8 @@ void append_canonical_json(std::string& out, const Value& value) {
   std::ranges::sort(members, {}, [](const api::Member* m) -> std::string_view { return m->name; });
   out += '{';
   for (const api::Member* m : members) {
-    out += '"';
-    out += m->name;
-    out += "\":";
+    api::append_json(out, Value(std::string_view(m->name)));
+    out += ':';
     append_canonical_json(out, m->value);
     out += ',';
   }

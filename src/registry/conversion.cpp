@@ -1,5 +1,6 @@
 #include "conversion.hpp"
 
+#include "corrupt_record.hpp"
 #include "keys.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/registry/registry.hpp"
@@ -246,11 +247,17 @@ void convert(const api::Resource& from, const api::Resource& to, Value& doc) {
   to_served(to, doc);
 }
 
-store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& stored) {
+store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& item) {
+  const bool corrupt = item && served.custom && has_corrupt_top_level(item->value);
+  store::ItemPtr stored = corrupt ? salvage_record(keys::stored(served), *item) : item;
   if (!stored || (served.custom ? shows_as_stored(served, *stored) : !keys::converts(served))) {
     return stored;
   }
   Value doc = object_of(stored)->root();
+  if (doc.empty()) {
+    stored = salvage_record(keys::stored(served), *stored);
+    doc = object_of(stored)->root();
+  }
   if (served.custom && keys::converts(served)) prune(keys::stored(served), doc);
   to_served(served, doc);
   return with_document(*stored, doc);

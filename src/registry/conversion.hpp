@@ -13,6 +13,6 @@ void to_stored(const api::Resource& served, api::Value& doc);
 void to_served(const api::Resource& served, api::Value& doc);
 
 // The item as `served` shows it; the same item when nothing differs.
-store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& stored);
+store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& item);
 
 }  // namespace skiff::registry

@@ -1,6 +1,6 @@
 // Looks things up in JSON bytes without parsing them and without allocating. Only for documents the
-// registry encoded itself: well-formed, no white space between tokens, member names without
-// escapes.
+// registry encoded itself: no white space between tokens. Malformed input gives unspecified tokens,
+// but is never read out of bounds.
 #pragma once
 
 #include <optional>
@@ -14,9 +14,10 @@ namespace skiff::registry::scan {
 std::string_view find(std::string_view json, std::span<const std::string_view> path);
 std::string_view find(std::string_view json, std::initializer_list<std::string_view> path);
 
-// Calls `each(name, raw_value)` for the members of a raw object until it returns false.
+// Calls `each(raw_name, raw_value)` for the members of a raw object until it returns false. The
+// name is a string token, for text() or equals(). True if the end of the object was reached.
 template <class F>
-void members(std::string_view object, F&& each);
+bool members(std::string_view object, F&& each);
 // Calls `each(raw_value)` for the elements of a raw array until it returns false.
 template <class F>
 void elements(std::string_view array, F&& each);
@@ -31,17 +32,22 @@ std::int64_t integer(std::string_view raw, std::int64_t fallback = 0);
 std::size_t skip(std::string_view json, std::size_t at);
 
 template <class F>
-void members(std::string_view object, F&& each) {
-  if (object.size() < 2 || object[0] != '{') return;
+bool members(std::string_view object, F&& each) {
+  if (object.size() < 2 || object[0] != '{') return false;
+  if (object == "{}") return true;
   std::size_t at = 1;
   while (at < object.size() && object[at] == '"') {
     const std::size_t name_end = skip(object, at);
-    const std::string_view name = object.substr(at + 1, name_end - at - 2);
+    if (name_end >= object.size() || object[name_end] != ':') return false;
+    const std::string_view name = object.substr(at, name_end - at);
     const std::size_t value = name_end + 1;  // past ':'
     const std::size_t value_end = skip(object, value);
-    if (!each(name, object.substr(value, value_end - value))) return;
-    at = value_end + 1;  // past ',' or '}'
+    if (!each(name, object.substr(value, value_end - value))) return false;
+    const std::string_view rest = object.substr(value_end);
+    if (!rest.starts_with(',')) return rest == "}";
+    at = value_end + 1;
   }
+  return false;
 }
 
 template <class F>

@@ -20,11 +20,11 @@ std::string list_metadata(const registry::Listing& listing) {
 }
 
 std::string head(std::string_view kind, std::string_view api_version, std::string_view metadata) {
-  std::string out = R"({"kind":")";
-  out += kind;
-  out += R"(","apiVersion":")";
-  out += api_version;
-  out += R"(","metadata":)";
+  std::string out = R"({"kind":)";
+  api::append_json(out, Value(kind));
+  out += R"(,"apiVersion":)";
+  api::append_json(out, Value(api_version));
+  out += R"(,"metadata":)";
   out += metadata;
   return out;
 }

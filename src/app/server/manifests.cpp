@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/linux/directory_watcher.hpp"
+#include "skiff/registry/scan.hpp"
 
 namespace skiff::app {
 namespace {
@@ -52,10 +53,16 @@ spec:
 )";
 
 // Whether one of its fields is there because a manifest says so. Objects as components see them
-// come without their managedFields; in the stored text no string can look like this.
+// come without their managedFields.
 bool is_applied_by_us(const registry::ItemPtr& item) {
-  const std::string entry = std::string(R"("manager":")") + kManager + '"';
-  return item->value.find(entry) != std::string::npos;
+  namespace scan = registry::scan;
+  bool found = false;
+  scan::elements(scan::find(item->value, {"metadata", "managedFields"}),
+                 [&](std::string_view entry) {
+                   found = scan::equals(scan::find(entry, {"manager"}), kManager);
+                   return !found;
+                 });
+  return found;
 }
 
 const Value& applied_condition(const Value& addon) {

@@ -47,7 +47,7 @@ std::string_view find(std::string_view json, std::span<const std::string_view> p
   for (const std::string_view step : path) {
     std::string_view next;
     members(here, [&](std::string_view name, std::string_view value) {
-      if (name != step) return true;
+      if (!equals(name, step)) return true;
       next = value;
       return false;
     });

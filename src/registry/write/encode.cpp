@@ -17,9 +17,8 @@ constexpr std::array<std::string_view, 8> kMetadataOrder{
 
 void append_name(std::string& out, std::string_view name) {
   if (out.back() != '{') out += ',';
-  out += '"';
-  out += name;
-  out += "\":";
+  api::append_json(out, Value(name));
+  out += ':';
 }
 
 void append_metadata(Encoded& out, const Value& metadata, std::string_view managed_fields) {

@@ -1,5 +1,6 @@
 // DELETE: grace periods, finalizers and propagation policies ("Garbage Collection" and "Pod
 // Lifecycle, termination" of the Kubernetes documentation).
+#include "corrupt_record.hpp"
 #include "errors.hpp"
 #include "keys.hpp"
 #include "write/encode.hpp"
@@ -176,7 +177,12 @@ Result<void> finish_remove(Call& call, const Write& write, Plan& plan) {
         "propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress "
         "this warning");
   }
-  return finish_deletion(call, object_of(plan.replaces)->root(), write.delete_options, plan);
+  Value doc = object_of(plan.replaces)->root();
+  if (doc.empty()) {
+    plan.replaces = salvage_record(call.resource, *plan.replaces);
+    doc = object_of(plan.replaces)->root();
+  }
+  return finish_deletion(call, std::move(doc), write.delete_options, plan);
 }
 
 }  // namespace

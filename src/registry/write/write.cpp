@@ -183,7 +183,7 @@ Task<Result<void>> convert_replaced(Core* core, const Write* write, Plan* plan) 
   }
   const auto item = core->store.get(keys::of(*target.resource, target.ns, target.name));
   if (!item) co_return Result<void>();  // the draft says so
-  std::vector<ItemPtr> items{*item};
+  std::vector<ItemPtr> items{served_item(*target.resource, *item)};
   SKIFF_CO_CHECK(co_await convert_items(core, target.resource, &items));
   plan->replaces = std::move(items.front());
   co_return Result<void>();
