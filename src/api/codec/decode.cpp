@@ -318,8 +318,8 @@ class Decoder {
   Result<void> bytes(const Field* field, Value& v, const Place* place) {
     if (!v.is_string()) return mismatch(v, Kind::bytes, field, nullptr, place);
     SKIFF_TRY(const std::string decoded, base64_decode(v.as_string()));
-    // Go takes line breaks in, but never writes any.
-    if (v.as_string().find_first_of("\r\n") != std::string::npos) v = base64_encode(decoded);
+    // Go takes line breaks and non-zero padding bits in, but never writes any.
+    if (v.as_string().find_first_of("\r\n=") != std::string::npos) v = base64_encode(decoded);
     return {};
   }
 

@@ -39,6 +39,17 @@ void default_stateful_set_strategy(const Type& type, Value& strategy) {
   default_field(rolling, *update, "partition", 0);
 }
 
+// Upstream's conversion discards the type of a claim template on input and always writes it.
+void default_stateful_set_spec(const Type& type, Value& spec) {
+  Value* claims = spec.find("volumeClaimTemplates");
+  if (!claims) return;
+  const Type& claim_type = *type.field("volumeClaimTemplates")->type;
+  for (Value& claim : claims->mutable_items()) {
+    set_field(claim_type, claim, "kind", "PersistentVolumeClaim");
+    set_field(claim_type, claim, "apiVersion", "v1");
+  }
+}
+
 // Of a Job itself; the templates of a CronJob stay as they are written.
 void default_job(const Type& type, Value& job) {
   Value* spec = job.find("spec");
@@ -132,6 +143,7 @@ constexpr TypeDefault kGroupsDefaults[] = {
     {"io.k8s.api.apps.v1.DeploymentStrategy", default_deployment_strategy},
     {"io.k8s.api.apps.v1.DaemonSetUpdateStrategy", default_daemon_set_strategy},
     {"io.k8s.api.apps.v1.StatefulSetUpdateStrategy", default_stateful_set_strategy},
+    {"io.k8s.api.apps.v1.StatefulSetSpec", default_stateful_set_spec},
     {"io.k8s.api.batch.v1.Job", default_job},
     {"io.k8s.api.autoscaling.v2.HorizontalPodAutoscalerSpec", default_autoscaler_spec},
     {"io.k8s.api.autoscaling.v2.HorizontalPodAutoscalerBehavior", default_scaling_behavior},

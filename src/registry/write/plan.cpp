@@ -6,6 +6,7 @@
 #include "read/read.hpp"
 #include "read/selection.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/equivalence.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/text.hpp"
@@ -135,6 +136,15 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old) {
     api::validate(served, now, old ? &before : nullptr, call.target.subresource, problems);
   } else {
     api::validate(call.resource, doc, old, call.target.subresource, problems);
+    // An immutable field may be rewritten in an equivalent form. That is rare, so the copy is
+    // made only after a failure.
+    if (old && !problems.empty()) {
+      Value aligned = *old;
+      if (api::align_equivalent(*call.resource.type, aligned, doc, api::Equivalence::semantic)) {
+        problems = api::FieldErrors();
+        api::validate(call.resource, doc, &aligned, call.target.subresource, problems);
+      }
+    }
   }
   const Strategy& strategy = strategy_of(call.resource);
   if (strategy.check) strategy.check(call, doc, old, problems);

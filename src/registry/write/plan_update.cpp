@@ -5,6 +5,7 @@
 #include "read/read.hpp"
 #include "skiff/api/apply.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/equivalence.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/encode.hpp"
@@ -217,6 +218,13 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
   return replace(call, plan);
 }
 
+// Whether decoding and defaulting `raw` results in `doc`.
+bool decodes_to(const api::Resource& resource, Value raw, const Value& doc) {
+  if (!api::decode(*resource.type, raw, nullptr)) return false;
+  api::apply_defaults(resource, raw);
+  return raw == doc;
+}
+
 // Common end of PUT and PATCH: plan.document is decoded, in its served form. `managed_fields`: the
 // list that the client gave.
 Result<void> draft_replacement(Core& core, const Target& target, const WriteContext& context,
@@ -233,9 +241,21 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
     return {};
   }
   api::apply_defaults(served, doc);
+  // Before field tracking: what the client's encoding or version lost is not a change.
+  bool unchanged = false;
+  if (!keys::converts(served)) {
+    api::align_equivalent(*served.type, doc, old->root(), api::Equivalence::encoding);
+  } else if (!served.custom) {
+    Value as_read = old->root();
+    to_served(served, as_read);
+    unchanged = decodes_to(served, as_read, doc);
+    if (unchanged) doc = std::move(as_read);
+  }
   // An apply has said already who owns what.
   if (!plan.managed_fields) track_fields(core, target, context, managed_fields, plan);
-  if (keys::converts(served)) {
+  if (unchanged) {
+    doc = old->root();
+  } else if (keys::converts(served)) {
     to_stored(served, doc);
     api::apply_defaults(stored, doc);
   }

@@ -138,7 +138,9 @@ spec:
     rollingUpdate: {partition: 0}
     type: RollingUpdate
   volumeClaimTemplates:
-  - metadata: {name: data}
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata: {name: data}
     spec:
       accessModes: [ReadWriteOnce]
       resources: {requests: {storage: 1Gi}}
