@@ -44,6 +44,16 @@ class Test:
         (self.files / "app.yaml").write_text(config_map("one", "new"))
         wait_for("the change", lambda: self.value("one") == "new" and self.value("two") == "")
 
+    def a_replaced_object_is_not_pruned(self):
+        (self.files / "other.yaml").write_text(config_map("replaced", "1"))
+        wait_for("the object", lambda: self.value("replaced") == "1")
+        self.cluster.kubectl("delete", "configmap", "replaced")
+        # The data looks like an entry of managedFields.
+        self.cluster.kubectl("create", "configmap", "replaced", "--from-literal=a=2", "--from-literal=manager=skiff-manifests")
+        (self.files / "other.yaml").unlink()
+        wait_for("pruning", lambda: "/other" not in self.cluster.kubectl("get", "addons", "-A", "-o", "name").stdout)
+        check(self.value("replaced") == "2", "the user's ConfigMap was deleted")
+
     def what_goes_wrong_is_told(self):
         (self.files / "bad.yaml").write_text("apiVersion: v1\nkind: Service\nmetadata: {name: bad}\nspec: {ports: [{port: 99999}]}\n")
 
@@ -90,7 +100,7 @@ def main():
     harness.enter_namespace()
     test = Test()
     return harness.run_steps("manifests", [
-        test.files_are_applied_changed_and_pruned, test.what_goes_wrong_is_told,
+        test.files_are_applied_changed_and_pruned, test.a_replaced_object_is_not_pruned, test.what_goes_wrong_is_told,
         test.files_removed_while_the_server_is_away_are_noticed, test.a_helm_chart_gets_its_job,
         test.values_that_change_run_helm_again, test.a_chart_without_a_release_goes_at_once], test.cluster)
 

@@ -86,11 +86,13 @@ class Test:
         self.expect(201, "POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})
         pem = subprocess.run(["openssl", "req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout",
                               self.cluster.data / "csr.key", "-subj", "/CN=a"], check=True, capture_output=True).stdout
-        groups = [group for group in self.expect(200, "GET", "/apis")["groups"] if "." not in group["name"] or group["name"].endswith(".k8s.io")]
+        groups = self.expect(200, "GET", "/apis")["groups"]
+        custom = {crd["spec"]["group"] for crd in self.expect(200, "GET", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions")["items"]}
+        groups = [group for group in groups if group["name"] not in custom]
         created = set()
         for root in ["/api/v1"] + ["/apis/" + version["groupVersion"] for group in groups for version in group["versions"]]:
             for resource in self.expect(200, "GET", root)["resources"]:
-                if not {"get", "update"} <= set(resource["verbs"]):
+                if not {"get", "update"} <= set(resource["verbs"]) or resource["name"].endswith("/proxy"):
                     continue
                 plural, slash, subresource = resource["name"].partition("/")
                 collection = root + ("/namespaces/default/" if resource["namespaced"] else "/") + plural

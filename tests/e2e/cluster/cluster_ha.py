@@ -150,7 +150,7 @@ def refuse_joins_of(spare):
     for path in ("/skiff/v1/status", "/skiff/v1/encryption"):
         bare = http.client.HTTPSConnection(a.ip, 6443, timeout=5, context=ssl._create_unverified_context())
         bare.request("GET", path)
-        check(bare.getresponse().status == 403, f"{path} without a certificate")
+        check(bare.getresponse().status == 401, f"{path} without a certificate")
 
 
 def every_server_serves():

@@ -9,7 +9,7 @@ from harness import Cluster, check
 class RestCluster(Cluster):
     """Each user's token is the user's name. The user "admin" is in system:masters."""
 
-    def __init__(self, users=(), disable="kubelet,network,proxy,dns,controllers,scheduler"):
+    def __init__(self, users=(), disable="kubelet,network,proxy,dns,ingress,controllers,scheduler"):
         super().__init__()
         tokens = self.data / "tokens.csv"
         tokens.write_text("admin,admin,admin,system:masters\n" + "".join(f"{user},{user},{user}\n" for user in users))
