@@ -170,10 +170,11 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
   }
   if (state->authorizers.empty()) co_return wrong("--authorization-mode: no authorizers");
   if (!state->uses(Mode::always_allow) && !(state->uses(Mode::node) && state->uses(Mode::rbac))) {
-    log::warn("apiserver",
-              "the Node or RBAC authorizer is disabled; kubelets, controllers and the scheduler "
-              "work only if another authorizer allows their requests",
-              {});
+    log::warn(
+        "apiserver",
+        "the Node or RBAC authorizer is disabled; agents, certificate signing, role aggregation, "
+        "autoscaling and device allocation may need another authorizer to allow their requests",
+        {});
   }
   co_return Result<void>();
 }

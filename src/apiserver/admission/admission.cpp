@@ -97,12 +97,9 @@ Task<Result<void>> AdmissionChain::authorize(const User* user, std::string_view 
                .ns = target->ns,
                .name = target->name};
   a.narrow(options ? options->label_selector : "", options ? options->field_selector : "");
-  AccessChecks checks(authorizer_);
-  for (;;) {
-    Result<void> result = checks.require(*user, a);
-    if (!checks.pending()) co_return result;
-    co_await checks.resolve();
-  }
+  const Authorization result = co_await authorizer_.authorize_in_process(user, &a);
+  if (result.allowed()) co_return Result<void>();
+  co_return forbidden_error(*user, a);
 }
 
 Result<void> AdmissionChain::permit_certificate(AccessChecks& checks,

@@ -79,6 +79,13 @@ Task<Authorization> Authorizer::authorize(const User* user, const Attributes* a)
   co_return result;
 }
 
+Task<Authorization> Authorizer::authorize_in_process(const User* user, const Attributes* a) {
+  Authorization result = co_await authorize(user, a);
+  if (result.decision != Decision::no_opinion) co_return result;
+  if (allows_node(*user, *a) || rbac_.allows(*user, *a)) result.decision = Decision::allow;
+  co_return result;
+}
+
 Authorizer::Rules Authorizer::rules_for(const User& user, const std::string& ns) {
   const auto uses = [&](Mode mode) {
     return std::ranges::count(members_, mode, &Member::mode) > 0;

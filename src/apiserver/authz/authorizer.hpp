@@ -37,6 +37,9 @@ class Authorizer {
 
   // `user` and `a` outlive the call.
   Task<Authorization> authorize(const User* user, const Attributes* a);
+  // For a component in this process. If no member has an opinion, the component's own roles apply,
+  // so that the server still works when Node or RBAC is not configured. A denial is final.
+  Task<Authorization> authorize_in_process(const User* user, const Attributes* a);
   // What `user` may do in `ns`. For display only: a webhook may deny what a rule allows.
   Rules rules_for(const User& user, const std::string& ns);
   // Code::forbidden if `doc`, a role or a binding, grants permissions that the user's own roles

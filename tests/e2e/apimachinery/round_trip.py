@@ -104,6 +104,10 @@ class Test:
                     self.expect(201, "POST", collection + "?fieldManager=creator", f"---\n{{metadata: {{name: {name}}}, {fields}}}".encode(),
                                 headers={"Content-Type": "application/yaml"})
         check(created >= FIELDS.keys(), f"not served: {FIELDS.keys() - created}")
+        # These controllers cannot be disabled, and must not write between a GET and a PUT.
+        for name, condition in (("crd/things.example.com", "Established"), ("apiservice/v1.sample.example.com", "Available"),
+                                ("flowschema/sample", "Dangling=False")):
+            self.cluster.kubectl("wait", name, "--for=condition=" + condition)
 
     def write_back(self, path, encoding):
         before = self.expect(200, "GET", path)
@@ -130,9 +134,6 @@ class Test:
 
     def custom_resource_keys_are_escaped(self):
         things = "/apis/example.com/v1/namespaces/default/things"
-        self.expect(200, "PATCH", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/things.example.com/status", {"status": {
-            "acceptedNames": {"plural": "things", "singular": "thing", "kind": "Thing", "listKind": "ThingList"},
-            "conditions": [{"type": "Established", "status": "True"}, {"type": "NamesAccepted", "status": "True"}]}})
         keys = dict.fromkeys(['a"b', "a\\", "a\n\0", "", "{", "\\u006detadata", 'x":1,"metadata":{"namespace":"kube-system"},"y'], 1)
         self.expect(201, "POST", things, {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "a"}, **keys})
         [thing] = self.expect(200, "GET", things)["items"]

@@ -52,7 +52,7 @@ def as_node(name):
 
 class Test:
     def __init__(self):
-        self.cluster = RestCluster(["alice", "bob", "carol", "dave", "reader", "narrow"], "kubelet,network,proxy,dns,ingress,controllers")
+        self.cluster = RestCluster(["alice", "bob", "carol", "dave", "reader", "narrow"])
         self.expect = self.cluster.expect
         self.flags = self.cluster.flags
         http.server.ThreadingHTTPServer.request_queue_size = 128
@@ -67,8 +67,6 @@ class Test:
     def restart(self, modes):
         self.cluster.stop()
         self.cluster.flags = self.flags + ["--authorization-mode", modes]
-        if "RBAC" not in modes:
-            self.cluster.flags[1] += ",scheduler"
         if "Webhook" in modes:
             self.cluster.flags += ["--authorization-webhook-config-file", str(self.kubeconfig),
                                    "--authorization-webhook-cache-unauthorized-ttl", "0s"]
@@ -88,7 +86,7 @@ class Test:
         for user, status in ("alice", 200), ("bob", 403), ("carol", 200):
             self.expect(status, "GET", CORE + "/secrets", user=user)
         self.expect(200, "GET", "/api/v1/nodes", headers=as_node("denied"))
-        wait_for("a review of the in-process scheduler", lambda: "system:kube-scheduler" in Webhook.users)
+        wait_for("a review of an in-process controller", lambda: "system:kube-controller-manager" in Webhook.users)
 
     def impersonation(self):
         for user, status in ("alice", 200), ("bob", 403):

@@ -9,11 +9,11 @@ from harness import Cluster, check
 class RestCluster(Cluster):
     """Each user's token is the user's name. The user "admin" is in system:masters."""
 
-    def __init__(self, users=(), disable="kubelet,network,proxy,dns,ingress,controllers,scheduler"):
+    def __init__(self, users=()):
         super().__init__()
         tokens = self.data / "tokens.csv"
         tokens.write_text("admin,admin,admin,system:masters\n" + "".join(f"{user},{user},{user}\n" for user in users))
-        self.flags = ["--disable", disable, "--token-auth-file", str(tokens)]
+        self.flags = ["--disable", "kubelet,network,proxy,dns,ingress,controllers,scheduler", "--token-auth-file", str(tokens)]
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
 
