@@ -62,7 +62,7 @@ FIELDS = {
     "runtimeclasses": "handler: a",
     "secrets": "immutable: true, data: {z: ''}, stringData: {a: b}",
     "servicecidrs": "spec: {cidrs: [192.0.2.0/24]}",
-    "services": "spec: {type: LoadBalancer, ports: [{port: 80}]}",
+    "services": "spec: {type: NodePort, ports: [{port: 80}]}",
     "statefulsets": "spec: {%s, volumeClaimTemplates: [{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: a}, spec: %s},"
                     " {metadata: {name: b}, spec: %s}]}" % (WORKLOAD, CLAIM, CLAIM),
     "storageclasses": "provisioner: a",
