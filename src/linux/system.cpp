@@ -107,7 +107,13 @@ class RealSystem final : public System {
     how.flags = static_cast<std::uint64_t>(flags | O_CLOEXEC);
     how.mode = (flags & (O_CREAT | __O_TMPFILE)) ? mode : 0;
     how.resolve = resolve;
-    return checked(::syscall(SYS_openat2, at, path, &how, sizeof how));
+    // A scoped lookup of ".." fails with EAGAIN if any mount or rename on the host overlaps it.
+    // The retries are bounded because a file lease also causes EAGAIN, and does so persistently.
+    constexpr int kMaxAttempts = 10'000;
+    for (int attempt = 1;; ++attempt) {
+      const int fd = checked(::syscall(SYS_openat2, at, path, &how, sizeof how));
+      if ((fd != -EAGAIN && fd != -EINTR) || attempt == kMaxAttempts) return fd;
+    }
   }
   void close(int fd) override { ::close(fd); }
 

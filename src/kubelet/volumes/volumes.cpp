@@ -4,7 +4,6 @@
 #include <linux/openat2.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <array>
@@ -16,6 +15,7 @@
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/linux/system.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/mount_points.hpp"
 #include "volumes/nfs_volume.hpp"
@@ -181,13 +181,11 @@ Result<void> mount_layers(const std::string& path, const std::vector<std::string
 Result<std::string> read_inside(const std::string& root, const std::string& path) {
   const int top = ::open(root.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
   if (top < 0) return errno_error(errno, "open " + root);
-  open_how how{};
-  how.flags = O_RDONLY | O_CLOEXEC | O_NONBLOCK;  // a pipe must not hold us up
-  how.resolve = RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS;
-  const auto fd = static_cast<int>(::syscall(SYS_openat2, top, path.c_str(), &how, sizeof how));
-  const int error = errno;
+  // O_NONBLOCK, because opening a FIFO would block.
+  const int fd = sys::real_system().open_at(top, path.c_str(), O_RDONLY | O_NONBLOCK, 0,
+                                            RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
   ::close(top);
-  if (fd < 0) return errno_error(error, "open " + path);
+  if (fd < 0) return errno_error(-fd, "open " + path);
   std::string out(kMaxEnvFile + 1, '\0');
   const ssize_t n = ::read(fd, out.data(), out.size());
   const int failed = errno;

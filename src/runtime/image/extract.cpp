@@ -4,7 +4,6 @@
 #include <fmt/format.h>
 #include <linux/openat2.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -12,6 +11,8 @@
 #include <algorithm>
 #include <cerrno>
 #include <filesystem>
+
+#include "skiff/linux/system.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -21,10 +22,10 @@ Error failed(std::string_view what, std::string_view path) {
 }
 
 int open_beneath(int root, const char* path) {
-  open_how how{};
-  how.flags = O_RDONLY | O_DIRECTORY | O_CLOEXEC;
-  how.resolve = RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS;
-  return static_cast<int>(::syscall(SYS_openat2, root, path, &how, sizeof how));
+  const int fd = sys::real_system().open_at(root, path, O_RDONLY | O_DIRECTORY, 0,
+                                            RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
+  if (fd < 0) errno = -fd;
+  return fd;
 }
 
 // Without privilege owners can not be set, and in a user namespace not all of them: the files are
