@@ -52,10 +52,11 @@ Result<Value> seccomp_section(const ContainerStart& s) {
 }
 
 Result<std::vector<HostDevice>> devices(const ContainerConfig& c) {
-  if (c.security.privileged) return all_host_devices();
   std::vector<HostDevice> out;
+  if (c.security.privileged) out = all_host_devices();
   for (const auto& d : c.devices) {
     SKIFF_TRY(auto found, find_device(d));
+    std::erase_if(out, [&](const HostDevice& other) { return other.path == found.path; });
     out.push_back(std::move(found));
   }
   return out;

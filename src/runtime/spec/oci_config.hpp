@@ -36,7 +36,7 @@ struct OciInputs {
   std::string cgroups_path;
   UserIds user;
   std::vector<Mount> mounts;        // host paths resolved, sub paths included
-  std::vector<HostDevice> devices;  // the container's, or all of the host's when privileged
+  std::vector<HostDevice> devices;  // the container's, and all of the host's when privileged
   api::Value seccomp;               // null: unconfined
   std::string apparmor;             // a profile that the kernel has; "": none
   sys::SelinuxLabels selinux;
