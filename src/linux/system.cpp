@@ -22,6 +22,8 @@
 #include <csignal>
 #include <cstring>
 
+#include "skiff/linux/overlay.hpp"
+
 // <sys/mount.h> and <linux/mount.h> define the same names; only the classic calls are needed.
 extern "C" int mount(const char*, const char*, const char*, unsigned long, const void*);
 extern "C" int umount2(const char*, int);
@@ -223,12 +225,16 @@ int RealSystem::mount_overlay(const std::vector<std::string>& lower_top_first, c
   for (std::size_t i = 0; status >= 0 && i < lower_top_first.size(); ++i) {
     status = set("lowerdir+", lower_top_first[i].c_str());
   }
-  if (status >= 0) status = set("upperdir", upper);
-  if (status >= 0) status = set("workdir", work);
-  if (status >= 0 && *label != 0) status = set("context", label);
-  if (status >= 0) {
-    status = checked(::syscall(SYS_fsconfig, fs, FSCONFIG_SET_FLAG, "volatile", nullptr, 0));
+  auto set_flag = [fs](const char* key) {
+    return checked(::syscall(SYS_fsconfig, fs, FSCONFIG_SET_FLAG, key, nullptr, 0));
+  };
+  if (*upper != 0) {
+    if (status >= 0) status = set("upperdir", upper);
+    if (status >= 0) status = set("workdir", work);
+    if (status >= 0) status = set_flag("volatile");
   }
+  if (status >= 0 && *label != 0) status = set("context", label);
+  if (status >= 0 && overlay_needs_userxattr()) status = set_flag("userxattr");
   if (status >= 0) {
     status = checked(::syscall(SYS_fsconfig, fs, FSCONFIG_CMD_CREATE, nullptr, nullptr, 0));
   }

@@ -15,6 +15,7 @@
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/linux/overlay.hpp"
 #include "skiff/linux/system.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/mount_points.hpp"
@@ -166,16 +167,7 @@ Result<std::string> sub_path_of(const Value& mount, const Environment& environme
 Result<void> mount_layers(const std::string& path, const std::vector<std::string>& layers) {
   SKIFF_CHECK(make_directory(path, 0755, -1));
   if (is_mounted(path)) return {};
-  std::string options = "lowerdir=";
-  for (auto layer = layers.rbegin(); layer != layers.rend(); ++layer) {
-    if (layer != layers.rbegin()) options += ':';
-    options += *layer;
-  }
-  if (::mount("overlay", path.c_str(), "overlay", MS_RDONLY, options.c_str()) != 0) {
-    return errno_error(errno,
-                       "mount an image of " + std::to_string(layers.size()) + " layers on " + path);
-  }
-  return {};
+  return sys::mount_read_only_overlay(layers, path);
 }
 
 Result<std::string> read_inside(const std::string& root, const std::string& path) {

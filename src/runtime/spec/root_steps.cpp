@@ -1,36 +1,17 @@
 #include "spec/root_steps.hpp"
+#include "skiff/linux/overlay.hpp"
 #include "skiff/linux/selinux.hpp"
 
 namespace skiff::runtime {
-namespace {
-
-constexpr std::size_t option_page = 4096;
-
-// Overlay options name directories separated by ':' and options by ','.
-std::string escape_layer(const std::string& path) {
-  std::string out;
-  for (char c : path) {
-    if (c == ':' || c == ',' || c == '\\') out.push_back('\\');
-    out.push_back(c);
-  }
-  return out;
-}
-
-}  // namespace
 
 void add_root(StepWriter& steps, const RootSource& r) {
   if (r.lower_dirs.empty()) {
     steps.begin(Step::root_directory).text(r.path);
   } else {
-    std::string options = "lowerdir=";
-    for (auto layer = r.lower_dirs.rbegin(); layer != r.lower_dirs.rend(); ++layer) {
-      if (layer != r.lower_dirs.rbegin()) options.push_back(':');
-      options += escape_layer(*layer);
-    }
-    options += ",upperdir=" + escape_layer(r.upper_dir) + ",workdir=" + escape_layer(r.work_dir);
+    std::string options = sys::overlay_options(r.lower_dirs, r.upper_dir, r.work_dir);
     // The writable layer dies with its container: nobody needs it synced to disk.
     options = sys::with_context(options, r.label) + ",volatile";
-    if (options.size() < option_page) {
+    if (options.size() < sys::kMaxMountOptionBytes) {
       steps.begin(Step::root_overlay).text(r.path).text(options);
     } else {
       steps.begin(Step::root_layers).text(r.path).text(r.upper_dir).text(r.work_dir);
