@@ -2,7 +2,6 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
-#include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -10,6 +9,7 @@
 
 #include "cri/files.hpp"
 #include "cri/shim_client.hpp"
+#include "image/layer_stack.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -46,17 +46,11 @@ void copy_attributes(const std::string& from, const std::string& to) {
   ssize_t size = ::llistxattr(from.c_str(), names, sizeof names);
   for (ssize_t at = 0; at < size; at += static_cast<ssize_t>(std::strlen(names + at)) + 1) {
     std::string_view name = names + at;
-    if (name.starts_with("trusted.overlay.")) continue;
+    if (is_overlay_attribute(name)) continue;
     char value[4096];
     ssize_t n = ::lgetxattr(from.c_str(), name.data(), value, sizeof value);
     if (n >= 0) ::lsetxattr(to.c_str(), name.data(), value, static_cast<std::size_t>(n), 0);
   }
-}
-
-bool opaque(const std::string& directory) {
-  char value[8];
-  ssize_t n = ::lgetxattr(directory.c_str(), "trusted.overlay.opaque", value, sizeof value);
-  return n == 1 && value[0] == 'y';
 }
 
 Result<void> copy_entry(const std::string& from, const std::string& to);
@@ -79,10 +73,11 @@ Result<void> copy_directory(const std::string& from, const std::string& to) {
 Result<void> copy_entry(const std::string& from, const std::string& to) {
   struct stat st;
   if (::lstat(from.c_str(), &st) != 0) return failed(from);
-  if (S_ISCHR(st.st_mode) && st.st_rdev == makedev(0, 0)) return remove_all(to);  // a whiteout
+  if (is_whiteout(st)) return remove_all(to);
   struct stat old;
   bool exists = ::lstat(to.c_str(), &old) == 0;
-  bool merge = exists && S_ISDIR(old.st_mode) && S_ISDIR(st.st_mode) && !opaque(from);
+  bool merge =
+      exists && S_ISDIR(old.st_mode) && S_ISDIR(st.st_mode) && !has_layer_flag(from, kOpaqueFlag);
   if (exists && !merge) SKIFF_CHECK(remove_all(to));
   if (S_ISDIR(st.st_mode)) {
     if (!merge && ::mkdir(to.c_str(), 0700) != 0) return failed(to);
@@ -99,6 +94,8 @@ Result<void> copy_entry(const std::string& from, const std::string& to) {
   if (::lchown(to.c_str(), st.st_uid, st.st_gid) != 0) return failed(to);
   if (!S_ISLNK(st.st_mode) && ::chmod(to.c_str(), st.st_mode & 07777U) != 0) return failed(to);
   copy_attributes(from, to);
+  const timespec times[2] = {st.st_atim, st.st_mtim};
+  if (::utimensat(AT_FDCWD, to.c_str(), times, AT_SYMLINK_NOFOLLOW) != 0) return failed(to);
   return {};
 }
 

@@ -15,6 +15,7 @@
 #include <set>
 
 #include "image/digest.hpp"
+#include "image/layer_stack.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::runtime {
@@ -90,6 +91,25 @@ std::vector<std::string> names_in(const std::string& directory) {
   return names;
 }
 
+Result<std::string> make_staging_directory(const std::string& root) {
+  static std::atomic<std::uint64_t> counter{0};
+  std::string directory =
+      fmt::format("{}/ingest/unpack-{}-{}", root, ::getpid(), counter.fetch_add(1));
+  if (::mkdir(directory.c_str(), 0755) != 0) return errno_error(errno, "making " + directory);
+  return directory;
+}
+
+// Another image may have brought the same layer meanwhile. It may be mounted already, so it is
+// kept even if it is empty, in which case rename(2) would replace it.
+Result<void> commit_layer(const std::string& staging, const std::string& target) {
+  const bool exists = ::access(target.c_str(), F_OK) == 0;
+  if (!exists && ::rename(staging.c_str(), target.c_str()) == 0) return {};
+  const int number = exists ? EEXIST : errno;
+  remove_tree(staging);
+  if (number != EEXIST && number != ENOTEMPTY) return errno_error(number, "placing a layer");
+  return {};
+}
+
 }  // namespace
 
 void remove_tree(const std::string& path) noexcept {
@@ -144,10 +164,7 @@ bool ImageDisk::has_layer(const std::string& diff_id) const {
 
 Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& diff_id,
                                    const std::string& packed, const UnpackLimits& limits) const {
-  static std::atomic<std::uint64_t> counter{0};
-  const std::string directory =
-      fmt::format("{}/ingest/unpack-{}-{}", root_, ::getpid(), counter.fetch_add(1));
-  if (::mkdir(directory.c_str(), 0755) != 0) return errno_error(errno, "making " + directory);
+  SKIFF_TRY(const std::string directory, make_staging_directory(root_));
   auto layer = unpack_layer(source, directory, limits);
   if (layer && !packed.empty() && layer->packed != packed) {
     layer =
@@ -165,13 +182,22 @@ Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& 
     remove_tree(directory);
     return layer.error();
   }
-  if (::rename(directory.c_str(), layer_path(diff_id).c_str()) != 0) {
-    const int number = errno;
-    remove_tree(directory);
-    // Another image brought the same layer meanwhile.
-    if (number != EEXIST && number != ENOTEMPTY) return errno_error(number, "placing a layer");
-  }
+  SKIFF_CHECK(commit_layer(directory, layer_path(diff_id)));
   return NewLayer{diff_id, layer->size};
+}
+
+Result<bool> ImageDisk::make_directory_layer(const std::vector<std::string>& diff_ids,
+                                             const std::string& id) const {
+  std::vector<std::string> layers;
+  for (const auto& diff_id : distinct_layers(diff_ids)) layers.push_back(layer_path(diff_id));
+  const DirectoryList directories = inherited_directories(layers);
+  if (directories.empty()) return false;
+  SKIFF_TRY(const std::string staging, make_staging_directory(root_));
+  SKIFF_TRY(auto out, Extractor::open(staging));
+  for (const auto& [name, meta] : directories) SKIFF_CHECK(out.add_directory(name, meta));
+  SKIFF_CHECK(out.finish());
+  SKIFF_CHECK(commit_layer(staging, layer_path(id)));
+  return true;
 }
 
 Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::string& diff_id,

@@ -52,6 +52,10 @@ class ImageDisk {
   // The same from a file.
   Result<NewLayer> unpack_file(const std::string& path, const std::string& diff_id,
                                const std::string& packed, const UnpackLimits& limits) const;
+  // Stores the inherited_directories() of the layers `diff_ids` as the layer `id`. Returns false,
+  // and stores nothing, if there are none.
+  Result<bool> make_directory_layer(const std::vector<std::string>& diff_ids,
+                                    const std::string& id) const;
   // Everything written so far survives a power loss.
   Result<void> sync() const;
 

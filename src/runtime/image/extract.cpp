@@ -12,6 +12,7 @@
 #include <cerrno>
 #include <filesystem>
 
+#include "image/layer_stack.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::runtime {
@@ -38,7 +39,7 @@ void own(int fd, const FileMeta& meta) {
 // for the machine.
 bool allowed_xattr(std::string_view name) {
   return name == "security.capability" ||
-         (name.starts_with("user.") && !name.starts_with("user.overlay."));
+         (name.starts_with("user.") && !is_overlay_attribute(name));
 }
 
 void set_xattrs(int fd, const FileMeta& meta) {
@@ -58,8 +59,6 @@ Result<void> set_meta(int fd, const FileMeta& meta, std::string_view path) {
   if (::futimens(fd, times) != 0) return failed("setting times", path);
   return {};
 }
-
-bool is_whiteout(const struct stat& s) { return S_ISCHR(s.st_mode) && s.st_rdev == 0; }
 
 }  // namespace
 
@@ -150,9 +149,10 @@ Result<int> Extractor::open_directory(const std::string& path, bool create) {
   errno = number;
   // A link that leads nowhere is there and can not be opened either: it must not loop.
   if (made != 0) return failed("making the directory", path);
-  fd = open_beneath(root_, path.c_str());
-  if (fd < 0 && errno == ENOSYS) return walk(path);
-  if (fd < 0) return failed("opening the directory", path);
+  SKIFF_TRY(fd, open_directory(path, false));
+  ::fchmod(fd, 0755);  // regardless of the umask
+  // On a file system without extended attributes the directory keeps this default mode.
+  set_layer_flag(fd, kImplicitFlag);
   return fd;
 }
 
@@ -291,14 +291,11 @@ Result<void> Extractor::add_whiteout(const std::string& path) {
 
 Result<void> Extractor::make_opaque(const std::string& directory) {
   SKIFF_TRY(const int fd, open_directory(directory, true));
-  // Only privilege may set trusted.*; overlayfs reads user.* with its option userxattr.
-  const char* name = ::geteuid() == 0 ? "trusted.overlay.opaque" : "user.overlay.opaque";
-  int done = ::fsetxattr(fd, name, "y", 1, 0);
-  if (done != 0 && errno == EPERM) done = ::fsetxattr(fd, "user.overlay.opaque", "y", 1, 0);
+  const bool done = set_layer_flag(fd, kOpaqueFlag);
   const int number = errno;
   ::close(fd);
   errno = number;
-  if (done != 0) return failed("marking the directory opaque", directory);
+  if (!done) return failed("marking the directory opaque", directory);
   return {};
 }
 
@@ -310,6 +307,7 @@ Result<void> Extractor::finish() {
     // Replaced later by something that is no directory: nothing to do.
     const auto fd = open_directory(path, false);
     if (!fd) continue;
+    clear_layer_flag(*fd, kImplicitFlag);
     auto result = set_meta(*fd, meta, path);
     ::close(*fd);
     if (!result) return result.error();

@@ -7,6 +7,7 @@
 #include <cerrno>
 
 #include "image/digest.hpp"
+#include "image/layer_stack.hpp"
 #include "image/state.hpp"
 #include "skiff/base/log.hpp"
 
@@ -42,7 +43,7 @@ Image ImageStore::State::view(const ImageRecord& record) const {
   image.tags.assign(record.tags.begin(), record.tags.end());
   image.digests.assign(record.digests.begin(), record.digests.end());
   image.config = record.config;
-  for (const auto& id : record.layers) {
+  for (const auto& id : distinct_layers(record.layers)) {
     image.layers.push_back(disk.layer_path(id));
     const auto it = index.layers.find(id);
     if (it != index.layers.end()) image.size += it->second;
@@ -83,6 +84,16 @@ Task<Result<Image>> ImageStore::State::admit(Arrival arrival) {
   record.layers = arrival.parsed.diff_ids;
   record.config = arrival.parsed.config;
   if (!arrival.manifest.empty()) record.manifest = sha256_hex(arrival.manifest);
+  const std::string top = sha256_hex("inherited directories of " + record.id);
+  const Lease lease(self, std::vector<std::string>(1, top));
+  auto inherit = [target = disk, layers = record.layers, top] {
+    return target.make_directory_layer(layers, top);
+  };
+  SKIFF_CO_TRY(const bool has_top, co_await env.blocking->run(std::move(inherit)));
+  if (has_top) {
+    record.layers.push_back(top);
+    unpacked[top] = 0;
+  }
   auto write = [target = disk, config = std::move(arrival.config), hex,
                 manifest = std::move(arrival.manifest)]() -> Result<void> {
     SKIFF_CHECK(target.write_blob(hex, config));

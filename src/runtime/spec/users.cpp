@@ -1,12 +1,6 @@
 #include "spec/users.hpp"
 
-#include <fcntl.h>
-#include <linux/openat2.h>
-#include <sys/stat.h>
-#include <unistd.h>
-
-#include <cerrno>
-
+#include "image/layer_stack.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::runtime {
@@ -88,27 +82,11 @@ Result<void> check_range(const UserIds& ids) {
 }  // namespace
 
 std::string read_layered(const std::vector<std::string>& lower_dirs, const std::string& path) {
-  auto& system = sys::real_system();
-  for (auto layer = lower_dirs.rbegin(); layer != lower_dirs.rend(); ++layer) {
-    int root = system.open_at(AT_FDCWD, layer->c_str(), O_PATH | O_DIRECTORY, 0, 0);
-    if (root < 0) continue;
-    int fd = system.open_at(root, path.c_str() + (path.starts_with('/') ? 1 : 0),
-                            O_RDONLY | O_NONBLOCK | O_NOCTTY, 0, RESOLVE_IN_ROOT);
-    system.close(root);
-    if (fd == -ENOENT || fd == -ENOTDIR) continue;
-    if (fd < 0) return {};  // among others a whiteout: opening device 0:0 fails
-    struct stat st;
-    std::string text;
-    if (::fstat(fd, &st) == 0 && S_ISREG(st.st_mode)) {
-      constexpr std::int64_t limit = 1 << 20;
-      text.resize(static_cast<std::size_t>(std::min<std::int64_t>(st.st_size, limit)));
-      ssize_t n = ::pread(fd, text.data(), text.size(), 0);
-      text.resize(n > 0 ? static_cast<std::size_t>(n) : 0);
-    }
-    ::close(fd);
-    return text;
-  }
-  return {};
+  const auto file = resolve_in_layers(lower_dirs, path);
+  if (!file || file->type != S_IFREG) return {};
+  std::string text;
+  if (sys::real_system().read_file(file->sources.front().c_str(), text) < 0) return {};
+  return text;
 }
 
 Result<UserIds> resolve_user(const SecurityContext& security, std::string_view image_user,

@@ -18,7 +18,7 @@ struct UserIds {
   std::string home = "/";
 };
 
-// A file of an image: from the topmost layer that has it. "" when none does, or when it is not a
+// A file of an image, with links followed across layers. "" when it is missing or is not a
 // regular file. At most 1 MiB.
 std::string read_layered(const std::vector<std::string>& lower_dirs, const std::string& path);
 
