@@ -3,6 +3,7 @@
 #include "pod/admission.hpp"
 #include "pod/hostname.hpp"
 #include "pod/resources.hpp"
+#include "skiff/runtime/image_user.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -21,11 +22,12 @@ Result<void> check_non_root(const runtime::SecurityContext& security, const std:
     if (*security.run_as_user != 0) return {};
     return invalid("container's runAsUser breaks non-root policy " + who);
   }
-  const std::string user = image_user.substr(0, image_user.find(':'));
-  if (user.empty() || user == "0") {
+  const auto uid = runtime::image_uid(image_user);
+  if (uid == 0) {
     return invalid("container has runAsNonRoot and image will run as root " + who);
   }
-  if (user.find_first_not_of("0123456789") != std::string::npos) {
+  if (!uid) {
+    const std::string user = image_user.substr(0, image_user.find(':'));
     return invalid("container has runAsNonRoot and image has non-numeric user (" + user +
                    "), cannot verify user is non-root " + who);
   }

@@ -2,6 +2,7 @@
 
 #include "image/layer_stack.hpp"
 #include "skiff/linux/system.hpp"
+#include "skiff/runtime/image_user.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -14,6 +15,7 @@ struct PasswdEntry {
 };
 
 std::optional<std::int64_t> number(std::string_view text) {
+  if (text.starts_with('+')) text.remove_prefix(1);  // other runtimes accept a sign
   std::int64_t value = 0;
   auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   if (text.empty() || error != std::errc{} || end != text.data() + text.size()) return std::nullopt;
@@ -55,11 +57,10 @@ void each_group(std::string_view text, Visit visit) {
 }
 
 Result<std::int64_t> group_id(std::string_view name, std::string_view text) {
-  std::optional<std::int64_t> found;
+  std::optional<std::int64_t> found = number(name);
   each_group(text, [&](std::string_view group, std::int64_t gid, std::string_view) {
     if (group == name && !found) found = gid;
   });
-  if (!found) found = number(name);
   if (found) return *found;
   return Error{Code::invalid,
                "unable to find group " + std::string(name) + ": no matching entries in group file"};
@@ -89,6 +90,12 @@ std::string read_layered(const std::vector<std::string>& lower_dirs, const std::
   return text;
 }
 
+std::optional<std::int64_t> image_uid(std::string_view image_user) {
+  const std::string_view user = image_user.substr(0, image_user.find(':'));
+  if (user.empty()) return 0;
+  return number(user);
+}
+
 Result<UserIds> resolve_user(const SecurityContext& security, std::string_view image_user,
                              std::string_view passwd, std::string_view group) {
   UserIds ids;
@@ -100,14 +107,15 @@ Result<UserIds> resolve_user(const SecurityContext& security, std::string_view i
   std::optional<PasswdEntry> entry;
   if (security.run_as_user) {
     ids.uid = *security.run_as_user;
-  } else if (!user.empty()) {
+  } else if (const auto uid = image_uid(spec)) {
+    ids.uid = *uid;
+  } else {
     entry = find_passwd(passwd, [&](const PasswdEntry& e) { return e.name == user; });
-    auto numeric = number(user);
-    if (!entry && !numeric) {
+    if (!entry) {
       return Error{Code::invalid, "unable to find user " + std::string(user) +
                                       ": no matching entries in passwd file"};
     }
-    ids.uid = entry ? entry->uid : *numeric;
+    ids.uid = entry->uid;
   }
   if (!entry) entry = find_passwd(passwd, [&](const PasswdEntry& e) { return e.uid == ids.uid; });
   if (entry) {
