@@ -7,6 +7,7 @@
 
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
+#include "image/layer_stack.hpp"
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/users.hpp"
 #include "spec/oci_config.hpp"
@@ -60,6 +61,20 @@ Result<std::vector<HostDevice>> devices(const ContainerConfig& c) {
     out.push_back(std::move(found));
   }
   return out;
+}
+
+constexpr const char* kernel_directories[] = {"proc", "sys", "dev"};
+
+// A link would move the kernel file system away from its masks (CVE-2023-27561). This is checked
+// here so that it also holds for external runtimes.
+Result<void> check_kernel_directories(const std::vector<std::string>& layers) {
+  for (const char* name : kernel_directories) {
+    const MergedEntry entry = MergedEntry::root(layers).child(name);
+    if (entry.type == 0 || entry.type == S_IFDIR) continue;
+    return Error{Code::invalid, "failed to use the image: " + entry.path +
+                                    " is not a plain directory; remove it from the image"};
+  }
+  return {};
 }
 
 RootSource root_source(const ContainerStart& s) {
@@ -161,6 +176,7 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const std::stri
   in.hostname = pod_hostname(s);
   in.cgroups_path = "/" + container_group(s.sandbox, s.id);
   const auto& layers = s.config.rootfs.lower_dirs;
+  SKIFF_CHECK(check_kernel_directories(layers));
   SKIFF_TRY(in.user,
             resolve_user(s.config.security, s.config.image_config.user,
                          read_layered(layers, "/etc/passwd"), read_layered(layers, "/etc/group")));

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <filesystem>
 
 #include "cri/files.hpp"
 #include "cri/shim_client.hpp"
@@ -82,7 +83,7 @@ Result<std::vector<Mount>> resolve_mounts(const std::vector<Mount>& mounts,
                                           std::vector<std::string>& canonical) {
   std::vector<Mount> out = mounts;
   for (auto& m : out) {
-    if (!m.container_path.starts_with('/')) m.container_path.insert(0, "/");
+    m.container_path = (std::filesystem::path("/") / m.container_path).lexically_normal();
     while (m.container_path.size() > 1 && m.container_path.ends_with('/')) {
       m.container_path.pop_back();
     }

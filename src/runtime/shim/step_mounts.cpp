@@ -1,12 +1,20 @@
 // The steps that build a container's file system.
+//
+// The pod's author controls the image and the volumes, and can change a shared volume while these
+// steps run. So each path is resolved once, then checked and used through its descriptor. Masks
+// rely on two rules: kernel file systems are never mounted through a symbolic link, and no volume
+// may cover the root or /proc.
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <linux/mount.h>
 #include <linux/openat2.h>
 #include <sched.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 
 #include "shim/step_runner.hpp"
@@ -28,6 +36,29 @@ mount_attr attributes(std::uint64_t flags) {
   if (flags & bind_nodev) attr.attr_set |= MOUNT_ATTR_NODEV;
   if (flags & bind_noexec) attr.attr_set |= MOUNT_ATTR_NOEXEC;
   return attr;
+}
+
+// Files of /proc that only report, and that tools such as LXCFS replace.
+constexpr std::string_view replaceable_proc_files[] = {
+    "/proc/cpuinfo", "/proc/diskstats",
+    "/proc/loadavg", "/proc/meminfo",
+    "/proc/net/dev", "/proc/slabinfo",
+    "/proc/stat",    "/proc/swaps",
+    "/proc/uptime",  "/proc/sys/crypto/fips_enabled"};
+
+bool is_procfs(int fd) {
+  struct statfs fs {};
+  return ::fstatfs(fd, &fs) == 0 && fs.f_type == PROC_SUPER_MAGIC;
+}
+
+bool is_null_device(int fd) {
+  struct stat st {};
+  return ::fstat(fd, &st) == 0 && S_ISCHR(st.st_mode) && st.st_rdev == makedev(1, 3);
+}
+
+int identify(int at, const char* path, struct statx& out) {
+  const int flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW;
+  return ::statx(at, path, flags, STATX_MNT_ID, &out) == 0 ? 0 : -errno;
 }
 
 }  // namespace
@@ -79,12 +110,18 @@ int StepRunner::apply_mount(Step step, StepFields& f) {
   }
 }
 
-int StepRunner::resolve(const char* path) {
-  return system_.open_at(AT_FDCWD, path, O_PATH, 0, RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
+int StepRunner::resolve(const char* path, Links links) {
+  const std::uint64_t refused =
+      links == Links::follow ? RESOLVE_NO_MAGICLINKS : RESOLVE_NO_SYMLINKS;
+  const int fd = system_.open_at(AT_FDCWD, path, O_PATH, 0, RESOLVE_IN_ROOT | refused);
+  if (fd == -ELOOP && links == Links::refuse) {
+    error_ = std::string("failed to open ") + path + ": the path must not contain a symbolic link";
+  }
+  return fd;
 }
 
-int StepRunner::ensure(const std::string& path, bool directory, int depth) {
-  int fd = resolve(path.c_str());
+int StepRunner::ensure(const std::string& path, bool directory, Links links, int depth) {
+  int fd = resolve(path.c_str(), links);
   if (fd != -ENOENT) return fd;
   if (depth > max_links) return -ELOOP;
   std::string trimmed = path;
@@ -92,22 +129,23 @@ int StepRunner::ensure(const std::string& path, bool directory, int depth) {
   auto slash = trimmed.rfind('/');
   std::string parent = slash == 0 || slash == std::string::npos ? "/" : trimmed.substr(0, slash);
   std::string name = slash == std::string::npos ? trimmed : trimmed.substr(slash + 1);
-  int above = ensure(parent, true, depth + 1);
+  int above = ensure(parent, true, links, depth + 1);
   if (above < 0) return above;
   // O_PATH descriptors serve as directories for the *at calls.
   int r = directory ? system_.make_directory_at(above, name.c_str(), 0755)
                     : system_.open_at(above, name.c_str(), O_CREAT | O_EXCL | O_WRONLY, 0644, 0);
   if (r > 0) system_.close(r);
   std::string link;
-  if (r == -EEXIST && system_.read_link(above, name.c_str(), link) == 0) {
+  if (r == -EEXIST && links == Links::follow && system_.read_link(above, name.c_str(), link) == 0) {
     // Dangling: make what it points to.
     system_.close(above);
-    int made = ensure(link.starts_with('/') ? link : parent + "/" + link, directory, depth + 1);
+    int made =
+        ensure(link.starts_with('/') ? link : parent + "/" + link, directory, links, depth + 1);
     return made;
   }
   system_.close(above);
   if (r < 0 && r != -EEXIST) return r;
-  return resolve(path.c_str());
+  return resolve(path.c_str(), links);
 }
 
 int StepRunner::open_bind(StepFields& f) {
@@ -181,7 +219,7 @@ int StepRunner::mount_at(StepFields& f) {
   auto flags = f.number();
   const char* data = f.text();
   if (!f.ok()) return -EBADMSG;
-  int fd = ensure(target, true);
+  int fd = ensure(target, true, Links::refuse);
   if (fd < 0) return fd;
   // On ".", so that the target is the directory just resolved and no other.
   int r = system_.change_directory(fd);
@@ -189,6 +227,25 @@ int StepRunner::mount_at(StepFields& f) {
   if (r >= 0) r = system_.mount(source, ".", type, flags, *data ? data : nullptr);
   int back = system_.change_directory("/");
   return r < 0 ? r : back;
+}
+
+int StepRunner::check_bind(int source, int target, const std::string& path) {
+  const auto refuse = [&](const char* cause) {
+    error_ = "failed to mount a volume at " + path + ": " + cause + "; use another mount path";
+    return -EPERM;
+  };
+  struct statx found {};
+  struct statx other {};
+  if (int r = identify(target, "", found); r < 0) return r;
+  if (int r = identify(AT_FDCWD, "/", other); r < 0) return r;
+  if (found.stx_mnt_id == other.stx_mnt_id && (found.stx_attributes & STATX_ATTR_MOUNT_ROOT)) {
+    return refuse("it would cover the root directory");
+  }
+  if (path == "/proc") return is_procfs(source) ? 0 : refuse("it would cover /proc");
+  if (!is_procfs(target) || std::ranges::count(replaceable_proc_files, path) != 0) return 0;
+  // Another procfs, such as the host's below /host, is not protected.
+  if (int r = identify(AT_FDCWD, "/proc", other); r < 0) return r;
+  return found.stx_mnt_id == other.stx_mnt_id ? refuse("it is inside /proc") : 0;
 }
 
 int StepRunner::place_bind(StepFields& f) {
@@ -200,7 +257,8 @@ int StepRunner::place_bind(StepFields& f) {
   if (directory < 0) return directory;
   int fd = ensure(target, directory == 1);
   if (fd < 0) return fd;
-  int r = system_.move_mount(slots_[slot], "", fd, "", onto_descriptor);
+  int r = check_bind(slots_[slot], fd, target);
+  if (r >= 0) r = system_.move_mount(slots_[slot], "", fd, "", onto_descriptor);
   if (r == -ENOTDIR) {
     error_ = "mounting at " + target +
              ": not a directory: are you trying to mount a directory onto a file (or vice-versa)? "
@@ -243,8 +301,38 @@ int StepRunner::make_symlink(StepFields& f) {
   return r == -EEXIST ? 0 : r;
 }
 
+int StepRunner::open_protected(const char* path) {
+  constexpr std::string_view prefix = "/proc/";
+  if (!std::string_view(path).starts_with(prefix)) return resolve(path, Links::refuse);
+  // Callers skip a missing entry, which is safe only if it is missing from the real procfs.
+  const int proc = resolve("/proc", Links::refuse);
+  int fd = -EPERM;
+  if (proc >= 0 && is_procfs(proc)) {
+    fd = system_.open_at(proc, path + prefix.size(), O_PATH, 0,
+                         RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
+  } else {
+    error_ = std::string("failed to protect ") + path + ": /proc is not a procfs mount";
+  }
+  if (proc >= 0) system_.close(proc);
+  return fd;
+}
+
+int StepRunner::clone_null_device() {
+  const int fd = resolve("/dev/null", Links::refuse);
+  int tree = -ENODEV;
+  if (fd >= 0 && is_null_device(fd)) {
+    tree = system_.open_tree(fd, "", OPEN_TREE_CLONE | AT_EMPTY_PATH);
+  } else {
+    error_ =
+        "failed to mask kernel files: /dev/null is not the null device; remove the volume that "
+        "replaces it";
+  }
+  if (fd >= 0) system_.close(fd);
+  return tree;
+}
+
 int StepRunner::mask(const char* path) {
-  int fd = resolve(path);
+  int fd = open_protected(path);
   if (fd == -ENOENT || fd == -ENOTDIR) return 0;
   if (fd < 0) return fd;
   int directory = system_.is_directory(fd);
@@ -254,7 +342,7 @@ int StepRunner::mask(const char* path) {
     if (r >= 0) r = system_.mount("tmpfs", ".", "tmpfs", ms_rdonly, "size=0k");
     system_.change_directory("/");
   } else if (directory == 0) {
-    int tree = system_.open_tree(AT_FDCWD, "/dev/null", OPEN_TREE_CLONE);
+    int tree = clone_null_device();
     r = tree < 0 ? tree : system_.move_mount(tree, "", fd, "", onto_descriptor);
     if (tree >= 0) system_.close(tree);
   }
@@ -263,7 +351,7 @@ int StepRunner::mask(const char* path) {
 }
 
 int StepRunner::read_only_path(const char* path) {
-  int fd = resolve(path);
+  int fd = open_protected(path);
   if (fd == -ENOENT || fd == -ENOTDIR) return 0;
   if (fd < 0) return fd;
   int tree = system_.open_tree(fd, "", OPEN_TREE_CLONE | AT_EMPTY_PATH | AT_RECURSIVE);

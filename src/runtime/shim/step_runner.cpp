@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <linux/filter.h>
+#include <linux/openat2.h>
 #include <sched.h>
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
@@ -11,7 +12,6 @@
 
 #include <cerrno>
 #include <csignal>
-#include <cstdio>
 
 namespace skiff::runtime::shim {
 
@@ -178,19 +178,17 @@ int StepRunner::pin(StepFields& f) {
 }
 
 int StepRunner::terminal(uid_t uid, bool console) {
-  int master = system_.open_at(AT_FDCWD, "/dev/ptmx", O_RDWR | O_NOCTTY, 0, 0);
+  int master = system_.open_at(AT_FDCWD, "/dev/ptmx", O_RDWR | O_NOCTTY, 0, RESOLVE_NO_MAGICLINKS);
   if (master < 0) return master;
   int unlock = 0;
   if (::ioctl(master, TIOCSPTLCK, &unlock) < 0) return -errno;
   int slave = ::ioctl(master, TIOCGPTPEER, O_RDWR | O_NOCTTY | O_CLOEXEC);
   if (slave < 0) return -errno;
   if (::fchown(slave, uid, static_cast<gid_t>(-1)) < 0) return -errno;
-  unsigned number = 0;
-  if (console && ::ioctl(master, TIOCGPTN, &number) == 0) {
-    char path[32];
-    std::snprintf(path, sizeof path, "/dev/pts/%u", number);
-    int tree = system_.open_tree(AT_FDCWD, path, 1U /* OPEN_TREE_CLONE */);
-    int target = ensure("/dev/console", false);
+  if (console) {
+    // By descriptor, because a volume can replace /dev/pts/N (CVE-2025-52565).
+    int tree = system_.open_tree(slave, "", 1U /* OPEN_TREE_CLONE */ | AT_EMPTY_PATH);
+    int target = ensure("/dev/console", false, Links::refuse);
     if (tree < 0 || target < 0) return tree < 0 ? tree : target;
     // MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH
     int r = system_.move_mount(tree, "", target, "", 0x44U);
@@ -217,11 +215,17 @@ int StepRunner::terminal(uid_t uid, bool console) {
   return ::sendmsg(report_, &message, MSG_NOSIGNAL) < 0 ? -errno : 0;
 }
 
+// chdir(2) would follow a link to /proc/self/fd/N out of the root (CVE-2024-21626).
+int StepRunner::enter_directory(const char* path) {
+  const int fd = ensure(path, true);
+  if (fd < 0) return fd;
+  const int r = system_.change_directory(fd);
+  system_.close(fd);
+  return r;
+}
+
 int StepRunner::working_directory(const char* path) {
-  int fd = ensure(path, true);
-  if (fd < 0 && fd != -EACCES) return fd;
-  if (fd >= 0) system_.close(fd);
-  int r = system_.change_directory(path);
+  int r = enter_directory(path);
   if (r == -EACCES || r == -EPERM) {
     late_directory_ = path;
     return 0;
@@ -318,7 +322,7 @@ int StepRunner::find_program(const std::string& name, const char* search_path, s
 
 int StepRunner::execute(StepFields& f) {
   if (late_directory_) {
-    if (int r = system_.change_directory(late_directory_); r < 0) {
+    if (int r = enter_directory(late_directory_); r < 0) {
       error_ = std::string("changing to the working directory ") + late_directory_ + ": " +
                sys::error_text(r);
       return r;

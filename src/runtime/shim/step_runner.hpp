@@ -44,6 +44,7 @@ class StepRunner {
   int pivot(const char* path);
   int mount_at(StepFields& f);
   int place_bind(StepFields& f);
+  int check_bind(int source, int target, const std::string& path);
   int make_node(StepFields& f);
   int make_symlink(StepFields& f);
   int mask(const char* path);
@@ -61,14 +62,21 @@ class StepRunner {
   bool groups_are_fixed();
   int capabilities(StepFields& f);
   int seccomp(StepFields& f);
+  int enter_directory(const char* path);
   int working_directory(const char* path);
   int execute(StepFields& f);
   int find_program(const std::string& name, const char* search_path, std::string& out);
 
+  // Symbolic links are followed inside the root, dangling ones too, or are an error.
+  enum class Links : std::uint8_t { follow, refuse };
   // An O_PATH descriptor of `path` inside the current root, made when missing (a directory, or an
-  // empty file). Symbolic links are followed inside the root, dangling ones too.
-  int ensure(const std::string& path, bool directory, int depth = 0);
-  int resolve(const char* path);
+  // empty file).
+  int ensure(const std::string& path, bool directory, Links links = Links::follow, int depth = 0);
+  int resolve(const char* path, Links links);
+  // An O_PATH descriptor of a path that is to be masked or made read-only.
+  int open_protected(const char* path);
+  // A detached mount of /dev/null, which is verified to be that device.
+  int clone_null_device();
 
   sys::System& system_;
   std::array<int, 1024> slots_;

@@ -215,11 +215,12 @@ Value all_mounts(const OciInputs& in) {
   std::stable_sort(mounts.begin(), mounts.end(), [](const Mount& a, const Mount& b) {
     return depth(a.container_path) < depth(b.container_path);
   });
-  // A volume at one of the system's own places takes that place.
+  // A volume at one of the system's own places takes that place. System mounts below it
+  // would be hidden, and their mount points would be resolved in the image.
   auto& list = out.mutable_items();
   std::erase_if(list, [&](const Value& item) {
     return std::any_of(mounts.begin(), mounts.end(), [&](const Mount& m) {
-      return m.container_path == item["destination"].as_string();
+      return is_within(item["destination"].as_string(), m.container_path);
     });
   });
   for (const auto& m : mounts) out.push_back(bind_mount(m));
@@ -331,6 +332,10 @@ Value linux_section(const OciInputs& in) {
 }
 
 }  // namespace
+
+bool is_within(const std::string& path, const std::string& directory) {
+  return path == directory || path.starts_with(directory + "/");
+}
 
 Result<std::vector<std::string>> effective_command(const ContainerConfig& c) {
   std::vector<std::string> out = !c.command.empty() ? c.command : c.image_config.entrypoint;

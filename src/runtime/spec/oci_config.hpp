@@ -47,6 +47,9 @@ Result<api::Value> make_oci_config(const OciInputs& in);
 api::Value make_exec_process(const api::Value& config, const std::vector<std::string>& command,
                              bool tty);
 
+// Whether `path` is `directory` or below it. Both are normalized and have no trailing slash.
+bool is_within(const std::string& path, const std::string& directory);
+
 // Effective command line: CRI's rules for command, args, entrypoint and cmd. invalid when empty.
 Result<std::vector<std::string>> effective_command(const ContainerConfig& c);
 
