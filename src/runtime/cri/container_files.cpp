@@ -77,6 +77,39 @@ Result<void> check_kernel_directories(const std::vector<std::string>& layers) {
   return {};
 }
 
+// Gives each VOLUME of the image a writable copy of its content, which lives as long as the
+// container. No copy is needed where another mount already provides the path.
+Result<std::vector<Mount>> make_anonymous_volumes(const ContainerStart& s,
+                                                  const std::vector<Mount>& mounts) {
+  constexpr std::size_t max_volumes = 256;
+  if (s.config.image_config.volumes.size() > max_volumes) {
+    return Error{Code::invalid, "failed to use the image: it has more than " +
+                                    std::to_string(max_volumes) + " VOLUME paths"};
+  }
+  std::map<std::string, std::vector<std::string>> volumes;  // sorted, so parents come first
+  for (const auto& path : s.config.image_config.volumes) {
+    auto entry = resolve_in_layers(s.config.rootfs.lower_dirs, path);
+    if (!entry) return annotate(entry.error(), "failed to resolve the image's VOLUME " + path);
+    // The root and regular files cannot be covered by a directory; they stay as the image has them.
+    if (entry->path.empty() || (entry->type != 0 && entry->type != S_IFDIR)) continue;
+    volumes[entry->path] = std::move(entry->sources);
+  }
+  std::vector<std::string> provided;
+  for (const char* name : kernel_directories) provided.push_back(std::string("/") + name);
+  for (const Mount& m : mounts) provided.push_back(m.container_path);
+  std::vector<Mount> out;
+  for (const auto& volume : volumes) {
+    const auto covers = [&](const std::string& path) { return is_within(volume.first, path); };
+    if (std::ranges::any_of(provided, covers)) continue;
+    provided.push_back(volume.first);
+    Mount& m = out.emplace_back();
+    m.container_path = volume.first;
+    m.host_path = s.layout.layer(s.id) + "/volumes/" + std::to_string(out.size());
+    SKIFF_CHECK(copy_layers(volume.second, m.host_path));
+  }
+  return out;
+}
+
 RootSource root_source(const ContainerStart& s) {
   RootSource root;
   std::string layer = s.layout.layer(s.id);
@@ -182,6 +215,7 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const std::stri
                          read_layered(layers, "/etc/passwd"), read_layered(layers, "/etc/group")));
   LaunchContext context = launch_context(s);
   SKIFF_TRY(in.mounts, resolve_mounts(s.config.mounts, context.canonical_sources));
+  SKIFF_TRY(in.anonymous_volumes, make_anonymous_volumes(s, in.mounts));
   SKIFF_TRY(in.devices, devices(s.config));
   SKIFF_TRY(in.seccomp, seccomp_section(s));
   SKIFF_TRY(in.apparmor,

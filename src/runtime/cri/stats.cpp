@@ -34,7 +34,7 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeBody::container_stats(std::stri
     if (!sandbox) continue;
     Wanted w;
     w.group = container_group((*sandbox)->status.config, id);
-    w.layer = layout_.layer(id) + (c->overlay ? "/upper" : "/rootfs");
+    w.layer = layout_.layer(id);  // includes anonymous volumes
     w.usage.container_id = id;
     w.usage.sandbox_id = c->status.sandbox_id;
     w.usage.name = c->status.config.name;

@@ -223,6 +223,8 @@ Value all_mounts(const OciInputs& in) {
       return is_within(item["destination"].as_string(), m.container_path);
     });
   });
+  // These come first so that they never hide a volume of the pod.
+  for (const auto& m : in.anonymous_volumes) out.push_back(bind_mount(m));
   for (const auto& m : mounts) out.push_back(bind_mount(m));
   return out;
 }

@@ -40,6 +40,7 @@ struct OciInputs {
   api::Value seccomp;               // null: unconfined
   std::string apparmor;             // a profile that the kernel has; "": none
   sys::SelinuxLabels selinux;
+  std::vector<Mount> anonymous_volumes;  // for the image's VOLUME paths
 };
 
 Result<api::Value> make_oci_config(const OciInputs& in);
