@@ -1,7 +1,6 @@
 #include "image/registry.hpp"
 
 #include <fmt/format.h>
-#include <openssl/evp.h>
 
 #include <algorithm>
 #include <cctype>
@@ -9,11 +8,12 @@
 #include "image/digest.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/http/redirect.hpp"
 
 namespace skiff::runtime {
 namespace {
 
-constexpr int kMaxRedirects = 5;
+constexpr int kMaxRedirects = 10;
 constexpr Duration kAnswerLimit = 60s;
 constexpr std::string_view kManifestTypes =
     "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, "
@@ -21,13 +21,7 @@ constexpr std::string_view kManifestTypes =
     "application/vnd.docker.distribution.manifest.v2+json";
 
 std::string basic(const RegistryAuth& auth) {
-  const std::string plain = auth.username + ":" + auth.password;
-  std::string out((plain.size() + 2) / 3 * 4 + 1, '\0');
-  const int n = EVP_EncodeBlock(reinterpret_cast<unsigned char*>(out.data()),
-                                reinterpret_cast<const unsigned char*>(plain.data()),
-                                static_cast<int>(plain.size()));
-  out.resize(static_cast<std::size_t>(n));
-  return "Basic " + out;
+  return "Basic " + base64_encode(auth.username + ":" + auth.password);
 }
 
 bool redirect(int status) {
@@ -161,15 +155,14 @@ Task<Result<Repository::Answer>> Repository::get(std::string path, std::string a
   for (;;) {
     http::Headers headers;
     if (!accept.empty()) headers.add("Accept", accept);
-    if (!authorization_.empty()) headers.add("Authorization", authorization_);
     if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
     const bool had_authorization = !authorization_.empty();
-    auto answer = co_await send(url, std::move(headers));
+    auto answer = co_await follow(url, std::move(headers));
     if (!answer) co_return answer.error();
-    if (answer->stream->status() != 401) {
+    // A challenge names where credentials are sent, so only the registry's own is answered here.
+    if (answer->stream->status() != 401 || !http::same_origin(answer->url, base_)) {
       accepted_ = accepted_ || had_authorization;
-      auto followed = co_await follow(std::move(*answer), offset);
-      co_return std::move(followed);
+      co_return std::move(answer);
     }
     // The first challenge is for the first credentials; each further one says they were wrong,
     // unless they were good before: then the token has run out.
@@ -185,32 +178,41 @@ Task<Result<Repository::Answer>> Repository::get(std::string path, std::string a
   }
 }
 
-Task<Result<Repository::Answer>> Repository::follow(Answer answer, std::uint64_t offset) {
-  for (int hops = 0; redirect(answer.stream->status()); ++hops) {
-    std::string to(answer.stream->headers().get("Location"));
+Task<Result<Repository::Answer>> Repository::send_authorized(std::string url,
+                                                             http::Headers headers) {
+  const bool own = http::same_origin(url, base_);
+  if (own && !authorization_.empty()) headers.add("Authorization", authorization_);
+  auto answer = co_await send(url, headers);
+  if (own || !answer || answer->stream->status() != 401) co_return std::move(answer);
+  const auto challenge = parse_challenge(answer->stream->headers().get("WWW-Authenticate"));
+  if (!challenge || challenge->scheme != "bearer") co_return std::move(answer);
+  const std::optional<RegistryAuth> anonymous;
+  auto token = co_await fetch_token(*challenge, anonymous);
+  if (!token) co_return token.error();
+  headers.add("Authorization", "Bearer " + *token);
+  auto retried = co_await send(url, std::move(headers));
+  co_return std::move(retried);
+}
+
+Task<Result<Repository::Answer>> Repository::follow(std::string url, http::Headers headers) {
+  for (int hops = 0;; ++hops) {
+    auto answer = co_await send_authorized(url, headers);
+    if (!answer || !redirect(answer->stream->status())) co_return std::move(answer);
+    std::string to(answer->stream->headers().get("Location"));
     if (hops == kMaxRedirects || to.empty()) {
-      co_return Error{Code::unavailable, fmt::format("{} redirects without end", answer.url)};
+      co_return Error{Code::unavailable, fmt::format("{} redirects without end", url)};
     }
-    const auto from = http::Url::parse(answer.url);
+    const auto from = http::Url::parse(url);
     if (!from) co_return from.error();
-    if (to.starts_with('/')) to = (from->tls ? "https://" : "http://") + from->authority() + to;
+    to = http::resolve_location(*from, std::move(to));
     const auto target = http::Url::parse(to);
     if (!target) co_return target.error();
     if (from->tls && !target->tls) {
       co_return Error{Code::unavailable,
-                      fmt::format("{} redirects from HTTPS to plain HTTP: refused", answer.url)};
+                      fmt::format("{} redirects from HTTPS to plain HTTP: refused", url)};
     }
-    http::Headers headers;
-    // Storage elsewhere must not see the registry's credentials.
-    if (target->authority() == from->authority() && !authorization_.empty()) {
-      headers.add("Authorization", authorization_);
-    }
-    if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
-    auto next = co_await send(to, std::move(headers));
-    if (!next) co_return next.error();
-    answer = std::move(*next);
+    url = std::move(to);
   }
-  co_return std::move(answer);
 }
 
 Task<Result<void>> Repository::authorize(Challenge challenge) {

@@ -56,7 +56,10 @@ class Repository {
   };
   // Sends with what authorization is known, learns from a challenge, follows redirects.
   Task<Result<Answer>> get(std::string path, std::string accept, std::uint64_t offset);
-  Task<Result<Answer>> follow(Answer answer, std::uint64_t offset);
+  Task<Result<Answer>> follow(std::string url, http::Headers headers);
+  // The registry's authorization goes to the registry's origin only. Any other origin that asks
+  // for a token gets an anonymous one from its own token service.
+  Task<Result<Answer>> send_authorized(std::string url, http::Headers headers);
   Task<Result<Answer>> send(std::string url, http::Headers headers);
   Task<Result<void>> choose_scheme();
   Task<Result<void>> authorize(Challenge challenge);
