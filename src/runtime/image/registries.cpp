@@ -1,8 +1,8 @@
 // registries.yaml, as k3s and RKE2 have it: mirrors, credentials and certificates of registries.
-#include <regex>
+#include <re2/re2.h>
 
 #include "skiff/api/value.hpp"
-#include "skiff/runtime/images.hpp"
+#include "skiff/runtime/image_names.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -10,6 +10,12 @@ namespace {
 using api::Value;
 
 Error bad(const std::string& what) { return {Code::invalid, "registries: " + what}; }
+
+// Converts the group references "$1" and "${1}" to RE2's syntax.
+std::string re2_replacement(std::string replacement) {
+  RE2::GlobalReplace(&replacement, R"(\$(?:(\d)|\{(\d)\}))", R"(\\\1\2)");
+  return replacement;
+}
 
 Result<Mirror> read_mirror(std::string url, const Value& rewrites) {
   if (!url.starts_with("http://") && !url.starts_with("https://")) {
@@ -21,10 +27,15 @@ Result<Mirror> read_mirror(std::string url, const Value& rewrites) {
   out.url = std::move(url);
   for (const api::Member& m : rewrites.members()) {
     const std::string pattern(m.name);
-    try {
-      (void)std::regex(pattern);
-    } catch (const std::regex_error&) {
+    const RE2 expression(pattern, RE2::Quiet);
+    if (!expression.ok()) {
       return bad("rewrite \"" + pattern + "\" is no regular expression");
+    }
+    const std::string replacement = re2_replacement(m.value.as_string());
+    std::string cause = "only $0 to $9 are supported";
+    if (replacement.find('$') != std::string::npos ||
+        !expression.CheckRewriteString(replacement, &cause)) {
+      return bad("rewrite \"" + pattern + "\" has an invalid replacement: " + cause);
     }
     out.rewrites.emplace_back(pattern, m.value.as_string());
   }
@@ -35,10 +46,8 @@ Result<Mirror> read_mirror(std::string url, const Value& rewrites) {
 
 std::string Mirror::repository(const std::string& original) const {
   for (const auto& [pattern, to] : rewrites) {
-    const std::regex expression(pattern);
-    if (std::regex_search(original, expression)) {
-      return std::regex_replace(original, expression, to, std::regex_constants::format_first_only);
-    }
+    std::string rewritten = original;
+    if (RE2::Replace(&rewritten, RE2(pattern, RE2::Quiet), re2_replacement(to))) return rewritten;
   }
   return original;
 }
