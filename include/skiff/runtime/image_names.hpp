@@ -8,6 +8,9 @@
 
 namespace skiff::runtime {
 
+// Maps Docker Hub's legacy host name to its usual one; returns any other host unchanged.
+std::string canonical_registry(std::string_view host);
+
 // As its registry calls it: "nginx" is docker.io's "library/nginx". Short names stay what they are
 // when `default_registry` is "".
 ImageReference at_registry(ImageReference name, const std::string& default_registry);

@@ -6,6 +6,7 @@
 
 #include "image/digest.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/runtime/image_names.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -75,17 +76,22 @@ std::string familiar(const ImageReference& ref) {
              : "";
 }
 
+// Older versions stored names as they were spelled.
+std::string normalized(const std::string& name) {
+  const auto ref = ImageReference::parse(name);
+  return ref ? ref->to_string() : name;
+}
+
 }  // namespace
 
 bool same_name(const ImageReference& wanted, const ImageReference& have,
                const std::string& default_registry) {
   if (wanted.name() == have.name()) return true;
-  const bool one_short = wanted.registry.empty() != have.registry.empty();
-  if (!one_short) return false;
+  if (!wanted.registry.empty() && !have.registry.empty()) return false;
   const std::string short_name = familiar(wanted);
   if (!short_name.empty() && short_name == familiar(have)) return true;
   const auto& host = wanted.registry.empty() ? have.registry : wanted.registry;
-  return host == default_registry && wanted.repository == have.repository;
+  return host == canonical_registry(default_registry) && wanted.repository == have.repository;
 }
 
 std::string ImageRecord::tag_for(std::string_view text, const std::string& default_registry) const {
@@ -111,12 +117,12 @@ Result<ImageIndex> ImageIndex::parse(std::string_view json) {
     index.layers[m.name] = static_cast<std::uint64_t>(m.value.as_int());
   }
   for (const auto& m : doc["builtinNames"].members()) {
-    index.builtin_names[m.name] = m.value.as_string();
+    index.builtin_names[normalized(m.name)] = m.value.as_string();
   }
   for (const auto& item : doc["images"].items()) {
     ImageRecord r;
     r.id = item["id"].as_string();
-    r.tags = strings_of<std::set<std::string>>(item["tags"]);
+    for (const auto& name : item["tags"].items()) r.tags.insert(normalized(name.as_string()));
     r.digests = strings_of<std::set<std::string>>(item["digests"]);
     r.layers = strings_of<std::vector<std::string>>(item["layers"]);
     r.manifest = item["manifest"].as_string();
@@ -153,6 +159,7 @@ const ImageRecord* ImageIndex::find(std::string_view text,
   if (const auto it = images.find(std::string(text)); it != images.end()) return &it->second;
   const auto ref = ImageReference::parse(text);
   if (ref) {
+    const std::string qualified = at_registry(*ref, default_registry).name();
     const ImageRecord* alike = nullptr;
     for (const auto& [id, r] : images) {
       // A digest decides alone; the tag beside it is decoration.
@@ -163,7 +170,8 @@ const ImageRecord* ImageIndex::find(std::string_view text,
           continue;
         }
         if (have->name() == ref->name()) return &r;
-        if (alike == nullptr && same_name(*ref, *have, default_registry)) alike = &r;
+        const bool preferred = alike == nullptr || have->name() == qualified;
+        if (preferred && same_name(*ref, *have, default_registry)) alike = &r;
       }
     }
     if (alike != nullptr) return alike;

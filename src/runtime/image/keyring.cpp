@@ -21,8 +21,8 @@ std::string registry_key(std::string_view key) {
   for (const std::string_view version : {"/v1", "/v2"}) {
     if (key.ends_with(version)) key.remove_suffix(version.size());
   }
-  // What `docker login` writes for Docker Hub.
-  return key == "index.docker.io" ? "docker.io" : std::string(key);
+  const auto slash = std::min(key.find('/'), key.size());
+  return canonical_registry(key.substr(0, slash)).append(key.substr(slash));
 }
 
 Result<RegistryAuth> auth_of(const api::Value& entry) {

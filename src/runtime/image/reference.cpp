@@ -125,7 +125,7 @@ Result<ImageReference> ImageReference::parse(std::string_view text) {
   }
   const auto first = rest.find('/');
   if (first != std::string_view::npos && is_host(rest.substr(0, first))) {
-    ref.registry = rest.substr(0, first);
+    ref.registry = canonical_registry(rest.substr(0, first));
     rest.remove_prefix(first + 1);
     if (!host(ref.registry)) return bad(text, "invalid reference format");
   }
@@ -141,7 +141,12 @@ Result<ImageReference> ImageReference::parse(std::string_view text) {
   if (ref.name().size() > kMaxName) {
     return bad(text, fmt::format("repository name must not be more than {} characters", kMaxName));
   }
-  return ref;
+  // Every name passes through here, so a name with a registry has one spelling everywhere.
+  return at_registry(std::move(ref), "");
+}
+
+std::string canonical_registry(std::string_view host) {
+  return std::string(host == "index.docker.io" ? "docker.io" : host);
 }
 
 std::string ImageReference::name() const {
@@ -150,7 +155,7 @@ std::string ImageReference::name() const {
 
 ImageReference at_registry(ImageReference name, const std::string& default_registry) {
   const bool hub = name.registry == "docker.io" || name.registry.empty();
-  if (name.registry.empty()) name.registry = default_registry;
+  if (name.registry.empty()) name.registry = canonical_registry(default_registry);
   if (hub && !name.registry.empty() && name.repository.find('/') == std::string::npos) {
     name.repository.insert(0, "library/");
   }

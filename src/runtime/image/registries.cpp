@@ -58,11 +58,11 @@ Result<void> read_registries(std::string_view yaml, ImageOptions& options) {
   for (const api::Member& m : (*document)["mirrors"].members()) {
     for (const Value& endpoint : m.value["endpoint"].items()) {
       SKIFF_TRY(Mirror mirror, read_mirror(endpoint.as_string(), m.value["rewrite"]));
-      options.mirrors[std::string(m.name)].push_back(std::move(mirror));
+      options.mirrors[canonical_registry(m.name)].push_back(std::move(mirror));
     }
   }
   for (const api::Member& m : (*document)["configs"].members()) {
-    RegistrySettings& settings = options.registries[std::string(m.name)];
+    RegistrySettings& settings = options.registries[canonical_registry(m.name)];
     const Value& tls = m.value["tls"];
     settings.skip_tls_verify = tls["insecure_skip_verify"].as_bool();
     settings.ca_file = tls["ca_file"].as_string();
