@@ -186,7 +186,11 @@ Result<std::string> ImageArchive::document(const std::string& name) const {
 
 Result<void> ImageArchive::interpret(const std::string& architecture) {
   // Newer docker writes both; only manifest.json has all the names.
-  if (const auto saved = document("manifest.json")) return interpret_saved(*saved);
+  if (const auto saved = document("manifest.json")) {
+    SKIFF_CHECK(interpret_saved(*saved));
+    add_layout_digests(architecture);
+    return {};
+  }
   if (const auto index = document("index.json")) return interpret_layout(*index, architecture);
   return Error{Code::invalid,
                "not an image archive: it has neither manifest.json (docker save) nor index.json "
@@ -222,7 +226,9 @@ Result<void> ImageArchive::interpret_layout(const std::string& index,
     }
     const bool other = !d.os.empty() && (d.os != "linux" || d.architecture != architecture);
     if (other && top.manifests.size() > 1) continue;
-    SKIFF_CHECK(add_manifest(d, architecture, std::move(tags)));
+    SKIFF_TRY(auto image, read_image(d, architecture));
+    image.tags = std::move(tags);
+    images_.push_back(std::move(image));
   }
   if (images_.empty()) {
     return Error{Code::invalid, fmt::format("the archive has no image for linux/{}", architecture)};
@@ -230,13 +236,36 @@ Result<void> ImageArchive::interpret_layout(const std::string& index,
   return {};
 }
 
-Result<void> ImageArchive::add_manifest(const Descriptor& descriptor,
-                                        const std::string& architecture,
-                                        std::vector<std::string> tags) {
+// The OCI layout beside a manifest.json is optional, and may list images that are not included.
+void ImageArchive::add_layout_digests(const std::string& architecture) {
+  const auto index = document("index.json");
+  if (!index) return;
+  const auto top = parse_manifest(*index);
+  if (!top) return;
+  for (const auto& d : top->manifests) {
+    const auto listed = read_image(d, architecture);
+    for (auto& image : images_) {
+      if (!listed || listed->config != image.config) continue;
+      image.digests.insert(image.digests.end(), listed->digests.begin(), listed->digests.end());
+    }
+  }
+}
+
+Result<ArchivedImage> ImageArchive::read_image(const Descriptor& descriptor,
+                                               const std::string& architecture) const {
   const auto blob = [](const std::string& digest) {
     return "blobs/sha256/" + sha256_of_digest(digest);
   };
-  SKIFF_TRY(auto text, document(blob(descriptor.digest)));
+  ArchivedImage image;
+  const auto read_manifest = [&](const std::string& digest) -> Result<std::string> {
+    SKIFF_TRY(auto content, document(blob(digest)));
+    if ("sha256:" + sha256_hex(content) != digest) {
+      return Error{Code::invalid, "damaged image: a manifest does not match its digest " + digest};
+    }
+    image.digests.push_back(digest);
+    return content;
+  };
+  SKIFF_TRY(auto text, read_manifest(descriptor.digest));
   SKIFF_TRY(auto manifest, parse_manifest(text));
   if (manifest.index) {
     const auto* chosen = choose_platform(manifest.manifests, architecture);
@@ -244,21 +273,18 @@ Result<void> ImageArchive::add_manifest(const Descriptor& descriptor,
       return Error{Code::invalid,
                    fmt::format("the archive has no image for linux/{}", architecture)};
     }
-    SKIFF_TRY(text, document(blob(chosen->digest)));
+    SKIFF_TRY(text, read_manifest(chosen->digest));
     SKIFF_TRY(manifest, parse_manifest(text));
     if (manifest.index) return Error{Code::invalid, "damaged image: an index of indexes"};
   }
-  ArchivedImage image;
   SKIFF_TRY(image.config, document(blob(manifest.config.digest)));
   if ("sha256:" + sha256_hex(image.config) != manifest.config.digest) {
     return Error{Code::invalid, "damaged image: its configuration does not match its digest"};
   }
   SKIFF_TRY(image.parsed, parse_config(image.config));
   image.manifest = std::move(text);
-  image.tags = std::move(tags);
   for (const auto& l : manifest.layers) image.layers.push_back(real_name(blob(l.digest)));
-  images_.push_back(std::move(image));
-  return {};
+  return image;
 }
 
 Result<void> ImageArchive::read_layers(

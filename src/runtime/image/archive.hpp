@@ -50,8 +50,9 @@ struct ArchivedImage {
   std::string config;    // the document
   std::string manifest;  // the document; "" in docker archives
   ConfigDocument parsed;
-  std::vector<std::string> tags;    // references
-  std::vector<std::string> layers;  // entry names, lowest first, one per diff_id
+  std::vector<std::string> tags;     // references
+  std::vector<std::string> layers;   // entry names, lowest first, one per diff_id
+  std::vector<std::string> digests;  // of its index and manifest, both verified
 };
 
 // A docker-archive or OCI layout, packed or not, in a file that can be read more than once.
@@ -73,8 +74,9 @@ class ImageArchive {
   Result<void> interpret(const std::string& architecture);
   Result<void> interpret_saved(const std::string& document);
   Result<void> interpret_layout(const std::string& document, const std::string& architecture);
-  Result<void> add_manifest(const Descriptor& descriptor, const std::string& architecture,
-                            std::vector<std::string> tags);
+  void add_layout_digests(const std::string& architecture);
+  Result<ArchivedImage> read_image(const Descriptor& descriptor,
+                                   const std::string& architecture) const;
   Result<std::string> document(const std::string& name) const;
   std::string real_name(std::string name) const;
 

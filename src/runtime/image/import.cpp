@@ -24,10 +24,23 @@ Result<std::vector<std::string>> tags_of(const ArchivedImage& image, const std::
     return tags;
   }
   for (const auto& tag : image.tags) {
-    SKIFF_TRY(const auto ref, ImageReference::parse(tag));
+    SKIFF_TRY(auto ref, ImageReference::parse(tag));
+    if (!ref.tag.empty()) ref.digest.clear();
     tags.push_back(ref.to_string());
   }
   return tags;
+}
+
+// "name@digest" for each of the image's names and manifest digests.
+std::set<std::string> digest_names(const ArchivedImage& image,
+                                   const std::vector<std::string>& tags) {
+  std::set<std::string> out;
+  for (const auto& tag : tags) {
+    const auto ref = ImageReference::parse(tag);
+    if (!ref) continue;
+    for (const auto& digest : image.digests) out.insert(ref->name() + "@" + digest);
+  }
+  return out;
 }
 
 // Unpacks what is missing; entry names and diff ids run in parallel.
@@ -109,7 +122,8 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
     for (std::size_t i = 0; i < ids.size(); ++i) {
       if (!missing_layers({ids[i]}).empty()) wanted.emplace(image.layers[i], ids[i]);
     }
-    arrivals.push_back({image.config, image.manifest, image.parsed, std::move(*tags), {}});
+    arrivals.push_back(
+        {image.config, image.manifest, image.parsed, *tags, {}, digest_names(image, *tags)});
   }
   const Lease lease(self, all_layers);
   auto unpack = [archive = *open, target = disk, wanted, limits = options.limits] {

@@ -124,6 +124,7 @@ Result<ImageIndex> ImageIndex::parse(std::string_view json) {
     r.id = item["id"].as_string();
     for (const auto& name : item["tags"].items()) r.tags.insert(normalized(name.as_string()));
     r.digests = strings_of<std::set<std::string>>(item["digests"]);
+    r.imported_digests = strings_of<std::set<std::string>>(item["importedDigests"]);
     r.layers = strings_of<std::vector<std::string>>(item["layers"]);
     r.manifest = item["manifest"].as_string();
     r.config = decode_config(item["config"]);
@@ -146,6 +147,7 @@ std::string ImageIndex::encode() const {
     Value v = Value::object({{"id", id}});
     v.set("tags", array_of(r.tags));
     v.set("digests", array_of(r.digests));
+    if (!r.imported_digests.empty()) v.set("importedDigests", array_of(r.imported_digests));
     v.set("layers", array_of(r.layers));
     if (!r.manifest.empty()) v.set("manifest", r.manifest);
     v.set("config", encode_config(r.config));
@@ -163,7 +165,9 @@ const ImageRecord* ImageIndex::find(std::string_view text,
     const ImageRecord* alike = nullptr;
     for (const auto& [id, r] : images) {
       // A digest decides alone; the tag beside it is decoration.
-      for (const auto& name : ref->digest.empty() ? r.tags : r.digests) {
+      auto known = ref->digest.empty() ? r.tags : r.digests;
+      if (!ref->digest.empty()) known.insert(r.imported_digests.begin(), r.imported_digests.end());
+      for (const auto& name : known) {
         const auto have = ImageReference::parse(name);
         if (!have || have->tag != (ref->digest.empty() ? ref->tag : "") ||
             have->digest != ref->digest) {
@@ -199,7 +203,10 @@ void ImageIndex::add(ImageRecord record) {
   const std::set<std::string> tags = std::exchange(record.tags, {});
   const std::string id = record.id;
   auto [it, fresh] = images.try_emplace(id, record);
-  if (!fresh) it->second.digests.insert(record.digests.begin(), record.digests.end());
+  if (!fresh) {
+    it->second.digests.merge(record.digests);
+    it->second.imported_digests.merge(record.imported_digests);
+  }
   for (const auto& t : tags) tag(id, t);
 }
 

@@ -19,6 +19,9 @@ struct ImageRecord {
   std::vector<std::string> layers;  // diff ids, hex, lowest first
   std::string manifest;             // hex digest of its document; "" for docker archives
   ImageConfig config;               // kept here too, so that one read tells all
+  // Like `digests`, but from archives. They are separate because garbage collection takes an
+  // entry in `digests` to mean that the image can be pulled again.
+  std::set<std::string> imported_digests;
 
   // The tag by which `text` means this image; "" when it does so by digest or id.
   std::string tag_for(std::string_view text, const std::string& default_registry) const;

@@ -24,6 +24,7 @@ struct Arrival {
   ConfigDocument parsed;
   std::vector<std::string> tags;
   std::vector<std::string> digests;
+  std::set<std::string> imported_digests;
 };
 
 struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {

@@ -81,6 +81,7 @@ Task<Result<Image>> ImageStore::State::admit(Arrival arrival) {
   record.id = "sha256:" + hex;
   record.tags.insert(arrival.tags.begin(), arrival.tags.end());
   record.digests.insert(arrival.digests.begin(), arrival.digests.end());
+  record.imported_digests = std::move(arrival.imported_digests);
   record.layers = arrival.parsed.diff_ids;
   record.config = arrival.parsed.config;
   if (!arrival.manifest.empty()) record.manifest = sha256_hex(arrival.manifest);
