@@ -82,7 +82,12 @@ pid_t Shim::fork_process(const Launch& launch, Fd& report) {
   PidNamespaceScope scope(launch.pid_namespace);
   if (scope.error() < 0) return scope.error();
   pid_t pid = system.fork_into(launch.clone_flags, cgroup.get(), nullptr);
-  if (pid == 0) child(launch, far_end.get());
+  if (pid == 0) {
+    // Close-on-exec is too late: execve(2) would resolve /proc/self/fd/N/.. into the host's file
+    // system first (CVE-2024-21626).
+    cgroup = Fd();
+    child(launch, far_end.get());
+  }
   return pid;
 }
 
