@@ -17,6 +17,7 @@
 
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/linux/netlink.hpp"
+#include "skiff/linux/overlay.hpp"
 #include "skiff/linux/security.hpp"
 
 namespace skiff::sys {
@@ -70,8 +71,8 @@ int try_overlay(const char* directory) {
   for (const char* dir : {"l", "u", "w", "m"}) {
     if (::mkdir(dir, 0755) != 0 && errno != EEXIST) return errno;
   }
-  const char* options = "lowerdir=l,upperdir=u,workdir=w";
-  if (::mount("overlay", "m", "overlay", 0, options) != 0) return errno;
+  const std::string options = overlay_options({"l"}, "u", "w");
+  if (::mount("overlay", "m", "overlay", 0, options.c_str()) != 0) return errno;
   int fd = ::open("m/probe", O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
   return fd >= 0 ? 0 : errno;
 }
