@@ -85,7 +85,7 @@ pid_t Shim::fork_process(const Launch& launch, Fd& report) {
   if (pid == 0) {
     // Close-on-exec is too late: execve(2) would resolve /proc/self/fd/N/.. into the host's file
     // system first (CVE-2024-21626).
-    cgroup = Fd();
+    cgroup.reset();
     child(launch, far_end.get());
   }
   return pid;

@@ -160,9 +160,26 @@ def without_root():
         user.kubectl("apply", "-f", readable(user))
         wait_for("pods", lambda: len(user.ready_pods("skiff-mine")) == 3, 60)
         check(answers(user, "mine") in user.ready_pods("skiff-mine"), "no answer")
+        overlay_without_root(user)
         nothing_is_left(user)
     finally:
         user.remove()
+
+
+def overlay_without_root(user):
+    """Opaque directories, in the image and made by the container, depend on the mount option userxattr."""
+    archive = user.home / "image.tar"
+    layers = [harness.layer_of(**dict.fromkeys(names, b"")) for names in (["app/old", "d/f"], ["app/.wh..wh..opq", "app/new"])]
+    harness.docker_archive(archive, "opaque:1", ["sh", "-c", "ls /app; ls /v/app; busybox rm -r /d && busybox mkdir /d && ls /d"],
+                           layers=[harness.busybox_rootfs(), *layers])
+    archive.chmod(0o644)
+    user.up("image", "import", archive)
+    spec = {"volumes": [{"name": "v", "image": {"reference": "opaque:1"}}],
+            "containers": [{"name": "c", "image": "opaque:1", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}]}
+    user.kubectl("run", "opaque", "--image=opaque:1", "--restart=Never", "--overrides", json.dumps({"spec": spec}))
+    wait_for("the pod's end", lambda: user.kubectl("get", "pod/opaque", "-o=jsonpath={.status.phase}") in ("Succeeded", "Failed"))
+    output = user.kubectl("logs", "opaque")
+    check(output == "new\nnew\n", output)
 
 
 def readable(user):

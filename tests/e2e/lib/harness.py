@@ -296,19 +296,19 @@ def digest(data):
     return "sha256:" + hashlib.sha256(data).hexdigest()
 
 
-def image_config(layers, command, entrypoint=None, search="/bin"):
+def image_config(layers, command, entrypoint=None, search="/bin", **settings):
     return json.dumps({
         "architecture": "amd64", "os": "linux",
-        "config": {"Cmd": command, "Entrypoint": entrypoint, "Env": [f"PATH={search}", "GREETING=hello"]},
+        "config": {"Cmd": command, "Entrypoint": entrypoint, "Env": [f"PATH={search}", "GREETING=hello"], **settings},
         "rootfs": {"type": "layers", "diff_ids": [digest(layer) for layer in layers]},
     }).encode()
 
 
-def docker_archive(path, name, command, entrypoint=None, layers=None, search="/bin"):
+def docker_archive(path, name, command, entrypoint=None, layers=None, search="/bin", **settings):
     """What `docker save` writes: an image of these layers, busybox when there are none, with `search` as its PATH."""
     layers = layers or [busybox_rootfs()]
     names = [f"{number}.tar" for number in range(len(layers))]
-    config = image_config(layers, command, entrypoint, search)
+    config = image_config(layers, command, entrypoint, search, **settings)
     manifest = json.dumps([{"Config": "config.json", "RepoTags": [name], "Layers": names}]).encode()
     with tarfile.open(path, "w") as tar:
         for file, data in [("config.json", config), *zip(names, layers), ("manifest.json", manifest)]:

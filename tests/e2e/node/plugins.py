@@ -132,6 +132,14 @@ def blocks_and_inline_volumes():
     check(context["csi.storage.k8s.io/ephemeral"] == "true" and context["csi.storage.k8s.io/pod.name"] == "two", str(context))
 
 
+def a_privileged_container_gets_its_block_volume():
+    apply(pod("privileged", [{"name": "r", "persistentVolumeClaim": {"claimName": "raw"}}],
+              {"volumeDevices": [{"name": "r", "devicePath": "/dev/claimed"}], "securityContext": {"privileged": True}}))
+    ready("privileged")
+    cluster.kubectl("exec", "privileged", "--", "ls", "/dev/claimed", "/dev/kmsg")
+    cluster.kubectl("delete", "pod", "privileged")
+
+
 def volumes_survive_and_are_given_back():
     cluster.kill()
     cluster.start()
@@ -172,6 +180,7 @@ def devices_are_given_to_containers():
 
 
 STEPS = [a_driver_registers, a_claim_is_attached_staged_and_mounted, a_volume_grows, blocks_and_inline_volumes,
+         a_privileged_container_gets_its_block_volume,
          volumes_survive_and_are_given_back, a_driver_says_no, devices_are_given_to_containers]
 try:
     code = harness.run_steps("plug-ins", STEPS, cluster)

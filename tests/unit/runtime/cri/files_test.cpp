@@ -6,6 +6,7 @@
 #include <filesystem>
 #include <fstream>
 #include <sstream>
+#include <thread>
 
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
@@ -177,4 +178,25 @@ TEST_CASE("volumes are made when missing, sub paths stay inside") {
         {{"/c", d.path + "/vol", bad, false, false, false, Propagation::none}}, canonical);
     CHECK(refused.has_error());
   }
+}
+
+TEST_CASE("a subPath through a relative link resolves while other files are renamed") {
+  Directory d;
+  d.put("volume/run/file", "");
+  d.put("volume/var/file", "");
+  d.put("a", "");
+  fs::create_symlink("../run", d.path + "/volume/var/run");
+  const std::jthread renamer([&](const std::stop_token& stop) {
+    while (!stop.stop_requested()) {
+      fs::rename(d.path + "/a", d.path + "/b");
+      fs::rename(d.path + "/b", d.path + "/a");
+    }
+  });
+  const std::vector<Mount> mounts = {{"/v", d.path + "/volume", "var/run/file"}};
+  int failures = 0;
+  for (int i = 0; i < 20'000; ++i) {
+    std::vector<std::string> canonical;
+    if (!resolve_mounts(mounts, canonical)) ++failures;
+  }
+  CHECK(failures == 0);
 }

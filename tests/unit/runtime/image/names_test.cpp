@@ -75,6 +75,8 @@ TEST_CASE("short names find imported images") {
   for (const auto& c : {
            Case{"busybox", "", '1'},
            Case{"busybox:latest", "", '1'},
+           Case{"docker.io/busybox", "", '1'},
+           Case{"library/busybox", "", '1'},
            Case{"busybox:1", "", 0},
            Case{"hub.test/library/busybox", "", '1'},
            Case{"nginx:1", "", '2'},
@@ -234,6 +236,7 @@ configs:
   const auto there = ImageReference::parse("mirror.test:5000/hub/nginx").value();
   CHECK(options.keyring.find(there).at(0).username == "me");
   for (const char* bad : {"mirrors: {a: {endpoint: [ftp://x]}}",
+                          "mirrors: {a: {endpoint: ['https://x'], rewrite: {'(a)': '$2'}}}",
                           "mirrors: {a: {endpoint: ['https://x'], rewrite: {'(': x}}}", "{"}) {
     INFO(bad);
     CHECK_FALSE(read_registries(bad, options).has_value());
