@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <linux/sched.h>
 #include <netinet/in.h>
+#include <nss.h>
 #include <poll.h>
 #include <pwd.h>
 #include <sched.h>
@@ -353,6 +354,8 @@ HubUsers find_hub_users() {
   if (!users.own || !have_program("/usr/bin/newuidmap") || !have_program("/usr/bin/newgidmap")) {
     return users;
   }
+  // Other NSS modules are shared libraries, and loading them crashes a static program.
+  ::__nss_configure_lookup("passwd", "files");
   const passwd* me = ::getpwuid(::geteuid());
   const std::string number = std::to_string(::geteuid());
   std::ifstream file("/etc/subuid");  // NAME-OR-UID:FIRST:COUNT, subuid(5)
