@@ -22,6 +22,8 @@
 #include <csignal>
 #include <cstring>
 
+#include "skiff/linux/overlay.hpp"
+
 // <sys/mount.h> and <linux/mount.h> define the same names; only the classic calls are needed.
 extern "C" int mount(const char*, const char*, const char*, unsigned long, const void*);
 extern "C" int umount2(const char*, int);
@@ -107,7 +109,13 @@ class RealSystem final : public System {
     how.flags = static_cast<std::uint64_t>(flags | O_CLOEXEC);
     how.mode = (flags & (O_CREAT | __O_TMPFILE)) ? mode : 0;
     how.resolve = resolve;
-    return checked(::syscall(SYS_openat2, at, path, &how, sizeof how));
+    // A scoped lookup of ".." fails with EAGAIN if any mount or rename on the host overlaps it.
+    // The retries are bounded because a file lease also causes EAGAIN, and does so persistently.
+    constexpr int kMaxAttempts = 10'000;
+    for (int attempt = 1;; ++attempt) {
+      const int fd = checked(::syscall(SYS_openat2, at, path, &how, sizeof how));
+      if ((fd != -EAGAIN && fd != -EINTR) || attempt == kMaxAttempts) return fd;
+    }
   }
   void close(int fd) override { ::close(fd); }
 
@@ -217,12 +225,16 @@ int RealSystem::mount_overlay(const std::vector<std::string>& lower_top_first, c
   for (std::size_t i = 0; status >= 0 && i < lower_top_first.size(); ++i) {
     status = set("lowerdir+", lower_top_first[i].c_str());
   }
-  if (status >= 0) status = set("upperdir", upper);
-  if (status >= 0) status = set("workdir", work);
-  if (status >= 0 && *label != 0) status = set("context", label);
-  if (status >= 0) {
-    status = checked(::syscall(SYS_fsconfig, fs, FSCONFIG_SET_FLAG, "volatile", nullptr, 0));
+  auto set_flag = [fs](const char* key) {
+    return checked(::syscall(SYS_fsconfig, fs, FSCONFIG_SET_FLAG, key, nullptr, 0));
+  };
+  if (*upper != 0) {
+    if (status >= 0) status = set("upperdir", upper);
+    if (status >= 0) status = set("workdir", work);
+    if (status >= 0) status = set_flag("volatile");
   }
+  if (status >= 0 && *label != 0) status = set("context", label);
+  if (status >= 0 && overlay_needs_userxattr()) status = set_flag("userxattr");
   if (status >= 0) {
     status = checked(::syscall(SYS_fsconfig, fs, FSCONFIG_CMD_CREATE, nullptr, nullptr, 0));
   }

@@ -4,7 +4,6 @@
 #include <fmt/format.h>
 #include <linux/openat2.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -12,6 +11,9 @@
 #include <algorithm>
 #include <cerrno>
 #include <filesystem>
+
+#include "image/layer_stack.hpp"
+#include "skiff/linux/system.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -21,10 +23,10 @@ Error failed(std::string_view what, std::string_view path) {
 }
 
 int open_beneath(int root, const char* path) {
-  open_how how{};
-  how.flags = O_RDONLY | O_DIRECTORY | O_CLOEXEC;
-  how.resolve = RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS;
-  return static_cast<int>(::syscall(SYS_openat2, root, path, &how, sizeof how));
+  const int fd = sys::real_system().open_at(root, path, O_RDONLY | O_DIRECTORY, 0,
+                                            RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
+  if (fd < 0) errno = -fd;
+  return fd;
 }
 
 // Without privilege owners can not be set, and in a user namespace not all of them: the files are
@@ -37,7 +39,7 @@ void own(int fd, const FileMeta& meta) {
 // for the machine.
 bool allowed_xattr(std::string_view name) {
   return name == "security.capability" ||
-         (name.starts_with("user.") && !name.starts_with("user.overlay."));
+         (name.starts_with("user.") && !is_overlay_attribute(name));
 }
 
 void set_xattrs(int fd, const FileMeta& meta) {
@@ -57,8 +59,6 @@ Result<void> set_meta(int fd, const FileMeta& meta, std::string_view path) {
   if (::futimens(fd, times) != 0) return failed("setting times", path);
   return {};
 }
-
-bool is_whiteout(const struct stat& s) { return S_ISCHR(s.st_mode) && s.st_rdev == 0; }
 
 }  // namespace
 
@@ -149,9 +149,10 @@ Result<int> Extractor::open_directory(const std::string& path, bool create) {
   errno = number;
   // A link that leads nowhere is there and can not be opened either: it must not loop.
   if (made != 0) return failed("making the directory", path);
-  fd = open_beneath(root_, path.c_str());
-  if (fd < 0 && errno == ENOSYS) return walk(path);
-  if (fd < 0) return failed("opening the directory", path);
+  SKIFF_TRY(fd, open_directory(path, false));
+  ::fchmod(fd, 0755);  // regardless of the umask
+  // On a file system without extended attributes the directory keeps this default mode.
+  set_layer_flag(fd, kImplicitFlag);
   return fd;
 }
 
@@ -290,14 +291,11 @@ Result<void> Extractor::add_whiteout(const std::string& path) {
 
 Result<void> Extractor::make_opaque(const std::string& directory) {
   SKIFF_TRY(const int fd, open_directory(directory, true));
-  // Only privilege may set trusted.*; overlayfs reads user.* with its option userxattr.
-  const char* name = ::geteuid() == 0 ? "trusted.overlay.opaque" : "user.overlay.opaque";
-  int done = ::fsetxattr(fd, name, "y", 1, 0);
-  if (done != 0 && errno == EPERM) done = ::fsetxattr(fd, "user.overlay.opaque", "y", 1, 0);
+  const bool done = set_layer_flag(fd, kOpaqueFlag);
   const int number = errno;
   ::close(fd);
   errno = number;
-  if (done != 0) return failed("marking the directory opaque", directory);
+  if (!done) return failed("marking the directory opaque", directory);
   return {};
 }
 
@@ -309,6 +307,7 @@ Result<void> Extractor::finish() {
     // Replaced later by something that is no directory: nothing to do.
     const auto fd = open_directory(path, false);
     if (!fd) continue;
+    clear_layer_flag(*fd, kImplicitFlag);
     auto result = set_meta(*fd, meta, path);
     ::close(*fd);
     if (!result) return result.error();

@@ -6,6 +6,7 @@
 
 #include "image/digest.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/runtime/image_names.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -75,17 +76,22 @@ std::string familiar(const ImageReference& ref) {
              : "";
 }
 
+// Older versions stored names as they were spelled.
+std::string normalized(const std::string& name) {
+  const auto ref = ImageReference::parse(name);
+  return ref ? ref->to_string() : name;
+}
+
 }  // namespace
 
 bool same_name(const ImageReference& wanted, const ImageReference& have,
                const std::string& default_registry) {
   if (wanted.name() == have.name()) return true;
-  const bool one_short = wanted.registry.empty() != have.registry.empty();
-  if (!one_short) return false;
+  if (!wanted.registry.empty() && !have.registry.empty()) return false;
   const std::string short_name = familiar(wanted);
   if (!short_name.empty() && short_name == familiar(have)) return true;
   const auto& host = wanted.registry.empty() ? have.registry : wanted.registry;
-  return host == default_registry && wanted.repository == have.repository;
+  return host == canonical_registry(default_registry) && wanted.repository == have.repository;
 }
 
 std::string ImageRecord::tag_for(std::string_view text, const std::string& default_registry) const {
@@ -111,13 +117,14 @@ Result<ImageIndex> ImageIndex::parse(std::string_view json) {
     index.layers[m.name] = static_cast<std::uint64_t>(m.value.as_int());
   }
   for (const auto& m : doc["builtinNames"].members()) {
-    index.builtin_names[m.name] = m.value.as_string();
+    index.builtin_names[normalized(m.name)] = m.value.as_string();
   }
   for (const auto& item : doc["images"].items()) {
     ImageRecord r;
     r.id = item["id"].as_string();
-    r.tags = strings_of<std::set<std::string>>(item["tags"]);
+    for (const auto& name : item["tags"].items()) r.tags.insert(normalized(name.as_string()));
     r.digests = strings_of<std::set<std::string>>(item["digests"]);
+    r.imported_digests = strings_of<std::set<std::string>>(item["importedDigests"]);
     r.layers = strings_of<std::vector<std::string>>(item["layers"]);
     r.manifest = item["manifest"].as_string();
     r.config = decode_config(item["config"]);
@@ -140,6 +147,7 @@ std::string ImageIndex::encode() const {
     Value v = Value::object({{"id", id}});
     v.set("tags", array_of(r.tags));
     v.set("digests", array_of(r.digests));
+    if (!r.imported_digests.empty()) v.set("importedDigests", array_of(r.imported_digests));
     v.set("layers", array_of(r.layers));
     if (!r.manifest.empty()) v.set("manifest", r.manifest);
     v.set("config", encode_config(r.config));
@@ -153,17 +161,21 @@ const ImageRecord* ImageIndex::find(std::string_view text,
   if (const auto it = images.find(std::string(text)); it != images.end()) return &it->second;
   const auto ref = ImageReference::parse(text);
   if (ref) {
+    const std::string qualified = at_registry(*ref, default_registry).name();
     const ImageRecord* alike = nullptr;
     for (const auto& [id, r] : images) {
       // A digest decides alone; the tag beside it is decoration.
-      for (const auto& name : ref->digest.empty() ? r.tags : r.digests) {
+      auto known = ref->digest.empty() ? r.tags : r.digests;
+      if (!ref->digest.empty()) known.insert(r.imported_digests.begin(), r.imported_digests.end());
+      for (const auto& name : known) {
         const auto have = ImageReference::parse(name);
         if (!have || have->tag != (ref->digest.empty() ? ref->tag : "") ||
             have->digest != ref->digest) {
           continue;
         }
         if (have->name() == ref->name()) return &r;
-        if (alike == nullptr && same_name(*ref, *have, default_registry)) alike = &r;
+        const bool preferred = alike == nullptr || have->name() == qualified;
+        if (preferred && same_name(*ref, *have, default_registry)) alike = &r;
       }
     }
     if (alike != nullptr) return alike;
@@ -191,7 +203,10 @@ void ImageIndex::add(ImageRecord record) {
   const std::set<std::string> tags = std::exchange(record.tags, {});
   const std::string id = record.id;
   auto [it, fresh] = images.try_emplace(id, record);
-  if (!fresh) it->second.digests.insert(record.digests.begin(), record.digests.end());
+  if (!fresh) {
+    it->second.digests.merge(record.digests);
+    it->second.imported_digests.merge(record.imported_digests);
+  }
   for (const auto& t : tags) tag(id, t);
 }
 

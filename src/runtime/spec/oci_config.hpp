@@ -36,16 +36,20 @@ struct OciInputs {
   std::string cgroups_path;
   UserIds user;
   std::vector<Mount> mounts;        // host paths resolved, sub paths included
-  std::vector<HostDevice> devices;  // the container's, or all of the host's when privileged
+  std::vector<HostDevice> devices;  // the container's, and all of the host's when privileged
   api::Value seccomp;               // null: unconfined
   std::string apparmor;             // a profile that the kernel has; "": none
   sys::SelinuxLabels selinux;
+  std::vector<Mount> anonymous_volumes;  // for the image's VOLUME paths
 };
 
 Result<api::Value> make_oci_config(const OciInputs& in);
 // The process object for a further process in the same container.
 api::Value make_exec_process(const api::Value& config, const std::vector<std::string>& command,
                              bool tty);
+
+// Whether `path` is `directory` or below it. Both are normalized and have no trailing slash.
+bool is_within(const std::string& path, const std::string& directory);
 
 // Effective command line: CRI's rules for command, args, entrypoint and cmd. invalid when empty.
 Result<std::vector<std::string>> effective_command(const ContainerConfig& c);

@@ -1,13 +1,8 @@
 #include "spec/users.hpp"
 
-#include <fcntl.h>
-#include <linux/openat2.h>
-#include <sys/stat.h>
-#include <unistd.h>
-
-#include <cerrno>
-
+#include "image/layer_stack.hpp"
 #include "skiff/linux/system.hpp"
+#include "skiff/runtime/image_user.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -20,6 +15,7 @@ struct PasswdEntry {
 };
 
 std::optional<std::int64_t> number(std::string_view text) {
+  if (text.starts_with('+')) text.remove_prefix(1);  // other runtimes accept a sign
   std::int64_t value = 0;
   auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   if (text.empty() || error != std::errc{} || end != text.data() + text.size()) return std::nullopt;
@@ -61,11 +57,10 @@ void each_group(std::string_view text, Visit visit) {
 }
 
 Result<std::int64_t> group_id(std::string_view name, std::string_view text) {
-  std::optional<std::int64_t> found;
+  std::optional<std::int64_t> found = number(name);
   each_group(text, [&](std::string_view group, std::int64_t gid, std::string_view) {
     if (group == name && !found) found = gid;
   });
-  if (!found) found = number(name);
   if (found) return *found;
   return Error{Code::invalid,
                "unable to find group " + std::string(name) + ": no matching entries in group file"};
@@ -88,27 +83,17 @@ Result<void> check_range(const UserIds& ids) {
 }  // namespace
 
 std::string read_layered(const std::vector<std::string>& lower_dirs, const std::string& path) {
-  auto& system = sys::real_system();
-  for (auto layer = lower_dirs.rbegin(); layer != lower_dirs.rend(); ++layer) {
-    int root = system.open_at(AT_FDCWD, layer->c_str(), O_PATH | O_DIRECTORY, 0, 0);
-    if (root < 0) continue;
-    int fd = system.open_at(root, path.c_str() + (path.starts_with('/') ? 1 : 0),
-                            O_RDONLY | O_NONBLOCK | O_NOCTTY, 0, RESOLVE_IN_ROOT);
-    system.close(root);
-    if (fd == -ENOENT || fd == -ENOTDIR) continue;
-    if (fd < 0) return {};  // among others a whiteout: opening device 0:0 fails
-    struct stat st;
-    std::string text;
-    if (::fstat(fd, &st) == 0 && S_ISREG(st.st_mode)) {
-      constexpr std::int64_t limit = 1 << 20;
-      text.resize(static_cast<std::size_t>(std::min<std::int64_t>(st.st_size, limit)));
-      ssize_t n = ::pread(fd, text.data(), text.size(), 0);
-      text.resize(n > 0 ? static_cast<std::size_t>(n) : 0);
-    }
-    ::close(fd);
-    return text;
-  }
-  return {};
+  const auto file = resolve_in_layers(lower_dirs, path);
+  if (!file || file->type != S_IFREG) return {};
+  std::string text;
+  if (sys::real_system().read_file(file->sources.front().c_str(), text) < 0) return {};
+  return text;
+}
+
+std::optional<std::int64_t> image_uid(std::string_view image_user) {
+  const std::string_view user = image_user.substr(0, image_user.find(':'));
+  if (user.empty()) return 0;
+  return number(user);
 }
 
 Result<UserIds> resolve_user(const SecurityContext& security, std::string_view image_user,
@@ -122,14 +107,15 @@ Result<UserIds> resolve_user(const SecurityContext& security, std::string_view i
   std::optional<PasswdEntry> entry;
   if (security.run_as_user) {
     ids.uid = *security.run_as_user;
-  } else if (!user.empty()) {
+  } else if (const auto uid = image_uid(spec)) {
+    ids.uid = *uid;
+  } else {
     entry = find_passwd(passwd, [&](const PasswdEntry& e) { return e.name == user; });
-    auto numeric = number(user);
-    if (!entry && !numeric) {
+    if (!entry) {
       return Error{Code::invalid, "unable to find user " + std::string(user) +
                                       ": no matching entries in passwd file"};
     }
-    ids.uid = entry ? entry->uid : *numeric;
+    ids.uid = entry->uid;
   }
   if (!entry) entry = find_passwd(passwd, [&](const PasswdEntry& e) { return e.uid == ids.uid; });
   if (entry) {
