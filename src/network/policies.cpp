@@ -248,9 +248,14 @@ Task<bool> Policies::State::sync() {
   std::vector<nft::Batch> batches;
   for (PolicyTable& table : tables) batches.push_back(batch_for(table, whole));
   bool said = false;
-  for (nft::Batch& batch : batches) {
-    if (batch.empty()) continue;
-    const bool ok = co_await apply(std::move(batch));
+  for (std::size_t i = 0; i < batches.size(); ++i) {
+    if (batches[i].empty()) continue;
+    bool ok = co_await apply(std::move(batches[i]));
+    // In a user namespace, for example, a batch cannot exceed net.core.wmem_max.
+    while (!ok && whole && tables[i].disable_largest()) {
+      nft::Batch smaller = batch_for(tables[i], true);
+      ok = co_await apply(std::move(smaller));
+    }
     if (!ok) co_return false;
     said = true;
   }

@@ -51,7 +51,8 @@ void add_peer(const Value& peer, const std::string& ns, PolicyRule& rule) {
     PolicyBlock b{*cidr, {}};
     for (const Value& text : (*block)["except"].items()) {
       const auto except = Prefix::parse(text.as_string());
-      if (except && except->address.v6 == cidr->address.v6) b.except.push_back(*except);
+      if (!except) return;  // skipping only the exception would allow its addresses
+      if (except->address.v6 == cidr->address.v6) b.except.push_back(*except);
     }
     rule.blocks.push_back(std::move(b));
     return;

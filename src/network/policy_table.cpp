@@ -3,6 +3,8 @@
 #include <fmt/format.h>
 #include <netinet/in.h>
 
+#include "skiff/base/log.hpp"
+
 namespace skiff::network {
 
 using api::NamespacedName;
@@ -23,14 +25,57 @@ netlink::Bytes mark(std::uint32_t v) {
   return bytes;
 }
 
-const nft::Verdict kPass{nft::Verdict::Type::ret, ""};
+const nft::Verdict kPass{nft::Verdict::Type::accept, ""};
+
+// Per policy and direction. The kernel looks sets up in a list, and every group may have an element
+// for each pod of the cluster.
+constexpr std::size_t kMaxNftRules = 30'000, kMaxIntervalSets = 2'000, kMaxGroups = 5'000;
+constexpr std::size_t kMaxInlineIntervals = 2;
+constexpr std::size_t kLargePolicyBytes = 8 * 1024;
 
 void match_protocol(Rule& rule, std::uint8_t protocol) {
   rule.meta(nft::Meta::l4proto, Reg{0}).compare(Compare::eq, Reg{0}, netlink::Bytes{protocol});
 }
 
-netlink::Bytes port_bytes(std::uint16_t port) {
-  return {static_cast<std::uint8_t>(port >> 8U), static_cast<std::uint8_t>(port)};
+// Appends rules that continue `start` if the value in register 0 is in `set`.
+void match_intervals(const Rule& start, nft::IntervalSet set, const std::string& ns,
+                     nft::IntervalSets& sets, std::vector<Rule>& out) {
+  if (set.intervals.size() > kMaxInlineIntervals) {
+    const std::string name = set.name(ns);
+    out.push_back(Rule(start).in_set(name, Reg{0}));
+    sets.emplace(name, std::make_shared<const nft::IntervalSet>(std::move(set)));
+    return;
+  }
+  for (const nft::Interval& interval : set.intervals) {
+    out.push_back(Rule(start)
+                      .compare(Compare::gte, Reg{0}, set.encode(interval.first))
+                      .compare(Compare::lte, Reg{0}, set.encode(interval.last)));
+  }
+}
+
+std::string group_key(const std::vector<PolicyPods>& selectors) {
+  std::string key;
+  for (const PolicyPods& pods : selectors) key += pods.to_string() + "\n";
+  return key;
+}
+
+std::string port_key(const std::string& name, std::uint8_t protocol) {
+  return fmt::format("{}/{}", name, protocol);
+}
+
+std::set<std::string> named_ports(const PolicyRule& rule) {
+  std::set<std::string> names;
+  for (const PolicyPort& port : rule.ports) {
+    if (!port.name.empty()) names.insert(port_key(port.name, port.protocol));
+  }
+  return names;
+}
+
+void log_oversized_policy(const NamespacedName& key, std::string_view cause) {
+  log::error(
+      "network",
+      "failed to apply a NetworkPolicy: it isolates its pods and allows nothing; make it smaller",
+      {{"policy", key.to_string()}, {"error", cause}});
 }
 
 // A name for the chain of pods that these policies select.
@@ -75,8 +120,11 @@ void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip) {
   batch.add_set({.name = "peers", .key = {Part::mark, ip.part}});
   batch.add_set({.name = "named", .key = {Part::mark, ip.part, Part::protocol, Part::port}});
   // What the node itself sends passes neither hook: probes always reach their pods.
-  for (const auto& [name, hook] :
-       {std::pair{"forward", nft::Hook::forward}, std::pair{"input", nft::Hook::input}}) {
+  // Each direction has its own base chain, so a packet accepted as egress is still checked as
+  // ingress.
+  for (const auto& [name, hook, egress] : {std::tuple{"forward-egress", nft::Hook::forward, true},
+                                           std::tuple{"forward-ingress", nft::Hook::forward, false},
+                                           std::tuple{"input", nft::Hook::input, true}}) {
     batch.add_chain(name, nft::BaseChain{"filter", hook, nft::kPriorityFilter});
     Rule known;
     known.ct_state(Reg{0})
@@ -93,14 +141,11 @@ void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip) {
         .verdict(kPass)
         .comment("no policy keeps a pod from itself");
     batch.add_rule(name, self);
-    Rule out;
-    batch.add_rule(
-        name, out.payload(Base::network, ip.source, ip.size, Reg{0}).verdict_map("egress", Reg{0}));
+    Rule dispatch;
+    dispatch.payload(Base::network, egress ? ip.source : ip.destination, ip.size, Reg{0})
+        .verdict_map(egress ? "egress" : "ingress", Reg{0});
+    batch.add_rule(name, dispatch);
   }
-  Rule in;
-  batch.add_rule(
-      "forward",
-      in.payload(Base::network, ip.destination, ip.size, Reg{0}).verdict_map("ingress", Reg{0}));
 }
 
 void PolicyTable::touch_pods(const std::string& ns) {
@@ -108,62 +153,98 @@ void PolicyTable::touch_pods(const std::string& ns) {
   for (; it != pods_.end() && (ns.empty() || it->first.ns == ns); ++it) dirty_.insert(it->first);
 }
 
-void PolicyTable::use_group(const PolicyPods& pods, bool on) {
-  const std::string key = pods.to_string();
+void PolicyTable::use_group(const std::vector<PolicyPods>& selectors, bool on) {
+  if (selectors.empty()) return;
+  const std::string key = group_key(selectors);
   auto& group = groups_[key];
   const bool changes = on ? group.uses++ == 0 : --group.uses == 0;
   if (!changes) return;
-  touch_pods(pods.ns);
+  // Each selector is for the policy's namespace or, with "", for any.
+  touch_pods(std::ranges::min_element(selectors, {}, &PolicyPods::ns)->ns);
   if (on) {
-    group.what = pods;
+    group.what = selectors;
     group.id = next_id_++;
   } else {
     groups_.erase(key);
   }
 }
 
-void PolicyTable::use_name(const std::string& name, bool on) {
-  auto& used = names_[name];
+void PolicyTable::use_names(std::set<std::string> names, bool on) {
+  if (names.empty()) return;
+  auto& used = names_[names];
   const bool changes = on ? used.uses++ == 0 : --used.uses == 0;
   if (!changes) return;
   touch_pods("");
   if (on) {
     used.id = next_id_++;
   } else {
-    names_.erase(name);
+    names_.erase(names);
   }
 }
 
 void PolicyTable::use(const Policy& policy, bool on) {
   for (const auto* rules : {&policy.in, &policy.out}) {
     for (const PolicyRule& rule : *rules) {
-      for (const PolicyPods& pods : rule.pods) use_group(pods, on);
-      for (const PolicyPort& port : rule.ports) {
-        if (!port.name.empty()) use_name(port.name, on);
-      }
+      use_group(rule.pods, on);
+      use_names(named_ports(rule), on);
     }
   }
 }
 
 void PolicyTable::set_policy(const NamespacedName& key, const Value* document) {
-  const auto known = policies_.find(key);
-  // The new one first: what both use stays as it is.
-  std::optional<Policy> next;
-  if (document != nullptr) next = parse_policy(*document);
-  if (next) use(*next, true);
-  if (known != policies_.end()) use(known->second, false);
-  if (next) {
-    policies_.insert_or_assign(key, std::move(*next));
-  } else if (known != policies_.end()) {
-    policies_.erase(known);
+  if (const auto it = policies_.find(key); it != policies_.end() && it->second.disabled) {
+    enable_all();
   }
+  const auto previous = policies_.extract(key);
+  // The new one first: what both use stays as it is.
+  if (document != nullptr) {
+    CompiledPolicy& next = policies_[key];
+    next.policy = parse_policy(*document);
+    use(next.policy, true);
+    if (!compile(key, Direction::in, next) || !compile(key, Direction::out, next)) {
+      log_oversized_policy(key, "too many rules");
+      use(next.policy, false);
+      next.policy.in = std::vector<PolicyRule>();
+      next.policy.out = std::vector<PolicyRule>();
+      next.in = next.out = {};
+      next.bytes = 0;
+    }
+  }
+  if (previous) use(previous.mapped().policy, false);
   chains_.clear();
   touch_pods(key.ns);
 }
 
+void PolicyTable::enable_all() {
+  for (auto& [key, compiled] : policies_) {
+    if (std::exchange(compiled.disabled, false)) touch_pods(key.ns);
+  }
+  chains_.clear();
+}
+
+bool PolicyTable::disable_largest() {
+  std::size_t largest = 0;
+  for (const auto& [key, compiled] : policies_) {
+    if (!compiled.disabled) largest = std::max(largest, compiled.bytes);
+  }
+  if (largest < kLargePolicyBytes) {
+    enable_all();
+    return false;
+  }
+  // Policies of similar size go together, which bounds the number of attempts.
+  for (auto& [key, compiled] : policies_) {
+    if (compiled.disabled || compiled.bytes < largest / 4 * 3) continue;
+    compiled.disabled = true;
+    log_oversized_policy(key, "the kernel refused the table");
+    touch_pods(key.ns);
+  }
+  chains_.clear();
+  return true;
+}
+
 bool PolicyTable::selects(const std::string& ns, const api::Value& labels) const {
   return std::ranges::any_of(policies_, [&](const auto& entry) {
-    return entry.second.ns == ns && entry.second.pods.matches(labels);
+    return entry.second.policy.ns == ns && entry.second.policy.pods.matches(labels);
   });
 }
 
@@ -199,83 +280,112 @@ bool PolicyTable::in_group(const PolicyPods& group, const std::string& ns,
   return group.pods.matches(pod.labels);
 }
 
-void PolicyTable::add_rules(const PolicyRule& rule, Direction direction,
-                            std::vector<Rule>& out) const {
+std::vector<Rule> PolicyTable::match_peers(const PolicyRule& rule, Direction direction,
+                                           const std::string& ns, nft::IntervalSets& sets) const {
+  if (rule.anyone) return {Rule()};
   const std::uint32_t offset = direction == Direction::in ? ip_.source : ip_.destination;
-  std::vector<Rule> whom;
-  if (rule.anyone) whom.emplace_back();
-  for (const PolicyPods& pods : rule.pods) {
-    Rule r;
-    r.load(Reg{0}, mark(groups_.at(pods.to_string()).id))
-        .payload(Base::network, offset, ip_.size, Reg{1})
-        .in_set("peers", Reg{0});
-    whom.push_back(std::move(r));
+  std::vector<Rule> out;
+  if (!rule.pods.empty()) {
+    out.push_back(Rule()
+                      .load(Reg{0}, mark(groups_.at(group_key(rule.pods)).id))
+                      .payload(Base::network, offset, ip_.size, Reg{1})
+                      .in_set("peers", Reg{0}));
   }
+  nft::Intervals allowed;
   for (const PolicyBlock& block : rule.blocks) {
     if (block.cidr.address.v6 != ip_.v6) continue;
-    Rule r;
-    nft::match_range(r, offset, block.cidr, Compare::eq, Reg{0});
-    for (const Prefix& except : block.except) {
-      nft::match_range(r, offset, except, Compare::neq, Reg{0});
-    }
-    whom.push_back(std::move(r));
+    nft::Intervals holes;
+    for (const Prefix& except : block.except) holes.push_back(nft::interval_of(except));
+    std::ranges::copy(nft::subtract_intervals(nft::interval_of(block.cidr), std::move(holes)),
+                      std::back_inserter(allowed));
   }
-  for (const Rule& peer : whom) {
-    if (rule.ports.empty()) out.push_back(Rule(peer).verdict(kPass));
-    for (const PolicyPort& port : rule.ports) {
-      Rule r = peer;
-      match_protocol(r, port.protocol);
-      if (!port.name.empty()) {
-        const Reg protocol = ip_.behind(Reg{1});
-        const Reg number{static_cast<std::uint8_t>(protocol.index + 1)};
-        r.load(Reg{0}, mark(names_.at(port.name).id))
-            .payload(Base::network, ip_.destination, ip_.size, Reg{1})
-            .meta(nft::Meta::l4proto, protocol)
-            .payload(Base::transport, kDestinationPort, 2, number)
-            .in_set("named", Reg{0});
-      } else if (port.first != 0) {
-        r.payload(Base::transport, kDestinationPort, 2, Reg{0});
-        if (port.first == port.last) {
-          r.compare(Compare::eq, Reg{0}, port_bytes(port.first));
-        } else {
-          r.compare(Compare::gte, Reg{0}, port_bytes(port.first))
-              .compare(Compare::lte, Reg{0}, port_bytes(port.last));
-        }
-      }
-      out.push_back(r.verdict(kPass));
-    }
-  }
+  match_intervals(Rule().payload(Base::network, offset, ip_.size, Reg{0}),
+                  {ip_.part, nft::merge_intervals(std::move(allowed))}, ns, sets, out);
+  return out;
 }
 
-std::vector<Rule> PolicyTable::rules(const std::vector<const Policy*>& policies,
-                                     Direction direction) const {
+std::vector<Rule> PolicyTable::match_ports(const PolicyRule& rule, const Rule& peer,
+                                           const std::string& ns, nft::IntervalSets& sets) const {
+  if (rule.ports.empty()) return {peer};
   std::vector<Rule> out;
-  for (const Policy* policy : policies) {
-    for (const PolicyRule& rule : direction == Direction::in ? policy->in : policy->out) {
-      add_rules(rule, direction, out);
+  if (const auto names = named_ports(rule); !names.empty()) {
+    const Reg protocol = ip_.behind(Reg{1});
+    const Reg number{static_cast<std::uint8_t>(protocol.index + 1)};
+    out.push_back(Rule(peer)
+                      .load(Reg{0}, mark(names_.at(names).id))
+                      .payload(Base::network, ip_.destination, ip_.size, Reg{1})
+                      .meta(nft::Meta::l4proto, protocol)
+                      .payload(Base::transport, kDestinationPort, 2, number)
+                      .in_set("named", Reg{0}));
+  }
+  std::map<std::uint8_t, nft::Intervals> by_protocol;
+  for (const PolicyPort& port : rule.ports) {
+    if (!port.name.empty()) continue;
+    by_protocol[port.protocol].push_back({port.first, port.first == 0 ? 0xffffU : port.last});
+  }
+  for (auto& [protocol, ports] : by_protocol) {
+    Rule start = peer;
+    match_protocol(start, protocol);
+    start.payload(Base::transport, kDestinationPort, 2, Reg{0});
+    match_intervals(start, {nft::Part::port, nft::merge_intervals(std::move(ports))}, ns, sets,
+                    out);
+  }
+  return out;
+}
+
+bool PolicyTable::compile(const NamespacedName& key, Direction direction,
+                          CompiledPolicy& compiled) const {
+  constexpr std::size_t kRuleOverheadBytes = 100, kIntervalOverheadBytes = 32;
+  const bool in = direction == Direction::in;
+  nft::Items& items = in ? compiled.in : compiled.out;
+  std::vector<Rule> rules;
+  std::set<std::string> groups;
+  for (const PolicyRule& rule : in ? compiled.policy.in : compiled.policy.out) {
+    if (!rule.pods.empty()) groups.insert(group_key(rule.pods));
+    for (const Rule& peer : match_peers(rule, direction, key.ns, items.sets)) {
+      for (Rule& match : match_ports(rule, peer, key.ns, items.sets)) {
+        rules.push_back(std::move(match.verdict(kPass)));
+        compiled.bytes += kRuleOverheadBytes + rules.back().expressions().size();
+      }
+    }
+    if (rules.size() > kMaxNftRules || items.sets.size() > kMaxIntervalSets ||
+        groups.size() > kMaxGroups) {
+      return false;
     }
   }
-  out.push_back(Rule().verdict({nft::Verdict::Type::drop, ""}));
-  return out;
+  for (const auto& [name, set] : items.sets) {
+    compiled.bytes += set->intervals.size() * (kIntervalOverheadBytes + 2 * ip_.size);
+  }
+  if (rules.empty()) return true;
+  items.chains[chain_name(in ? "allow-in" : "allow-out", key.ns, {key.name})] =
+      std::make_shared<const std::vector<Rule>>(std::move(rules));
+  return true;
 }
 
 // Has the pod's packets go through the chain of those policies that select it; if there are any.
 void PolicyTable::close(const NamespacedName& key, const PolicyPod& pod, Direction direction,
                         nft::Items& items) {
-  std::vector<const Policy*> selecting;
+  std::vector<Rule> rules;
   std::vector<std::string> names;
   for (auto it = policies_.lower_bound({key.ns, ""});
        it != policies_.end() && it->first.ns == key.ns; ++it) {
-    const Policy& policy = it->second;
+    const Policy& policy = it->second.policy;
     if (!(direction == Direction::in ? policy.ingress : policy.egress)) continue;
     if (!policy.pods.matches(pod.labels)) continue;
-    selecting.push_back(&policy);
     names.push_back(it->first.name);
+    if (it->second.disabled) continue;
+    const nft::Items& allowed = direction == Direction::in ? it->second.in : it->second.out;
+    items.sets.insert(allowed.sets.begin(), allowed.sets.end());
+    for (const auto& chain : allowed.chains) {
+      items.chains.insert(chain);
+      rules.push_back(Rule().verdict({nft::Verdict::Type::jump, chain.first}));
+    }
   }
-  if (selecting.empty()) return;
+  if (names.empty()) return;
+  rules.push_back(Rule().verdict({nft::Verdict::Type::drop, ""}));
   const std::string name = chain_name(direction == Direction::in ? "in" : "out", key.ns, names);
   nft::RulesPtr& made = chains_[name];
-  if (!made) made = std::make_shared<const std::vector<Rule>>(rules(selecting, direction));
+  if (!made) made = std::make_shared<const std::vector<Rule>>(std::move(rules));
   items.chains[name] = made;
   Slot slot{direction == Direction::in ? "ingress" : "egress", {}};
   nft::append_part(slot.key, pod.address);
@@ -292,19 +402,22 @@ void PolicyTable::update_pod(const NamespacedName& key) {
   if (it != pods_.end()) {
     const PolicyPod& pod = it->second.pod;
     for (const auto& [text, group] : groups_) {
-      if (!in_group(group.what, key.ns, pod)) continue;
+      const auto matches = [&](const PolicyPods& pods) { return in_group(pods, key.ns, pod); };
+      if (std::ranges::none_of(group.what, matches)) continue;
       Slot peer{"peers", mark(group.id)};
       nft::append_part(peer.key, pod.address);
       items.elements[std::move(peer)] = {};
     }
     for (const NamedPort& port : pod.ports) {
-      const auto name = names_.find(port.name);
-      if (name == names_.end()) continue;
-      Slot named{"named", mark(name->second.id)};
-      nft::append_part(named.key, pod.address);
-      nft::append_protocol(named.key, port.protocol);
-      nft::append_port(named.key, port.port);
-      items.elements[std::move(named)] = {};
+      const std::string name = port_key(port.name, port.protocol);
+      for (const auto& [names, group] : names_) {
+        if (!names.contains(name)) continue;
+        Slot named{"named", mark(group.id)};
+        nft::append_part(named.key, pod.address);
+        nft::append_protocol(named.key, port.protocol);
+        nft::append_port(named.key, port.port);
+        items.elements[std::move(named)] = {};
+      }
     }
     if (it->second.local) {
       close(key, pod, Direction::in, items);

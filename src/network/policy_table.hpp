@@ -1,18 +1,22 @@
-// All policies on their way into the kernel: documents in, changes out. Pure; belongs to the loop.
+// All policies on their way into the kernel: documents in, changes out. Belongs to the loop.
 //
 // Two maps lead from the address of a pod of this node to a chain: `egress` for what it sends,
 // `ingress` for what it is sent. A pod that no policy selects is in neither. Pods that the same
-// policies select share a chain: the policies' rules, each of which returns what it lets through,
-// and a drop at the end.
+// policies select share a chain: a jump to the chain of each policy, which accepts what the policy
+// allows, and a drop at the end.
 //
-// Rules know pods by group: the set `peers` holds (group, address) for every pod of the cluster
-// that a selector in some policy matches. So pods come, go and change by elements alone. `named`
-// holds (name, address, protocol, port) likewise, for ports that policies call by name.
+// The selectors of one rule form a group: the set `peers` holds (group, address) for every pod of
+// the cluster that one of them matches, so pod changes only change elements. `named` likewise holds
+// (group, address, protocol, port) for a rule's named ports. Lists of ipBlocks and of port numbers
+// are interval sets. A rule therefore needs a bounded number of nftables rules of bounded size.
+//
+// A policy that is too large is logged and fails closed: it isolates its pods and allows nothing.
 #pragma once
 
 #include <map>
 #include <set>
 #include <string>
+#include <variant>
 #include <vector>
 
 #include "policy_model.hpp"
@@ -38,6 +42,10 @@ class PolicyTable {
 
   nft::Changes take_changes();
   nft::Changes take_everything();
+  // Call when the kernel has refused the whole table. Disables the allow rules of the largest
+  // policies until one of them changes. If no large policy is left, size was not the cause: enables
+  // all of them again and returns false.
+  bool disable_largest();
   std::size_t policies() const noexcept { return policies_.size(); }
   // Whether some policy is about pods with these labels.
   bool selects(const std::string& ns, const api::Value& labels) const;
@@ -55,25 +63,36 @@ class PolicyTable {
   };
   enum class Direction : std::uint8_t { in, out };
 
+  struct CompiledPolicy {
+    Policy policy;
+    nft::Items in, out;     // one chain and its sets; empty if nothing is allowed
+    std::size_t bytes = 0;  // approximate size in a batch
+    bool disabled = false;
+  };
+
   void use(const Policy& policy, bool on);
-  void use_group(const PolicyPods& pods, bool on);
-  void use_name(const std::string& name, bool on);
+  void use_group(const std::vector<PolicyPods>& selectors, bool on);
+  void use_names(std::set<std::string> names, bool on);
+  void enable_all();
   void touch_pods(const std::string& ns);  // "": of all namespaces
   void settle();
   void update_pod(const api::NamespacedName& key);
   void close(const api::NamespacedName& key, const PolicyPod& pod, Direction direction,
              nft::Items& items);
-  std::vector<nft::Rule> rules(const std::vector<const Policy*>& policies,
-                               Direction direction) const;
-  void add_rules(const PolicyRule& rule, Direction direction, std::vector<nft::Rule>& out) const;
+  // False if the policy exceeds a limit.
+  bool compile(const api::NamespacedName& key, Direction direction, CompiledPolicy& compiled) const;
+  std::vector<nft::Rule> match_peers(const PolicyRule& rule, Direction direction,
+                                     const std::string& ns, nft::IntervalSets& sets) const;
+  std::vector<nft::Rule> match_ports(const PolicyRule& rule, const nft::Rule& peer,
+                                     const std::string& ns, nft::IntervalSets& sets) const;
   bool in_group(const PolicyPods& group, const std::string& ns, const PolicyPod& pod) const;
 
   nft::IpHeader ip_;
-  std::map<api::NamespacedName, Policy> policies_;
+  std::map<api::NamespacedName, CompiledPolicy> policies_;
   std::map<std::string, api::Value> namespaces_;  // labels
   std::map<api::NamespacedName, Entry> pods_;
-  std::map<std::string, Used<PolicyPods>> groups_;  // by to_string()
-  std::map<std::string, Used<std::string>> names_;
+  std::map<std::string, Used<std::vector<PolicyPods>>> groups_;  // by group_key()
+  std::map<std::set<std::string>, Used<std::monostate>> names_;  // by named_ports()
   std::map<std::string, nft::RulesPtr> chains_;  // made since the last change of a policy
   std::set<api::NamespacedName> dirty_;
   std::uint32_t next_id_ = 1;

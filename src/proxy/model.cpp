@@ -82,10 +82,9 @@ ServicePort common(const Value& service, const IpAddress& ip) {
   p.load_balancer_ips = load_balancer_ips(service, ip.v6);
   for (const auto& range : spec["loadBalancerSourceRanges"].items()) {
     const auto prefix = Prefix::parse(range.as_string());
-    if (!prefix) continue;
-    // Ranges of the other family alone still mean: not everyone.
+    // Invalid ranges and those of the other family allow nobody, but still restrict.
     p.limits_sources = true;
-    if (prefix->address.v6 == ip.v6) p.source_ranges.push_back(*prefix);
+    if (prefix && prefix->address.v6 == ip.v6) p.source_ranges.push_back(*prefix);
   }
   return p;
 }

@@ -203,6 +203,7 @@ struct Proxy::State {
   Task<void> balance();
   Task<bool> sync();
   Task<bool> write(Table* table, bool whole);
+  Task<bool> write_without_largest(Table* table);
   Task<bool> apply(nft::Batch batch, bool whole, bool v6);
   Task<void> forget_flows(bool v6, std::vector<UdpFronts> fronts);
   HealthMap health_of_all() const;
@@ -222,7 +223,8 @@ Task<bool> Proxy::State::sync() {
     co_await balance();
   } else {
     for (Table& t : tables) {
-      const bool written = co_await write(&t, whole);
+      bool written = co_await write(&t, whole);
+      if (!written && whole) written = co_await write_without_largest(&t);
       done = written && done;
     }
   }
@@ -230,6 +232,21 @@ Task<bool> Proxy::State::sync() {
   HealthMap ports = health_of_all();
   co_await health.follow(std::move(ports));
   co_return true;
+}
+
+// One Service must not block the others. In a user namespace, for example, a batch cannot exceed
+// net.core.wmem_max.
+Task<bool> Proxy::State::write_without_largest(Table* table) {
+  std::set<NamespacedName> removed;
+  for (;;) {
+    const std::optional<NamespacedName> key = table->remove_largest();
+    if (!key) break;
+    removed.insert(*key);
+    const bool written = co_await write(table, true);
+    if (written) co_return true;
+  }
+  dirty.merge(removed);  // they were not the cause
+  co_return false;
 }
 
 // What the tables say, by sockets.

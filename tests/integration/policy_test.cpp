@@ -160,3 +160,81 @@ TEST_CASE("policies decide who reaches whom") {
     CHECK(open() == "81");
   }
 }
+
+TEST_CASE("a large policy does not affect other namespaces") {
+  SKIP_UNLESS_ABLE();
+  Guarded g;
+  const auto list = [](unsigned count, std::string_view pattern) {
+    std::string out;
+    for (unsigned i = 0; i < count; ++i) {
+      out += fmt::format(fmt::runtime(pattern), IpAddress::v4(0x0b000000U + 2 * i).to_string(),
+                         1000 + 2 * i) +
+             ",";
+    }
+    return out;
+  };
+  const std::string c = g.pod("c").address, d = g.pod("d").address;
+  std::string rules;
+  bool allows_c = true;
+  for (const unsigned count : {70U, 1000U, 20'000U}) {
+    DYNAMIC_SECTION(count << " exceptions") {
+      rules =
+          "{from: [{ipBlock: {cidr: 0.0.0.0/0, except: [" + list(count, "{0}/32") + d + "/32]}}]}";
+    }
+  }
+  SECTION("many peers and ports") {
+    rules = "{from: [" +
+            list(500,
+                 "{{ipBlock: {{cidr: {0}/32}}}}, {{podSelector: {{matchLabels: {{app: x{1}}}}}}}") +
+            "{ipBlock: {cidr: " + c + "/32}}], ports: [" +
+            list(500, "{{port: {1}}}, {{port: p{1}}}") + "{port: 80}]}";
+  }
+  SECTION("too many rules fail closed") {
+    rules = list(31'000, "{{}}");
+    allows_c = false;
+  }
+  g.apply("red", "large", "podSelector: {}, ingress: [" + rules + "]");
+  g.apply("blue", "deny", "podSelector: {}");
+  g.add_pod("blue", "e");  // returns when the rules are in the kernel
+  CHECK(g.reaches("c", "a") == allows_c);
+  CHECK_FALSE(g.reaches("d", "a"));
+  CHECK_FALSE(g.reaches("a", "c"));
+  g.remove("red", "large");
+  g.add_pod("blue", "f");
+  CHECK(g.reaches("d", "a"));
+}
+
+TEST_CASE("allowed egress is still subject to ingress policies") {
+  SKIP_UNLESS_ABLE();
+  Guarded g;
+  g.apply("red", "out", "podSelector: {}, policyTypes: [Egress], egress: [{}]");
+  g.apply("blue", "deny", "podSelector: {}");
+  g.add_pod("blue", "e");
+  CHECK(g.reaches("a", "b"));
+  CHECK_FALSE(g.reaches("a", "c"));
+}
+
+TEST_CASE("a large Service does not affect others") {
+  SKIP_UNLESS_ABLE();
+  lab::Cluster c;
+  std::string ranges, addresses, ports;
+  for (unsigned i = 0; i < 20'000; ++i) {
+    const std::string address = IpAddress::v4(0x0b000000U + 2 * i).to_string();
+    ranges += address + "/32,";
+    if (i >= 500) continue;
+    addresses += address + ",";
+    ports += fmt::format("{{name: p{0}, port: {0}}},", i + 1);
+  }
+  c.put_service("huge",
+                "clusterIP: 10.43.0.11, ports: [" + ports + "], externalIPs: [" + addresses + "]");
+  c.put_service("web",
+                "type: LoadBalancer, clusterIP: 10.43.0.10, ports: [{port: 80}], "
+                "loadBalancerSourceRanges: [" +
+                    ranges + c.addresses[1] + "/32]",
+                "{loadBalancer: {ingress: [{ip: 198.51.100.9}]}}");
+  c.put_slice("web", {0});
+  c.settle();
+  CHECK(c.proxy.statistics().service_ports == 1);
+  CHECK(lab::ask(c.pods[1], "198.51.100.9", 80).name == "s0");
+  CHECK(lab::ask(c.pods[2], "198.51.100.9", 80, 150).name.empty());
+}

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/linux/nft_intervals.hpp"
 #include "skiff/linux/nftables.hpp"
 
 namespace skiff::nft {
@@ -26,11 +27,14 @@ struct Held {
 };
 
 using RulesPtr = std::shared_ptr<const std::vector<Rule>>;
+// By IntervalSet::name(). A set never changes: other content has another name.
+using IntervalSets = std::map<std::string, std::shared_ptr<const IntervalSet>>;
 
 // What one owner (a service port) wants in the table. Several may want the same.
 struct Items {
   std::map<std::string, RulesPtr> chains;  // owners that share a chain agree on its rules
   std::map<Slot, Held> elements;
+  IntervalSets sets;  // that the chains refer to
 };
 
 // One transaction, in the order that keeps every step valid: chains before what leads to them,
@@ -44,9 +48,12 @@ struct Changes {
   std::vector<ChainChange> chains;
   std::map<std::string, std::vector<Element>> removed, added;  // by set
   std::vector<std::string> dropped_chains;
+  IntervalSets sets;
+  std::vector<std::string> dropped_sets;
 
   bool empty() const {
-    return chains.empty() && removed.empty() && added.empty() && dropped_chains.empty();
+    return chains.empty() && removed.empty() && added.empty() && dropped_chains.empty() &&
+           sets.empty() && dropped_sets.empty();
   }
   void write(Batch& batch) const;
 };
@@ -68,6 +75,12 @@ class Ledger {
     RulesPtr rules;
     std::size_t wanted = 0;  // by so many owners
   };
+  struct SharedSet {
+    std::shared_ptr<const IntervalSet> set;
+    std::size_t owners = 0;
+    bool written = false;
+  };
+  void take_sets(Changes& changes);
   void want(const Slot& slot, const std::string& owner, const std::optional<Held>& held);
   std::optional<Held> effective(const Slot& slot) const;
   void touch_chain(const std::string& name);
@@ -75,6 +88,7 @@ class Ledger {
   std::map<std::string, Items> owners_;
   std::map<Slot, std::map<std::string, Held>> slots_;
   std::map<std::string, Chain> chains_;
+  std::map<std::string, SharedSet> sets_;
   // As it was at the last take, for what was touched since.
   std::map<Slot, std::optional<Held>> slots_before_;
   std::map<std::string, RulesPtr> chains_before_;  // null: not there

@@ -121,6 +121,7 @@ struct Set {
   bool verdicts = false;    // a map to verdicts
   bool dynamic = false;     // changed by rules
   bool timeout = false;     // elements may expire
+  bool intervals = false;   // holds ranges of keys
   std::uint32_t size = 0;   // bound of a dynamic set's size, 0 for none
 };
 
@@ -129,6 +130,7 @@ struct Element {
   Bytes value;                     // of a map
   std::optional<Verdict> verdict;  // of a verdict map
   std::string comment;
+  bool interval_end = false;  // in an interval set: the first key after a range
 };
 
 // Appends parts as registers hold them: addresses and ports in network order, padded to 4 bytes;

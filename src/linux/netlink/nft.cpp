@@ -98,6 +98,7 @@ void write_element(Writer& w, const Element& element, bool with_data) {
   const auto key = w.begin_nest(NFTA_SET_ELEM_KEY);
   w.attribute(NFTA_DATA_VALUE, ByteView(element.key));
   w.end_nest(key);
+  if (element.interval_end) w.be32(NFTA_SET_ELEM_FLAGS, NFT_SET_ELEM_INTERVAL_END);
   if (with_data && (element.verdict || !element.value.empty())) {
     const auto data = w.begin_nest(NFTA_SET_ELEM_DATA);
     if (element.verdict) {
@@ -208,6 +209,7 @@ void Batch::add_set(const Set& set) {
   std::uint32_t flags = 0;
   if (set.verdicts || !set.value.empty()) flags |= NFT_SET_MAP;
   if (set.dynamic) flags |= NFT_SET_EVAL;
+  if (set.intervals) flags |= NFT_SET_INTERVAL;
   if (set.timeout) flags |= NFT_SET_TIMEOUT;
   writer_.be32(NFTA_SET_FLAGS, flags);
   writer_.be32(NFTA_SET_KEY_TYPE, type_of(set.key));
@@ -242,7 +244,9 @@ void Batch::elements(std::uint16_t type, std::uint16_t flags, std::string_view s
     writer_.attribute(NFTA_SET_ELEM_LIST_TABLE, std::string_view(table_));
     writer_.attribute(NFTA_SET_ELEM_LIST_SET, set);
     const auto list = writer_.begin_nest(NFTA_SET_ELEM_LIST_ELEMENTS);
-    while (!elements.empty() && writer_.bytes().size() - list < kElementBytes) {
+    // Both ends of a range go into the same message.
+    while (!elements.empty() &&
+           (writer_.bytes().size() - list < kElementBytes || elements.front().interval_end)) {
       write_element(writer_, elements.front(), type == NFT_MSG_NEWSETELEM);
       elements = elements.subspan(1);
     }

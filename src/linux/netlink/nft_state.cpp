@@ -14,6 +14,7 @@ Element element(const Slot& slot, const Held& held) {
 }  // namespace
 
 void Changes::write(Batch& batch) const {
+  for (const auto& [name, set] : sets) set->write(batch, name);
   for (const auto& c : chains) {
     if (c.fresh) {
       batch.add_chain(c.name);
@@ -29,6 +30,7 @@ void Changes::write(Batch& batch) const {
   // Chains that go may lead to each other: all are emptied before the first is deleted.
   for (const auto& name : dropped_chains) batch.flush_chain(name);
   for (const auto& name : dropped_chains) batch.delete_chain(name);
+  for (const auto& name : dropped_sets) batch.delete_set(name);
 }
 
 std::optional<Held> Ledger::effective(const Slot& slot) const {
@@ -56,6 +58,12 @@ void Ledger::touch_chain(const std::string& name) {
 
 void Ledger::set(const std::string& owner, Items items) {
   Items& old = owners_[owner];
+  for (auto& [name, set] : items.sets) {
+    SharedSet& shared = sets_.try_emplace(name, SharedSet{set}).first->second;
+    ++shared.owners;
+    set = shared.set;  // one copy for all owners
+  }
+  for (const auto& [name, set] : old.sets) --sets_.at(name).owners;
   for (const auto& [slot, held] : old.elements) {
     if (!items.elements.contains(slot)) want(slot, owner, std::nullopt);
   }
@@ -77,15 +85,25 @@ void Ledger::set(const std::string& owner, Items items) {
     const auto it = chains_.find(name);
     if (--it->second.wanted == 0) chains_.erase(it);
   }
-  if (items.chains.empty() && items.elements.empty()) {
+  if (items.chains.empty() && items.elements.empty() && items.sets.empty()) {
     owners_.erase(owner);
   } else {
     old = std::move(items);
   }
 }
 
+void Ledger::take_sets(Changes& changes) {
+  for (auto& [name, shared] : sets_) {
+    const bool written = std::exchange(shared.written, true);
+    if (shared.owners > 0 && !written) changes.sets.emplace(name, shared.set);
+    if (shared.owners == 0 && written) changes.dropped_sets.push_back(name);
+  }
+  std::erase_if(sets_, [](const auto& entry) { return entry.second.owners == 0; });
+}
+
 Changes Ledger::take_changes() {
   Changes changes;
+  take_sets(changes);
   for (auto& [name, before] : chains_before_) {
     const auto now = chains_.find(name);
     if (now == chains_.end()) {
@@ -107,6 +125,8 @@ Changes Ledger::take_changes() {
 
 Changes Ledger::take_everything() {
   Changes changes;
+  for (auto& [name, shared] : sets_) shared.written = false;
+  take_sets(changes);
   for (const auto& [name, chain] : chains_) changes.chains.push_back({name, true, chain.rules});
   for (const auto& [slot, owners] : slots_) {
     changes.added[slot.set].push_back(element(slot, owners.begin()->second));

@@ -109,6 +109,12 @@ Result<void> WireGuard::listen(const Key& private_key, std::uint16_t port) {
 }
 
 Result<void> WireGuard::set_peer(const Key& key, const Peer& peer) {
+  constexpr std::size_t kMaxRanges = 1500;  // 40 bytes each, in an attribute of at most 64 KiB
+  if (peer.ranges.size() > kMaxRanges) {
+    return Error{Code::invalid,
+                 "failed to configure a WireGuard peer: too many pod CIDRs share its public key; "
+                 "give each node its own key"};
+  }
   return change_peer(key, &peer);
 }
 

@@ -47,19 +47,6 @@ netlink::Bytes target_bytes(const Target& t) {
   return b;
 }
 
-// Only the source ranges may use the load balancer's addresses.
-std::vector<Rule> firewall_rules(const ServicePort& port) {
-  std::vector<Rule> rules;
-  const IpHeader ip = nft::ip_header(port.cluster_ip.v6);
-  for (const auto& range : port.source_ranges) {
-    Rule allowed;
-    nft::match_range(allowed, ip.source, range, Compare::eq, kScratch).verdict(ret());
-    rules.push_back(std::move(allowed));
-  }
-  rules.push_back(Rule().verdict(drop()));
-  return rules;
-}
-
 // One service port on its way into Items.
 class Writer {
  public:
@@ -120,9 +107,19 @@ class Writer {
     add_to_set(std::move(self));
   }
 
+  // Only the source ranges may use the load balancer's addresses.
   void add_firewall() {
+    const IpHeader ip = nft::ip_header(port_.cluster_ip.v6);
+    nft::Intervals ranges;
+    for (const Prefix& range : port_.source_ranges) ranges.push_back(nft::interval_of(range));
+    nft::IntervalSet sources{ip.part, nft::merge_intervals(std::move(ranges))};
+    const std::string set = sources.name(port_.ns);
+    items_.sets[set] = std::make_shared<const nft::IntervalSet>(std::move(sources));
+    std::vector<Rule> rules(2);
+    rules[0].payload(Base::network, ip.source, ip.size, kKey).in_set(set, kKey).verdict(ret());
+    rules[1].verdict(drop());
     const std::string chain = "firewall/" + port_.id();
-    items_.chains[chain] = std::make_shared<const std::vector<Rule>>(firewall_rules(port_));
+    items_.chains[chain] = std::make_shared<const std::vector<Rule>>(std::move(rules));
     for (const auto& a : port_.load_balancer_ips) {
       items_.elements[slot("firewalled", a)] = {{}, go(chain)};
     }

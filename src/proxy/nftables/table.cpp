@@ -2,7 +2,46 @@
 
 #include <algorithm>
 
+#include "skiff/base/log.hpp"
+
 namespace skiff::proxy {
+namespace {
+
+constexpr std::size_t kMaxServiceElements = 200'000, kLargeServiceElements = 500;
+
+// Addresses, source ranges and endpoints each multiply with the number of ports.
+std::size_t estimate_elements(const api::Value& service,
+                              const std::vector<const api::Value*>& slices) {
+  constexpr std::size_t kRangesPerElement = 8;  // by memory use
+  const api::Value& spec = service["spec"];
+  const std::size_t ports = spec["ports"].items().size();
+  std::size_t count = ports * (1 + spec["externalIPs"].items().size() +
+                               service["status"]["loadBalancer"]["ingress"].items().size() +
+                               spec["loadBalancerSourceRanges"].items().size() / kRangesPerElement);
+  for (const api::Value* slice : slices) {
+    count +=
+        std::min(ports, (*slice)["ports"].items().size()) * (*slice)["endpoints"].items().size();
+  }
+  return count;
+}
+
+void log_oversized_service(const api::NamespacedName& key, std::string_view cause) {
+  log::error(
+      "proxy",
+      "failed to program a Service: it gets no traffic; use fewer ports, addresses or endpoints",
+      {{"service", key.to_string()}, {"error", cause}});
+}
+
+}  // namespace
+
+std::optional<api::NamespacedName> Table::remove_largest() {
+  if (large_services_.empty()) return std::nullopt;
+  const auto size = [](const auto& entry) { return entry.second; };
+  const api::NamespacedName key = std::ranges::max_element(large_services_, {}, size)->first;
+  log_oversized_service(key, "the kernel refused the table");
+  update(key, nullptr, {});
+  return key;
+}
 
 bool Table::set_zone(const std::string& zone) {
   if (options_.zone == zone) return false;
@@ -130,13 +169,21 @@ void Table::update_pod(const api::NamespacedName& key, const api::Value* pod) {
 void Table::update(const api::NamespacedName& key, const api::Value* service,
                    const std::vector<const api::Value*>& slices) {
   std::vector<ServicePort> wanted;
-  if (service != nullptr) wanted = proxy::service_ports(*service, v6_);
+  const std::size_t elements = service == nullptr ? 0 : estimate_elements(*service, slices);
+  if (elements > kMaxServiceElements) {
+    log_oversized_service(key, "it needs too many nftables elements");
+  } else if (service != nullptr) {
+    wanted = proxy::service_ports(*service, v6_);
+  }
+  large_services_.erase(key);
+  if (!wanted.empty() && elements >= kLargeServiceElements) large_services_[key] = elements;
   std::vector<std::string> ids;
   for (const auto& p : wanted) ids.push_back(p.id());
+  std::ranges::sort(ids);
   const auto known = services_.find(key);
   if (known != services_.end()) {
     for (const auto& id : known->second) {
-      if (std::find(ids.begin(), ids.end(), id) == ids.end()) remove_port(id);
+      if (!std::ranges::binary_search(ids, id)) remove_port(id);
     }
   }
   for (auto& spec : wanted) {

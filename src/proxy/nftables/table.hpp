@@ -1,4 +1,4 @@
-// All services on their way into the table of a family: documents in, changes out. Pure; belongs to
+// All services on their way into the table of a family: documents in, changes out. Belongs to
 // the loop.
 #pragma once
 
@@ -25,12 +25,17 @@ class Table {
   // Where this node is. True when that is new: then every service is to be looked at again.
   bool set_zone(const std::string& zone);
 
-  // Takes in the present state of one service; null `service`: it is gone.
+  // Takes in the present state of one service; null `service`: it is gone. A service that would
+  // need too many elements is logged and gets none.
   void update(const api::NamespacedName& key, const api::Value* service,
               const std::vector<const api::Value*>& slices);
 
   // The same for a pod of this node, which may have ports of the node's (hostPort).
   void update_pod(const api::NamespacedName& key, const api::Value* pod);
+
+  // Call when the kernel has refused the whole table. Removes the largest service until its next
+  // update() and returns its key; empty if no service is large.
+  std::optional<api::NamespacedName> remove_largest();
 
   Changes take_changes() { return ledger_.take_changes(); }
   Changes take_everything() { return ledger_.take_everything(); }
@@ -71,6 +76,7 @@ class Table {
   std::map<std::string, Port> ports_;                                 // by ServicePort::id()
   std::map<api::NamespacedName, std::vector<std::string>> services_;  // their ports
   std::map<api::NamespacedName, std::vector<PodPort>> pods_;          // those that have any
+  std::map<api::NamespacedName, std::size_t> large_services_;         // estimated elements
   HealthMap health_;
   std::vector<UdpFronts> udp_;
   std::uint32_t next_pool_ = 1;

@@ -97,7 +97,7 @@ TEST_CASE("pods come and go by elements alone") {
       table.set_pod({"x", "p" + std::to_string(i)}, pod(i, i % 2 == 0 ? "client" : "web"), i < 10);
     }
     const nft::Changes all = table.take_everything();
-    CHECK(all.chains.size() == 1);  // shared by all pods that the policy selects
+    CHECK(all.chains.size() == 2);  // the policy's, and one shared by all pods that it selects
     CHECK(members(all, "peers") == static_cast<std::size_t>(others) / 2);
     CHECK(members(all, "ingress") == 5);
     CHECK(members(all, "named") == static_cast<std::size_t>(others));
@@ -127,4 +127,40 @@ TEST_CASE("labels of namespaces count") {
   CHECK(members(table.take_changes(), "peers") == 1);
   table.set_namespace("y", &b);
   CHECK(table.take_changes().removed.at("peers").size() == 1);
+}
+
+TEST_CASE("IPv6 exceptions become an interval set that is deleted with its policy") {
+  PolicyTable table(true);
+  const api::Value some = policy(
+      "{podSelector: {}, ingress: [{from: [{ipBlock: {cidr: '::/0', except: ['::/127', '::10/124', "
+      "'::12/128', '::20/128', '::30/128']}}]}]}");
+  table.set_policy({"x", "p"}, &some);
+  table.set_pod({"x", "a"}, PolicyPod{*IpAddress::parse("fd00::1"), {}, {}}, true);
+  const nft::Changes changes = table.take_changes();
+  REQUIRE(changes.sets.size() == 1);
+  const nft::Intervals expected{{2, 0xf}, {0x21, 0x2f}, {0x31, ~nft::Interval::Number{0}}};
+  CHECK(changes.sets.begin()->second->intervals == expected);
+  table.set_policy({"x", "p"}, nullptr);
+  CHECK(table.take_changes().dropped_sets.size() == 1);
+}
+
+TEST_CASE("when the kernel refuses the table, only large policies fail closed") {
+  PolicyTable table;
+  std::string rules;
+  for (int port = 1; port < 200; ++port)
+    rules += "{ports: [{port: " + std::to_string(port) + "}]},";
+  const api::Value large = policy("{podSelector: {}, ingress: [" + rules + "]}");
+  const api::Value small = policy("{podSelector: {}, ingress: [{}]}");
+  table.set_policy({"x", "p"}, &large);
+  table.set_policy({"y", "p"}, &small);
+  table.set_pod({"x", "a"}, pod(1, "a"), true);
+  table.set_pod({"y", "b"}, pod(2, "b"), true);
+  CHECK(table.take_changes().chains.size() == 4);
+  REQUIRE(table.disable_largest());
+  const nft::Changes changes = table.take_changes();
+  REQUIRE(changes.dropped_chains.size() == 1);
+  CHECK(changes.dropped_chains.front().starts_with("allow-in/x/"));
+  CHECK(changes.removed.empty());  // the pod stays isolated
+  CHECK_FALSE(table.disable_largest());
+  CHECK(table.take_everything().chains.size() == 4);
 }
