@@ -20,6 +20,10 @@ Task<void> ApiServer::handle(http::Request request, http::Exchange& exchange) {
   return state_->service.handle(std::move(request), exchange);
 }
 
+http::Authentication ApiServer::authenticate(const http::Request& header) {
+  return state_->service.authenticate(header);
+}
+
 void ApiServer::start(TaskGroup& group) { state_->service.start(group); }
 
 void ApiServer::set_front_proxy(http::TlsIdentity identity) {
@@ -30,6 +34,8 @@ void ApiServer::set_ready(bool ready) noexcept { state_->service.set_ready(ready
 
 http::Response ApiServer::format_refusal(const http::Refusal& refusal) {
   Code code = Code::bad_request;
+  if (refusal.status == 401) code = Code::unauthorized;
+  if (refusal.status == 429) code = Code::too_many_requests;
   if (refusal.status == 413) code = Code::too_large;
   if (refusal.status == 408) code = Code::timeout;
   if (refusal.status >= 500) code = Code::internal;

@@ -22,6 +22,16 @@ bool is_master(const User& user) {
 
 }  // namespace
 
+http::Authentication Service::authenticate(const http::Request& header) {
+  using enum http::Authentication;
+  if (const auto user = authenticator_.authenticate(header); user && *user) return succeeded;
+  const std::string token = bearer_token(header);
+  if (token.empty() || !options_.access) return failed;
+  Access::State& external = options_.access->state();
+  if (external.known_tokens.find(token, env_.clock->now()) != nullptr) return succeeded;
+  return external.issuers.empty() && !external.tokens ? failed : unknown;
+}
+
 // The cluster's own credentials count first: nobody outside is told of them.
 Task<Result<void>> Service::identify_by_others(Context* c) {
   const Result<void> known = identify(*c);

@@ -320,6 +320,7 @@ Task<void> Service::proceed(std::unique_ptr<Context> context, http::Exchange* ex
                             TimePoint begin, Result<void> allowed) {
   Context& c = *context;
   if (!allowed) return refuse(std::move(context), exchange, allowed.error());
+  if (c.real_user != Authenticator::anonymous()) exchange->mark_authenticated();
   c.flow = flow_control_.classify(*c.user, c.info);
   if (ApiServicePtr other = answered_elsewhere(c.info)) {
     return pass_on(std::move(context), exchange, std::move(other));

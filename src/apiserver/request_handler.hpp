@@ -48,6 +48,7 @@ class Service {
   Service& operator=(const Service&) = delete;
 
   Task<void> handle(http::Request request, http::Exchange& exchange);
+  http::Authentication authenticate(const http::Request& header);
   void set_ready(bool ready) noexcept { ready_ = ready; }
   void start(TaskGroup& group);
   void set_front_proxy(http::TlsIdentity identity) {

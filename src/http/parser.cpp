@@ -273,6 +273,7 @@ bool RequestParser::expects_continue() const noexcept { return impl_->message->e
 bool RequestParser::keep_alive() const noexcept { return impl_->message->keep_alive(); }
 bool RequestParser::complete() const noexcept { return impl_->message->is_done(); }
 bool RequestParser::streams() const noexcept { return impl_->message->streamed; }
+const Request& RequestParser::request() const noexcept { return impl_->message->request; }
 const Refusal& RequestParser::refusal() const noexcept { return impl_->message->refusal; }
 
 Request RequestParser::take() {

@@ -40,8 +40,9 @@ class RequestParser {
   bool expects_continue() const noexcept;
   bool keep_alive() const noexcept;  // what the client wishes
   bool complete() const noexcept;
-  bool streams() const noexcept;  // after the header
-  Request take();                 // once complete; leaves the parser ready for the next request
+  bool streams() const noexcept;            // after the header
+  const Request& request() const noexcept;  // as far as it has been parsed
+  Request take();  // once complete; leaves the parser ready for the next request
   // Of a body that streams: the request without it, then what has come since the last time.
   Request take_header();
   std::string take_body();

@@ -15,6 +15,7 @@ namespace skiff::http {
 namespace {
 
 constexpr int kBacklog = 4096;
+constexpr int kMaxUnsentBytes = 128 * 1024;
 
 union SocketAddress {
   sockaddr any;
@@ -126,7 +127,10 @@ Result<Listener> taken_over(int fd) {
 
 int accept_one(int listener) noexcept {
   const int fd = ::accept4(listener, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
-  if (fd >= 0) tune(fd);
+  if (fd < 0) return fd;
+  tune(fd);
+  // Otherwise the kernel queues megabytes for each client that does not read.
+  set_option(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, kMaxUnsentBytes);
   return fd;
 }
 

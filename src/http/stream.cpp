@@ -118,7 +118,24 @@ void Stream::set_tls(SslPtr ssl) {
   ssl_ = std::move(ssl);
 }
 
+std::size_t Stream::memory() const noexcept {
+  if (!ssl_) return 0;
+  constexpr std::size_t kSession = 16 * 1024, kHandshake = 40 * 1024;
+  // OpenSSL allocates the announced length of these two messages before it receives them.
+  constexpr std::size_t kLargestMessage = 176 * 1024;
+  // Parsed certificates are much larger than their encoding, and are kept even when untrusted.
+  constexpr std::size_t kUsualHandshakeBytes = 4096, kCertificateExpansion = 16;
+  std::size_t bytes = kSession + unsent_.capacity();
+  if (has_buffered()) bytes += kRecord;
+  if (SSL_is_init_finished(ssl_.get()) == 0) bytes += kHandshake;
+  const OSSL_HANDSHAKE_STATE state = SSL_get_state(ssl_.get());
+  if (state == TLS_ST_SR_CLNT_HELLO || state == TLS_ST_SR_CERT) bytes += kLargestMessage;
+  if (handshake_bytes_ > kUsualHandshakeBytes) bytes += handshake_bytes_ * kCertificateExpansion;
+  return bytes;
+}
+
 Task<void> Stream::wait(asio::posix::descriptor_base::wait_type what) {
+  if (before_wait_) before_wait_();
   boost::system::error_code ec;
   co_await socket_.async_wait(what, asio::redirect_error(asio::use_awaitable, ec));
   if (!ec) co_return;
@@ -141,6 +158,7 @@ Task<Result<void>> Stream::handshake() {
     ERR_clear_error();
     const int done = SSL_do_handshake(ssl_.get());
     const int error = done == 1 ? SSL_ERROR_NONE : SSL_get_error(ssl_.get(), done);
+    handshake_bytes_ = BIO_number_read(SSL_get_rbio(ssl_.get()));
     Error refused;
     if (error != SSL_ERROR_NONE && error != SSL_ERROR_WANT_READ) {
       refused = handshake_error(ssl_.get(), error);
@@ -240,7 +258,7 @@ IoStatus Stream::flush() {
       unsent_.erase(0, static_cast<std::size_t>(sent));
       return IoStatus::would_block;
     }
-    unsent_ = std::string();  // gives the memory back
+    release_buffer(unsent_);
     return IoStatus::ok;
   }
   const std::ptrdiff_t sent = send(scratch_.cipher);
@@ -351,7 +369,7 @@ void Stream::close() noexcept {
   if (!is_open()) return;
   boost::system::error_code ignored;
   socket_.close(ignored);
-  unsent_ = std::string();
+  release_buffer(unsent_);
 }
 
 }  // namespace skiff::http

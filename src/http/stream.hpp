@@ -4,6 +4,7 @@
 
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <cstdint>
+#include <functional>
 #include <span>
 #include <string>
 #include <vector>
@@ -21,6 +22,9 @@ struct Scratch {
   std::string plain;   // small pieces joined into one TLS record
   std::string cipher;  // TLS records on their way to the socket
 };
+
+// Frees the string's buffer, which clear() and assigning an empty string both keep.
+inline void release_buffer(std::string& buffer) noexcept { std::string().swap(buffer); }
 
 enum class IoStatus : std::uint8_t {
   ok,
@@ -82,6 +86,10 @@ class Stream {
   Task<void> readable() { return wait(asio::posix::descriptor_base::wait_read); }
   Task<void> writable() { return wait(asio::posix::descriptor_base::wait_write); }
   void interrupt();
+  // `observer` runs before each wait for the socket, and may close the stream.
+  void before_wait(std::function<void()> observer) { before_wait_ = std::move(observer); }
+  // Estimated bytes held by the server side of a TLS session, including unsent ciphertext.
+  std::size_t memory() const noexcept;
 
   // Past TLS: for answers to clients that do not speak it.
   void send_plain(std::string_view text) noexcept;
@@ -115,6 +123,8 @@ class Stream {
   Scratch& scratch_;
   SslPtr ssl_;
   std::string unsent_;  // ciphertext the kernel did not take
+  std::function<void()> before_wait_;
+  std::size_t handshake_bytes_ = 0;  // received
   std::uint32_t interrupts_ = 0;
   bool ended_properly_ = true;
   bool certificate_refused_ = false;

@@ -61,6 +61,7 @@ struct Loop {
 
 struct BenchHandler final : Handler {
   explicit BenchHandler(Env env) : news(env.executor) {}
+  Authentication authenticate(const Request&) override { return Authentication::succeeded; }
   Task<void> handle(Request request, Exchange& exchange) override {
     if (request.path == "/watch") co_return co_await watch(exchange);
     if (request.path == "/news") {

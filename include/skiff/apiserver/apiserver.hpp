@@ -152,6 +152,7 @@ class ApiServer final : public http::Handler {
   ~ApiServer() override;
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
+  http::Authentication authenticate(const http::Request& header) override;
 
   // Spawns what goes on beside requests; `group` is cancelled and joined before this dies.
   void start(TaskGroup& group);

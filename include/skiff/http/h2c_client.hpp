@@ -6,6 +6,9 @@
 
 namespace skiff::http {
 
+// Bytes of each response that are buffered until the caller reads them.
+inline constexpr std::uint32_t kH2cWindowBytes = 256 * 1024;
+
 class H2cClient {
  public:
   // Connections run in `group`, which is joined before this goes. Of `options` count the times and

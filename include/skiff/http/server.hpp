@@ -1,6 +1,10 @@
 // HTTP server (RFC 9110): HTTP/1.1 over TLS or plain, and HTTP/2 over TLS for clients that offer
 // it. Everything runs on the loop; what is idle holds no buffers.
 //
+// A connection is anonymous until it presents a verified client certificate or the handler
+// authenticates one of its requests. Anonymous connections share a MemoryBudget; authenticated ones
+// are subject to the per-request limits only.
+//
 //   class Hello : public http::Handler {
 //     Task<void> handle(http::Request request, http::Exchange& exchange) override {
 //       exchange.respond(http::Response::text(200, "hello\n"));
@@ -52,6 +56,19 @@ class Exchange {
 
   // Something was sent or is about to be.
   virtual bool answered() const noexcept = 0;
+
+  // Reports that the handler verified the client's credentials, for those that
+  // Handler::authenticate() cannot verify without waiting.
+  virtual void mark_authenticated() {}
+  // Declares how many bytes of the response the handler may buffer while a write() is blocked, so
+  // that they count against the MemoryBudget.
+  virtual void set_read_ahead(std::size_t /*bytes*/) {}
+};
+
+enum class Authentication : std::uint8_t {
+  unknown,  // the handler needs no credentials, or cannot verify them without waiting
+  failed,   // the credentials are missing or invalid
+  succeeded,
 };
 
 class Handler {
@@ -61,7 +78,17 @@ class Handler {
   // exchange, and when the server stops. A plain answer is not cancelled when the client leaves:
   // what it does to the cluster is done whole.
   virtual Task<void> handle(Request request, Exchange& exchange) = 0;
+  // Called for each request on an anonymous connection once its header is complete. The result
+  // selects memory limits and grants no access. `header.connection` is null.
+  virtual Authentication authenticate(const Request& /*header*/) { return Authentication::unknown; }
 };
+
+// Limits the estimated memory of anonymous connections: TLS and HTTP/2 state, requests and unsent
+// responses. Over the limit, the connections that have held the most memory for the longest time
+// without progress are closed, and requests get 429 until that memory has been released. Servers on
+// the same loop may share one.
+class MemoryBudget;
+std::shared_ptr<MemoryBudget> make_memory_budget(std::size_t bytes);
 
 struct Limits {
   std::size_t header_bytes = 256 * 1024;     // request line and fields; beyond: 431
@@ -78,7 +105,7 @@ struct Limits {
 
 // Why the server itself refused a request.
 struct Refusal {
-  int status = 400;     // 400, 408, 413, 431, 500 or 501
+  int status = 400;     // 400, 401, 408, 413, 429, 431, 500 or 501
   std::string message;  // one sentence
 };
 
@@ -91,6 +118,7 @@ struct ServerOptions {
   std::optional<TlsServerOptions> tls;  // empty: plain text
   bool h2c = false;  // plain text may be HTTP/2 too, from its first byte (RFC 9113 section 3.3)
   Limits limits;
+  std::shared_ptr<MemoryBudget> budget;  // null: 32 MiB for this server alone
   // Body of the server's own refusals (a Kubernetes Status, say); empty: plain text.
   std::function<Response(const Refusal&)> format_refusal;
   std::string name = "server";  // label of the metrics

@@ -77,6 +77,7 @@ class AuditedExchange final : public http::Exchange, public http::BodyReader {
   void abort() noexcept override;
   Task<Result<http::ByteStream*>> upgrade(http::Headers headers) override;
   bool answered() const noexcept override;
+  void mark_authenticated() override { inner_.mark_authenticated(); }
   bool body_follows() const noexcept override { return body_ != nullptr && body_->body_follows(); }
   Task<Result<std::string>> read_body() override { return body_->read_body(); }
 

@@ -40,6 +40,12 @@ Task<void> Front::handle(http::Request request, http::Exchange& exchange) {
   return handler->handle(std::move(request), exchange);
 }
 
+// The API server, which has the shortest prefix, verifies tokens for every path.
+http::Authentication Front::authenticate(const http::Request& header) {
+  http::Handler* root = mounts_.empty() ? nullptr : mounts_.back().handler;
+  return root == nullptr ? http::Authentication::unknown : root->authenticate(header);
+}
+
 bool Front::reads_body(const http::Request& header) {
   return apiserver::passes_body_on(header) && handler_of(header) != nullptr;
 }

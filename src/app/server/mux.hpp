@@ -17,6 +17,7 @@ class Front final : public http::BodyHandler {
   void mount(std::string prefix, http::Handler* handler);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
+  http::Authentication authenticate(const http::Request& header) override;
   bool reads_body(const http::Request& header) override;
 
  private:

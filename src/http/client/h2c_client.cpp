@@ -13,7 +13,6 @@
 namespace skiff::http {
 namespace {
 
-constexpr std::uint32_t kWindow = 256 * 1024;  // of an answer that may wait to be read
 constexpr std::int32_t kAllWindows = 4 << 20;
 constexpr std::size_t kBatch = 128 * 1024;
 // A machine that vanishes says nothing, and new requests would follow the old ones there.
@@ -180,8 +179,8 @@ Link::Link(const Env& env, const ClientOptions& options, int fd, Scratch& scratc
   SKIFF_ASSERT(nghttp2_session_client_new2(&session_, c, this, o) == 0, "nghttp2 has no memory");
   nghttp2_option_del(o);
   nghttp2_session_callbacks_del(c);
-  const nghttp2_settings_entry settings[] = {{NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
-                                             {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kWindow}};
+  const nghttp2_settings_entry settings[] = {
+      {NGHTTP2_SETTINGS_ENABLE_PUSH, 0}, {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kH2cWindowBytes}};
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings, std::size(settings));
   nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kAllWindows);
 }

@@ -16,12 +16,19 @@ constexpr std::string_view kPlainOnTls =
     "Client sent an HTTP request to an HTTPS server.\n";
 constexpr std::size_t kLingerBytes = 32 * 1024 * 1024;
 constexpr Duration kLinger = 2s;
+constexpr std::size_t kConnectionOverheadBytes = 8 * 1024;  // objects and coroutine frames
 
 }  // namespace
 
 Connection::Connection(ServerCore& server, int fd)
-    : core(server), tasks(server.env.executor), stream(server.env.executor, fd, server.scratch) {
+    : core(server),
+      memory(*server.options.budget, *server.env.clock, [this] { evict(); }),
+      tasks(server.env.executor),
+      stream(server.env.executor, fd, server.scratch) {
   if (core.open_connections != nullptr) core.open_connections->add(1);
+  stream.before_wait([this] {
+    if (!memory.is_exempt()) stream_charge_.set(kConnectionOverheadBytes + stream.memory());
+  });
 }
 
 Connection::~Connection() {
@@ -29,6 +36,20 @@ Connection::~Connection() {
 }
 
 void Connection::begin(Version plain) { tasks.spawn("http connection", run(plain)); }
+
+Authentication Connection::authenticate(const Request& header) {
+  if (memory.is_exempt()) return Authentication::succeeded;
+  const Authentication result = core.handler.authenticate(header);
+  if (result == Authentication::succeeded) memory.exempt();
+  return result;
+}
+
+// Tasks notice the closed socket in a later turn and end as if the client had disconnected.
+void Connection::evict() {
+  if (core.evictions != nullptr) core.evictions->add();
+  if (protocol_) protocol_->notify_eviction();
+  stream.close();
+}
 
 void Connection::arm(Duration limit) { arm_until(core.env.clock->now() + limit); }
 
@@ -92,6 +113,7 @@ Task<bool> Connection::open(Version* version) {
       co_return false;
     }
     tls->describe(*stream.tls(), core.env.clock->wall(), *described);
+    if (described->client_certificate) memory.exempt();
     *version = speaks_http2(*stream.tls()) ? Version::http2 : Version::http1;
   } else if (core.options.h2c) {
     arm(core.options.limits.idle);

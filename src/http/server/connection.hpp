@@ -21,6 +21,8 @@ class Protocol {
   virtual void stop() = 0;
   // Ends everything.
   virtual void cancel() = 0;
+  // The socket is about to be closed for lack of memory. May write to it, but must not wait.
+  virtual void notify_eviction() {}
 };
 
 enum class Version : std::uint8_t { http1, http2 };
@@ -51,8 +53,11 @@ class Connection {
   // Says no more, and reads on for a moment: closing with unread data would reset the connection,
   // and the client might never see the last answer. Ends early when the stream is interrupted.
   Task<void> linger();
+  // Asks the handler, unless the connection is already authenticated.
+  Authentication authenticate(const Request& header);
 
   ServerCore& core;
+  MemoryAccount memory;
   TaskGroup tasks;
   Stream stream;
   std::shared_ptr<const ConnectionInfo> info;
@@ -60,7 +65,9 @@ class Connection {
  private:
   Task<void> run(Version plain);
   Task<bool> open(Version* version);
+  void evict();
 
+  MemoryCharge stream_charge_{memory};
   TimePoint deadline_ = TimePoint::max();
   std::unique_ptr<Protocol> protocol_;  // null until the handshake is over
 };

@@ -46,11 +46,31 @@ ParseStatus Http1::feed(std::string_view bytes) {
   const ParseStep step = parser_->feed(held ? std::string_view(input_) : bytes);
   if (held) {
     input_.erase(0, step.consumed);
-    if (input_.empty()) input_ = std::string();  // an idle connection holds no buffer
+    if (input_.empty()) release_buffer(input_);  // an idle connection holds no buffer
   } else {
     input_ = bytes.substr(step.consumed);
   }
+  charge_input();
   return step.status;
+}
+
+void Http1::charge_input() {
+  if (connection_.memory.is_exempt()) return;
+  input_charge_.set(input_.capacity() + (parser_ ? request_memory(parser_->request()) : 0));
+}
+
+std::optional<Refusal> Http1::check_budget() {
+  if (!parser_->header_done()) return std::nullopt;
+  if (!authentication_) authentication_ = connection_.authenticate(parser_->request());
+  return connection_.memory.check(parser_->request(), *authentication_);
+}
+
+void Http1::notify_eviction() {
+  if (phase_ != Phase::reading) return;
+  keep_alive_ = false;
+  method_ = Method::get;
+  Outgoing out = whole_answer(core_.refusal(overload_refusal()));
+  stream_.write_now(out);
 }
 
 void Http1::tell_to_continue() {
@@ -71,6 +91,7 @@ Http1::Next Http1::after_failed_read(IoStatus status, bool begun) {
 Task<Http1::Next> Http1::next_request() {
   const Limits& limits = core_.options.limits;
   continue_sent_ = false;
+  authentication_.reset();
   expired_ = false;
   bool begun = !input_.empty();
   phase_ = begun ? Phase::reading : Phase::idle;
@@ -84,9 +105,14 @@ Task<Http1::Next> Http1::next_request() {
   std::string pipelined = std::move(input_);
   input_ = std::string();
   ParseStatus status = begun ? feed(pipelined) : ParseStatus::need_more;
-  pipelined = std::string();
+  release_buffer(pipelined);
   if (status == ParseStatus::need_more) connection_.arm(begun ? limits.header_read : limits.idle);
-  while (status == ParseStatus::need_more && !parser_->streams()) {
+  while (status != ParseStatus::failed) {
+    if (auto refusal = check_budget()) {
+      refusal_ = std::move(*refusal);
+      co_return Next::refuse;
+    }
+    if (status == ParseStatus::complete || parser_->streams()) break;
     if (parser_->header_done()) {
       tell_to_continue();
       connection_.arm(limits.body_stall);
@@ -116,6 +142,10 @@ Task<void> Http1::start_handler() {
   body_follows_ = !parser_->complete();
   Request request = body_follows_ ? parser_->take_header() : parser_->take();
   request.connection = connection_.info;
+  read_ahead_ = 0;
+  connection_.memory.note_progress();
+  charge_input();
+  handler_charge_.set(handler_memory(request));
   method_ = request.method;
   minor_version_ = request.minor_version;
   accepts_gzip_ = accepts_gzip(request.headers);
@@ -130,6 +160,7 @@ Task<bool> Http1::exchange() {
   } catch (...) {
     error = std::current_exception();
   }
+  handler_charge_.set(0);
   if (!handled_well(error)) aborted_ = true;
   const auto state = co_await asio::this_coro::cancellation_state;
   // Once cancelled, a task can await nothing more.
@@ -223,6 +254,9 @@ Outgoing Http1::whole_answer(Response response) {
 Task<void> Http1::refuse() {
   if (core_.refusals != nullptr) core_.refusals->add();
   phase_ = Phase::closing;
+  parser_.reset();
+  release_buffer(input_);
+  charge_input();
   keep_alive_ = false;
   method_ = Method::get;
   expired_ = false;
@@ -239,6 +273,7 @@ Task<void> Http1::monitor(std::uint64_t exchange) {
     const IoResult read = stream_.read_now(core_.scratch.input);
     if (read.status == IoStatus::ok) {
       input_.append(core_.scratch.input.data(), read.bytes);
+      charge_input();
     } else if (read.status == IoStatus::would_block) {
       co_await stream_.readable();
     } else {

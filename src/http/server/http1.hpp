@@ -20,6 +20,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   void expire() override;
   void stop() override;
   void cancel() override { connection_.tasks.cancel(); }
+  void notify_eviction() override;
 
   void respond(Response response) override;
   Task<Result<void>> start(Response response) override;
@@ -27,6 +28,8 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   void abort() noexcept override { aborted_ = true; }
   Task<Result<ByteStream*>> upgrade(Headers headers) override;
   bool answered() const noexcept override { return form_ != Form::none; }
+  void mark_authenticated() override { connection_.memory.exempt(); }
+  void set_read_ahead(std::size_t bytes) override { read_ahead_ = bytes; }
   bool body_follows() const noexcept override { return body_follows_; }
   Task<Result<std::string>> read_body() override;
 
@@ -39,6 +42,8 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   Task<Next> next_request();
   Next after_failed_read(IoStatus status, bool begun);
   ParseStatus feed(std::string_view bytes);
+  void charge_input();
+  std::optional<Refusal> check_budget();
   void tell_to_continue();
   Task<bool> exchange();
   Task<void> start_handler();
@@ -60,6 +65,8 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   Stream& stream_;
   std::unique_ptr<RequestParser> parser_;  // null while an answer streams, maybe for days
   std::string input_;  // read but not parsed: the start of a request, pipelined ones
+  MemoryCharge input_charge_{connection_.memory};
+  MemoryCharge handler_charge_{connection_.memory};
   Refusal refusal_;
   Phase phase_ = Phase::idle;
   bool expired_ = false;  // a deadline passed
@@ -79,6 +86,8 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   bool writing_ = false;             // an unfinished write: what is on the wire is no whole chunk
   bool gone_ = false;                // the client is
   std::optional<std::size_t> left_;  // of a body whose length was announced
+  std::optional<Authentication> authentication_;  // set once the header is complete
+  std::size_t read_ahead_ = 0;
   Response response_;
   std::unique_ptr<ByteStream> upgraded_;
 };

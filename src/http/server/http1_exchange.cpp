@@ -54,14 +54,17 @@ Error Http1::gone_error() const {
 }
 
 Task<Result<void>> Http1::send(Outgoing out) {
+  MemoryCharge unsent(connection_.memory);
   for (;;) {
     const IoStatus status = stream_.write_now(out);
     if (status == IoStatus::ok) {
+      connection_.memory.note_progress();
       connection_.disarm();
       co_return Result<void>{};
     }
     if (status == IoStatus::would_block && !expired_) {
       if (!patient_) connection_.arm(core_.options.limits.write_stall);
+      unsent.set(out.head.capacity() + response_memory(out.keep) + read_ahead_);
       co_await stream_.writable();
       if (!expired_) continue;
     }
@@ -154,6 +157,7 @@ Task<Result<std::string>> Http1::read_body() {
       gone_ = true;
       co_return gone_error();
     }
+    connection_.memory.note_progress();
     if (feed({core_.scratch.input.data(), read.bytes}) == ParseStatus::failed) {
       co_return Error{Code::bad_request, parser_->refusal().message};
     }

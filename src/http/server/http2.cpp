@@ -1,5 +1,9 @@
 #include "server/http2.hpp"
 
+#include <malloc.h>
+
+#include <cstdlib>
+
 #include "server/http2_exchange.hpp"
 
 namespace skiff::http {
@@ -17,6 +21,32 @@ constexpr std::uint64_t kResetsPerSecond = 100;
 // The same for frames that bring nothing: pings, settings, empty data.
 constexpr double kIdleFrames = 1000;
 constexpr double kIdleFramesPerSecond = 50;
+
+// An allocator for nghttp2 that keeps `*total` at the number of bytes in use. The client controls
+// the size of its header buffers and of its queue of unsent frames.
+nghttp2_mem counting_allocator(std::size_t* total) {
+  static constexpr auto kCount = [](void* block, void* sum) {
+    *static_cast<std::size_t*>(sum) += ::malloc_usable_size(block);
+    return block;
+  };
+  nghttp2_mem allocator{};
+  allocator.mem_user_data = total;
+  allocator.malloc = [](std::size_t size, void* sum) { return kCount(std::malloc(size), sum); };
+  allocator.calloc = [](std::size_t count, std::size_t size, void* sum) {
+    return kCount(std::calloc(count, size), sum);
+  };
+  allocator.realloc = [](void* block, std::size_t size, void* sum) {
+    const std::size_t before = ::malloc_usable_size(block);
+    void* resized = std::realloc(block, size);
+    if (resized != nullptr || size == 0) *static_cast<std::size_t*>(sum) -= before;
+    return kCount(resized, sum);
+  };
+  allocator.free = [](void* block, void* sum) {
+    *static_cast<std::size_t*>(sum) -= ::malloc_usable_size(block);
+    std::free(block);
+  };
+  return allocator;
+}
 
 }  // namespace
 
@@ -123,7 +153,9 @@ Http2::Http2(Connection& connection)
   nghttp2_option_set_no_auto_window_update(options, 1);  // see Callbacks::data
   nghttp2_option_set_max_continuations(options, limits.header_bytes / kFrame + 1);
   nghttp2_option_set_stream_reset_rate_limit(options, kResets, kResetsPerSecond);
-  const int made = nghttp2_session_server_new2(&session_, Callbacks::all(), this, options);
+  nghttp2_mem allocator = counting_allocator(&session_bytes_);
+  const int made =
+      nghttp2_session_server_new3(&session_, Callbacks::all(), this, options, &allocator);
   nghttp2_option_del(options);
   SKIFF_ASSERT(made == 0, "nghttp2 has no memory");
   const nghttp2_settings_entry settings[] = {
@@ -153,6 +185,7 @@ Task<void> Http2::serve() {
   }
   if (!lost_ && !connection_.core.stopping) co_await connection_.linger();
   lose();
+  forget_ended();
   while (!exchanges_.empty()) {
     co_await exchanges_.begin()->second->join();
     exchanges_.erase(exchanges_.begin());
@@ -169,6 +202,9 @@ void Http2::take(std::span<const char> bytes) {
   send();
   if (taken < 0) lose();
   forget_ended();
+  update_charge();
+  // Only the newest stream can have an incomplete header.
+  if (!exchanges_.empty()) exchanges_.rbegin()->second->charge_request();
 }
 
 void Http2::begin_exchange(std::int32_t stream) {
@@ -212,14 +248,19 @@ std::string Http2::next_frames() {
 IoStatus Http2::send_some() {
   for (;;) {
     const IoStatus status = connection_.stream.write_now(unsent_);
+    update_charge();
     if (status != IoStatus::ok) return status;
+    release_buffer(unsent_.head);
     unsent_ = Outgoing();
     unsent_.head = next_frames();
-    if (unsent_.head.empty()) return IoStatus::ok;
+    if (unsent_.head.empty()) break;
   }
+  update_charge();
+  return IoStatus::ok;
 }
 
 void Http2::send() {
+  update_charge();
   if (talking_ || writing_ || lost_) return;  // who is at it goes on until nothing is left
   const IoStatus status = send_some();
   if (status == IoStatus::would_block) {

@@ -48,6 +48,7 @@ class Http2 final : public Protocol {
   struct Callbacks;  // what nghttp2 calls
 
   void take(std::span<const char> bytes);
+  void update_charge() { charge_.set(session_bytes_ + unsent_.head.capacity()); }
   IoStatus send_some();
   std::string next_frames();
   Task<void> write_rest();
@@ -60,6 +61,8 @@ class Http2 final : public Protocol {
   bool bears_idle_frame();
 
   Connection& connection_;
+  MemoryCharge charge_{connection_.memory};
+  std::size_t session_bytes_ = 0;  // allocated by nghttp2
   nghttp2_session* session_ = nullptr;
   std::map<std::int32_t, std::unique_ptr<Http2Exchange>> exchanges_;  // by stream
   std::vector<Http2Exchange*> ready_;  // of whose requests enough has come for their handlers

@@ -39,9 +39,36 @@ void Http2Exchange::arm(Duration limit) {
 
 // --- the request ---------------------------------------------------------------------------------
 
+void Http2Exchange::charge_request() {
+  if (memory().is_exempt()) return;
+  request_charge_.set(sizeof(*this) + unread_.capacity() + last_read_bytes_ +
+                      (incoming_ ? sizeof(*incoming_) + request_memory(incoming_->request()) : 0));
+}
+
+bool Http2Exchange::admit() {
+  charge_request();
+  std::optional<Refusal> refusal = incoming_->refusal();
+  if (!refusal) refusal = memory().check(incoming_->request(), authentication_);
+  if (refusal) refuse(*refusal);
+  return !refusal;
+}
+
+// An exchange that has ended is destroyed only when the client next sends something.
+void Http2Exchange::release_buffers() {
+  body_ = Outgoing();
+  response_ = Response();
+  response_charge_.set(0);
+  release_buffer(unread_);
+  last_read_bytes_ = 0;
+  charge_request();
+}
+
 void Http2Exchange::header_arrived(bool last) {
   incoming_->finish_header();
-  if (incoming_->refusal()) return refuse(*incoming_->refusal());
+  if (!incoming_->refusal()) {
+    authentication_ = http2_.connection().authenticate(incoming_->request());
+  }
+  if (!admit()) return;
   ServerCore& core = http2_.connection().core;
   BodyHandler* reader = core.body_handler;
   streams_ = !last && reader != nullptr && reader->reads_body(incoming_->request());
@@ -57,16 +84,13 @@ void Http2Exchange::header_arrived(bool last) {
 Http2Exchange::Arrived Http2Exchange::body_arrived(std::string_view bytes) {
   if (streams_) {
     unread_ += bytes;
+    charge_request();
     http2_.progress().notify_all();
     return Arrived::waits;
   }
   if (!incoming_) return Arrived::taken;  // refused: the rest of it is of no interest
   incoming_->add_body(bytes);
-  if (incoming_->refusal()) {
-    refuse(*incoming_->refusal());
-  } else {
-    arm(http2_.connection().core.options.limits.body_stall);
-  }
+  if (admit()) arm(http2_.connection().core.options.limits.body_stall);
   return Arrived::taken;
 }
 
@@ -76,11 +100,15 @@ void Http2Exchange::request_ended() {
 }
 
 Task<Result<std::string>> Http2Exchange::read_body() {
+  last_read_bytes_ = 0;
+  charge_request();
   while (streams_ && unread_.empty() && !request_ended_ && !closed_) {
     co_await http2_.progress().wait();
   }
   if (closed_ && !request_ended_) co_return gone_error();
   std::string part = std::exchange(unread_, std::string());
+  last_read_bytes_ = part.capacity();
+  memory().note_progress();
   if (part.empty() || closed_) co_return part;
   nghttp2_session_consume_stream(http2_.session(), stream_, part.size());
   http2_.send();  // that there is room again
@@ -91,13 +119,14 @@ Task<Result<std::string>> Http2Exchange::read_body() {
 void Http2Exchange::leave_body() {
   if (!std::exchange(streams_, false) || closed_) return;
   nghttp2_session_consume_stream(http2_.session(), stream_, unread_.size());
-  unread_ = std::string();
+  release_buffer(unread_);
 }
 
 void Http2Exchange::refuse(Refusal refusal) {
   ServerCore& core = http2_.connection().core;
   if (core.refusals != nullptr) core.refusals->add();
   incoming_.reset();
+  charge_request();
   form_ = Form::whole;
   send_whole(core.refusal(refusal));
 }
@@ -106,6 +135,8 @@ void Http2Exchange::handle() {
   if (closed_ || !incoming_) return;  // the client has taken it back, or it was refused
   deadline_ = TimePoint::max();
   handling_ = true;
+  memory().note_progress();
+  handler_charge_.set(handler_memory(incoming_->request()));
   http2_.handler_begins();
   tasks_.spawn("http request", run());
 }
@@ -115,6 +146,7 @@ Task<void> Http2Exchange::start_handler() {
   ServerCore& core = http2_.connection().core;
   Request request = incoming_->take();
   incoming_.reset();
+  charge_request();
   request.connection = http2_.connection().info;
   head_only_ = request.method == Method::head;
   accepts_gzip_ = accepts_gzip(request.headers);
@@ -151,7 +183,11 @@ Task<void> Http2Exchange::run() {
 void Http2Exchange::finish() {
   handling_ = false;
   leave_body();
-  if (closed_) return http2_.exchange_ended();
+  handler_charge_.set(0);
+  if (closed_) {
+    release_buffers();
+    return http2_.exchange_ended();
+  }
   if (form_ == Form::whole) {
     send_whole(std::move(response_));
   } else if (aborted_) {
@@ -197,6 +233,7 @@ void Http2Exchange::send_whole(Response response) {
   send_head(response, bodiless ? std::nullopt : std::optional(length), body_follows);
   body_ = Outgoing();
   if (body_follows) body_.keep = std::move(response.body);
+  response_charge_.set(response_memory(body_.keep));
 }
 
 Task<Result<void>> Http2Exchange::start(Response response) {
@@ -231,6 +268,7 @@ Task<Result<void>> Http2Exchange::send_part() {
   if (!patient_ && !body_.done()) arm(http2_.connection().core.options.limits.write_stall);
   while (!body_.done() && !closed_) {
     waiting_ = true;
+    response_charge_.set(response_memory(body_.keep) + read_ahead_);
     co_await http2_.progress().wait();
   }
   waiting_ = false;
@@ -239,6 +277,8 @@ Task<Result<void>> Http2Exchange::send_part() {
     cancel();
     co_return gone_error();
   }
+  response_charge_.set(0);
+  memory().note_progress();
   body_ = Outgoing();
   co_return Result<void>{};
 }
@@ -295,7 +335,10 @@ void Http2Exchange::closed() {
   if (std::exchange(closed_, true)) return;
   deadline_ = TimePoint::max();
   incoming_.reset();
-  if (!handling_) return http2_.exchange_ended();
+  if (!handling_) {
+    release_buffers();
+    return http2_.exchange_ended();
+  }
   if (streams_ || watched_) http2_.progress().notify_all();
   // A plain answer is not cancelled: what it does to the cluster is done whole.
   if (form_ != Form::streamed) return;

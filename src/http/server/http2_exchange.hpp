@@ -20,6 +20,8 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   void abort() noexcept override { aborted_ = true; }
   Task<Result<ByteStream*>> upgrade(Headers headers) override;
   bool answered() const noexcept override { return form_ != Form::none; }
+  void mark_authenticated() override { memory().exempt(); }
+  void set_read_ahead(std::size_t bytes) override { read_ahead_ = bytes; }
   bool body_follows() const noexcept override {
     return streams_ && !(request_ended_ && unread_.empty());
   }
@@ -33,6 +35,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
 
   // While the request arrives; null afterwards.
   IncomingRequest* incoming() noexcept { return incoming_.get(); }
+  void charge_request();  // call after the buffered part of the request has changed
   void header_arrived(bool last);
   enum class Arrived : std::uint8_t { taken, waits };
   Arrived body_arrived(std::string_view bytes);
@@ -62,6 +65,9 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
  private:
   enum class Form : std::uint8_t { none, whole, streamed };
 
+  MemoryAccount& memory() noexcept { return http2_.connection().memory; }
+  bool admit();  // false: the request exceeded a limit and has been refused
+  void release_buffers();
   Task<void> run();
   Task<void> start_handler();
   void finish();
@@ -82,6 +88,13 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   std::string unread_;  // of the request's body, when it streams: never more than its window
   Outgoing body_;       // of the answer, as far as it is known
   Response response_;   // of a streamed answer: its trailers
+
+  MemoryCharge request_charge_{memory()};
+  MemoryCharge handler_charge_{memory()};
+  MemoryCharge response_charge_{memory()};
+  std::size_t last_read_bytes_ = 0;  // which the handler holds until it reads again
+  std::size_t read_ahead_ = 0;
+  Authentication authentication_ = Authentication::unknown;
 
   Form form_ = Form::none;
   bool head_only_ = false;  // the request was HEAD

@@ -17,6 +17,9 @@ namespace {
 
 constexpr Duration kSweepEvery = 100ms;  // deadlines are kept to within this
 constexpr Duration kAcceptPause = 100ms;
+// Between accepts while the budget is nearly full, so that clients have time to authenticate before
+// newer connections displace them.
+constexpr Duration kAcceptThrottle = 20ms;
 constexpr int kAcceptsPerTurn = 64;   // then others have theirs
 constexpr std::size_t kCrowd = 1000;  // connections whose leaving frees memory worth giving back
 
@@ -33,8 +36,11 @@ const std::string& ServerCore::date_line() {
 }
 
 Response ServerCore::refusal(const Refusal& refusal) const {
-  return options.format_refusal ? options.format_refusal(refusal)
-                                : Response::text(refusal.status, refusal.message + "\n");
+  Response response = options.format_refusal
+                          ? options.format_refusal(refusal)
+                          : Response::text(refusal.status, refusal.message + "\n");
+  if (refusal.status == 429) response.headers.set("Retry-After", "1");
+  return response;
 }
 
 struct Server::Impl : ServerCore {
@@ -67,6 +73,7 @@ bool Server::Impl::accept_some() {
     } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
       log::warn("http", "cannot accept connections: raise the limit of open files",
                 {{"server", options.name}, {"error", errno_error(errno, "accept")}});
+      options.budget->evict(env.clock->now());
       return false;
     } else if (errno != EINTR && errno != ECONNABORTED) {
       break;
@@ -83,6 +90,7 @@ Task<void> Server::Impl::accept_all() {
                                   asio::redirect_error(asio::use_awaitable, ec));
     if (ec || stopping) co_return;
     if (!accept_some()) co_await env.clock->sleep_for(kAcceptPause);
+    if (options.budget->nearly_full()) co_await env.clock->sleep_for(kAcceptThrottle);
   }
 }
 
@@ -144,6 +152,9 @@ void Server::Impl::register_metrics() {
                                          {options.name});
   requests = &env.metrics->counter("skiff_http_requests_total", "Requests handed to a handler.",
                                    {"server"}, {options.name});
+  evictions = &env.metrics->counter(
+      "skiff_http_evictions_total",
+      "Anonymous connections closed to stay within the memory budget.", {"server"}, {options.name});
   refusals = &env.metrics->counter("skiff_http_refusals_total",
                                    "Requests refused as malformed, too large or too slow.",
                                    {"server"}, {options.name});

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "server/memory_budget.hpp"
 #include "skiff/http/bodies.hpp"
 #include "stream.hpp"
 
@@ -22,7 +23,10 @@ struct ServerCore {
         tasks(env.executor),
         someone_ended(env.executor),
         earlier_deadline(env.executor),
-        slot_free(env.executor) {}
+        slot_free(env.executor) {
+    constexpr std::size_t kDefaultBudgetBytes = 32 * 1024 * 1024;
+    if (!options.budget) options.budget = make_memory_budget(kDefaultBudgetBytes);
+  }
 
   Env env;
   Handler& handler;
@@ -46,6 +50,7 @@ struct ServerCore {
   metrics::Gauge* open_connections = nullptr;  // null without a registry
   metrics::Counter* requests = nullptr;
   metrics::Counter* refusals = nullptr;
+  metrics::Counter* evictions = nullptr;
 
   // "Date: ...\r\n", made once a second.
   const std::string& date_line();

@@ -17,6 +17,8 @@ namespace skiff::ingress {
 namespace {
 
 constexpr Duration kGrace = 10s;  // for requests that are being answered when the end comes
+// For all listeners together. Every client of the proxy is anonymous.
+constexpr std::size_t kMemoryBudgetBytes = 96 * 1024 * 1024;
 
 class Proxy {
  public:
@@ -90,6 +92,7 @@ class Proxy {
     options.socket = fd;
     options.name = "ingress";
     options.h2c = true;
+    options.budget = budget_;
     options.limits.header_bytes = 64 * 1024;
     if (tls) options.tls = tls_for(port);
     auto server = std::make_unique<http::Server>(env_, forwarder_, std::move(options));
@@ -111,6 +114,7 @@ class Proxy {
   FrameSocket node_;
   TaskGroup tasks_;
   Forwarder forwarder_;
+  std::shared_ptr<http::MemoryBudget> budget_ = http::make_memory_budget(kMemoryBudgetBytes);
   std::vector<Identity> identities_;
   std::map<std::uint16_t, Listener> listeners_;
 };

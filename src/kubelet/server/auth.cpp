@@ -11,6 +11,8 @@ namespace {
 using api::Value;
 
 constexpr std::size_t kMostVerdicts = 1024;
+// Each review may hold a connection to the API server, and any client can cause one.
+constexpr std::size_t kMaxPendingReviews = 256;
 // As upstream's defaults for webhooks have it.
 constexpr Duration kAllowedFor = 2min, kRefusedFor = 30s;
 
@@ -47,6 +49,10 @@ bool below(std::string_view path, std::string_view top) {
   return path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/');
 }
 
+std::string verdict_key(const std::string& credential, const http::Request& request) {
+  return pki::sha256_hex(credential) + verb_of(request) + subresources_for(request.path).front();
+}
+
 }  // namespace
 
 std::vector<std::string> subresources_for(std::string_view path) {
@@ -70,6 +76,15 @@ std::vector<std::string> subresources_for(std::string_view path) {
 NodeAccess::NodeAccess(Env env, client::Client& client, const Options& options)
     : env_(env), client_(client), options_(options) {}
 
+http::Authentication NodeAccess::authenticate(const http::Request& header) const {
+  using enum http::Authentication;
+  const std::string token = bearer_token(header);
+  if (token.empty()) return failed;
+  const auto known = verdicts_.find(verdict_key(token, header));
+  if (known == verdicts_.end() || known->second.until <= env_.clock->now()) return unknown;
+  return known->second.allowed ? succeeded : failed;
+}
+
 Task<Result<void>> NodeAccess::check(const http::Request* request) {
   const auto& certificate = request->connection->client_certificate;
   if (certificate) {
@@ -88,12 +103,20 @@ Task<Result<void>> NodeAccess::check(const http::Request* request) {
   if (!certificate && token.empty()) co_return Error{Code::unauthorized, "Unauthorized"};
   // Images are skiff's own and no matter of roles.
   if (below(request->path, "/images")) co_return Error{Code::forbidden, "Forbidden"};
-  std::string key = pki::sha256_hex(certificate ? certificate->der : token);
-  key += verb_of(*request) + subresources_for(request->path).front();
+  std::string key = verdict_key(certificate ? certificate->der : token, *request);
   const auto known = verdicts_.find(key);
   if (known != verdicts_.end() && known->second.until > env_.clock->now()) {
     co_return known->second.allowed;
   }
+  const bool allowed_before = known != verdicts_.end() && known->second.allowed;
+  if (!certificate && !allowed_before && pending_reviews_ >= kMaxPendingReviews) {
+    co_return Error{Code::too_many_requests,
+                    "failed to verify the token: too many reviews are pending; try again later"};
+  }
+  struct Pending {
+    std::size_t& count;
+    ~Pending() { --count; }
+  } const pending{++pending_reviews_};
   const Result<void> allowed = co_await ask(request);
   remember(std::move(key), allowed);
   co_return allowed;
@@ -156,7 +179,10 @@ void NodeAccess::remember(std::string key, const Result<void>& allowed) {
   if (code != Code::unauthorized && code != Code::forbidden) return;
   const TimePoint now = env_.clock->now();
   if (verdicts_.size() >= kMostVerdicts) {
-    std::erase_if(verdicts_, [now](const auto& entry) { return entry.second.until <= now; });
+    // Invalid tokens must not displace valid ones.
+    std::erase_if(verdicts_, [now](const auto& entry) {
+      return !entry.second.allowed || entry.second.until + kAllowedFor <= now;
+    });
   }
   if (verdicts_.size() >= kMostVerdicts) verdicts_.clear();
   verdicts_.insert_or_assign(std::move(key),

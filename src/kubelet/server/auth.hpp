@@ -25,6 +25,8 @@ class NodeAccess {
   // Errors: unauthorized when nobody vouches for the client, forbidden when it lacks the right,
   // others when the API cannot be asked. `request` outlives the call.
   Task<Result<void>> check(const http::Request* request);
+  // For http::Handler::authenticate(): answers from the cache only.
+  http::Authentication authenticate(const http::Request& header) const;
 
  private:
   struct Asked {
@@ -43,6 +45,7 @@ class NodeAccess {
   Env env_;
   client::Client& client_;
   const Options& options_;
+  std::size_t pending_reviews_ = 0;
   std::map<std::string, Verdict> verdicts_;  // by who it is and what is wanted
 };
 

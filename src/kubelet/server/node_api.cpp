@@ -40,6 +40,7 @@ http::Response error_response(const Error& why) {
   int status = 500;
   if (why.code == Code::unauthorized) status = 401;
   if (why.code == Code::forbidden) status = 403;
+  if (why.code == Code::too_many_requests) status = 429;
   return http::Response::text(status, why.message + "\n");
 }
 
@@ -79,6 +80,7 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     exchange.respond(error_response(allowed.error()));
     co_return;
   }
+  exchange.mark_authenticated();
   if (request.path == "/healthz") {
     exchange.respond(http::Response::text(200, "ok"));
     co_return;

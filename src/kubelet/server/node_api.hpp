@@ -22,6 +22,9 @@ class NodeApi final : public http::Handler {
           runtime::ImageStore& images, FindWorker find, ListPods list);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
+  http::Authentication authenticate(const http::Request& header) override {
+    return access_.authenticate(header);
+  }
 
  private:
   Task<void> container_log(http::Request request, http::Exchange& exchange);

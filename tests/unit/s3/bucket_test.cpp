@@ -141,6 +141,7 @@ class Bench {
     http::ServerOptions o;
     o.address = "127.0.0.1";
     o.limits.body_bytes = 32U << 20U;
+    o.budget = http::make_memory_budget(512U << 20U);
     Env patient = env;
     patient.clock = &real;
     server = std::make_unique<http::Server>(patient, s3, std::move(o));
