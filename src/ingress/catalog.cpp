@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
+#include "skiff/api/ingress_support.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/http/tls.hpp"
-#include "skiff/ingress/classes.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::ingress {
@@ -86,14 +86,15 @@ void Catalog::note_service(const NamespacedName& service) {
 
 // The oldest first: where two ask for the same host and path, it has them.
 std::vector<ObjectPtr> Catalog::served_ingresses() const {
-  const ControllerOf controller_of = [this](std::string_view name) -> std::string_view {
+  const api::ControllerOf controller_of = [this](std::string_view name) -> std::string_view {
     const ObjectPtr known = classes_.get("", std::string(name));
     if (!known) return "";
     return (*known)["spec"]["controller"].as_string();
   };
   std::vector<ObjectPtr> out;
   for (const auto& [key, ingress] : ingresses_.all()) {
-    if (!ingress->deleting() && is_ours(ingress->root(), controller_of)) out.push_back(ingress);
+    if (!ingress->deleting() && api::is_builtin_ingress(ingress->root(), controller_of))
+      out.push_back(ingress);
   }
   std::ranges::stable_sort(
       out, {}, [](const ObjectPtr& i) { return i->metadata()["creationTimestamp"].as_string(); });

@@ -227,6 +227,8 @@ spec:
   required: [gatewayClassName, listeners]
   properties:
     gatewayClassName: *name
+    # Not implemented, like frontendValidation below. Pruning them would hide a restriction.
+    tls: {type: object, x-kubernetes-preserve-unknown-fields: true}
     addresses:
       type: array
       maxItems: 16
@@ -275,6 +277,7 @@ spec:
                     kind: {<<: *kind, default: Secret}
                     name: *name
                     namespace: *short
+              frontendValidation: {type: object, x-kubernetes-preserve-unknown-fields: true}
               options: {type: object, maxProperties: 16, additionalProperties: {type: string}}
           allowedRoutes:
             type: object

@@ -16,6 +16,7 @@ struct Listener {
   bool tls = false;
   std::set<std::string> routes;  // attached ones
   bool serves = false;
+  bool refuses = false;  // its port is open, and its routes answer 403
   ListenerVerdict verdict;
 
   const std::string& host() const { return (*spec)["hostname"].as_string(); }
@@ -114,6 +115,12 @@ class Planner {
       accepted = {"Accepted", false, "PortUnavailable", "The port has another protocol"};
     l.serves = accepted.good && refs.good;
     if (l.serves) plan_.ports.emplace(l.port, l.tls);
+    const std::string refusal =
+        api::unsupported_in_listener(l.gateway->root(), spec).refusal_message();
+    if (l.serves && !refusal.empty()) {
+      accepted = {"Accepted", false, "UnsupportedValue", refusal};
+      refuse_listener(l);
+    }
     l.verdict.conditions = {
         accepted,
         refs,
@@ -121,6 +128,17 @@ class Planner {
          l.serves ? "The proxy of every node serves it" : "The listener is not valid"},
         {"Conflicted", conflict, conflict ? "ProtocolConflict" : "NoConflicts",
          conflict ? "The port has another protocol" : "No other listener is in its way"}};
+  }
+
+  void refuse_listener(Listener& l) {
+    l.serves = false;
+    l.refuses = true;
+    if (l.host().empty()) return;
+    Route& rest = plan_.routes.emplace_back();
+    rest.name = "gateway/" + l.gateway->key().to_string();
+    rest.ports = {l.port};
+    rest.host = l.host();
+    rest.deep = rest.refused = true;
   }
 
   Verdict judge_references(Listener& l) {
@@ -200,10 +218,12 @@ class Planner {
       if (hosts.empty()) continue;
       hosted = true;
       l.routes.insert(route.key().to_string());
-      if (!l.serves) continue;
+      if (!l.serves && !l.refuses) continue;
       const auto usable = [&](const Value& b) { return backend_problem(route, b).good; };
-      std::ranges::move(ingress::routes_of(route, hosts, l.port, usable),
-                        std::back_inserter(plan_.routes));
+      for (Route& made : ingress::routes_of(route, hosts, l.port, usable)) {
+        made.refused = made.refused || l.refuses;
+        plan_.routes.push_back(std::move(made));
+      }
     }
     if (hosted) return {"Accepted", true, "Accepted", "The route is served"};
     if (!named) return {"Accepted", false, "NoMatchingParent", "The Gateway has no such listener"};
@@ -242,6 +262,8 @@ class Planner {
   }
 
   Verdict judge_backends(const api::Object& route) const {
+    const std::string refusal = api::unsupported_in_http_route(route.root()).refusal_message();
+    if (!refusal.empty()) return {"ResolvedRefs", false, "InvalidKind", refusal};
     for (const Value& rule : route["spec"]["rules"].items()) {
       for (const Value& backend : rule["backendRefs"].items()) {
         Verdict verdict = backend_problem(route, backend);

@@ -132,6 +132,7 @@ std::vector<Route> routes_of(const api::Object& http_route, const std::vector<st
     base.name = "httproute/" + http_route.key().to_string();
     base.ports = {port};
     base.deep = true;
+    base.refused = !api::unsupported_in_route_rule(rule).restricting.empty();
     base.patience = patience_of(rule["timeouts"]);
     apply_filters(rule["filters"], http_route.ns(), base, usable);
     for (const Value& backend : rule["backendRefs"].items()) {

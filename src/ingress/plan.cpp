@@ -1,16 +1,15 @@
 #include "plan.hpp"
 
+#include <re2/re2.h>
+
 #include <algorithm>
+
+#include "skiff/api/ingress_support.hpp"
 
 namespace skiff::ingress {
 namespace {
 
-constexpr const char* kRewrite = "nginx.ingress.kubernetes.io/rewrite-target";
 constexpr const char* kTraefikScheme = "traefik.ingress.kubernetes.io/service.serversscheme";
-constexpr const char* kUseRegex = "nginx.ingress.kubernetes.io/use-regex";
-constexpr const char* kForceTls = "nginx.ingress.kubernetes.io/force-ssl-redirect";
-// How paths are written that keep what follows a prefix: "/api(/|$)(.*)" with the target "/$2".
-constexpr std::string_view kRest = "(/|$)(.*)";
 
 std::string authority(const std::string& address, std::int64_t port) {
   const bool v6 = address.find(':') != std::string::npos;
@@ -39,13 +38,28 @@ std::vector<Share> shares_of(const Value& backend, const std::string& ns) {
 }
 
 void rewrite(Route& route, const std::string& target) {
-  if (route.path.ends_with(kRest) && target.ends_with("$2")) {
-    route.path.resize(route.path.size() - kRest.size());
+  if (api::is_prefix_rewrite(route.path, target)) {
+    route.path.resize(route.path.size() - api::kPathRemainder.size());
     if (route.path.empty()) route.path = "/";
     route.rewrite = PathChange{true, target.substr(0, target.size() - 2)};
   } else if (!target.empty() && target.find('$') == std::string::npos) {
     route.rewrite = PathChange{false, target};
   }
+}
+
+void make_pattern(Route& route) {
+  route.pattern = true;
+  route.path = std::string(kPatternStart) + route.path + std::string(kPatternEnd);
+}
+
+// The controller that a refused path was written for may read it as a string prefix or a regular
+// expression. Requests that match only in that way must not reach another route.
+Route widest_match(Route route) {
+  if (!re2::RE2(route.path, re2::RE2::Quiet).ok()) {
+    route.path.resize(std::min(route.path.find_first_of("\\()[]{}*+?|^$"), route.path.size()));
+  }
+  make_pattern(route);
+  return route;
 }
 
 }  // namespace
@@ -94,6 +108,9 @@ std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports) 
   Route base;
   base.name = "ingress/" + ingress.key().to_string();
   base.ports = {ports.http, ports.https};
+  base.refused = !api::unsupported_in_ingress(ingress.root()).restricting.empty();
+  const bool regex_paths = ingress.annotations().has(api::kRewriteTarget) ||
+                           ingress.annotations()[api::kUseRegex].as_string() == "true";
   std::vector<Route> routes;
   for (const Value& rule : spec["rules"].items()) {
     for (const Value& path : rule["http"]["paths"].items()) {
@@ -102,12 +119,15 @@ std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports) 
       route.exact = path["pathType"].as_string() == "Exact";
       if (const std::string& text = path["path"].as_string(); !text.empty()) route.path = text;
       route.shares = shares_of(path["backend"], ns);
-      rewrite(route, ingress.annotations()[kRewrite].as_string());
+      if (route.refused && !route.exact &&
+          (regex_paths || path["pathType"].as_string() != "Prefix")) {
+        routes.push_back(widest_match(route));
+      }
+      rewrite(route, ingress.annotations()[api::kRewriteTarget].as_string());
       // There a pattern is for the path's beginning, in any case.
-      if (ingress.annotations()[kUseRegex].as_string() == "true" && !route.exact &&
+      if (ingress.annotations()[api::kUseRegex].as_string() == "true" && !route.exact &&
           !route.rewrite) {
-        route.pattern = true;
-        route.path = "(?i)" + route.path + ".*";
+        make_pattern(route);
       }
       routes.push_back(std::move(route));
     }
@@ -125,7 +145,7 @@ std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports) 
     }
     routes.push_back(std::move(route));
   }
-  if (ingress.annotations()[kForceTls].as_string() != "true") return routes;
+  if (ingress.annotations()[api::kForceSslRedirect].as_string() != "true") return routes;
   const std::size_t count = routes.size();
   for (std::size_t i = 0; i < count; ++i) {
     Route secure = routes[i];

@@ -54,6 +54,9 @@ struct Redirect {
   bool operator==(const Redirect&) const = default;
 };
 
+// Around an Ingress path, makes a pattern that matches the start of a path in any case.
+inline constexpr std::string_view kPatternStart = "(?i)", kPatternEnd = ".*";
+
 struct Route {
   std::string name;                  // who asked for it, for the log: "ingress/default/web"
   std::vector<std::uint16_t> ports;  // that it is served on
@@ -74,6 +77,7 @@ struct Route {
   std::string new_host;        // the backend is told this host; "": the client's
   std::uint32_t patience = 0;  // milliseconds for the whole answer; 0: no limit
   bool last_resort = false;    // for what no other route of any host matches
+  bool refused = false;        // answers 403: it has access restrictions that are not implemented
   bool operator==(const Route&) const = default;
 };
 

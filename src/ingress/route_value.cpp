@@ -103,6 +103,7 @@ Value to_value(const Route& route) {
                              {"rewrite", to_value(route.rewrite)},
                              {"newHost", route.new_host},
                              {"patience", route.patience},
+                             {"refused", route.refused},
                              {"lastResort", route.last_resort}});
   Value shares = Value::array();
   for (const Share& share : route.shares) shares.push_back(to_value(share));
@@ -141,6 +142,7 @@ Route route_from(const Value& value) {
   route.rewrite = path_from(value["rewrite"]);
   route.new_host = value["newHost"].as_string();
   route.patience = static_cast<std::uint32_t>(value["patience"].as_int());
+  route.refused = value["refused"].as_bool();
   route.last_resort = value["lastResort"].as_bool();
   return route;
 }

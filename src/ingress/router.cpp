@@ -16,11 +16,31 @@ bool covers(std::string_view prefix, std::string_view path) {
   return path.starts_with(prefix) && (path.size() == prefix.size() || path[prefix.size()] == '/');
 }
 
+// Of the path as its author wrote it: otherwise the pattern for "/" would outrank "/admin".
+std::size_t path_length(const Route& route) {
+  const bool wrapped =
+      route.pattern && route.path.starts_with(kPatternStart) && route.path.ends_with(kPatternEnd);
+  return route.path.size() - (wrapped ? kPatternStart.size() + kPatternEnd.size() : 0);
+}
+
+// The path as some backends read it: it ends at a NUL, a backslash separates segments, and
+// ";parameters" are not part of a segment.
+std::string lenient_path(std::string_view path) {
+  std::string out;
+  bool in_parameters = false;
+  for (char c : path.substr(0, path.find('\0'))) {
+    if (c == '\\') c = '/';
+    in_parameters = c == ';' || (in_parameters && c != '/');
+    if (!in_parameters) out += c;
+  }
+  return plain_path(out);
+}
+
 bool more_telling(const Route* a, const Route* b) {
   const auto weight = [](const Route* r) {
-    return std::tuple(r->exact, r->path.size(), !r->method.empty(),
+    return std::tuple(r->exact, path_length(*r), !r->method.empty(),
                       r->headers.size() + r->header_patterns.size(),
-                      r->query.size() + r->query_patterns.size());
+                      r->query.size() + r->query_patterns.size(), r->refused);
   };
   return weight(a) > weight(b);
 }
@@ -34,7 +54,7 @@ std::string plain_path(std::string_view path) {
     const std::string_view element = path.substr(0, end);
     path.remove_prefix(end);
     const bool last = path.empty();
-    if (element == "/.") {
+    if (element == "/." || element == "/") {
       if (last) out += '/';
     } else if (element == "/..") {
       out.erase(std::min(out.rfind('/'), out.size()));
@@ -66,6 +86,7 @@ struct Router::Patterns {
   static Pattern compile(const std::string& text) {
     constexpr std::int64_t kMemory = 1 << 20;
     re2::RE2::Options options;
+    options.set_dot_nl(true);  // a decoded path may contain line breaks
     options.set_log_errors(false);
     options.set_max_mem(kMemory);
     auto made = std::make_unique<const re2::RE2>(text, options);
@@ -108,7 +129,9 @@ bool Router::matches(const Route& route, std::string_view path,
   const auto known = patterns_.find(&route);
   const Patterns* patterns = known == patterns_.end() ? nullptr : known->second.get();
   if (route.pattern) {
-    if (!Patterns::covers(patterns->path, path)) return false;
+    // No pattern matches invalid UTF-8, which must not be a way around a refusal.
+    const bool undecidable = route.refused && !api::is_utf8(path);
+    if (!undecidable && !Patterns::covers(patterns->path, path)) return false;
   } else if (route.exact ? route.path != path : !covers(route.path, path)) {
     return false;
   }
@@ -144,10 +167,22 @@ const Route* Router::find(std::uint16_t number, const http::Request& request) co
   const auto port = ports_.find(number);
   if (port == ports_.end()) return nullptr;
   const std::string path = plain_path(request.path);
+  const Route* route = find_path(port->second, path, request);
+  constexpr std::string_view kAmbiguous(";\\\0", 3);
+  if (route == nullptr || route->refused || path.find_first_of(kAmbiguous) == std::string::npos) {
+    return route;
+  }
+  // The request must be routable in both readings, unless the route names this very path.
+  const Route* other = find_path(port->second, lenient_path(path), request);
+  return route->path != path && (other == nullptr || other->refused) ? other : route;
+}
+
+const Route* Router::find_path(const Port& port, std::string_view path,
+                               const http::Request& request) const {
   const std::string host = host_name(request.headers.get("Host"));
   const auto look = [&](std::string_view pattern, bool deep) -> const Route* {
-    const auto found = port->second.hosts.find(pattern);
-    if (found == port->second.hosts.end()) return nullptr;
+    const auto found = port.hosts.find(pattern);
+    if (found == port.hosts.end()) return nullptr;
     return first_match(found->second, path, request, deep);
   };
   const Route* route = host.empty() ? nullptr : look(host, false);
@@ -158,7 +193,7 @@ const Route* Router::find(std::uint16_t number, const http::Request& request) co
     deep = true;
   }
   if (route == nullptr) route = look("", false);
-  if (route == nullptr) route = first_match(port->second.last_resort, path, request, false);
+  if (route == nullptr) route = first_match(port.last_resort, path, request, false);
   return route;
 }
 

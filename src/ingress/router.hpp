@@ -13,7 +13,7 @@
 
 namespace skiff::ingress {
 
-// The path a backend will see it as: without empty query, "." and ".." (RFC 3986 section 5.2.4).
+// The path without empty, "." and ".." segments (RFC 3986 section 5.2.4).
 // Matching anything else would let "/public/../admin" pass for "/public".
 std::string plain_path(std::string_view path);
 
@@ -22,7 +22,7 @@ std::string host_name(std::string_view authority);
 
 class Router {
  public:
-  // Of routes that are alike the first wins.
+  // Of routes that are alike a refused one wins, otherwise the first.
   explicit Router(std::vector<Route> routes);
   ~Router();
   Router(const Router&) = delete;
@@ -41,6 +41,8 @@ class Router {
 
   struct Patterns;  // a route's regular expressions
   bool matches(const Route& route, std::string_view path, const http::Request& request) const;
+  const Route* find_path(const Port& port, std::string_view path,
+                         const http::Request& request) const;
   const Route* first_match(const std::vector<const Route*>& routes, std::string_view path,
                            const http::Request& request, bool deep) const;
 

@@ -14,7 +14,7 @@ OTHERS = (
     "kubelet/images/credential_",  # what credential plug-ins are configured with, asked and answer
     "kubelet/devices/cdi.cpp",  # specifications of the Container Device Interface
     "kubelet/volumes/csi_checkpoint.cpp", "kubelet/devices/device_plugins.cpp", "kubelet/devices/resource_claims_checkpoint.cpp",  # what a node writes down for its next start
-    "controllers/network/gateway.",  # the Gateway API
+    "controllers/network/gateway.", "registry/write/ingress_warnings.",  # the Gateway API
     "controllers/apimachinery/storage_migration.",  # configs/storage-migration.yaml
     "registry/admission/settings.cpp",  # AdmissionConfiguration
     "simulated/rules.cpp",  # how simulated pods go

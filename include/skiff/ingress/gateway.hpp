@@ -8,13 +8,14 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/ingress_support.hpp"
 #include "skiff/api/object.hpp"
 
 namespace skiff::ingress {
 
 inline constexpr const char* kGatewayGroup = "gateway.networking.k8s.io";
-// spec.controllerName of the GatewayClasses served here, and the name of the one every cluster has.
-inline constexpr const char* kGatewayController = "skiff.io/gateway";
+using api::kGatewayController;
+// The GatewayClass that every cluster has.
 inline constexpr const char* kGatewayClass = "skiff";
 
 // All that the verdicts depend on, the oldest objects first.

@@ -3,6 +3,7 @@
 
 #include "cmd/commands.hpp"
 #include "options/options.hpp"
+#include "skiff/api/ingress_support.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/client/http_client.hpp"
@@ -21,7 +22,7 @@ using Objects = std::vector<ObjectPtr>;
 
 // The cluster as it is at one moment.
 struct Cluster {
-  Objects nodes, pods, services, slices, ingresses, policies, namespaces, secrets;
+  Objects nodes, pods, services, slices, ingresses, ingress_classes, policies, namespaces, secrets;
 
   const api::Object* find(const Objects& list, const std::string& ns,
                           const std::string& name) const {
@@ -39,6 +40,7 @@ Task<Result<void>> read(client::Client* client, Cluster* cluster) {
       {resources::kServices, &cluster->services},
       {resources::kEndpointSlices, &cluster->slices},
       {{"networking.k8s.io", "v1", "ingresses"}, &cluster->ingresses},
+      {{"networking.k8s.io", "v1", "ingressclasses"}, &cluster->ingress_classes},
       {{"networking.k8s.io", "v1", "networkpolicies"}, &cluster->policies},
       {resources::kNamespaces, &cluster->namespaces},
       {resources::kSecrets, &cluster->secrets}};
@@ -105,6 +107,14 @@ void tell_of_ingress(const Cluster& cluster, const api::Object& ingress, Told& t
     if (!name.empty() && cluster.find(cluster.secrets, ingress.ns(), name) == nullptr) {
       trouble = "there is no Secret " + name + " with its certificate";
     }
+  }
+  const auto controller_of = [&](std::string_view name) -> std::string_view {
+    const api::Object* known = cluster.find(cluster.ingress_classes, "", std::string(name));
+    if (known == nullptr) return "";
+    return (*known)["spec"]["controller"].as_string();
+  };
+  if (trouble.empty() && api::is_builtin_ingress(ingress.root(), controller_of)) {
+    trouble = api::unsupported_in_ingress(ingress.root()).refusal_message();
   }
   const std::string who = "Ingress " + ingress.key().to_string();
   told.say(trouble.empty(), trouble.empty() ? who + " has where to go" : who + ": " + trouble);

@@ -3,6 +3,7 @@
 // is good and serves it.)
 #include "network/load_balancer_plan.hpp"
 #include "network/network.hpp"
+#include "network/unsupported_reporter.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/ingress/gateway_informers.hpp"
 #include "skiff/pki/keys.hpp"
@@ -27,7 +28,8 @@ class GatewayController final : public Controller, public client::Reconciler {
 
   // Everything hangs together, and there are few of them: one key stands for all.
   void watch(WorkQueue& queue) override {
-    const auto look = [&queue](const ObjectPtr& before, const ObjectPtr& now) {
+    const auto look = [this, &queue](const ObjectPtr& before, const ObjectPtr& now) {
+      if (!now) unsupported_.forget(*before);
       const bool same = before && now && (*before)["spec"] == (*now)["spec"] &&
                         before->labels() == now->labels() && before->deleting() == now->deleting();
       if (!same) queue.add({"", kGatewayClass});
@@ -64,6 +66,7 @@ class GatewayController final : public Controller, public client::Reconciler {
   client::InformerFactory informers_;  // of its own: these kinds may come later than the others
   Informer& nodes_;
   GatewayInformers known_;
+  UnsupportedReporter unsupported_{context_.events};
   std::map<NamespacedName, std::string> certificates_;  // what is wrong with them
 };
 
@@ -245,6 +248,8 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
   const GatewayVerdicts verdicts = judge_gateways(world());
   for (const auto& [key, verdict] : verdicts.gateways) {
     const ObjectPtr gateway = known_.gateways.get(key);
+    if (!gateway) continue;  // deleted while an earlier status was being written
+    unsupported_.report(*gateway, api::unsupported_in_gateway(gateway->root()));
     Value status = status_of(*gateway, verdict);
     SKIFF_CO_CHECK(co_await store(&known_.gateways, gateway_kind("gateways"), gateway,
                                   std::move(status), &outcome));
@@ -253,6 +258,9 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
     const auto found = verdicts.routes.find(route->key());
     const bool ever = !(*route)["status"]["parents"].empty();
     if (found == verdicts.routes.end() && !ever) continue;
+    if (found != verdicts.routes.end()) {
+      unsupported_.report(*route, api::unsupported_in_http_route(route->root()));
+    }
     static const std::vector<ParentVerdict> none;
     Value status = status_of(*route, found == verdicts.routes.end() ? none : found->second);
     SKIFF_CO_CHECK(co_await store(&known_.routes, gateway_kind("httproutes"), route,

@@ -2,7 +2,8 @@
 // of which answers for all of them (the ingress room does).
 #include "network/load_balancer_plan.hpp"
 #include "network/network.hpp"
-#include "skiff/ingress/classes.hpp"
+#include "network/unsupported_reporter.hpp"
+#include "skiff/api/ingress_support.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -12,12 +13,12 @@ const Ref kClasses{"networking.k8s.io", "v1", "ingressclasses"};
 constexpr const char* kDefault = "ingressclass.kubernetes.io/is-default-class";
 
 Value class_document() {
-  Value meta = Value::object({{"name", ingress::kClass}});
+  Value meta = Value::object({{"name", api::kIngressClass}});
   meta.set("annotations", Value::object({{kDefault, "true"}}));
   Value document =
       Value::object({{"apiVersion", "networking.k8s.io/v1"}, {"kind", "IngressClass"}});
   document.set("metadata", std::move(meta));
-  document.set("spec", Value::object({{"controller", ingress::kController}}));
+  document.set("spec", Value::object({{"controller", api::kIngressController}}));
   return document;
 }
 
@@ -27,19 +28,21 @@ class IngressController final : public LoopController {
       : LoopController(context),
         ingresses_(informer(kIngresses)),
         classes_(informer(kClasses)),
-        nodes_(informer(resources::kNodes)) {}
+        nodes_(informer(resources::kNodes)),
+        unsupported_(context.events) {}
 
   std::string_view name() const override { return "ingress"; }
 
   void watch(WorkQueue& queue) override {
-    ingresses_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+    ingresses_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      if (!current) unsupported_.forget(*previous);
       if (current) queue.add(current->key());
     });
     const auto all = [this, &queue] {
       for (const auto& [key, ingress] : ingresses_.all()) queue.add(key);
     };
     classes_.add_handler([&queue, all](const ObjectPtr&, const ObjectPtr&) {
-      queue.add({"", ingress::kClass});
+      queue.add({"", api::kIngressClass});
       all();
     });
     nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
@@ -47,7 +50,7 @@ class IngressController final : public LoopController {
       const Duration wait = gathering_time(nodes_.all().size());
       for (const auto& [key, ingress] : ingresses_.all()) queue.add_after(key, wait);
     });
-    queue.add({"", ingress::kClass});
+    queue.add({"", api::kIngressClass});
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
@@ -60,7 +63,8 @@ class IngressController final : public LoopController {
       if (!known) return "";
       return (*known)["spec"]["controller"].as_string();
     };
-    if (!ingress::is_ours(ingress->root(), controller_of)) co_return outcome;
+    if (!api::is_builtin_ingress(ingress->root(), controller_of)) co_return outcome;
+    unsupported_.report(*ingress, api::unsupported_in_ingress(ingress->root()));
     Value status = (*ingress)["status"];
     status.set("loadBalancer", addresses());
     const Result<void> stored =
@@ -72,7 +76,7 @@ class IngressController final : public LoopController {
  private:
   Task<Result<Outcome>> keep_class() {
     Outcome outcome;
-    if (classes_.get("", ingress::kClass)) co_return outcome;
+    if (classes_.get("", api::kIngressClass)) co_return outcome;
     Value document = class_document();
     const Result<ObjectPtr> made = co_await create(kClasses, std::move(document));
     if (!made) co_return made.error();
@@ -95,6 +99,7 @@ class IngressController final : public LoopController {
   Informer& ingresses_;
   Informer& classes_;
   Informer& nodes_;
+  UnsupportedReporter unsupported_;
 };
 
 }  // namespace

@@ -124,6 +124,11 @@ Task<void> Forwarder::forward(Work* work) {
     co_return;
   }
   work->visit.route = route->name;
+  if (route->refused) {
+    refuse(work, 403,
+           "The route has access restrictions that this proxy does not implement; see its Events.");
+    co_return;
+  }
   if (route->redirect) {
     http::Response response = http::Response::text(route->redirect->status, "");
     response.headers.set("Location", redirect_url(work->request, *route));
@@ -369,6 +374,7 @@ Task<void> Forwarder::relay(Work* work, http::ResponseStream* answer) {
     work->exchange->respond(std::move(response));
     co_return;
   }
+  if (work->h2c) work->exchange->set_read_ahead(http::kH2cWindowBytes);
   Result<void> taken = co_await work->exchange->start(std::move(response));
   while (taken) {
     auto part = co_await answer->read();

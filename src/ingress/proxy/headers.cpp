@@ -62,6 +62,24 @@ std::string_view query_of(std::string_view target) {
 
 constexpr std::string_view kKeptInPaths = "/:@!$&'()*+,;=";
 
+// The path that was matched. The client's percent-encoding is kept where that cannot change which
+// route the path belongs to, because backends distinguish "a%2Fb" from "a/b" and verify signatures.
+std::string matched_path(const http::Request& request, const Route& route) {
+  const std::string matched = plain_path(request.path);
+  const std::string raw = plain_path(request.target.substr(0, request.target.find('?')));
+  const auto decoded = http::percent_decode(raw);
+  const auto head = http::percent_decode(raw.substr(0, lower(raw).find("%2f")));
+  if (decoded && head && plain_path(*decoded) == matched && raw.find('#') == std::string::npos) {
+    const std::string segments = *decoded + "/";
+    const bool encoded_dots =
+        segments.find("/./") != std::string::npos || segments.find("/../") != std::string::npos;
+    const std::size_t prefix = route.pattern ? 0 : route.path.find_last_not_of('/') + 1;
+    const bool encoded_slash_in_prefix = *head != *decoded && head->size() <= prefix;
+    if (!encoded_dots && !encoded_slash_in_prefix) return raw;
+  }
+  return http::percent_encode(matched, kKeptInPaths);
+}
+
 }  // namespace
 
 http::Headers request_headers(const http::Request& request, const Route& route,
@@ -99,9 +117,7 @@ std::string target_for(const http::Request& request, const Route& route) {
     const std::string path = changed(plain_path(request.path), route, *route.rewrite);
     return http::percent_encode(path, kKeptInPaths) + std::string(query_of(target));
   }
-  if (target.starts_with('/')) return request.target;
-  const std::string path = http::percent_encode(request.path, kKeptInPaths);
-  return path + std::string(query_of(target));
+  return matched_path(request, route) + std::string(query_of(target));
 }
 
 std::string redirect_url(const http::Request& request, const Route& route) {

@@ -423,6 +423,7 @@ system:controller:flow-control-controller
       prioritylevelconfigurations
   update flowcontrol.apiserver.k8s.io flowschemas/status,prioritylevelconfigurations/status
 system:controller:ingress-controller
+  create,patch,update core,events.k8s.io events
   create,get,list,watch networking.k8s.io ingressclasses
   get,list,watch networking.k8s.io ingresses
   update networking.k8s.io ingresses/status

@@ -10,6 +10,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/base/text.hpp"
 #include "write/encode.hpp"
+#include "write/ingress_warnings.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -140,6 +141,7 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old) {
   if (strategy.check) strategy.check(call, doc, old, problems);
   if (problems.empty()) {
     for (const std::string& warning : problems.warnings()) call.warn(warning);
+    warn_of_unsupported_routing(call, doc);
     return {};
   }
   const Value& metadata = doc["metadata"];

@@ -2,7 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "skiff/ingress/classes.hpp"
+#include "skiff/api/ingress_support.hpp"
 
 using namespace skiff;
 using namespace skiff::ingress;
@@ -93,10 +93,12 @@ endpoints:
 
 TEST_CASE("skiff serves its own classes, and those nobody else has claimed") {
   const auto controller_of = [](std::string_view name) -> std::string_view {
-    if (name == "skiff" || name == "mine") return kController;
+    if (name == "skiff" || name == "mine") return api::kIngressController;
     return name == "nginx" ? "k8s.io/ingress-nginx" : "";
   };
-  const auto ours = [&](const char* yaml) { return is_ours(object(yaml)->root(), controller_of); };
+  const auto ours = [&](const char* yaml) {
+    return api::is_builtin_ingress(object(yaml)->root(), controller_of);
+  };
   CHECK(ours("spec: {ingressClassName: skiff}"));
   CHECK(ours("spec: {ingressClassName: mine}"));
   CHECK(ours("spec: {ingressClassName: traefik}"));

@@ -1,0 +1,216 @@
+#include "skiff/api/ingress_support.hpp"
+
+#include "skiff/base/text.hpp"
+
+namespace skiff::api {
+namespace {
+
+// Lists of patterns, separated by spaces. A leading or trailing "*" matches any text.
+
+// Annotation prefixes of the controllers whose classes the built-in proxy takes over.
+constexpr std::string_view kReplacedControllers =
+    "nginx.ingress.kubernetes.io ingress.kubernetes.io nginx.org *nginx.com *.f5.com traefik.* "
+    "*.traefik.io";
+// Their annotations that do not decide who may reach a backend.
+constexpr std::string_view kNonRestrictingAnnotations =
+    "affinity* app-root backend-protocol canary* client-body-buffer-size client-max-body-size "
+    "connection-proxy-header cors-* enable-cors custom-headers custom-http-errors default-backend "
+    "enable-access-log enable-rewrite-log enable-opentelemetry enable-opentracing opentelemetry-* "
+    "opentracing-* fastcgi-* from-to-www-redirect force-ssl-redirect global-rate-limit* hsts* "
+    "http2-push-preload limit-burst-multiplier limit-connections limit-rate* limit-rpm limit-rps "
+    "limit-allowlist limit-whitelist load-balance* mirror-* permanent-redirect* temporal-redirect* "
+    "preserve-* proxy-* relative-redirects rewrite-target rewrites secure-backends server-alias "
+    "service-upstream session-cookie-* ssl-ciphers ssl-prefer-server-ciphers ssl-redirect "
+    "upstream-* use-port-in-redirects use-regex x-forwarded-prefix websocket-services "
+    "grpc-services redirect-* priority protocol router.priority router.observability.* "
+    "router.tls.certresolver router.tls.domains.* service.nativelb service.nodeportlb "
+    "service.passhostheader service.serversscheme service.serverstransport service.sticky.*";
+constexpr std::string_view kDisabledWhenFalse =
+    "enable-modsecurity enable-owasp-core-rules enable-global-auth auth-tls-verify-client "
+    "ssl-passthrough router.tls";
+
+// Ingresses written for other controllers reach the built-in proxy through the default class.
+constexpr std::string_view kOtherControllers =
+    "*.ingress.kubernetes.io *haproxy* *konghq.com projectcontour.io k8s.apisix.apache.org "
+    "ingress.pomerium.io";
+constexpr std::string_view kRestrictingWords =
+    "*auth* allow* *whitelist* *blacklist* *blocklist* *deny* *cidrs *snippet* *waf* plugin* "
+    "policy security-groups client-ca";
+
+bool matches_pattern_list(std::string_view patterns, std::string_view text) {
+  while (!patterns.empty()) {
+    const std::string_view pattern = take_part(patterns, ' '), literal = trim(pattern, "*");
+    const bool open_start = pattern.starts_with('*'), open_end = pattern.ends_with('*');
+    if (text == literal || (open_start && text.ends_with(literal)) ||
+        (open_end && text.starts_with(literal)) ||
+        (open_start && open_end && text.find(literal) != std::string_view::npos)) {
+      return true;
+    }
+  }
+  return false;
+}
+
+bool comma_list_has(std::string_view list, std::string_view item) {
+  while (!list.empty()) {
+    if (trim(take_part(list, ',')) == item) return true;
+  }
+  return false;
+}
+
+bool annotation_may_restrict(std::string_view name, std::string_view value) {
+  if (matches_pattern_list(kDisabledWhenFalse, name)) return value != "false" && value != "off";
+  // cert-manager puts this on the Ingresses of its ACME solvers.
+  if (name == "whitelist-source-range" || name == "allowlist-source-range") {
+    return !comma_list_has(value, "0.0.0.0/0") || !comma_list_has(value, "::/0");
+  }
+  if (name == "router.entrypoints") {
+    return !comma_list_has(value, "web") || !comma_list_has(value, "websecure");
+  }
+  if (name == "router.pathmatcher") return value != "PathPrefix";
+  return !matches_pattern_list(kNonRestrictingAnnotations, name);
+}
+
+bool implements_rewrite(const Value& ingress, std::string_view target) {
+  if (target.find('$') == std::string_view::npos) return true;
+  for (const Value& rule : ingress["spec"]["rules"].items()) {
+    for (const Value& path : rule["http"]["paths"].items()) {
+      if (!is_prefix_rewrite(path["path"].as_string(), target)) return false;
+    }
+  }
+  return true;
+}
+
+void add_unsupported_filters(const Value& filters, std::string_view implemented,
+                             UnsupportedSettings& out) {
+  for (const Value& filter : filters.items()) {
+    const std::string& type = filter["type"].as_string();
+    if (type == "RequestHeaderModifier" || type == "ResponseHeaderModifier" ||
+        matches_pattern_list(implemented, type)) {
+      continue;
+    }
+    std::string name = "filter " + type;
+    if (const Value& ref = filter["extensionRef"]; !ref.is_null()) {
+      name += " " + ref["kind"].as_string() + "/" + ref["name"].as_string();
+    }
+    (type == "CORS" || type == "RequestMirror" ? out.ignored : out.restricting).insert(name);
+  }
+}
+
+void merge_settings(UnsupportedSettings& into, UnsupportedSettings from) {
+  into.restricting.merge(from.restricting);
+  into.ignored.merge(from.ignored);
+}
+
+std::string list_settings(const char* introduction, const std::set<std::string>& names) {
+  if (names.empty()) return "";
+  return introduction + join(std::vector<std::string>(names.begin(), names.end()), ", ");
+}
+
+}  // namespace
+
+bool is_builtin_ingress(const Value& ingress, const ControllerOf& controller_of) {
+  std::string_view name = ingress["spec"]["ingressClassName"].as_string();
+  if (name.empty()) {
+    name = ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"].as_string();
+  }
+  if (name.empty()) return false;
+  const std::string_view controller = controller_of(name);
+  if (!controller.empty()) return controller == kIngressController;
+  return name == kIngressClass || name == "traefik" || name == "nginx";
+}
+
+bool is_prefix_rewrite(std::string_view path, std::string_view target) {
+  return path.ends_with(kPathRemainder) && target.ends_with("$2");
+}
+
+std::string UnsupportedSettings::refusal_message() const {
+  if (restricting.empty()) return "";
+  return list_settings(
+             "skiff's ingress proxy refuses this traffic because it does not implement settings "
+             "that may restrict access: ",
+             restricting) +
+         "; remove them, or install a controller that implements them";
+}
+
+std::string UnsupportedSettings::ignored_message() const {
+  return list_settings("skiff's ingress proxy ignores settings that it does not implement: ",
+                       ignored);
+}
+
+std::vector<std::string> UnsupportedSettings::warnings() const {
+  std::vector<std::string> out{refusal_message(), ignored_message()};
+  std::erase(out, "");
+  return out;
+}
+
+UnsupportedSettings unsupported_in_ingress(const Value& ingress) {
+  UnsupportedSettings out;
+  for (const Member& annotation : ingress["metadata"]["annotations"].members()) {
+    const std::string key(annotation.name);
+    const std::string& value = annotation.value.as_string();
+    if (key == kUseRegex || (key == kForceSslRedirect && (value == "true" || value == "false")) ||
+        (key == kRewriteTarget && implements_rewrite(ingress, value))) {
+      continue;
+    }
+    const std::string lowered = lower(key);  // Traefik ignores case
+    std::string_view name = lowered;
+    const std::string_view prefix = take_part(name, '/');
+    if (matches_pattern_list(kReplacedControllers, prefix)) {
+      (annotation_may_restrict(name, value) ? out.restricting : out.ignored).insert(key);
+    } else if (matches_pattern_list(kOtherControllers, prefix)) {
+      (matches_pattern_list(kRestrictingWords, name) ? out.restricting : out.ignored).insert(key);
+    } else if (key == "kubernetes.io/ingress.allow-http" && value != "true") {
+      out.restricting.insert(key);
+    }
+  }
+  return out;
+}
+
+UnsupportedSettings unsupported_in_route_rule(const Value& rule) {
+  UnsupportedSettings out;
+  add_unsupported_filters(rule["filters"], "RequestRedirect URLRewrite RequestMirror", out);
+  for (const Value& backend : rule["backendRefs"].items()) {
+    add_unsupported_filters(backend["filters"], "", out);
+  }
+  for (const char* field : {"retry", "sessionPersistence"}) {
+    if (rule.has(field)) out.ignored.insert(field);
+  }
+  return out;
+}
+
+UnsupportedSettings unsupported_in_http_route(const Value& route) {
+  UnsupportedSettings out;
+  for (const Value& rule : route["spec"]["rules"].items()) {
+    merge_settings(out, unsupported_in_route_rule(rule));
+  }
+  return out;
+}
+
+UnsupportedSettings unsupported_in_listener(const Value& gateway, const Value& listener) {
+  UnsupportedSettings out;
+  if (listener["protocol"].as_string() != "HTTPS") return out;
+  const Value& frontend = gateway["spec"]["tls"]["frontend"];
+  const Value* tls = &frontend["default"];
+  for (const Value& entry : frontend["perPort"].items()) {
+    if (entry["port"] == listener["port"]) tls = &entry["tls"];
+  }
+  if (tls->has("validation")) out.restricting.insert("spec.tls.frontend validation");
+  if (listener["tls"].has("frontendValidation")) out.restricting.insert("tls.frontendValidation");
+  // Some implementations require client certificates through these.
+  if (!listener["tls"]["options"].empty()) out.restricting.insert("tls.options");
+  return out;
+}
+
+UnsupportedSettings unsupported_in_gateway(const Value& gateway) {
+  UnsupportedSettings out;
+  const Value& spec = gateway["spec"];
+  for (const Value& listener : spec["listeners"].items()) {
+    merge_settings(out, unsupported_in_listener(gateway, listener));
+  }
+  if (spec["tls"].has("backend")) out.ignored.insert("spec.tls.backend");
+  if (!spec["addresses"].empty()) out.ignored.insert("spec.addresses");
+  if (!spec["infrastructure"].empty()) out.ignored.insert("spec.infrastructure");
+  return out;
+}
+
+}  // namespace skiff::api

@@ -1,0 +1,39 @@
+#pragma once
+
+#include <map>
+
+#include "skiff/api/ingress_support.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/client/reconcile.hpp"
+
+namespace skiff::controllers {
+
+// Writes a log line and a Warning Event for routing settings that the built-in proxy does not
+// implement, each time that an object's list of them changes. Loop thread only.
+class UnsupportedReporter {
+ public:
+  explicit UnsupportedReporter(client::EventRecorder* events) : events_(events) {}
+
+  void report(const api::Object& object, const api::UnsupportedSettings& settings) {
+    const std::vector<std::string> warnings = settings.warnings();
+    if (warnings.empty()) return forget(object);
+    if (std::exchange(reported_[object.uid()], warnings) == warnings) return;
+    emit(object, "TrafficRefused", settings.refusal_message());
+    emit(object, "SettingsIgnored", settings.ignored_message());
+  }
+  // Call when the object has been deleted.
+  void forget(const api::Object& object) { reported_.erase(object.uid()); }
+
+ private:
+  void emit(const api::Object& object, std::string_view reason, const std::string& message) {
+    if (message.empty()) return;
+    log::warn("ingress", message,
+              {{"kind", object["kind"].as_string()}, {"object", object.key().to_string()}});
+    events_->event(object, "Warning", reason, message);
+  }
+
+  client::EventRecorder* events_;
+  std::map<std::string, std::vector<std::string>> reported_;  // by UID
+};
+
+}  // namespace skiff::controllers

@@ -1,0 +1,144 @@
+#!/usr/bin/env python3
+"""Routes with access restrictions that the proxy does not implement are refused and reported, and backends receive the
+path that was matched."""
+import http.client
+import http.server
+import json
+import ssl
+import subprocess
+import sys
+import threading
+
+from harness import Cluster, check, enter_namespace, fetch_kubectl, run_steps, wait_for
+
+NGINX, TRAEFIK = "nginx.ingress.kubernetes.io/", "traefik.ingress.kubernetes.io/"
+AUTH = {NGINX + "auth-type": "basic"}
+RESTRICTING = {
+    **AUTH, NGINX + "whitelist-source-range": "203.0.113.0/24", NGINX + "denylist-source-range": "127.0.0.0/8",
+    NGINX + "auth-tls-verify-client": "on", NGINX + "server-snippet": "deny all;", NGINX + "enable-modsecurity": "true",
+    NGINX + "not-yet-invented": "x", TRAEFIK + "router.middlewares": "a@kubernetescrd", TRAEFIK + "router.entryPoints": "websecure",
+    TRAEFIK + "router.tls.options": "mtls", "ingress.kubernetes.io/auth-url": "http://a", "traefik.frontend.auth.basic": "a:b",
+    "haproxy.org/allow-list": "203.0.113.0/24"}
+IGNORED = {NGINX + "proxy-body-size": "8m", NGINX + "whitelist-source-range": "0.0.0.0/0,::/0", NGINX + "rewrite-target": "/$1",
+           NGINX + "enable-modsecurity": "false", TRAEFIK + "router.entrypoints": "web, websecure"}
+BACKEND = {"service": {"name": "echo", "port": {"number": 80}}}
+ADDRESS = "192.0.2.10"
+
+
+class Echo(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(self.requestline.split()[1].encode())
+
+    def log_message(self, *_):
+        pass
+
+
+def get(host, path="/", tls=False):
+    connection = (http.client.HTTPSConnection("127.0.0.1", timeout=10, context=ssl._create_unverified_context()) if tls
+                  else http.client.HTTPConnection("127.0.0.1", timeout=10))
+    try:
+        connection.request("GET", path, headers={"Host": host})
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+    except OSError as error:
+        return 0, str(error)
+    finally:
+        connection.close()
+
+
+def resource(version, kind, name, metadata=None, **fields):
+    return {"apiVersion": version, "kind": kind, "metadata": {"name": name, **(metadata or {})}, **fields}
+
+
+def ingress(name, annotations=None, host=None, path="/", path_type="Prefix", **spec):
+    rule = {"host": host or name, "http": {"paths": [{"path": path, "pathType": path_type, "backend": BACKEND}]}}
+    return resource("networking.k8s.io/v1", "Ingress", name, {"annotations": annotations}, spec={"rules": [rule], **spec})
+
+
+def main():
+    fetch_kubectl()
+    enter_namespace()
+    cluster = Cluster()
+
+    def create(*items):
+        """Returns the warnings."""
+        return cluster.kubectl("create", "-f", "-", stdin="".join(map(json.dumps, items))).stderr
+
+    def check_reported(names, warnings, reason):
+        def missing(text):
+            return [name for name in names if name not in text]
+        check(not missing(warnings), f"no warning for {missing(warnings)}")
+        selector = f"--field-selector=type=Warning,reason={reason}"
+        wait_for("Events", lambda: not missing(cluster.kubectl("get", "events", selector).stdout))
+        wait_for("log lines", lambda: not missing(cluster.log_file.read_text()))
+
+    def start():
+        cluster.start()
+        subprocess.run(["ip", "address", "add", ADDRESS, "dev", "lo"], check=True)
+        threading.Thread(target=http.server.ThreadingHTTPServer((ADDRESS, 8080), Echo).serve_forever, daemon=True).start()
+        create(resource("v1", "Service", "echo", spec={"ports": [{"port": 80}]}),
+               resource("discovery.k8s.io/v1", "EndpointSlice", "echo", {"labels": {"kubernetes.io/service-name": "echo"}},
+                        addressType="IPv4", ports=[{"port": 8080}], endpoints=[{"addresses": [ADDRESS]}]),
+               ingress("pub", path="/pub"))
+        wait_for("the Ingress", lambda: get("pub", "/pub")[0] == 200)
+
+    def the_matched_path_is_sent():
+        for path in ("/pub//../priv", "/pub/%2f../priv", "/pub/%2e%2e/priv", "/pub/..;/priv", "/pub/..%5cpriv"):
+            check(get("pub", path)[0] == 404, f"{path}: {get('pub', path)}")
+        for path, sent in {"/priv/../pub/a?b=/../": "/pub/a?b=/../", "/priv/%2e%2e/pub": "/pub", "//pub//a/": "/pub/a/",
+                           "/pub%2Fa": "/pub/a", "/priv#/../pub": "/pub", "/pub/..#": "/pub/..%23", "http://pub/a/../pub": "/pub",
+                           "/pub/a%2F%2Fb%3a;c": "/pub/a%2F%2Fb%3a;c"}.items():
+            check(get("pub", path) == (200, sent), f"{path}: {get('pub', path)}")
+
+    def restricted_ingresses_are_refused():
+        create(ingress("fallback", defaultBackend=BACKEND))
+        warnings = create(*(ingress(f"r{i}", dict([pair])) for i, pair in enumerate(RESTRICTING.items())))
+        for i, key in enumerate(RESTRICTING):
+            wait_for(key, lambda: get(f"r{i}")[0] == 403)
+        check_reported(RESTRICTING, warnings, "TrafficRefused")
+        cluster.kubectl("annotate", "ingress", "r0", NGINX + "auth-type-")
+        wait_for("served without the annotation", lambda: get("r0")[0] == 200)
+        check(not create(ingress("foreign", AUTH, ingressClassName="other")), "a warning for another controller's Ingress")
+
+    def other_annotations_are_named():
+        check_reported(IGNORED, create(ingress("ignored", IGNORED)), "SettingsIgnored")
+        check(get("ignored")[0] == 200, "it is served")
+
+    def refused_paths_do_not_fall_through():
+        create(ingress("a", {NGINX + "use-regex": "true"}, "site"), ingress("b", None, "site", "/admin"),
+               ingress("c", AUTH, "site", "/admin"), ingress("d", AUTH, "site", "/api/(.*)", "ImplementationSpecific"),
+               ingress("e", AUTH, "site", "/pcre/(?!x)", "ImplementationSpecific"))
+        wait_for("the last Ingress", lambda: get("site", "/pcre/a")[0] == 403)
+        for path in ("/admin", "//admin", "/x//../admin", "/%61dmin", "/admin;x", "/admin%00", "/api/x", "/api/%0a", "/api/%ff"):
+            check(get("site", path)[0] == 403, f"{path}: {get('site', path)}")
+        check(get("site", "/public")[0] == 200, "other paths are served")
+
+    def restricted_gateway_routes_are_refused():
+        wait_for("the GatewayClass", lambda: cluster.kubectl("get", "gatewayclass", "skiff", ok=False).returncode == 0)
+        version, echo = "gateway.networking.k8s.io/v1", {"name": "echo", "port": 80}
+        filters = [{"type": "ExtensionRef", "extensionRef": {"group": "traefik.io", "kind": "Middleware", "name": "auth"}}]
+        validation = {"caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": "ca"}]}
+        warnings = create(
+            resource(version, "Gateway", "g", spec={
+                "gatewayClassName": "skiff", "tls": {"frontend": {"default": {"validation": validation}}},
+                "listeners": [{"name": "http", "port": 80, "protocol": "HTTP"},
+                              {"name": "https", "port": 443, "protocol": "HTTPS", "tls": {"certificateRefs": [{"name": "c"}]}}]}),
+            resource(version, "HTTPRoute", "r", spec={"parentRefs": [{"name": "g"}], "hostnames": ["gateway"], "rules": [
+                {"matches": [{"path": {"value": "/rule"}}], "filters": filters, "backendRefs": [echo]},
+                {"matches": [{"path": {"value": "/backend"}}], "backendRefs": [{**echo, "filters": filters}]},
+                {"backendRefs": [echo]}]}))
+        wait_for("a rule's filter", lambda: get("gateway", "/rule")[0] == 403)
+        check(get("gateway", "/backend")[0] == 403, "a backend's filter")
+        check(get("gateway", tls=True)[0] == 403, "client certificate validation")
+        check(get("gateway")[0] == 200, "other rules and listeners are served")
+        check_reported(["Middleware/auth", "spec.tls.frontend"], warnings, "TrafficRefused")
+
+    return run_steps("ingress_restrictions", [start, the_matched_path_is_sent, restricted_ingresses_are_refused,
+                                              other_annotations_are_named, refused_paths_do_not_fall_through,
+                                              restricted_gateway_routes_are_refused], cluster)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
