@@ -327,6 +327,7 @@ Task<void> Service::proceed(std::unique_ptr<Context> context, http::Exchange* ex
                             TimePoint begin, Result<void> allowed) {
   Context& c = *context;
   if (!allowed) return refuse(std::move(context), exchange, allowed.error());
+  if (c.real_user != Authenticator::anonymous()) exchange->mark_authenticated();
   for (const auto& [prefix, handler] : mounts_) {
     if (c.info.path.starts_with(prefix)) return handler->handle(std::move(c.request), *exchange);
   }

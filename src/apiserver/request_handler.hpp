@@ -56,6 +56,7 @@ class Service {
   Service& operator=(const Service&) = delete;
 
   Task<void> handle(http::Request request, http::Exchange& exchange);
+  http::Authentication authenticate(const http::Request& header);
   void set_ready(bool ready) noexcept { ready_ = ready; }
   void start(TaskGroup& group);
   void mount(std::string prefix, http::Handler* handler) {
