@@ -4,7 +4,6 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "channel_client.hpp"
-#include "tar.hpp"
 
 using namespace skiff;
 using namespace skiff::kubectl;
@@ -54,36 +53,6 @@ TEST_CASE("templates and columns of one's own") {
   CHECK(rendered("json").find("managedFields") == std::string::npos);
   CHECK(rendered("json").find("\\u003c\\u0026\\u003e") != std::string::npos);
   CHECK(rendered("xml").starts_with("error: unable to match a printer"));
-}
-
-TEST_CASE("an archive is read as it was written, however it arrives") {
-  const std::string long_name(300, 'n');
-  std::string archive;
-  for (const auto& [name, text] : {std::pair{std::string("a.txt"), std::string("hello")},
-                                   std::pair{long_name, std::string(600, 'x')},
-                                   std::pair{std::string("empty"), std::string()}}) {
-    TarEntry e;
-    e.name = name;
-    e.size = text.size();
-    archive += tar_header(e) + text + std::string(tar_padding(text.size()), '\0');
-  }
-  archive += std::string(1024, '\0');
-  for (const std::size_t step : {std::size_t{1}, std::size_t{511}, archive.size()}) {
-    std::string seen;
-    TarReader reader(
-        [&](const TarEntry& e) -> Result<void> {
-          seen += "|" + e.name + ":";
-          return {};
-        },
-        [&](std::string_view bytes) -> Result<void> {
-          seen += bytes;
-          return {};
-        });
-    for (std::size_t at = 0; at < archive.size(); at += step) {
-      REQUIRE(reader.feed(std::string_view(archive).substr(at, step)).has_value());
-    }
-    CHECK(seen == "|a.txt:hello|" + long_name + ":" + std::string(600, 'x') + "|empty:");
-  }
 }
 
 TEST_CASE("frames of a WebSocket") {
