@@ -10,8 +10,8 @@
 namespace skiff::app {
 namespace {
 
-constexpr int kSpares = 2;        // connections that wait
-constexpr Duration kLook = 5min;  // whether one is needed by now
+constexpr int kSpares = 2;       // connections that wait
+constexpr Duration kLook = 30s;  // whether one is needed by now
 constexpr Duration kConnectTimeout = 10s;
 constexpr Duration kFirstPause = 500ms;
 constexpr Duration kLongestPause = 30s;

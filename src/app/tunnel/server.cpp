@@ -1,6 +1,7 @@
 #include "tunnel/server.hpp"
 
 #include <algorithm>
+#include <list>
 
 #include "skiff/api/schema.hpp"
 #include "skiff/apiserver/apiserver.hpp"
@@ -13,8 +14,10 @@ using asio::ip::tcp;
 
 constexpr std::string_view kUserPrefix = "system:node:";
 constexpr Duration kDirectConnectTimeout = 2s;  // until a node counts as out of reach
-constexpr Duration kPatience = 10s;             // for a connection that the node opens
-constexpr std::size_t kMostPorts = 100;         // of one node
+constexpr Duration kSpareTimeout = 10s;         // for the node to open its next connection
+constexpr Duration kAcceptTimeout = 1min;       // for a caller of way() to connect
+constexpr Duration kMinProbeInterval = 1s;
+constexpr Duration kMaxProbeInterval = 10s;
 const std::string kHere = "127.0.0.1:";
 
 std::string address_of(const api::Object& node) {
@@ -26,16 +29,53 @@ std::string address_of(const api::Object& node) {
 
 }  // namespace
 
+struct Tunnels::Listener {
+  explicit Listener(const Executor& executor) : acceptor(executor), changed(executor) {}
+  tcp::acceptor acceptor;
+  Signal changed;
+  std::string node;
+  std::string target;
+  std::string address;
+  std::size_t expected = 0;  // callers of way() that have not connected yet
+  TimePoint expected_until;  // a caller with a pooled connection never does
+  std::size_t connections = 0;
+};
+
+// An accepted connection. It keeps its listener open: HTTP clients pool connections by address, so
+// the port must not be reused for another target in the meantime.
+struct Tunnels::Connection {
+  Connection(std::shared_ptr<Listener> from, tcp::socket socket)
+      : listener(std::move(from)), stream(std::move(socket)) {
+    ++listener->connections;
+  }
+  ~Connection() {
+    --listener->connections;
+    listener->changed.notify_all();
+  }
+  std::shared_ptr<Listener> listener;
+  PlainStream stream;
+};
+
 // A connection that waits to be used.
 struct Tunnels::Spare {
   explicit Spare(Executor executor) : taken(std::move(executor)) {}
   Signal taken;
-  std::unique_ptr<http::ByteStream> other;  // what it is to be joined with
-  std::string target;                       // and where it shall lead
+  std::unique_ptr<Connection> other;  // what it is to be joined with
+};
+
+// A tunneled node. It outlives its connections, which may all end before their replacements arrive.
+struct Tunnels::Site {
+  explicit Site(Executor executor) : changed(std::move(executor)) {}
+  Signal changed;
+  std::list<Spare*> spares;
+  std::string peer;       // source address of the latest connection
+  TimePoint last_active;  // when a spare was last added or taken
+  bool direct = false;    // result of the latest probe
+  bool removed = false;
 };
 
 Tunnels::Tunnels(Env env, registry::Registry& registry)
-    : env_(env), registry_(registry), changed_(env.executor), tasks_(env.executor) {}
+    : env_(env), registry_(registry), tasks_(env.executor) {}
 Tunnels::~Tunnels() = default;
 
 std::string Tunnels::node_of(const http::Request& request) const {
@@ -59,19 +99,25 @@ Task<bool> Tunnels::reachable(std::string name, std::string peer) {
   co_return connected.has_value();
 }
 
-void Tunnels::enter(const std::string& name, Spare* spare) {
-  Site& site = sites_[name];
-  if (site.connections++ == 0) log::info("app", "a node is reached by tunnel", {{"node", name}});
-  site.spares.push_back(spare);
-  changed_.notify_all();
-}
-
-void Tunnels::leave(const std::string& name, Spare* spare) {
-  const auto site = sites_.find(name);
-  site->second.spares.remove(spare);
-  if (--site->second.connections > 0) return;
-  sites_.erase(site);
-  changed_.notify_all();
+Task<void> Tunnels::monitor(std::string name, std::shared_ptr<Site> site) {
+  log::info("app", "a node is reached by tunnel", {{"node", name}});
+  for (Duration interval = kMinProbeInterval;;) {
+    co_await env_.clock->sleep_for(interval);
+    auto probe = reachable(name, site->peer);
+    const bool direct = co_await std::move(probe);
+    const bool was_direct = std::exchange(site->direct, direct);
+    if (site->spares.empty()) {
+      if (env_.clock->now() >= site->last_active + kSpareTimeout) break;
+    } else if (direct && was_direct) {
+      // The extra round has let requests that were already routed to the tunnel connect.
+      log::info("app", "a node is reached directly", {{"node", name}});
+      break;
+    }
+    interval = direct ? kMinProbeInterval : std::min(interval * 2, kMaxProbeInterval);
+  }
+  sites_.erase(name);
+  site->removed = true;
+  for (Spare* spare : site->spares) spare->taken.notify_all();
 }
 
 Task<void> Tunnels::handle(http::Request request, http::Exchange& exchange) {
@@ -93,102 +139,123 @@ Task<void> Tunnels::handle(http::Request request, http::Exchange& exchange) {
   http::Headers headers;
   headers.add("Upgrade", kTunnelProtocol);
   const auto stream = co_await exchange.upgrade(std::move(headers));
-  if (!stream) co_return;
+  if (!stream || stopped_) co_return;
+  if (!sites_.contains(name)) {
+    sites_[name] = std::make_shared<Site>(env_.executor);
+    tasks_.spawn("tunnel monitor", monitor(name, sites_[name]));
+  }
+  const std::shared_ptr<Site> site = sites_[name];
   Spare spare(env_.executor);
-  enter(name, &spare);
+  site->peer = peer;
+  site->last_active = env_.clock->now();
+  site->spares.push_back(&spare);
+  site->changed.notify_all();
   struct Leaver {
-    Tunnels* self;
-    const std::string& name;
+    Site* site;
     Spare* spare;
-    ~Leaver() { self->leave(name, spare); }
-  } const leaver{this, name, &spare};
+    ~Leaver() { site->spares.remove(spare); }
+  } const leaver{site.get(), &spare};
   // The node says nothing before it is asked: whatever can be read is its leaving.
   auto gone = [](http::ByteStream* bytes) -> Task<void> { co_await bytes->read(); };
-  auto taken = [](Spare* s) -> Task<void> {
-    while (!s->other) co_await s->taken.wait();
+  auto taken = [](Spare* s, Site* at) -> Task<void> {
+    while (!s->other && !at->removed) co_await s->taken.wait();
   };
   auto leaving = gone(*stream);
-  auto taking = taken(&spare);
+  auto taking = taken(&spare, site.get());
   co_await race(std::move(leaving), std::move(taking));
   if (!spare.other) co_return;
   http::Buffers whereto;
-  whereto.emplace_back(spare.target + "\n");
+  whereto.emplace_back(spare.other->listener->target + "\n");
   const Result<void> sent = co_await (*stream)->write(std::move(whereto));
-  if (sent) co_await http::join(env_.clock, *stream, spare.other.get());
+  if (sent) co_await http::join(env_.clock, *stream, &spare.other->stream);
 }
 
 std::string Tunnels::way(const std::string& node, const std::string& target) {
   const auto site = sites_.find(node);
-  if (site == sites_.end() || stopped_) return "";
-  std::map<std::string, int>& ports = site->second.ports;
-  const auto known = ports.find(target);
-  if (known != ports.end()) return kHere + std::to_string(known->second);
-  const auto acceptor = std::make_shared<tcp::acceptor>(env_.executor);
+  if (site == sites_.end() || site->second->direct || stopped_) return "";
+  const auto [entry, created] = listeners_.try_emplace({node, target});
+  if (created) entry->second = std::make_shared<Listener>(env_.executor);
+  const std::shared_ptr<Listener> listener = entry->second;
+  ++listener->expected;
+  listener->expected_until = env_.clock->now() + kAcceptTimeout;
+  if (!created) return listener->address;
   const tcp::endpoint here(asio::ip::address_v4::loopback(), 0);
   boost::system::error_code ec;
-  acceptor->open(here.protocol(), ec);
-  if (!ec) acceptor->bind(here, ec);
-  if (!ec) acceptor->listen(asio::socket_base::max_listen_connections, ec);
-  if (ec || ports.size() >= kMostPorts) {
-    log::warn("app", "no port to begin a tunnel at", {{"node", node}, {"error", ec.message()}});
+  listener->acceptor.open(here.protocol(), ec);
+  if (!ec) listener->acceptor.bind(here, ec);
+  if (!ec) listener->acceptor.listen(asio::socket_base::max_listen_connections, ec);
+  if (ec) {
+    log::warn("app", "failed to open a tunnel listener", {{"node", node}, {"error", ec.message()}});
+    listeners_.erase(entry);
     return kHere + "0";  // where nobody answers
   }
-  const int port = acceptor->local_endpoint(ec).port();
-  ports[target] = port;
-  tasks_.spawn("tunnel to " + node, accept_all(acceptor, node, target));
-  return kHere + std::to_string(port);
+  listener->node = node;
+  listener->target = target;
+  listener->address = kHere + std::to_string(listener->acceptor.local_endpoint(ec).port());
+  tasks_.spawn("tunnel to " + node, race(accept_all(listener), remove_when_unused(listener)));
+  return listener->address;
 }
 
-Task<void> Tunnels::accept_all(std::shared_ptr<tcp::acceptor> port, std::string node,
-                               std::string target) {
-  // The port goes with the node's last connection: whoever comes next has another.
-  auto gone = [](Tunnels* self, std::string name) -> Task<void> {
-    while (self->sites_.contains(name)) co_await self->changed_.wait();
-  };
-  auto accept = [](Tunnels* self, std::shared_ptr<tcp::acceptor> from, std::string name,
-                   std::string where) -> Task<void> {
-    for (;;) {
-      boost::system::error_code ec;
-      tcp::socket socket(self->env_.executor);
-      co_await from->async_accept(socket, asio::redirect_error(asio::use_awaitable, ec));
-      if (ec) {
-        co_await self->env_.clock->sleep_for(100ms);
-        continue;
-      }
-      auto carrying = self->carry(std::move(socket), name, where);
-      self->tasks_.spawn("tunnel connection", std::move(carrying));
+Task<void> Tunnels::accept_all(std::shared_ptr<Listener> listener) {
+  while (!stopped_) {
+    boost::system::error_code ec;
+    tcp::socket socket(env_.executor);
+    co_await listener->acceptor.async_accept(socket, asio::redirect_error(asio::use_awaitable, ec));
+    if (ec || stopped_) {
+      co_await env_.clock->sleep_for(100ms);
+      continue;
     }
-  };
-  auto going = gone(this, node);
-  auto accepting = accept(this, port, node, target);
-  co_await race(std::move(accepting), std::move(going));
+    if (listener->expected > 0) --listener->expected;
+    tasks_.spawn("tunnel connection",
+                 carry(std::make_unique<Connection>(listener, std::move(socket))));
+  }
 }
 
-Task<void> Tunnels::carry(tcp::socket socket, std::string node, std::string target) {
-  const TimePoint end = env_.clock->now() + kPatience;
-  while (env_.clock->now() < end) {
-    const auto site = sites_.find(node);
-    if (site == sites_.end()) co_return;
-    std::list<Spare*>& spares = site->second.spares;
-    if (!spares.empty()) {
-      Spare* spare = spares.front();
-      spares.pop_front();
-      spare->target = std::move(target);
-      spare->other = std::make_unique<PlainStream>(std::move(socket));
-      spare->taken.notify_all();
+Task<void> Tunnels::remove_when_unused(std::shared_ptr<Listener> listener) {
+  auto all_connected = [](Listener* l) -> Task<void> {
+    while (l->expected > 0) co_await l->changed.wait();
+  };
+  for (;;) {
+    while (listener->connections > 0) co_await listener->changed.wait();
+    if (listener->expected == 0 || env_.clock->now() >= listener->expected_until) break;
+    auto connected = all_connected(listener.get());
+    auto timeout = env_.clock->sleep_until(listener->expected_until);
+    co_await race(std::move(connected), std::move(timeout));
+  }
+  listeners_.erase({listener->node, listener->target});
+}
+
+Task<void> Tunnels::carry(std::unique_ptr<Connection> connection) {
+  const std::string node = connection->listener->node;
+  if (!sites_.contains(node)) co_return;
+  const std::shared_ptr<Site> site = sites_[node];
+  auto has_spare = [](Site* s) -> Task<void> {
+    while (s->spares.empty()) co_await s->changed.wait();
+  };
+  const TimePoint start = env_.clock->now();
+  while (site->spares.empty()) {
+    // A burst of any size is served as long as the node keeps opening connections.
+    const TimePoint deadline = std::max(start, site->last_active) + kSpareTimeout;
+    if (env_.clock->now() >= deadline) {
+      log::warn("app", "a node has opened no connection to be reached by", {{"node", node}});
       co_return;
     }
-    auto waiting = changed_.wait();
-    auto ending = env_.clock->sleep_until(end);
-    co_await race(std::move(waiting), std::move(ending));
+    auto available = has_spare(site.get());
+    auto timeout = env_.clock->sleep_until(deadline);
+    co_await race(std::move(available), std::move(timeout));
   }
-  log::warn("app", "a node has opened no connection to be reached by", {{"node", node}});
+  Spare* spare = site->spares.front();
+  site->spares.pop_front();
+  site->last_active = env_.clock->now();
+  spare->other = std::move(connection);
+  spare->taken.notify_all();
 }
 
 Task<void> Tunnels::stop() {
   stopped_ = true;
   tasks_.cancel();
   co_await tasks_.join();
+  listeners_.clear();
 }
 
 }  // namespace skiff::app

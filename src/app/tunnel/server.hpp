@@ -9,14 +9,15 @@
 //   GET /skiff/v1/tunnel    Upgrade: skiff-tunnel, with the certificate of a node
 //                           204: not needed, the server can connect to the node
 //
-// Within the server a tunnel begins at a port of 127.0.0.1, for whoever can connect to an address.
+// Within the server a tunnel begins at a listener on 127.0.0.1, which exists only while it is used.
+// The server keeps probing tunneled nodes and closes their idle connections once it can connect
+// directly; other nodes repeat the request periodically.
 //
 // Belongs to the loop.
 #pragma once
 
-#include <boost/asio/ip/tcp.hpp>
-#include <list>
 #include <map>
+#include <memory>
 #include <string>
 
 #include "skiff/http/server.hpp"
@@ -37,7 +38,8 @@ class Tunnels final : public http::Handler {
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
   // Where a connection to `target` ("ADDRESS:PORT" of a pod on the node, "" for its kubelet)
-  // begins: "127.0.0.1:PORT". "" when the node can be connected to like any other.
+  // begins: "127.0.0.1:PORT". "" when the node can be connected to like any other. The address is
+  // valid for one connection, made within a minute.
   std::string way(const std::string& node, const std::string& target);
 
   // Closes all such ports.
@@ -45,25 +47,24 @@ class Tunnels final : public http::Handler {
 
  private:
   struct Spare;
-  struct Site {
-    std::list<Spare*> spares;
-    std::size_t connections = 0;       // spare or in use
-    std::map<std::string, int> ports;  // by target
-  };
+  struct Site;
+  struct Listener;
+  struct Connection;
 
   std::string node_of(const http::Request& request) const;
   Task<bool> reachable(std::string name, std::string peer);
-  void enter(const std::string& name, Spare* spare);
-  void leave(const std::string& name, Spare* spare);
-  Task<void> accept_all(std::shared_ptr<asio::ip::tcp::acceptor> port, std::string node,
-                        std::string target);
-  // Gives `socket` to a connection that the node has opened.
-  Task<void> carry(asio::ip::tcp::socket socket, std::string node, std::string target);
+  // Removes the site when its node has disconnected or has become directly reachable.
+  Task<void> monitor(std::string name, std::shared_ptr<Site> site);
+  Task<void> accept_all(std::shared_ptr<Listener> listener);
+  Task<void> remove_when_unused(std::shared_ptr<Listener> listener);
+  // Pairs `connection` with one that the node has opened.
+  Task<void> carry(std::unique_ptr<Connection> connection);
 
   Env env_;
   registry::Registry& registry_;
-  std::map<std::string, Site> sites_;  // by node
-  Signal changed_;                     // sites_ and their spares
+  std::map<std::string, std::shared_ptr<Site>> sites_;  // by node
+  // By node and target.
+  std::map<std::pair<std::string, std::string>, std::shared_ptr<Listener>> listeners_;
   bool stopped_ = false;
   TaskGroup tasks_;
 };

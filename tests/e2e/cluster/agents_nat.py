@@ -7,6 +7,7 @@ import pathlib
 import shutil
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import harness
 from harness import check, http_get, wait_for
@@ -107,6 +108,43 @@ def ports_and_proxies_reach_every_node():
         check(a.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/healthz").stdout == "ok", f"proxy to {node}")
 
 
+def tunnels_are_not_used_up():
+    def listeners():
+        return set(subprocess.check_output(["ss", "-N", a.space, "-Hltn", "src", "127.0.0.1"], text=True).split()[3::5])
+
+    def get(port):
+        return a.get(f"/api/v1/namespaces/default/pods/{name}:{port}/proxy/index.html", timeout=60)[0]
+    name = pods("app=box")["c"]
+    a.kubectl("exec", name, "--", "sh", "-c", "for p in $(seq 9000 9119); do httpd -p $p -h /www; done")
+    before = listeners()
+    # Closed ports end the agent's idle connections faster than it replaces them.
+    with ThreadPoolExecutor(130) as pool:
+        statuses = list(pool.map(get, range(8990, 9120)))
+    check(statuses == [503] * 10 + [200] * 120, f"statuses: {statuses}")
+    # One may be the kubelet's, whose connections are pooled.
+    wait_for("the listeners to close", lambda: len(listeners() - before) <= 1)
+
+
+def a_tunnel_ends_when_the_node_is_reachable():
+    def nft(rules):
+        subprocess.run(["ip", "netns", "exec", b.space, "nft", rules], check=True)
+
+    def is_direct():
+        """Through the tunnel, the kubelet's client is the agent itself."""
+        a.kubectl("exec", name, "--", "true")
+        rule = subprocess.check_output(["ip", "netns", "exec", b.space, "nft", "list table ip test"], text=True)
+        return "packets 0 " not in rule
+    name = pods("app=box")["b"]
+    b.stop()
+    nft("add table ip test; add chain ip test in { type filter hook input priority 0; };"
+        f"add rule ip test in ip saddr {a.ip} tcp dport 10250 reject with tcp reset")
+    b.begin("--server", f"https://{a.ip}:6443")
+    wait_for("exec through the tunnel", lambda: a.kubectl("exec", name, "--", "true", ok=False).returncode == 0, 40)
+    # The server's probes carry no data and are not counted.
+    nft(f"flush chain ip test in; add rule ip test in ip saddr {a.ip} tcp dport 10250 ip length > 200 counter")
+    wait_for("a direct connection", is_direct, 40, 0.5)
+
+
 def a_server_that_was_away_is_found_again():
     a.kill()
     a.start()
@@ -177,5 +215,6 @@ def a_node_that_was_removed_stays_out():
 
 
 STEPS = [nodes_join, logs_and_exec_reach_every_node, files_are_copied_to_every_node, ports_and_proxies_reach_every_node,
+         tunnels_are_not_used_up, a_tunnel_ends_when_the_node_is_reachable,
          a_server_that_was_away_is_found_again, a_node_comes_back_after_a_year, a_node_that_was_removed_stays_out]
 raise SystemExit(harness.run_steps("agents behind NAT", STEPS, lab))
