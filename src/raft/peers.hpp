@@ -21,7 +21,10 @@ class Peers {
  public:
   void heard(Id from, const std::string& address, TimePoint now) {
     peers_[from].contact = now;
-    if (addresses_.size() < kMostAddresses && is_address(address)) addresses_[from] = address;
+    if (!is_address(address)) return;
+    // Servers that still exist repeat their address with their next message.
+    if (addresses_.size() >= kMostAddresses && !addresses_.contains(from)) addresses_.clear();
+    addresses_[from] = address;
   }
   Peer& operator[](Id id) { return peers_[id]; }
   const Peer* find(Id id) const {

@@ -62,9 +62,16 @@ std::unique_ptr<Stream> Pool::take(const std::string& origin) {
 
 void Pool::give_back(const std::string& origin, std::unique_ptr<Stream> stream,
                      std::uint64_t made_in) {
+  const TimePoint now = env.clock->now();
+  // take() never sees the connections of an origin that is not requested again.
+  if (now - last_sweep >= options.keep) {
+    last_sweep = now;
+    std::erase_if(
+        kept, [&](const auto& entry) { return now - entry.second.back().since > options.keep; });
+  }
+  if (made_in != generation || options.max_kept_per_host == 0) return;
   std::vector<Kept>& list = kept[origin];
-  if (made_in != generation || list.size() >= options.max_kept_per_host) return;
-  list.push_back({std::move(stream), env.clock->now()});
+  if (list.size() < options.max_kept_per_host) list.push_back({std::move(stream), now});
 }
 
 Task<Result<std::vector<Endpoint>>> Pool::look_up(Url url) {

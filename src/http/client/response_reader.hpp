@@ -27,6 +27,7 @@ struct Pool {
   std::shared_ptr<const TlsContext> tls;          // null until the first HTTPS request
   std::map<std::string, std::vector<Kept>> kept;  // by origin, the latest used last
   std::uint64_t generation = 0;                   // of the TLS settings
+  TimePoint last_sweep;                           // of expired connections in `kept`
 
   void use_tls(std::shared_ptr<const TlsContext> made);
   Task<Result<void>> make_tls();
