@@ -9,23 +9,23 @@ using api::Value;
 
 constexpr const char* kNamespace = "kube-system";
 constexpr const char* kName = "extension-apiserver-authentication";
-constexpr std::string_view kEnd = "-----END CERTIFICATE-----\n";
+constexpr std::string_view kPemBegin = "-----BEGIN CERTIFICATE-----";
 
-// `bundle` without what has expired, and `own` at its end unless it is there.
-std::string with_certificate(std::string_view bundle, const std::string& own, WallTime now) {
+// The unexpired certificates of both PEM bundles, each once and in canonical form. Merging `own`
+// into the result must change nothing, because every write triggers another merge.
+std::string merge_bundles(std::string_view published, std::string_view own, WallTime now) {
   std::string out;
-  bool known = false;
-  while (!bundle.empty()) {
-    const std::size_t end = std::min(bundle.find(kEnd), bundle.size() - kEnd.size());
-    if (bundle.size() < kEnd.size()) break;
-    const std::string one(bundle.substr(0, end + kEnd.size()));
-    bundle.remove_prefix(one.size());
-    const auto certificate = pki::Certificate::from_pem(one);
-    if (!certificate || certificate->not_after() < now) continue;
-    known = known || one == own;
-    out += one;
+  for (const std::string_view bundle : {published, own}) {
+    for (std::size_t at = bundle.find(kPemBegin); at != std::string_view::npos;) {
+      const std::size_t next = bundle.find(kPemBegin, at + 1);
+      const auto certificate = pki::Certificate::from_pem(bundle.substr(at, next - at));
+      at = next;
+      if (!certificate || certificate->not_after() < now) continue;
+      const std::string pem = certificate->to_pem();
+      if (out.find(pem) == std::string::npos) out += pem;
+    }
   }
-  return known ? out : out + own;
+  return out;
 }
 
 registry::Target target(const std::string& name) {
@@ -64,7 +64,7 @@ Task<Result<void>> publish(registry::Registry* registry, const FrontProxyTrust* 
 Value with_trust(const Value& data, const FrontProxyTrust& trust, WallTime now) {
   Value out = data.is_object() ? data : Value::object();
   const auto add = [&](const char* key, const std::string& pem) {
-    if (!pem.empty()) out.set(key, with_certificate(data[key].as_string(), pem, now));
+    if (!pem.empty()) out.set(key, merge_bundles(data[key].as_string(), pem, now));
   };
   add("client-ca-file", trust.client_ca_pem);
   add("requestheader-client-ca-file", trust.front_proxy_ca_pem);

@@ -26,6 +26,15 @@ TEST_CASE("each server adds its authority to those that others believe") {
   CHECK(with_trust(both, {"", first}, clock.wall()) == both);
   const WallTime later = clock.wall() + std::chrono::hours(48);
   CHECK(with_trust(both, {"", second}, later)[kBundle].as_string() == second);
+  // Whatever form a CA file has, publishing it again changes nothing.
+  for (const std::string& file : {first + second, "# comment\n" + first + "\n" + second + first,
+                                  first + second.substr(0, second.size() - 1)}) {
+    const api::Value once = with_trust({}, {"", file}, clock.wall());
+    CHECK(once[kBundle].as_string() == first + second);
+    CHECK(with_trust(once, {"", file}, clock.wall()) == once);
+    const api::Value expired = with_trust(once, {"", file}, later);
+    CHECK(with_trust(expired, {"", file}, later) == expired);
+  }
 }
 
 TEST_CASE("another server's OpenAPI document joins ours") {
