@@ -2,6 +2,7 @@
 
 #include "proxy/service_resolver.hpp"
 #include "skiff/pki/keys.hpp"
+#include "webhook_request.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -16,26 +17,24 @@ constexpr std::int64_t kHttps = 443;
 Result<WebhookClient::Address> WebhookClient::address_of(const Value& config,
                                                          Duration timeout) const {
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(timeout).count();
-  const std::string query = "timeout=" + std::to_string(seconds) + "s";
+  const std::string query = "?timeout=" + std::to_string(seconds) + "s";
   if (const std::string& url = config["url"].as_string(); !url.empty()) {
-    const std::string whole = url + (url.find('?') == std::string::npos ? "?" : "&") + query;
-    return Address{whole, whole, ""};
+    const WebhookUrl parts = WebhookUrl::split(url);
+    return Address{parts.origin, parts.origin, parts.path + query, ""};
   }
   const Value& service = config["service"];
   const std::string host =
       service["name"].as_string() + "." + service["namespace"].as_string() + ".svc";
-  std::string path = service["path"].as_string();
-  if (!path.starts_with('/')) path.insert(0, "/");
-  path += (path.find('?') == std::string::npos ? "?" : "&") + query;
   Address out;
-  out.shown = "https://" + host + ":" + std::to_string(service["port"].as_int(kHttps)) + path;
+  out.origin = "https://" + host + ":" + std::to_string(service["port"].as_int(kHttps));
+  out.target = webhook_path(service["path"].as_string()) + query;
   out.server_name = host;
   const auto endpoint = endpoint_of(registry_, service);
   if (!endpoint) {
-    return Error{Code::unavailable,
-                 "failed to call webhook: Post \"" + out.shown + "\": " + endpoint.error().message};
+    return Error{Code::unavailable, "failed to call webhook: Post \"" + out.origin + out.target +
+                                        "\": " + endpoint.error().message};
   }
-  out.url = "https://" + *endpoint + path;
+  out.endpoint = "https://" + *endpoint;
   return out;
 }
 
@@ -57,7 +56,9 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
   SKIFF_CO_TRY(const Address to, address_of(config, timeout));
   http::ClientRequest request;
   request.method = http::Method::post;
-  request.url = to.url;
+  request.url = to.target;
+  if (!to.server_name.empty())
+    request.headers.add("Host", to.origin.substr(to.origin.rfind('/') + 1));
   request.headers.add("Content-Type", "application/json");
   request.headers.add("Accept", "application/json");
   request.body = api::to_json(review);
@@ -65,9 +66,15 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
   request.max_body = kMaxAnswer;
   const std::shared_ptr<http::Client> client =
       client_for(config["caBundle"].as_string(), to.server_name);
-  const auto answer = co_await client->request(std::move(request));
+  const auto transport = [&](http::ClientRequest r) {
+    r.url = to.endpoint + r.url;
+    return client->request(std::move(r));
+  };
+  auto sending = send_to_webhook(env_.clock, to.origin, transport, std::move(request));
+  const auto answer = co_await std::move(sending);
   const auto failed = [&](const std::string& why) {
-    return Error{Code::internal, "failed to call webhook: Post \"" + to.shown + "\": " + why};
+    return Error{Code::internal,
+                 "failed to call webhook: Post \"" + to.origin + to.target + "\": " + why};
   };
   if (!answer) {
     co_return failed(answer.error().code == Code::timeout ? "context deadline exceeded"

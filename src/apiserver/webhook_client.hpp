@@ -24,8 +24,9 @@ class WebhookClient {
  private:
   // Where to connect, and what the certificate has to say.
   struct Address {
-    std::string url;    // to connect to
-    std::string shown;  // in messages
+    std::string origin;    // as configured: "https://name.namespace.svc:443"
+    std::string endpoint;  // the origin to connect to
+    std::string target;    // path and query
     std::string server_name;
   };
   Result<Address> address_of(const api::Value& config, Duration timeout) const;

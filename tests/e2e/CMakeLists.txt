@@ -8,7 +8,7 @@ foreach(script IN LISTS scripts)
   set_tests_properties(e2e.${name} PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
 endforeach()
 # Compiles client-go and controller-runtime first.
-set_tests_properties(e2e.client_libraries e2e.sample_operator PROPERTIES TIMEOUT 1500)
+set_tests_properties(e2e.client_libraries e2e.envtest_go e2e.sample_operator PROPERTIES TIMEOUT 1500)
 # The same with the oldest kubectl that is still in common use.
 add_test(NAME e2e.kubectl_verbs_1.30 COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run kubectl_verbs)
 set_tests_properties(e2e.kubectl_verbs_1.30 PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON ENVIRONMENT SKIFF_KUBECTL=1.30)

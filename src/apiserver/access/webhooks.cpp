@@ -24,7 +24,7 @@ Value list_of(const std::vector<std::string>& items) {
 }
 
 // Posts `document` to where the kubeconfig leads; a second time when nobody answered the first.
-Task<Result<Value>> post(client::HttpClient* client, Value document, Duration timeout) {
+Task<Result<Value>> post(KubeconfigWebhook* client, Value document, Duration timeout) {
   Error why;
   const std::string body = api::to_json(document);
   for (int attempt = 0; attempt < 2; ++attempt) {

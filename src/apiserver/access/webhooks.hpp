@@ -9,7 +9,7 @@
 
 #include "authz/rbac.hpp"
 #include "skiff/api/cel.hpp"
-#include "skiff/client/http_client.hpp"
+#include "webhook_request.hpp"
 
 namespace skiff::apiserver {
 
@@ -39,7 +39,7 @@ class TokenWebhook {
 
  private:
   Env env_;
-  client::HttpClient client_;
+  KubeconfigWebhook client_;
   std::string version_;
   Duration keep_;
   AnswerCache<registry::User> known_;
@@ -69,7 +69,7 @@ class AccessWebhook {
   Task<Result<api::Value>> ask(api::Value spec);
 
   Env env_;
-  client::HttpClient client_;
+  KubeconfigWebhook client_;
   AccessWebhookOptions options_;
   AnswerCache<std::pair<Decision, std::string>> known_;
 };

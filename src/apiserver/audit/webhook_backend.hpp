@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "skiff/base/env.hpp"
-#include "skiff/client/http_client.hpp"
+#include "webhook_request.hpp"
 
 namespace skiff::apiserver {
 
@@ -22,7 +22,7 @@ class AuditSender {
   Task<bool> deliver(std::string body);
 
   Env env_;
-  client::HttpClient client_;
+  KubeconfigWebhook client_;
   std::string url_;
   std::vector<std::string> waiting_;
   Signal arrived_;

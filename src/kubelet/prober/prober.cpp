@@ -1,7 +1,7 @@
 #include "prober/prober.hpp"
 
-#include <filesystem>
 #include "prober/actions.hpp"
+#include "skiff/http/location.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -28,20 +28,7 @@ std::optional<std::string> redirect_of(const std::string& url, const http::Clien
   std::string next(answer.headers.get("Location"));
   const auto from = http::Url::parse(url);
   if (answer.status / 100 != 3 || next.empty() || !from) return std::nullopt;
-  const std::string scheme = from->tls ? "https:" : "http:";
-  if (next.starts_with("//")) {
-    next = scheme + next;
-  } else if (next.find(':') >= next.find_first_of("/?#")) {  // no scheme: a path
-    const std::string path = from->target.substr(0, from->target.find('?'));
-    if (next.starts_with('?')) next = path + next;
-    if (!next.starts_with('/')) {
-      const std::size_t query = std::min(next.find('?'), next.size());
-      const auto beside = std::filesystem::path(path).parent_path() / next.substr(0, query);
-      next = beside.lexically_normal().string() + next.substr(query);
-    }
-    next = scheme + "//" + from->authority() + next;
-  }
-  next = next.substr(0, next.find('#'));
+  next = http::resolve_location(*from, next);
   const auto to = http::Url::parse(next);
   if (!to || to->host != from->host) return std::nullopt;
   return next;
