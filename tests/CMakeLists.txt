@@ -53,6 +53,6 @@ foreach(module IN LISTS modules)
   set_tests_properties(unit.${module} PROPERTIES LABELS unit)
 endforeach()
 
-foreach(kind integration tidy e2e bench fuzz sim)
+foreach(kind integration tidy skips e2e bench fuzz sim)
   add_subdirectory(${kind})
 endforeach()

@@ -7,7 +7,7 @@ target_link_libraries(integration_runtime PRIVATE skiff_runtime Catch2::Catch2)
 target_include_directories(integration_runtime PRIVATE ${CMAKE_SOURCE_DIR}/tests)
 target_precompile_headers(integration_runtime REUSE_FROM skiff_test_pch)
 add_test(NAME integration.runtime COMMAND integration_runtime)
-set_tests_properties(integration.runtime PROPERTIES LABELS integration SKIP_RETURN_CODE 4)
+set_tests_properties(integration.runtime PROPERTIES LABELS integration)
 
 add_executable(integration_network network_test.cpp routes_test.cpp dns_test.cpp policy_test.cpp
                dual_stack_test.cpp
@@ -17,18 +17,18 @@ target_link_libraries(integration_network PRIVATE skiff_network skiff_proxy skif
 target_include_directories(integration_network PRIVATE ${CMAKE_SOURCE_DIR}/tests ${CMAKE_SOURCE_DIR}/src/dns)
 target_precompile_headers(integration_network REUSE_FROM skiff_test_pch)
 add_test(NAME integration.network COMMAND integration_network)
-set_tests_properties(integration.network PROPERTIES LABELS integration SKIP_RETURN_CODE 4)
+set_tests_properties(integration.network PROPERTIES LABELS integration)
 
 add_executable(integration_images images_test.cpp network_lab.cpp)
 target_link_libraries(integration_images PRIVATE skiff_runtime Catch2::Catch2WithMain)
 target_include_directories(integration_images PRIVATE ${CMAKE_SOURCE_DIR}/tests ${CMAKE_SOURCE_DIR}/src/runtime)
 target_precompile_headers(integration_images REUSE_FROM skiff_test_pch)
 add_test(NAME integration.images COMMAND integration_images)
-set_tests_properties(integration.images PROPERTIES LABELS integration SKIP_RETURN_CODE 4)
+set_tests_properties(integration.images PROPERTIES LABELS integration)
 
 add_executable(integration_etcd etcd_test.cpp etcd_fixture.cpp)
 target_link_libraries(integration_etcd PRIVATE skiff_etcd Catch2::Catch2WithMain)
 target_include_directories(integration_etcd PRIVATE ${CMAKE_SOURCE_DIR}/tests)
 target_precompile_headers(integration_etcd REUSE_FROM skiff_test_pch)
 add_test(NAME integration.etcd COMMAND integration_etcd)
-set_tests_properties(integration.etcd PROPERTIES LABELS integration SKIP_RETURN_CODE 4)
+set_tests_properties(integration.etcd PROPERTIES LABELS integration)

@@ -81,12 +81,8 @@ def main():
     found = {}
     for name, (module, path, *values) in PUBLISHED.items():
         place, why = fetch(module)
-        if place is None:
-            print(f"SKIP {name}: {why}", flush=True)
-        else:
-            found[name] = (pathlib.Path(place) / path, values[0] if values else None)
-    if not found:
-        harness.skip("nothing could be fetched")
+        check(place is not None, f"failed to download {name}: {why}")
+        found[name] = (pathlib.Path(place) / path, values[0] if values else None)
     harness.enter_namespace()
     cluster = Cluster(flags=["--disable", "kubelet,network,proxy"])
 

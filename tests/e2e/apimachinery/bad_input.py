@@ -120,7 +120,7 @@ def full_disk():
     disk = small.data / "disk"
     disk.mkdir()
     if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "none", str(disk)]).returncode != 0:
-        print("SKIP: a small file system cannot be mounted here")
+        harness.skip_case("a small file system cannot be mounted here")
         return
     home, small.data, small.kubeconfig = small.data, disk, disk / "kubeconfig"
     maps = "/api/v1/namespaces/default/configmaps"

@@ -20,16 +20,12 @@ def run(cluster, language, command):
 
 
 def main():
-    missing = {}
     commands = {}
     for language, prepare in (("go", languages.go), ("python", languages.python), ("javascript", languages.javascript)):
         try:
             commands[language] = prepare("clients")
         except languages.Missing as why:
-            missing[language] = why
-            print(f"SKIP {language}: {why}", flush=True)
-    if not commands:
-        harness.skip("no language is there")
+            harness.skip_case(why)
     harness.fetch_kubectl()
     harness.enter_namespace()
     cluster = Cluster(flags=["--disable", "kubelet,network,proxy"])

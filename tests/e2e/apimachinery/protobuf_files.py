@@ -22,8 +22,7 @@ def main():
     required = (harness.ROOT / "tests" / "e2e" / "apimachinery" / "clients" / "go" / "go.mod").read_text().split("k8s.io/api ")[1].split()[0]
     done = subprocess.run(["go", "mod", "download", "-json", f"k8s.io/api@{required}"], capture_output=True, text=True, cwd="/",
                           env=dict(os.environ, GOTOOLCHAIN="local"))
-    if done.returncode != 0:
-        harness.skip("k8s.io/api cannot be fetched: " + (done.stdout + done.stderr)[-500:])
+    harness.check(done.returncode == 0, "failed to download k8s.io/api: " + (done.stdout + done.stderr)[-500:])
     files = pathlib.Path(json.loads(done.stdout)["Dir"]) / "testdata" / "HEAD"
     return subprocess.run([str(TESTS), "[files]"], env=dict(os.environ, SKIFF_PROTOBUF_FILES=str(files))).returncode
 

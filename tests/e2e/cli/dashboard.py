@@ -18,7 +18,7 @@ FLOWS = pathlib.Path(__file__).with_name("dashboard") / "flows.mjs"
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
 
 if not (WEB / "node_modules" / "playwright-core").exists():
-    skip("the page's packages are not here: npm could not get them when skiff was built")
+    raise harness.Failure("failed to find web/node_modules: npm could not download the packages during the build")
 if CHROMIUM is None:
     skip("needs Chromium: Debian's package chromium")
 harness.fetch_kubectl()

@@ -50,7 +50,7 @@ def the_first_minute(uid=0):
 def the_first_minute_without_root():
     able = subprocess.run(["unshare", "-Ur", "true"], capture_output=True, user=12345, group=12345, extra_groups=[])
     if able.returncode != 0:
-        print("     SKIP: this machine gives users no namespaces")
+        harness.skip_case("this machine gives users no namespaces")
         return
     the_first_minute(12345)
 

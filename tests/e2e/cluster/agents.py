@@ -89,7 +89,7 @@ def pods_run_and_tell_their_logs_everywhere():
 def layers_come_from_neighbours():
     """The second node gets one that the registry has lost."""
     if shutil.which("docker-registry") is None:
-        print("     not tried: needs docker-registry")
+        harness.skip_case("needs docker-registry")
         return
     registry = harness.Registry(str(lab.directory), host="10.77.0.254")
     try:

@@ -241,7 +241,7 @@ def lose_packets(server, on):
 
 def packets_are_lost():
     if not all([lose_packets(s, True) for s in (a, b, c)]):
-        print("     SKIP: neither netem nor nftables here")
+        harness.skip_case("neither netem nor nftables here")
         return
     load = Load("loss", [a, b, c])
     time.sleep(8)

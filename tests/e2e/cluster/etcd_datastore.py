@@ -446,7 +446,7 @@ def a_leader_that_stops_hands_over():
 
 def over_tls():
     if shutil.which("openssl") is None:
-        print("     SKIP: no openssl to make etcd's certificates with")
+        harness.skip_case("no openssl to make etcd's certificates with")
         return
 
     def openssl(*words):

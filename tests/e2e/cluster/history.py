@@ -309,7 +309,7 @@ def age(*words):
 def a_backup_does_not_need_skiff():
     """age opens what skiff sealed, and skiff what age sealed."""
     if shutil.which("age") is None:
-        print("     needs age: not tried")
+        harness.skip_case("needs age")
         return
     archive, again = os.path.join(work, "opened.tar"), os.path.join(work, "again.snapshot.age")
     age("-d", "-o", archive, os.path.join(work, "by-hand.snapshot.age"))

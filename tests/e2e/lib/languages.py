@@ -29,7 +29,7 @@ def go(program):
     target = TOOLS / program
     if inside():
         if not target.exists():
-            raise Missing("see above")
+            raise Missing("needs Go")
         return [str(target)]
     target.unlink(missing_ok=True)
     if shutil.which("go") is None:
@@ -39,10 +39,9 @@ def go(program):
     wanted = re.search(r"^go (\d+)\.(\d+)", (SOURCES / "go" / "go.mod").read_text(), re.M)
     found = re.match(r"go(\d+)\.(\d+)", run(["go", "env", "GOVERSION"], env=env)[1])
     if found is None or tuple(map(int, found.groups())) < tuple(map(int, wanted.groups())):
-        raise Missing(f"client-go needs Go {wanted[1]}.{wanted[2]}, here is {found[0] if found else 'an unknown one'}")
+        raise Missing(f"needs Go {wanted[1]}.{wanted[2]}, here is {found[0] if found else 'an unknown one'}")
     code, said = run(["go", "mod", "download"], cwd=SOURCES / "go", env=env)
-    if code != 0:
-        raise Missing("its libraries cannot be fetched: " + said)
+    harness.check(code == 0, "failed to download the libraries: " + said)
     code, said = run(["go", "build", "-o", str(target), "./" + program], cwd=SOURCES / "go", env=env)
     harness.check(code == 0, "go build: " + said)
     return [str(target)]
@@ -59,8 +58,7 @@ def python(_):
         if code != 0:
             raise Missing("needs python3-venv: " + said)
         code, said = run([str(home / "bin" / "pip"), "install", "--quiet", "-r", str(SOURCES / "python" / "requirements.txt")])
-        if code != 0:
-            raise Missing("its client cannot be fetched: " + said)
+        harness.check(code == 0, "failed to download the client: " + said)
         installed.touch()
     return command
 
@@ -76,8 +74,7 @@ def javascript(_):
             shutil.copy(file, home)
         if not (home / "node_modules" / "@kubernetes").exists():
             code, said = run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--no-package-lock"], cwd=home)
-            if code != 0:
-                raise Missing("its client cannot be fetched: " + said)
+            harness.check(code == 0, "failed to download the client: " + said)
     if not (home / "node_modules" / "@kubernetes").exists():
         raise Missing("see above")
     return command

@@ -201,10 +201,12 @@ if APPARMOR:
         ("appArmorProfile Localhost", pod(sh(SHOW), securityContext={
             "appArmorProfile": {"type": "Localhost", "localhostProfile": "skiff-test"}}),
          r"skiff-test \(enforce\)\n.*Permission denied")]
+else:
+    harness.skip_case("needs AppArmor")
 
 
 if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 3):
-    print("     not tried: hostUsers needs Linux 6.3")
+    harness.skip_case("hostUsers needs Linux 6.3")
     SEEN_INSIDE = [row for row in SEEN_INSIDE if row[1].get("hostUsers", True)]
 
 ONLY = sys.argv[1:]
@@ -377,7 +379,7 @@ def a_disk_is_formatted_once():
     file.write_bytes(bytes(16 << 20))
     made = subprocess.run(["losetup", "--find", "--show", str(file)], capture_output=True, text=True)
     if made.returncode != 0:
-        print("     not tried: needs loop devices")
+        harness.skip_case("needs loop devices")
         return
     device = made.stdout.strip()
     try:
@@ -398,7 +400,7 @@ def a_disk_is_formatted_once():
 
 def huge_pages_are_a_volume():
     if cluster.json("get", "nodes")["items"][0]["status"]["allocatable"].get("hugepages-2Mi", "0") == "0":
-        print("     not tried: needs huge pages (sysctl vm.nr_hugepages=8)")
+        harness.skip_case("needs huge pages (sysctl vm.nr_hugepages=8)")
         return
     spec = volume_pod("grep ' /v ' /proc/mounts; sleep 1000", {"emptyDir": {"medium": "HugePages"}}, {"mountPath": "/v"})
     spec["containers"][0]["resources"] = {"limits": {"hugepages-2Mi": "2Mi", "memory": "64Mi"}}

@@ -53,7 +53,7 @@ def cluster_answers(skiff):
 
 
 if not PROGRAM.exists():
-    skip(f"{PROGRAM} was not built (./dev build arm64)")
+    skip("the arm64 binary was not built (./dev build arm64)")
 if EMULATOR is None:
     skip("needs qemu-aarch64-static (qemu-user-static)")
 fetch_kubectl()
