@@ -36,7 +36,7 @@ skiff_module(kubelet     COLD MODULES client runtime network http grpc pki)
 skiff_module(proxy       MODULES client linux)
 skiff_module(dns         MODULES client linux)
 skiff_module(simulated   COLD MODULES client)
-skiff_module(kubectl     COLD MODULES client LIBS skiff::archive)
+skiff_module(kubectl     COLD MODULES client pki LIBS skiff::archive)
 skiff_module(dashboard   COLD MODULES client)
 skiff_module(app         COLD MODULES apiserver scheduler controllers kubelet proxy dns ingress simulated kubectl dashboard raft etcd s3
            LIBS skiff::archive)

@@ -9,6 +9,10 @@
 #include <fstream>
 #include <sstream>
 
+#include "skiff/base/files.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "skiff/pki/keys.hpp"
+
 namespace skiff::kubectl {
 namespace {
 
@@ -34,10 +38,73 @@ bool drop_named(Value& config, const char* list, const std::string& name) {
                        [&](const Value& v) { return v["name"].as_string() == name; }) > 0;
 }
 
-bool has_context(const Value& config, const std::string& name) {
-  const auto all = config["contexts"].items();
-  return std::any_of(all.begin(), all.end(),
-                     [&](const Value& v) { return v["name"].as_string() == name; });
+// The first entry called `name` in the list of `kind` ("cluster", "user", "context"), or null.
+Value named_entry(const Value& config, const std::string& kind, const std::string& name) {
+  for (const Value& entry : config[kind + "s"].items()) {
+    if (entry["name"].as_string() == name)
+      return entry[kind].is_object() ? entry[kind] : Value::object();
+  }
+  return {};
+}
+
+const Value& first_entry(const Value& config, const std::string& kind) {
+  return config[kind + "s"][std::size_t{0}][kind];
+}
+
+bool owns_cluster(const Value& own, const Value& cluster) {
+  // The port can change at a restart. The CA alone is not enough: a restored snapshot shares it.
+  const auto host = [](const Value& c) {
+    const std::string& server = c["server"].as_string();
+    return server.substr(0, server.rfind(':'));
+  };
+  const Value& ours = first_entry(own, "cluster");
+  return !ours.is_null() && host(cluster) == host(ours) &&
+         cluster["certificate-authority-data"] == ours["certificate-authority-data"];
+}
+
+bool owns_user(const Value& own, const Value& user) {
+  const Value& ours = first_entry(own, "user");
+  if (user == ours) return true;
+  // The certificate may have been renewed since the entry was written.
+  const auto pem = pki::base64_decode(user["client-certificate-data"].as_string());
+  const auto ca =
+      pki::base64_decode(first_entry(own, "cluster")["certificate-authority-data"].as_string());
+  if (!pem || !ca || user.size() != ours.size()) return false;
+  const auto certificate = pki::Certificate::from_pem(*pem);
+  return certificate &&
+         pki::verify_chain(*pem, *ca, certificate->not_before(), pki::Purpose::client).has_value();
+}
+
+// Which of the entries for the context `name` exist and do not belong to `own`.
+struct ForeignEntries {
+  ForeignEntries(const Value& config, const Value& own, const std::string& name) : user_name(name) {
+    const Value context_entry = named_entry(config, "context", name);
+    // A file that began as a copy of `own` has that file's user name.
+    const std::string& copied = first_entry(own, "context")["user"].as_string();
+    if (context_entry["user"].as_string() == copied) user_name = copied;
+    const Value cluster_entry = named_entry(config, "cluster", name);
+    const Value user_entry = named_entry(config, "user", user_name);
+    cluster = !cluster_entry.is_null() && !owns_cluster(own, cluster_entry);
+    user = !user_entry.is_null() && !owns_user(own, user_entry);
+    context = !context_entry.is_null() &&
+              (cluster_entry.is_null() || context_entry["cluster"].as_string() != name ||
+               context_entry["user"].as_string() != user_name);
+  }
+  bool any() const { return cluster || user || context; }
+
+  std::string user_name;
+  bool cluster = false;
+  bool user = false;
+  bool context = false;
+};
+
+// Whether `config` holds nothing but an earlier kubeconfig of the server at the address of `own`.
+bool is_earlier_copy(const Value& config, const Value& own) {
+  for (const char* list : {"clusters", "users", "contexts"}) {
+    if (config[list].size() != 1) return false;
+    if (config[list][std::size_t{0}]["name"] != own[list][std::size_t{0}]["name"]) return false;
+  }
+  return first_entry(config, "cluster")["server"] == first_entry(own, "cluster")["server"];
 }
 
 // The lock file that kubectl uses: whoever makes it may write.
@@ -144,27 +211,78 @@ std::string kubeconfig_to_change(const std::string& variable, const std::string&
   return last.empty() ? home + "/.kube/config" : last;
 }
 
-std::string add_context(Value& config, const Value& own, const std::string& name) {
-  if (config["apiVersion"].is_null()) config.set("apiVersion", "v1");
-  if (config["kind"].is_null()) config.set("kind", "Config");
-  put_named(config, "clusters", name, "cluster", own["clusters"][std::size_t{0}]["cluster"]);
-  put_named(config, "users", name, "user", own["users"][std::size_t{0}]["user"]);
-  put_named(config, "contexts", name, "context",
-            Value::object({{"cluster", name}, {"user", name}}));
-  std::string before = config["current-context"].as_string();
-  config.set("current-context", name);
-  return before;
+Result<Value> read_kubeconfigs(const std::string& paths) {
+  Value merged = Value::object();
+  std::stringstream in(paths);
+  for (std::string path; std::getline(in, path, ':');) {
+    const auto config = read_config(path);
+    if (!config) return annotate(config.error(), "failed to read " + path);
+    for (const char* list : {"clusters", "users", "contexts"}) {
+      for (const Value& entry : (*config)[list].items()) merged.member(list).push_back(entry);
+    }
+    if (merged["current-context"].as_string().empty()) {
+      merged.set("current-context", (*config)["current-context"].as_string());
+    }
+  }
+  return merged;
 }
 
-bool remove_context(Value& config, const std::string& name, const std::string& previous) {
-  bool changed = drop_named(config, "contexts", name);
-  changed |= drop_named(config, "users", name);
-  changed |= drop_named(config, "clusters", name);
-  if (config["current-context"].as_string() == name) {
-    config.set("current-context", has_context(config, previous) ? previous : "");
-    changed = true;
+bool is_current_cluster(const Value& config, const Value& own) {
+  const Value context = named_entry(config, "context", config["current-context"].as_string());
+  return owns_cluster(own, named_entry(config, "cluster", context["cluster"].as_string()));
+}
+
+std::string add_context(Value& config, const Value& own, const std::string& name,
+                        const Value& others) {
+  std::string chosen = name;
+  for (int n = 2;
+       ForeignEntries(config, own, chosen).any() || ForeignEntries(others, own, chosen).any();
+       ++n) {
+    chosen = name + "_" + std::to_string(n);
   }
-  return changed;
+  const std::string user = ForeignEntries(config, own, chosen).user_name;
+  if (config["apiVersion"].is_null()) config.set("apiVersion", "v1");
+  if (config["kind"].is_null()) config.set("kind", "Config");
+  put_named(config, "clusters", chosen, "cluster", first_entry(own, "cluster"));
+  put_named(config, "users", user, "user", first_entry(own, "user"));
+  if (named_entry(config, "context", chosen).is_null()) {
+    put_named(config, "contexts", chosen, "context",
+              Value::object({{"cluster", chosen}, {"user", user}}));
+  }
+  return chosen;
+}
+
+bool remove_context(Value& config, const Value& own, const std::string& name,
+                    const std::string& previous, const Value& others) {
+  const ForeignEntries foreign(config, own, name);
+  if (foreign.cluster) return false;  // the context and its user now serve that cluster
+  bool changed = drop_named(config, "clusters", name);
+  if (!foreign.user) changed |= drop_named(config, "users", foreign.user_name);
+  if (foreign.context || !drop_named(config, "contexts", name)) return changed;
+  if (config["current-context"].as_string() == name) {
+    const bool exists = !named_entry(config, "context", previous).is_null() ||
+                        !named_entry(others, "context", previous).is_null();
+    config.set("current-context", exists && previous != name ? previous : "");
+  }
+  return true;
+}
+
+Result<void> export_kubeconfig(const std::string& path, const std::string& text) {
+  SKIFF_TRY(const Value own, api::parse_yaml(text));
+  const auto existing = read_config(path);
+  if (!existing) return annotate(existing.error(), "failed to update " + path);
+  const bool same_cluster = owns_cluster(own, first_entry(*existing, "cluster"));
+  if (existing->empty() || (!same_cluster && is_earlier_copy(*existing, own))) {
+    return files::write_private(path, text);
+  }
+  if (::chmod(path.c_str(), 0600) != 0)
+    return errno_error(errno, "failed to set the mode of " + path);
+  return change_kubeconfig(path, [&](Value& config) {
+    const Value before = config;
+    const std::string name = add_context(config, own, own["current-context"].as_string());
+    if (config["current-context"].as_string().empty()) config.set("current-context", name);
+    return config != before;
+  });
 }
 
 Result<void> change_kubeconfig(const std::string& path,

@@ -50,6 +50,40 @@ int unknown_verb(const std::string& verb) {
   return 1;
 }
 
+// Refuses the positional arguments that a verb has no use for. Other verbs check their own.
+Result<void> check_arguments(const Request& r) {
+  // A subcommand counts as an argument.
+  constexpr std::pair<std::string_view, std::size_t> kLimits[] = {{"api-resources", 0},
+                                                                  {"api-versions", 0},
+                                                                  {"apply", 0},
+                                                                  {"attach", 1},
+                                                                  {"auth whoami", 1},
+                                                                  {"auth can-i", 4},
+                                                                  {"cluster-info", 0},
+                                                                  {"completion", 1},
+                                                                  {"config current-context", 1},
+                                                                  {"config set-context", 2},
+                                                                  {"config view", 1},
+                                                                  {"diff", 0},
+                                                                  {"events", 0},
+                                                                  {"replace", 0},
+                                                                  {"top", 2},
+                                                                  {"version", 0}};
+  constexpr std::string_view kFilesOrNames[] = {"autoscale", "create", "delete", "describe",
+                                                "edit",      "expose", "get",    "patch",
+                                                "scale",     "wait"};
+  if (r.words.empty()) return {};
+  for (const auto& [command, limit] : kLimits) {
+    if (command != r.verb && command != r.verb + " " + r.words[0]) continue;
+    if (r.words.size() > limit)
+      return bad_request("unexpected argument \"" + r.words[limit] + "\"");
+  }
+  if (!r.files.empty() && std::ranges::count(kFilesOrNames, r.verb) != 0) {
+    return bad_request("unexpected argument \"" + r.words[0] + "\": it cannot be combined with -f");
+  }
+  return {};
+}
+
 Task<void> run(Env env, Request request, Verb verb, int* exit_code) {
   const std::string path = find_kubeconfig(
       request.data_dir.empty() ? request.kubeconfig : request.data_dir + "/kubeconfig");
@@ -108,8 +142,17 @@ int kubectl_main(std::vector<std::string> args) {
     return show_help ? 0 : 1;
   }
   request.words = std::move(*words);
+  // For verbs that take no command line, "--" only ends the flags.
+  if (request.verb != "exec" && request.verb != "run" && request.verb != "create") {
+    request.words.insert(request.words.end(), request.after_dashes.begin(),
+                         request.after_dashes.end());
+  }
+  if (const auto checked = check_arguments(request); !checked) {
+    std::fprintf(stderr, "error: %s\n", checked.error().message.c_str());
+    return 1;
+  }
   if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
-  if (request.verb == "config") return config_main(request);
+  if (request.verb == "config") return config_main(request, flags.given("namespace"));
   const std::string script = completion_script(request.words.empty() ? "" : request.words[0]);
   std::fputs(script.empty() ? "want completion bash|zsh|fish\n" : script.c_str(),
              script.empty() ? stderr : stdout);

@@ -54,6 +54,9 @@ client::WriteOptions write_options(const Session& s) {
 Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::string> words) {
   std::vector<Target> out;
   if (!s->request.files.empty()) {
+    // cordon and drain pass the type themselves.
+    if (!words.empty() && words.back() != "nodes")
+      co_return bad_request("resource names cannot be combined with -f");
     SKIFF_CO_TRY(const auto documents, co_await find_manifests(s));
     for (const Value& document : documents) {
       const api::Resource* r = resource_of(document);

@@ -17,13 +17,29 @@ std::string find_kubeconfig(const std::string& given);
 // exists, else its last; without it HOME/.kube/config.
 std::string kubeconfig_to_change(const std::string& variable, const std::string& home);
 
-// Puts cluster, user and context of `own` (a kubeconfig with one of each) into `config` under
-// `name`, over those that have the name already, and makes it the current context. Returns the
-// context that was current before. Pure.
-std::string add_context(api::Value& config, const api::Value& own, const std::string& name);
-// Takes them out. If it was current, `previous` is again, where it still exists. False when there
-// was nothing to take out. Pure.
-bool remove_context(api::Value& config, const std::string& name, const std::string& previous);
+// The clusters, users, contexts and current-context of the files in `paths` (separated by colons),
+// in order of precedence. Missing files count as empty; unreadable ones are an error. Blocks.
+Result<api::Value> read_kubeconfigs(const std::string& paths);
+
+// In the pure functions below, `own` is a server's kubeconfig, with one cluster, user and context.
+// Names do not prove ownership, since every server uses the same ones: a cluster entry belongs to
+// `own` if it has the same CA and host, and a user entry if that CA issued its certificate.
+
+// Whether the current context of `config` refers to the cluster of `own`.
+bool is_current_cluster(const api::Value& config, const api::Value& own);
+// Adds or updates the cluster, user and context of `own`, keeping the context's namespace and the
+// current context. Returns their name: the first of NAME, NAME_2, ... that no foreign entry has in
+// `config` or in `others`, the files that kubectl merges with it.
+std::string add_context(api::Value& config, const api::Value& own, const std::string& name,
+                        const api::Value& others = {});
+// Removes the entries called `name` that belong to `own`, and returns whether there were any. If
+// the context was current, `previous` becomes current, provided that `config` or `others` has it.
+bool remove_context(api::Value& config, const api::Value& own, const std::string& name,
+                    const std::string& previous, const api::Value& others = {});
+
+// Writes a server's kubeconfig `text` to `path` with mode 0600. An earlier copy is replaced; a file
+// with other entries keeps them, as with add_context(). Blocks; fails like change_kubeconfig().
+Result<void> export_kubeconfig(const std::string& path, const std::string& text);
 
 // Reads the kubeconfig at `path` (none: an empty one), lets `change` work on it, and writes it when
 // that returns true. Owner and mode stay, links are followed. Anything that cannot be read, or

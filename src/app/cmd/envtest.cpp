@@ -220,6 +220,7 @@ int etcd_main(std::vector<std::string> args) {
   flags.add("help", &help, "", "show this", 'h');
   const auto rest = flags.parse(args);
   if (!rest) return fail_program("etcd", rest.error().message);
+  if (!rest->empty()) return fail_program("etcd", "unexpected argument \"" + rest->front() + "\"");
   if (help) {
     std::printf("skiff envtest's etcd\n\n%s", flags.help().c_str());
     return 0;
@@ -239,6 +240,8 @@ int kube_apiserver_main(std::vector<std::string> args) {
   add_api_flags(flags, a, o);
   const auto rest = flags.parse(args);
   if (!rest) return fail_program("kube-apiserver", rest.error().message);
+  if (!rest->empty())
+    return fail_program("kube-apiserver", "unexpected argument \"" + rest->front() + "\"");
   if (a.help) {
     std::printf("skiff envtest's kube-apiserver\n\n%s", flags.help().c_str());
     return 0;

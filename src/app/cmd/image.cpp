@@ -166,13 +166,8 @@ Result<std::optional<Desk>> desk_for(const Arguments& args) {
   }
   const std::string file = kubeconfig_for(args.data_dir, "");
   if (args.data_dir_given || file == args.data_dir + "/kubeconfig") return std::optional<Desk>();
-  const auto text = files::read(file);
-  const auto config = text ? api::parse_yaml(*text) : Result<api::Value>(text.error());
-  if (!config) return std::optional<Desk>();
-  for (const Desk& desk : Desk::all()) {
-    if (desk.context() == (*config)["current-context"].as_string()) return std::optional(desk);
-  }
-  return std::optional<Desk>();
+  const auto config = kubectl::read_kubeconfigs(file);
+  return config ? Desk::current(*config) : std::nullopt;
 }
 
 // The same question to every node of a desk's cluster. They see this machine's files at the same

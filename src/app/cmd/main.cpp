@@ -78,6 +78,20 @@ int unknown(const std::string& command) {
   return 1;
 }
 
+int unexpected_argument(const std::string& argument) {
+  std::fprintf(stderr, "skiff: unexpected argument \"%s\"; see skiff COMMAND --help\n",
+               argument.c_str());
+  return 1;
+}
+
+int version(const std::vector<std::string>& args) {
+  for (const std::string& arg : args) {
+    if (arg != "--help" && arg != "-h") return unexpected_argument(arg);
+  }
+  std::printf("skiff %s\n", skiff::app::kubernetes_version().c_str());
+  return 0;
+}
+
 int server(const std::vector<std::string>& args) {
   auto options = skiff::app::parse_server_options(args);
   if (!options) {
@@ -152,12 +166,10 @@ int main(int argc, char** argv) {
   if (command == "image") return skiff::app::image_main(args);
   if (command == "check") return skiff::app::check_main(args);
   if (command == "demo") return skiff::app::demo_main(args);
-  if (command == "version" || command == "--version") {
-    std::printf("skiff %s\n", skiff::app::kubernetes_version().c_str());
-    return 0;
-  }
+  if (command == "version" || command == "--version") return version(args);
   const bool asked = command == "help" || command == "--help" || command == "-h";
   if (!asked && !command.empty()) return unknown(command);
+  if (asked && !args.empty()) return unexpected_argument(args.front());
   std::fputs(kUsage, asked ? stdout : stderr);
   return asked ? 0 : 1;
 }

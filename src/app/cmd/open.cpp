@@ -198,6 +198,9 @@ int open_main(std::vector<std::string> args) {
   constexpr std::int64_t kLastPort = 65535;
   if (asked.port < 0 || asked.port > kLastPort) return fail_open("--port: want 0 to 65535");
   if (!words->empty()) {
+    if (!asked.kubeconfig.empty() || !asked.data_dir.empty()) {
+      return fail_open("NAME cannot be combined with --kubeconfig or --data-dir");
+    }
     const auto desk = Desk::named(words->front());
     if (!desk) return fail_open(desk.error().message);
     if (!desk->exists()) return fail_open("no cluster \"" + words->front() + "\": see skiff ls");

@@ -205,6 +205,13 @@ int tour_main(std::vector<std::string> args) {
     return help ? 0 : 1;
   }
   const auto desk = Desk::named("tour");
+  if (desk->exists()) {  // the tour would change it and then delete it
+    std::fputs(
+        "skiff tour: failed to create cluster \"tour\": it already exists; remove it with skiff "
+        "down tour\n",
+        stderr);
+    return 1;
+  }
   const int code = Tour(*desk, pace).run();
   if (keep) {
     std::printf("\nThe cluster stays: export KUBECONFIG=%s, and skiff down tour in the end.\n",

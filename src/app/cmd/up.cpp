@@ -28,11 +28,11 @@ namespace fs = std::filesystem;
 using api::Value;
 
 struct UpArguments {
-  std::string name = "default";
+  std::vector<std::string> names;
   std::int64_t nodes = 0;
   std::int64_t simulated_nodes = 0;
   std::int64_t port = 0;
-  std::string address = "127.0.0.1";
+  std::string address;
   std::string kubeconfig;
   bool all = false;
   bool help = false;
@@ -114,39 +114,81 @@ Task<Result<void>> wait_until_ready(Env env, Desk desk, std::int64_t nodes) {
   co_return Error{Code::timeout, "not ready after a minute: " + last_words(desk)};
 }
 
-// What was current before skiff made contexts: `current`, unless it is one of ours.
-std::string context_before(const std::string& current) {
-  for (const Desk& desk : Desk::all()) {
-    if (desk.context() != current) continue;
-    const auto settings = desk.settings();
-    return settings ? settings->previous_context : "";
+std::string user_home() {
+  const std::optional<DeskUser> user = user_behind_sudo();
+  return user ? user->home : variable("HOME");
+}
+
+// The configuration that kubectl uses when it is given no flags.
+Result<Value> user_kubeconfig() {
+  const std::string paths = variable("KUBECONFIG");
+  return kubectl::read_kubeconfigs(paths.empty() ? user_home() + "/.kube/config" : paths);
+}
+
+// What was current in the file `path` before skiff added contexts to it.
+std::string context_before(const std::string& path, const Value& config) {
+  const std::string& current = config["current-context"].as_string();
+  const std::optional<Desk> desk = Desk::current(config);
+  if (!desk) return current;
+  const auto settings = desk->settings();
+  if (!settings) return "";
+  for (const AddedContext& added : settings->contexts) {
+    if (added.kubeconfig == path && added.name == current) return added.previous_context;
   }
   return current;
 }
 
 Result<void> merge_kubeconfig(const Desk& desk, DeskSettings& settings, const UpArguments& asked) {
-  const std::optional<DeskUser> user = user_behind_sudo();
-  const std::string home = user ? user->home : variable("HOME");
-  settings.kubeconfig = fs::absolute(
-      asked.kubeconfig.empty() ? kubectl::kubeconfig_to_change(variable("KUBECONFIG"), home)
+  const std::string path = fs::absolute(
+      asked.kubeconfig.empty() ? kubectl::kubeconfig_to_change(variable("KUBECONFIG"), user_home())
                                : asked.kubeconfig);
-  SKIFF_TRY(const std::string text, files::read(desk.kubeconfig()));
-  SKIFF_TRY(const Value own, api::parse_yaml(text));
-  if (::access(settings.kubeconfig.c_str(), F_OK) != 0) settings.made_kubeconfig = true;
+  Value others;
+  if (asked.kubeconfig.empty()) {
+    SKIFF_TRY(others, user_kubeconfig());
+  }
+  SKIFF_TRY(const Value own, desk.read_kubeconfig());
+  AddedContext added{path, desk.context()};
+  const auto known = std::ranges::find(settings.contexts, path, &AddedContext::kubeconfig);
+  if (known != settings.contexts.end()) {
+    added = *known;
+    settings.contexts.erase(known);
+  }
+  if (::access(path.c_str(), F_OK) != 0) added.made_kubeconfig = true;
   const auto add = [&](Value& config) {
-    const std::string before = kubectl::add_context(config, own, desk.context());
-    settings.previous_context = context_before(before);
+    added.previous_context = context_before(path, config);
+    added.name = kubectl::add_context(config, own, added.name, others);
+    config.set("current-context", added.name);
     return true;
   };
-  const std::string directory = fs::path(settings.kubeconfig).parent_path();
+  const std::string directory = fs::path(path).parent_path();
   const bool had_directory = ::access(directory.c_str(), F_OK) == 0;
-  SKIFF_CHECK(kubectl::change_kubeconfig(settings.kubeconfig, add));
-  if (user && settings.made_kubeconfig) {
-    const bool given = ::chown(settings.kubeconfig.c_str(), user->uid, user->gid) == 0 &&
+  SKIFF_CHECK(kubectl::change_kubeconfig(path, add));
+  if (const auto user = user_behind_sudo(); user && added.made_kubeconfig) {
+    const bool given = ::chown(path.c_str(), user->uid, user->gid) == 0 &&
                        (had_directory || ::chown(directory.c_str(), user->uid, user->gid) == 0);
-    if (!given) return errno_error(errno, "cannot give " + settings.kubeconfig + " to its user");
+    if (!given) return errno_error(errno, "cannot give " + path + " to its user");
   }
+  settings.contexts.push_back(added);
   return desk.save(settings);
+}
+
+Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& own) {
+  if (::access(added.kubeconfig.c_str(), F_OK) != 0) return {};
+  const auto others = user_kubeconfig();
+  bool empty = false;
+  SKIFF_CHECK(kubectl::change_kubeconfig(added.kubeconfig, [&](Value& config) {
+    const bool changed = kubectl::remove_context(config, own, added.name, added.previous_context,
+                                                 others ? *others : Value());
+    empty = config["contexts"].empty() && config["clusters"].empty() && config["users"].empty();
+    return changed;
+  }));
+  if (!empty || !added.made_kubeconfig) return {};
+  std::error_code ec;
+  fs::remove(added.kubeconfig, ec);
+  // Any other directory is the user's own, even when it is empty.
+  const fs::path directory = fs::path(added.kubeconfig).parent_path();
+  if (directory.filename() == ".kube") ::rmdir(directory.c_str());
+  return {};
 }
 
 // What a cluster cannot do here, in one line; "" for nothing worth a word.
@@ -173,16 +215,37 @@ void print_way_on(const Desk& desk, const DeskSettings& settings) {
   const std::string name = desk.name() == "default" ? "" : " " + desk.name();
   std::printf("%s speaks to it now (context %s in %s).\n",
               has_kubectl() ? "kubectl" : "There is no kubectl here, but skiff kubectl",
-              desk.context().c_str(), settings.kubeconfig.c_str());
+              settings.contexts.back().name.c_str(), settings.contexts.back().kubeconfig.c_str());
   std::printf(
       "Look at it: skiff open%s    See what it can do: skiff tour    End it: skiff down%s\n",
       name.c_str(), name.c_str());
+}
+
+// Refuses the flags that cannot be applied to an existing cluster.
+Result<void> check_changes(const Desk& desk, const DeskSettings& settings,
+                           const UpArguments& asked) {
+  const auto refuse = [&](const std::string& change) {
+    return Error{Code::bad_request,
+                 "failed to " + change + ": cluster \"" + desk.name() +
+                     "\" already exists; choose another name, or remove it with skiff down " +
+                     desk.name()};
+  };
+  if (asked.nodes > 0 && asked.nodes < settings.nodes) return refuse("reduce --nodes");
+  if (!asked.address.empty() && asked.address != settings.address)
+    return refuse("change --address");
+  if (asked.port != 0 && asked.port != settings.port && desk.keeper() != 0)
+    return refuse("change --port");
+  if (!asked.server_flags.empty() && asked.server_flags != settings.server_flags) {
+    return refuse("change --sim-nodes or the server flags");
+  }
+  return {};
 }
 
 Result<DeskSettings> settings_for(const Desk& desk, const UpArguments& asked, bool fresh) {
   DeskSettings settings;
   if (!fresh) {
     SKIFF_TRY(settings, desk.settings());
+    SKIFF_CHECK(check_changes(desk, settings, asked));
   }
   if (asked.nodes != 0) settings.nodes = asked.nodes;
   if (settings.nodes < 1 || settings.nodes > kMostMachines) {
@@ -190,7 +253,7 @@ Result<DeskSettings> settings_for(const Desk& desk, const UpArguments& asked, bo
   }
   if (desk.keeper() != 0) return settings;
   if (fresh) {
-    settings.address = asked.address;
+    if (!asked.address.empty()) settings.address = asked.address;
     settings.server_flags = asked.server_flags;
   }
   if (asked.port != 0) settings.port = asked.port;
@@ -222,7 +285,7 @@ Result<void> remove_files(const Desk& desk) {
 }
 
 Task<Result<void>> up(Env env, UpArguments asked) {
-  SKIFF_CO_TRY(const Desk desk, Desk::named(asked.name));
+  SKIFF_CO_TRY(const Desk desk, Desk::named(asked.names.empty() ? "default" : asked.names[0]));
   const TimePoint began = env.clock->now();
   const bool fresh = !desk.exists();
   SKIFF_CO_TRY(DeskSettings settings, settings_for(desk, asked, fresh));
@@ -293,7 +356,8 @@ int list_clusters() {
     const std::string server = "https://" + s->address + ":" + std::to_string(s->port);
     const bool runs = desk.keeper() != 0;
     std::printf("%-16s %-8s %-5lld %-26s %-20s %s\n", desk.name().c_str(), state_of(desk),
-                static_cast<long long>(s->nodes), server.c_str(), desk.context().c_str(),
+                static_cast<long long>(s->nodes), server.c_str(),
+                s->contexts.empty() ? "-" : s->contexts.back().name.c_str(),
                 runs ? ports_of(desk).c_str() : "-");
   }
   return 0;
@@ -335,24 +399,19 @@ Result<void> down(const Desk& desk) {
       ::usleep(kPause);
     }
   }
+  const auto own = desk.read_kubeconfig();
   SKIFF_CHECK(remove_files(desk));
-  if (settings.kubeconfig.empty() || ::access(settings.kubeconfig.c_str(), F_OK) != 0) return {};
-  bool empty = false;
-  SKIFF_CHECK(kubectl::change_kubeconfig(settings.kubeconfig, [&](Value& config) {
-    const bool changed = kubectl::remove_context(config, desk.context(), settings.previous_context);
-    empty = config["contexts"].empty() && config["clusters"].empty() && config["users"].empty();
-    return changed;
-  }));
-  if (!empty || !settings.made_kubeconfig) return {};
-  std::error_code ec;  // and the directory, where nothing else is in it
-  fs::remove(settings.kubeconfig, ec);
-  fs::remove(fs::path(settings.kubeconfig).parent_path(), ec);
-  return {};
+  Result<void> result;
+  for (const AddedContext& added : settings.contexts) {
+    const Result<void> removed = own ? unmerge_kubeconfig(added, *own) : own.error();
+    if (!removed) result = annotate(removed.error(), "failed to remove context " + added.name);
+  }
+  return result;
 }
 
-// Parses [NAME]; -1: go on.
+// Parses flags and up to `max_names` cluster names. Returns an exit code, or -1 to continue.
 int parse(kubectl::Flags& flags, UpArguments& asked, const std::vector<std::string>& args,
-          const char* command, const char* usage) {
+          std::size_t max_names, const char* command, const char* usage) {
   flags.add("help", &asked.help, "", "show this", 'h');
   auto rest = flags.parse(args);
   if (!rest) {
@@ -363,12 +422,49 @@ int parse(kubectl::Flags& flags, UpArguments& asked, const std::vector<std::stri
     std::printf("%s\nFlags:\n%s", usage, flags.help().c_str());
     return 0;
   }
-  if (!rest->empty() && !rest->front().starts_with('-')) {
-    asked.name = rest->front();
-    rest->erase(rest->begin());
+  if (rest->size() > max_names) {
+    std::fprintf(stderr, "skiff %s: unexpected argument \"%s\"\n", command,
+                 (*rest)[max_names].c_str());
+    return 1;
   }
-  asked.server_flags = std::move(*rest);
+  asked.names = std::move(*rest);
   return -1;
+}
+
+// The cluster of the current context or, if no context is current, the only cluster.
+Result<Desk> implied_cluster() {
+  const std::vector<Desk> all = Desk::all();
+  if (all.empty()) return Error{Code::not_found, "there is no cluster; skiff up creates one"};
+  SKIFF_TRY(const Value config, user_kubeconfig());
+  if (const auto current = Desk::current(config)) return *current;
+  const std::string& context = config["current-context"].as_string();
+  if (context.empty() && all.size() == 1) return all.front();
+  std::string message = "failed to choose a cluster: ";
+  message += context.empty()
+                 ? "there is no current context"
+                 : "the current context \"" + context + "\" is not a cluster of skiff up";
+  message += "; name one of:";
+  for (const Desk& desk : all) message += " " + desk.name();
+  return Error{Code::bad_request, message};
+}
+
+// Checks every name first, so that a mistyped command changes nothing.
+Result<std::vector<Desk>> selected_clusters(const UpArguments& asked) {
+  if (asked.all && !asked.names.empty()) {
+    return Error{Code::bad_request, "--all cannot be combined with cluster names"};
+  }
+  if (asked.all) return Desk::all();
+  std::vector<Desk> out;
+  for (const std::string& name : std::set(asked.names.begin(), asked.names.end())) {
+    SKIFF_TRY(const Desk desk, Desk::named(name));
+    SKIFF_CHECK(desk.settings());
+    out.push_back(desk);
+  }
+  if (out.empty()) {
+    SKIFF_TRY(const Desk desk, implied_cluster());
+    out.push_back(desk);
+  }
+  return out;
 }
 
 // pause, resume and down: the same for one cluster or for all.
@@ -377,18 +473,17 @@ int for_each(const char* command, const char* usage, const std::vector<std::stri
   UpArguments asked;
   kubectl::Flags flags;
   flags.add("all", &asked.all, "", "every cluster of skiff ls", 'a');
-  if (const int code = parse(flags, asked, args, command, usage); code >= 0) return code;
-  std::vector<Desk> desks;
-  if (asked.all) {
-    desks = Desk::all();
-  } else if (const auto one = Desk::named(asked.name)) {
-    desks.push_back(*one);
-  } else {
-    std::fprintf(stderr, "skiff %s: %s\n", command, one.error().message.c_str());
+  const std::string help =
+      std::string(usage) + "\nNAME defaults to the cluster of kubectl's current context.\n";
+  if (const int code = parse(flags, asked, args, args.size(), command, help.c_str()); code >= 0)
+    return code;
+  const auto desks = selected_clusters(asked);
+  if (!desks) {
+    std::fprintf(stderr, "skiff %s: %s\n", command, desks.error().message.c_str());
     return 1;
   }
   int code = 0;
-  for (const Desk& desk : desks) {
+  for (const Desk& desk : *desks) {
     const auto known = desk.settings();
     const Result<void> changed = known ? change(desk) : known.error();
     if (changed) {
@@ -414,12 +509,16 @@ int up_main(std::vector<std::string> args) {
             "where the API and node ports listen (default 127.0.0.1)");
   flags.add("kubeconfig", &asked.kubeconfig, "FILE",
             "gets the context (default: $KUBECONFIG, else ~/.kube/config)");
-  const int code = parse(flags, asked, args, "up",
+  if (const auto dashes = std::find(args.begin(), args.end(), "--"); dashes != args.end()) {
+    asked.server_flags.assign(dashes + 1, args.end());
+    args.erase(dashes, args.end());
+  }
+  const int code = parse(flags, asked, args, 1, "up",
                          "usage: skiff up [NAME] [FLAGS] [-- FLAGS OF skiff server]\n\n"
                          "A cluster on this machine, in the background, in namespaces of its own. "
                          "skiff down removes it.\n");
   if (code >= 0) return code;
-  if (asked.simulated_nodes > 0) {
+  if (asked.simulated_nodes != 0) {
     asked.server_flags.push_back("--sim-nodes=" + std::to_string(asked.simulated_nodes));
   }
   return run_command("up", [asked](Env env) { return up(env, asked); });
@@ -429,25 +528,26 @@ int ls_main(std::vector<std::string> args) {
   UpArguments asked;
   kubectl::Flags flags;
   const int code =
-      parse(flags, asked, args, "ls", "usage: skiff ls      the clusters of skiff up\n");
+      parse(flags, asked, args, 0, "ls", "usage: skiff ls      the clusters of skiff up\n");
   return code >= 0 ? code : list_clusters();
 }
 
 int pause_main(std::vector<std::string> args) {
   return for_each("pause",
-                  "usage: skiff pause [NAME]      it uses no processor until skiff resume\n", args,
-                  "is paused", [](const Desk& d) { return signal_inside(d, SIGSTOP); });
+                  "usage: skiff pause [NAME...]      it uses no processor until skiff resume\n",
+                  args, "is paused", [](const Desk& d) { return signal_inside(d, SIGSTOP); });
 }
 
 int resume_main(std::vector<std::string> args) {
   return for_each("resume",
-                  "usage: skiff resume [NAME]      goes on where skiff pause stopped it\n", args,
+                  "usage: skiff resume [NAME...]      goes on where skiff pause stopped it\n", args,
                   "goes on", [](const Desk& d) { return signal_inside(d, SIGCONT); });
 }
 
 int down_main(std::vector<std::string> args) {
-  return for_each("down", "usage: skiff down [NAME]      removes a cluster and everything in it\n",
-                  args, "is gone", down);
+  return for_each("down",
+                  "usage: skiff down [NAME...]      removes a cluster and everything in it\n", args,
+                  "is gone", down);
 }
 
 }  // namespace skiff::app

@@ -14,6 +14,7 @@
 #include "options/options.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/kubectl/kubeconfig_file.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::app {
@@ -86,6 +87,20 @@ std::vector<Desk> Desk::all() {
   return out;
 }
 
+std::optional<Desk> Desk::current(const Value& kubeconfig) {
+  std::vector<Desk> found = all();
+  std::erase_if(found, [&](const Desk& desk) {
+    const auto own = desk.read_kubeconfig();
+    return !own || !kubectl::is_current_cluster(kubeconfig, *own);
+  });
+  return found.size() == 1 ? std::optional(found.front()) : std::nullopt;
+}
+
+Result<Value> Desk::read_kubeconfig() const {
+  SKIFF_TRY(const std::string text, files::read(kubeconfig()));
+  return api::parse_yaml(text);
+}
+
 std::string Desk::context() const { return name_ == "default" ? "skiff" : "skiff-" + name_; }
 
 bool Desk::exists() const { return ::access(file(kSettings).c_str(), F_OK) == 0; }
@@ -106,22 +121,30 @@ Result<DeskSettings> Desk::settings() const {
   s.port = v["port"].as_int(6443);
   s.address = std::string(v["address"].as_string_or("127.0.0.1"));
   for (const Value& flag : v["serverFlags"].items()) s.server_flags.push_back(flag.as_string());
-  s.kubeconfig = v["kubeconfig"].as_string();
-  s.previous_context = v["previousContext"].as_string();
-  s.made_kubeconfig = v["madeKubeconfig"].as_bool();
+  const auto add = [&](const Value& c, const std::string& name) {
+    s.contexts.push_back({c["kubeconfig"].as_string(), name, c["previousContext"].as_string(),
+                          c["madeKubeconfig"].as_bool()});
+  };
+  if (!v["kubeconfig"].as_string().empty()) add(v, context());  // written by an earlier version
+  for (const Value& c : v["contexts"].items()) add(c, c["name"].as_string());
   return s;
 }
 
 Result<void> Desk::save(const DeskSettings& s) const {
   Value flags = Value::array();
   for (const std::string& flag : s.server_flags) flags.push_back(flag);
+  Value contexts = Value::array();
+  for (const AddedContext& c : s.contexts) {
+    contexts.push_back(Value::object({{"kubeconfig", c.kubeconfig},
+                                      {"name", c.name},
+                                      {"previousContext", c.previous_context},
+                                      {"madeKubeconfig", c.made_kubeconfig}}));
+  }
   const Value v = Value::object({{"nodes", s.nodes},
                                  {"port", s.port},
                                  {"address", s.address},
                                  {"serverFlags", std::move(flags)},
-                                 {"kubeconfig", s.kubeconfig},
-                                 {"previousContext", s.previous_context},
-                                 {"madeKubeconfig", s.made_kubeconfig}});
+                                 {"contexts", std::move(contexts)}});
   return files::write_private(file(kSettings), api::to_yaml(v));
 }
 

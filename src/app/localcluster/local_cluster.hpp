@@ -15,18 +15,25 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/value.hpp"
 #include "skiff/base/result.hpp"
 
 namespace skiff::app {
+
+// A context that `skiff up` added to one of the user's kubeconfig files.
+struct AddedContext {
+  std::string kubeconfig;  // absolute path
+  std::string name;
+  std::string previous_context;  // restored by `skiff down`
+  bool made_kubeconfig = false;  // the file did not exist before
+};
 
 struct DeskSettings {
   std::int64_t nodes = 1;
   std::int64_t port = 6443;  // of the API, on this machine and in the cluster
   std::string address = "127.0.0.1";
   std::vector<std::string> server_flags;
-  std::string kubeconfig;        // the file its context was written to
-  std::string previous_context;  // what was current there before
-  bool made_kubeconfig = false;  // there was no such file
+  std::vector<AddedContext> contexts;  // one per file, the latest last
 };
 
 class Desk {
@@ -37,12 +44,16 @@ class Desk {
   static Desk at(const std::string& directory);
   // Those that were made and not taken down, by name.
   static std::vector<Desk> all();
+  // The one that the current context of `kubeconfig` refers to, if there is exactly one.
+  static std::optional<Desk> current(const api::Value& kubeconfig);
 
   const std::string& name() const noexcept { return name_; }
   const std::string& directory() const noexcept { return directory_; }
   std::string file(const std::string& name) const { return directory_ + "/" + name; }
   std::string kubeconfig() const { return file("node-1/kubeconfig"); }
-  // Of the context, cluster and user in a kubeconfig: "skiff" for the cluster `default`.
+  // The contents of kubeconfig(); not_found before the server's first start.
+  Result<api::Value> read_kubeconfig() const;
+  // The preferred name of its kubeconfig entries: "skiff" for the cluster `default`.
   std::string context() const;
 
   bool exists() const;

@@ -25,6 +25,7 @@
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/loop_turns.hpp"
+#include "skiff/kubectl/kubeconfig_file.hpp"
 #include "tunnel/server.hpp"
 
 namespace skiff::app {
@@ -294,7 +295,7 @@ class Server {
         make_kubeconfig(identity_.ca_pem, "skiff-admin", identity_.admin, server_url());
     SKIFF_CHECK(files::write_private(options_.kubeconfig(), text));
     if (!options_.write_kubeconfig.empty()) {
-      SKIFF_CHECK(files::write_private(options_.write_kubeconfig, text));
+      SKIFF_CHECK(kubectl::export_kubeconfig(options_.write_kubeconfig, text));
     }
     return {};
   }

@@ -27,12 +27,18 @@ const Value* find_named(const Value& list, const std::string& name) {
 
 int print_contexts(const Value& config, const Request& r) {
   const std::string& current = config["current-context"].as_string();
+  const std::vector<std::string> names(r.words.begin() + 1, r.words.end());
+  for (const std::string& name : names) {
+    if (find_named(config["contexts"], name) == nullptr)
+      return fail("context " + name + " not found");
+  }
   std::vector<Row> rows;
   if (r.output != "name" && !r.no_headers) {
     rows.push_back({"CURRENT", "NAME", "CLUSTER", "AUTHINFO", "NAMESPACE"});
   }
   for (const Value& c : config["contexts"].items()) {
     const std::string& name = c["name"].as_string();
+    if (!names.empty() && std::ranges::count(names, name) == 0) continue;
     if (r.output == "name") {
       rows.push_back({name});
       continue;
@@ -68,14 +74,17 @@ Value redacted(Value config) {
 }
 
 // set-context NAME|--current --namespace=NS
-int set_context(const std::string& path, const Value& config, const Request& r) {
-  const std::string name = r.options.on("current") || r.words.size() < 2
-                               ? config["current-context"].as_string()
-                               : r.words[1];
+int set_context(const std::string& path, const Value& config, const Request& r,
+                bool namespace_given) {
+  if (r.options.on("current") == (r.words.size() == 2))
+    return fail("specify either a context name or --current");
+  const std::string name =
+      r.options.on("current") ? config["current-context"].as_string() : r.words[1];
   if (find_named(config["contexts"], name) == nullptr) {
     return fail("no context exists with the name: \"" + name + "\"");
   }
   const auto done = change_kubeconfig(path, [&](Value& c) {
+    if (!namespace_given) return false;
     for (Value& one : c.member("contexts").mutable_items()) {
       if (one["name"].as_string() == name) one.member("context").set("namespace", r.ns);
     }
@@ -88,7 +97,7 @@ int set_context(const std::string& path, const Value& config, const Request& r) 
 
 }  // namespace
 
-int config_main(const Request& request) {
+int config_main(const Request& request, bool namespace_given) {
   const std::string path = find_kubeconfig(request.kubeconfig);
   std::ifstream in(path);
   if (!in) return fail("stat " + path + ": no such file or directory");
@@ -125,7 +134,7 @@ int config_main(const Request& request) {
     std::printf("Switched to context \"%s\".\n", name.c_str());
     return 0;
   }
-  if (what == "set-context") return set_context(path, *config, request);
+  if (what == "set-context") return set_context(path, *config, request, namespace_given);
   return fail("want config get-contexts, current-context, use-context, set-context or view");
 }
 

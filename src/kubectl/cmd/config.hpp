@@ -5,6 +5,7 @@
 
 namespace skiff::kubectl {
 
-int config_main(const Request& request);
+// `namespace_given` distinguishes --namespace="" from an absent flag.
+int config_main(const Request& request, bool namespace_given);
 
 }  // namespace skiff::kubectl

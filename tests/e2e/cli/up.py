@@ -121,6 +121,66 @@ def paused_and_resumed():
     check(answers(desk, "other") in desk.ready_pods("skiff-other"), "it does not go on")
 
 
+def unusable_arguments_are_refused():
+    before = desk.up("ls"), desk.config.read_text()
+    for line in ("down other missing", "down other --all", "ls other", "up other extra", "up other --nodes 1", "up other --port 7000",
+                 "up other --address 127.0.0.2", "up other --sim-nodes 1", "up other -- --disable dns", "version extra",
+                 "kubectl version extra", "kubectl config view extra", "kubectl config get-contexts missing",
+                 "kubectl get nodes -- missing", f"kubectl apply -f {WEB} extra", f"kubectl delete -f {WEB} pod/extra",
+                 f"kubectl label -f {WEB} pod/extra a=b"):
+        done = desk.run(desk.skiff, *line.split(), ok=False)
+        check(done.returncode == 1 and done.stderr, f"skiff {line} was accepted")
+    check((desk.up("ls"), desk.config.read_text()) == before, "a refused command changed something")
+
+
+def commands_follow_the_current_context():
+    desk.kubectl("config", "use-context", "work")
+    for command in ("pause", "resume", "down"):
+        check("name one of: default other" in desk.run(desk.skiff, command, ok=False).stderr, f"{command} guessed a cluster")
+    # Here the context is called "skiff", like that of the cluster "default".
+    own = desk.data / "skiff/clusters/other/node-1/kubeconfig"
+    check('"other"' in desk.run("env", f"KUBECONFIG={own}", desk.skiff, "resume").stdout, "the context was matched by name")
+    desk.kubectl("config", "use-context", "skiff-other")
+    for command in ("pause", "resume", "down"):
+        check('"other"' in desk.up(command), f"{command} chose another cluster")
+    check("default " in desk.up("ls"), "the default cluster is gone")
+
+
+def foreign_entries_are_kept():
+    def view():
+        return json.loads(desk.kubectl("config", "view", "--raw", "-o", "json"))
+    desk.config.write_text(THEIRS.replace("work", "skiff").replace(": me", ": skiff-tour"))
+    before = view()
+    desk.up("up")
+    desk.kubectl("config", "set-context", "--current", "--namespace=mine")
+    desk.up("up", "--kubeconfig", "second")
+    desk.up("up")
+    desk.up("kubectl", "config", "set-context", "--current")
+    check("in mine namespace" in desk.run(desk.kubectl_file, "get", "pods").stderr, "the namespace was reset")
+    desk.up("up", "tour")
+    check("already exists" in desk.run(desk.skiff, "tour", ok=False).stderr, "the tour took over a cluster")
+    desk.up("down", "default", "tour")
+    check(view() == before and not (desk.home / "second").exists(), f"the kubeconfigs were not restored: {view()}")
+
+    desk.up("up")
+    desk.kubectl("config", "set-cluster", "skiff_2", "--server=https://edge:6443")
+    before = view()
+    desk.up("down", "default")
+    check(view() == before, "entries that now refer to another cluster were removed")
+
+    server = harness.Cluster(flags=["--disable", "kubelet,network,proxy", "--write-kubeconfig", str(desk.config)])
+    try:
+        for _ in range(2):
+            server.start()
+            desk.kubectl("--context", "skiff_3", "get", "namespaces")
+            server.stop()
+            (server.data / "pki/admin.crt").unlink()  # the entry must be recognized after a renewal
+    finally:
+        server.remove()
+    for kind in ("clusters", "users", "contexts"):
+        check([e for e in view()[kind] if e["name"] != "skiff_3"] == before[kind], f"--write-kubeconfig changed other {kind}")
+
+
 def the_tour():
     said = desk.up("tour", seconds=300)
     check("That was it" in said and "deployment.apps/web created again" in said, said)
@@ -151,7 +211,7 @@ def without_root():
     uid = 12345
     able = subprocess.run(["unshare", "-Ur", "true"], capture_output=True, user=uid, group=uid, extra_groups=[])
     if able.returncode != 0:
-        print("     SKIP as a user: this machine gives users no namespaces")
+        harness.skip_case("this machine gives users no namespaces")
         return
     user = Desk(uid)
     try:
@@ -172,5 +232,6 @@ def readable(user):
     return copy
 
 
-STEPS = [two_clusters_side_by_side, nodes_are_added, paused_and_resumed, nothing_is_left, the_tour, without_root]
+STEPS = [two_clusters_side_by_side, nodes_are_added, paused_and_resumed, unusable_arguments_are_refused,
+         commands_follow_the_current_context, nothing_is_left, foreign_entries_are_kept, the_tour, without_root]
 raise SystemExit(harness.run_steps("up", STEPS, desk))

@@ -47,28 +47,31 @@ std::string read(const fs::path& path) {
 
 TEST_CASE("kubeconfig: a context comes and goes, and the rest stays as it was") {
   Value config = yaml(kTheirs);
-  CHECK(add_context(config, yaml(kOwn), "skiff-a") == "work");
-  CHECK(config["current-context"].as_string() == "skiff-a");
+  CHECK(add_context(config, yaml(kOwn), "skiff-a") == "skiff-a");
+  CHECK(config["current-context"].as_string() == "work");
+  config.set("current-context", "skiff-a");
   CHECK(config["contexts"].size() == 2);
   CHECK(config["contexts"][1]["context"]["user"].as_string() == "skiff-a");
   CHECK(config["users"][1]["user"]["token"].as_string() == "t");
   const Value once = config;
   CHECK(add_context(config, yaml(kOwn), "skiff-a") == "skiff-a");
   CHECK(config == once);
-  CHECK(remove_context(config, "skiff-a", "work"));
+  CHECK(remove_context(config, yaml(kOwn), "skiff-a", "work"));
   CHECK(config == yaml(kTheirs));
-  CHECK_FALSE(remove_context(config, "skiff-a", "work"));
+  CHECK_FALSE(remove_context(config, yaml(kOwn), "skiff-a", "work"));
 }
 
 TEST_CASE("kubeconfig: what was current before is not named when it is gone") {
   Value config = Value::object();
   add_context(config, yaml(kOwn), "one");
-  CHECK(remove_context(config, "one", "was"));
+  config.set("current-context", "one");
+  CHECK(remove_context(config, yaml(kOwn), "one", "was"));
   CHECK(config["current-context"].as_string().empty());
   // Somebody has turned to another cluster meanwhile: it stays so.
   add_context(config, yaml(kOwn), "one");
   add_context(config, yaml(kOwn), "two");
-  CHECK(remove_context(config, "one", ""));
+  config.set("current-context", "two");
+  CHECK(remove_context(config, yaml(kOwn), "one", ""));
   CHECK(config["current-context"].as_string() == "two");
 }
 
@@ -105,7 +108,7 @@ TEST_CASE("kubeconfig: files are replaced whole, or left alone") {
     REQUIRE(::stat(file.c_str(), &st) == 0);
     CHECK((st.st_mode & 07777U) == 0640);
     Value now = yaml(read(file));
-    CHECK(remove_context(now, "skiff", "work"));
+    CHECK(remove_context(now, yaml(kOwn), "skiff", "work"));
     CHECK(now == yaml(kTheirs));
   }
   SECTION("a new one is for its owner alone") {
