@@ -28,7 +28,10 @@ WebhookUrl WebhookUrl::split(std::string url) {
   const std::size_t slash = std::min(url.find('/', host), url.size());
   const std::string path = url.substr(slash);
   const auto decoded = http::percent_decode(path);
-  return {url.substr(0, slash), webhook_path(decoded ? *decoded : path)};
+  const std::string clean = webhook_path(decoded ? *decoded : path);
+  const bool unchanged = decoded && *http::percent_decode(clean) == *decoded;
+  return {url.substr(0, slash), clean,
+          unchanged ? http::percent_encode(path, "/$&+,:;=@%!'()*[]") : clean};
 }
 
 Task<Result<http::ClientResponse>> send_to_webhook(Clock* clock, std::string origin,
@@ -63,7 +66,7 @@ KubeconfigWebhook::KubeconfigWebhook(Env env, client::ClusterAccess access)
       client_(env, with_server(std::move(access), url_.origin)) {}
 
 Task<Result<http::ClientResponse>> KubeconfigWebhook::request(http::ClientRequest request) {
-  request.url = url_.path;
+  request.url = url_.raw_path;
   const auto transport = [this](http::ClientRequest r) { return client_.request(std::move(r)); };
   return send_to_webhook(clock_, url_.origin, transport, std::move(request));
 }

@@ -18,6 +18,9 @@ struct WebhookUrl {
 
   std::string origin;  // "https://host:port"
   std::string path;    // as returned by webhook_path()
+  // The path with its original escapes, if cleaning does not change it; otherwise `path`.
+  // Upstream uses this form for webhooks that are configured by a kubeconfig.
+  std::string raw_path;
 };
 
 // Sends a request, whose `url` holds only the path and query, to the webhook's origin.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	neturl "net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -106,7 +107,9 @@ func checkAdmission(client *kubernetes.Clientset, url string, ca []byte) {
 	eventually("admission webhook installed by envtest", "at </check>", func() any { return create("installed") })
 	cases := [][2]string{{"/tree/", "at </tree/>"}, {"/moved", "at </check>"}, {"/loop", "redirects"}, {"/away", "another origin"}}
 	for _, path := range []string{"", "//", "/check/", "/../a/.././/check", "/tree/a%2Fb%20c:%41"} {
-		reference := kubernetes.NewForConfigOrDie(&rest.Config{Host: url + path}).RESTClient().Post().URL()
+		// kube-apiserver gives client-go the decoded path separately from the host.
+		apiPath := must(neturl.Parse(url + path)).Path
+		reference := rest.NewRequestWithClient(must(neturl.Parse(url)), apiPath, rest.ClientContentConfig{}, nil).URL()
 		cases = append(cases, [2]string{path, "at <" + reference.EscapedPath() + ">"})
 	}
 	for i, c := range cases {
@@ -131,9 +134,10 @@ func checkConversion(client *kubernetes.Clientset, url string, ca []byte) {
 			"versions": []object{version("v1"), version("v2")},
 			"conversion": object{"strategy": "Webhook", "webhook": object{
 				"conversionReviewVersions": []string{"v1"}, "clientConfig": object{"url": url + "//check/", "caBundle": ca}}}}}))
-	eventually("conversion webhook", "<nil>", func() any {
+	eventually("custom resource created", "<nil>", func() any {
 		return post("/apis/x.io/v2/boats", object{"apiVersion": "x.io/v2", "kind": "Boat", "metadata": object{"generateName": "b-"}})
 	})
+	eventually("conversion webhook", "<nil>", func() any { return client.RESTClient().Get().AbsPath("/apis/x.io/v1/boats").Do(ctx).Error() })
 }
 
 func run() {
