@@ -28,7 +28,7 @@ std::optional<std::string> redirect_of(const std::string& url, const http::Clien
   std::string next(answer.headers.get("Location"));
   const auto from = http::Url::parse(url);
   if (answer.status / 100 != 3 || next.empty() || !from) return std::nullopt;
-  next = http::resolve_location(*from, std::move(next));
+  next = http::resolve_location(*from, next);
   const auto to = http::Url::parse(next);
   if (!to || to->host != from->host) return std::nullopt;
   return next;
