@@ -6,9 +6,12 @@ list(TRANSFORM schema_groups PREPEND ${CMAKE_SOURCE_DIR}/src/api/schema/ OUTPUT_
 list(TRANSFORM schema_files APPEND .schema)
 
 set(schema_compiler_sources src/api/tool/schema_compiler.cpp src/api/tool/schema_parser.cpp
-    src/api/tool/schema_generator.cpp)
+    src/api/tool/schema_generator.cpp src/api/tool/view_generator.cpp)
 set(schema_tables ${CMAKE_BINARY_DIR}/generated/api/schema_tables.cpp)
-file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api)
+set(views_dir ${CMAKE_BINARY_DIR}/generated/include/skiff/api/views)
+set(views ${schema_groups} autoscaling_v2)
+list(TRANSFORM views REPLACE ".+" "${views_dir}/\\0.hpp")
+file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api ${views_dir})
 if(CMAKE_CROSSCOMPILING)
   # It runs here, while the program is for another processor.
   find_program(SKIFF_HOST_CXX NAMES c++ g++ REQUIRED)
@@ -22,11 +25,12 @@ else()
   add_executable(skiff_schema_compiler ${schema_compiler_sources})
   set(schema_compiler skiff_schema_compiler)
 endif()
-add_custom_command(OUTPUT ${schema_tables}
-  COMMAND ${schema_compiler} ${schema_tables} ${schema_files}
+add_custom_command(OUTPUT ${schema_tables} ${views}
+  COMMAND ${schema_compiler} ${schema_tables} ${views_dir} ${schema_files}
   DEPENDS ${schema_compiler} ${schema_files}
   COMMENT "Compiling the API schema")
-target_sources(skiff_api PRIVATE ${schema_tables})
+target_sources(skiff_api PRIVATE ${schema_tables} ${views})
+target_include_directories(skiff_api PUBLIC ${CMAKE_BINARY_DIR}/generated/include)
 
 # One binary on any machine: the time zones of CronJobs are built in.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)

@@ -101,6 +101,8 @@ Schema parse(const std::vector<std::string>& files);
 void expand(Schema& schema);
 // The tables as C++.
 std::string generate(const Schema& schema);
+// The header with the typed views of one package.
+std::string generate_views(const Schema& schema, const std::string& package);
 
 // Splits `a b(c d) "e f"` at spaces outside parentheses and quotes.
 std::vector<std::string> split_words(std::string_view text);
