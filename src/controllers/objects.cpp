@@ -3,18 +3,6 @@
 #include <charconv>
 
 namespace skiff::controllers {
-namespace {
-
-const Value kNull;
-
-}  // namespace
-
-const Value& condition(const Value& status, std::string_view type) {
-  for (const Value& c : status["conditions"].items()) {
-    if (c["type"].as_string() == type) return c;
-  }
-  return kNull;
-}
 
 bool set_condition(Value& status, Value wanted) {
   const std::string type = wanted["type"].as_string();
@@ -34,7 +22,7 @@ bool set_condition(Value& status, Value wanted) {
 }
 
 bool erase_condition(Value& status, std::string_view type) {
-  if (condition(status, type).is_null()) return false;
+  if (api::find_condition(status, type).is_null()) return false;
   auto& all = status.member("conditions").mutable_items();
   std::erase_if(all, [&](const Value& c) { return c["type"].as_string() == type; });
   if (all.empty()) status.erase("conditions");
@@ -69,32 +57,23 @@ WallTime created_at(const api::Object& object) {
   return time_of(object.metadata()["creationTimestamp"]).value_or(WallTime{});
 }
 
-bool pod_finished(const Value& pod) {
-  const std::string& phase = pod["status"]["phase"].as_string();
-  return phase == "Succeeded" || phase == "Failed";
-}
-
 bool pod_active(const Value& pod) {
-  return !pod_finished(pod) && pod["metadata"]["deletionTimestamp"].is_null();
+  return !api::is_pod_terminal(pod) && pod["metadata"]["deletionTimestamp"].is_null();
 }
 
 bool pod_terminating(const Value& pod) {
-  return !pod_finished(pod) && !pod["metadata"]["deletionTimestamp"].is_null();
-}
-
-bool pod_ready(const Value& pod) {
-  return condition(pod["status"], "Ready")["status"].as_string() == "True";
+  return !api::is_pod_terminal(pod) && !pod["metadata"]["deletionTimestamp"].is_null();
 }
 
 std::optional<WallTime> pod_ready_since(const Value& pod) {
-  const Value& ready = condition(pod["status"], "Ready");
+  const Value& ready = api::find_condition(pod["status"], "Ready");
   if (ready["status"].as_string() != "True") return std::nullopt;
   return time_of(ready["lastTransitionTime"]);
 }
 
 bool pod_available(const Value& pod, Duration min_ready, WallTime now,
                    std::optional<Duration>* wait) {
-  if (!pod_ready(pod)) return false;
+  if (!api::is_ready(pod)) return false;
   if (min_ready <= Duration{}) return true;
   const std::optional<WallTime> since = pod_ready_since(pod);
   if (!since) return false;

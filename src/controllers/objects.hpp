@@ -7,6 +7,8 @@
 #include <string_view>
 #include <vector>
 
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/object.hpp"
 #include "skiff/base/clock.hpp"
 
@@ -14,9 +16,6 @@ namespace skiff::controllers {
 
 using api::ObjectPtr;
 using api::Value;
-
-// The entry of status.conditions of this type; null when there is none.
-const Value& condition(const Value& status, std::string_view type);
 
 // Sets a condition. What says the same already is left alone; lastTransitionTime only moves when
 // the status does. True when something changed.
@@ -31,11 +30,8 @@ void set_count(Value& status, std::string_view field, std::int64_t value);
 std::optional<WallTime> time_of(const Value& text);
 WallTime created_at(const api::Object& object);
 
-// Pods.
-bool pod_finished(const Value& pod);     // Succeeded or Failed
 bool pod_active(const Value& pod);       // neither finished nor being deleted
 bool pod_terminating(const Value& pod);  // being deleted, not finished
-bool pod_ready(const Value& pod);
 std::optional<WallTime> pod_ready_since(const Value& pod);
 // Ready for at least `min_ready`. When not yet, but ready: how long it still takes, in `wait`.
 bool pod_available(const Value& pod, Duration min_ready, WallTime now,

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "diff.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -156,12 +157,8 @@ namespace {
 
 // A Job that has run its course: created anew it would do its work a second time.
 bool has_ended(const Dated& d) {
-  if (!is(*d.resource, "batch", "jobs")) return false;
-  const auto conditions = d.object["status"]["conditions"].items();
-  return std::any_of(conditions.begin(), conditions.end(), [](const Value& c) {
-    const std::string& type = c["type"].as_string();
-    return (type == "Complete" || type == "Failed") && c["status"].as_string() == "True";
-  });
+  return is(*d.resource, "batch", "jobs") && (api::is_condition_true(d.object, "Complete") ||
+                                              api::is_condition_true(d.object, "Failed"));
 }
 
 // Claims that StatefulSets make are nobody's by default, so that data outlives its set: an undo of

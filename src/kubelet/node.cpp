@@ -9,6 +9,7 @@
 #include <filesystem>
 #include "eviction/pressure.hpp"
 #include "pod/status_writer.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/linux/cgroup.hpp"
 
@@ -78,9 +79,7 @@ Value taint(const std::string& text) {
 
 // As after a sleep or a cut cable. Its pods are evicted unless it speaks up.
 bool is_thought_silent(const api::Object& node) {
-  return std::ranges::any_of(node["status"]["conditions"].items(), [](const Value& c) {
-    return c["type"].as_string() == "Ready" && c["status"].as_string() == "Unknown";
-  });
+  return api::find_condition(node["status"], "Ready")["status"].as_string() == "Unknown";
 }
 
 }  // namespace

@@ -3,6 +3,7 @@
 #include <netinet/in.h>
 
 #include <algorithm>
+#include "skiff/api/helpers/pod.hpp"
 
 namespace skiff::network {
 
@@ -126,7 +127,7 @@ std::vector<IpAddress> addresses_of(const Value& status) {
 std::optional<PolicyPod> policy_pod(const Value& pod, bool v6,
                                     const std::vector<IpAddress>& given) {
   const std::string& phase = pod["status"]["phase"].as_string();
-  if (phase == "Succeeded" || phase == "Failed" || pod["spec"]["hostNetwork"].as_bool()) {
+  if (api::is_terminal_phase(phase) || pod["spec"]["hostNetwork"].as_bool()) {
     return std::nullopt;
   }
   const auto addresses = given.empty() ? addresses_of(pod["status"]) : given;

@@ -1,4 +1,5 @@
 #include "host_ports.hpp"
+#include "skiff/api/helpers/pod.hpp"
 
 namespace skiff::proxy {
 namespace {
@@ -44,7 +45,7 @@ std::vector<HostPort> host_ports(const api::Value& pod, bool v6) {
   std::vector<HostPort> out;
   const std::string& phase = pod["status"]["phase"].as_string();
   const auto ip = pod_ip_of(pod["status"], v6);
-  const bool ended = phase == "Succeeded" || phase == "Failed";
+  const bool ended = api::is_terminal_phase(phase);
   if (!ip || ended || pod["spec"]["hostNetwork"].as_bool()) return out;
   for (const api::Value& c : pod["spec"]["containers"].items()) add_ports(c, *ip, out);
   for (const api::Value& c : pod["spec"]["initContainers"].items()) add_ports(c, *ip, out);

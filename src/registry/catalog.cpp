@@ -1,6 +1,7 @@
 #include "skiff/registry/catalog.hpp"
 
 #include "skiff/api/crd.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/registry/registry.hpp"
 
 namespace skiff::registry {
@@ -9,10 +10,7 @@ namespace {
 constexpr std::string_view kDefinitions = "/apiextensions.k8s.io/customresourcedefinitions/";
 
 bool is_established(const Value& definition) {
-  for (const Value& c : definition["status"]["conditions"].items()) {
-    if (c["type"].as_string() == "Established") return c["status"].as_string() == "True";
-  }
-  return false;
+  return api::is_condition_true(definition, "Established");
 }
 
 }  // namespace

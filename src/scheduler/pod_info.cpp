@@ -1,51 +1,13 @@
 #include "skiff/scheduler/pod_info.hpp"
 
-#include "skiff/api/quantity.hpp"
+#include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/pod_resources.hpp"
 
 namespace skiff::scheduler {
 namespace {
 
 using api::LabelSelector;
 using api::Value;
-
-constexpr std::int64_t kDefaultMilliCpu = 100;
-constexpr std::int64_t kDefaultMemory = 200LL * 1024 * 1024;
-
-std::int64_t int_value(std::string_view text, bool milli) {
-  const auto q = api::Quantity::parse(text);
-  if (!q) return 0;  // validation let it in; a broken one asks for nothing
-  return milli ? q->milli_value() : q->value();
-}
-
-LabelSelector::Operator operator_of(std::string_view op) {
-  if (op == "In") return LabelSelector::Operator::in;
-  if (op == "NotIn") return LabelSelector::Operator::not_in;
-  if (op == "DoesNotExist") return LabelSelector::Operator::not_exists;
-  if (op == "Gt") return LabelSelector::Operator::greater;
-  if (op == "Lt") return LabelSelector::Operator::less;
-  return LabelSelector::Operator::exists;
-}
-
-std::vector<LabelSelector::Requirement> requirements_of(const Value& list) {
-  std::vector<LabelSelector::Requirement> out;
-  for (const Value& item : list.items()) {
-    LabelSelector::Requirement r{
-        item["key"].as_string(), operator_of(item["operator"].as_string()), {}};
-    for (const Value& v : item["values"].items()) r.values.push_back(v.as_string());
-    out.push_back(std::move(r));
-  }
-  return out;
-}
-
-NodeSelectorTerm term_of(const Value& term) {
-  return {requirements_of(term["matchExpressions"]), requirements_of(term["matchFields"])};
-}
-
-bool matches_all(const std::vector<LabelSelector::Requirement>& requirements, const Value& labels) {
-  LabelSelector selector;
-  for (const auto& r : requirements) selector.add(r);
-  return selector.matches(labels);
-}
 
 // matchLabelKeys and mismatchLabelKeys (KEP-3633) add the incoming pod's own label values to the
 // selector.
@@ -86,40 +48,28 @@ std::vector<PodAffinityTerm> affinity_terms(const Value& list, const PodInfo& po
   return out;
 }
 
-// KEP-753: init containers run one after another beside the sidecars started before them.
-void sum_requests(const Value& spec, Resources& exact, Resources& nonzero) {
-  const auto requests_of = [](const Value& container, bool fill) {
-    Resources r = Resources::parse(container["resources"]["requests"]);
-    if (fill && !container["resources"]["requests"].has("cpu")) r.milli_cpu = kDefaultMilliCpu;
-    if (fill && !container["resources"]["requests"].has("memory")) r.memory = kDefaultMemory;
-    return r;
-  };
-  for (const bool fill : {false, true}) {
-    Resources total;
-    for (const Value& c : spec["containers"].items()) total.add(requests_of(c, fill));
-    Resources sidecars;
-    Resources init_peak;
-    for (const Value& c : spec["initContainers"].items()) {
-      Resources r = requests_of(c, fill);
-      if (c["restartPolicy"].as_string() == "Always") {
-        sidecars.add(r);
-        total.add(r);
-        init_peak.raise_to(sidecars);
-      } else {
-        r.add(sidecars);
-        init_peak.raise_to(r);
-      }
+Resources to_resources(const api::Amounts& amounts) {
+  Resources r;
+  for (const auto& [name, amount] : amounts) {
+    if (name == "cpu") {
+      r.milli_cpu = amount.milli_value();
+    } else if (name == "memory") {
+      r.memory = amount.value();
+    } else if (name == "ephemeral-storage") {
+      r.ephemeral_storage = amount.value();
+    } else if (name == "pods") {
+      r.pods = amount.value();
+    } else {
+      r.extended[name] = amount.value();
     }
-    total.raise_to(init_peak);
-    const Value& pod_level = spec["resources"]["requests"];
-    if (!pod_level.empty()) {  // KEP-2837: pod-level requests win over the sum
-      const Resources p = Resources::parse(pod_level);
-      if (pod_level.has("cpu")) total.milli_cpu = p.milli_cpu;
-      if (pod_level.has("memory")) total.memory = p.memory;
-    }
-    total.add(Resources::parse(spec["overhead"]));
-    (fill ? nonzero : exact) = std::move(total);
   }
+  return r;
+}
+
+const api::ResourceOptions& scoring_defaults() {
+  static const api::ResourceOptions options{
+      .container_defaults = api::amounts_of(Value::object({{"cpu", "100m"}, {"memory", "200Mi"}}))};
+  return options;
 }
 
 void collect_ports(const Value& spec, std::vector<HostPort>& out) {
@@ -157,16 +107,16 @@ std::vector<std::string> claims_of(const api::Object& pod) {
 }
 
 // Names that a term requires of its node; nothing when it leaves the name open.
-std::optional<std::vector<std::string>> names_of(const NodeSelectorTerm& term) {
+std::optional<std::vector<std::string>> names_of(const api::NodeSelectorTerm& term) {
   for (const LabelSelector::Requirement& r : term.fields) {
     if (r.key == "metadata.name" && r.op == LabelSelector::Operator::in) return r.values;
   }
   return std::nullopt;
 }
 
-std::vector<std::string> pinned(const std::vector<NodeSelectorTerm>& terms) {
+std::vector<std::string> pinned(const std::vector<api::NodeSelectorTerm>& terms) {
   std::vector<std::string> out;
-  for (const NodeSelectorTerm& term : terms) {
+  for (const api::NodeSelectorTerm& term : terms) {
     const auto names = names_of(term);
     if (!names) return {};
     for (const std::string& name : *names) {
@@ -190,37 +140,6 @@ SpreadConstraint SpreadConstraint::parse(const Value& c) {
   return out;
 }
 
-NodeAffinityTerms NodeAffinityTerms::parse(const Value& affinity) {
-  NodeAffinityTerms out;
-  const Value& required = affinity["requiredDuringSchedulingIgnoredDuringExecution"];
-  if (required.is_object()) {
-    out.required.emplace();
-    for (const Value& t : required["nodeSelectorTerms"].items()) {
-      out.required->push_back(term_of(t));
-    }
-  }
-  for (const Value& t : affinity["preferredDuringSchedulingIgnoredDuringExecution"].items()) {
-    out.preferred.push_back({t["weight"].as_int(), term_of(t["preference"])});
-  }
-  return out;
-}
-
-bool NodeAffinityTerms::allows(const Value& node_labels, const std::string& name) const {
-  return !required || std::any_of(required->begin(), required->end(), [&](const auto& term) {
-    return term.matches(node_labels, name);
-  });
-}
-
-std::int64_t NodeAffinityTerms::weight_of(const Value& node_labels, const std::string& name) const {
-  std::int64_t sum = 0;
-  for (const auto& [weight, term] : preferred) {
-    // Unlike a required term, an empty preferred term matches every node.
-    const bool empty = term.labels.empty() && term.fields.empty();
-    if (empty || term.matches(node_labels, name)) sum += weight;
-  }
-  return sum;
-}
-
 void Resources::add(const Resources& o) {
   milli_cpu += o.milli_cpu;
   memory += o.memory;
@@ -235,41 +154,8 @@ void Resources::subtract(const Resources& o) {
   for (const auto& [name, amount] : o.extended) extended[name] -= amount;
 }
 
-void Resources::raise_to(const Resources& o) {
-  milli_cpu = std::max(milli_cpu, o.milli_cpu);
-  memory = std::max(memory, o.memory);
-  ephemeral_storage = std::max(ephemeral_storage, o.ephemeral_storage);
-  for (const auto& [name, amount] : o.extended) {
-    auto& mine = extended[name];
-    mine = std::max(mine, amount);
-  }
-}
-
 Resources Resources::parse(const Value& quantities) {
-  Resources r;
-  for (const auto& [name, value] : quantities.members()) {
-    const std::string& text = value.as_string();
-    if (name == "cpu") {
-      r.milli_cpu = int_value(text, true);
-    } else if (name == "memory") {
-      r.memory = int_value(text, false);
-    } else if (name == "ephemeral-storage") {
-      r.ephemeral_storage = int_value(text, false);
-    } else if (name == "pods") {
-      r.pods = int_value(text, false);
-    } else {
-      r.extended[name] = int_value(text, false);
-    }
-  }
-  return r;
-}
-
-bool Toleration::tolerates(const Taint& taint) const {
-  if (!effect.empty() && effect != taint.effect) return false;
-  if (!key.empty() && key != taint.key) return false;
-  if (op == "Exists") return true;
-  if (op.empty() || op == "Equal") return !key.empty() && value == taint.value;
-  return false;
+  return to_resources(api::amounts_of(quantities));
 }
 
 bool HostPort::conflicts(const HostPort& o) const {
@@ -277,18 +163,6 @@ bool HostPort::conflicts(const HostPort& o) const {
     return address.empty() || address == "0.0.0.0";
   };
   return port == o.port && protocol == o.protocol && (ip == o.ip || any(ip) || any(o.ip));
-}
-
-bool NodeSelectorTerm::matches(const Value& node_labels, const std::string& node_name) const {
-  if (labels.empty() && fields.empty()) return false;  // an empty term matches nothing
-  if (!matches_all(labels, node_labels)) return false;
-  return fields.empty() ||
-         matches_all(fields, Value::object({{"metadata.name", Value(node_name)}}));
-}
-
-bool PodInfo::is_terminal(const api::Object& pod) {
-  const std::string& phase = pod["status"]["phase"].as_string();
-  return phase == "Succeeded" || phase == "Failed";
 }
 
 PodInfo::PodInfo(api::ObjectPtr pod) : object(std::move(pod)) {
@@ -303,24 +177,22 @@ PodInfo::PodInfo(api::ObjectPtr pod) : object(std::move(pod)) {
   preempts = spec["preemptionPolicy"].as_string() != "Never";
   nominated_node = root["status"]["nominatedNodeName"].as_string();
   start_time = root["status"]["startTime"].as_string();
-  terminal = is_terminal(*object);
+  terminal = api::is_pod_terminal(root);
   deleting = object->deleting();
   gated = !spec["schedulingGates"].empty();
   labels = object->labels();
-  sum_requests(spec, requests, nonzero_requests);
+  requests = to_resources(api::pod_requests(root));
+  nonzero_requests = to_resources(api::pod_requests(root, scoring_defaults()));
   collect_ports(spec, host_ports);
   claims = claims_of(*object);
   for (const char* list : {"initContainers", "containers"}) {
     for (const Value& c : spec[list].items()) images.push_back(with_tag(c["image"].as_string()));
   }
   for (const Value& t : spec["tolerations"].items()) {
-    tolerations.push_back({t["key"].as_string(), t["operator"].as_string(), t["value"].as_string(),
-                           t["effect"].as_string()});
+    tolerations.push_back(Toleration::parse(t));
   }
-  node_selector = LabelSelector::from_map(spec["nodeSelector"]);
-
-  node_affinity = NodeAffinityTerms::parse(spec["affinity"]["nodeAffinity"]);
-  if (node_affinity.required) pinned_nodes = pinned(*node_affinity.required);
+  node_affinity = api::PodNodeAffinity::parse(spec);
+  if (const auto& required = node_affinity.terms.required) pinned_nodes = pinned(*required);
   const Value& with = spec["affinity"]["podAffinity"];
   const Value& against = spec["affinity"]["podAntiAffinity"];
   affinity = affinity_terms(with["requiredDuringSchedulingIgnoredDuringExecution"], *this);
@@ -347,11 +219,6 @@ bool PodInfo::same_template(const PodInfo& other) const {
                     spec["topologySpreadConstraints"]);
   };
   return projected(*this) == projected(other) && terms(*this) == terms(other);
-}
-
-bool PodInfo::matches_node_affinity(const Value& node_labels, const std::string& name) const {
-  if (!node_selector.empty() && !node_selector.matches(node_labels)) return false;
-  return node_affinity.allows(node_labels, name);
 }
 
 bool PodInfo::tolerates(const Taint& taint) const {

@@ -2,6 +2,8 @@
 
 #include "plugins/dynamic_resources.hpp"
 #include "scheduler_impl.hpp"
+#include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/pod_resources.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -193,8 +195,11 @@ void Scheduler::Impl::on_pod(const ObjectPtr& old, const ObjectPtr& now) {
   if (pending && lane_of(pod->scheduler_name) != nullptr) return on_pending(old, std::move(pod));
   queue_.remove(pod->uid);
   const bool was_placed = is_placed(old);
-  const bool ended = pod->terminal && (!old || !PodInfo::is_terminal(*old));
-  const bool resized = was_placed && (*old)["spec"] != (*now)["spec"];
+  const bool ended = pod->terminal && (!old || !api::is_pod_terminal(old->root()));
+  // A pod that shrinks frees its resources only once its status reports the new size.
+  const bool resized =
+      was_placed && ((*old)["spec"] != (*now)["spec"] ||
+                     api::pod_requests(old->root()) != api::pod_requests(now->root()));
   const bool moved =
       !was_placed || old->labels() != now->labels() || old->deleting() != now->deleting();
   snapshot_.set_pod(std::move(pod));

@@ -1,4 +1,5 @@
 #include "status_writes.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -9,11 +10,7 @@ namespace resources = client::resources;
 constexpr const char* kPreempted = "PreemptionByScheduler";
 
 const Value& condition_of(const PodInfo& pod, std::string_view type) {
-  static const Value none;
-  for (const Value& c : (*pod.object)["status"]["conditions"].items()) {
-    if (c["type"].as_string() == type) return c;
-  }
-  return none;
+  return api::find_condition((*pod.object)["status"], type);
 }
 
 Value condition(const PodInfo& pod, std::string_view type, std::string_view status,

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/volume_match.hpp"
 
 namespace skiff::scheduler {
@@ -19,13 +20,6 @@ constexpr const char* kSelectedNode = "volume.kubernetes.io/selected-node";
 constexpr const char* kByClass = "scheduler: free volumes of a class";
 constexpr const char* kRoomByClass = "scheduler: room for a class";
 
-bool term_holds(const Value& term, const NodeInfo& node) {
-  return std::ranges::all_of(term["matchExpressions"].items(), [&](const Value& expression) {
-    const auto requirement = api::LabelSelector::requirement(expression);
-    return requirement && api::LabelSelector::matches(*requirement, node.labels);
-  });
-}
-
 // allowedTopologies of a storage class: one term has to hold, and all labels of it.
 bool is_allowed(const Value& terms, const NodeInfo& node) {
   if (terms.empty()) return true;
@@ -41,10 +35,7 @@ bool is_allowed(const Value& terms, const NodeInfo& node) {
 }  // namespace
 
 bool volume_fits(const api::Object& volume, const NodeInfo& node) {
-  const Value& required = volume["spec"]["nodeAffinity"]["required"];
-  if (required.is_null()) return true;
-  return std::ranges::any_of(required["nodeSelectorTerms"].items(),
-                             [&](const Value& term) { return term_holds(term, node); });
+  return api::volume_allows_node(volume.root(), node.labels, node.name);
 }
 
 client::Write tell_node(const api::Object& claim, const std::string& node) {

@@ -4,6 +4,8 @@
 
 #include "addresses.hpp"
 #include "pod_plan.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/simulated_node.hpp"
 
 namespace skiff::simulated {
@@ -63,11 +65,7 @@ Value new_node(const std::string& name, std::int64_t number, const std::string& 
   return out;
 }
 
-bool is_ready(const api::Object& node) {
-  return std::ranges::any_of(node["status"]["conditions"].items(), [](const Value& c) {
-    return c["type"].as_string() == "Ready" && c["status"].as_string() == "True";
-  });
-}
+bool is_ready(const api::Object& node) { return api::is_ready(node.root()); }
 
 }  // namespace
 
@@ -116,7 +114,7 @@ struct Nodes::State {
   void pod_changed(const ObjectPtr& before, const ObjectPtr& now) {
     const api::Object& pod = now ? *now : *before;
     const std::string& address = pod["status"]["podIP"].as_string();
-    if (!address.empty()) addresses.set(address, now && !is_over(now->root()));
+    if (!address.empty()) addresses.set(address, now && !api::is_pod_terminal(now->root()));
     if (now && plays(pod["spec"]["nodeName"].as_string())) plan(pod);
   }
 

@@ -1,6 +1,8 @@
 #include "pod_plan.hpp"
 
 #include <algorithm>
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -55,14 +57,9 @@ Value condition(const Value& before, std::string_view type, bool holds, const st
 }
 
 bool gates_open(const api::Object& pod) {
-  for (const Value& gate : pod["spec"]["readinessGates"].items()) {
-    const auto all = pod["status"]["conditions"].items();
-    const bool open = std::any_of(all.begin(), all.end(), [&](const Value& c) {
-      return c["type"] == gate["conditionType"] && c["status"].as_string() == "True";
-    });
-    if (!open) return false;
-  }
-  return true;
+  return std::ranges::all_of(pod["spec"]["readinessGates"].items(), [&](const Value& gate) {
+    return api::is_condition_true(pod.root(), gate["conditionType"].as_string());
+  });
 }
 
 Value conditions(const api::Object& pod, bool ready, const std::string& now) {
@@ -195,7 +192,7 @@ std::optional<Step> end_of_run(const api::Object& pod, const Rule& rule, const V
 // Its app ends when it is told to. Who tracks finished pods must see how it ended.
 Step end_of_deleted(const api::Object& pod, WallTime now) {
   const bool watched = !pod.metadata()["finalizers"].empty();
-  if (!watched || is_over(pod.root())) return {Duration::zero(), true, {}};
+  if (!watched || api::is_pod_terminal(pod.root())) return {Duration::zero(), true, {}};
   return {Duration::zero(), false, over(pod, kTerminated, format_time(now))};
 }
 
@@ -210,16 +207,11 @@ const Rule& rule_for(const std::vector<Rule>& rules, const api::Object& pod) {
   return usual;
 }
 
-bool is_over(const Value& pod) {
-  const std::string& phase = pod["status"]["phase"].as_string();
-  return phase == "Succeeded" || phase == "Failed";
-}
-
 std::optional<Step> next_step(const api::Object& pod, const Rule& rule, const std::string& address,
                               WallTime now) {
   constexpr std::size_t kFirst = 0;
   if (pod.deleting()) return end_of_deleted(pod, now);
-  if (is_over(pod.root())) return std::nullopt;
+  if (api::is_pod_terminal(pod.root())) return std::nullopt;
   const Value& status = pod["status"];
   if (status["startTime"].is_null()) {
     const Duration after = pick(rule.starts, pod, "starts", 0);

@@ -24,7 +24,4 @@ const Rule& rule_for(const std::vector<Rule>& rules, const api::Object& pod);
 std::optional<Step> next_step(const api::Object& pod, const Rule& rule, const std::string& address,
                               WallTime now);
 
-// Whether the pod is over, and its address free for another.
-bool is_over(const api::Value& pod);
-
 }  // namespace skiff::simulated

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 
 #include "skiff/api/quantity.hpp"
@@ -18,8 +19,18 @@ Amounts amounts_of(const Value& list);
 void add(Amounts& to, const Amounts& more);
 void raise(Amounts& to, const Amounts& other);  // the greater of both, name by name
 
-Amounts pod_requests(const Value& pod);
-Amounts pod_limits(const Value& pod);
+// Empty for null and for anything that is not a quantity.
+std::optional<Quantity> read_quantity(const Value& value);
+
+struct ResourceOptions {
+  // Count what the status says that containers still hold during an in-place resize.
+  bool use_status = true;
+  // Assumed for each container that does not name the resource.
+  Amounts container_defaults;
+};
+
+Amounts pod_requests(const Value& pod, const ResourceOptions& options = {});
+Amounts pod_limits(const Value& pod, const ResourceOptions& options = {});
 // What the containers of a pod's spec ask for together, whatever the pod itself says.
 Amounts container_requests(const Value& spec);
 

@@ -4,8 +4,8 @@
 // The schema compiler generates one class for each type of src/api/schema, in
 // "skiff/api/views/GROUP.hpp"; this header holds what they are built from. Accessors follow
 // protobuf's conventions: an absent field reads as its zero value (false, 0, "", an empty list, a
-// view of null), and `has_FIELD()` tells the two apart. Quantities, IntOrString and untyped JSON are
-// returned as Value. A field named after a C++ keyword gets a trailing underscore.
+// view of null), and `has_FIELD()` tells the two apart. Quantities, IntOrString and untyped JSON
+// are returned as Value. A field named after a C++ keyword gets a trailing underscore.
 //
 // A view is one pointer and is passed by value. It does not own the document, which must outlive it
 // and must not be restructured meanwhile. Nothing here allocates or fails.

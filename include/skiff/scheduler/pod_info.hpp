@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/object.hpp"
 #include "skiff/api/selector.hpp"
 
@@ -23,24 +24,13 @@ struct Resources {
 
   void add(const Resources& other);
   void subtract(const Resources& other);
-  void raise_to(const Resources& other);  // element by element maximum
   static Resources parse(const api::Value& quantities);
   bool operator==(const Resources&) const = default;
 };
 
-struct Taint {
-  std::string key;
-  std::string value;
-  std::string effect;
-};
-
-struct Toleration {
-  std::string key;
-  std::string op;  // Exists, Equal, Lt, Gt
-  std::string value;
-  std::string effect;
-  bool tolerates(const Taint& taint) const;
-};
+using api::NodeAffinityTerms;
+using api::Taint;
+using api::Toleration;
 
 struct HostPort {
   std::string protocol;
@@ -48,27 +38,6 @@ struct HostPort {
   std::int64_t port = 0;
   bool conflicts(const HostPort& other) const;
   bool operator==(const HostPort&) const = default;
-};
-
-// One nodeSelectorTerm: requirements on labels and on metadata.name, all of which must hold.
-struct NodeSelectorTerm {
-  std::vector<api::LabelSelector::Requirement> labels;
-  std::vector<api::LabelSelector::Requirement> fields;
-  bool matches(const api::Value& node_labels, const std::string& node_name) const;
-};
-
-struct PreferredNodeTerm {
-  std::int64_t weight = 0;
-  NodeSelectorTerm term;
-};
-
-// A NodeAffinity document.
-struct NodeAffinityTerms {
-  std::optional<std::vector<NodeSelectorTerm>> required;  // any must match; none matches nothing
-  std::vector<PreferredNodeTerm> preferred;
-  static NodeAffinityTerms parse(const api::Value& affinity);
-  bool allows(const api::Value& node_labels, const std::string& node_name) const;
-  std::int64_t weight_of(const api::Value& node_labels, const std::string& node_name) const;
 };
 
 struct PodAffinityTerm {
@@ -93,7 +62,6 @@ struct SpreadConstraint {
 
 struct PodInfo {
   explicit PodInfo(api::ObjectPtr pod);
-  static bool is_terminal(const api::Object& pod);
 
   api::ObjectPtr object;
   api::NamespacedName key;
@@ -116,8 +84,7 @@ struct PodInfo {
   std::vector<HostPort> host_ports;
   std::vector<std::string> images;  // of all containers, with their tags
   std::vector<std::string> claims;  // names of the claims that its volumes use
-  api::LabelSelector node_selector;
-  NodeAffinityTerms node_affinity;
+  api::PodNodeAffinity node_affinity;
   // The only nodes whose names its required terms allow (a DaemonSet's pods name one); none: any.
   std::vector<std::string> pinned_nodes;
   std::vector<PodAffinityTerm> affinity;
@@ -129,7 +96,6 @@ struct PodInfo {
   // Alike in namespace, controller, labels, priority, requests, ports, images, tolerations and all
   // terms about nodes and other pods. Volumes and devices may differ.
   bool same_template(const PodInfo& other) const;
-  bool matches_node_affinity(const api::Value& node_labels, const std::string& node_name_) const;
   bool tolerates(const Taint& taint) const;
   // Any term about other pods, required or preferred.
   bool has_affinity() const {

@@ -1,46 +1,38 @@
 #include "skiff/api/pod_resources.hpp"
 
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/views/core.hpp"
+
 namespace skiff::api {
 namespace {
 
-const Value& named(const Value& list, const Value& name) {
-  static const Value none;
-  for (const Value& item : list.items()) {
-    if (item["name"] == name) return item;
-  }
-  return none;
-}
-
-// The node has said that a resize will never fit there: what runs counts, not what was asked for.
-bool resize_is_infeasible(const Value& pod) {
-  for (const Value& c : pod["status"]["conditions"].items()) {
-    if (c["type"].as_string() == "PodResizePending") return c["reason"].as_string() == "Infeasible";
-  }
-  return false;
-}
-
-// "requests" or "limits" of everything in a pod.
-class Sum {
+// Sums the requests or the limits of a pod's containers.
+class ContainerSum {
  public:
-  Sum(const Value& pod, std::string_view which)
-      : pod_(pod), which_(which), infeasible_(resize_is_infeasible(pod)) {}
+  enum class Of : std::uint8_t { requests, limits };
+  ContainerSum(Of of, corev1::PodStatus status, const ResourceOptions& options)
+      : of_(of),
+        status_(status),
+        options_(options),
+        infeasible_(
+            corev1::PodCondition(find_condition(status.json(), "PodResizePending")).reason() ==
+            "Infeasible") {}
 
-  Amounts total() const {
+  Amounts total(corev1::PodSpec spec) const {
     Amounts total;
-    for (const Value& c : pod_["spec"]["containers"].items()) {
-      add(total, effective(c, "containerStatuses"));
+    for (const auto container : spec.containers()) {
+      add(total, with_defaults(effective(container, status_.container_statuses())));
     }
     // Each init container runs beside the sidecars that were started before it.
     Amounts sidecars;
     Amounts peak;
-    for (const Value& c : pod_["spec"]["initContainers"].items()) {
-      if (c["restartPolicy"].as_string() == "Always") {
-        const Amounts own = effective(c, "initContainerStatuses");
+    for (const auto container : spec.init_containers()) {
+      if (container.restart_policy() == corev1::ContainerRestartPolicy::kAlways) {
+        const Amounts own = with_defaults(effective(container, status_.init_container_statuses()));
         add(total, own);
         add(sidecars, own);
-        raise(peak, sidecars);
       } else {
-        Amounts own = amounts_of(c["resources"][which_]);
+        Amounts own = with_defaults(read(container.resources()));
         add(own, sidecars);
         raise(peak, own);
       }
@@ -50,19 +42,33 @@ class Sum {
   }
 
  private:
-  // While a container is being resized, the greater of what it has and what it shall have.
-  Amounts effective(const Value& container, std::string_view statuses) const {
-    Amounts wanted = amounts_of(container["resources"][which_]);
-    const Value& status = named(pod_["status"][statuses], container["name"]);
-    if (status["resources"].is_null()) return wanted;
-    Amounts has = amounts_of(status["resources"][which_]);
-    if (which_ == "requests") raise(has, amounts_of(status["allocatedResources"]));
-    if (!infeasible_) raise(has, wanted);
-    return has;
+  Amounts read(corev1::ResourceRequirements resources) const {
+    return amounts_of((of_ == Of::requests ? resources.requests() : resources.limits()).json());
   }
 
-  const Value& pod_;
-  std::string_view which_;
+  Amounts with_defaults(Amounts amounts) const {
+    amounts.insert(options_.container_defaults.begin(), options_.container_defaults.end());
+    return amounts;
+  }
+
+  // During a resize, the greater of the actual and the desired amount. A resize that the kubelet
+  // found infeasible will never happen.
+  Amounts effective(corev1::Container container, ListView<corev1::ContainerStatus> statuses) const {
+    Amounts desired = read(container.resources());
+    if (!options_.use_status) return desired;
+    for (const auto status : statuses) {
+      if (status.name() != container.name() || !status.has_resources()) continue;
+      Amounts actual = read(status.resources());
+      if (of_ == Of::requests) raise(actual, amounts_of(status.allocated_resources().json()));
+      if (!infeasible_) raise(actual, desired);
+      return actual;
+    }
+    return desired;
+  }
+
+  Of of_;
+  corev1::PodStatus status_;
+  const ResourceOptions& options_;
   bool infeasible_;
 };
 
@@ -75,11 +81,17 @@ void apply_pod_level(Amounts& total, const Value& given) {
 
 }  // namespace
 
+std::optional<Quantity> read_quantity(const Value& value) {
+  if (value.is_null()) return std::nullopt;
+  const auto parsed = Quantity::parse(value.is_string() ? value.as_string() : to_json(value));
+  if (!parsed) return std::nullopt;
+  return *parsed;
+}
+
 Amounts amounts_of(const Value& list) {
   Amounts out;
   for (const Member& m : list.members()) {
-    const auto q = Quantity::parse(m.value.is_string() ? m.value.as_string() : to_json(m.value));
-    if (q) out.emplace(m.name, *q);
+    if (const auto q = read_quantity(m.value)) out.emplace(m.name, *q);
   }
   return out;
 }
@@ -98,18 +110,21 @@ void raise(Amounts& to, const Amounts& other) {
   }
 }
 
-Amounts pod_requests(const Value& pod) {
-  Amounts total = Sum(pod, "requests").total();
-  apply_pod_level(total, pod["spec"]["resources"]["requests"]);
-  add(total, amounts_of(pod["spec"]["overhead"]));
+Amounts pod_requests(const Value& pod, const ResourceOptions& options) {
+  const corev1::Pod view(pod);
+  Amounts total =
+      ContainerSum(ContainerSum::Of::requests, view.status(), options).total(view.spec());
+  apply_pod_level(total, view.spec().resources().requests().json());
+  add(total, amounts_of(view.spec().overhead().json()));
   return total;
 }
 
-Amounts pod_limits(const Value& pod) {
-  Amounts total = Sum(pod, "limits").total();
-  apply_pod_level(total, pod["spec"]["resources"]["limits"]);
+Amounts pod_limits(const Value& pod, const ResourceOptions& options) {
+  const corev1::Pod view(pod);
+  Amounts total = ContainerSum(ContainerSum::Of::limits, view.status(), options).total(view.spec());
+  apply_pod_level(total, view.spec().resources().limits().json());
   // What is not limited does not become so by its overhead.
-  for (const auto& [name, quantity] : amounts_of(pod["spec"]["overhead"])) {
+  for (const auto& [name, quantity] : amounts_of(view.spec().overhead().json())) {
     const auto at = total.find(name);
     if (at != total.end() && !at->second.zero()) at->second += quantity;
   }
@@ -117,9 +132,9 @@ Amounts pod_limits(const Value& pod) {
 }
 
 Amounts container_requests(const Value& spec) {
-  Value alone = Value::object(
-      {{"containers", spec["containers"]}, {"initContainers", spec["initContainers"]}});
-  return pod_requests(Value::object({{"spec", std::move(alone)}}));
+  const Value no_status;
+  return ContainerSum(ContainerSum::Of::requests, corev1::PodStatus(no_status), {})
+      .total(corev1::PodSpec(spec));
 }
 
 }  // namespace skiff::api

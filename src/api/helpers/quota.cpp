@@ -1,5 +1,6 @@
 #include "skiff/api/quota.hpp"
 
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::api {
@@ -41,7 +42,7 @@ bool is_compute(std::string_view name) {
 // of nodes are only known as requests.
 void add_pod(const Value& pod, Amounts& out) {
   const std::string& phase = pod["status"]["phase"].as_string();
-  if (phase == "Succeeded" || phase == "Failed") return;
+  if (is_terminal_phase(phase)) return;
   out.emplace("pods", kOne);
   for (const auto& [name, quantity] : pod_requests(pod)) {
     out[std::string(kRequests) + name] = quantity;

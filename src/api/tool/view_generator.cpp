@@ -8,13 +8,14 @@ namespace skiff::api::tool {
 namespace {
 
 const std::map<std::string, std::string> kScalars = {
-    {"string", "std::string"}, {"bytes", "std::string"},     {"time", "std::string"},
+    {"string", "std::string"},    {"bytes", "std::string"},    {"time", "std::string"},
     {"microtime", "std::string"}, {"duration", "std::string"}, {"bool", "bool"},
-    {"int32", "std::int64_t"}, {"int64", "std::int64_t"}, {"number", "double"},
-    {"quantity", "Value"}, {"intstr", "Value"}, {"any", "Value"}};
+    {"int32", "std::int64_t"},    {"int64", "std::int64_t"},   {"number", "double"},
+    {"quantity", "Value"},        {"intstr", "Value"},         {"any", "Value"}};
 
 // Keywords, and macros of the C library.
-const std::set<std::string> kReserved = {"bool", "continue", "default", "enum", "int", "namespace", "not", "operator", "stdin", "template"};
+const std::set<std::string> kReserved = {"bool",      "continue", "default",  "enum",  "int",
+                                         "namespace", "not",      "operator", "stdin", "template"};
 
 // "hostIPC" is host_ipc, "podCIDRs" pod_cidrs, "externalTrafficPolicy" external_traffic_policy.
 std::string snake_case(const std::string& name) {
@@ -57,9 +58,12 @@ class ViewGenerator {
     for (const TypeDef& type : schema_.types) {
       if (type.package == package_) add_type(type);
     }
-    std::string out = "// Generated from src/api/schema. Do not edit.\n#pragma once\n\n#include \"skiff/api/view.hpp\"\n";
+    std::string out =
+        "// Generated from src/api/schema. Do not edit.\n#pragma once\n\n#include "
+        "\"skiff/api/view.hpp\"\n";
     for (const auto& other : imports_) out += "#include \"skiff/api/views/" + other + ".hpp\"\n";
-    return out + "\nnamespace skiff::api::" + namespace_of(package_) + " {\n\n" + declarations_ + classes_ + "\n" + definitions_ + "\n}\n";
+    return out + "\nnamespace skiff::api::" + namespace_of(package_) + " {\n\n" + declarations_ +
+           classes_ + "\n" + definitions_ + "\n}\n";
   }
 
  private:
@@ -71,7 +75,8 @@ class ViewGenerator {
 
   std::string cpp_type(const FieldDef& field, const std::string& text) {
     if (text.starts_with("[]")) return "ListView<" + cpp_type(field, text.substr(2)) + ">";
-    if (text.starts_with("{")) return "MapView<" + cpp_type(field, text.substr(1, text.size() - 2)) + ">";
+    if (text.starts_with("{"))
+      return "MapView<" + cpp_type(field, text.substr(1, text.size() - 2)) + ">";
     if (text.starts_with("any<")) return "Value";
     if (auto scalar = kScalars.find(text); scalar != kScalars.end()) return scalar->second;
     const std::string full = schema_.resolve(field.package, text, field.where);
@@ -101,10 +106,13 @@ class ViewGenerator {
       const std::string cpp = cpp_type(field, field.type);
       const bool by_reference = cpp == "Value" || cpp == "std::string";
       const std::string result = by_reference ? "const " + cpp + "&" : cpp;
-      const std::string read = by_reference || kScalars.contains(field.type) ? "read_as<" + cpp + ">" : cpp;
+      const std::string read =
+          by_reference || kScalars.contains(field.type) ? "read_as<" + cpp + ">" : cpp;
       classes_ += "  " + result + " " + accessor + ";\n";
-      if (field.pointer) classes_ += "  bool has_" + name + "() const { return !" + member + ".is_null(); }\n";
-      definitions_ += "inline " + result + " " + type.name + "::" + accessor + " { return " + read + "(" + member + "); }\n";
+      if (field.pointer)
+        classes_ += "  bool has_" + name + "() const { return !" + member + ".is_null(); }\n";
+      definitions_ += "inline " + result + " " + type.name + "::" + accessor + " { return " + read +
+                      "(" + member + "); }\n";
     }
     classes_ += "};\n";
   }

@@ -1,6 +1,7 @@
 #include "aggregator/aggregator.hpp"
 
 #include "proxy/service_resolver.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver {
@@ -11,12 +12,7 @@ using api::Value;
 constexpr Duration kAvailabilityTimeout = 5s;
 constexpr std::string_view kOwnGroup = "apiregistration.k8s.io";
 
-bool is_available(const Value& doc) {
-  for (const Value& c : doc["status"]["conditions"].items()) {
-    if (c["type"].as_string() == "Available") return c["status"].as_string() == "True";
-  }
-  return false;
-}
+bool is_available(const Value& doc) { return api::is_condition_true(doc, "Available"); }
 
 }  // namespace
 

@@ -2,18 +2,13 @@
 #include "printers/printers.hpp"
 
 #include "skiff/api/age.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
 
 namespace skiff::apiserver::print {
 namespace {
 
 std::string number(std::int64_t n) { return std::to_string(n); }
-
-bool has_condition(const Value& pod, std::string_view type) {
-  for (const Value& c : pod["status"]["conditions"].items()) {
-    if (c["type"].as_string() == type) return c["status"].as_string() == "True";
-  }
-  return false;
-}
 
 const Value& spec_of(const Value& pod, std::string_view list, std::string_view name) {
   static const Value none;
@@ -101,7 +96,7 @@ void note_containers(const Value& pod, Summary& s) {
     }
   }
   if (s.reason == "Completed" && running) {
-    s.reason = has_condition(pod, "Ready") ? "Running" : "NotReady";
+    s.reason = api::is_condition_true(pod, "Ready") ? "Running" : "NotReady";
   }
 }
 
@@ -120,11 +115,11 @@ Summary summarize(const Value& pod) {
   for (std::size_t i = 0; i < inits.size() && !initializing; ++i) {
     initializing = !note_init(pod, i, inits[i], s);
   }
-  if (!initializing || has_condition(pod, "Initialized")) note_containers(pod, s);
+  if (!initializing || api::is_condition_true(pod, "Initialized")) note_containers(pod, s);
   if (!pod["metadata"]["deletionTimestamp"].is_null()) {
     if (status["reason"].as_string() == "NodeLost") {
       s.reason = "Unknown";
-    } else if (phase != "Succeeded" && phase != "Failed") {
+    } else if (!api::is_terminal_phase(phase)) {
       s.reason = "Terminating";
     }
   }
@@ -136,7 +131,7 @@ std::string readiness_gates(const Value& pod) {
   if (gates.empty()) return std::string(kNone);
   std::int64_t open = 0;
   for (const Value& gate : gates) {
-    if (has_condition(pod, gate["conditionType"].as_string())) ++open;
+    if (api::is_condition_true(pod, gate["conditionType"].as_string())) ++open;
   }
   return number(open) + "/" + number(static_cast<std::int64_t>(gates.size()));
 }

@@ -1,17 +1,11 @@
 #include "printers/printers.hpp"
 #include "skiff/api/age.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::apiserver::print {
 namespace {
-
-bool is_true(const Value& o, std::string_view type) {
-  for (const Value& c : o["status"]["conditions"].items()) {
-    if (c["type"].as_string() == type) return c["status"].as_string() == "True";
-  }
-  return false;
-}
 
 Cells replicated(const Value& o, WallTime now, std::string selector) {
   Cells cells;
@@ -26,11 +20,11 @@ Cells replicated(const Value& o, WallTime now, std::string selector) {
 }
 
 std::string job_status(const Value& o) {
-  if (is_true(o, "Complete")) return "Complete";
-  if (is_true(o, "Failed")) return "Failed";
+  if (api::is_condition_true(o, "Complete")) return "Complete";
+  if (api::is_condition_true(o, "Failed")) return "Failed";
   if (!o["metadata"]["deletionTimestamp"].is_null()) return "Terminating";
   for (const std::string_view type : {"Suspended", "FailureTarget", "SuccessCriteriaMet"}) {
-    if (is_true(o, type)) return std::string(type);
+    if (api::is_condition_true(o, type)) return std::string(type);
   }
   return "Running";
 }

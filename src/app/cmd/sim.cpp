@@ -7,6 +7,8 @@
 
 #include "cmd/commands.hpp"
 #include "simulation/report.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/app/cluster.hpp"
 #include "skiff/kubectl/flags.hpp"
@@ -21,13 +23,6 @@ using client::resources::kNodes;
 using client::resources::kPods;
 
 constexpr int kSamples = 240;
-
-bool is_ready(const Value& object) {
-  const auto all = object["status"]["conditions"].items();
-  return std::any_of(all.begin(), all.end(), [](const Value& c) {
-    return c["type"].as_string() == "Ready" && c["status"].as_string() == "True";
-  });
-}
 
 struct Amount {
   Quantity cpu;
@@ -57,7 +52,7 @@ void count_pod(const Value& pod, SimSample& out) {
   } else if (pod["spec"]["nodeName"].as_string().empty()) {
     ++out.pending;
   } else {
-    ++(is_ready(pod) ? out.running : out.starting);
+    ++(api::is_ready(pod) ? out.running : out.starting);
   }
 }
 
@@ -68,7 +63,7 @@ SimSample look(Cluster& cluster, Duration at) {
   Amount there;
   std::set<std::string> ready;
   for (const api::ObjectPtr& node : all_of(cluster, kNodes)) {
-    if (!is_ready(node->root())) continue;
+    if (!api::is_ready(node->root())) continue;
     ready.insert(node->name());
     there.add(api::amounts_of((*node)["status"]["allocatable"]));
   }
@@ -76,7 +71,7 @@ SimSample look(Cluster& cluster, Duration at) {
   for (const api::ObjectPtr& pod : all_of(cluster, kPods)) {
     count_pod(pod->root(), out);
     const std::string& phase = (*pod)["status"]["phase"].as_string();
-    const bool over = phase == "Succeeded" || phase == "Failed";
+    const bool over = api::is_terminal_phase(phase);
     if (!over && ready.contains((*pod)["spec"]["nodeName"].as_string())) {
       wanted.add(api::pod_requests(pod->root()));
     }

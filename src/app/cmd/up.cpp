@@ -16,6 +16,7 @@
 #include "localcluster/local_cluster.hpp"
 #include "localcluster/namespace_init.hpp"
 #include "localcluster/user.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/kubectl/kubeconfig_file.hpp"
@@ -85,15 +86,7 @@ std::string last_words(const Desk& desk) {
 }
 
 std::int64_t count_ready(const Value& nodes) {
-  std::int64_t ready = 0;
-  for (const Value& node : nodes["items"].items()) {
-    for (const Value& condition : node["status"]["conditions"].items()) {
-      ready += condition["type"].as_string() == "Ready" && condition["status"].as_string() == "True"
-                   ? 1
-                   : 0;
-    }
-  }
-  return ready;
+  return std::ranges::count_if(nodes["items"].items(), api::is_ready);
 }
 
 Task<Result<void>> wait_until_ready(Env env, Desk desk, std::int64_t nodes) {

@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::app {
@@ -10,11 +11,7 @@ namespace {
 using api::Value;
 
 const Value& condition(const Value& object, std::string_view type) {
-  static const Value none;
-  for (const Value& c : object["status"]["conditions"].items()) {
-    if (c["type"].as_string() == type) return c;
-  }
-  return none;
+  return api::find_condition(object["status"], type);
 }
 
 void look_at_node(const Value& node, Health& out) {

@@ -20,7 +20,7 @@ constexpr Duration kLongestWait = 10s;
 constexpr Duration kLookAtSecrets = 60s;
 
 const Value& job_end_of(const Value& job, const char* type) {
-  return condition(job["status"], type)["status"];
+  return api::find_condition(job["status"], type)["status"];
 }
 
 class HelmController final : public LoopController {
@@ -151,9 +151,11 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
           "Applying HelmChart using Job " + chart->ns() + "/" + install_job_name(chart->root()));
   }
   Value status = helm_status(chart->root(), job ? job->root() : none);
-  const std::string failed = condition(status, "Failed")["status"].as_string();
-  if (failed == "True" && condition((*chart)["status"], "Failed")["status"].as_string() != failed) {
-    event(*chart, "Warning", "JobFailed", condition(status, "Failed")["message"].as_string());
+  const std::string failed = api::find_condition(status, "Failed")["status"].as_string();
+  if (failed == "True" &&
+      api::find_condition((*chart)["status"], "Failed")["status"].as_string() != failed) {
+    event(*chart, "Warning", "JobFailed",
+          api::find_condition(status, "Failed")["message"].as_string());
   }
   SKIFF_CO_CHECK(co_await store_status(charts_, chart, std::move(status), &outcome));
   if (!secrets.empty()) outcome.again_after = kLookAtSecrets;

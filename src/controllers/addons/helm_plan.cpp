@@ -393,7 +393,7 @@ Value helm_status(const Value& chart, const Value& job) {
   created.set("reason", "Job created");
   created.set("message", "Applying HelmChart using Job " + ns_of(chart) + "/" + name);
   Value failed = Value::object({{"type", "Failed"}, {"status", "False"}});
-  const Value& end = condition(job["status"], "Failed");
+  const Value& end = api::find_condition(job["status"], "Failed");
   if (end["status"].as_string() == "True") {
     failed.set("status", "True");
     failed.set("reason", "Job failed");

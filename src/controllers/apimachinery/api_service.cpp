@@ -120,7 +120,7 @@ class ApiServiceAvailability final : public LoopController {
       }
       // Its own verdict is no news.
       const bool same = previous && (*previous)["spec"] == (*current)["spec"] &&
-                        !condition((*current)["status"], "Available").is_null();
+                        !api::find_condition((*current)["status"], "Available").is_null();
       if (!same) queue.add(current->key());
     });
     services_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {

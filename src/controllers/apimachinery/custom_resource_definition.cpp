@@ -2,6 +2,7 @@
 // kind before its definition goes ("Extend the Kubernetes API with CustomResourceDefinitions").
 #include "controller.hpp"
 #include "custom_resources.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -11,10 +12,7 @@ constexpr std::int64_t kPage = 500;
 constexpr Duration kFinalizerPollPeriod = 500ms;  // at objects that their own finalizers hold
 
 bool has_condition(const Value& definition, std::string_view type, std::string_view status) {
-  for (const Value& c : definition["status"]["conditions"].items()) {
-    if (c["type"].as_string() == type) return c["status"].as_string() == status;
-  }
-  return false;
+  return api::find_condition(definition["status"], type)["status"].as_string() == status;
 }
 
 bool is_cleaned_up_by_us(const api::Object& definition) {

@@ -10,7 +10,7 @@ constexpr std::int64_t kMigrationPageSize = 200;
 const Ref kMigrations{"storagemigration.k8s.io", "v1beta1", "storageversionmigrations", "", "", ""};
 
 bool holds(const api::Object& migration, std::string_view type) {
-  return condition(migration["status"], type)["status"].as_string() == "True";
+  return api::find_condition(migration["status"], type)["status"].as_string() == "True";
 }
 
 // The status of a definition whose objects are all in its storage version.

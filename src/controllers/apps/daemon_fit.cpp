@@ -32,15 +32,6 @@ void tolerate(Value& spec, const Trouble& trouble) {
   spec.member("tolerations").push_back(wanted);
 }
 
-std::vector<api::LabelSelector::Requirement> requirements(const Value& expressions) {
-  std::vector<api::LabelSelector::Requirement> out;
-  for (const Value& expression : expressions.items()) {
-    auto parsed = api::LabelSelector::requirement(expression);
-    if (parsed) out.push_back(std::move(*parsed));
-  }
-  return out;
-}
-
 const Value& required_terms(const Value& spec) {
   return spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
              ["nodeSelectorTerms"];
@@ -56,35 +47,17 @@ Value daemon_spec(Value spec) {
 
 NodeFit::NodeFit(const Value& spec)
     : node_name_(spec["nodeName"].as_string()),
-      selector_(api::LabelSelector::from_map(spec["nodeSelector"])),
-      any_node_(required_terms(spec).empty()),
-      tolerations_(spec["tolerations"]) {
-  for (const Value& term : required_terms(spec).items()) {
-    terms_.push_back({requirements(term["matchExpressions"]), requirements(term["matchFields"])});
-  }
-}
-
-bool NodeFit::Term::matches(const api::Object& node) const {
-  if (labels.empty() && fields.empty()) return false;  // an empty term selects nothing
-  const Value name = Value::object({{kNodeName, node.name()}});
-  const auto in = [](const Value& values) {
-    return [&values](const auto& r) { return api::LabelSelector::matches(r, values); };
-  };
-  return std::ranges::all_of(labels, in(node.labels())) && std::ranges::all_of(fields, in(name));
-}
+      affinity_(api::PodNodeAffinity::parse(spec)),
+      tolerations_(spec["tolerations"]) {}
 
 NodeFit::Verdict NodeFit::operator()(const api::Object& node) const {
   if (!node_name_.empty() && node_name_ != node.name()) return Verdict::no;
-  if (!selector_.matches(node.labels())) return Verdict::no;
-  const auto match = [&](const Term& term) { return term.matches(node); };
-  if (!any_node_ && std::ranges::none_of(terms_, match)) return Verdict::no;
+  if (!affinity_.allows(node.labels(), node.name())) return Verdict::no;
   Verdict verdict = Verdict::run;
   for (const Value& taint : node["spec"]["taints"].items()) {
     const std::string& effect = taint["effect"].as_string();
     if (effect == "PreferNoSchedule") continue;
-    const bool tolerated = std::ranges::any_of(tolerations_.items(),
-                                               [&](const Value& t) { return tolerates(t, taint); });
-    if (tolerated) continue;
+    if (api::any_tolerates(tolerations_, api::Taint::parse(taint))) continue;
     if (effect == "NoExecute") return Verdict::no;
     verdict = Verdict::keep;
   }

@@ -93,7 +93,7 @@ void DaemonPlanner::lay_out() {
     if (places_.back().verdict == NodeFit::Verdict::run) ++desired_;
   }
   for (const ObjectPtr& pod : view_.pods) {
-    if (pod_finished(pod->root()) && pod->deleting()) continue;  // as good as gone
+    if (api::is_pod_terminal(pod->root()) && pod->deleting()) continue;  // as good as gone
     const auto place = at.find(daemon_node(pod->root()));
     if (place != at.end()) {
       places_[place->second].pods.push_back(pod);
@@ -118,7 +118,7 @@ void DaemonPlanner::tend(const Place& place) {
   bool failed = false;
   for (const ObjectPtr& pod : place.pods) {
     if (pod->deleting()) continue;
-    if (pod_finished(pod->root())) {
+    if (api::is_pod_terminal(pod->root())) {
       tend_failed(pod, place.node);
       failed = true;
     } else {
@@ -161,7 +161,8 @@ void DaemonPlanner::prune(std::vector<ObjectPtr> running) {
       first = pod;
     }
   }
-  if (fresh && old && (!pod_ready(old->root()) || available(fresh))) plan_.removed.push_back(old);
+  if (fresh && old && (!api::is_ready(old->root()) || available(fresh)))
+    plan_.removed.push_back(old);
 }
 
 DaemonPlanner::Pair DaemonPlanner::pair_on(const Place& place) const {
@@ -246,7 +247,7 @@ void DaemonPlanner::write_status() {
     }
     ++scheduled;
     const ObjectPtr& pod = place.pods.front();
-    if (pod_ready(pod->root())) ++ready;
+    if (api::is_ready(pod->root())) ++ready;
     if (available(pod)) ++now_available;
     if (updated(pod)) ++fresh;
   }

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "objects.hpp"
-#include "skiff/api/selector.hpp"
+#include "skiff/api/helpers/scheduling.hpp"
 
 namespace skiff::controllers {
 
@@ -29,15 +29,8 @@ class NodeFit {
   Verdict operator()(const api::Object& node) const;
 
  private:
-  struct Term {
-    std::vector<api::LabelSelector::Requirement> labels;
-    std::vector<api::LabelSelector::Requirement> fields;
-    bool matches(const api::Object& node) const;
-  };
   std::string node_name_;
-  api::LabelSelector selector_;
-  std::vector<Term> terms_;  // of which one must match
-  bool any_node_ = true;     // there are no terms
+  api::PodNodeAffinity affinity_;
   Value tolerations_;
 };
 

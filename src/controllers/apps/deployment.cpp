@@ -63,7 +63,7 @@ void DeploymentController::watch(WorkQueue& queue) {
 // Recreate waits for the last old pod to be gone; nobody else needs to know of pods.
 void DeploymentController::pod_changed(const ObjectPtr& previous, const ObjectPtr& current,
                                        WorkQueue& queue) const {
-  if (current && !pod_finished(current->root())) return;
+  if (current && !api::is_pod_terminal(current->root())) return;
   const api::Object& pod = current ? *current : *previous;
   const Value* owner = api::controller_of(pod.root());
   if (owner == nullptr || (*owner)["kind"].as_string() != "ReplicaSet") return;
@@ -145,7 +145,7 @@ bool DeploymentController::old_pods_running(const Rollout& r) const {
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
     if (r.is_new(i)) continue;
     for (const ObjectPtr& pod : pods_.by_index(Children::kIndex, r.sets[i].object->uid())) {
-      if (!pod_finished(pod->root())) return true;
+      if (!api::is_pod_terminal(pod->root())) return true;
     }
   }
   return false;
@@ -156,7 +156,7 @@ Task<Result<void>> DeploymentController::note_pause(Work* work) {
   Rollout& r = work->rollout;
   if (!r.has_deadline()) co_return Result<void>{};
   Value status = r.deployment["status"];
-  const std::string reason = condition(status, "Progressing")["reason"].as_string();
+  const std::string reason = api::find_condition(status, "Progressing")["reason"].as_string();
   if (reason == "ProgressDeadlineExceeded") co_return Result<void>{};
   if (r.paused() && reason != "DeploymentPaused") {
     set_progress(status, "Progressing", "Unknown", "DeploymentPaused", "Deployment is paused",
@@ -200,7 +200,7 @@ Task<Result<void>> DeploymentController::renew_set(Work* work, std::int64_t revi
     set.object = written;
   }
   SKIFF_CO_CHECK(co_await set_revision(work, set.object->annotations()[kRevision].as_string()));
-  if (r.has_deadline() && condition(r.deployment["status"], "Progressing").is_null()) {
+  if (r.has_deadline() && api::find_condition(r.deployment["status"], "Progressing").is_null()) {
     // Written together with the counts at the end of the reconcile.
     set_progress(r.deployment.member("status"), "Progressing", "True", "FoundNewReplicaSet",
                  "Found new replica set \"" + set.object->name() + "\"", now());

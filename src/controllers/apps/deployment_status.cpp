@@ -41,7 +41,7 @@ bool progressing(const Rollout& r, const Value& next) {
 }
 
 bool timed_out(const Rollout& r, const Value& status, WallTime now) {
-  const Value& c = condition(status, "Progressing");
+  const Value& c = api::find_condition(status, "Progressing");
   if (!r.has_deadline() || c.is_null()) return false;
   const std::string& reason = c["reason"].as_string();
   if (reason == kSetAvailable) return false;
@@ -51,7 +51,7 @@ bool timed_out(const Rollout& r, const Value& status, WallTime now) {
 }
 
 void judge_progress(const Rollout& r, Value& status, WallTime now) {
-  const Value current = condition(status, "Progressing");
+  const Value current = api::find_condition(status, "Progressing");
   // A finished rollout stays finished: pods that fail later are no new rollout.
   if (status["replicas"] == status["updatedReplicas"] &&
       current["reason"].as_string() == kSetAvailable) {
@@ -77,11 +77,11 @@ void judge_progress(const Rollout& r, Value& status, WallTime now) {
 // most.
 const Value& replica_failure(const Rollout& r) {
   if (r.newest) {
-    const Value& c = condition((*r.sets[*r.newest].object)["status"], "ReplicaFailure");
+    const Value& c = api::find_condition((*r.sets[*r.newest].object)["status"], "ReplicaFailure");
     if (!c.is_null()) return c;
   }
   for (const SetView& set : r.sets) {
-    const Value& c = condition((*set.object)["status"], "ReplicaFailure");
+    const Value& c = api::find_condition((*set.object)["status"], "ReplicaFailure");
     if (!c.is_null()) return c;
   }
   static const Value kNone;
@@ -92,7 +92,7 @@ const Value& replica_failure(const Rollout& r) {
 
 void set_progress(Value& status, std::string_view type, std::string_view value,
                   std::string_view reason, std::string_view message, WallTime now) {
-  const Value& current = condition(status, type);
+  const Value& current = api::find_condition(status, type);
   if (current["status"].as_string() == value && current["reason"].as_string() == reason) return;
   Value next = progress_condition(type, value, reason, message, now);
   if (current["status"].as_string() == value) {
@@ -157,12 +157,12 @@ Value plan_rollout_status(const Rollout& r, WallTime now, std::optional<Duration
   } else {
     Value next = failure;
     next.set("lastUpdateTime", failure["lastTransitionTime"]);
-    const Value& present = condition(status, "ReplicaFailure");
+    const Value& present = api::find_condition(status, "ReplicaFailure");
     if (!(present["status"] == next["status"] && present["reason"] == next["reason"])) {
       put_condition(status, std::move(next));
     }
   }
-  const Value& c = condition(status, "Progressing");
+  const Value& c = api::find_condition(status, "Progressing");
   if (look_again != nullptr && r.has_deadline() && !c.is_null() && !complete(r, status) &&
       c["reason"].as_string() != kTimedOut && c["reason"].as_string() != kSetAvailable) {
     const WallTime since = time_of(c["lastUpdateTime"]).value_or(now);

@@ -49,7 +49,7 @@ Rank rank_of(const api::Object& pod, const std::map<std::string, int>& doubled, 
   Rank rank{};
   rank.assigned = !node.empty();
   rank.phase = phase_rank(root["status"]["phase"].as_string());
-  rank.ready = pod_ready(root);
+  rank.ready = api::is_ready(root);
   rank.cost = to_int(pod.annotations()[kDeletionCost].as_string()).value_or(0);
   const auto crowd = doubled.find(node);
   rank.crowd = crowd == doubled.end() ? 0 : -crowd->second;
@@ -89,7 +89,7 @@ ReplicaCounts count_replicas(const Value& owner, std::span<const ObjectPtr> acti
       return have != nullptr && *have == m.value;
     });
     if (labeled) ++counts.fully_labeled;
-    if (pod_ready(pod->root())) ++counts.ready;
+    if (api::is_ready(pod->root())) ++counts.ready;
     if (pod_available(pod->root(), min_ready, now, &counts.next_available)) ++counts.available;
   }
   counts.terminating = static_cast<std::int64_t>(terminating.size());
@@ -110,7 +110,7 @@ Value replica_status(const Value& owner, const ReplicaCounts& counts, const Mana
   }
   if (failure.reason.empty()) {
     erase_condition(status, "ReplicaFailure");
-  } else if (condition(status, "ReplicaFailure").is_null()) {
+  } else if (api::find_condition(status, "ReplicaFailure").is_null()) {
     set_condition(status,
                   make_condition("ReplicaFailure", "True", failure.reason, failure.message, now));
   }

@@ -34,7 +34,7 @@ const std::string& revision_of_pod(const api::Object& pod) {
 }
 
 bool running_and_ready(const Value& pod) {
-  return pod["status"]["phase"].as_string() == "Running" && pod_ready(pod);
+  return pod["status"]["phase"].as_string() == "Running" && api::is_ready(pod);
 }
 
 // Who owns a claim follows from the retention policy: the set when claims go with it, a pod beyond
@@ -186,7 +186,7 @@ StatefulPlanner::Next StatefulPlanner::keep(ObjectPtr& pod, std::int64_t ordinal
     make(ordinal);
     return Next::stop;
   }
-  if (pod_finished(pod->root())) {
+  if (api::is_pod_terminal(pod->root())) {
     if (!pod->deleting()) plan_.removed_pods.push_back(std::move(pod));
     pod = nullptr;
     return Next::stop;
@@ -254,7 +254,7 @@ StatefulPlanner::Next StatefulPlanner::remove_condemned() {
   if (last->deleting()) return Next::stop;
   const auto sick = std::ranges::find_if(condemned_.rbegin(), condemned_.rend(),
                                          [&](const auto& c) { return !available(c.second); });
-  if (available(last) || pod_finished(last->root()) || sick->second == last) {
+  if (available(last) || api::is_pod_terminal(last->root()) || sick->second == last) {
     plan_.removed_pods.push_back(last);
   }
   return Next::stop;

@@ -28,7 +28,7 @@ bool in_group(const Value& request, std::string_view group) {
 }
 
 bool decided(const Value& request, std::string_view type) {
-  return condition(request["status"], type)["status"].as_string() == "True";
+  return api::find_condition(request["status"], type)["status"].as_string() == "True";
 }
 
 bool nameless(const pki::SigningRequest& r) {

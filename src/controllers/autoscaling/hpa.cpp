@@ -202,7 +202,8 @@ Task<Result<Autoscaler::Decision>> Autoscaler::ask_metrics(Look* look) {
 // metric says when it is needed again.
 bool Autoscaler::stopped_by_hand(Look& look) const {
   const Value& spec = (*look.autoscaler)["spec"];
-  const bool by_us = condition(look.status, "ScaledToZero")["status"].as_string() == "True";
+  const bool by_us =
+      api::find_condition(look.status, "ScaledToZero")["status"].as_string() == "True";
   if (look.target.replicas > 0 ||
       (by_us && (spec["minReplicas"].as_int(1) > 0 || knows_load_without_pods(spec)))) {
     return false;
@@ -239,7 +240,7 @@ Task<Autoscaler::Decision> Autoscaler::decide(Look* look) {
 // Only of those that may scale to zero: who did it?
 void Autoscaler::note_zero(Look& look, std::int64_t replicas) const {
   const Value& spec = (*look.autoscaler)["spec"];
-  const bool known = !condition(look.status, "ScaledToZero").is_null();
+  const bool known = !api::find_condition(look.status, "ScaledToZero").is_null();
   if (spec["minReplicas"].as_int(1) > 0 && !known) return;
   const bool zero = replicas == 0;
   say(look, "ScaledToZero", zero, zero ? "ScaledToZero" : "NotScaledToZero",

@@ -23,7 +23,7 @@ struct Groups {
 };
 
 bool speaks_too_early(const Value& pod, const Sample& sample, WallTime now) {
-  const Value& ready = condition(pod["status"], "Ready");
+  const Value& ready = api::find_condition(pod["status"], "Ready");
   const auto started = time_of(pod["status"]["startTime"]);
   if (ready.is_null() || !started) return true;
   const bool is_ready = ready["status"].as_string() == "True";

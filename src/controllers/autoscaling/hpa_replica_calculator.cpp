@@ -37,7 +37,7 @@ Error failed(std::string what, const Error& why) {
 
 std::int64_t ready_pods(const ScaleTarget& target) {
   return std::ranges::count_if(target.pods, [](const ObjectPtr& pod) {
-    return (*pod)["status"]["phase"].as_string() == "Running" && pod_ready(pod->root());
+    return (*pod)["status"]["phase"].as_string() == "Running" && api::is_ready(pod->root());
   });
 }
 

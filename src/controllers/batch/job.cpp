@@ -202,15 +202,15 @@ Task<Result<void>> JobController::release(std::vector<ObjectPtr> pods, Outcome* 
 // Events for what the new status says and the old one did not.
 void JobController::tell(const api::Object& job, const Value& status) const {
   const auto turned = [&](const char* type, const char* to) {
-    const Value& before = condition(job["status"], type);
-    const Value& after = condition(status, type);
+    const Value& before = api::find_condition(job["status"], type);
+    const Value& after = api::find_condition(status, type);
     return after["status"].as_string() == to && before["status"] != after["status"];
   };
   if (turned("Suspended", "True")) event(job, "Normal", "Suspended", "Job suspended");
   if (turned("Suspended", "False")) event(job, "Normal", "Resumed", "Job resumed");
   if (turned("Complete", "True")) event(job, "Normal", "Completed", "Job completed");
   if (turned("Failed", "True")) {
-    const Value& why = condition(status, "Failed");
+    const Value& why = api::find_condition(status, "Failed");
     event(job, "Warning", why["reason"].as_string(), why["message"].as_string());
   }
 }

@@ -257,7 +257,7 @@ std::optional<JobPlanner::End> JobPlanner::judge() {
 
 std::optional<JobPlanner::End> JobPlanner::judge_past() const {
   for (const bool success : {true, false}) {
-    const Value& c = condition(status_, success ? "SuccessCriteriaMet" : "FailureTarget");
+    const Value& c = api::find_condition(status_, success ? "SuccessCriteriaMet" : "FailureTarget");
     if (c["status"].as_string() != "True") continue;
     return End{success, c["reason"].as_string(), c["message"].as_string()};
   }
@@ -286,7 +286,7 @@ std::int64_t JobPlanner::restarts() const {
   if (spec_["template"]["spec"]["restartPolicy"].as_string() != "OnFailure") return 0;
   std::int64_t sum = 0;
   for (const ObjectPtr& pod : pods_) {
-    if (pod_finished(pod->root())) continue;
+    if (api::is_pod_terminal(pod->root())) continue;
     for (const char* list : {"initContainerStatuses", "containerStatuses"}) {
       for (const Value& c : (*pod)["status"][list].items()) sum += c["restartCount"].as_int();
     }
@@ -491,7 +491,7 @@ void JobPlanner::count(const api::Object& pod) {
 }
 
 void JobPlanner::note_suspension() {
-  const Value& present = condition(status_, "Suspended");
+  const Value& present = api::find_condition(status_, "Suspended");
   if (suspended() == (present["status"].as_string() == "True")) return;
   if (suspended()) {
     set_condition(status_,
@@ -504,8 +504,8 @@ void JobPlanner::note_suspension() {
 }
 
 void JobPlanner::write_status() {
-  const auto ready =
-      std::ranges::count_if(active_, [](const ObjectPtr& pod) { return pod_ready(pod->root()); });
+  const auto ready = std::ranges::count_if(
+      active_, [](const ObjectPtr& pod) { return api::is_ready(pod->root()); });
   set_count(status_, "active", std::ssize(active_) + std::ssize(plan_.created));
   status_.set("terminating", terminating_);
   status_.set("ready", static_cast<std::int64_t>(ready));
@@ -525,7 +525,7 @@ void JobPlanner::write_status() {
   status_.set("uncountedTerminatedPods", std::move(uncounted));
   if (!end_) return;
   const char* interim = end_->success ? "SuccessCriteriaMet" : "FailureTarget";
-  if (condition(status_, interim).is_null()) {
+  if (api::find_condition(status_, interim).is_null()) {
     set_condition(status_, job_condition(interim, "True", end_->reason, end_->message, now_));
   }
   if (all_counted && plan_.released.empty() && terminating_ == 0) write_end();

@@ -38,7 +38,7 @@ std::optional<std::string> match(const Value& rule, const Value& pod) {
            std::to_string((*container)["state"]["terminated"]["exitCode"].as_int());
   }
   for (const Value& wanted : rule["onPodConditions"].items()) {
-    const Value& present = condition(status, wanted["type"].as_string());
+    const Value& present = api::find_condition(status, wanted["type"].as_string());
     if (!present.is_null() && present["status"] == wanted["status"]) {
       return "Pod " + name + " has condition " + wanted["type"].as_string();
     }
@@ -96,7 +96,7 @@ std::optional<std::string> met_success_rule(const Value& policy, std::int64_t co
 WallTime finished_at(const Value& pod) {
   const Value& status = pod["status"];
   if (const auto at = containers_finished_at(status["containerStatuses"])) return *at;
-  const Value& ready = condition(status, "Ready");
+  const Value& ready = api::find_condition(status, "Ready");
   const auto unready = time_of(ready["lastTransitionTime"]);
   if (ready["status"].as_string() == "False" && unready) return *unready;
   const Value& meta = pod["metadata"];
@@ -115,7 +115,7 @@ Duration failure_backoff(std::int64_t failures) {
 
 const Value& job_end(const Value& job) {
   for (const char* type : {"Complete", "Failed"}) {
-    const Value& c = condition(job["status"], type);
+    const Value& c = api::find_condition(job["status"], type);
     if (c["status"].as_string() == "True") return c;
   }
   static const Value kNone;

@@ -56,7 +56,7 @@ BudgetPlan plan_budget(const Value& budget, std::span<const ObjectPtr> pods, std
   const Goal goal = goal_of(budget["spec"], static_cast<std::int64_t>(pods.size()), scale);
   std::int64_t healthy = 0;
   for (const ObjectPtr& pod : pods) {
-    if (pod_ready(pod->root()) && !pod->deleting() && !pending.has(pod->name())) ++healthy;
+    if (api::is_ready(pod->root()) && !pod->deleting() && !pending.has(pod->name())) ++healthy;
   }
   const std::int64_t allowed =
       goal.expected <= 0 ? 0 : std::max<std::int64_t>(0, healthy - goal.healthy);

@@ -9,8 +9,8 @@ namespace {
 constexpr Duration kStaleAfter = 2min;
 
 std::optional<WallTime> marked_since(const ObjectPtr& pod) {
-  if (!pod || pod->deleting() || pod_finished(pod->root())) return std::nullopt;
-  const Value& mark = condition((*pod)["status"], "DisruptionTarget");
+  if (!pod || pod->deleting() || api::is_pod_terminal(pod->root())) return std::nullopt;
+  const Value& mark = api::find_condition((*pod)["status"], "DisruptionTarget");
   // A kubelet ends pods without deleting them, and takes as long as they need.
   if (mark["status"].as_string() != "True" || mark["reason"].as_string() == "TerminationByKubelet")
     return std::nullopt;

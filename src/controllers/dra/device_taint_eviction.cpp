@@ -4,6 +4,7 @@
 
 #include "controller.hpp"
 #include "node/node_plan.hpp"
+#include "skiff/api/helpers/scheduling.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -38,18 +39,6 @@ Value executing(const api::Object* slice) {
 
 }  // namespace
 
-bool tolerates_device_taint(const Value& toleration, const Value& taint) {
-  const auto other = [&](const char* field) {
-    const std::string& wanted = toleration[field].as_string();
-    return !wanted.empty() && wanted != taint[field].as_string();
-  };
-  if (other("effect") || other("key")) return false;
-  const std::string& op = toleration["operator"].as_string();
-  if (op == "Exists") return true;
-  return (op.empty() || op == "Equal") &&
-         toleration["value"].as_string() == taint["value"].as_string();
-}
-
 std::optional<WallTime> claim_eviction(const api::Object& claim, const DeviceTaints& taints_of) {
   std::optional<WallTime> first;
   for (const Value& result : claim["status"]["allocation"]["devices"]["results"].items()) {
@@ -59,8 +48,8 @@ std::optional<WallTime> claim_eviction(const api::Object& claim, const DeviceTai
       std::optional<std::int64_t> seconds;  // the shortest patience counts
       bool always = false;
       for (const Value& toleration : result["tolerations"].items()) {
-        const bool meant = toleration["effect"].as_string() == kNoExecute &&
-                           tolerates_device_taint(toleration, taint);
+        const bool meant =
+            toleration["effect"].as_string() == kNoExecute && api::tolerates(toleration, taint);
         if (!meant) continue;
         const Value& limit = toleration["tolerationSeconds"];
         always = always || !limit.is_int();
@@ -174,7 +163,7 @@ class DeviceTaintEviction final : public LoopController {
 Task<Result<Outcome>> DeviceTaintEviction::reconcile(NamespacedName key) {
   Outcome outcome;
   const ObjectPtr pod = pods_.get(key);
-  if (!pod || pod->deleting() || pod_finished(pod->root())) {
+  if (!pod || pod->deleting() || api::is_pod_terminal(pod->root())) {
     waiting_.erase(key);
     co_return outcome;
   }

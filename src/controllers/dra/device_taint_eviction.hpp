@@ -15,8 +15,6 @@ using DeviceTaints = std::function<std::vector<Value>(
 // When the first taint of a claim's devices drives its pods away; empty: none does.
 std::optional<WallTime> claim_eviction(const api::Object& claim, const DeviceTaints& taints_of);
 
-bool tolerates_device_taint(const Value& toleration, const Value& taint);
-
 std::unique_ptr<Controller> make_device_taint_eviction(Context context, const Options& options);
 
 }  // namespace skiff::controllers

@@ -116,7 +116,7 @@ bool reserved_for(const api::Object& claim, const std::string& pod_uid) {
 }
 
 bool pod_done(const api::Object& pod) {
-  return pod_finished(pod.root()) ||
+  return api::is_pod_terminal(pod.root()) ||
          (pod.deleting() && pod["spec"]["nodeName"].as_string().empty());
 }
 
@@ -124,7 +124,7 @@ PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_cla
                               const FindByName& find_template,
                               const std::vector<ObjectPtr>& owned) {
   PodClaimsPlan plan;
-  if (pod.deleting() || pod_finished(pod.root())) return plan;
+  if (pod.deleting() || api::is_pod_terminal(pod.root())) return plan;
   const bool bound = !pod["spec"]["nodeName"].as_string().empty();
   for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
     const auto name = device_claim_name(pod, entry);

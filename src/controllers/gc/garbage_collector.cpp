@@ -247,7 +247,7 @@ Task<Result<Outcome>> GarbageCollector::look_at_server(std::string name) {
   const ObjectPtr service = services_.get("", name);
   std::vector<CustomResource> now;
   if (service && (*service)["spec"]["service"].is_object()) {
-    const Value& available = condition((*service)["status"], "Available");
+    const Value& available = api::find_condition((*service)["status"], "Available");
     if (available["status"].as_string() != "True") co_return outcome;
     const std::string group = (*service)["spec"]["group"].as_string();
     const std::string version = (*service)["spec"]["version"].as_string();

@@ -59,9 +59,9 @@ class PodCleanupController final : public LoopController {
 
 void PodCleanupController::pod_changed(const ObjectPtr& previous, const ObjectPtr& current,
                                        WorkQueue& queue) {
-  if (previous && pod_finished(previous->root())) --finished_;
+  if (previous && api::is_pod_terminal(previous->root())) --finished_;
   if (!current) return;
-  if (pod_finished(current->root())) ++finished_;
+  if (api::is_pod_terminal(current->root())) ++finished_;
   if (limit_ > 0 && finished_ > limit_) queue.add(kFinished);
   const std::string& node = (*current)["spec"]["nodeName"].as_string();
   if (node.empty()) {
@@ -134,7 +134,7 @@ Task<Result<Outcome>> PodCleanupController::trim() {
   Outcome outcome;
   std::vector<ObjectPtr> finished;
   for (const auto& [key, pod] : pods_.all()) {
-    if (pod_finished(pod->root()) && !pod->deleting()) finished.push_back(pod);
+    if (api::is_pod_terminal(pod->root()) && !pod->deleting()) finished.push_back(pod);
   }
   if (limit_ == 0 || finished.size() <= limit_) co_return outcome;
   std::ranges::stable_sort(finished, {}, [](const ObjectPtr& p) { return created_at(*p); });

@@ -62,7 +62,7 @@ void add_hints(Value& endpoint, const std::string& distribution) {
 Value endpoint_of(const Value& service, const api::Object& pod, const std::string& ip,
                   const ZoneOf& zone_of) {
   const Value& root = pod.root();
-  const bool serving = pod_ready(root);
+  const bool serving = api::is_ready(root);
   const bool terminating = pod.deleting();
   const bool anyway = service["spec"]["publishNotReadyAddresses"].as_bool();
   Value endpoint = Value::object();
@@ -104,7 +104,7 @@ std::string pod_ip(const Value& pod, std::string_view family) {
 }
 
 bool belongs_in_endpoints(const Value& pod, bool terminating_too) {
-  if (pod_finished(pod)) return false;
+  if (api::is_pod_terminal(pod)) return false;
   if (pod["status"]["podIP"].as_string().empty() && pod["status"]["podIPs"].empty()) return false;
   return terminating_too || pod["metadata"]["deletionTimestamp"].is_null();
 }
@@ -226,7 +226,7 @@ Value endpoint_subsets(const Value& service, std::span<const ObjectPtr> pods, bo
       break;
     }
     const std::string id = ip + " " + pod->uid();
-    addresses[id] = {address_of(service, *pod, ip), anyway || pod_ready(pod->root())};
+    addresses[id] = {address_of(service, *pod, ip), anyway || api::is_ready(pod->root())};
     Value resolved = resolve_ports(service, pod->root());
     if (service["spec"]["ports"].empty()) resolved.push_back(Value());  // headless without ports
     for (Value& port : resolved.mutable_items()) {

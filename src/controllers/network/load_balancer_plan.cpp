@@ -1,21 +1,15 @@
 #include "network/load_balancer_plan.hpp"
 
 #include "network/endpoint_plan.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 constexpr const char* kExcluded = "node.kubernetes.io/exclude-from-external-load-balancers";
 
-bool is_ready(const Value& node) {
-  for (const Value& c : node["status"]["conditions"].items()) {
-    if (c["type"].as_string() == "Ready") return c["status"].as_string() == "True";
-  }
-  return false;
-}
-
 bool takes_traffic(const ObjectPtr& node) {
-  return node && !node->labels().has(kExcluded) && !node->deleting() && is_ready(node->root());
+  return node && !node->labels().has(kExcluded) && !node->deleting() && api::is_ready(node->root());
 }
 
 // The address people outside reach it by, of a family.

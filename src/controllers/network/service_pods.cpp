@@ -18,8 +18,8 @@ std::vector<std::string> label_keys(const std::string& ns, const Value& labels) 
 // What of a pod shows in endpoints, its labels aside.
 bool looks_the_same(const Value& a, const Value& b) {
   return a["status"]["podIPs"] == b["status"]["podIPs"] &&
-         a["status"]["podIP"] == b["status"]["podIP"] && pod_ready(a) == pod_ready(b) &&
-         pod_finished(a) == pod_finished(b) &&
+         a["status"]["podIP"] == b["status"]["podIP"] && api::is_ready(a) == api::is_ready(b) &&
+         api::is_pod_terminal(a) == api::is_pod_terminal(b) &&
          a["metadata"]["deletionTimestamp"].is_null() ==
              b["metadata"]["deletionTimestamp"].is_null() &&
          a["spec"]["nodeName"] == b["spec"]["nodeName"];

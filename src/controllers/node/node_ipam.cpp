@@ -91,7 +91,7 @@ class NodeIpamController final : public LoopController {
   // None for pods that have none of their own.
   static std::vector<std::string> addresses_of(const api::Object& pod) {
     std::vector<std::string> out;
-    if (pod["spec"]["hostNetwork"].as_bool() || pod_finished(pod.root())) return out;
+    if (pod["spec"]["hostNetwork"].as_bool() || api::is_pod_terminal(pod.root())) return out;
     for (const Value& ip : pod["status"]["podIPs"].items()) out.push_back(ip["ip"].as_string());
     const std::string& only = pod["status"]["podIP"].as_string();
     if (out.empty() && !only.empty()) out.push_back(only);

@@ -234,9 +234,9 @@ Task<Result<ObjectPtr>> NodeLifecycleController::silence(ObjectPtr node, Outcome
 Task<Result<void>> NodeLifecycleController::mark_pods(ObjectPtr node) {
   std::vector<Write> writes;
   for (const ObjectPtr& pod : pods_.by_index(kPodsByNode, node->name())) {
-    if (!pod_ready(pod->root())) continue;
+    if (!api::is_ready(pod->root())) continue;
     Value next = pod->root();
-    Value ready = condition(next["status"], "Ready");
+    Value ready = api::find_condition(next["status"], "Ready");
     ready.set("status", "False");
     ready.set("lastTransitionTime", format_time(now()));
     set_condition(next.member("status"), std::move(ready));

@@ -1,4 +1,5 @@
 #include "node/node_plan.hpp"
+#include "skiff/api/helpers/scheduling.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -50,13 +51,13 @@ std::vector<std::string> node_of_pod(const api::Object& pod) {
 }
 
 std::string node_readiness(const Value& node) {
-  return condition(node["status"], "Ready")["status"].as_string();
+  return api::find_condition(node["status"], "Ready")["status"].as_string();
 }
 
 Value silent_status(const Value& node, WallTime now) {
   Value status = node["status"];
   for (const char* type : kReported) {
-    const Value& present = condition(status, type);
+    const Value& present = api::find_condition(status, type);
     if (present["status"].as_string() == "Unknown") continue;
     Value next = make_condition(type, "Unknown",
                                 present.is_null() ? "NodeStatusNeverUpdated" : "NodeStatusUnknown",
@@ -81,7 +82,8 @@ bool wants_eviction_taint(const Value& node) {
 Value node_taints(const Value& node, bool evict, WallTime now) {
   Value taints = node["spec"]["taints"].is_array() ? node["spec"]["taints"] : Value::array();
   for (const ConditionTaint& c : kConditionTaints) {
-    const bool wanted = condition(node["status"], c.condition)["status"].as_string() == c.status;
+    const bool wanted =
+        api::find_condition(node["status"], c.condition)["status"].as_string() == c.status;
     put_taint(taints, c.taint, "NoSchedule", wanted, now);
   }
   put_taint(taints, kUnschedulable, "NoSchedule", node["spec"]["unschedulable"].as_bool(), now);
@@ -101,17 +103,6 @@ ZoneState zone_state(std::size_t ready, std::size_t not_ready) {
   return ZoneState::normal;
 }
 
-bool tolerates(const Value& toleration, const Value& taint) {
-  const std::string& effect = toleration["effect"].as_string();
-  if (!effect.empty() && effect != taint["effect"].as_string()) return false;
-  const std::string& key = toleration["key"].as_string();
-  if (!key.empty() && key != taint["key"].as_string()) return false;
-  const std::string& op = toleration["operator"].as_string();
-  if (op == "Exists") return true;
-  if (!op.empty() && op != "Equal") return false;
-  return toleration["value"].as_string() == taint["value"].as_string();
-}
-
 std::optional<Eviction> plan_eviction(const Value& pod, const Value& taints) {
   bool any = false;
   std::optional<std::int64_t> seconds;
@@ -120,7 +111,7 @@ std::optional<Eviction> plan_eviction(const Value& pod, const Value& taints) {
     any = true;
     const auto tolerations = pod["spec"]["tolerations"].items();
     const auto used =
-        std::ranges::find_if(tolerations, [&](const Value& t) { return tolerates(t, taint); });
+        std::ranges::find_if(tolerations, [&](const Value& t) { return api::tolerates(t, taint); });
     if (used == tolerations.end()) return Eviction{};
     const Value& limit = (*used)["tolerationSeconds"];
     if (limit.is_null()) continue;
@@ -135,7 +126,7 @@ std::optional<Eviction> plan_eviction(const Value& pod, const Value& taints) {
 Value disrupted_status(const Value& pod, std::string_view reason, std::string_view message,
                        bool failed, WallTime now) {
   Value status = pod["status"];
-  if (failed && !pod_finished(pod)) status.set("phase", "Failed");
+  if (failed && !api::is_pod_terminal(pod)) status.set("phase", "Failed");
   if (!reason.empty()) {
     set_condition(status, make_condition("DisruptionTarget", "True", reason, message, now));
   }

@@ -35,7 +35,6 @@ bool wants_eviction_taint(const Value& node);
 enum class ZoneState : std::uint8_t { normal, partial, full };
 ZoneState zone_state(std::size_t ready, std::size_t not_ready);
 
-bool tolerates(const Value& toleration, const Value& taint);
 struct Eviction {
   bool never = false;
   Duration after{};  // counted from when the pod met the taints

@@ -3,6 +3,7 @@
 // external-attacher does the rest.
 #include "node/node_plan.hpp"
 #include "objects.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "storage/attachment_plan.hpp"
 #include "storage/ephemeral_volume.hpp"
 
@@ -16,10 +17,7 @@ constexpr const char* kByVolume = "attachment-volume";
 constexpr const char* kAttachPodsByClaim = "attach-claim";
 constexpr Duration kBlocked = 2s;  // until it is looked whether another node has let go
 
-bool ended(const api::Object& pod) {
-  const std::string& phase = pod["status"]["phase"].as_string();
-  return phase == "Succeeded" || phase == "Failed";
-}
+bool ended(const api::Object& pod) { return api::is_pod_terminal(pod.root()); }
 
 class AttachDetach final : public LoopController {
  public:

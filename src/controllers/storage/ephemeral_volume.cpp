@@ -28,7 +28,7 @@ class EphemeralVolumeController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
     const ObjectPtr pod = pods_.get(key);
-    if (!pod || pod->deleting() || pod_finished(pod->root())) co_return outcome;
+    if (!pod || pod->deleting() || api::is_pod_terminal(pod->root())) co_return outcome;
     std::vector<Value> wanted = ephemeral_claims(*pod);
     for (Value& claim : wanted) {
       const std::string name = claim["metadata"]["name"].as_string();

@@ -2,26 +2,11 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/simulated_node.hpp"
 #include "skiff/api/volume_match.hpp"
 
 namespace skiff::controllers {
-namespace {
-
-// One requirement of a node selector on a label, as text.
-bool holds(const Value& requirement, const Value& labels) {
-  const std::string& op = requirement["operator"].as_string();
-  const Value* label = labels.find(requirement["key"].as_string());
-  if (op == "Exists") return label != nullptr;
-  if (op == "DoesNotExist") return label == nullptr;
-  const auto values = requirement["values"].items();
-  const bool among =
-      label != nullptr && std::find(values.begin(), values.end(), *label) != values.end();
-  if (op == "NotIn") return !among;
-  return op == "In" && among;
-}
-
-}  // namespace
 
 bool promised_to(const Value& volume, const api::Object& claim) {
   const Value& ref = volume["spec"]["claimRef"];
@@ -31,12 +16,7 @@ bool promised_to(const Value& volume, const api::Object& claim) {
 }
 
 bool reaches(const Value& volume, const api::Object& node) {
-  const Value& required = volume["spec"]["nodeAffinity"]["required"];
-  if (required.is_null()) return true;
-  return std::ranges::any_of(required["nodeSelectorTerms"].items(), [&](const Value& term) {
-    return std::ranges::all_of(term["matchExpressions"].items(),
-                               [&](const Value& r) { return holds(r, node.labels()); });
-  });
+  return api::volume_allows_node(volume, node.labels(), node.name());
 }
 
 ObjectPtr best_volume(const api::Object& claim, std::span<const ObjectPtr> volumes,

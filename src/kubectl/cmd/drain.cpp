@@ -2,6 +2,7 @@
 #include <cstdio>
 
 #include "session.hpp"
+#include "skiff/api/helpers/pod.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -9,10 +10,7 @@ namespace {
 using api::ObjectPtr;
 using api::Value;
 
-bool finished(const ObjectPtr& pod) {
-  const std::string& phase = (*pod)["status"]["phase"].as_string();
-  return phase == "Succeeded" || phase == "Failed";
-}
+bool finished(const ObjectPtr& pod) { return api::is_pod_terminal(pod->root()); }
 
 bool has_local_data(const ObjectPtr& pod) {
   const auto volumes = (*pod)["spec"]["volumes"].items();

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/simulated_node.hpp"
 
 namespace skiff::kubelet {
@@ -21,13 +22,6 @@ http::ClientOptions client_options(const http::TlsClientOptions& tls) {
   out.tls = tls;
   out.connect_timeout = kConnect;
   return out;
-}
-
-bool is_ready(const Value& node) {
-  const auto conditions = node["status"]["conditions"].items();
-  return std::any_of(conditions.begin(), conditions.end(), [](const Value& c) {
-    return c["type"].as_string() == "Ready" && c["status"].as_string() == "True";
-  });
 }
 
 bool names_image(const Value& node, const std::string& image) {
@@ -61,7 +55,7 @@ std::vector<std::string> neighbours_for(const std::string& image,
   std::vector<std::string> others;
   for (const ObjectPtr& node : nodes) {
     const Value& n = node->root();
-    if (node->name() == own || api::is_simulated(n) || !is_ready(n)) continue;
+    if (node->name() == own || api::is_simulated(n) || !api::is_ready(n)) continue;
     std::string url = url_of(n);
     if (url.empty()) continue;
     (names_image(n, image) ? likely : others).push_back(std::move(url));

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/linux/security.hpp"
 
 namespace skiff::kubelet {
@@ -48,16 +49,6 @@ std::optional<Rejection> refuse_apparmor(const Value& pod) {
   return Rejection{"AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host"};
 }
 
-bool tolerates(const Value& pod, std::string_view taint) {
-  for (const Value& t : pod["spec"]["tolerations"].items()) {
-    const std::string& effect = t["effect"].as_string();
-    const std::string& key = t["key"].as_string();
-    const bool any = t["operator"].as_string() == "Exists" && key.empty();
-    if ((any || key == taint) && (effect.empty() || effect == "NoSchedule")) return true;
-  }
-  return false;
-}
-
 }  // namespace
 
 std::optional<Rejection> refuse_under_pressure(const Value& pod,
@@ -66,7 +57,9 @@ std::optional<Rejection> refuse_under_pressure(const Value& pod,
   if (pressures.empty() || pod["spec"]["priority"].as_int() >= kCritical) return std::nullopt;
   const bool only_memory = pressures.size() == 1 && pressures.contains("MemoryPressure");
   if (only_memory &&
-      (qos_class_of(pod) != "besteffort" || tolerates(pod, "node.kubernetes.io/memory-pressure"))) {
+      (qos_class_of(pod) != "besteffort" ||
+       api::any_tolerates(pod["spec"]["tolerations"],
+                          {"node.kubernetes.io/memory-pressure", "", "NoSchedule"}))) {
     return std::nullopt;
   }
   std::string names;

@@ -2,7 +2,9 @@
 
 #include <unistd.h>
 
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -38,31 +40,8 @@ std::int64_t oom_score_of(const std::string& qos, std::int64_t request_bytes) {
   return std::clamp<std::int64_t>(score, 3, 999);
 }
 
-Amounts cpu_and_memory(const Value& quantities) {
-  return {milli_of(quantities, "cpu"), bytes_of(quantities, "memory")};
-}
-
-Amounts operator+(const Amounts& a, const Amounts& b) {
-  return {a.cpu_milli + b.cpu_milli, a.memory_bytes + b.memory_bytes};
-}
-
-Amounts larger(const Amounts& a, const Amounts& b) {
-  return {std::max(a.cpu_milli, b.cpu_milli), std::max(a.memory_bytes, b.memory_bytes)};
-}
-
-// The sum over what runs at the same time, at the moment when it is largest: sidecars start among
-// the init containers and stay (KEP-753).
-Amounts peak(const Value& pod, const char* kind) {
-  Amounts running, sidecars, starting;
-  for (const Value& c : pod["spec"]["containers"].items()) {
-    running = running + cpu_and_memory(c["resources"][kind]);
-  }
-  for (const Value& c : pod["spec"]["initContainers"].items()) {
-    const Amounts own = cpu_and_memory(c["resources"][kind]);
-    if (is_sidecar(c)) sidecars = sidecars + own;
-    starting = larger(starting, is_sidecar(c) ? sidecars : sidecars + own);
-  }
-  return larger(running + sidecars, starting);
+Amounts cpu_and_memory(api::Amounts amounts) {
+  return {amounts["cpu"].milli_value(), amounts["memory"].value()};
 }
 
 void add_huge_pages(const api::Amounts& limits, runtime::Resources& to) {
@@ -85,7 +64,7 @@ std::int64_t protecting_request(const Value& pod, const Value& container) {
   if (is_sidecar(container))
     own = std::max(own, asked(*std::ranges::min_element(served, {}, asked)));
   const std::int64_t beyond =
-      std::max<std::int64_t>(0, asked(spec) - peak(pod, "requests").memory_bytes);
+      std::max<std::int64_t>(0, asked(spec) - api::container_requests(spec)["memory"].value());
   return own + beyond / (std::ssize(served) + std::ssize(spec["initContainers"].items()));
 }
 
@@ -118,15 +97,10 @@ runtime::Resources container_resources(const Value& pod, const Value& container)
 }
 
 runtime::Resources pod_resources(const Value& pod) {
-  const Value& own = pod["spec"]["resources"];
-  Amounts limits = peak(pod, "limits");
-  if (!all_limited(pod, "cpu")) limits.cpu_milli = 0;
-  if (!all_limited(pod, "memory")) limits.memory_bytes = 0;
-  if (own["limits"].has("cpu")) limits.cpu_milli = milli_of(own["limits"], "cpu");
-  if (own["limits"].has("memory")) limits.memory_bytes = bytes_of(own["limits"], "memory");
-  const Amounts overhead = cpu_and_memory(pod["spec"]["overhead"]);
-  if (limits.cpu_milli > 0) limits.cpu_milli += overhead.cpu_milli;
-  if (limits.memory_bytes > 0) limits.memory_bytes += overhead.memory_bytes;
+  const Value& own = pod["spec"]["resources"]["limits"];
+  Amounts limits = cpu_and_memory(api::pod_limits(pod, {.use_status = false}));
+  if (!own.has("cpu") && !all_limited(pod, "cpu")) limits.cpu_milli = 0;
+  if (!own.has("memory") && !all_limited(pod, "memory")) limits.memory_bytes = 0;
   runtime::Resources r;
   add_huge_pages(api::pod_limits(pod), r);
   r.cpu_shares = shares_of(requests_of(pod).cpu_milli);
@@ -136,47 +110,9 @@ runtime::Resources pod_resources(const Value& pod) {
 }
 
 Amounts requests_of(const Value& pod) {
-  const Value& own = pod["spec"]["resources"]["requests"];
-  Amounts out = peak(pod, "requests");
-  if (own.has("cpu")) out.cpu_milli = milli_of(own, "cpu");
-  if (own.has("memory")) out.memory_bytes = bytes_of(own, "memory");
-  return out + cpu_and_memory(pod["spec"]["overhead"]);
+  return cpu_and_memory(api::pod_requests(pod, {.use_status = false}));
 }
 
-namespace {
-
-// Upstream counts what is above zero only.
-struct Promises {
-  bool any = false;
-  bool guaranteed = true;
-  void look_at(const Value& resources) {
-    for (const char* name : {"cpu", "memory"}) {
-      const std::int64_t limit = milli_of(resources["limits"], name);
-      const std::int64_t request = milli_of(resources["requests"], name);
-      any = any || limit > 0 || request > 0;
-      guaranteed = guaranteed && limit > 0 && (request == 0 || request == limit);
-    }
-  }
-  std::string qos() const {
-    if (!any) return "besteffort";
-    return guaranteed ? "guaranteed" : "burstable";
-  }
-};
-
-}  // namespace
-
-std::string qos_class_of(const Value& pod) {
-  Promises promises;
-  // KEP-2837: what is said of the whole pod decides.
-  const Value& of_pod = pod["spec"]["resources"];
-  if (!of_pod["requests"].empty() || !of_pod["limits"].empty()) {
-    promises.look_at(of_pod);
-    return promises.qos();
-  }
-  for (const char* list : {"containers", "initContainers"}) {
-    for (const Value& c : pod["spec"][list].items()) promises.look_at(c["resources"]);
-  }
-  return promises.qos();
-}
+std::string qos_class_of(const Value& pod) { return lower(api::qos_class(pod)); }
 
 }  // namespace skiff::kubelet

@@ -1,5 +1,7 @@
 #include "pod/status.hpp"
 
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/clock.hpp"
 
 namespace skiff::kubelet {
@@ -226,17 +228,10 @@ std::vector<std::string> unready(const Value& statuses) {
   return names;
 }
 
-bool condition_true(const Value& pod, const std::string& type) {
-  for (const Value& c : pod["status"]["conditions"].items()) {
-    if (c["type"].as_string() == type) return c["status"].as_string() == "True";
-  }
-  return false;
-}
-
 Value make_conditions(const Value& pod, const StatusInput& in, const std::string& phase,
                       bool init_done, const Value& inits, const Value& mains) {
   Conditions conditions(pod, in.now);
-  const bool over = phase == "Succeeded" || phase == "Failed";
+  const bool over = api::is_terminal_phase(phase);
   conditions.set("PodReadyToStartContainers", in.observed.sandbox_ready && !over);
   if (init_done || phase == "Succeeded") {
     const bool none_needed = phase == "Succeeded";
@@ -264,7 +259,7 @@ Value make_conditions(const Value& pod, const StatusInput& in, const std::string
   std::string gate_message;
   for (const Value& gate : pod["spec"]["readinessGates"].items()) {
     const std::string& type = gate["conditionType"].as_string();
-    if (containers_ready && !condition_true(pod, type)) {
+    if (containers_ready && !api::is_condition_true(pod, type)) {
       gate_message = "the status of pod readiness gate \"" + type + "\" is not \"True\", but False";
     }
   }

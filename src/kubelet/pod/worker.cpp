@@ -2,6 +2,7 @@
 #include "pod/worker.hpp"
 
 #include "pod/admission.hpp"
+#include "skiff/api/helpers/pod.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -98,7 +99,7 @@ Observed PodWorker::observe() const {
 // The API says that the pod has ended: it must not be run again, whatever is here of it.
 bool PodWorker::over_in_api() const {
   const std::string& phase = (*pod_)["status"]["phase"].as_string();
-  return phase == "Succeeded" || phase == "Failed";
+  return api::is_terminal_phase(phase);
 }
 
 Task<void> PodWorker::run() {

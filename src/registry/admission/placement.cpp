@@ -5,6 +5,7 @@
 #include <set>
 
 #include "errors.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/selector.hpp"
 #include "strategy/strategy.hpp"
 
@@ -132,7 +133,7 @@ Result<void> restrict_tolerations(const Call& call, Value& pod, bool created) {
     SKIFF_TRY(extra,
               tolerations_of(annotations, kDefaultTolerations, settings.default_tolerations));
   }
-  if (pods::qos_class(pod) != "BestEffort") {
+  if (api::qos_class(pod) != "BestEffort") {
     extra.push_back(Value::object({{"key", "node.kubernetes.io/memory-pressure"},
                                    {"operator", "Exists"},
                                    {"effect", "NoSchedule"}}));

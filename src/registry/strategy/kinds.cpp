@@ -1,6 +1,7 @@
 // Kinds with a little of their own.
 #include "errors.hpp"
 #include "keys.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
 #include "strategy/strategy.hpp"
@@ -31,13 +32,6 @@ void settle_pod_ranges(Value& doc) {
   const std::string first = spec["podCIDRs"][kFirst].as_string();
   if (!one.empty() && one != first) spec.set("podCIDRs", Value::array({Value(one)}));
   if (one.empty() && !first.empty()) spec.set("podCIDR", first);
-}
-
-bool is_ready(const Value& node) {
-  const auto conditions = node["status"]["conditions"].items();
-  return std::any_of(conditions.begin(), conditions.end(), [](const Value& c) {
-    return c["type"].as_string() == "Ready" && c["status"].as_string() == "True";
-  });
 }
 
 // The node life cycle controller would add this taint too, but pods could be faster. It takes it
@@ -101,7 +95,7 @@ Result<void> namespace_remove(Call& call, const Value& doc) {
 
 Result<void> node_create(Call& call, Value& doc) {
   settle_pod_ranges(doc);
-  if (call.core.has(Plugin::taint_nodes_by_condition) && !is_ready(doc)) keep_pods_away(doc);
+  if (call.core.has(Plugin::taint_nodes_by_condition) && !api::is_ready(doc)) keep_pods_away(doc);
   return {};
 }
 

@@ -1,36 +1,11 @@
 // Pods: what the server owns of them, and what admission adds.
+#include "skiff/api/helpers/pod.hpp"
 #include "errors.hpp"
 #include "skiff/api/quantity.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::pods {
 namespace {
-
-struct Usage {
-  std::optional<api::Quantity> cpu;
-  std::optional<api::Quantity> memory;
-};
-
-std::optional<api::Quantity> positive(const Value& v) {
-  if (v.is_null()) return std::nullopt;
-  const auto q = api::Quantity::parse(v.is_string() ? v.as_string() : api::to_json(v));
-  if (!q || q->zero()) return std::nullopt;
-  return *q;
-}
-
-Usage usage(const Value& resources) {
-  return {positive(resources["cpu"]), positive(resources["memory"])};
-}
-
-// Guaranteed needs, for both resources, a limit and a request equal to it.
-void judge(const Value& resources, bool& any, bool& guaranteed) {
-  const Usage requests = usage(resources["requests"]);
-  const Usage limits = usage(resources["limits"]);
-  any = any || requests.cpu || requests.memory || limits.cpu || limits.memory;
-  guaranteed = guaranteed && limits.cpu && limits.memory &&
-               (!requests.cpu || requests.cpu == limits.cpu) &&
-               (!requests.memory || requests.memory == limits.memory);
-}
 
 // "runtime/default", "unconfined", "localhost/NAME" as a field; null for anything else.
 Value apparmor_field(std::string_view annotation) {
@@ -65,21 +40,6 @@ void adopt_apparmor(Call& call, Value& doc) {
 
 }  // namespace
 
-std::string_view qos_class(const Value& pod) {
-  const Value& spec = pod["spec"];
-  bool any = false;
-  bool guaranteed = true;
-  if (!spec["resources"].empty()) {
-    judge(spec["resources"], any, guaranteed);
-  } else {
-    for (const std::string_view list : {"containers", "initContainers"}) {
-      for (const Value& c : spec[list].items()) judge(c["resources"], any, guaranteed);
-    }
-  }
-  if (!any) return "BestEffort";
-  return guaranteed ? "Guaranteed" : "Burstable";
-}
-
 Result<void> on_create(Call& call, Value& doc) {
   if (!doc["metadata"]["annotations"].empty() &&
       doc["spec"]["os"]["name"].as_string() != "windows") {
@@ -98,7 +58,7 @@ Result<void> on_create(Call& call, Value& doc) {
     status.set("conditions", Value::array({std::move(gated)}));
   }
   // The class depends on what the limit ranges added.
-  status.set("qosClass", qos_class(doc));
+  status.set("qosClass", api::qos_class(doc));
   doc.set("status", std::move(status));
   return {};
 }
@@ -158,7 +118,7 @@ std::int64_t grace(const Value& doc, std::optional<std::int64_t> asked) {
   const Value& spec = doc["spec"];
   const std::string& phase = doc["status"]["phase"].as_string();
   std::int64_t seconds = asked.value_or(spec["terminationGracePeriodSeconds"].as_int(0));
-  if (spec["nodeName"].as_string().empty() || phase == "Failed" || phase == "Succeeded") {
+  if (spec["nodeName"].as_string().empty() || api::is_terminal_phase(phase)) {
     seconds = 0;
   }
   return seconds < 0 ? 1 : seconds;

@@ -66,7 +66,6 @@ Result<void> on_update(Call& call, Value& doc, const Value& old);
 void on_status(Call& call, Value& doc, const Value& old);
 Result<void> admit(Call& call, Value& doc, const Value* old);
 std::int64_t grace(const Value& doc, std::optional<std::int64_t> asked);
-std::string_view qos_class(const Value& pod);
 }  // namespace pods
 
 namespace services {

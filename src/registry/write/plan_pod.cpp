@@ -1,6 +1,8 @@
 // Subresources that are requests rather than parts: binding and eviction.
 #include "errors.hpp"
 #include "keys.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/selector.hpp"
 #include "write/encode.hpp"
 #include "write/plan.hpp"
@@ -57,16 +59,9 @@ Result<ItemPtr> find_pod(const Core& core, const Target& target, const std::stri
   return item;
 }
 
-bool is_ready(const Value& pod) {
-  for (const Value& c : pod["status"]["conditions"].items()) {
-    if (c["type"].as_string() == "Ready") return c["status"].as_string() == "True";
-  }
-  return false;
-}
-
 // Whether the budget lets this Pod go without being charged for it.
 bool is_free(const Value& budget, const Value& pod) {
-  if (is_ready(pod)) return false;
+  if (api::is_ready(pod)) return false;
   if (budget["spec"]["unhealthyPodEvictionPolicy"].as_string() == "AlwaysAllow") return true;
   const std::int64_t desired = budget["status"]["desiredHealthy"].as_int();
   return desired > 0 && budget["status"]["currentHealthy"].as_int() >= desired;
@@ -128,7 +123,7 @@ Result<void> charge(Core& core, const ItemPtr& item, const std::string& pod, Pla
 // Charges the one budget that covers the Pod, if any does.
 Result<void> ask_budgets(Core& core, const Value& pod, const std::string& ns, Plan& plan) {
   const std::string& phase = pod["status"]["phase"].as_string();
-  if (phase == "Succeeded" || phase == "Failed" || phase == "Pending") return {};
+  if (api::is_terminal_phase(phase) || phase == "Pending") return {};
   if (!pod["metadata"]["deletionTimestamp"].is_null()) return {};
   std::vector<ItemPtr> covering;
   for (const ItemPtr& item : core.all("policy", "poddisruptionbudgets", ns)) {

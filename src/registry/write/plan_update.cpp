@@ -5,6 +5,7 @@
 #include "read/read.hpp"
 #include "skiff/api/apply.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/encode.hpp"
@@ -209,7 +210,7 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
   if (is_unchanged(old, plan)) return {};
   SKIFF_CHECK(check_document(call, doc, &old));
-  if (const auto qos = pods::qos_class(doc); sub == "resize" && qos != pods::qos_class(old)) {
+  if (const auto qos = api::qos_class(doc); sub == "resize" && qos != api::qos_class(old)) {
     api::FieldErrors problems;
     problems.invalid("spec", qos, "Pod QOS Class may not change as a result of resizing");
     return errors::invalid(call.resource, call.target.name, problems);

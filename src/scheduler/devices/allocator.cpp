@@ -4,6 +4,7 @@
 #include <unordered_set>
 
 #include "devices/capacity.hpp"
+#include "skiff/api/helpers/scheduling.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -14,22 +15,13 @@ using api::Value;
 constexpr std::size_t kMostDevices = 32;  // of a claim, as the API has it
 constexpr std::size_t kMostClaims = 64;   // of a pod, so that the search stays shallow
 
-bool tolerates(const Value& toleration, const Value& taint) {
-  const auto other = [&](const char* field) {
-    const std::string& wanted = toleration[field].as_string();
-    return !wanted.empty() && wanted != taint[field].as_string();
-  };
-  if (other("effect") || other("key")) return false;
-  if (toleration["operator"].as_string() == "Exists") return true;
-  return toleration["value"].as_string() == taint["value"].as_string();
-}
-
 bool repelled(const Device& device, const DeviceWish& wish) {
   const auto tolerations = (*wish.document)["tolerations"].items();
   return std::ranges::any_of((*device.document)["taints"].items(), [&](const Value& taint) {
     const std::string& effect = taint["effect"].as_string();
     return (effect == "NoSchedule" || effect == "NoExecute") &&
-           std::ranges::none_of(tolerations, [&](const Value& t) { return tolerates(t, taint); });
+           std::ranges::none_of(tolerations,
+                                [&](const Value& t) { return api::tolerates(t, taint); });
   });
 }
 

@@ -204,8 +204,7 @@ DeviceDemand Devices::demand_of(const PodInfo& pod) const {
     DeviceDemand::Held held{claim, std::nullopt, false};
     const Value& selector = (*claim)["status"]["allocation"]["nodeSelector"];
     if (selector.is_object()) {
-      held.nodes = NodeAffinityTerms::parse(
-          Value::object({{"requiredDuringSchedulingIgnoredDuringExecution", selector}}));
+      held.nodes = NodeAffinityTerms::require(selector);
     }
     std::string why;
     const Readiness state = readiness(*claim, why);

@@ -82,9 +82,7 @@ Reach Reach::from(const Value& document) {
   out.node = document["nodeName"].as_string();
   out.everywhere = document["allNodes"].as_bool();
   if (document["nodeSelector"].is_object()) {
-    const Value affinity = Value::object(
-        {{"requiredDuringSchedulingIgnoredDuringExecution", document["nodeSelector"]}});
-    out.nodes = NodeAffinityTerms::parse(affinity);
+    out.nodes = NodeAffinityTerms::require(document["nodeSelector"]);
     out.selector = document["nodeSelector"];
   }
   return out;

@@ -76,14 +76,14 @@ Verdict NodeAffinity::filter(const CycleState&, const PodInfo& pod, const NodeIn
   if (!added_.allows(node.labels, node.name)) {
     return Verdict::never("node(s) didn't match scheduler-enforced node affinity");
   }
-  if (pod.matches_node_affinity(node.labels, node.name)) return Verdict::yes();
+  if (pod.node_affinity.allows(node.labels, node.name)) return Verdict::yes();
   return Verdict::never("node(s) didn't match Pod's node affinity/selector");
 }
 
 std::string NodeAffinity::advice(const CycleState&, const PodInfo& pod,
                                  const NodeInfo& node) const {
   std::string labels;
-  for (const auto& wanted : pod.node_selector.requirements()) {
+  for (const auto& wanted : pod.node_affinity.node_selector.requirements()) {
     if (api::LabelSelector::matches(wanted, node.labels) || wanted.values.empty()) continue;
     labels += " " + wanted.key + "=" + wanted.values.front();
   }
@@ -93,7 +93,7 @@ std::string NodeAffinity::advice(const CycleState&, const PodInfo& pod,
 
 std::int64_t NodeAffinity::score(const CycleState&, const PodInfo& pod,
                                  const NodeInfo& node) const {
-  return pod.node_affinity.weight_of(node.labels, node.name) +
+  return pod.node_affinity.terms.weight_of(node.labels, node.name) +
          added_.weight_of(node.labels, node.name);
 }
 

@@ -68,7 +68,7 @@ struct SpreadState final : PluginState {
 double weight_of(std::size_t domains) { return std::log(static_cast<double>(domains) + 2); }
 
 bool counts_node(const SpreadConstraint& c, const PodInfo& pod, const NodeInfo& node) {
-  if (c.honor_affinity && !pod.matches_node_affinity(node.labels, node.name)) return false;
+  if (c.honor_affinity && !pod.node_affinity.allows(node.labels, node.name)) return false;
   if (!c.honor_taints) return true;
   return std::none_of(node.taints.begin(), node.taints.end(), [&](const Taint& t) {
     return (t.effect == "NoSchedule" || t.effect == "NoExecute") && !pod.tolerates(t);

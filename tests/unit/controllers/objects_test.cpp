@@ -41,10 +41,10 @@ TEST_CASE("conditions keep their transition time while their status stays") {
   CHECK(set_condition(status, make_condition("Ready", "True", "A", "", t1)));
   CHECK_FALSE(set_condition(status, make_condition("Ready", "True", "A", "", t2)));
   CHECK(set_condition(status, make_condition("Ready", "True", "B", "", t2)));
-  CHECK(condition(status, "Ready")["lastTransitionTime"].as_string() == format_time(t1));
+  CHECK(api::find_condition(status, "Ready")["lastTransitionTime"].as_string() == format_time(t1));
   CHECK(set_condition(status, make_condition("Ready", "False", "B", "", t2)));
-  CHECK(condition(status, "Ready")["lastTransitionTime"].as_string() == format_time(t2));
+  CHECK(api::find_condition(status, "Ready")["lastTransitionTime"].as_string() == format_time(t2));
   CHECK(erase_condition(status, "Ready"));
   CHECK_FALSE(erase_condition(status, "Ready"));
-  CHECK(condition(status, "Ready").is_null());
+  CHECK(api::find_condition(status, "Ready").is_null());
 }

@@ -143,7 +143,7 @@ TEST_CASE("node selectors and node affinity") {
   const auto labels = api::parse_yaml("{disk: ssd, cores: '8'}").value();
   for (const Row& row : rows) {
     INFO(row.what);
-    CHECK(pod("p", row.spec)->matches_node_affinity(labels, "n1") == row.matches);
+    CHECK(pod("p", row.spec)->node_affinity.allows(labels, "n1") == row.matches);
   }
 }
 
@@ -213,4 +213,17 @@ TEST_CASE("images are known by name and tag") {
                      "containers: [{image: b}, {image: 'c:1'}, {image: 'd@sha256:00'}]}");
   CHECK(p->images ==
         std::vector<std::string>{"localhost:5000/a:latest", "b:latest", "c:1", "d@sha256:00"});
+}
+
+TEST_CASE("requests count a resize in progress and pod-level huge pages") {
+  const PodInfo info(api::Object::make(api::parse_yaml(R"(
+spec:
+  resources: {requests: {hugepages-2Mi: 4Mi}}
+  containers: [{name: a, resources: {requests: {cpu: 100m}}}]
+status:
+  containerStatuses: [{name: a, resources: {requests: {cpu: '2'}}}]
+)")
+                                           .value()));
+  CHECK(info.requests.milli_cpu == 2000);
+  CHECK(info.requests.extended.at("hugepages-2Mi") == 4 << 20);
 }

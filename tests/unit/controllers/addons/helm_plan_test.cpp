@@ -126,12 +126,13 @@ TEST_CASE("some HelmCharts are not ours") {
 
 TEST_CASE("a failed Job shows in the chart's status") {
   const auto c = chart("  chart: x\n");
-  CHECK(condition(helm_status(c->root(), Value()), "Failed")["status"].as_string() == "False");
+  CHECK(api::find_condition(helm_status(c->root(), Value()), "Failed")["status"].as_string() ==
+        "False");
   const Value job = *api::parse_yaml(
       "status: {conditions: [{type: Failed, status: \"True\", message: too often}]}");
   const Value status = helm_status(c->root(), job);
-  CHECK(condition(status, "Failed")["status"].as_string() == "True");
-  CHECK(condition(status, "Failed")["message"].as_string().ends_with("too often"));
+  CHECK(api::find_condition(status, "Failed")["status"].as_string() == "True");
+  CHECK(api::find_condition(status, "Failed")["message"].as_string().ends_with("too often"));
 }
 
 TEST_CASE("the definitions of the Helm kinds can be read") {

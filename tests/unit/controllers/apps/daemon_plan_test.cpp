@@ -54,7 +54,7 @@ struct World {
     std::set<std::string> up;
     for (const auto& [name, pod] : pods) {
       const auto node = nodes.find(daemon_node(pod));
-      if (!deleting(pod) && pod_ready(pod) && node != nodes.end() && node->second == 2) {
+      if (!deleting(pod) && api::is_ready(pod) && node != nodes.end() && node->second == 2) {
         up.insert(node->first);
       }
     }
@@ -117,10 +117,10 @@ TEST_CASE("a DaemonSet keeps its promises in any state, and settles") {
       if (what == 2) w.hash = "h" + std::to_string(below(3));
       if (what >= 3 && !w.pods.empty()) {
         Value& pod = std::next(w.pods.begin(), below(static_cast<int>(w.pods.size())))->second;
-        const bool finished = pod_finished(pod);
+        const bool finished = api::is_pod_terminal(pod);
         if (what <= 6 && !finished) World::set_ready(pod, true);
         if (what == 7 && !finished) World::set_ready(pod, false);
-        if (what == 8 && !pod_ready(pod)) pod.member("status").set("phase", "Failed");
+        if (what == 8 && !api::is_ready(pod)) pod.member("status").set("phase", "Failed");
         if (what == 9) w.reap();
       }
       step(w);
@@ -129,7 +129,7 @@ TEST_CASE("a DaemonSet keeps its promises in any state, and settles") {
       step(w);
       w.reap();
       for (auto& [name, pod] : w.pods) {
-        if (!pod_finished(pod)) World::set_ready(pod, true);
+        if (!api::is_pod_terminal(pod)) World::set_ready(pod, true);
       }
     }
     const DaemonPlan plan = plan_daemon_set(w.view(), kNow);

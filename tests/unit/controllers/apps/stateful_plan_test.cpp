@@ -51,7 +51,7 @@ struct World {
 
   bool healthy(std::int64_t ordinal) const {
     const auto at = pods.find(ordinal);
-    return at != pods.end() && pod_ready(at->second) &&
+    return at != pods.end() && api::is_ready(at->second) &&
            at->second["metadata"]["deletionTimestamp"].is_null();
   }
 
@@ -99,7 +99,7 @@ void check(const World& w, const StatefulPlan& plan) {
   for (const ObjectPtr& pod : plan.removed_pods) {
     const auto ordinal = *ordinal_of("db", pod->name());
     const bool beyond = ordinal < w.start || ordinal >= w.start + w.replicas;
-    if (beyond || pod_finished(pod->root())) continue;
+    if (beyond || api::is_pod_terminal(pod->root())) continue;
     // A healthy member only goes for an update, from the partition on.
     REQUIRE_FALSE(w.on_delete);
     REQUIRE(pod->labels()[kRevisionLabel].as_string() != w.update);
@@ -118,7 +118,7 @@ void settle(World& w) {
     w.current = plan.status["currentRevision"].as_string();
     w.reap();
     for (auto& [ordinal, pod] : w.pods) {
-      if (!pod_finished(pod)) w.set_ready(pod, true);
+      if (!api::is_pod_terminal(pod)) w.set_ready(pod, true);
     }
   }
   REQUIRE(std::ssize(w.pods) == w.replicas);
@@ -153,7 +153,7 @@ TEST_CASE("a StatefulSet keeps its promises in any state, and settles") {
       if (what == 4) w.update = "db-" + std::to_string(below(3));
       if (what >= 5 && !w.pods.empty()) {
         Value& pod = std::next(w.pods.begin(), below(static_cast<int>(w.pods.size())))->second;
-        const bool finished = pod_finished(pod);
+        const bool finished = api::is_pod_terminal(pod);
         if (what <= 8 && !finished) w.set_ready(pod, true);
         if (what == 9 && !finished) w.set_ready(pod, false);
         if (what == 10) pod.member("status").set("phase", below(2) == 0 ? "Failed" : "Succeeded");

@@ -31,7 +31,7 @@ class World {
     if (below(20) == 0) spec_.set("suspend", below(2) == 0);
     for (auto& [name, pod] : pods_) {
       const int what = below(12);
-      const bool running = !pod_finished(pod);
+      const bool running = !api::is_pod_terminal(pod);
       if (what < 3 && running) end(pod, "Succeeded");
       if (what == 3 && running) end(pod, "Failed");
       if (what == 4 && pod_active(pod)) remove(pod);
@@ -125,7 +125,7 @@ class World {
   void remove(Value& pod) {
     if (!pod["metadata"]["deletionTimestamp"].is_null()) return;
     pod.member("metadata").set("deletionTimestamp", format_time(now_));
-    if (has_job_finalizer(pod) && !pod_finished(pod)) {
+    if (has_job_finalizer(pod) && !api::is_pod_terminal(pod)) {
       ++failed;
       pod.member("status").set("phase", "Failed");
     }

@@ -56,10 +56,12 @@ TEST_CASE("a silent node's report becomes unknown, once") {
           {"type":"Ready","status":"True","lastHeartbeatTime":"2025-02-02T00:00:00Z"},
           {"type":"NetworkUnavailable","status":"False"}]}})");
   const Value status = silent_status(node, kNow);
-  CHECK(condition(status, "Ready")["reason"].as_string() == "NodeStatusUnknown");
-  CHECK(condition(status, "Ready")["lastHeartbeatTime"].as_string() == "2025-02-02T00:00:00Z");
-  CHECK(condition(status, "DiskPressure")["reason"].as_string() == "NodeStatusNeverUpdated");
-  CHECK(condition(status, "NetworkUnavailable")["status"].as_string() == "False");
+  CHECK(api::find_condition(status, "Ready")["reason"].as_string() == "NodeStatusUnknown");
+  CHECK(api::find_condition(status, "Ready")["lastHeartbeatTime"].as_string() ==
+        "2025-02-02T00:00:00Z");
+  CHECK(api::find_condition(status, "DiskPressure")["reason"].as_string() ==
+        "NodeStatusNeverUpdated");
+  CHECK(api::find_condition(status, "NetworkUnavailable")["status"].as_string() == "False");
   node.set("status", status);
   CHECK(silent_status(node, kNow + 1h) == status);
 }

@@ -1,0 +1,18 @@
+// Reads status.conditions of an object of any kind (API conventions, "Typical status properties").
+// The functions are pure, and what they return points into their argument.
+#pragma once
+
+#include <string_view>
+
+#include "skiff/api/value.hpp"
+
+namespace skiff::api {
+
+// The condition of this type in an object's status, or null.
+const Value& find_condition(const Value& status, std::string_view type);
+// False for a condition that is False, Unknown or absent.
+bool is_condition_true(const Value& object, std::string_view type);
+// The Ready condition of a Pod or Node.
+bool is_ready(const Value& object);
+
+}  // namespace skiff::api

@@ -1,0 +1,21 @@
+#include "skiff/api/helpers/conditions.hpp"
+
+#include "skiff/api/views/meta.hpp"
+
+namespace skiff::api {
+
+const Value& find_condition(const Value& status, std::string_view type) {
+  static const Value none;
+  for (const auto condition : ListView<metav1::Condition>(status["conditions"])) {
+    if (condition.type() == type) return condition.json();
+  }
+  return none;
+}
+
+bool is_condition_true(const Value& object, std::string_view type) {
+  return metav1::Condition(find_condition(object["status"], type)).status() == "True";
+}
+
+bool is_ready(const Value& object) { return is_condition_true(object, "Ready"); }
+
+}  // namespace skiff::api
