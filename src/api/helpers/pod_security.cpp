@@ -5,9 +5,14 @@
 #include <charconv>
 #include <set>
 
+#include "skiff/api/views/core.hpp"
+
 namespace skiff::api::pod_security {
 namespace {
 
+using corev1::Container;
+using corev1::PodSpec;
+using metav1::ObjectMeta;
 using Names = std::vector<std::string>;
 using Found = std::vector<Violation>;
 
@@ -40,48 +45,51 @@ struct Offenders {
 };
 
 template <class F>
-void each_container(const Value& spec, F&& look) {
-  for (const std::string_view list : {"initContainers", "containers", "ephemeralContainers"}) {
-    for (const Value& container : spec[list].items()) look(container);
-  }
+void each_container(PodSpec spec, F&& look) {
+  for (const Container container : spec.init_containers()) look(container);
+  for (const Container container : spec.containers()) look(container);
+  // An ephemeral container has all the fields of a container.
+  for (const auto container : spec.ephemeral_containers()) look(Container(container.json()));
 }
 
 // `bad(x, values)` says whether a container is at fault, and adds the values that are.
 template <class F>
-Offenders containers_where(const Value& spec, F&& bad) {
+Offenders containers_where(PodSpec spec, F&& bad) {
   Offenders out;
-  each_container(spec, [&](const Value& container) {
-    if (bad(container, out.values)) out.containers.push_back(container["name"].as_string());
+  each_container(spec, [&](Container container) {
+    if (bad(container, out.values)) out.containers.push_back(container.name());
   });
   return out;
 }
 
 // The same of every securityContext, the pod's included.
 template <class F>
-Offenders contexts_where(const Value& spec, F&& bad) {
-  Offenders out = containers_where(spec, [&](const Value& container, auto& values) {
-    return bad(container["securityContext"], values);
+Offenders contexts_where(PodSpec spec, F&& bad) {
+  Offenders out = containers_where(spec, [&](Container container, auto& values) {
+    return bad(container.security_context(), values);
   });
-  out.pod = bad(spec["securityContext"], out.values);
+  out.pod = bad(spec.security_context(), out.values);
   return out;
 }
 
-bool in_user_namespace(const Value& spec) { return !spec["hostUsers"].as_bool(true); }
-bool on_windows(const Value& spec) { return spec["os"]["name"].as_string() == "windows"; }
+bool in_user_namespace(PodSpec spec) { return spec.has_host_users() && !spec.host_users(); }
+bool on_windows(PodSpec spec) { return spec.os().name() == corev1::OSName::kWindows; }
 
 // -- Baseline -------------------------------------------------------------------------------------
 
-void app_armor(const Value& metadata, const Value& spec, Found& found) {
-  Offenders who = contexts_where(spec, [](const Value& context, auto& values) {
-    const Value& profile = context["appArmorProfile"];
-    const std::string& type = profile["type"].as_string();
-    if (profile.is_null() || type == "RuntimeDefault" || type == "Localhost") return false;
-    values.insert(type);
+void app_armor(ObjectMeta metadata, PodSpec spec, Found& found) {
+  Offenders who = contexts_where(spec, [](auto context, auto& values) {
+    const auto profile = context.app_armor_profile();
+    using Type = corev1::AppArmorProfileType;
+    const Type type = profile.type();
+    if (!profile.is_set() || type == Type::kRuntimeDefault || type == Type::kLocalhost)
+      return false;
+    values.insert(type.str());
     return true;
   });
   Names values(who.values.begin(), who.values.end());
   std::set<std::string> annotations;
-  for (const Member& m : metadata["annotations"].members()) {
+  for (const Member& m : metadata.annotations().members()) {
     const std::string& value = m.value.as_string();
     if (m.name.starts_with("container.apparmor.security.beta.kubernetes.io/") && !value.empty() &&
         value != "runtime/default" && !value.starts_with("localhost/")) {
@@ -98,15 +106,15 @@ void app_armor(const Value& metadata, const Value& spec, Found& found) {
                    names + " must not set AppArmor profile type to " + quoted(values)});
 }
 
-void added_capabilities(const Value&, const Value& spec, Found& found) {
+void added_capabilities(ObjectMeta, PodSpec spec, Found& found) {
   static const std::set<std::string> allowed{
       "AUDIT_WRITE", "CHOWN",  "DAC_OVERRIDE", "FOWNER", "FSETID",           "KILL",      "MKNOD",
       "SETFCAP",     "SETGID", "SETPCAP",      "SETUID", "NET_BIND_SERVICE", "SYS_CHROOT"};
-  const Offenders who = containers_where(spec, [](const Value& container, auto& values) {
+  const Offenders who = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
-    for (const Value& c : container["securityContext"]["capabilities"]["add"].items()) {
-      if (allowed.contains(c.as_string())) continue;
-      values.insert(c.as_string());
+    for (const std::string& c : container.security_context().capabilities().add()) {
+      if (allowed.contains(c)) continue;
+      values.insert(c);
       bad = true;
     }
     return bad;
@@ -117,30 +125,33 @@ void added_capabilities(const Value&, const Value& spec, Found& found) {
                                                    " in securityContext.capabilities.add"});
 }
 
-void host_namespaces(const Value&, const Value& spec, Found& found) {
+void host_namespaces(ObjectMeta, PodSpec spec, Found& found) {
   std::string shared;
-  for (const std::string_view name : {"hostNetwork", "hostPID", "hostIPC"}) {
-    if (!spec[name].as_bool()) continue;
+  const std::pair<const char*, bool> fields[] = {{"hostNetwork", spec.host_network()},
+                                                 {"hostPID", spec.host_pid()},
+                                                 {"hostIPC", spec.host_ipc()}};
+  for (const auto& [name, set] : fields) {
+    if (!set) continue;
     shared += (shared.empty() ? "" : ", ") + std::string(name) + "=true";
   }
   if (!shared.empty()) found.push_back({"host namespaces", shared});
 }
 
-void host_paths(const Value&, const Value& spec, Found& found) {
+void host_paths(ObjectMeta, PodSpec spec, Found& found) {
   Names names;
-  for (const Value& v : spec["volumes"].items()) {
-    if (v.has("hostPath")) names.push_back(v["name"].as_string());
+  for (const auto v : spec.volumes()) {
+    if (v.has_host_path()) names.push_back(v.name());
   }
   if (names.empty()) return;
   found.push_back({"hostPath volumes", plural("volume", names.size()) + ' ' + quoted(names)});
 }
 
-void host_ports(const Value&, const Value& spec, Found& found) {
-  const Offenders who = containers_where(spec, [](const Value& container, auto& values) {
+void host_ports(ObjectMeta, PodSpec spec, Found& found) {
+  const Offenders who = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
-    for (const Value& port : container["ports"].items()) {
-      if (port["hostPort"].as_int() == 0) continue;
-      values.insert(std::to_string(port["hostPort"].as_int()));
+    for (const auto port : container.ports()) {
+      if (port.host_port() == 0) continue;
+      values.insert(std::to_string(port.host_port()));
       bad = true;
     }
     return bad;
@@ -152,20 +163,21 @@ void host_ports(const Value&, const Value& spec, Found& found) {
                                    plural("hostPort", who.values.size()) + ' ' + ports});
 }
 
-void probed_hosts(const Value&, const Value& spec, Found& found) {
-  Offenders who = containers_where(spec, [](const Value& container, auto& values) {
+void probed_hosts(ObjectMeta, PodSpec spec, Found& found) {
+  Offenders who = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
-    const Value& hooks = container["lifecycle"];
-    for (const Value* handler :
-         {&container["livenessProbe"], &container["readinessProbe"], &container["startupProbe"],
-          &hooks["postStart"], &hooks["preStop"]}) {
-      for (const std::string_view way : {"httpGet", "tcpSocket"}) {
-        const std::string& host = (*handler)[way]["host"].as_string();
+    const auto check = [&](auto handler) {
+      for (const std::string& host : {handler.http_get().host(), handler.tcp_socket().host()}) {
         if (host.empty()) continue;
         values.insert(host);
         bad = true;
       }
-    }
+    };
+    check(container.liveness_probe());
+    check(container.readiness_probe());
+    check(container.startup_probe());
+    check(container.lifecycle().post_start());
+    check(container.lifecycle().pre_stop());
     return bad;
   });
   if (!who.any()) return;
@@ -176,19 +188,18 @@ void probed_hosts(const Value&, const Value& spec, Found& found) {
                                       quoted(who.values)});
 }
 
-void privileged(const Value&, const Value& spec, Found& found) {
-  const Offenders who = containers_where(spec, [](const Value& container, auto&) {
-    return container["securityContext"]["privileged"].as_bool();
-  });
+void privileged(ObjectMeta, PodSpec spec, Found& found) {
+  const Offenders who = containers_where(
+      spec, [](Container container, auto&) { return container.security_context().privileged(); });
   if (!who.any()) return;
   found.push_back({"privileged", who.names() + " must not set securityContext.privileged=true"});
 }
 
-void proc_mount(const Value&, const Value& spec, Found& found) {
-  const Offenders who = containers_where(spec, [](const Value& container, auto& values) {
-    const Value& type = container["securityContext"]["procMount"];
-    if (type.is_null() || type.as_string() == "Default") return false;
-    values.insert(type.as_string());
+void proc_mount(ObjectMeta, PodSpec spec, Found& found) {
+  const Offenders who = containers_where(spec, [](Container container, auto& values) {
+    const auto type = container.security_context().proc_mount();
+    if (!type.is_set() || type == corev1::ProcMountType::kDefault) return false;
+    values.insert(type.str());
     return true;
   });
   if (!who.any()) return;
@@ -196,18 +207,18 @@ void proc_mount(const Value&, const Value& spec, Found& found) {
                                     quoted(who.values)});
 }
 
-void se_linux(const Value& spec, bool engine_allowed, Found& found) {
+void se_linux(PodSpec spec, bool engine_allowed, Found& found) {
   bool user = false;
   bool role = false;
-  const Offenders who = contexts_where(spec, [&](const Value& context, auto& values) {
-    const Value& options = context["seLinuxOptions"];
-    const std::string& type = options["type"].as_string();
+  const Offenders who = contexts_where(spec, [&](auto context, auto& values) {
+    const auto options = context.se_linux_options();
+    const std::string& type = options.type();
     const bool allowed = type.empty() || type == "container_t" || type == "container_init_t" ||
                          type == "container_kvm_t" ||
                          (engine_allowed && type == "container_engine_t");
     if (!allowed) values.insert(type);
-    const bool sets_user = !options["user"].as_string().empty();
-    const bool sets_role = !options["role"].as_string().empty();
+    const bool sets_user = !options.user().empty();
+    const bool sets_role = !options.role().empty();
     user = user || sets_user;
     role = role || sets_role;
     return !allowed || sets_user || sets_role;
@@ -222,21 +233,22 @@ void se_linux(const Value& spec, bool engine_allowed, Found& found) {
       {"seLinuxOptions", who.names() + " set forbidden securityContext.seLinuxOptions: " + what});
 }
 
-void se_linux_1_0(const Value&, const Value& spec, Found& found) { se_linux(spec, false, found); }
-void se_linux_1_31(const Value&, const Value& spec, Found& found) { se_linux(spec, true, found); }
+void se_linux_1_0(ObjectMeta, PodSpec spec, Found& found) { se_linux(spec, false, found); }
+void se_linux_1_31(ObjectMeta, PodSpec spec, Found& found) { se_linux(spec, true, found); }
 
-bool bad_seccomp(const Value& context, std::set<std::string>& values) {
-  const Value& profile = context["seccompProfile"];
-  const std::string& type = profile["type"].as_string();
-  if (profile.is_null() || type == "RuntimeDefault" || type == "Localhost") return false;
-  values.insert(type);
+constexpr auto bad_seccomp = [](auto context, std::set<std::string>& values) {
+  const auto profile = context.seccomp_profile();
+  using Type = corev1::SeccompProfileType;
+  const Type type = profile.type();
+  if (!profile.is_set() || type == Type::kRuntimeDefault || type == Type::kLocalhost) return false;
+  values.insert(type.str());
   return true;
-}
+};
 
-void seccomp_annotations(const Value& metadata, const Value& spec, Found& found) {
+void seccomp_annotations(ObjectMeta metadata, PodSpec spec, Found& found) {
   std::set<std::string> bad;
   const auto look = [&](const std::string& name) {
-    const Value& value = metadata["annotations"][name];
+    const Value& value = metadata.annotations().json()[name];
     const std::string& profile = value.as_string();
     if (value.is_null() || profile == "runtime/default" || profile == "docker/default" ||
         profile.starts_with("localhost/")) {
@@ -245,8 +257,8 @@ void seccomp_annotations(const Value& metadata, const Value& spec, Found& found)
     bad.insert(name + "=\"" + profile + '"');
   };
   look("seccomp.security.alpha.kubernetes.io/pod");
-  each_container(spec, [&](const Value& container) {
-    look("container.seccomp.security.alpha.kubernetes.io/" + container["name"].as_string());
+  each_container(spec, [&](Container container) {
+    look("container.seccomp.security.alpha.kubernetes.io/" + container.name());
   });
   if (bad.empty()) return;
   std::string list;
@@ -254,7 +266,7 @@ void seccomp_annotations(const Value& metadata, const Value& spec, Found& found)
   found.push_back({"seccompProfile", "forbidden " + plural("annotation", bad.size()) + ' ' + list});
 }
 
-void seccomp(const Value&, const Value& spec, Found& found) {
+void seccomp(ObjectMeta, PodSpec spec, Found& found) {
   const Offenders who = contexts_where(spec, bad_seccomp);
   if (!who.any()) return;
   found.push_back(
@@ -280,10 +292,10 @@ constexpr std::array<SafeSysctl, 12> kSafeSysctls{{{"kernel.shm_rmid_forced", 0}
                                                    {"net.ipv4.tcp_rmem", 32},
                                                    {"net.ipv4.tcp_wmem", 32}}};
 
-void sysctls(const Value& spec, int minor, Found& found) {
+void sysctls(PodSpec spec, int minor, Found& found) {
   std::string bad;
-  for (const Value& sysctl : spec["securityContext"]["sysctls"].items()) {
-    const std::string& name = sysctl["name"].as_string();
+  for (const auto sysctl : spec.security_context().sysctls()) {
+    const std::string& name = sysctl.name();
     const bool safe =
         std::any_of(kSafeSysctls.begin(), kSafeSysctls.end(),
                     [&](const SafeSysctl& s) { return s.name == name && s.since <= minor; });
@@ -292,15 +304,14 @@ void sysctls(const Value& spec, int minor, Found& found) {
   if (!bad.empty()) found.push_back({"forbidden sysctls", bad});
 }
 
-void sysctls_1_0(const Value&, const Value& spec, Found& found) { sysctls(spec, 0, found); }
-void sysctls_1_27(const Value&, const Value& spec, Found& found) { sysctls(spec, 27, found); }
-void sysctls_1_29(const Value&, const Value& spec, Found& found) { sysctls(spec, 29, found); }
-void sysctls_1_32(const Value&, const Value& spec, Found& found) { sysctls(spec, 32, found); }
+void sysctls_1_0(ObjectMeta, PodSpec spec, Found& found) { sysctls(spec, 0, found); }
+void sysctls_1_27(ObjectMeta, PodSpec spec, Found& found) { sysctls(spec, 27, found); }
+void sysctls_1_29(ObjectMeta, PodSpec spec, Found& found) { sysctls(spec, 29, found); }
+void sysctls_1_32(ObjectMeta, PodSpec spec, Found& found) { sysctls(spec, 32, found); }
 
-void host_process(const Value&, const Value& spec, Found& found) {
-  const Offenders who = contexts_where(spec, [](const Value& context, auto&) {
-    return context["windowsOptions"]["hostProcess"].as_bool();
-  });
+void host_process(ObjectMeta, PodSpec spec, Found& found) {
+  const Offenders who = contexts_where(
+      spec, [](auto context, auto&) { return context.windows_options().host_process(); });
   if (!who.any()) return;
   found.push_back({"hostProcess",
                    who.names() + " must not set securityContext.windowsOptions.hostProcess=true"});
@@ -308,26 +319,25 @@ void host_process(const Value&, const Value& spec, Found& found) {
 
 // -- Restricted -----------------------------------------------------------------------------------
 
-void escalation(const Value&, const Value& spec, Found& found) {
-  const Offenders who = containers_where(spec, [](const Value& container, auto&) {
-    return container["securityContext"]["allowPrivilegeEscalation"].as_bool(true);
+void escalation(ObjectMeta, PodSpec spec, Found& found) {
+  const Offenders who = containers_where(spec, [](Container container, auto&) {
+    const auto context = container.security_context();
+    return !context.has_allow_privilege_escalation() || context.allow_privilege_escalation();
   });
   if (!who.any()) return;
   found.push_back({"allowPrivilegeEscalation != false",
                    who.names() + " must set securityContext.allowPrivilegeEscalation=false"});
 }
 
-void dropped_capabilities(const Value&, const Value& spec, Found& found) {
-  const Offenders keep = containers_where(spec, [](const Value& container, auto&) {
-    const auto dropped = container["securityContext"]["capabilities"]["drop"].items();
-    return std::none_of(dropped.begin(), dropped.end(),
-                        [](const Value& c) { return c.as_string() == "ALL"; });
+void dropped_capabilities(ObjectMeta, PodSpec spec, Found& found) {
+  const Offenders keep = containers_where(spec, [](Container container, auto&) {
+    return !container.security_context().capabilities().drop().contains("ALL");
   });
-  const Offenders add = containers_where(spec, [](const Value& container, auto& values) {
+  const Offenders add = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
-    for (const Value& c : container["securityContext"]["capabilities"]["add"].items()) {
-      if (c.as_string() == "NET_BIND_SERVICE") continue;
-      values.insert(c.as_string());
+    for (const std::string& c : container.security_context().capabilities().add()) {
+      if (c == "NET_BIND_SERVICE") continue;
+      values.insert(c);
       bad = true;
     }
     return bad;
@@ -342,20 +352,20 @@ void dropped_capabilities(const Value&, const Value& spec, Found& found) {
   found.push_back({"unrestricted capabilities", what});
 }
 
-void volume_types(const Value&, const Value& spec, Found& found) {
+void volume_types(ObjectMeta, PodSpec spec, Found& found) {
   constexpr std::array<std::string_view, 9> allowed{
       "configMap", "csi",   "downwardAPI",           "emptyDir",
       "ephemeral", "image", "persistentVolumeClaim", "projected",
       "secret"};
   Names names;
   std::set<std::string> types;
-  for (const Value& volume : spec["volumes"].items()) {
+  for (const auto volume : spec.volumes()) {
     std::string type = "unknown";
-    for (const Member& m : volume.members()) {
+    for (const Member& m : volume.json().members()) {
       if (m.name != "name") type = m.name;
     }
     if (std::find(allowed.begin(), allowed.end(), type) != allowed.end()) continue;
-    names.push_back(volume["name"].as_string());
+    names.push_back(volume.name());
     types.insert(type);
   }
   if (names.empty()) return;
@@ -365,35 +375,37 @@ void volume_types(const Value&, const Value& spec, Found& found) {
                                                   ' ' + quoted(types)});
 }
 
-void non_root(const Value&, const Value& spec, Found& found) {
-  const Value& of_pod = spec["securityContext"]["runAsNonRoot"];
-  const Offenders refuses = contexts_where(
-      spec, [](const Value& context, auto&) { return !context["runAsNonRoot"].as_bool(true); });
+void non_root(ObjectMeta, PodSpec spec, Found& found) {
+  const bool of_pod = spec.security_context().run_as_non_root();
+  const Offenders refuses = contexts_where(spec, [](auto context, auto&) {
+    return context.has_run_as_non_root() && !context.run_as_non_root();
+  });
   if (refuses.any()) {
     found.push_back({"runAsNonRoot != true",
                      refuses.names() + " must not set securityContext.runAsNonRoot=false"});
     return;
   }
-  const Offenders silent = containers_where(spec, [&](const Value& container, auto&) {
-    return !of_pod.as_bool() && !container["securityContext"]["runAsNonRoot"].is_bool();
+  const Offenders silent = containers_where(spec, [&](Container container, auto&) {
+    return !of_pod && !container.security_context().has_run_as_non_root();
   });
   if (!silent.any()) return;
   found.push_back({"runAsNonRoot != true",
                    "pod or " + silent.names() + " must set securityContext.runAsNonRoot=true"});
 }
 
-void user_zero(const Value&, const Value& spec, Found& found) {
-  const Offenders who = contexts_where(
-      spec, [](const Value& context, auto&) { return context["runAsUser"].as_int(-1) == 0; });
+void user_zero(ObjectMeta, PodSpec spec, Found& found) {
+  const Offenders who = contexts_where(spec, [](auto context, auto&) {
+    return context.has_run_as_user() && context.run_as_user() == 0;
+  });
   if (who.any()) found.push_back({"runAsUser=0", who.names() + " must not set runAsUser=0"});
 }
 
-void seccomp_required(const Value& metadata, const Value& spec, Found& found) {
+void seccomp_required(ObjectMeta metadata, PodSpec spec, Found& found) {
   const std::size_t before = found.size();
   seccomp(metadata, spec, found);
-  if (found.size() != before || spec["securityContext"].has("seccompProfile")) return;
-  const Offenders silent = containers_where(spec, [](const Value& container, auto&) {
-    return !container["securityContext"].has("seccompProfile");
+  if (found.size() != before || spec.security_context().has_seccomp_profile()) return;
+  const Offenders silent = containers_where(spec, [](Container container, auto&) {
+    return !container.security_context().has_seccomp_profile();
   });
   if (!silent.any()) return;
   found.push_back({"seccompProfile",
@@ -402,16 +414,16 @@ void seccomp_required(const Value& metadata, const Value& spec, Found& found) {
                        "\"Localhost\""});
 }
 
-using Check = void (*)(const Value& metadata, const Value& spec, Found& found);
+using Check = void (*)(ObjectMeta metadata, PodSpec spec, Found& found);
 
 // Pods of another system have nothing of this; the standards say so since 1.25.
 template <Check check>
-void on_linux(const Value& metadata, const Value& spec, Found& found) {
+void on_linux(ObjectMeta metadata, PodSpec spec, Found& found) {
   if (!on_windows(spec)) check(metadata, spec, found);
 }
 
 template <Check check>
-void outside_user_namespaces(const Value& metadata, const Value& spec, Found& found) {
+void outside_user_namespaces(ObjectMeta metadata, PodSpec spec, Found& found) {
   if (!in_user_namespace(spec)) check(metadata, spec, found);
 }
 
@@ -526,7 +538,7 @@ std::vector<Violation> violations(const Policy& policy, const Value& metadata, c
       continue;
     }
     if (policy.level == Level::restricted && policy.minor >= rule.covered) continue;
-    rule.check(metadata, spec, found);
+    rule.check(ObjectMeta(metadata), PodSpec(spec), found);
   }
   return found;
 }
