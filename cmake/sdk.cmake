@@ -1,5 +1,5 @@
 # `cmake --install build --component sdk --prefix DIR`: what find_package(skiff) needs, for programs
-# with a control plane inside (docs/operating/embedding.md).
+# with a control plane inside (docs/guides/embedding.md).
 get_property(modules GLOBAL PROPERTY SKIFF_MODULES)
 set(SKIFF_MODULE_NAMES "${modules}")
 get_property(SKIFF_OUTSIDE_LIBS GLOBAL PROPERTY SKIFF_OUTSIDE_LIBS)

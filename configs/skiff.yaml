@@ -1,4 +1,4 @@
-# Every flag of `skiff server` can stand here, without its dashes. These are the defaults.
+# Each key is a `skiff server` flag without the leading dashes. The values shown are the defaults.
 data-dir: /var/lib/skiff
 bind-address: 0.0.0.0
 https-port: 6443
@@ -6,18 +6,18 @@ cluster-cidr: 10.42.0.0/16
 service-cidr: 10.43.0.0/16
 datastore: sqlite
 durability: full
-# How long, and how much of, what was overwritten or deleted can be read and undone.
+# Retention of old object versions for `skiff history` and `skiff undo`, by age and by size.
 history: 24h
 history-bytes: 256Mi
-snapshot-schedule: "0"   # such as 6h: a snapshot every so often, into data-dir/snapshots
+snapshot-schedule: "0"   # interval between snapshots, such as 6h; "0" disables them
 snapshot-retention: 5
-# With the cluster's keys in them, sealed, and a copy elsewhere (docs/operating/backup.md):
+# To include the cluster's keys, encrypt snapshots and upload them to S3 (docs/guides/backup-and-restore.md):
 #   snapshot-passphrase-file: /etc/skiff/passphrase
 #   snapshot-s3: s3://BUCKET/FOLDER
-# What is encrypted on disk (docs/operating/encryption.md).
+# Resources to encrypt at rest (docs/guides/secrets-encryption.md).
 encrypt: [secrets]
-# One of several servers (docs/operating/ha.md): the first has
+# High availability (docs/guides/high-availability.md). On the first server:
 #   cluster-init: true
-# and the others
+# On the other servers:
 #   server: https://FIRST:6443
 #   token: skiff10::...

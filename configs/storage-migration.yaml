@@ -1,4 +1,4 @@
-# Switches StorageVersionMigrations on: docs/operating/storage-migration.md. Names and fields are those of KEP-4192.
+# Enables the StorageVersionMigration API (KEP-4192). See docs/guides/storage-version-migration.md.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -18,7 +18,7 @@ spec:
     - {name: Status, type: string, jsonPath: '.status.conditions[?(@.status=="True")].type'}
     schema:
       openAPIV3Schema:
-        description: Has every object of a resource written again, in the version that is stored now.
+        description: Rewrites all objects of a resource in the current storage version.
         type: object
         required: [spec]
         properties:
@@ -32,7 +32,7 @@ spec:
                 required: [resource]
                 properties:
                   group: {type: string, maxLength: 253}
-                  resource: {type: string, minLength: 1, maxLength: 63, description: The plural.}
+                  resource: {type: string, minLength: 1, maxLength: 63, description: Plural name of the resource.}
           status:
             type: object
             properties:

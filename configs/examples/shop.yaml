@@ -1,12 +1,12 @@
-# A shop of three parts that find each other by name: a front end, a queue and a database, behind an
-# Ingress with TLS. Nothing may talk to anything but what the policies at the end name.
+# A three-tier application (front end, queue and database) behind an Ingress with TLS.
+# The NetworkPolicies at the end deny all traffic that is not explicitly allowed.
 #
 #   openssl req -x509 -newkey rsa:2048 -nodes -days 365 -subj /CN=shop.example -keyout shop.key -out shop.crt
 #   kubectl apply -f shop.yaml
 #   kubectl -n shop create secret tls shop-tls --cert=shop.crt --key=shop.key
 #   curl -k --resolve shop.example:443:NODE https://shop.example/
 #   kubectl -n shop exec deploy/front -- /skiff demo get http://queue/        # allowed
-#   kubectl -n shop exec deploy/front -- /skiff demo get http://database/     # not allowed: only the queue may
+#   kubectl -n shop exec deploy/front -- /skiff demo get http://database/     # denied by NetworkPolicy
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -21,7 +21,7 @@ spec:
   template:
     metadata: {labels: {app: front}}
     spec:
-      topologySpreadConstraints:   # a node that goes takes no more than its share along
+      topologySpreadConstraints:   # limit the impact of a node failure
       - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway,
          labelSelector: {matchLabels: {app: front}}}
       containers:
@@ -89,13 +89,13 @@ spec:
       paths:
       - {path: /, pathType: Prefix, backend: {service: {name: front, port: {number: 80}}}}
 ---
-# Everything is forbidden, both ways ...
+# Deny all ingress and egress by default.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: nothing, namespace: shop}
 spec: {podSelector: {}, policyTypes: [Ingress, Egress]}
 ---
-# ... but names ...
+# Allow DNS.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: names, namespace: shop}
@@ -106,7 +106,7 @@ spec:
   - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}}]
     ports: [{protocol: UDP, port: 53}, {protocol: TCP, port: 53}]
 ---
-# ... the way in, from the nodes' proxies, and on to the queue ...
+# Front end: allow traffic from the Ingress controller and to the queue.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: front, namespace: shop}
@@ -121,7 +121,7 @@ spec:
   - to: [{podSelector: {matchLabels: {app: queue}}}]
     ports: [{port: http}]
 ---
-# ... from there to the database ...
+# Queue: allow traffic from the front end and to the database.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: queue, namespace: shop}
@@ -135,7 +135,7 @@ spec:
   - to: [{podSelector: {matchLabels: {app: database}}}]
     ports: [{port: http}]
 ---
-# ... which talks to nobody.
+# Database: allow traffic from the queue only.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: database, namespace: shop}

@@ -1,4 +1,4 @@
-# Three pods of the demo image that is built into skiff, behind one address.
+# Three replicas of the built-in demo image behind a Service.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -89,9 +89,9 @@ def known_tests():
 
 
 def wrong_translations(flags):
-    """docs/from-k3s.md: what is called the same, and the right columns of its tables."""
-    text = (ROOT / "docs/from-k3s.md").read_text()
-    same = text[text.index("These are called the same"):text.index("The others:")]
+    """docs/migrating-from-k3s.md: what is called the same, and the right columns of its tables."""
+    text = (ROOT / "docs/migrating-from-k3s.md").read_text()
+    same = text[text.index("These flags have the same name"):text.index("These flags differ:")]
     right = " ".join(line.split("|")[2] for line in text.splitlines() if line.startswith("|"))
     known = set().union(*flags.values())
     for flag in set(FLAG.findall(same + right)) - known:
@@ -112,7 +112,7 @@ def uncounted_metrics():
 def main():
     flags = known_flags()
     tests = known_tests()
-    breaches = list(uncounted_metrics()) + ["docs/from-k3s.md: " + what for what in wrong_translations(flags)]
+    breaches = list(uncounted_metrics()) + ["docs/migrating-from-k3s.md: " + what for what in wrong_translations(flags)]
     for path in documents():
         text = path.read_text()
         shown = path.relative_to(ROOT)

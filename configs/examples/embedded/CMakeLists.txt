@@ -1,4 +1,4 @@
-# A program that has a whole control plane inside (docs/operating/embedding.md).
+# A program that embeds a control plane (docs/guides/embedding.md).
 cmake_minimum_required(VERSION 3.25)
 project(embedded CXX)
 find_package(skiff REQUIRED)

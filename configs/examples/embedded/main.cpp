@@ -1,5 +1,4 @@
-// A cluster of three nodes inside this program, with a scheduler plug-in and a controller of its
-// own.
+// Embeds a three-node cluster with a custom scheduler plugin and a custom controller.
 #include <cstdio>
 #include <skiff/app/cluster.hpp>
 #include <skiff/client/reconcile.hpp>
@@ -8,7 +7,7 @@ using namespace skiff;
 using client::resources::kConfigMaps;
 using client::resources::kPods;
 
-// Pods go to nodes with an even number only.
+// Schedules pods only on even-numbered nodes.
 class Even final : public scheduler::FilterPlugin {
  public:
   std::string_view name() const override { return "Even"; }
@@ -19,7 +18,7 @@ class Even final : public scheduler::FilterPlugin {
   }
 };
 
-// Notes where each pod runs, in a ConfigMap of the pod's name.
+// Records each pod's node in a ConfigMap named after the pod.
 class Diary final : public client::Reconciler {
  public:
   Diary(client::Client& api, client::InformerFactory& informers)

@@ -1,4 +1,4 @@
-# The same with more replicas than there is room for.
+# The same workload, scaled beyond the capacity of the cluster.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: api}

@@ -6,7 +6,7 @@ pods:
 - selector: app=api
   starts: 1s-20s
 - selector: app=worker
-  runs: 3m-12m      # then it ends, and is started again
+  runs: 3m-12m      # time until the container exits and is restarted
   fails: 20%
 events:
 - {at: 8m, silent: [sim-1, sim-2]}

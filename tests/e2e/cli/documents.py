@@ -60,12 +60,12 @@ def at_the_desk():
     for block in blocks("docs/quick-starts.md", "laptop"):
         person.types(block)
     person.types("skiff up two; echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}' > what-you-want-to-try.yaml")
-    for document in ("docs/operating/page.md", "docs/operating/up.md", "docs/operating/simulated.md"):
+    for document in ("docs/guides/dashboard.md", "docs/guides/local-clusters.md", "docs/guides/simulated-nodes.md"):
         for block in blocks(document, "desk"):
             person.types(block.replace("--sim-nodes 1000", "--sim-nodes 20"))  # 1000 take a minute of a busy machine
     # A person calls for what she needs; a runner has a machine of its own.
     person.types("skiff down --all")
-    for document in ("docs/quick-starts.md", "docs/operating/ci.md"):
+    for document in ("docs/quick-starts.md", "docs/guides/ci.md"):
         for block in blocks(document, "ci"):
             person.types(block)
     person.types("skiff down")
@@ -77,7 +77,7 @@ def box():
         machine.types(block)
     wait_for("the file to be applied", lambda: "web.yaml" in machine.types("skiff status"))
     machine.types("kubectl rollout status deployment/web --timeout=30s")
-    for block in blocks("docs/from-k3s.md", "box"):
+    for block in blocks("docs/migrating-from-k3s.md", "box"):
         machine.types(block)
     machine.types("skiff uninstall; export -n KUBECONFIG")
 
@@ -97,14 +97,16 @@ def operators_day():
         export KUBECONFIG=/var/lib/skiff/kubeconfig
         kubectl create namespace shop""")
     said = {}
-    for document in ("manifests", "monitoring", "access", "networking", "storage-migration", "encryption", "agents", "backup", "admission"):
-        for block in blocks(f"docs/operating/{document}.md", "operator"):
+    for document in ("manifests-and-helm", "monitoring-and-logging", "authentication-and-authorization", "ingress", "networking",
+                     "storage-version-migration", "secrets-encryption", "agent-nodes", "backup-and-restore", "history-and-undo",
+                     "admission-control"):
+        for block in blocks(f"docs/guides/{document}.md", "operator"):
             said[document] = machine.types(block.replace("ADDRESS", machine.ip))
     check("web.yaml" in machine.types("skiff status"), "the manifest was not applied")
-    check("home.snapshot.age" not in said["admission"], said["admission"])
+    check("home.snapshot.age" not in said["admission-control"], said["admission-control"])
     joining = people.add(Machine("agent", 8))
-    for block in blocks("docs/operating/agents.md", "agent"):
-        joining.types(block.replace("SERVER", machine.ip).replace("TOKEN", token_in(said["agents"])))
+    for block in blocks("docs/guides/agent-nodes.md", "agent"):
+        joining.types(block.replace("SERVER", machine.ip).replace("TOKEN", token_in(said["agent-nodes"])))
     wait_for("the node", lambda: " Ready" in machine.types("kubectl get node agent --no-headers || true"))
     keys_from_elsewhere(machine)
     check("started by hand" in machine.types("skiff uninstall 2>&1 || true"), "the data of a server that runs were removed")
@@ -116,13 +118,13 @@ def keys_from_elsewhere(machine):
     machine.types("""mkdir /media/token; cp /var/lib/skiff/pki/encryption.keys /media/token/keys
         printf '#!/bin/sh\\ncat /media/token/keys\\n' > bin/my-vault; chmod +x bin/my-vault
         export PATH=$PATH:$HOME/bin""")
-    for block in blocks("docs/operating/encryption.md", "vault"):
+    for block in blocks("docs/guides/secrets-encryption.md", "vault"):
         machine.types(block)
 
 
 def two_families():
     machine = people.add(Machine("dual", 7))
-    for block in blocks("docs/operating/networking.md", "dual"):
+    for block in blocks("docs/guides/networking.md", "dual"):
         machine.types(block)
     ranges = machine.types("skiff kubectl --kubeconfig /var/lib/skiff/kubeconfig get svc kubernetes -o yaml; skiff status")
     check("10.43.0.1" in ranges, ranges)
@@ -137,7 +139,7 @@ def jobs_of_others():
     machine.types("""mkdir -p pack/skiff-1 deploy; mv bin/skiff pack/skiff-1; cp configs/examples/web.yaml deploy
         tar czf skiff.tar.gz -C pack ./skiff-1    # as packaging/make.py has it
         export SKIFF_URL=file://$HOME/skiff.tar.gz GITHUB_ENV=$HOME/env; touch env""")
-    text = (harness.ROOT / "docs/operating/ci.md").read_text()
+    text = (harness.ROOT / "docs/guides/ci.md").read_text()
     jobs = re.findall(r"^```yaml\n(.*?)^```", text, re.M | re.S)
     check(len(jobs) == 2, "a job for GitHub and one for GitLab")
     for job in jobs:

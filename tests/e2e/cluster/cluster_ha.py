@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Three servers as docs/operating/ha.md says, each in a network namespace of its own behind a bridge, with a real
+"""Three servers as docs/guides/high-availability.md says, each in a network namespace of its own behind a bridge, with a real
 kubectl: made, used, and hurt. What was acknowledged must be there afterwards."""
 import http.client
 import json
@@ -351,7 +351,7 @@ def three_again_and_back_to_one():
 
 
 def a_snapshot_becomes_three_new_servers():
-    """docs/operating/backup.md: new machines, of which one has the old pki directory and a snapshot."""
+    """docs/guides/backup-and-restore.md: new machines, of which one has the old pki directory and a snapshot."""
     snapshot, kept = lab.directory / "all.snapshot", lab.directory / "pki"
     lab.command("snapshot", "save", str(snapshot))
     shutil.copytree(a.data / "pki", kept)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Two servers over one etcd as docs/operating/etcd.md says, with a real kubectl and Debian's etcd on loopback: made,
+"""Two servers over one etcd as docs/guides/external-etcd.md says, with a real kubectl and Debian's etcd on loopback: made,
 used, and hurt. What was acknowledged must be there afterwards, and watches tell everything once."""
 import http.client
 import json
@@ -24,7 +24,7 @@ harness.enter_namespace()
 MAPS = "/api/v1/namespaces/default/configmaps"
 WEB = str(harness.ROOT / "configs" / "examples" / "web.yaml")
 WORK = pathlib.Path(tempfile.mkdtemp(prefix="skiff-etcd-"))
-TAKE_OVER = 15.0  # what docs/operating/etcd.md promises: another leads
+TAKE_OVER = 15.0  # what docs/guides/external-etcd.md promises: another leads
 HANGS = 15.0  # a silent etcd is noticed
 
 

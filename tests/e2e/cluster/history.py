@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/operating/backup.md, as a new user would follow it: history, undo, snapshots, restore, fork."""
+"""docs/guides/backup-and-restore.md and history-and-undo.md, as a new user would follow them."""
 import json
 import os
 import pty
