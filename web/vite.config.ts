@@ -2,7 +2,7 @@ import { defineConfig } from "vite";
 
 // `npm run dev` serves the sources and sends everything else to a running `skiff open --port 8899`;
 // open its link with the port of vite instead.
-const page = "http://127.0.0.1:8899";
+const backend = "http://127.0.0.1:8899";
 const paths = ["/page", "/api", "/apis", "/openapi", "/skiff", "/version", "/metrics", "/readyz"];
 
 export default defineConfig({
@@ -15,6 +15,6 @@ export default defineConfig({
     assetsInlineLimit: 0,
   },
   server: {
-    proxy: Object.fromEntries(paths.map((path) => [path, { target: page, headers: { host: new URL(page).host, origin: page }, ws: true }])),
+    proxy: Object.fromEntries(paths.map((path) => [path, { target: backend, headers: { host: new URL(backend).host, origin: backend }, ws: true }])),
   },
 });

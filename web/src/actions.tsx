@@ -1,16 +1,16 @@
-// What can be done to an object besides editing it.
+// Object actions: scale, restart, cordon and delete.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
-import { ask } from "./api";
+import { request } from "./api";
 import { pathOf } from "./kinds";
-import type { Shown } from "./object";
-import { Confirm } from "./parts";
-import { go, linkToList, say } from "./state";
+import type { ObjectProps } from "./object-props";
+import { Confirm } from "./components";
+import { go, linkToList, notify } from "./state";
 
 const MERGE = "application/merge-patch+json";
 
 export function patch(path: string, change: object): Promise<Response> {
-  return ask(path + "?fieldManager=skiff-page", { method: "PATCH", type: MERGE, body: JSON.stringify(change) });
+  return request(path + "?fieldManager=skiff-page", { method: "PATCH", type: MERGE, body: JSON.stringify(change) });
 }
 
 function restarted(): object {
@@ -18,42 +18,42 @@ function restarted(): object {
   return { spec: { template: { metadata: { annotations } } } };
 }
 
-export function Actions({ kind, doc }: Shown): JSX.Element {
-  const asking = useSignal("");
+export function Actions({ kind, doc }: ObjectProps): JSX.Element {
+  const openDialog = useSignal("");
   const replicas = useSignal(doc.spec?.replicas ?? 1);
   const { name, namespace } = doc.metadata;
   const path = pathOf(kind, namespace, name);
-  const close = () => (asking.value = "");
+  const close = () => (openDialog.value = "");
   const apps = kind.group === "apps" && ["deployments", "statefulsets", "daemonsets"].includes(kind.plural);
   const node = kind.group === "" && kind.plural === "nodes";
   const cordoned = !!doc.spec?.unschedulable;
-  const tell = async (done: Promise<Response>, text: string) => {
+  const reportResult = async (done: Promise<Response>, text: string) => {
     try {
       await done;
-      say(text);
+      notify(text);
     } catch (e) {
-      say((e as Error).message, true);
+      notify((e as Error).message, true);
     }
   };
   const openScale = () => {
     replicas.value = doc.spec?.replicas ?? 1;
-    asking.value = "scale";
+    openDialog.value = "scale";
   };
   return (
     <>
       {kind.subresources.includes("scale") && <button onClick={openScale}>Scale</button>}
-      {apps && <button onClick={() => tell(patch(path, restarted()), `${name} restarts, pod by pod.`)}>Restart</button>}
+      {apps && <button onClick={() => reportResult(patch(path, restarted()), `Rolling restart of ${name} started.`)}>Restart</button>}
       {node && (
-        <button onClick={() => tell(patch(path, { spec: { unschedulable: !cordoned } }), cordoned ? `${name} takes pods again.` : `${name} takes no new pods.`)}>
+        <button onClick={() => reportResult(patch(path, { spec: { unschedulable: !cordoned } }), cordoned ? `${name} was uncordoned.` : `${name} was cordoned.`)}>
           {cordoned ? "Uncordon" : "Cordon"}
         </button>
       )}
       {kind.verbs.includes("delete") && (
-        <button class="quiet-danger" onClick={() => (asking.value = "delete")}>
+        <button class="quiet-danger" onClick={() => (openDialog.value = "delete")}>
           Delete
         </button>
       )}
-      {asking.value === "scale" && (
+      {openDialog.value === "scale" && (
         <Confirm
           title={`Scale ${name}`}
           action="Scale"
@@ -66,19 +66,19 @@ export function Actions({ kind, doc }: Shown): JSX.Element {
           </label>
         </Confirm>
       )}
-      {asking.value === "delete" && (
+      {openDialog.value === "delete" && (
         <Confirm
           title={`Delete ${kind.kind} ${name}?`}
           action="Delete"
           danger
           close={close}
           run={async () => {
-            await ask(path, { method: "DELETE", body: JSON.stringify({ propagationPolicy: "Background" }) });
+            await request(path, { method: "DELETE", body: JSON.stringify({ propagationPolicy: "Background" }) });
             go(linkToList(kind));
-            say(`${name} was deleted. Its history can bring it back.`);
+            notify(`${name} was deleted. Undo can restore API objects, but not volume data.`);
           }}
         >
-          <p>What belongs to it goes with it.</p>
+          <p>Dependent objects are also deleted. Deleted volume data cannot be restored.</p>
         </Confirm>
       )}
     </>

@@ -1,5 +1,4 @@
-// Everything the page asks: the cluster's API through the server of `skiff open`. The session's
-// token travels in a header, and lives as long as this tab.
+// Client for the API proxy of `skiff open`. The session token is stored per tab and sent in a header.
 
 export class ApiError extends Error {
   constructor(
@@ -13,17 +12,17 @@ export class ApiError extends Error {
 const STORED = "skiff.token";
 let token = sessionStorage.getItem(STORED) ?? "";
 
-// Turns the key of the link into a session; without one, goes on with what this tab has.
+// Exchanges the login link's key for a session token, or reuses this tab's token.
 export async function begin(): Promise<Cluster> {
   const key = new URLSearchParams(location.hash.slice(1)).get("key");
   if (key) {
     history.replaceState(null, "", location.pathname);
-    const session = await own<{ token: string }>("session", { key });
+    const session = await callDashboard<{ token: string }>("session", { key });
     token = session.token;
     sessionStorage.setItem(STORED, token);
   }
   if (!token) throw new ApiError(401, "");
-  return own<Cluster>("cluster", {});
+  return callDashboard<Cluster>("cluster", {});
 }
 
 export interface Cluster {
@@ -32,18 +31,18 @@ export interface Cluster {
   namespace: string;
 }
 
-async function refuse(answer: Response): Promise<never> {
-  const text = await answer.text();
-  let message = text || answer.statusText;
+async function throwApiError(response: Response): Promise<never> {
+  const text = await response.text();
+  let message = text || response.statusText;
   try {
     message = JSON.parse(text).message ?? message;
   } catch {
-    // Plain text says it as well.
+    // Not a JSON Status: use the body as the message.
   }
-  throw new ApiError(answer.status, message);
+  throw new ApiError(response.status, message);
 }
 
-export interface Ask {
+export interface RequestOptions {
   method?: string;
   accept?: string;
   type?: string;
@@ -51,23 +50,23 @@ export interface Ask {
   signal?: AbortSignal;
 }
 
-export async function ask(path: string, how: Ask = {}): Promise<Response> {
-  const headers: Record<string, string> = { Accept: how.accept ?? "application/json" };
+export async function request(path: string, options: RequestOptions = {}): Promise<Response> {
+  const headers: Record<string, string> = { Accept: options.accept ?? "application/json" };
   if (token) headers.Authorization = "Bearer " + token;
-  if (how.body !== undefined) headers["Content-Type"] = how.type ?? "application/json";
-  const init = { method: how.method ?? "GET", headers, body: how.body, signal: how.signal };
-  const answer = await fetch(path, init);
-  return answer.ok ? answer : refuse(answer);
+  if (options.body !== undefined) headers["Content-Type"] = options.type ?? "application/json";
+  const init = { method: options.method ?? "GET", headers, body: options.body, signal: options.signal };
+  const response = await fetch(path, init);
+  return response.ok ? response : throwApiError(response);
 }
 
 export async function getJson<T>(path: string, accept?: string, signal?: AbortSignal): Promise<T> {
-  return (await ask(path, { accept, signal })).json() as Promise<T>;
+  return (await request(path, { accept, signal })).json() as Promise<T>;
 }
 
-// What `skiff open` itself answers: session, cluster, why, undo.
-export async function own<T>(name: string, question: object): Promise<T> {
-  const answer = await ask("/page/" + name, { method: "POST", body: JSON.stringify(question) });
-  return answer.json() as Promise<T>;
+// Calls an endpoint that `skiff open` implements itself: session, cluster, why or undo.
+export async function callDashboard<T>(name: string, params: object): Promise<T> {
+  const response = await request("/page/" + name, { method: "POST", body: JSON.stringify(params) });
+  return response.json() as Promise<T>;
 }
 
 const PROTOCOL = "skiff.token.";
@@ -76,8 +75,7 @@ function socketUrl(path: string): string {
   return location.origin.replace(/^http/, "ws") + path;
 }
 
-// A GET whose answer goes on: watches, logs that are followed. Returns what ends it. `ended` is told
-// the HTTP status, and the text of a refusal.
+// Streams a watch or log and returns a function that cancels it. `ended` receives the HTTP status and any error body.
 export function stream(
   path: string,
   accept: string,
@@ -89,7 +87,7 @@ export function stream(
   socket.binaryType = "arraybuffer";
   const decoder = new TextDecoder();
   let status = 0;
-  let refusal = "";
+  let errorBody = "";
   let over = false;
   socket.onmessage = (event) => {
     if (typeof event.data === "string") {
@@ -98,10 +96,10 @@ export function stream(
     }
     const text = decoder.decode(event.data, { stream: true });
     if (status === 200) onText(text);
-    else refusal += text;
+    else errorBody += text;
   };
   socket.onclose = () => {
-    if (!over) ended(status, refusal);
+    if (!over) ended(status, errorBody);
   };
   return () => {
     over = true;
@@ -109,8 +107,7 @@ export function stream(
   };
 }
 
-// A pod's exec: the cluster's own channels (v5.channel.k8s.io), the first byte of a message is its
-// channel.
+// Opens an exec stream (v5.channel.k8s.io). The first byte of each message is the channel number.
 export function channels(path: string): WebSocket {
   const socket = new WebSocket(socketUrl(path), ["v5.channel.k8s.io", PROTOCOL + token]);
   socket.binaryType = "arraybuffer";

@@ -1,13 +1,13 @@
-// Who changed what, with the fields that differ, and an undo at each point.
+// History views: the author and field diff of each change, with undo actions.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useMemo } from "preact/hooks";
 import { findKind, type Kind } from "./kinds";
-import type { Shown } from "./object";
-import { Empty, Page, State } from "./parts";
-import { authorOf, byPerson, type Change, type Past, readPast, recent, travel, Undo } from "./past";
+import type { ObjectProps } from "./object-props";
+import { Empty, Page, State } from "./components";
+import { authorOf, isUserChange, type Change, type ChangeLog, fetchHistory, recent, selectRevision, Undo } from "./history";
 import { linkToObject, namespace, now } from "./state";
-import { age, clock, type Difference, differences, short } from "./text";
+import { age, clock, countOf, type Difference, differences, short } from "./text";
 
 const TONE = { created: "good", modified: "idle", deleted: "bad", kept: "idle" } as const;
 const FIELDS = 12;
@@ -16,12 +16,12 @@ function resourceName(c: { group: string; plural: string }): string {
   return c.group ? `${c.plural}.${c.group}` : c.plural;
 }
 
-// Of a new object what it was made with; of a deleted one nothing.
+// The changed fields. A creation lists all initial fields, and a deletion lists none.
 function fieldsOf(c: Change): Difference[] {
   if (c.verb === "deleted" || c.verb === "kept") return [];
   if (c.verb === "created") {
     const { apiVersion: _a, kind: _k, metadata: _m, status: _s, ...made } = c.object;
-    // One field a line: what is below spec and the like is told apart.
+    // Compare against empty top-level objects so that each field of spec gets its own line.
     const trees = Object.entries(made).filter(([, v]) => v && typeof v === "object" && !Array.isArray(v));
     return differences(Object.fromEntries(trees.map(([key]) => [key, {}])), made);
   }
@@ -56,7 +56,7 @@ function Fields({ change }: { change: Change }): JSX.Element {
       ))}
       {fields.length > shown.length && (
         <li>
-          <button onClick={() => (all.value = true)}>{fields.length - shown.length} more fields</button>
+          <button onClick={() => (all.value = true)}>{countOf(fields.length - shown.length, "more field")}</button>
         </li>
       )}
     </ul>
@@ -68,12 +68,12 @@ interface Undoing {
   revision: number;
 }
 
-// `noise`: changes of status alone too.
-function Changes({ past, noise, named }: { past: Past; noise: boolean; named: boolean }): JSX.Element {
+// `noise` includes status-only changes. `named` shows the name of each object.
+function Changes({ changeLog, noise, named }: { changeLog: ChangeLog; noise: boolean; named: boolean }): JSX.Element {
   const undoing = useSignal<Undoing | null>(null);
   const changes = useMemo(
-    () => [...past.changes].reverse().filter((c) => noise || c.verb !== "modified" || fieldsOf(c).length > 0),
-    [past, noise],
+    () => [...changeLog.changes].reverse().filter((c) => noise || c.verb !== "modified" || fieldsOf(c).length > 0),
+    [changeLog, noise],
   );
   const close = () => (undoing.value = null);
   const asked = undoing.value;
@@ -93,20 +93,20 @@ function Changes({ past, noise, named }: { past: Past; noise: boolean; named: bo
               by {authorOf(c)}
               {c.time && `, ${age(c.time, now.value)} ago`}
             </span>
-            <button onClick={() => travel(c)} title="Show the whole cluster as it was then">
-              Look
+            <button onClick={() => selectRevision(c)} title="View the cluster at this revision">
+              View
             </button>
             {c.verb !== "created" && (
               <button onClick={() => (undoing.value = { change: c, revision: c.revision - 1 })}>Undo this</button>
             )}
             {c.verb !== "deleted" && (
-              <button onClick={() => (undoing.value = { change: c, revision: c.revision })}>Back to this</button>
+              <button onClick={() => (undoing.value = { change: c, revision: c.revision })}>Restore this version</button>
             )}
           </header>
           <Fields change={c} />
         </article>
       ))}
-      {!changes.length && <Empty>Nothing has changed since revision {past.compacted}, the oldest that is kept.</Empty>}
+      {!changes.length && <Empty>No changes since revision {changeLog.compacted}, the oldest retained revision.</Empty>}
       {asked && (
         <Undo
           resource={resourceName(asked.change)}
@@ -120,19 +120,19 @@ function Changes({ past, noise, named }: { past: Past; noise: boolean; named: bo
   );
 }
 
-// Read again whenever something of it changes.
-function usePast(query: Record<string, string>, again: unknown): { past: Past | null; error: string } {
-  const past = useSignal<Past | null>(null);
+// Reloads the history whenever the query or `refreshKey` changes.
+function useHistory(query: Record<string, string>, refreshKey: unknown): { changeLog: ChangeLog | null; error: string } {
+  const changeLog = useSignal<ChangeLog | null>(null);
   const error = useSignal("");
   useEffect(() => {
     let wanted = true;
-    readPast(query).then(
-      (found) => wanted && ((past.value = found), (error.value = "")),
+    fetchHistory(query).then(
+      (found) => wanted && ((changeLog.value = found), (error.value = "")),
       (e: Error) => wanted && (error.value = e.message),
     );
     return () => (wanted = false) as unknown as void;
-  }, [JSON.stringify(query), again]);
-  return { past: past.value, error: error.value };
+  }, [JSON.stringify(query), refreshKey]);
+  return { changeLog: changeLog.value, error: error.value };
 }
 
 function queryFor(kind: Kind, ns: string | undefined, name: string): Record<string, string> {
@@ -140,38 +140,38 @@ function queryFor(kind: Kind, ns: string | undefined, name: string): Record<stri
   return ns ? { ...query, namespace: ns } : query;
 }
 
-export function ChangesOf({ kind, doc }: Shown): JSX.Element {
+export function ChangesOf({ kind, doc }: ObjectProps): JSX.Element {
   const { name, namespace: ns, resourceVersion } = doc.metadata;
-  const { past, error } = usePast(queryFor(kind, ns, name), resourceVersion);
+  const { changeLog, error } = useHistory(queryFor(kind, ns, name), resourceVersion);
   return (
     <div class="scroll">
-      {past ? <Changes past={past} noise={false} named={false} /> : <Empty>{error || "Reading…"}</Empty>}
+      {changeLog ? <Changes changeLog={changeLog} noise={false} named={false} /> : <Empty>{error || "Loading…"}</Empty>}
     </div>
   );
 }
 
 export function History(): JSX.Element {
-  const everybody = useSignal(false);
+  const includeControllers = useSignal(false);
   const query: Record<string, string> = { limit: "400" };
   if (namespace.value) query.namespace = namespace.value;
-  const { past, error } = usePast(query, recent.value.at(-1)?.revision);
+  const { changeLog, error } = useHistory(query, recent.value.at(-1)?.revision);
   const shown = useMemo(
-    () => past && { ...past, changes: past.changes.filter((c) => everybody.value || byPerson(c)) },
-    [past, everybody.value],
+    () => changeLog && { ...changeLog, changes: changeLog.changes.filter((c) => includeControllers.value || isUserChange(c)) },
+    [changeLog, includeControllers.value],
   );
   return (
     <Page
       title="History"
-      note={past ? `revision ${past.revision}` : ""}
+      note={changeLog ? `revision ${changeLog.revision}` : ""}
       tools={
         <label class="switch">
-          <input type="checkbox" checked={everybody.value} onChange={() => (everybody.value = !everybody.value)} />
-          Controllers too
+          <input type="checkbox" checked={includeControllers.value} onChange={() => (includeControllers.value = !includeControllers.value)} />
+          Include controllers
         </label>
       }
     >
       <div class="scroll">
-        {shown ? <Changes past={shown} noise={false} named /> : <Empty>{error || "Reading…"}</Empty>}
+        {shown ? <Changes changeLog={shown} noise={false} named /> : <Empty>{error || "Loading…"}</Empty>}
       </div>
     </Page>
   );

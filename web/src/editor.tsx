@@ -1,4 +1,4 @@
-// YAML with an editor: change, see what the server would make of it, apply.
+// YAML editor with a server-side dry run and diff before applying.
 import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
 import { yaml } from "@codemirror/lang-yaml";
 import { bracketMatching, foldGutter, foldKeymap, HighlightStyle, indentUnit, syntaxHighlighting } from "@codemirror/language";
@@ -10,10 +10,10 @@ import { tags } from "@lezer/highlight";
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
-import { ask } from "./api";
+import { request } from "./api";
 import { kindOf, pathOf } from "./kinds";
-import type { Shown } from "./object";
-import { atMoment, isPast, moment, say } from "./state";
+import type { ObjectProps } from "./object-props";
+import { revisionQuery, isHistorical, viewRevision, notify } from "./state";
 import { documentsOf, headOf, withoutManagedFields } from "./text";
 
 const YAML = "application/yaml";
@@ -40,7 +40,7 @@ const base: Extension = [
   keymap.of([indentWithTab, ...defaultKeymap, ...historyKeymap, ...searchKeymap, ...foldKeymap]),
 ];
 
-// `original`: shows what differs from it, and cannot be edited.
+// If `original` is set, shows a read-only diff against it.
 function Code(props: { text: string; original?: string; readOnly?: boolean; onText?: (text: string) => void }): JSX.Element {
   const parent = useRef<HTMLDivElement>(null);
   useEffect(() => {
@@ -66,13 +66,13 @@ function Code(props: { text: string; original?: string; readOnly?: boolean; onTe
 interface Review {
   before: string;
   after: string;
-  text: string; // what is applied
+  text: string; // the YAML to submit
 }
 
-export default function Editor({ kind, doc }: Shown): JSX.Element {
+export default function Editor({ kind, doc }: ObjectProps): JSX.Element {
   const loaded = useSignal("");
   const edited = useSignal("");
-  // What the editor begins with; each round is a new editor. Typing changes neither.
+  // The initial editor content. Incrementing `round` recreates the editor; typing changes neither field.
   const start = useSignal({ text: "", round: 0 });
   const begin = (text: string) => {
     edited.value = text;
@@ -84,25 +84,25 @@ export default function Editor({ kind, doc }: Shown): JSX.Element {
   const { name, namespace, resourceVersion } = doc.metadata;
   const path = pathOf(kind, namespace, name);
   const changed = edited.value !== loaded.value;
-  // While nothing is being edited, what others change comes in.
+  // Reload external changes unless there are local edits.
   useEffect(() => {
     if (changed || review.value) return;
-    ask(`${path}?${atMoment(moment.value)}`, { accept: YAML })
-      .then((answer) => answer.text())
+    request(`${path}?${revisionQuery(viewRevision.value)}`, { accept: YAML })
+      .then((response) => response.text())
       .then(
         (text) => {
-          if (edited.peek() !== loaded.peek()) return; // somebody began to type meanwhile
+          if (edited.peek() !== loaded.peek()) return; // the user started editing during the request
           loaded.value = withoutManagedFields(text);
           begin(loaded.value);
         },
         (e: Error) => (error.value = e.message),
       );
-  }, [path, resourceVersion, moment.value]);
+  }, [path, resourceVersion, viewRevision.value]);
 
   const write = async (text: string, dryRun: boolean) => {
     const query = dryRun ? `${MANAGER}&dryRun=All` : MANAGER;
-    const answer = await ask(`${path}?${query}`, { method: "PUT", type: YAML, accept: YAML, body: text });
-    return withoutManagedFields(await answer.text());
+    const response = await request(`${path}?${query}`, { method: "PUT", type: YAML, accept: YAML, body: text });
+    return withoutManagedFields(await response.text());
   };
   const attempt = async (run: () => Promise<void>) => {
     busy.value = true;
@@ -110,7 +110,7 @@ export default function Editor({ kind, doc }: Shown): JSX.Element {
     await run().catch((e: Error) => (error.value = e.message));
     busy.value = false;
   };
-  const look = () =>
+  const preview = () =>
     attempt(async () => {
       const text = edited.value;
       review.value = { before: loaded.value, after: await write(text, true), text };
@@ -120,7 +120,7 @@ export default function Editor({ kind, doc }: Shown): JSX.Element {
       loaded.value = await write(review.value!.text, false);
       begin(loaded.value);
       review.value = null;
-      say(`${name} was changed.`);
+      notify(`${name} was updated.`);
     });
 
   const reviewing = review.value;
@@ -129,14 +129,14 @@ export default function Editor({ kind, doc }: Shown): JSX.Element {
       <div class="bar">
         {reviewing ? (
           <>
-            <span class="dim grow">This is what the server would make of it.</span>
+            <span class="dim grow">Result of a server-side dry run.</span>
             <button
               onClick={() => {
                 begin(edited.value);
                 review.value = null;
               }}
             >
-              Edit on
+              Continue editing
             </button>
             <button class="primary" disabled={busy.value} onClick={apply}>
               Apply
@@ -144,48 +144,48 @@ export default function Editor({ kind, doc }: Shown): JSX.Element {
           </>
         ) : (
           <>
-            <span class="dim grow">{isPast.value ? "As it was." : changed ? "Changed, not applied yet." : "Edit as you like: nothing is written before you have seen it."}</span>
+            <span class="dim grow">{isHistorical.value ? "Earlier revision (read-only)." : changed ? "Unapplied changes." : "You can review your changes before applying them."}</span>
             {changed && <button onClick={() => begin(loaded.value)}>Discard</button>}
-            {!isPast.value && (
-              <button class="primary" disabled={!changed || busy.value} onClick={look}>
+            {!isHistorical.value && (
+              <button class="primary" disabled={!changed || busy.value} onClick={preview}>
                 Review
               </button>
             )}
           </>
         )}
       </div>
-      {error.value && <p class="refusal">{error.value}</p>}
+      {error.value && <p class="error-message">{error.value}</p>}
       {reviewing ? (
         <Code text={reviewing.after} original={reviewing.before} />
       ) : (
-        <Code key={start.value.round} text={start.value.text} readOnly={isPast.value} onText={(text) => (edited.value = text)} />
+        <Code key={start.value.round} text={start.value.text} readOnly={isHistorical.value} onText={(text) => (edited.value = text)} />
       )}
     </div>
   );
 }
 
-// New objects, one or several, by server-side apply.
+// Creates one or more objects with server-side apply.
 export function Create({ done }: { done: () => void }): JSX.Element {
   const text = useSignal("");
   const error = useSignal("");
-  const told = useSignal("");
+  const result = useSignal("");
   const send = async (dryRun: boolean) => {
-    error.value = told.value = "";
+    error.value = result.value = "";
     const names: string[] = [];
     for (const document of documentsOf(text.value)) {
       const head = headOf(document);
       const kind = kindOf(head.apiVersion, head.kind);
-      if (!kind) throw new Error(`The cluster knows no kind ${head.kind || "without a name"} of ${head.apiVersion || "no apiVersion"}.`);
-      if (!head.name) throw new Error(`A ${head.kind} has no metadata.name.`);
+      if (!kind) throw new Error(`Unknown kind "${head.kind}" in apiVersion "${head.apiVersion}".`);
+      if (!head.name) throw new Error(`${head.kind}: metadata.name is required.`);
       const path = pathOf(kind, head.namespace || "default", head.name);
       const query = dryRun ? `${MANAGER}&dryRun=All` : MANAGER;
-      await ask(`${path}?${query}`, { method: "PATCH", type: "application/apply-patch+yaml", body: document });
+      await request(`${path}?${query}`, { method: "PATCH", type: "application/apply-patch+yaml", body: document });
       names.push(`${head.kind} ${head.name}`);
     }
-    if (!names.length) throw new Error("There is no document to apply.");
-    told.value = `${names.join(", ")}: ${dryRun ? "the server would take them" : "applied"}.`;
+    if (!names.length) throw new Error("Enter at least one manifest.");
+    result.value = `${names.join(", ")}: ${dryRun ? "dry run succeeded" : "applied"}.`;
     if (!dryRun) {
-      say(told.value);
+      notify(result.value);
       done();
     }
   };
@@ -193,13 +193,13 @@ export function Create({ done }: { done: () => void }): JSX.Element {
   return (
     <div class="editor">
       <div class="bar">
-        <span class="dim grow">{told.value || "One or more documents, as kubectl apply takes them."}</span>
-        <button onClick={() => run(true)}>Check</button>
+        <span class="dim grow">{result.value || "Enter one or more YAML manifests."}</span>
+        <button onClick={() => run(true)}>Dry run</button>
         <button class="primary" onClick={() => run(false)}>
           Apply
         </button>
       </div>
-      {error.value && <p class="refusal">{error.value}</p>}
+      {error.value && <p class="error-message">{error.value}</p>}
       <Code text="" onText={(t) => (text.value = t)} />
     </div>
   );

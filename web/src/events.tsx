@@ -1,15 +1,15 @@
-// What the cluster's parts reported, newest first.
+// Event lists, newest first.
 import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import { useSignal } from "@preact/signals";
 import { kindOf } from "./kinds";
 import { type Doc, objects, useLive } from "./live";
-import type { Shown } from "./object";
-import { Empty, Page, State } from "./parts";
-import { linkToObject, moment, namespace, now } from "./state";
+import type { ObjectProps } from "./object-props";
+import { Empty, Page, State } from "./components";
+import { linkToObject, viewRevision, namespace, now } from "./state";
 import { age } from "./text";
 
-interface Report {
+interface EventRow {
   uid: string;
   time: string;
   count: number;
@@ -22,7 +22,7 @@ interface Report {
   namespace: string;
 }
 
-function reportOf(e: Doc): Report {
+function eventRowOf(e: Doc): EventRow {
   const about = e.involvedObject ?? {};
   return {
     uid: e.metadata.uid,
@@ -38,12 +38,12 @@ function reportOf(e: Doc): Report {
   };
 }
 
-const MOST = 1000;
+const MAX_EVENTS = 1000;
 
-function Reports({ reports, withObject }: { reports: Report[]; withObject: boolean }): JSX.Element {
+function EventList({ events, withObject }: { events: EventRow[]; withObject: boolean }): JSX.Element {
   return (
     <div class="reports">
-      {reports.map((r) => {
+      {events.map((r) => {
         const kind = kindOf(r.apiVersion, r.kind);
         const address = kind ? linkToObject(kind, r.namespace, r.name) : undefined;
         return (
@@ -64,18 +64,18 @@ function Reports({ reports, withObject }: { reports: Report[]; withObject: boole
   );
 }
 
-function useReports(path: string, query = "") {
-  const live = useLive(objects(path, reportOf, query), moment.value, path + query);
+function useEvents(path: string, query = "") {
+  const live = useLive(objects(path, eventRowOf, query), viewRevision.value, path + query);
   const all = live.items.value;
-  const reports = useMemo(() => [...all].sort((a, b) => (a.time < b.time ? 1 : -1)).slice(0, MOST), [all]);
-  return { live, reports };
+  const events = useMemo(() => [...all].sort((a, b) => (a.time < b.time ? 1 : -1)).slice(0, MAX_EVENTS), [all]);
+  return { live, events };
 }
 
 export function Events(): JSX.Element {
   const only = useSignal(false);
   const path = namespace.value ? `/api/v1/namespaces/${namespace.value}/events` : "/api/v1/events";
-  const { live, reports } = useReports(path);
-  const shown = only.value ? reports.filter((r) => r.warning) : reports;
+  const { live, events } = useEvents(path);
+  const shown = only.value ? events.filter((r) => r.warning) : events;
   return (
     <Page
       title="Events"
@@ -88,22 +88,22 @@ export function Events(): JSX.Element {
       }
     >
       <div class="scroll">
-        <Reports reports={shown} withObject />
-        {live.ready.value && !shown.length && <Empty>{live.error.value || "Nothing was reported lately."}</Empty>}
+        <EventList events={shown} withObject />
+        {live.ready.value && !shown.length && <Empty>{live.error.value || "No recent events."}</Empty>}
       </div>
     </Page>
   );
 }
 
-export function EventsOf({ doc }: Shown): JSX.Element {
+export function EventsOf({ doc }: ObjectProps): JSX.Element {
   const { name, uid, namespace: ns } = doc.metadata;
   const selector = `involvedObject.name=${name}` + (doc.kind === "Node" ? "" : `,involvedObject.uid=${uid}`);
   const path = ns ? `/api/v1/namespaces/${ns}/events` : "/api/v1/events";
-  const { live, reports } = useReports(path, "fieldSelector=" + encodeURIComponent(selector));
+  const { live, events } = useEvents(path, "fieldSelector=" + encodeURIComponent(selector));
   return (
     <div class="scroll">
-      <Reports reports={reports} withObject={false} />
-      {live.ready.value && !reports.length && <Empty>{live.error.value || "Nothing was reported about it lately."}</Empty>}
+      <EventList events={events} withObject={false} />
+      {live.ready.value && !events.length && <Empty>{live.error.value || "No recent events for this object."}</Empty>}
     </div>
   );
 }

@@ -1,4 +1,4 @@
-// The kinds the cluster has, custom ones too, and the paths of their objects.
+// API discovery, including CRDs, and resource URL paths.
 import { signal } from "@preact/signals";
 import { getJson } from "./api";
 
@@ -56,7 +56,7 @@ function kindsOf(found: Discovery): Kind[] {
   return out;
 }
 
-export async function learnKinds(): Promise<void> {
+export async function discoverKinds(): Promise<void> {
   const accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
   const [core, groups] = await Promise.all([
     getJson<Discovery>("/api", accept),
@@ -69,7 +69,7 @@ export function findKind(group: string, plural: string): Kind | undefined {
   return kinds.value.find((k) => k.group === group && k.plural === plural);
 }
 
-// By apiVersion and kind, as documents name it.
+// Looks up a resource by a manifest's apiVersion and kind.
 export function kindOf(apiVersion: string, kind: string): Kind | undefined {
   const group = apiVersion.includes("/") ? apiVersion.slice(0, apiVersion.indexOf("/")) : "";
   return kinds.value.find((k) => k.group === group && k.kind === kind);
@@ -79,7 +79,7 @@ export function isCustom(k: Kind): boolean {
   return k.group.includes(".") && !k.group.endsWith(".k8s.io");
 }
 
-// Names are path segments: whatever is in them stays in them.
+// Names are escaped so that each stays one path segment.
 export function pathOf(k: Kind, namespace = "", name = ""): string {
   let path = k.group ? `/apis/${k.group}/${k.version}` : `/api/${k.version}`;
   if (k.namespaced && namespace) path += "/namespaces/" + encodeURIComponent(namespace);

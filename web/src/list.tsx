@@ -1,17 +1,17 @@
-// One kind's objects: the columns kubectl has, search, order, and only the rows in sight drawn.
+// Resource list with kubectl's columns, search, sorting and virtual scrolling.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import { findKind, type Kind, pathOf } from "./kinds";
 import { useLive } from "./live";
-import { go, isNarrow, linkTo, linkToObject, moment, namespace, now, route } from "./state";
+import { go, isNarrow, linkTo, linkToObject, viewRevision, namespace, now, route } from "./state";
 import { type Column, matches, type Order, type Row, sorted, table, toneOf, widths } from "./table";
-import { age } from "./text";
-import { Empty, Page } from "./parts";
+import { age, countOf, pluralTitle } from "./text";
+import { Empty, Page } from "./components";
 
 const ROW = 31; // px, as in style.css
-const STEP = 8; // rows scrolled before others are drawn
-const AHEAD = 12; // rows drawn beyond the edges, more than a step
+const STEP = 8; // rows scrolled between renders
+const AHEAD = 12; // rows rendered outside the viewport; must exceed STEP
 
 function Cell({ column, row, at }: { column: Column; row: Row; at: number }): JSX.Element {
   const value = row.cells[at];
@@ -25,14 +25,14 @@ function Cell({ column, row, at }: { column: Column; row: Row; at: number }): JS
   return <span class={short ? "short" : at === 0 ? "name" : ""}>{String(value)}</span>;
 }
 
-// Which rows are in sight of the scrolled element.
+// The range of rows to render for the current scroll position.
 function useWindow(count: number) {
   const box = useRef<HTMLDivElement>(null);
   const top = useSignal(0);
   const height = useSignal(800);
   useEffect(() => {
     const element = box.current!;
-    // Drawn anew only after some rows, not at every pixel.
+    // Round to STEP rows to avoid rendering on every scroll event.
     const onScroll = () => (top.value = Math.floor(element.scrollTop / (ROW * STEP)) * ROW * STEP);
     const observer = new ResizeObserver(() => (height.value = element.clientHeight));
     observer.observe(element);
@@ -53,24 +53,24 @@ export interface RowsProps {
   withNamespace: boolean;
   order: Order;
   onOrder?: (order: Order) => void;
-  open: (row: Row) => string; // address
+  open: (row: Row) => string; // returns the row's URL
   empty: string;
-  from?: string; // where this changes, the list is shown from its beginning
+  from?: string; // the list scrolls to the top when this changes
 }
 
-// The keys: arrows or j and k move, Enter opens.
+// Arrow keys, j and k move the selection. Enter opens it.
 export function Rows({ columns, rows, withNamespace, order, onOrder, open, empty, from }: RowsProps): JSX.Element {
   const { box, first, last } = useWindow(rows.length);
   const chosen = useSignal(-1);
   const wide = [...useMemo(() => widths(columns, rows), [columns, rows.length > 0, rows.length >> 6])];
-  const least = wide.map((w, i) => Math.min(w, i ? 14 : 24));
+  const minimum = wide.map((w, i) => Math.min(w, i ? 14 : 24));
   if (withNamespace) {
     wide.unshift(14);
-    least.unshift(12);
+    minimum.unshift(12);
   }
   const grid = {
-    gridTemplateColumns: wide.map((w, i) => `minmax(${least[i]}ch, ${w}fr)`).join(" "),
-    minWidth: `calc(${least.reduce((a, b) => a + b, 0)}ch + ${least.length * 14 + 30}px)`,
+    gridTemplateColumns: wide.map((w, i) => `minmax(${minimum[i]}ch, ${w}fr)`).join(" "),
+    minWidth: `calc(${minimum.reduce((a, b) => a + b, 0)}ch + ${minimum.length * 14 + 30}px)`,
   };
   useEffect(() => {
     box.current!.scrollTop = 0;
@@ -128,12 +128,12 @@ export function Rows({ columns, rows, withNamespace, order, onOrder, open, empty
   );
 }
 
-const MOST_LOGS = 30;
+const MAX_LOG_PODS = 30;
 
 export function List(): JSX.Element {
   const [, group = "core", plural = "pods"] = route.value.parts;
   const kind = findKind(group === "core" ? "" : group, plural);
-  if (!kind) return <Empty>The cluster has no kind called {plural}.</Empty>;
+  if (!kind) return <Empty>Unknown resource type: {plural}.</Empty>;
   return <KindList key={kind.group + kind.plural} kind={kind} />;
 }
 
@@ -144,7 +144,7 @@ function KindList({ kind }: { kind: Kind }): JSX.Element {
   const order = useSignal<Order>({ column: -1, down: false });
   const path = pathOf(kind, namespace.value);
   const source = table(path, (c) => (columns.value = c));
-  const live = useLive(source, moment.value, path);
+  const live = useLive(source, viewRevision.value, path);
   const shown = columns.value.map((c, i) => ({ c, i })).filter(({ c }) => wide.value || c.priority === 0);
   const words = search.value.toLowerCase().split(/\s+/).filter(Boolean);
   const all = live.items.value;
@@ -152,24 +152,24 @@ function KindList({ kind }: { kind: Kind }): JSX.Element {
     () => sorted(all.filter((row) => matches(row, words)), order.value, columns.value),
     [all, search.value, order.value, columns.value],
   );
-  // Columns out of sight stay in the rows: cells are looked up by their place.
+  // Drop hidden columns only after searching and sorting, which use the original cell indexes.
   const visible = useMemo(
     () => rows.map((row) => ({ ...row, cells: shown.map(({ i }) => row.cells[i] ?? null) })),
     [rows, wide.value, columns.value],
   );
   const place = (at: number) => (at < 0 ? -1 : shown[at]!.i);
-  const logs = kind.plural === "pods" && !moment.value && rows.length > 0 && rows.length <= MOST_LOGS;
+  const logs = kind.plural === "pods" && !viewRevision.value && rows.length > 0 && rows.length <= MAX_LOG_PODS;
   const names = rows.map((row) => `${row.meta.namespace}/${row.meta.name}`).join(",");
 
   return (
     <Page
-      title={kind.kind + (kind.kind.endsWith("s") ? "" : "s")}
+      title={pluralTitle(kind)}
       note={live.ready.value ? (words.length ? `${rows.length} of ${all.length}` : String(all.length)) : "…"}
       tools={
         <>
           {logs && words.length > 0 && (
             <a class="button" href={linkTo("logs") + "?pods=" + encodeURIComponent(names)}>
-              Logs of these {rows.length}
+              Logs of {countOf(rows.length, "pod")}
             </a>
           )}
           <input
@@ -195,7 +195,7 @@ function KindList({ kind }: { kind: Kind }): JSX.Element {
         onOrder={(o) => (order.value = { column: place(o.column), down: o.down })}
         open={(row) => linkToObject(kind, row.meta.namespace, row.meta.name)}
         from={search.value}
-        empty={!live.ready.value ? "" : live.error.value || (words.length ? "Nothing matches." : "There are none here.")}
+        empty={!live.ready.value ? "" : live.error.value || (words.length ? "No matches." : "No resources found.")}
       />
     </Page>
   );

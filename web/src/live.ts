@@ -1,8 +1,8 @@
-// Lists that stay up to date: read once, then watched.
+// List-and-watch client that keeps a collection up to date.
 import { type Signal, signal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
 import { ApiError, getJson, stream } from "./api";
-import { atMoment } from "./state";
+import { revisionQuery } from "./state";
 
 export interface Meta {
   name: string;
@@ -17,7 +17,7 @@ export interface Meta {
   ownerReferences?: { apiVersion: string; kind: string; name: string; uid: string; controller?: boolean }[];
 }
 
-// As much of a document as views look at; they know their own kinds.
+// An API object. Fields other than the type and metadata are untyped.
 // eslint-disable-next-line @typescript-eslint/no-explicit-any
 export type Doc = { apiVersion: string; kind: string; metadata: Meta; [field: string]: any };
 
@@ -26,7 +26,7 @@ interface Event<T> {
   object: T;
 }
 
-// Lines of JSON, however they were cut on the way.
+// Splits a stream of text chunks into complete lines.
 export function lines(onLine: (line: string) => void): (text: string) => void {
   let rest = "";
   return (text) => {
@@ -37,14 +37,14 @@ export function lines(onLine: (line: string) => void): (text: string) => void {
 }
 
 const PAGE = 2000;
-const PAUSE = 2000; // before a broken watch is begun again
+const RETRY_DELAY = 2000; // milliseconds
 const GONE = 410;
 
 export interface Source<Page, T> {
   path: string; // without query
   query?: string;
   accept?: string;
-  // The list's pages and a watch's objects, as items with their uid.
+  // Extracts the items from a list page or a watch event's object.
   itemsOf: (page: Page) => T[];
   uidOf: (item: T) => string;
 }
@@ -60,8 +60,7 @@ export interface Live<T> {
   stop: () => void;
 }
 
-// Follows `source`; at a revision of the past it is read once. Changes come to `items` together, at
-// most one update a frame.
+// Lists and watches `source`, updating `items` at most once per frame. A nonzero revision is listed only once.
 export function follow<Page extends Listed, T>(source: Source<Page, T>, revision: number): Live<T> {
   const items = signal<T[]>([]);
   const ready = signal(false);
@@ -83,7 +82,7 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
 
   const take = (line: string) => {
     const event = JSON.parse(line) as Event<Page>;
-    if (event.type === "ERROR") return end(), again(0);
+    if (event.type === "ERROR") return end(), retry(0);
     if (event.type === "BOOKMARK") return;
     for (const item of source.itemsOf(event.object)) {
       if (event.type === "DELETED") known.delete(source.uidOf(item));
@@ -93,9 +92,9 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
   };
   const watch = (from: string) => {
     const path = url("watch=1&resourceVersion=" + from);
-    end = stream(path, accept, lines(take), (status) => again(status === GONE ? 0 : PAUSE));
+    end = stream(path, accept, lines(take), (status) => retry(status === GONE ? 0 : RETRY_DELAY));
   };
-  const again = (wait: number) => {
+  const retry = (wait: number) => {
     timer = window.setTimeout(list, wait);
   };
   const list = async () => {
@@ -104,7 +103,7 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
       let next = "";
       let last = "";
       do {
-        const first = next ? "continue=" + encodeURIComponent(next) : atMoment(revision);
+        const first = next ? "continue=" + encodeURIComponent(next) : revisionQuery(revision);
         const page = await getJson<Page>(url(`limit=${PAGE}&${first}`), accept, aborted.signal);
         for (const item of source.itemsOf(page)) found.set(source.uidOf(item), item);
         next = page.metadata.continue ?? "";
@@ -120,8 +119,8 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
       if (aborted.signal.aborted) return;
       error.value = (e as Error).message;
       ready.value = true;
-      const lasting = e instanceof ApiError && e.status >= 400 && e.status < 500 && e.status !== GONE;
-      if (!lasting && !revision) again(PAUSE);
+      const permanent = e instanceof ApiError && e.status >= 400 && e.status < 500 && e.status !== GONE;
+      if (!permanent && !revision) retry(RETRY_DELAY);
     }
   };
   void list();
@@ -134,7 +133,7 @@ export function follow<Page extends Listed, T>(source: Source<Page, T>, revision
   return { items, ready, error, stop };
 }
 
-// While a component shows it. `key` names everything that `source` depends on.
+// Watches while the component is mounted. `key` must change whenever `source` does.
 export function useLive<Page extends Listed, T>(source: Source<Page, T>, revision: number, key: string): Live<T> {
   const live = useMemo(() => follow(source, revision), [key, revision]);
   useEffect(() => live.stop, [live]);
@@ -147,7 +146,7 @@ interface ObjectPage extends Listed {
   kind: string;
 }
 
-// Whole objects, reduced at once to what the view needs of them.
+// A source of full objects, of which only the result of `reduce` is kept.
 export function objects<T extends { uid: string }>(path: string, reduce: (doc: Doc) => T, query = ""): Source<ObjectPage, T> {
   return {
     path,

@@ -1,27 +1,27 @@
-// What pods print, several at once, as it comes.
+// Streams and merges the logs of one or more pods.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 import { getJson, stream } from "./api";
 import { type Doc, lines } from "./live";
-import { Empty, Page } from "./parts";
+import { Empty, Page } from "./components";
 import { route } from "./state";
-import { clock, tails } from "./text";
+import { clock, countOf, tails } from "./text";
 
 interface Line {
   id: number;
   time: string;
-  source: number; // of `sources`
+  source: number; // index into `sources`
   text: string;
 }
 
-const MOST = 5000; // lines kept
-const TAIL = 300; // lines of each container to begin with
-const MOST_SOURCES = 40;
+const MAX_LINES = 5000; // lines kept
+const TAIL = 300; // initial lines per container
+const MAX_SOURCES = 40;
 
 export interface LogsProps {
   namespace: string;
-  names?: string[]; // of pods, "namespace/name" or "name"
+  names?: string[]; // pod names, as "namespace/name" or "name"
   selector?: string;
 }
 
@@ -50,7 +50,7 @@ async function sourcesOf({ namespace, names, selector }: LogsProps): Promise<Sou
         container: c.name,
       })),
     )
-    .slice(0, MOST_SOURCES);
+    .slice(0, MAX_SOURCES);
 }
 
 export function Logs(props: LogsProps): JSX.Element {
@@ -67,12 +67,12 @@ export function Logs(props: LogsProps): JSX.Element {
     const arrived: Line[] = [];
     let id = 0;
     let over = false;
-    // Lines of several pods come in order of their time, not of the connections.
+    // Sort by timestamp, because the streams arrive independently.
     const flush = () => {
       if (!arrived.length) return;
       const all = [...shown.value, ...arrived.splice(0)];
       all.sort((a, b) => (a.time < b.time ? -1 : a.time > b.time ? 1 : a.id - b.id));
-      shown.value = all.slice(-MOST);
+      shown.value = all.slice(-MAX_LINES);
     };
     const timer = setInterval(flush, 120);
     const begin = async () => {
@@ -86,7 +86,7 @@ export function Logs(props: LogsProps): JSX.Element {
         };
         const path = `/api/v1/namespaces/${s.namespace}/pods/${s.pod}/log?${query}`;
         const refused = (status: number, text: string) => {
-          if (status !== 200 && text) error.value = `${s.pod}: ${readRefusal(text)}`;
+          if (status !== 200 && text) error.value = `${s.pod}: ${errorMessage(text)}`;
         };
         ends.push(stream(path, "*/*", lines(take), refused));
       });
@@ -112,19 +112,20 @@ export function Logs(props: LogsProps): JSX.Element {
   const many = sources.value.length > 1;
   const names = [...new Set(sources.value.map((s) => s.pod))];
   const short = tails(names);
-  const severalIn = sources.value.length > names.length; // containers in a pod
+  const severalIn = sources.value.length > names.length; // some pod has multiple containers
   return (
     <div class="logs">
       <div class="bar">
         <input class="search" type="search" placeholder="Search  /" aria-label="Search in the logs" value={search.value} onInput={(e) => (search.value = e.currentTarget.value)} />
         <label class="switch">
           <input type="checkbox" checked={times.value} onChange={() => (times.value = !times.value)} />
-          Times
+          Timestamps
         </label>
         <span class="dim">
-          {found.length} lines{many && ` of ${names.length} pods`}
+          {countOf(found.length, "line")}
+          {many && ` from ${countOf(names.length, "pod")}`}
         </span>
-        {error.value && <span class="refusal">{error.value}</span>}
+        {error.value && <span class="error-message">{error.value}</span>}
       </div>
       <div class="text" ref={box} onScroll={onScroll} tabIndex={0} role="log">
         {found.map((l) => {
@@ -142,13 +143,13 @@ export function Logs(props: LogsProps): JSX.Element {
             </div>
           );
         })}
-        {!found.length && <Empty>{words ? "Nothing matches." : "Nothing was printed yet."}</Empty>}
+        {!found.length && <Empty>{words ? "No matches." : "No log output yet."}</Empty>}
       </div>
     </div>
   );
 }
 
-function readRefusal(text: string): string {
+function errorMessage(text: string): string {
   try {
     return JSON.parse(text).message;
   } catch {
@@ -156,11 +157,11 @@ function readRefusal(text: string): string {
   }
 }
 
-// Of pods that were chosen in a list: #/logs?pods=NAMESPACE/NAME,...
+// Logs of the pods selected in a list: #/logs?pods=NAMESPACE/NAME,...
 export function LogsView(): JSX.Element {
   const names = (route.value.query.get("pods") ?? "").split(",").filter(Boolean);
   return (
-    <Page title="Logs" note={`${names.length} pods`}>
+    <Page title="Logs" note={countOf(names.length, "pod")}>
       <Logs key={names.join()} namespace="" names={names} />
     </Page>
   );

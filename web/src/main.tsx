@@ -1,4 +1,4 @@
-// The page of `skiff open`: session, frame, and which view the address means.
+// Dashboard entry point: login, layout and routing.
 import { useSignal } from "@preact/signals";
 import { render } from "preact";
 import type { ComponentType, JSX } from "preact";
@@ -6,21 +6,21 @@ import { useEffect } from "preact/hooks";
 import { begin } from "./api";
 import { History } from "./changes";
 import { Events } from "./events";
-import { learnKinds } from "./kinds";
+import { discoverKinds } from "./kinds";
 import { List } from "./list";
 import { LogsView } from "./logs";
 import { Nav } from "./nav";
 import { ObjectView } from "./object";
 import { Overview } from "./overview";
 import { Palette, paletteOpen } from "./palette";
-import { later, Page } from "./parts";
-import { followPast, Timeline } from "./past";
+import { lazy, Page } from "./components";
+import { pollHistory, Timeline } from "./history";
 import { cluster, go, notice, route } from "./state";
 import { Traffic } from "./traffic";
 import "./style.css";
 
-const Metrics = later(() => import("./metrics"));
-const Create = later(async () => {
+const Metrics = lazy(() => import("./metrics"));
+const Create = lazy(async () => {
   const editor = await import("./editor");
   return { default: () => <editor.Create done={() => history.back()} /> };
 });
@@ -45,7 +45,7 @@ const VIEWS: Record<string, ComponentType> = {
   new: New,
 };
 
-// "/" searches in what is shown, Ctrl-K (or Cmd-K) everywhere.
+// "/" searches the current view. Ctrl-K or Cmd-K opens the global search.
 function onKey(e: KeyboardEvent): void {
   const typing = (e.target as HTMLElement).closest("input, textarea, select, [contenteditable=true], .xterm");
   if ((e.ctrlKey || e.metaKey) && e.key === "k") {
@@ -82,14 +82,14 @@ function Frame(): JSX.Element {
 }
 
 function App(): JSX.Element {
-  const state = useSignal<"asking" | "in" | "out">("asking");
+  const state = useSignal<"loading" | "in" | "out">("loading");
   const error = useSignal("");
   useEffect(() => {
     const enter = async () => {
       cluster.value = await begin();
       document.title = `${cluster.value.context || "cluster"} · skiff`;
-      await learnKinds();
-      void followPast();
+      await discoverKinds();
+      void pollHistory();
       state.value = "in";
       if (!location.hash) go("/overview");
     };
@@ -99,15 +99,15 @@ function App(): JSX.Element {
     });
   }, []);
   if (state.value === "in") return <Frame />;
-  if (state.value === "asking") return <></>;
+  if (state.value === "loading") return <></>;
   return (
-    <div class="door">
+    <div class="login">
       <img src="/icon.svg" alt="" width="56" height="56" />
-      <h1>This door opens by a link</h1>
+      <h1>Login link required</h1>
       <p>
-        Run <code>skiff open</code>, or press Enter where it runs: each link it shows is good for one browser.
+        Run <code>skiff open</code>, or press Enter in its terminal, to get a new link. Each link works once.
       </p>
-      {error.value && <p class="refusal">{error.value}</p>}
+      {error.value && <p class="error-message">{error.value}</p>}
     </div>
   );
 }

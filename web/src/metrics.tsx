@@ -1,22 +1,22 @@
-// Plots of what the cluster measures, from when the view was opened on.
+// Charts of metrics sampled since the view was opened.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
-import { ask, getJson } from "./api";
-import { type Usage, usageOf } from "./harbor";
-import { Empty, Page, Panel } from "./parts";
+import { request, getJson } from "./api";
+import { type Usage, usageOf } from "./cluster-model";
+import { Empty, Page, Panel } from "./components";
 import { isDark } from "./state";
 import { bytes } from "./text";
 
-const EVERY = 3000;
-const KEPT = 1200; // samples: an hour
+const POLL_INTERVAL_MS = 3000;
+const MAX_SAMPLES = 1200; // samples: an hour
 
 // The samples of one scrape: sums by name, and buckets of request durations.
 export interface Scrape {
   sums: Map<string, number>;
-  buckets: Map<number, number>; // seconds to count, over all verbs but watches
+  buckets: Map<number, number>; // upper bound in seconds to count, excluding watches
 }
 
 export function parseMetrics(text: string): Scrape {
@@ -35,7 +35,7 @@ export function parseMetrics(text: string): Scrape {
   return { sums, buckets };
 }
 
-// The duration that `part` of the requests between two scrapes did not exceed, in seconds.
+// The `part` quantile of request latency between two scrapes, in seconds.
 export function quantile(before: Scrape, after: Scrape, part: number): number | null {
   const edges = [...after.buckets.keys()].sort((a, b) => a - b);
   const counts = edges.map((e) => after.buckets.get(e)! - (before.buckets.get(e) ?? 0));
@@ -62,10 +62,10 @@ function add(list: Series[], at: number, name: string, value: number | null): vo
   series.values[at] = value;
 }
 
-// Kept for as long as the tab lives, so that a look elsewhere does not begin them anew.
+// Module state, so that samples survive navigation to other views.
 const samples: Samples = { times: [], series: { cpu: [], memory: [], writes: [], latency: [], requests: [] } };
 let last: { time: number; scrape: Scrape } | null = null;
-let measured = new Map<string, Usage>(); // by node; far ones may take their time
+let measured = new Map<string, Usage>(); // by node; fetched separately because nodes can be slow
 
 async function sample(): Promise<void> {
   const time = Date.now() / 1000;
@@ -73,7 +73,7 @@ async function sample(): Promise<void> {
     (nodes) => (measured = usageOf(nodes)),
     () => (measured = new Map()),
   );
-  const scrape = parseMetrics(await (await ask("/metrics", { accept: "text/plain" })).text());
+  const scrape = parseMetrics(await (await request("/metrics", { accept: "text/plain" })).text());
   const at = samples.times.push(time) - 1;
   for (const [name, usage] of measured) {
     add(samples.series.cpu, at, name, usage.cpu);
@@ -85,32 +85,32 @@ async function sample(): Promise<void> {
     const rate = (name: string) => Math.max(0, (scrape.sums.get(name) ?? 0) - (before.sums.get(name) ?? 0)) / seconds;
     add(samples.series.writes, at, "written", rate("skiff_store_bytes_written_total"));
     add(samples.series.requests, at, "requests", rate("apiserver_request_total"));
-    for (const [name, part] of [["half", 0.5], ["99 of 100", 0.99]] as const) {
+    for (const [name, part] of [["p50", 0.5], ["p99", 0.99]] as const) {
       const value = quantile(before, scrape, part);
       add(samples.series.latency, at, name, value === null ? null : value * 1000);
     }
   }
   last = { time, scrape };
-  if (samples.times.length <= KEPT) return;
+  if (samples.times.length <= MAX_SAMPLES) return;
   samples.times.shift();
   for (const list of Object.values(samples.series)) for (const s of list) s.values.shift();
 }
 
 const HUES = ["accent", "hue1", "hue2", "hue3", "hue4", "hue5", "hue6", "hue7"];
 
-const SPAN = 60; // seconds at least: the first samples do not fill the whole width
-const HALVES = Array.from({ length: 50 }, (_, i) => 2 ** i); // bytes are counted in powers of two
+const SPAN = 60; // minimum x-axis range in seconds
+const POWERS_OF_TWO = Array.from({ length: 50 }, (_, i) => 2 ** i); // tick increments for byte axes
 
 const timeOfDay = (seconds: number) => new Date(seconds * 1000).toLocaleTimeString([], { hour12: false });
 
 interface PlotProps {
   series: Series[];
   format: (n: number) => string;
-  least: number; // the axis reaches that far at least
+  minimum: number; // minimum y-axis range
   round: number;
 }
 
-function Plot({ series, format, least, round }: PlotProps): JSX.Element {
+function Plot({ series, format, minimum, round }: PlotProps): JSX.Element {
   const place = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
   const data = (): uPlot.AlignedData => [
@@ -128,11 +128,11 @@ function Plot({ series, format, least, round }: PlotProps): JSX.Element {
       legend: { show: series.length > 1 },
       scales: {
         x: { range: (_u, min, max) => [Math.min(min, max - SPAN), max] },
-        y: { range: (_u, _min, max) => [0, Math.max(max * 1.15, least)] },
+        y: { range: (_u, _min, max) => [0, Math.max(max * 1.15, minimum)] },
       },
       axes: [
         { ...axis, space: 90, values: (_u, all) => all.map(timeOfDay) },
-        { ...axis, size: 62, values: (_u, all) => all.map(format), ...(format === bytes && { incrs: HALVES }) },
+        { ...axis, size: 62, values: (_u, all) => all.map(format), ...(format === bytes && { incrs: POWERS_OF_TWO }) },
       ],
       series: [
         { value: (_u: uPlot, v: number | null) => (v === null ? "–" : timeOfDay(v)) },
@@ -143,7 +143,7 @@ function Plot({ series, format, least, round }: PlotProps): JSX.Element {
           fill: series.length === 1 ? color("accent-soft") : undefined,
           value: (_u: uPlot, v: number | null) => (v === null ? "–" : format(v)),
           spanGaps: true,
-          points: { show: (u: uPlot) => u.data[0].length < 3 }, // no line yet
+          points: { show: (u: uPlot) => u.data[0].length < 3 }, // too few samples for a line
         })),
       ],
     };
@@ -170,15 +170,15 @@ export default function Metrics(): JSX.Element {
         (e: Error) => (error.value = e.message),
       );
     void read();
-    const timer = setInterval(read, EVERY);
+    const timer = setInterval(read, POLL_INTERVAL_MS);
     return () => clearInterval(timer);
   }, []);
   const count = round.value;
   if (error.value && !count) return <Empty>{error.value}</Empty>;
   const { cpu, memory, writes, latency, requests } = samples.series;
-  const panel = (title: string, side: string, series: Series[], format: (n: number) => string, least: number) => (
+  const panel = (title: string, side: string, series: Series[], format: (n: number) => string, minimum: number) => (
     <Panel title={title} side={side}>
-      {series.length ? <Plot series={series} format={format} least={least} round={count} /> : <Empty>Measuring…</Empty>}
+      {series.length ? <Plot series={series} format={format} minimum={minimum} round={count} /> : <Empty>Measuring…</Empty>}
     </Panel>
   );
   return (
@@ -186,9 +186,9 @@ export default function Metrics(): JSX.Element {
       <div class="scroll plots">
         {panel("CPU", "cores, by node", cpu, (n) => n.toFixed(2), 0.1)}
         {panel("Memory", "by node", memory, bytes, 2 ** 20)}
-        {panel("Disk writes", "of the cluster's store, a second", writes, bytes, 2 ** 12)}
-        {panel("API latency", "of this server's requests", latency, (n) => (n < 10 ? n.toFixed(1) : Math.round(n)) + " ms", 1)}
-        {panel("Requests", "of this server, a second", requests, (n) => n.toFixed(n < 10 ? 1 : 0), 1)}
+        {panel("Disk writes", "datastore, per second", writes, bytes, 2 ** 12)}
+        {panel("API latency", "this server", latency, (n) => (n < 10 ? n.toFixed(1) : Math.round(n)) + " ms", 1)}
+        {panel("Requests", "this server, per second", requests, (n) => n.toFixed(n < 10 ? 1 : 0), 1)}
       </div>
     </Page>
   );

@@ -1,28 +1,20 @@
-// The way around: views, kinds, namespaces.
+// Sidebar navigation and namespace selector.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useMemo } from "preact/hooks";
 import { findKind, isCustom, kinds } from "./kinds";
 import { objects, useLive } from "./live";
 import { paletteOpen } from "./palette";
-import { hasPast } from "./past";
+import { hasHistory } from "./history";
 import { cluster, confined, linkTo, linkToList, namespace, route, theme } from "./state";
+import { pluralTitle } from "./text";
 
 const GROUPS: [string, string[]][] = [
   ["Workloads", ["pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "cronjobs.batch"]],
   ["Network", ["services", "ingresses.networking.k8s.io", "networkpolicies.networking.k8s.io"]],
-  ["Settings", ["configmaps", "secrets", "persistentvolumeclaims"]],
+  ["Config and storage", ["configmaps", "secrets", "persistentvolumeclaims"]],
   ["Cluster", ["nodes", "namespaces"]],
 ];
-
-const NAMES: Record<string, string> = {
-  persistentvolumeclaims: "Volume claims",
-  networkpolicies: "Policies",
-  configmaps: "ConfigMaps",
-  statefulsets: "StatefulSets",
-  daemonsets: "DaemonSets",
-  cronjobs: "CronJobs",
-};
 
 function Item({ href, children }: { href: string; children: string }): JSX.Element {
   const here = "#/" + route.value.parts.map(encodeURIComponent).join("/");
@@ -47,7 +39,7 @@ function Namespaces(): JSX.Element {
     confined.value = refused;
     if (refused) namespace.value ||= cluster.value.namespace || "default";
   }, [refused]);
-  // Who may not list them can still name one.
+  // Users who cannot list namespaces enter the name instead.
   if (refused) {
     return (
       <input class="namespace" aria-label="Namespace" value={namespace.value} onChange={(e) => (namespace.value = e.currentTarget.value)} />
@@ -90,7 +82,7 @@ export function Nav(): JSX.Element {
         <Item href={linkTo("traffic")}>Traffic</Item>
         <Item href={linkTo("metrics")}>Metrics</Item>
         <Item href={linkTo("events")}>Events</Item>
-        {hasPast.value && <Item href={linkTo("history")}>History</Item>}
+        {hasHistory.value && <Item href={linkTo("history")}>History</Item>}
         {GROUPS.map(([title, names]) => (
           <section key={title}>
             <h2>{title}</h2>
@@ -100,7 +92,7 @@ export function Nav(): JSX.Element {
               if (!kind) return null;
               return (
                 <Item key={name} href={linkToList(kind)}>
-                  {NAMES[plural] ?? plural[0]!.toUpperCase() + plural.slice(1)}
+                  {pluralTitle(kind)}
                 </Item>
               );
             })}
@@ -108,10 +100,10 @@ export function Nav(): JSX.Element {
         ))}
         {custom.length > 0 && (
           <section>
-            <h2>Custom</h2>
+            <h2>Custom resources</h2>
             {custom.map((k) => (
               <Item key={k.group + k.plural} href={linkToList(k)}>
-                {k.kind}
+                {pluralTitle(k)}
               </Item>
             ))}
           </section>
@@ -120,7 +112,7 @@ export function Nav(): JSX.Element {
           <a class="button" href={linkTo("new")}>
             New object
           </a>
-          <button title="Colours: system, dark, light" onClick={() => (theme.value = next[theme.value])}>
+          <button title="Theme: system, dark, light" onClick={() => (theme.value = next[theme.value])}>
             {themeName}
           </button>
         </div>

@@ -1,4 +1,4 @@
-// One object: its facts, its YAML, and everything that is about it.
+// Object detail view and its tabs.
 import { type Signal, useSignal } from "@preact/signals";
 import type { ComponentType, JSX } from "preact";
 import { Actions } from "./actions";
@@ -7,65 +7,52 @@ import { ChangesOf } from "./changes";
 import { findKind, type Kind, pathOf } from "./kinds";
 import { type Doc, follow, objects } from "./live";
 import { Logs } from "./logs";
-import { Empty, later, Page, State } from "./parts";
+import { podSelector, type ObjectProps } from "./object-props";
+import { Empty, lazy, Page, State } from "./components";
 import { Rollout } from "./rollout";
-import { isPast, linkToList, linkToObject, moment, route } from "./state";
+import { isHistorical, linkToList, linkToObject, viewRevision, route } from "./state";
 import { Summary } from "./summary";
-import { Why } from "./why";
+import { Scheduling } from "./scheduling";
 import { useEffect, useMemo } from "preact/hooks";
 
-// Both come when they are looked at: editor and terminal are half of the page's size.
-const Editor = later<Shown>(() => import("./editor"));
-const Terminal = later<Shown>(() => import("./terminal"));
-
-export interface Shown {
-  kind: Kind;
-  doc: Doc;
-}
+// Loaded lazily, because the editor and terminal are half of the bundle.
+const Editor = lazy<ObjectProps>(() => import("./editor"));
+const Terminal = lazy<ObjectProps>(() => import("./terminal"));
 
 interface Tab {
   name: string;
   title: string;
-  for: (shown: Shown) => boolean;
-  view: ComponentType<Shown>;
+  for: (shown: ObjectProps) => boolean;
+  view: ComponentType<ObjectProps>;
 }
 
-const isPod = ({ kind }: Shown) => kind.group === "" && kind.plural === "pods";
-
-// The labels of the pods that belong to an object; "" when it has none.
-export function podSelector({ kind, doc }: Shown): string {
-  const labels = kind.plural === "services" ? doc.spec?.selector : doc.spec?.selector?.matchLabels;
-  if (!labels || typeof labels !== "object") return "";
-  return Object.entries(labels)
-    .map(([key, value]) => `${key}=${value}`)
-    .join(",");
-}
+const isPod = ({ kind }: ObjectProps) => kind.group === "" && kind.plural === "pods";
 
 const TABS: Tab[] = [
   { name: "", title: "Summary", for: () => true, view: Summary },
   { name: "yaml", title: "YAML", for: () => true, view: Editor },
   { name: "rollout", title: "Rollout", for: ({ kind }) => kind.group === "apps" && kind.plural === "deployments", view: Rollout },
-  { name: "logs", title: "Logs", for: (s) => !isPast.value && (isPod(s) || !!podSelector(s)), view: LogsOf },
-  { name: "terminal", title: "Terminal", for: (s) => !isPast.value && isPod(s) && s.doc.status?.phase === "Running", view: Terminal },
-  { name: "why", title: "Why here?", for: (s) => !isPast.value && isPod(s), view: Why },
+  { name: "logs", title: "Logs", for: (s) => !isHistorical.value && (isPod(s) || !!podSelector(s)), view: LogsOf },
+  { name: "terminal", title: "Terminal", for: (s) => !isHistorical.value && isPod(s) && s.doc.status?.phase === "Running", view: Terminal },
+  { name: "why", title: "Scheduling", for: (s) => !isHistorical.value && isPod(s), view: Scheduling },
   { name: "events", title: "Events", for: () => true, view: EventsOf },
   { name: "history", title: "History", for: () => true, view: ChangesOf },
 ];
 
-function LogsOf(shown: Shown): JSX.Element {
+function LogsOf(shown: ObjectProps): JSX.Element {
   const { name, namespace = "" } = shown.doc.metadata;
   return isPod(shown) ? <Logs namespace={namespace} names={[name]} /> : <Logs namespace={namespace} selector={podSelector(shown)} />;
 }
 
-// The object, kept up to date; after it is gone, what it was last.
+// Watches one object and keeps its last state after deletion.
 function useObject(kind: Kind, namespace: string, name: string): { doc: Signal<Doc | null>; gone: boolean; error: string } {
   const last = useSignal<Doc | null>(null);
   const path = pathOf(kind, namespace);
-  const key = `${path}/${name}/${moment.value}`;
+  const key = `${path}/${name}/${viewRevision.value}`;
   const live = useMemo(() => {
     last.value = null;
     const selector = "fieldSelector=" + encodeURIComponent("metadata.name=" + name);
-    return follow(objects(path, (doc) => ({ uid: doc.metadata.uid, doc }), selector), moment.value);
+    return follow(objects(path, (doc) => ({ uid: doc.metadata.uid, doc }), selector), viewRevision.value);
   }, [key]);
   useEffect(() => live.stop, [live]);
   const found = live.items.value[0]?.doc;
@@ -78,7 +65,7 @@ function useObject(kind: Kind, namespace: string, name: string): { doc: Signal<D
 export function ObjectView(): JSX.Element {
   const [, group = "", plural = "", namespace = "", name = ""] = route.value.parts;
   const kind = findKind(group === "core" ? "" : group, plural);
-  if (!kind) return <Empty>The cluster has no kind called {plural}.</Empty>;
+  if (!kind) return <Empty>Unknown resource type: {plural}.</Empty>;
   return <KnownObject key={`${group}/${plural}/${namespace}/${name}`} kind={kind} namespace={namespace === "-" ? "" : namespace} name={name} />;
 }
 
@@ -94,11 +81,11 @@ function KnownObject({ kind, namespace, name }: { kind: Kind; namespace: string;
     </>
   );
   if (!doc.value) {
-    const was = isPast.value ? "It did not exist at this moment." : "It does not exist.";
-    // What was deleted can still be read about, and come back.
+    const was = isHistorical.value ? "The object did not exist at this revision." : "Object not found.";
+    // Show the history of a deleted object so that it can be restored.
     return (
       <Page title={title} note={namespace}>
-        {gone && !isPast.value ? <ChangesOf kind={kind} doc={{ apiVersion: "", kind: kind.kind, metadata: { name, namespace, uid: "", creationTimestamp: "" } }} /> : <Empty>{error || (gone ? was : "")}</Empty>}
+        {gone && !isHistorical.value ? <ChangesOf kind={kind} doc={{ apiVersion: "", kind: kind.kind, metadata: { name, namespace, uid: "", creationTimestamp: "" } }} /> : <Empty>{error || (gone ? was : "")}</Empty>}
       </Page>
     );
   }
@@ -115,7 +102,7 @@ function KnownObject({ kind, namespace, name }: { kind: Kind; namespace: string;
           {gone && <State tone="bad">Deleted</State>}
         </>
       }
-      tools={!isPast.value && !gone && <Actions {...shown} />}
+      tools={!isHistorical.value && !gone && <Actions {...shown} />}
     >
       <nav class="tabs" aria-label="About this object">
         {tabs.map((t) => (

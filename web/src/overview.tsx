@@ -1,15 +1,15 @@
-// The first view: the picture of nodes and pods, what is wrong, and what changed last.
+// Overview: cluster map, warnings and recent changes.
 import { type Signal, useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import { getJson } from "./api";
-import { type Node, nodesOf, nodeSource, type Pod, podSource, type Usage, usageOf } from "./harbor";
+import { type Node, nodesOf, nodeSource, type Pod, podSource, type Usage, usageOf } from "./cluster-model";
 import { useLive } from "./live";
-import { Empty, Page, Panel, State } from "./parts";
-import { type Palette, Picture } from "./picture";
-import { type Change, changeLine, recent } from "./past";
-import { confined, go, isDark, isPast, linkTo, linkToObject, moment, namespace, now } from "./state";
-import { age, bytes, cores } from "./text";
+import { Empty, Page, Panel, State } from "./components";
+import { type Palette, ClusterMap } from "./cluster-map";
+import { type Change, changeLine, recent } from "./history";
+import { confined, go, isDark, isHistorical, linkTo, linkToObject, viewRevision, namespace, now } from "./state";
+import { age, bytes, cores, countOf } from "./text";
 
 const PODS = { group: "", plural: "pods" };
 const NODES = { group: "", plural: "nodes" };
@@ -29,84 +29,84 @@ function paletteNow(): Palette {
   };
 }
 
-// Measured use, where the cluster measures.
+// Polls node usage from the Metrics API, if it is available.
 function useUsage(): Signal<Map<string, Usage>> {
   const usage = useSignal(new Map<string, Usage>());
-  const past = isPast.value;
+  const historical = isHistorical.value;
   useEffect(() => {
     usage.value = new Map();
-    if (past) return;
+    if (historical) return;
     const read = async () => {
       if (document.hidden) return;
       try {
         usage.value = usageOf(await getJson("/apis/metrics.k8s.io/v1beta1/nodes"));
       } catch {
-        // No metrics: the picture shows what is requested.
+        // Without metrics, the map shows resource requests only.
       }
     };
     void read();
     const timer = setInterval(read, 10_000);
     return () => clearInterval(timer);
-  }, [past]);
+  }, [historical]);
   return usage;
 }
 
-interface PictureProps {
+interface ClusterMapProps {
   nodes: Node[];
   pods: Pod[];
   usage: Map<string, Usage>;
 }
 
-function LivePicture({ nodes, pods, usage }: PictureProps): JSX.Element {
+function ClusterMapView({ nodes, pods, usage }: ClusterMapProps): JSX.Element {
   const canvas = useRef<HTMLCanvasElement>(null);
-  const picture = useRef<Picture | null>(null);
+  const map = useRef<ClusterMap | null>(null);
   const tip = useSignal<{ x: number; y: number; pod: Pod } | null>(null);
   const width = useSignal(0);
   const only = namespace.value;
   useEffect(() => {
-    picture.current = new Picture(canvas.current!, paletteNow());
+    map.current = new ClusterMap(canvas.current!, paletteNow());
     const observer = new ResizeObserver(([entry]) => (width.value = entry!.contentRect.width));
     observer.observe(canvas.current!.parentElement!);
     return () => {
       observer.disconnect();
-      picture.current!.stop();
+      map.current!.stop();
     };
   }, []);
-  useEffect(() => picture.current!.recolor(paletteNow()), [isDark.value]);
+  useEffect(() => map.current!.recolor(paletteNow()), [isDark.value]);
   useEffect(() => {
-    picture.current!.stands = (pod) => !only || pod.namespace === only;
-    if (width.value) picture.current!.show(nodes, pods, usage, width.value);
+    map.current!.isHighlighted = (pod) => !only || pod.namespace === only;
+    if (width.value) map.current!.show(nodes, pods, usage, width.value);
   }, [nodes, pods, usage, width.value, only]);
 
   const onMove = (e: MouseEvent) => {
-    const pod = picture.current!.podAt(e.offsetX, e.offsetY);
-    const there = pod ?? picture.current!.nodeAt(e.offsetX, e.offsetY);
+    const pod = map.current!.podAt(e.offsetX, e.offsetY);
+    const there = pod ?? map.current!.nodeAt(e.offsetX, e.offsetY);
     canvas.current!.style.cursor = there ? "pointer" : "";
-    if (pod === picture.current!.hovered) return;
-    picture.current!.hovered = pod;
-    picture.current!.wake();
+    if (pod === map.current!.hovered) return;
+    map.current!.hovered = pod;
+    map.current!.wake();
     tip.value = pod && { x: e.offsetX, y: e.offsetY, pod };
   };
   const onLeave = () => {
-    picture.current!.hovered = null;
-    picture.current!.wake();
+    map.current!.hovered = null;
+    map.current!.wake();
     tip.value = null;
   };
   const onClick = (e: MouseEvent) => {
-    const pod = picture.current!.podAt(e.offsetX, e.offsetY);
-    const node = picture.current!.nodeAt(e.offsetX, e.offsetY);
+    const pod = map.current!.podAt(e.offsetX, e.offsetY);
+    const node = map.current!.nodeAt(e.offsetX, e.offsetY);
     if (pod) go(linkToObject(PODS, pod.namespace, pod.name));
     else if (node) go(linkToObject(NODES, "", node.name));
   };
-  const label = `${nodes.length} nodes with ${pods.length} pods; the lists of nodes and pods say the same in words`;
+  const label = `${countOf(nodes.length, "node")} with ${countOf(pods.length, "pod")}; see the Nodes and Pods lists for details`;
   return (
-    <div class="picture">
+    <div class="cluster-map">
       <canvas ref={canvas} role="img" aria-label={label} onMouseMove={onMove} onMouseLeave={onLeave} onClick={onClick} />
       {tip.value && (
         <div class="tip" style={{ left: Math.min(tip.value.x + 12, width.value - 230) + "px", top: tip.value.y + 16 + "px" }}>
           <b>{tip.value.pod.name}</b>
           <span>{tip.value.pod.namespace}</span>
-          <State tone={tip.value.pod.tone}>{tip.value.pod.why}</State>
+          <State tone={tip.value.pod.tone}>{tip.value.pod.reason}</State>
         </div>
       )}
     </div>
@@ -124,7 +124,7 @@ function Total(props: { name: string; value: string; of: string; part?: number; 
   );
 }
 
-function Totals({ nodes, pods, usage, hidden }: PictureProps & { hidden: boolean }): JSX.Element {
+function Totals({ nodes, pods, usage, hidden }: ClusterMapProps & { hidden: boolean }): JSX.Element {
   const sum = <T,>(all: T[], of: (x: T) => number) => all.reduce((n, x) => n + of(x), 0);
   const active = pods.filter((p) => p.tone !== "idle");
   const cpu = sum(nodes, (n) => n.cpu);
@@ -151,25 +151,25 @@ function Totals({ nodes, pods, usage, hidden }: PictureProps & { hidden: boolean
   );
 }
 
-const MOST = 8;
+const MAX_ITEMS = 8;
 
-// One line for each workload and trouble, however many pods have it.
-function Troubles({ pods }: { pods: Pod[] }): JSX.Element {
+// Groups unhealthy pods by workload and reason.
+function Warnings({ pods }: { pods: Pod[] }): JSX.Element {
   const groups = new Map<string, Pod[]>();
   for (const pod of pods) {
     if (pod.tone !== "bad" && !(pod.tone === "wait" && pod.message)) continue;
-    const key = `${pod.namespace}/${pod.workload}/${pod.why}`;
+    const key = `${pod.namespace}/${pod.workload}/${pod.reason}`;
     groups.set(key, [...(groups.get(key) ?? []), pod]);
   }
   const all = [...groups.values()].sort((a, b) => (a[0]!.tone < b[0]!.tone ? -1 : 1));
   return (
-    <Panel title="Needs attention" side={all.length > MOST ? `${MOST} of ${all.length}` : ""}>
-      {all.slice(0, MOST).map((group) => {
+    <Panel title="Needs attention" side={all.length > MAX_ITEMS ? `${MAX_ITEMS} of ${all.length}` : ""}>
+      {all.slice(0, MAX_ITEMS).map((group) => {
         const pod = group[0]!;
         const tab = pod.node ? "events" : "why";
         return (
           <a class="line" key={pod.uid} href={linkToObject(PODS, pod.namespace, pod.name, tab)}>
-            <State tone={pod.tone}>{pod.why}</State>
+            <State tone={pod.tone}>{pod.reason}</State>
             <b>
               {pod.workload}
               {group.length > 1 && <i> × {group.length}</i>}
@@ -178,16 +178,16 @@ function Troubles({ pods }: { pods: Pod[] }): JSX.Element {
           </a>
         );
       })}
-      {!all.length && <Empty>Nothing. All pods do what they should.</Empty>}
+      {!all.length && <Empty>No pod errors detected.</Empty>}
     </Panel>
   );
 }
 
 function LastChanges(): JSX.Element {
-  const until = moment.value || Infinity;
-  const changes = recent.value.filter((c) => c.revision <= until).slice(-MOST).reverse();
+  const until = viewRevision.value || Infinity;
+  const changes = recent.value.filter((c) => c.revision <= until).slice(-MAX_ITEMS).reverse();
   return (
-    <Panel title="Changed last" side={<a href={linkTo("history")}>History</a>}>
+    <Panel title="Recent changes" side={<a href={linkTo("history")}>History</a>}>
       {changes.map((c: Change) => (
         <a class="line" key={c.revision + c.name} href={linkToObject(c, c.namespace, c.name, "history")}>
           <span class="dim when">{age(c.time, now.value)}</span>
@@ -195,17 +195,17 @@ function LastChanges(): JSX.Element {
           <span class="dim">{changeLine(c)}</span>
         </a>
       ))}
-      {!changes.length && <Empty>Nothing that is still remembered.</Empty>}
+      {!changes.length && <Empty>No recent changes.</Empty>}
     </Panel>
   );
 }
 
 export function Overview(): JSX.Element {
   const path = confined.value ? `/api/v1/namespaces/${namespace.value}/pods` : podSource.path;
-  const pods = useLive({ ...podSource, path }, moment.value, path);
-  const nodes = useLive(nodeSource, moment.value, "nodes");
+  const pods = useLive({ ...podSource, path }, viewRevision.value, path);
+  const nodes = useLive(nodeSource, viewRevision.value, "nodes");
   const usage = useUsage();
-  const hidden = nodes.error.value !== ""; // from somebody with few rights
+  const hidden = nodes.error.value !== ""; // the user may lack permission to list nodes
   const known = useMemo(() => (hidden ? nodesOf(pods.items.value) : nodes.items.value), [hidden, pods.items.value, nodes.items.value]);
   const all = { nodes: known, pods: pods.items.value, usage: usage.value };
   const scoped = useMemo(
@@ -214,13 +214,13 @@ export function Overview(): JSX.Element {
   );
   const error = pods.error.value;
   return (
-    <Page title="Overview" note={isPast.value ? "as it was" : "live"}>
+    <Page title="Overview" note={isHistorical.value ? "earlier revision" : "live"}>
       <div class="scroll">
         <Totals nodes={all.nodes} pods={scoped} usage={all.usage} hidden={hidden} />
         {error && <Empty>{error}</Empty>}
-        {!error && nodes.ready.value && pods.ready.value && <LivePicture {...all} />}
+        {!error && nodes.ready.value && pods.ready.value && <ClusterMapView {...all} />}
         <div class="columns">
-          <Troubles pods={scoped} />
+          <Warnings pods={scoped} />
           <LastChanges />
         </div>
       </div>

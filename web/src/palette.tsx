@@ -1,4 +1,4 @@
-// Ctrl-K: any kind, and any pod, workload or service by a part of its name.
+// Global search (Ctrl-K) for views, resource types and objects.
 import { signal, useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
@@ -16,7 +16,7 @@ interface Found {
 }
 
 const SEARCHED = ["deployments.apps", "statefulsets.apps", "daemonsets.apps", "services", "configmaps", "nodes", "pods"];
-const MOST = 12;
+const MAX_ITEMS = 12;
 const VIEWS = ["overview", "traffic", "metrics", "events", "history", "new"];
 
 function searched(): Kind[] {
@@ -35,7 +35,7 @@ async function namesOf(kind: Kind): Promise<Found[]> {
       address: linkToObject(kind, m.namespace, m.name),
     }));
   } catch {
-    return []; // no right to list it
+    return []; // typically forbidden by RBAC
   }
 }
 
@@ -45,7 +45,7 @@ function kindsFound(): Found[] {
     .map((k) => ({ label: k.kind, note: [k.plural, ...k.short].join(" ") + (k.group && " · " + k.group), address: linkToList(k) }));
 }
 
-// Names that begin with the text first, then shorter ones.
+// Ranks earlier matches first, then shorter names.
 function rank(found: Found, text: string): number {
   const label = found.label.toLowerCase();
   const at = label.indexOf(text);
@@ -69,7 +69,7 @@ export function Palette(): JSX.Element {
         .map((f) => ({ f, r: rank(f, wanted) }))
         .filter(({ r }) => r < Infinity)
         .sort((a, b) => a.r - b.r)
-        .slice(0, MOST)
+        .slice(0, MAX_ITEMS)
         .map(({ f }) => f)
     : views;
   const open = (f?: Found) => {
@@ -87,7 +87,7 @@ export function Palette(): JSX.Element {
     <dialog ref={dialog} class="palette" onClose={() => open()} onClick={(e) => e.target === dialog.current && open()}>
       <input
         autofocus
-        placeholder="A name, a kind, a view"
+        placeholder="Search objects, resource types and views"
         aria-label="Find anything"
         value={text.value}
         onInput={(e) => {
@@ -104,7 +104,7 @@ export function Palette(): JSX.Element {
             </a>
           </li>
         ))}
-        {!found.length && <li class="dim none">Nothing is called so.</li>}
+        {!found.length && <li class="dim none">No matches.</li>}
       </ul>
     </dialog>
   );

@@ -1,15 +1,15 @@
-// A rollout: what runs of the old and of the new version, side by side, and what differs.
+// Compares a Deployment's current and previous ReplicaSets.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { findKind } from "./kinds";
 import { type Doc, objects, useLive } from "./live";
-import { podSelector, type Shown } from "./object";
-import { Empty, State } from "./parts";
-import { Undo } from "./past";
-import { linkToObject, moment, now } from "./state";
+import { podSelector, type ObjectProps } from "./object-props";
+import { Empty, State } from "./components";
+import { Undo } from "./history";
+import { linkToObject, viewRevision, now } from "./state";
 import { age, differences, short } from "./text";
-import type { Pod } from "./harbor";
-import { podSource } from "./harbor";
+import type { Pod } from "./cluster-model";
+import { podSource } from "./cluster-model";
 
 interface Version {
   uid: string;
@@ -22,7 +22,7 @@ function revisionOf(doc: Doc): number {
   return Number(doc.metadata.annotations?.[REVISION] ?? 0);
 }
 
-// The label that a ReplicaSet's pods have of it is no difference that anybody made.
+// Omits pod-template-hash, which always differs between ReplicaSets.
 function templateOf(doc: Doc): unknown {
   const copy = structuredClone(doc.spec.template);
   delete copy.metadata?.labels?.["pod-template-hash"];
@@ -39,7 +39,7 @@ function Side({ doc, pods, before, fresh }: { doc: Doc; pods: Pod[]; before?: Do
     <section class={"side " + (fresh ? "fresh" : "")}>
       <header>
         <b>{fresh ? "New" : "Old"}</b>
-        <span class="dim">version {revisionOf(doc)}</span>
+        <span class="dim">revision {revisionOf(doc)}</span>
         <span class="dim grow">{age(doc.metadata.creationTimestamp, now.value)} ago</span>
         <State tone={ready >= wanted ? (wanted ? "good" : "idle") : "wait"}>
           {ready} of {wanted} ready
@@ -48,7 +48,7 @@ function Side({ doc, pods, before, fresh }: { doc: Doc; pods: Pod[]; before?: Do
       <p class="mono">{images.join(", ")}</p>
       <div class="cells">
         {pods.map((p) => (
-          <a key={p.uid} class={"cell " + p.tone} title={`${p.name}: ${p.why}`} href={linkToObject(kind, p.namespace, p.name)} />
+          <a key={p.uid} class={"cell " + p.tone} title={`${p.name}: ${p.reason}`} href={linkToObject(kind, p.namespace, p.name)} />
         ))}
       </div>
       <ul class="fields">
@@ -64,24 +64,24 @@ function Side({ doc, pods, before, fresh }: { doc: Doc; pods: Pod[]; before?: Do
   );
 }
 
-export function Rollout(shown: Shown): JSX.Element {
+export function Rollout(shown: ObjectProps): JSX.Element {
   const undoing = useSignal(false);
   const { name, namespace = "", uid } = shown.doc.metadata;
   const selector = "labelSelector=" + encodeURIComponent(podSelector(shown));
   const sets = `/apis/apps/v1/namespaces/${namespace}/replicasets`;
   const versions = useLive(
     objects(sets, (doc): Version => ({ uid: doc.metadata.uid, doc }), selector),
-    moment.value,
+    viewRevision.value,
     sets + selector,
   );
   const path = `/api/v1/namespaces/${namespace}/pods`;
-  const pods = useLive({ ...podSource, path, query: selector }, moment.value, path + selector);
+  const pods = useLive({ ...podSource, path, query: selector }, viewRevision.value, path + selector);
   const all = versions.items.value
     .map((v) => v.doc)
     .filter((doc) => doc.metadata.ownerReferences?.some((o) => o.uid === uid))
     .sort((a, b) => revisionOf(b) - revisionOf(a));
   const [fresh, old] = all;
-  if (!fresh) return <Empty>{versions.ready.value ? "Nothing was rolled out yet." : "…"}</Empty>;
+  if (!fresh) return <Empty>{versions.ready.value ? "No ReplicaSets yet." : "…"}</Empty>;
   const podsOf = (doc: Doc) => pods.items.value.filter((p) => p.name.startsWith(doc.metadata.name + "-"));
   return (
     <div class="scroll">
@@ -89,12 +89,12 @@ export function Rollout(shown: Shown): JSX.Element {
         {old && <Side doc={old} pods={podsOf(old)} fresh={false} />}
         <Side doc={fresh} pods={podsOf(fresh)} before={old} fresh />
       </div>
-      {old && moment.value === 0 && (
+      {old && viewRevision.value === 0 && (
         <p class="after">
           <button onClick={() => (undoing.value = true)}>Undo the last change</button>
         </p>
       )}
-      {!old && <Empty>This is the first version: there is none to compare it with.</Empty>}
+      {!old && <Empty>There is no previous revision to compare with.</Empty>}
       {undoing.value && (
         <Undo resource="deployments.apps" name={name} namespace={namespace} revision={0} close={() => (undoing.value = false)} />
       )}

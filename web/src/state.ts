@@ -1,11 +1,11 @@
-// What all views share: where one is, the namespace, and the moment one looks at.
+// Global UI state: route, namespace, selected revision and theme.
 import { computed, effect, signal } from "@preact/signals";
 import type { Cluster } from "./api";
 import type { Kind } from "./kinds";
 
 export const cluster = signal<Cluster>({ context: "", server: "", namespace: "" });
 
-// The address is #/view/more?query: links can be kept, and Back works.
+// The route is in the URL fragment (#/view/args?query), so bookmarks and the Back button work.
 export const route = signal(readRoute());
 
 function readRoute(): { parts: string[]; query: URLSearchParams } {
@@ -42,20 +42,20 @@ export function linkToObject(
 export const namespace = signal(sessionStorage.getItem("skiff.namespace") ?? "");
 effect(() => sessionStorage.setItem("skiff.namespace", namespace.value));
 
-// Whoever may not list namespaces sees one at a time.
+// True if the user cannot list namespaces and must view one at a time.
 export const confined = signal(false);
 
-// The revision everything is shown at; 0: now, and live.
-export const moment = signal(0);
-export const momentTime = signal("");
-export const isPast = computed(() => moment.value !== 0);
+// The revision that all views show, or 0 for live data.
+export const viewRevision = signal(0);
+export const viewTime = signal("");
+export const isHistorical = computed(() => viewRevision.value !== 0);
 
-// "exactly that revision", for a GET.
-export function atMoment(revision: number): string {
+// Query parameters for reading at an exact revision.
+export function revisionQuery(revision: number): string {
   return revision ? `resourceVersion=${revision}&resourceVersionMatch=Exact` : "";
 }
 
-export type Theme = "light" | "dark" | ""; // "": the system's
+export type Theme = "light" | "dark" | ""; // "" follows the system theme
 export const theme = signal((localStorage.getItem("skiff.theme") ?? "") as Theme);
 const darkSystem = matchMedia("(prefers-color-scheme: dark)");
 const systemIsDark = signal(darkSystem.matches);
@@ -70,20 +70,20 @@ const narrowScreen = matchMedia("(max-width: 760px)");
 export const isNarrow = signal(narrowScreen.matches);
 narrowScreen.addEventListener("change", (e) => (isNarrow.value = e.matches));
 
-// A second hand for ages, only as fast as they change.
+// The current time, updated every second for age columns.
 export const now = signal(Date.now());
 setInterval(() => {
   if (!document.hidden) now.value = Date.now();
 }, 1000);
 
-// One line at the bottom that goes by itself.
+// A notification that is dismissed automatically.
 export interface Notice {
   text: string;
   bad: boolean;
 }
 export const notice = signal<Notice | null>(null);
 let noticeTimer = 0;
-export function say(text: string, bad = false): void {
+export function notify(text: string, bad = false): void {
   notice.value = { text, bad };
   clearTimeout(noticeTimer);
   noticeTimer = window.setTimeout(() => (notice.value = null), bad ? 9000 : 4000);

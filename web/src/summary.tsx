@@ -1,24 +1,24 @@
-// An object at a glance: what kubectl's columns say of it, its conditions, and what belongs to it.
+// Summary tab: table columns, conditions, containers, data and related pods.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect } from "preact/hooks";
 import { getJson } from "./api";
 import { findKind, kindOf, pathOf } from "./kinds";
 import { type Doc, useLive } from "./live";
-import { podSelector, type Shown } from "./object";
-import { Panel, State } from "./parts";
+import { podSelector, type ObjectProps } from "./object-props";
+import { Panel, State } from "./components";
 import { Rows } from "./list";
-import { atMoment, linkToObject, moment, now } from "./state";
+import { revisionQuery, linkToObject, viewRevision, now } from "./state";
 import { type Column, TABLE, table, type TablePage, toneOf } from "./table";
-import { age, short } from "./text";
+import { age, countOf, short } from "./text";
 
-const UNSEEN = ["kubectl.kubernetes.io/last-applied-configuration"];
+const HIDDEN_ANNOTATIONS = ["kubectl.kubernetes.io/last-applied-configuration"];
 
-// The object's own row of the Table, wide columns too.
-function useFacts({ kind, doc }: Shown): [string, string][] {
+// Fetches the object's Table row, including wide columns.
+function useFacts({ kind, doc }: ObjectProps): [string, string][] {
   const facts = useSignal<[string, string][]>([]);
   useEffect(() => {
-    const path = `${pathOf(kind, doc.metadata.namespace, doc.metadata.name)}?${atMoment(moment.value)}`;
+    const path = `${pathOf(kind, doc.metadata.namespace, doc.metadata.name)}?${revisionQuery(viewRevision.value)}`;
     getJson<TablePage>(path, TABLE).then(
       (t) => (facts.value = (t.columnDefinitions ?? []).map((c, i) => [c.name, String(t.rows?.[0]?.cells[i] ?? "")])),
       () => {},
@@ -40,7 +40,7 @@ function Owners({ doc }: { doc: Doc }): JSX.Element | null {
   const owners = doc.metadata.ownerReferences ?? [];
   if (!owners.length) return null;
   return (
-    <Fact name="Belongs to">
+    <Fact name="Owners">
       {owners.map((o) => {
         const kind = kindOf(o.apiVersion, o.kind);
         const text = `${o.kind} ${o.name}`;
@@ -54,7 +54,7 @@ function Conditions({ doc }: { doc: Doc }): JSX.Element | null {
   const all: { type: string; status: string; reason?: string; message?: string; lastTransitionTime?: string }[] =
     doc.status?.conditions ?? [];
   if (!all.length) return null;
-  // "MemoryPressure: False" is good news, and so is "Ready: True".
+  // Some conditions, such as MemoryPressure, are healthy when False.
   const bad = (type: string, status: string) => (/Pressure|Unavailable|Failure|Failed|Disruption/.test(type) ? status === "True" : status !== "True");
   return (
     <Panel title="Conditions">
@@ -82,7 +82,7 @@ function Containers({ doc }: { doc: Doc }): JSX.Element | null {
   if (!containers.length) return null;
   type Status = { name: string; restartCount: number; state?: Record<string, { reason?: string }> };
   const statuses: Status[] = [...(doc.status?.initContainerStatuses ?? []), ...(doc.status?.containerStatuses ?? [])];
-  const said = (r?: Record<string, string>) => Object.entries(r ?? {}).map(([k, v]) => `${k} ${v}`).join(", ");
+  const formatResources = (r?: Record<string, string>) => Object.entries(r ?? {}).map(([k, v]) => `${k} ${v}`).join(", ");
   return (
     <Panel title="Containers">
       {containers.map((c) => {
@@ -95,8 +95,8 @@ function Containers({ doc }: { doc: Doc }): JSX.Element | null {
             {word && <State tone={toneOf("Status", word) || "good"}>{word}</State>}
             <span class="dim grow mono">{c.image}</span>
             <span class="dim">
-              {said(c.resources?.requests)}
-              {status?.restartCount ? ` · ${status.restartCount} restarts` : ""}
+              {formatResources(c.resources?.requests)}
+              {status?.restartCount ? ` · ${countOf(status.restartCount, "restart")}` : ""}
             </span>
           </div>
         );
@@ -105,7 +105,7 @@ function Containers({ doc }: { doc: Doc }): JSX.Element | null {
   );
 }
 
-function Pods(shown: Shown): JSX.Element | null {
+function Pods(shown: ObjectProps): JSX.Element | null {
   const columns = useSignal<Column[]>([]);
   const { kind, doc } = shown;
   const isNode = kind.plural === "nodes" && kind.group === "";
@@ -114,7 +114,7 @@ function Pods(shown: Shown): JSX.Element | null {
     : "labelSelector=" + encodeURIComponent(podSelector(shown));
   const pods = findKind("", "pods")!;
   const path = pathOf(pods, doc.metadata.namespace);
-  const live = useLive(table(path, (c) => (columns.value = c), query), moment.value, path + query);
+  const live = useLive(table(path, (c) => (columns.value = c), query), viewRevision.value, path + query);
   const rows = live.items.value;
   return (
     <Panel title="Pods" side={rows.length} class="pods">
@@ -158,16 +158,16 @@ function Data({ doc }: { doc: Doc }): JSX.Element | null {
   );
 }
 
-export function Summary(shown: Shown): JSX.Element {
+export function Summary(shown: ObjectProps): JSX.Element {
   const { kind, doc } = shown;
   const facts = useFacts(shown);
   const labels = Object.entries(doc.metadata.labels ?? {});
-  const notes = Object.entries(doc.metadata.annotations ?? {}).filter(([key]) => !UNSEEN.includes(key));
+  const notes = Object.entries(doc.metadata.annotations ?? {}).filter(([key]) => !HIDDEN_ANNOTATIONS.includes(key));
   const hasPods = kind.plural !== "pods" && (podSelector(shown) || (kind.plural === "nodes" && !kind.group));
   return (
     <div class="scroll">
       <div class="columns">
-        <Panel title="Facts">
+        <Panel title="Details">
           <dl>
             {facts.map(([name, value]) => {
               const tone = toneOf(name, value);

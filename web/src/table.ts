@@ -1,4 +1,4 @@
-// Any kind's list with the columns kubectl shows: the server's Tables.
+// Sorting, filtering and layout of server-side Table responses.
 import type { Meta, Source } from "./live";
 
 export interface Column {
@@ -13,7 +13,7 @@ export interface Row {
   uid: string;
   cells: (string | number | boolean | null)[];
   meta: Meta;
-  order: number; // of arrival
+  order: number; // arrival sequence number
 }
 
 export interface TablePage {
@@ -26,7 +26,7 @@ export const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/j
 
 let arrived = 0;
 
-// `onColumns` is told the columns as they come. Of the metadata only what lists need is kept.
+// `onColumns` receives the column definitions. Rows keep only the metadata that lists need.
 export function table(path: string, onColumns: (c: Column[]) => void, query = ""): Source<TablePage, Row> {
   return {
     path,
@@ -44,7 +44,7 @@ export function table(path: string, onColumns: (c: Column[]) => void, query = ""
   };
 }
 
-// Numbers at the front of texts count as numbers ("2 (5m ago)", "10/12", "1Gi").
+// Sorts embedded numbers numerically ("2 (5m ago)", "10/12", "1Gi").
 const collator = new Intl.Collator("en", { numeric: true });
 
 export interface Order {
@@ -82,7 +82,7 @@ const TONES: [Tone, RegExp][] = [
   ["good", /running|^ready|active|bound|approved|normal|^true$/i],
 ];
 
-// What a word in a column called Status and the like says about its object.
+// Maps the value of a status column to a color.
 export function toneOf(column: string, value: unknown): Tone {
   if (!/^(status|phase|type|available|conditions?)$/i.test(column)) return "";
   const text = String(value ?? "");
@@ -90,12 +90,12 @@ export function toneOf(column: string, value: unknown): Tone {
   return TONES.find(([, pattern]) => pattern.test(text))?.[0] ?? "";
 }
 
-// How wide each column wants to be, in characters, by what is in the first rows.
+// Preferred column widths in characters, based on the first rows.
 export function widths(columns: Column[], rows: Row[]): number[] {
-  const most = 44;
+  const max = 44;
   return columns.map((c, i) => {
     let wide = c.name.length + 2;
     for (const row of rows.slice(0, 200)) wide = Math.max(wide, String(row.cells[i] ?? "").length);
-    return Math.min(wide, most);
+    return Math.min(wide, max);
   });
 }

@@ -1,4 +1,4 @@
-// A shell in a container: exec over the cluster's own WebSocket protocol.
+// Container terminal using the exec WebSocket protocol.
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal as Xterm } from "@xterm/xterm";
 import "@xterm/xterm/css/xterm.css";
@@ -6,10 +6,10 @@ import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { channels } from "./api";
-import type { Shown } from "./object";
+import type { ObjectProps } from "./object-props";
 import { isDark } from "./state";
 
-// Whatever shell the image has.
+// Prefer bash, and fall back to sh.
 const SHELL = ["/bin/sh", "-c", "command -v bash >/dev/null && exec bash || exec sh"];
 const enum Channel {
   stdin = 0,
@@ -25,7 +25,7 @@ function themeNow() {
   return { background: color("panel"), foreground: color("ink"), cursor: color("accent"), selectionBackground: color("faint") };
 }
 
-export default function Terminal({ doc }: Shown): JSX.Element {
+export default function Terminal({ doc }: ObjectProps): JSX.Element {
   const place = useRef<HTMLDivElement>(null);
   const containers: string[] = doc.spec.containers.map((c: { name: string }) => c.name);
   const container = useSignal(containers[0]!);
@@ -57,7 +57,7 @@ export default function Terminal({ doc }: Shown): JSX.Element {
     const size = () => send(Channel.resize, JSON.stringify({ Width: term.cols, Height: term.rows }));
     socket.onopen = () => {
       size();
-      // Not away from somebody who has begun to type a command.
+      // Do not take the focus while the user is typing a command.
       if (round.value || !(document.activeElement instanceof HTMLInputElement)) term.focus();
     };
     socket.onmessage = (event) => {
@@ -65,9 +65,9 @@ export default function Terminal({ doc }: Shown): JSX.Element {
       if (bytes[0] === Channel.stdout || bytes[0] === Channel.stderr) term.write(bytes.subarray(1));
       if (bytes[0] !== Channel.error) return;
       const status = JSON.parse(new TextDecoder().decode(bytes.subarray(1)));
-      ended.value = status.status === "Success" ? "It has ended." : status.message;
+      ended.value = status.status === "Success" ? "The process exited." : status.message;
     };
-    socket.onclose = () => (ended.value ||= "The connection has ended: the image may have no shell.");
+    socket.onclose = () => (ended.value ||= "Connection closed. The image may have no shell.");
     term.onData((text) => send(Channel.stdin, text));
     const observer = new ResizeObserver(() => {
       fit.fit();
@@ -98,7 +98,7 @@ export default function Terminal({ doc }: Shown): JSX.Element {
             round.value++;
           }}
         >
-          <input class="search" placeholder="Command: a shell" aria-label="Command" value={command.value} onInput={(e) => (command.value = e.currentTarget.value)} />
+          <input class="search" placeholder="Command (default: shell)" aria-label="Command" value={command.value} onInput={(e) => (command.value = e.currentTarget.value)} />
           <button>Run</button>
         </form>
         <span class="dim">{ended.value}</span>

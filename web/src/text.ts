@@ -1,4 +1,4 @@
-// Pure functions on text and documents.
+// Pure formatting, parsing and diff functions.
 
 const UNITS: [number, string][] = [
   [86400, "d"],
@@ -7,7 +7,7 @@ const UNITS: [number, string][] = [
   [1, "s"],
 ];
 
-// "3d4h", "12m", "8s": two units where the first is small, as kubectl shortens.
+// Formats an age like kubectl: "3d4h", "12m" or "8s".
 export function age(since: string | undefined, now: number): string {
   if (!since) return "";
   let seconds = Math.max(0, Math.floor((now - Date.parse(since)) / 1000));
@@ -23,7 +23,7 @@ export function age(since: string | undefined, now: number): string {
   return "0s";
 }
 
-// A quantity of the API ("250m", "1.5Gi", "2e3") as a number.
+// Parses a Kubernetes quantity such as "250m", "1.5Gi" or "2e3".
 export function quantity(text: string | number | undefined): number {
   if (text === undefined) return 0;
   const match = /^([+-]?[0-9.]+(?:[eE][+-]?[0-9]+)?)([numkKMGTPE]?i?)$/.exec(String(text));
@@ -32,6 +32,18 @@ export function quantity(text: string | number | undefined): number {
   const suffix = match[2]!;
   const factor = suffix.endsWith("i") ? 1024 ** ("KMGTPE".indexOf(suffix[0]!.toUpperCase()) + 1) : powers[suffix];
   return Number(match[1]) * (factor ?? 1);
+}
+
+// Formats a count with a regular noun: "1 pod", "2 pods".
+export function countOf(n: number, noun: string): string {
+  return `${n} ${noun}${n === 1 ? "" : "s"}`;
+}
+
+// A resource's plural name with the capitalization of its kind, such as "NetworkPolicies".
+export function pluralTitle({ kind, plural }: { kind: string; plural: string }): string {
+  let shared = 0;
+  while (shared < kind.length && kind[shared]!.toLowerCase() === plural[shared]) shared++;
+  return shared ? kind.slice(0, shared) + plural.slice(shared) : kind;
 }
 
 export function bytes(n: number): string {
@@ -52,7 +64,7 @@ export function clock(time: string | number): string {
   return new Date(time).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", second: "2-digit" });
 }
 
-// A YAML document as the server writes it, without metadata.managedFields: nobody reads or edits it.
+// Removes metadata.managedFields from YAML formatted by the API server.
 export function withoutManagedFields(yaml: string): string {
   const out: string[] = [];
   let inMetadata = false;
@@ -83,7 +95,7 @@ function scalar(text: string): string {
     .replace(/^(["'])(.*)\1$/, "$2");
 }
 
-// Which object a YAML document describes; fields are "" where it does not say so in block style.
+// Extracts a manifest's type, name and namespace without a full YAML parser. Missing fields are "".
 export function headOf(yaml: string): Head {
   const head: Head = { apiVersion: "", kind: "", name: "", namespace: "" };
   let inMetadata = false;
@@ -108,7 +120,7 @@ export function headOf(yaml: string): Head {
   return head;
 }
 
-// The documents of a YAML stream, empty ones left out.
+// Splits a YAML stream into its non-empty documents.
 export function documentsOf(yaml: string): string[] {
   return yaml.split(/^---.*$/m).filter((text) => text.replace(/^\s*#.*$/gm, "").trim());
 }
@@ -122,14 +134,14 @@ export interface Difference {
 const NOISE = ["metadata.managedFields", "metadata.resourceVersion", "metadata.generation", "status"];
 const KEYS = ["name", "key", "type", "port", "containerPort", "mountPath", "ip"];
 
-// What tells the elements of a list apart: the first field all have and no two share.
+// Finds a merge key: the first candidate field that is present and unique in all elements.
 function keyOf(list: unknown[]): string {
   const all = list as Record<string, unknown>[];
   const known = (key: string) => all.every((x) => x && typeof x === "object" && x[key] !== undefined);
   return KEYS.find((key) => known(key) && new Set(all.map((x) => x[key])).size === all.length) ?? "";
 }
 
-// What differs between two documents, field by field, without what writes leave behind.
+// Computes a field-level diff, ignoring status and server-managed metadata.
 export function differences(before: unknown, after: unknown, path = "", out: Difference[] = []): Difference[] {
   if (NOISE.includes(path) || before === after) return out;
   const isTree = (x: unknown) => x !== null && typeof x === "object";
@@ -154,13 +166,13 @@ export function differences(before: unknown, after: unknown, path = "", out: Dif
   return out;
 }
 
-export function short(value: unknown, most = 90): string {
+export function short(value: unknown, max = 90): string {
   if (value === undefined) return "";
   const text = typeof value === "string" ? value : JSON.stringify(value);
-  return text.length > most ? text.slice(0, most - 1) + "…" : text;
+  return text.length > max ? text.slice(0, max - 1) + "…" : text;
 }
 
-// What tells names apart: their ends, without the words that all of them begin with.
+// Removes the dash-separated prefix that all names share.
 export function tails(names: string[]): string[] {
   const words = names.map((name) => name.split("-"));
   let same = 0;

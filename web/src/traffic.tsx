@@ -1,13 +1,13 @@
-// Who talks to whom: from outside through ingresses to services, to the pods behind them, and which
-// policies say who may.
+// Graph of Ingresses, Services, workloads and the connections that NetworkPolicies allow.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { findKind, type Kind, pathOf } from "./kinds";
 import { type Doc, objects, useLive } from "./live";
-import { Empty, Page } from "./parts";
-import { linkToObject, moment, namespace } from "./state";
-import { podSource, type Pod } from "./harbor";
+import { Empty, Page } from "./components";
+import { linkToObject, viewRevision, namespace } from "./state";
+import { countOf } from "./text";
+import { podSource, type Pod } from "./cluster-model";
 
 interface Box {
   id: string;
@@ -53,7 +53,7 @@ function useKind(kind: Kind | undefined): Doc[] {
   const path = kind ? pathOf(kind, namespace.value) : "/api/v1/namespaces/-/services";
   const live = useLive(
     objects(path, (doc) => ({ uid: doc.metadata.uid, doc })),
-    moment.value,
+    viewRevision.value,
     path,
   );
   return live.items.value.map((x) => x.doc);
@@ -63,7 +63,7 @@ interface Backend {
   service?: { name: string };
 }
 
-// Pods of one workload are one box: they are asked for together.
+// Pods of the same workload share one box.
 export function graphOf(ingresses: Doc[], services: Doc[], policies: Doc[], pods: Member[], kinds: Record<string, Kind>): { boxes: Box[]; edges: Edge[] } {
   const boxes = new Map<string, Box>();
   const edges = new Map<string, Edge>();
@@ -78,7 +78,7 @@ export function graphOf(ingresses: Doc[], services: Doc[], policies: Doc[], pods
     const first = members[0]!;
     const good = members.filter((p) => p.tone === "good").length;
     const bad = members.some((p) => p.tone === "bad");
-    const note = good === members.length ? `${good} pods` : `${good} of ${members.length} pods`;
+    const note = good === members.length ? countOf(good, "pod") : `${good} of ${countOf(members.length, "pod")}`;
     const href = linkToObject(kinds.pods!, first.namespace, first.name);
     boxes.set(id, { id, column: 2, title: first.workload, note, href, tone: bad ? "bad" : good < members.length ? "wait" : "good" });
   }
@@ -92,7 +92,7 @@ export function graphOf(ingresses: Doc[], services: Doc[], policies: Doc[], pods
     boxes.set(id, { id, column: 1, title: name, note: `${s.spec.type} ${ports}`, href: linkToObject(kinds.services!, ns, name) });
     if (s.spec.selector) for (const pod of selected(ns, { matchLabels: s.spec.selector })) link(id, pod);
     if (s.spec.type === "NodePort" || s.spec.type === "LoadBalancer") {
-      boxes.set("outside", { id: "outside", column: 0, title: "Outside", note: "node ports" });
+      boxes.set("outside", { id: "outside", column: 0, title: "External", note: "node ports" });
       link("outside", id);
     }
   }
@@ -118,7 +118,7 @@ export function graphOf(ingresses: Doc[], services: Doc[], policies: Doc[], pods
   return { boxes: [...boxes.values()], edges: [...edges.values()].filter((e) => boxes.has(e.from) && boxes.has(e.to)) };
 }
 
-const TITLES = ["From outside", "Services", "Pods"];
+const TITLES = ["Entry points", "Services", "Pods"];
 
 export function Traffic(): JSX.Element {
   const kinds = {
@@ -128,7 +128,7 @@ export function Traffic(): JSX.Element {
     policies: findKind("networking.k8s.io", "networkpolicies")!,
   };
   const path = pathOf(kinds.pods, namespace.value);
-  const pods = useLive({ ...memberSource, path }, moment.value, "members" + path).items.value;
+  const pods = useLive({ ...memberSource, path }, viewRevision.value, "members" + path).items.value;
   const services = useKind(kinds.services);
   const ingresses = useKind(kinds.ingresses);
   const policies = useKind(kinds.policies);
@@ -149,7 +149,7 @@ export function Traffic(): JSX.Element {
         const y1 = from.top + from.height / 2 - outer.top;
         const y2 = to.top + to.height / 2 - outer.top;
         const x1 = from.right - outer.left;
-        // Between pods the line leaves and comes back on the right.
+        // Pod-to-pod edges start and end on the right side.
         const x2 = (e.policy ? to.right : to.left) - outer.left;
         const bend = e.policy ? x1 + 36 + Math.min(90, Math.abs(y2 - y1) / 5) : (x1 + x2) / 2;
         return { ...e, d: `M${x1},${y1} C${bend},${y1} ${bend},${y2} ${x2},${y2}` };
@@ -165,9 +165,9 @@ export function Traffic(): JSX.Element {
   const near = new Set(graph.edges.filter((e) => e.from === hovered.value || e.to === hovered.value).flatMap((e) => [e.from, e.to]));
   const faint = (id: string) => hovered.value !== "" && id !== hovered.value && !near.has(id);
   return (
-    <Page title="Traffic" note="dashed: what policies allow">
+    <Page title="Traffic" note="dashed: allowed by NetworkPolicy">
       <div class="scroll">
-        {!graph.boxes.length && <Empty>There are no services or pods here.</Empty>}
+        {!graph.boxes.length && <Empty>No Services or pods found.</Empty>}
         <div class="traffic" ref={place}>
           <svg width={sizes.value.width} height={sizes.value.height} aria-hidden="true">
             <marker id="arrow" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7" orient="auto">

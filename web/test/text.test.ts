@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { age, bytes, differences, documentsOf, headOf, quantity, tails, withoutManagedFields } from "../src/text";
+import { age, bytes, countOf, differences, documentsOf, headOf, pluralTitle, quantity, tails, withoutManagedFields } from "../src/text";
 
 test("ages have two units while the first is small", () => {
   const now = Date.parse("2026-12-18T12:00:00Z");
@@ -12,6 +12,12 @@ test("ages have two units while the first is small", () => {
     ["2026-12-18T12:00:05Z", "0s"], // another machine's clock
   ];
   for (const [since, expected] of cases) assert.equal(age(since, now), expected);
+});
+
+test("plural forms", () => {
+  assert.deepEqual([0, 1, 2].map((n) => countOf(n, "pod")), ["0 pods", "1 pod", "2 pods"]);
+  const titles = { Pod: "Pods", NetworkPolicy: "NetworkPolicies", Ingress: "Ingresses", Endpoints: "Endpoints" };
+  for (const [kind, title] of Object.entries(titles)) assert.equal(pluralTitle({ kind, plural: title.toLowerCase() }), title);
 });
 
 test("quantities", () => {

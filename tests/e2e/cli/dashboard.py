@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/guides/dashboard.md in a real browser: every view, and what must not get in. The flows are in page/flows.mjs."""
+"""docs/guides/dashboard.md in a real browser: every view, and what must not get in. The flows are in dashboard/flows.mjs."""
 import http.client
 import json
 import os

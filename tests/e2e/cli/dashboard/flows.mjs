@@ -43,13 +43,13 @@ const flows = {
     await other.close();
   },
 
-  async "the picture shows nodes, pods and what is wrong"() {
+  async "the cluster map shows nodes, pods and what is wrong"() {
     await open("overview");
     await see("Insufficient cpu");
-    await page.getByRole("img", { name: /1 nodes with \d+ pods/ }).waitFor();
+    await page.getByRole("img", { name: /1 node with \d+ pods/ }).waitFor();
     const drawn = () =>
       page.evaluate(() => {
-        const canvas = document.querySelector(".picture canvas");
+        const canvas = document.querySelector(".cluster-map canvas");
         const { data } = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
         const colors = new Set();
         for (let i = 0; i < data.length; i += 4) colors.add((data[i] << 16) | (data[i + 1] << 8) | data[i + 2]);
@@ -72,10 +72,10 @@ const flows = {
     await page.locator(".rows").focus();
     await page.keyboard.press("ArrowDown");
     await page.keyboard.press("Enter");
-    await see("Facts");
+    await see("Details");
   },
 
-  async "custom kinds are kinds"() {
+  async "custom resources are listed"() {
     await open("list/harbor.example/boats");
     await row("heron").waitFor();
     assert.match(await row("heron").innerText(), /Lisbon/);
@@ -92,14 +92,14 @@ const flows = {
     await page.locator(".cm-deletedChunk", { hasText: "red" }).waitFor();
     await page.locator(".cm-changedLine", { hasText: "blue" }).waitFor();
     await page.getByRole("button", { name: "Apply" }).click();
-    await see("settings was changed.");
+    await see("settings was updated.");
   },
 
   async "new objects, and refusals in the server's words"() {
     await open("new");
     await page.locator(".cm-content").click();
     await page.keyboard.insertText("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: Wrong, namespace: shop}\n");
-    await page.getByRole("button", { name: "Check" }).click();
+    await page.getByRole("button", { name: "Dry run" }).click();
     await see("Invalid value");
   },
 
@@ -119,11 +119,11 @@ const flows = {
     await see("Undone.");
   },
 
-  async "the slider shows the past, and the way back"() {
+  async "the timeline shows and restores earlier revisions"() {
     await open("object/core/configmaps/shop/settings");
     await page.locator(".datum", { hasText: "blue" }).waitFor();
     await page.getByLabel("Namespace").selectOption("shop");
-    const slider = page.getByRole("slider", { name: "The cluster's history" });
+    const slider = page.getByRole("slider", { name: "Cluster history" });
     await slider.focus();
     for (let i = 0; i < 40 && !(await page.locator(".datum", { hasText: "red" }).count()); i++) {
       await page.keyboard.press("ArrowLeft");
@@ -152,9 +152,9 @@ const flows = {
 
   async "logs of several pods, a rollout, events"() {
     await open("object/apps/deployments/shop/web/logs");
-    await see("of 2 pods");
+    await see("from 2 pods");
     await main.getByRole("link", { name: "Rollout" }).click();
-    await see("version 1");
+    await see("revision 1");
     await open("events");
     await see("Scheduled");
   },
@@ -186,7 +186,7 @@ const flows = {
 
   async "dark and light"() {
     const theme = () => page.evaluate(() => document.documentElement.dataset.theme);
-    const button = page.getByTitle("Colours: system, dark, light");
+    const button = page.getByTitle("Theme: system, dark, light");
     await button.click();
     assert.equal(await theme(), "dark");
     await button.click();
@@ -207,7 +207,7 @@ const flows = {
 const asReader = {
   async "few rights: one's own pods, and refusals in the server's words"() {
     await page.goto(link);
-    await page.getByRole("img", { name: /1 nodes with \d+ pods/ }).waitFor();
+    await page.getByRole("img", { name: /1 node with \d+ pods/ }).waitFor();
     assert.equal(await page.getByLabel("Namespace").inputValue(), "shop");
     await open("list/core/secrets");
     await see("secrets is forbidden");

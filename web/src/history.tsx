@@ -1,12 +1,12 @@
-// The cluster's past: who changed what, the slider below every view, and the way back.
+// Change history client, timeline slider and undo dialog.
 import { computed, effect, signal, useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
-import { getJson, own } from "./api";
+import { getJson, callDashboard } from "./api";
 import { findKind } from "./kinds";
 import type { Doc } from "./live";
-import { Confirm } from "./parts";
-import { isPast, moment, momentTime, namespace, say } from "./state";
+import { Confirm } from "./components";
+import { isHistorical, viewRevision, viewTime, namespace, notify } from "./state";
 import { clock } from "./text";
 
 export interface Change {
@@ -17,24 +17,24 @@ export interface Change {
   group: string;
   version: string;
   resource: string;
-  plural: string; // the same as resource: a Change can be linked to like a kind
+  plural: string; // alias of `resource`, so that linkToObject accepts a Change
   name: string;
   namespace: string;
   object: Doc;
   previous?: Doc;
 }
 
-export interface Past {
+export interface ChangeLog {
   revision: number;
   compacted: number;
   changes: Change[];
 }
 
-// With `heads` objects are told by their names alone.
-export async function readPast(query: Record<string, string>): Promise<Past> {
-  const past = await getJson<Past>("/skiff/v1/history?" + new URLSearchParams(query));
+// With `objects: "heads"` in the query, the server omits object bodies.
+export async function fetchHistory(query: Record<string, string>): Promise<ChangeLog> {
+  const changeLog = await getJson<ChangeLog>("/skiff/v1/history?" + new URLSearchParams(query));
   const last = new Map<string, Doc>();
-  for (const c of past.changes) {
+  for (const c of changeLog.changes) {
     c.plural = c.resource;
     c.name = c.object.metadata.name;
     c.namespace = c.object.metadata.namespace ?? "";
@@ -42,17 +42,17 @@ export async function readPast(query: Record<string, string>): Promise<Past> {
     if (!c.previous && c.verb !== "created") c.previous = last.get(key);
     last.set(key, c.object);
   }
-  return past;
+  return changeLog;
 }
 
-// Whether more than the status changed: a generation counts the changes of what was wanted.
-function isWish(c: Change): boolean {
+// False for status-only updates, which do not increment the generation.
+function isSpecChange(c: Change): boolean {
   const generation = c.object.metadata.generation;
   return c.verb !== "modified" || !generation || generation !== c.previous?.metadata.generation;
 }
 
-// People and their tools, not the cluster's own parts, which follow them.
-export function byPerson(c: Change): boolean {
+// Whether a user, rather than a cluster component, made the change.
+export function isUserChange(c: Change): boolean {
   return !/^system:(kube-|node:|apiserver|serviceaccount:kube-system:)/.test(c.author);
 }
 
@@ -65,46 +65,45 @@ export function changeLine(c: Change): string {
   return `${kind} ${c.verb} by ${authorOf(c)}`;
 }
 
-// The newest changes of the whole cluster, for the slider; empty where there is no history, or no
-// right to see it.
-const all = signal<Past>({ revision: 0, compacted: 0, changes: [] });
-export const hasPast = signal(false);
+// Recent cluster-wide changes for the timeline. Empty if history is unsupported or forbidden.
+const all = signal<ChangeLog>({ revision: 0, compacted: 0, changes: [] });
+export const hasHistory = signal(false);
 export const recent = computed(() =>
-  all.value.changes.filter((c) => byPerson(c) && isWish(c) && (!namespace.value || c.namespace === namespace.value)),
+  all.value.changes.filter((c) => isUserChange(c) && isSpecChange(c) && (!namespace.value || c.namespace === namespace.value)),
 );
 
-const EVERY = 3000;
-const KEPT = 1500;
+const POLL_INTERVAL_MS = 3000;
+const MAX_CHANGES = 1500;
 
-// At first what there is, then only what came since.
+// Fetches the changes since the previous call.
 async function readRecent(): Promise<void> {
   const { revision, changes } = all.value;
-  const fresh = await readPast({ objects: "heads", limit: String(KEPT), after: String(revision) });
-  hasPast.value = true;
+  const fresh = await fetchHistory({ objects: "heads", limit: String(MAX_CHANGES), after: String(revision) });
+  hasHistory.value = true;
   if (fresh.revision === revision) return;
   const kept = changes.filter((c) => c.revision > fresh.compacted);
-  all.value = { ...fresh, changes: [...kept, ...fresh.changes].slice(-KEPT) };
+  all.value = { ...fresh, changes: [...kept, ...fresh.changes].slice(-MAX_CHANGES) };
 }
 
-export async function followPast(): Promise<void> {
+export async function pollHistory(): Promise<void> {
   for (;;) {
-    if (!document.hidden) await readRecent().catch(() => (hasPast.value = all.value.changes.length > 0));
-    await new Promise((wake) => setTimeout(wake, EVERY));
+    if (!document.hidden) await readRecent().catch(() => (hasHistory.value = all.value.changes.length > 0));
+    await new Promise((wake) => setTimeout(wake, POLL_INTERVAL_MS));
   }
 }
 
 effect(() => {
-  document.documentElement.toggleAttribute("data-past", isPast.value);
+  document.documentElement.toggleAttribute("data-historical", isHistorical.value);
 });
 
-export function travel(change: { revision: number; time: string } | null): void {
-  moment.value = change?.revision ?? 0;
-  momentTime.value = change?.time ?? "";
+export function selectRevision(change: { revision: number; time: string } | null): void {
+  viewRevision.value = change?.revision ?? 0;
+  viewTime.value = change?.time ?? "";
 }
 
-// Asks for a dry run first and shows what it would do.
+// Undo dialog, with a dry-run preview.
 export function Undo(props: {
-  resource?: string; // "deployments.apps"; none: everything in the namespace
+  resource?: string; // such as "deployments.apps"; omit for the whole namespace
   name?: string;
   namespace: string;
   revision: number;
@@ -112,35 +111,35 @@ export function Undo(props: {
 }): JSX.Element {
   const plan = useSignal<{ text: string; refusals: string[] } | null>(null);
   const error = useSignal("");
-  const question = {
+  const params = {
     resource: props.resource ?? "",
     name: props.name ?? "",
     namespace: props.namespace,
     revision: props.revision,
   };
   useEffect(() => {
-    own<{ text: string; refusals: string[] }>("undo", { ...question, dryRun: true }).then(
+    callDashboard<{ text: string; refusals: string[] }>("undo", { ...params, dryRun: true }).then(
       (found) => (plan.value = found),
       (e: Error) => (error.value = e.message),
     );
   }, []);
   const run = async () => {
-    const done = await own<{ changes: number; refusals: string[] }>("undo", question);
-    travel(null);
+    const done = await callDashboard<{ changes: number; refusals: string[] }>("undo", params);
+    selectRevision(null);
     if (done.refusals.length) throw new Error(done.refusals.join("\n"));
-    say(done.changes ? "Undone. The undo is a change like any other, and can be undone itself." : "Nothing had to change.");
+    notify(done.changes ? "Undone. You can revert this from the history." : "No changes were needed.");
   };
   const what = props.name ? `${props.name}` : `everything in ${props.namespace}`;
   return (
     <Confirm title={`Undo ${what}`} action="Undo" close={props.close} run={run}>
-      {error.value && <p class="refusal">{error.value}</p>}
-      {!plan.value && !error.value && <p class="dim">Asking the cluster what would change…</p>}
+      {error.value && <p class="error-message">{error.value}</p>}
+      {!plan.value && !error.value && <p class="dim">Running a dry run…</p>}
       {plan.value && (
         <>
-          <p>This is what would be written{props.revision ? `, back to revision ${props.revision}` : ""}:</p>
+          <p>These changes will be applied{props.revision ? ` to restore revision ${props.revision}` : ""}:</p>
           <pre class="plan">{plan.value.text.replaceAll(" (dry run)", "")}</pre>
           {plan.value.refusals.map((r) => (
-            <p class="refusal" key={r}>
+            <p class="error-message" key={r}>
               {r}
             </p>
           ))}
@@ -150,17 +149,16 @@ export function Undo(props: {
   );
 }
 
-// The slider: a stop for each change that a person made, as far apart as they were in time, though
-// never so close that one cannot be hit.
+// Slider with one stop for each change made by a user.
 export function Timeline(): JSX.Element | null {
   const track = useRef<HTMLDivElement>(null);
   const undoing = useSignal(false);
   const stops = recent.value;
-  if (!hasPast.value || !stops.length) return null;
+  if (!hasHistory.value || !stops.length) return null;
   const at = places(stops);
-  const current = moment.value ? stops.findIndex((s) => s.revision >= moment.value) : stops.length;
+  const current = viewRevision.value ? stops.findIndex((s) => s.revision >= viewRevision.value) : stops.length;
 
-  const choose = (index: number) => travel(index >= stops.length ? null : stops[Math.max(0, index)]!);
+  const choose = (index: number) => selectRevision(index >= stops.length ? null : stops[Math.max(0, index)]!);
   const pick = (e: PointerEvent) => {
     const box = track.current!.getBoundingClientRect();
     const x = (e.clientX - box.left) / box.width;
@@ -185,8 +183,8 @@ export function Timeline(): JSX.Element | null {
   const label = chosen ? `${clock(chosen.time)}, after ${chosen.name} was ${chosen.verb}` : "Now";
   return (
     <footer class="timeline">
-      {isPast.value ? (
-        <button class="now" onClick={() => travel(null)}>
+      {isHistorical.value ? (
+        <button class="now" onClick={() => selectRevision(null)}>
           Back to now
         </button>
       ) : (
@@ -197,7 +195,7 @@ export function Timeline(): JSX.Element | null {
         class="track"
         role="slider"
         tabIndex={0}
-        aria-label="The cluster's history"
+        aria-label="Cluster history"
         aria-valuemin={0}
         aria-valuemax={stops.length}
         aria-valuenow={current}
@@ -212,17 +210,17 @@ export function Timeline(): JSX.Element | null {
         <b style={{ left: (chosen ? at[current]! : 1) * 100 + "%" }} />
       </div>
       <span class="label">{label}</span>
-      {isPast.value && namespace.value && (
+      {isHistorical.value && namespace.value && (
         <button class="primary" onClick={() => (undoing.value = true)}>
           Undo {namespace.value} to here
         </button>
       )}
-      {undoing.value && <Undo namespace={namespace.value} revision={moment.value} close={() => (undoing.value = false)} />}
+      {undoing.value && <Undo namespace={namespace.value} revision={viewRevision.value} close={() => (undoing.value = false)} />}
     </footer>
   );
 }
 
-// Places from 0 to 1: half by time, half by count.
+// Positions from 0 to 1. Averaging time and index keeps closely spaced changes selectable.
 export function places(stops: { time: string }[]): number[] {
   const first = Date.parse(stops[0]!.time);
   const span = Math.max(1, Date.now() - first);

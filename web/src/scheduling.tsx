@@ -1,10 +1,10 @@
-// Why a pod is where it is, or nowhere: what the scheduler's plug-ins say of every node.
+// Scheduling tab: the scheduler plugins' filter results and scores for each node.
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
-import { own } from "./api";
-import type { Shown } from "./object";
-import { Empty, State } from "./parts";
+import { callDashboard } from "./api";
+import type { ObjectProps } from "./object-props";
+import { Empty, State } from "./components";
 
 interface Explanation {
   verdict: string;
@@ -19,22 +19,22 @@ interface Explanation {
   }[];
 }
 
-export function Why({ doc }: Shown): JSX.Element {
+export function Scheduling({ doc }: ObjectProps): JSX.Element {
   const found = useSignal<Explanation | null>(null);
   const error = useSignal("");
   const { name, namespace = "" } = doc.metadata;
   useEffect(() => {
-    own<Explanation>("why", { name, namespace }).then(
-      (answer) => (found.value = answer),
+    callDashboard<Explanation>("why", { name, namespace }).then(
+      (response) => (found.value = response),
       (e: Error) => (error.value = e.message),
     );
   }, [doc.spec.nodeName]);
   if (error.value) return <Empty>{error.value}</Empty>;
-  if (!found.value) return <Empty>Asking the scheduler about every node…</Empty>;
+  if (!found.value) return <Empty>Evaluating nodes…</Empty>;
   const { verdict, nodes, node: current, scheduler } = found.value;
   const fits = nodes.filter((n) => !n.refusals.length).sort((a, b) => b.total - a.total);
   const refused = nodes.filter((n) => n.refusals.length);
-  const most = Math.max(1, ...fits.map((n) => n.total));
+  const max = Math.max(1, ...fits.map((n) => n.total));
   return (
     <div class="scroll why">
       <p class="verdict">
@@ -43,13 +43,13 @@ export function Why({ doc }: Shown): JSX.Element {
       {fits.map((n) => (
         <div class="choice" key={n.node}>
           <b>{n.node}</b>
-          <span class="score" title={`${n.total} points`}>
+          <span class="score" title={`Score: ${n.total}`}>
             {n.scores.filter((s) => s.score > 0).map((s, i) => (
-              <i key={s.plugin} class={"hue" + (i % 8)} style={{ width: (s.score / most) * 100 + "%" }} title={`${s.plugin}: ${s.score}`} />
+              <i key={s.plugin} class={"hue" + (i % 8)} style={{ width: (s.score / max) * 100 + "%" }} title={`${s.plugin}: ${s.score}`} />
             ))}
           </span>
           <span class="points">{n.total}</span>
-          {n.node === current && <State tone="good">here</State>}
+          {n.node === current && <State tone="good">current</State>}
           <small>{n.scores.filter((s) => s.score > 0).map((s) => `${s.plugin} ${s.score}`).join(" · ")}</small>
         </div>
       ))}

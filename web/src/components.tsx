@@ -1,4 +1,4 @@
-// Small pieces that all views are made of.
+// Shared UI components.
 import type { ComponentChildren, JSX } from "preact";
 import type { ComponentType } from "preact";
 import { signal, useSignal } from "@preact/signals";
@@ -26,11 +26,11 @@ export function Empty({ children }: { children: ComponentChildren }): JSX.Elemen
   return <div class="empty">{children}</div>;
 }
 
-// A view whose code comes when it is looked at first. Once there it stays: what was typed in it outlives updates.
-export function later<P extends object>(load: () => Promise<{ default: ComponentType<P> }>): ComponentType<P> {
+// Loads a component on first use. Its identity is stable afterwards, so its state survives re-rendering.
+export function lazy<P extends object>(load: () => Promise<{ default: ComponentType<P> }>): ComponentType<P> {
   const loaded = signal<ComponentType<P> | null>(null);
   const failure = signal("");
-  return function Later(props: P) {
+  return function Lazy(props: P) {
     useEffect(() => {
       if (loaded.value) return;
       load().then(
@@ -55,7 +55,7 @@ export function Panel(props: { title: ComponentChildren; side?: ComponentChildre
   );
 }
 
-// A question before something that is hard to take back.
+// Confirmation dialog.
 export function Confirm(props: {
   title: string;
   action: string;
@@ -83,7 +83,7 @@ export function Confirm(props: {
     <dialog ref={dialog} onClose={props.close}>
       <h2>{props.title}</h2>
       <div class="body">{props.children}</div>
-      {error.value && <p class="refusal">{error.value}</p>}
+      {error.value && <p class="error-message">{error.value}</p>}
       <div class="buttons">
         <button onClick={props.close}>Cancel</button>
         <button class={props.danger ? "danger" : "primary"} disabled={busy.value} onClick={run}>

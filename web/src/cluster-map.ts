@@ -1,6 +1,5 @@
-// The live picture: a tile for each node, in it a chip or a square for each pod, on one canvas. Pods
-// glide from where they were to where they are: from the waiting ones to their node, and away.
-import type { Node, Pod, Usage } from "./harbor";
+// Animated canvas map of the cluster, with a tile per node and a chip or square per pod.
+import type { Node, Pod, Usage } from "./cluster-model";
 import type { Tone } from "./table";
 
 export interface Palette {
@@ -38,9 +37,9 @@ interface Sprite extends Box {
 }
 
 interface Style {
-  tile: number; // least width
+  tile: number; // minimum width
   chips: boolean;
-  size: number; // of squares, with the gap
+  size: number; // square size, including the gap
   head: number;
 }
 
@@ -49,14 +48,14 @@ const PAD = 10;
 const CHIP = 25;
 const FONT = '"Inter", system-ui, sans-serif';
 
-// Few pods have names on them; many are squares, ever smaller.
-function styleFor(nodes: number, most: number): Style {
-  if (nodes <= 30 && most <= 40) return { tile: 236, chips: true, size: CHIP, head: 62 };
-  if (nodes <= 60) return { tile: 190, chips: false, size: most > 150 ? 9 : 13, head: 62 };
+// Small clusters show labeled chips. Larger ones show progressively smaller squares.
+function styleFor(nodes: number, max: number): Style {
+  if (nodes <= 30 && max <= 40) return { tile: 236, chips: true, size: CHIP, head: 62 };
+  if (nodes <= 60) return { tile: 190, chips: false, size: max > 150 ? 9 : 13, head: 62 };
   return { tile: nodes <= 300 ? 132 : 92, chips: false, size: nodes <= 300 ? 9 : 7, head: 24 };
 }
 
-export class Picture {
+export class ClusterMap {
   private sprites = new Map<string, Sprite>();
   private tiles: Tile[] = [];
   private style: Style = styleFor(1, 1);
@@ -66,8 +65,8 @@ export class Picture {
   private context: CanvasRenderingContext2D;
   private still = matchMedia("(prefers-reduced-motion: reduce)").matches;
   hovered: Pod | null = null;
-  // Only pods for which this is true stand out.
-  stands: (pod: Pod) => boolean = () => true;
+  // Pods that do not match are dimmed.
+  isHighlighted: (pod: Pod) => boolean = () => true;
 
   constructor(
     private canvas: HTMLCanvasElement,
@@ -86,7 +85,7 @@ export class Picture {
   }
 
   show(nodes: Node[], pods: Pod[], usage: Map<string, Usage>, width: number): void {
-    // Whatever a new width moves is in its place at once.
+    // Do not animate movement caused by a resize.
     const jump = width !== this.width;
     const byNode = new Map<string, Pod[]>(nodes.map((n) => [n.name, []]));
     const waiting: Pod[] = [];
@@ -95,23 +94,22 @@ export class Picture {
       if (there) there.push(pod);
       else if (pod.tone !== "idle") waiting.push(pod);
     }
-    const most = Math.max(1, ...[...byNode.values()].map((list) => list.length));
-    this.style = styleFor(nodes.length, most);
+    const max = Math.max(1, ...[...byNode.values()].map((list) => list.length));
+    this.style = styleFor(nodes.length, max);
     this.width = width;
     const entries = [...nodes]
       .sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }))
       .map((node) => ({ node, pods: byNode.get(node.name)! }));
-    const height = this.lay(entries, waiting, usage);
+    const height = this.layout(entries, waiting, usage);
     if (jump) for (const sprite of this.sprites.values()) Object.assign(sprite, sprite.to, { alpha: 1 });
     this.resize(width, height);
     this.wake();
   }
 
-  // Tiles in rows as high as their highest, and one of its own for the pods without a node; each pod
-  // gets its place in its tile.
-  private lay(entries: { node: Node; pods: Pod[] }[], waiting: Pod[], usage: Map<string, Usage>): number {
-    const { tile: least, head } = this.style;
-    const columns = Math.max(1, Math.min(entries.length, Math.floor((this.width + GAP) / (least + GAP))));
+  // Positions the node tiles, a tile for unscheduled pods, and all pods. Returns the total height.
+  private layout(entries: { node: Node; pods: Pod[] }[], waiting: Pod[], usage: Map<string, Usage>): number {
+    const { tile: minimum, head } = this.style;
+    const columns = Math.max(1, Math.min(entries.length, Math.floor((this.width + GAP) / (minimum + GAP))));
     const w = (this.width - GAP * (columns - 1)) / columns;
     const seen = new Set<string>();
     this.tiles = [];
@@ -138,8 +136,8 @@ export class Picture {
   }
 
   private perRow(w: number): number {
-    const room = w - 2 * PAD;
-    return Math.max(1, Math.floor(this.style.chips ? (room + 6) / (104 + 6) : room / this.style.size));
+    const available = w - 2 * PAD;
+    return Math.max(1, Math.floor(this.style.chips ? (available + 6) / (104 + 6) : available / this.style.size));
   }
 
   private podsHeight(count: number, w: number): number {
@@ -148,8 +146,8 @@ export class Picture {
 
   private tileOf(node: Node | undefined, pods: Pod[], usage: Map<string, Usage>, box: Box): Tile {
     if (!node) {
-      const note = `${pods.length} without a node`;
-      return { ...box, title: "Waiting", note, cpu: 0, memory: 0, usedCpu: 0, usedMemory: 0 };
+      const note = `${pods.length} unscheduled`;
+      return { ...box, title: "Pending", note, cpu: 0, memory: 0, usedCpu: 0, usedMemory: 0 };
     }
     const sum = (of: "cpu" | "memory") => pods.reduce((all, p) => all + (p.tone === "idle" ? 0 : p[of]), 0);
     const used = usage.get(node.name);
@@ -168,13 +166,13 @@ export class Picture {
 
   private place(pods: Pod[], area: Box, seen: Set<string>): void {
     const per = this.perRow(area.w);
-    const room = area.w - 2 * PAD;
+    const available = area.w - 2 * PAD;
     const key = (p: Pod) => `${p.namespace}/${p.workload}/${p.name}`;
     pods.sort((a, b) => (key(a) < key(b) ? -1 : 1));
     pods.forEach((pod, i) => {
       const [column, line] = [i % per, Math.floor(i / per)];
       const { chips, size } = this.style;
-      const w = chips ? (room - 6 * (per - 1)) / per : size - 2;
+      const w = chips ? (available - 6 * (per - 1)) / per : size - 2;
       const to = {
         x: area.x + PAD + column * (chips ? w + 6 : size),
         y: area.y + line * (chips ? CHIP + 5 : size),
@@ -189,7 +187,7 @@ export class Picture {
   }
 
   private resize(width: number, height: number): void {
-    // Very high pictures are drawn less finely: canvases have a largest size.
+    // Reduce the resolution of tall maps to stay within the browser's canvas size limit.
     this.scale = Math.min(devicePixelRatio || 1, 16000 / Math.max(height, 1));
     const [w, h] = [Math.round(width * this.scale), Math.round(height * this.scale)];
     if (this.canvas.width !== w || this.canvas.height !== h) {
@@ -207,7 +205,7 @@ export class Picture {
     });
   }
 
-  // A step of every movement; false when all have arrived.
+  // Advances the animation by one frame. Returns false when it is finished.
   private step(): boolean {
     const part = this.still ? 1 : 0.16;
     let moving = false;
@@ -240,10 +238,10 @@ export class Picture {
     this.context.roundRect(b.x, b.y, b.w, b.h, radius);
   }
 
-  private text(text: string, x: number, y: number, most: number): void {
+  private text(text: string, x: number, y: number, max: number): void {
     const c = this.context;
     let shown = text;
-    while (shown.length > 1 && c.measureText(shown).width > most) shown = shown.slice(0, -2).replace(/[-…]*$/, "") + "…";
+    while (shown.length > 1 && c.measureText(shown).width > max) shown = shown.slice(0, -2).replace(/[-…]*$/, "") + "…";
     c.fillText(shown, x, y);
   }
 
@@ -275,7 +273,7 @@ export class Picture {
     this.gauge("mem", t.memory, t.usedMemory, t.x + PAD + half + 14, t.y + 37, half);
   }
 
-  // Requested is the pale bar, used the strong one on it.
+  // Draws requests as a pale bar, with usage on top.
   private gauge(name: string, requested: number, used: number, x: number, y: number, w: number): void {
     const c = this.context;
     const p = this.palette;
@@ -283,10 +281,10 @@ export class Picture {
     c.fillStyle = p.dim;
     c.fillText(name, x + 1, y);
     const start = x + 32;
-    const room = w - 32;
+    const available = w - 32;
     const bar = (part: number, h: number, color: string) => {
       if (part <= 0) return;
-      this.box({ x: start, y: y - h / 2, w: Math.max(2, room * Math.min(part, 1)), h }, h / 2);
+      this.box({ x: start, y: y - h / 2, w: Math.max(2, available * Math.min(part, 1)), h }, h / 2);
       c.fillStyle = color;
       c.fill();
     };
@@ -299,7 +297,7 @@ export class Picture {
     const c = this.context;
     const colors = this.palette.tones[s.pod.tone || "idle"];
     const same = this.hovered && this.hovered.namespace === s.pod.namespace && this.hovered.workload === s.pod.workload;
-    c.globalAlpha = s.alpha * (this.stands(s.pod) && (!this.hovered || same) ? 1 : 0.28);
+    c.globalAlpha = s.alpha * (this.isHighlighted(s.pod) && (!this.hovered || same) ? 1 : 0.28);
     this.box(s, this.style.chips ? 6 : Math.min(3, s.w / 4));
     if (!this.style.chips) {
       c.fillStyle = colors.dot;

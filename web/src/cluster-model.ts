@@ -1,4 +1,4 @@
-// Nodes and pods as the picture, the lists of troubles and the totals need them.
+// Summaries of nodes and pods for the cluster map, warnings and totals.
 import { type Doc, objects } from "./live";
 import type { Tone } from "./table";
 import { quantity } from "./text";
@@ -7,10 +7,10 @@ export interface Pod {
   uid: string;
   name: string;
   namespace: string;
-  node: string; // "" while it waits for one
-  workload: string; // what made it, without the hash of a template
+  node: string; // empty if unscheduled
+  workload: string; // name of the owning workload, without the pod template hash
   tone: Tone;
-  why: string; // the state in a word: Running, CrashLoopBackOff, Unschedulable
+  reason: string; // short status, such as Running, CrashLoopBackOff or Unschedulable
   message: string;
   cpu: number; // requested, in cores
   memory: number; // requested, in bytes
@@ -21,7 +21,7 @@ export interface Node {
   name: string;
   ready: boolean;
   cordoned: boolean;
-  cpu: number; // what pods may request in all
+  cpu: number; // allocatable, in cores
   memory: number;
   pods: number;
 }
@@ -36,28 +36,28 @@ function workloadOf(pod: Doc): string {
   if (!owner) return pod.metadata.name;
   const hash = pod.metadata.labels?.["pod-template-hash"];
   if (hash && owner.name.endsWith("-" + hash)) return owner.name.slice(0, -hash.length - 1);
-  return owner.kind === "Job" ? owner.name.replace(/-\d{8,}$/, "") : owner.name; // a CronJob's have the time
+  return owner.kind === "Job" ? owner.name.replace(/-\d{8,}$/, "") : owner.name; // strip a CronJob's timestamp suffix
 }
 
-function stateOf(pod: Doc): Pick<Pod, "tone" | "why" | "message"> {
+function stateOf(pod: Doc): Pick<Pod, "tone" | "reason" | "message"> {
   const statuses: ContainerStatus[] = [
     ...(pod.status?.initContainerStatuses ?? []),
     ...(pod.status?.containerStatuses ?? []),
   ];
   const phase: string = pod.status?.phase ?? "Pending";
-  if (pod.metadata.deletionTimestamp) return { tone: "wait", why: "Terminating", message: "" };
-  if (phase === "Succeeded") return { tone: "idle", why: "Completed", message: "" };
+  if (pod.metadata.deletionTimestamp) return { tone: "wait", reason: "Terminating", message: "" };
+  if (phase === "Succeeded") return { tone: "idle", reason: "Completed", message: "" };
   const waiting = statuses.map((s) => s.state?.waiting).find((w) => w?.reason && !/Creating|Initializing/.test(w.reason));
-  if (waiting) return { tone: "bad", why: waiting.reason!, message: waiting.message ?? "" };
+  if (waiting) return { tone: "bad", reason: waiting.reason!, message: waiting.message ?? "" };
   const ended = statuses.map((s) => s.state?.terminated).find((t) => t?.reason && t.reason !== "Completed");
   if (phase === "Failed" || ended) {
-    return { tone: "bad", why: pod.status?.reason ?? ended?.reason ?? "Failed", message: pod.status?.message ?? "" };
+    return { tone: "bad", reason: pod.status?.reason ?? ended?.reason ?? "Failed", message: pod.status?.message ?? "" };
   }
   const conditions: { type: string; status: string; reason?: string; message?: string }[] = pod.status?.conditions ?? [];
   const unplaced = conditions.find((c) => c.type === "PodScheduled" && c.status === "False");
-  if (unplaced) return { tone: "wait", why: unplaced.reason ?? "Unschedulable", message: unplaced.message ?? "" };
-  if (conditions.some((c) => c.type === "Ready" && c.status === "True")) return { tone: "good", why: "Running", message: "" };
-  return { tone: "wait", why: phase === "Running" ? "Not ready" : "Starting", message: "" };
+  if (unplaced) return { tone: "wait", reason: unplaced.reason ?? "Unschedulable", message: unplaced.message ?? "" };
+  if (conditions.some((c) => c.type === "Ready" && c.status === "True")) return { tone: "good", reason: "Running", message: "" };
+  return { tone: "wait", reason: phase === "Running" ? "Not ready" : "Starting", message: "" };
 }
 
 function podOf(doc: Doc): Pod {
@@ -88,7 +88,7 @@ function nodeOf(doc: Doc): Node {
 export const podSource = objects("/api/v1/pods", podOf);
 export const nodeSource = objects("/api/v1/nodes", nodeOf);
 
-// For those who may not see nodes: their names, as pods tell them.
+// Derives placeholder nodes from pods, for users who cannot list nodes.
 export function nodesOf(pods: Pod[]): Node[] {
   const names = [...new Set(pods.map((p) => p.node).filter(Boolean))].sort();
   return names.map((name) => ({ uid: name, name, ready: true, cordoned: false, cpu: Infinity, memory: Infinity, pods: Infinity }));
