@@ -60,7 +60,10 @@ void Flags::add(std::string name, Target target, std::string value_name, std::st
                 char short_name) {
   flags_.push_back(
       {std::move(name), target, std::move(value_name), std::move(help), short_name, false});
+  flags_.back().heading = heading_;
 }
+
+void Flags::group(std::string heading) { heading_ = std::move(heading); }
 
 void Flags::imply(std::string_view name, std::string implied) {
   if (Flag* flag = find(name)) flag->implied = std::move(implied);
@@ -188,18 +191,28 @@ Result<void> Flags::load(const api::Value& document, std::string_view file) {
 }
 
 std::string Flags::help() const {
-  std::vector<std::string> left;
-  std::size_t width = 0;
+  struct Section {
+    std::string heading;
+    std::size_t width = 0;
+    std::vector<std::pair<std::string, std::string>> rows = {};
+  };
+  std::vector<Section> sections;
   for (const Flag& f : flags_) {
     std::string text = f.short_name != '\0' ? std::string("-") + f.short_name + ", " : "    ";
     text += "--" + f.name;
     if (!f.value_name.empty()) text += " " + f.value_name;
-    width = std::max(width, text.size());
-    left.push_back(std::move(text));
+    auto section = std::find_if(sections.begin(), sections.end(),
+                                [&](const Section& s) { return s.heading == f.heading; });
+    if (section == sections.end()) section = sections.insert(section, Section{f.heading});
+    section->width = std::max(section->width, text.size());
+    section->rows.emplace_back(std::move(text), f.help);
   }
   std::string out;
-  for (std::size_t i = 0; i < flags_.size(); ++i) {
-    out += "  " + left[i] + std::string(width - left[i].size() + 2, ' ') + flags_[i].help + "\n";
+  for (const Section& section : sections) {
+    if (!section.heading.empty()) out += (out.empty() ? "" : "\n") + section.heading + ":\n";
+    for (const auto& [name, description] : section.rows) {
+      out += "  " + name + std::string(section.width - name.size() + 2, ' ') + description + "\n";
+    }
   }
   return out;
 }

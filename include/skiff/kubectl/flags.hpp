@@ -33,6 +33,10 @@ class Flags {
   void add(std::string name, Target target, std::string value_name, std::string help,
            char short_name = '\0');
 
+  // Lists the flags added from now on under `heading` in help(). A heading may be used again;
+  // headings appear in the order of their first flag.
+  void group(std::string heading);
+
   // `name` without a value means `implied`, and takes none from the next argument.
   void imply(std::string_view name, std::string implied);
 
@@ -55,6 +59,7 @@ class Flags {
     char short_name;
     bool given = false;
     std::string implied = "";
+    std::string heading = "";
   };
   Flag* find(std::string_view name);
   Result<void> set(Flag& flag, std::string_view value, std::string_view shown_as);
@@ -65,6 +70,7 @@ class Flags {
                           std::size_t& i);
 
   std::vector<Flag> flags_;
+  std::string heading_;
 };
 
 }  // namespace skiff::kubectl

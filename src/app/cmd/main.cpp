@@ -2,6 +2,7 @@
 #include <cstdio>
 #include <cstring>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "agent/agent.hpp"
@@ -19,66 +20,11 @@
 
 namespace {
 
-// In the order in which somebody needs them.
-constexpr const char* kUsage =
-    "skiff: Kubernetes as one small program\n"
-    "\n"
-    "A cluster for this desk, as root or not:\n"
-    "  skiff up          start one in the background; kubectl speaks to it then\n"
-    "  skiff ls          those there are; pause, resume and down end them for a while or for good\n"
-    "  skiff tour        see in a minute what a cluster does\n"
-    "\n"
-    "A machine that stays:\n"
-    "  skiff install     a server or agent as a service, now and after every boot; uninstall\n"
-    "  skiff server      the same in this terminal: control plane and a node\n"
-    "  skiff agent       a further node\n"
-    "  skiff token       lets another server or node join\n"
-    "  skiff user        a kubeconfig for somebody else, with a role\n"
-    "  skiff image       import, pull, list and remove container images\n"
-    "  skiff encryption  keys of what is encrypted on disk: show, change\n"
-    "\n"
-    "Any cluster, the one that kubectl speaks to:\n"
-    "  skiff open        in a browser\n"
-    "  skiff status      how it is, and what to do about it\n"
-    "  skiff kubectl     kubectl's everyday verbs (also when called by that name)\n"
-    "  skiff why         why a pod is where it is, or nowhere\n"
-    "  skiff history     who changed what, and when\n"
-    "  skiff undo        back to what an object or a namespace was\n"
-    "  skiff fork        a copy on another port, to try things out on\n"
-    "  skiff snapshot    back it up and restore it, to files or a bucket\n"
-    "\n"
-    "When something is wrong:\n"
-    "  skiff check       what this machine can and cannot do\n"
-    "  skiff support     one file for whoever helps you, without secrets\n"
-    "\n"
-    "For developers:\n"
-    "  skiff envtest     in place of etcd and kube-apiserver, for controller-runtime's tests\n"
-    "  skiff sim         play a cluster in virtual time\n"
-    "  skiff demo        the program inside the image skiff/demo\n"
-    "\n"
-    "skiff COMMAND --help says more; skiff version, which one this is.\n";
-
-// What is written above, to tell somebody who has mistyped one of them.
-std::vector<std::string> commands() {
-  std::vector<std::string> out = {"pause", "resume", "down", "uninstall", "version"};
-  const std::string usage = kUsage;
-  const std::string start = "\n  skiff ";
-  for (std::size_t at = usage.find(start); at != std::string::npos; at = usage.find(start, at)) {
-    at += start.size();
-    out.push_back(usage.substr(at, usage.find(' ', at) - at));
+int server(std::vector<std::string> args) {
+  if (!args.empty() && args.front() == "remove") {
+    args.erase(args.begin());
+    return skiff::app::server_remove_main(std::move(args));
   }
-  return out;
-}
-
-int unknown(const std::string& command) {
-  const std::string meant = skiff::kubectl::nearest(command, commands());
-  std::fprintf(stderr, "skiff: no command \"%s\"%s%s\n", command.c_str(),
-               meant.empty() ? "; skiff --help lists them" : "; did you mean: skiff ",
-               meant.c_str());
-  return 1;
-}
-
-int server(const std::vector<std::string>& args) {
   auto options = skiff::app::parse_server_options(args);
   if (!options) {
     std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
@@ -91,7 +37,7 @@ int server(const std::vector<std::string>& args) {
   return skiff::app::run_server(std::move(*options));
 }
 
-int agent(const std::vector<std::string>& args) {
+int agent(std::vector<std::string> args) {
   auto options = skiff::app::parse_agent_options(args);
   if (!options) {
     std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
@@ -102,6 +48,90 @@ int agent(const std::vector<std::string>& args) {
     return 0;
   }
   return skiff::app::run_agent(std::move(*options));
+}
+
+int version(std::vector<std::string> /*args*/) {
+  std::printf("skiff %s\n", skiff::app::kubernetes_version().c_str());
+  return 0;
+}
+
+struct Command {
+  const char* name;
+  int (*run)(std::vector<std::string> args);
+  const char* heading;  // null for internal commands, which are neither listed nor suggested
+  const char* summary;
+};
+
+constexpr const char* kLocal = "Local development clusters (root or rootless)";
+constexpr const char* kNodes = "Servers and agents";
+constexpr const char* kManagement = "Cluster management";
+constexpr const char* kDiagnostics = "Troubleshooting";
+constexpr const char* kDevelopment = "Development and testing";
+
+// In the order of `skiff --help`.
+constexpr Command kCommands[] = {
+    {"up", skiff::app::up_main, kLocal,
+     "start a cluster in the background and point kubectl at it"},
+    {"ls", skiff::app::ls_main, kLocal, "list local clusters"},
+    {"pause", skiff::app::pause_main, kLocal, "suspend a local cluster"},
+    {"resume", skiff::app::resume_main, kLocal, "resume a paused local cluster"},
+    {"down", skiff::app::down_main, kLocal, "delete a local cluster"},
+    {"tour", skiff::app::tour_main, kLocal, "run a one-minute demonstration"},
+    {"install", skiff::app::install_main, kNodes,
+     "install or upgrade a server or agent as a system service"},
+    {"uninstall", skiff::app::uninstall_main, kNodes, "remove the service and its data"},
+    {"server", server, kNodes, "run the control plane and a node in the foreground"},
+    {"agent", agent, kNodes, "run an agent (worker) node in the foreground"},
+    {"token", skiff::app::token_main, kNodes, "create a join token for servers or agents"},
+    {"user", skiff::app::user_main, kNodes, "manage users, their roles and kubeconfigs"},
+    {"image", skiff::app::image_main, kNodes, "import, pull, list and remove container images"},
+    {"encryption", skiff::app::encryption_main, kNodes,
+     "show and rotate the keys for encryption at rest"},
+    {"open", skiff::app::open_main, kManagement, "open the dashboard in a browser"},
+    {"status", skiff::app::status_main, kManagement, "show cluster health"},
+    {"kubectl", skiff::kubectl::kubectl_main, kManagement,
+     "run the built-in kubectl (also when invoked as kubectl)"},
+    {"why", skiff::app::why_main, kManagement, "explain the scheduling of a pod"},
+    {"history", skiff::kubectl::history_main, kManagement, "show who changed an object, and when"},
+    {"undo", skiff::kubectl::undo_main, kManagement, "roll back an object or a namespace"},
+    {"fork", skiff::app::fork_main, kManagement,
+     "run a temporary copy of the cluster on another port"},
+    {"snapshot", skiff::app::snapshot_main, kManagement,
+     "back up and restore cluster state, using files or S3"},
+    {"check", skiff::app::check_main, kDiagnostics,
+     "check host requirements, networking or security"},
+    {"support", skiff::app::support_main, kDiagnostics, "write a support bundle without secrets"},
+    {"version", version, kDiagnostics, "print the version"},
+    {"envtest", skiff::app::envtest_main, kDevelopment,
+     "replace etcd and kube-apiserver in controller-runtime tests"},
+    {"sim", skiff::app::sim_main, kDevelopment, "simulate a cluster in virtual time"},
+    {"demo", skiff::app::demo_main, kDevelopment,
+     "run the test web server of the skiff/demo image"},
+    {"keep", skiff::app::keep_main, nullptr, nullptr},
+};
+
+void print_usage(std::FILE* out) {
+  std::fputs("skiff: Kubernetes in a single binary\n", out);
+  std::string_view heading;
+  for (const Command& command : kCommands) {
+    if (command.heading == nullptr) continue;
+    if (heading != command.heading) std::fprintf(out, "\n%s:\n", command.heading);
+    heading = command.heading;
+    std::fprintf(out, "  skiff %-11s %s\n", command.name, command.summary);
+  }
+  std::fputs("\nRun skiff COMMAND --help for the flags of a command.\n", out);
+}
+
+int unknown(const std::string& name) {
+  std::vector<std::string> names;
+  for (const Command& command : kCommands) {
+    if (command.heading != nullptr) names.emplace_back(command.name);
+  }
+  const std::string meant = skiff::kubectl::nearest(name, names);
+  std::fprintf(stderr, "skiff: unknown command \"%s\"%s%s\n", name.c_str(),
+               meant.empty() ? "; skiff --help lists the commands" : "; did you mean: skiff ",
+               meant.c_str());
+  return 1;
 }
 
 }  // namespace
@@ -120,44 +150,12 @@ int main(int argc, char** argv) {
   if (name == "kube-apiserver") return skiff::app::kube_apiserver_main(args);
   const std::string command = args.empty() ? "" : args.front();
   if (!args.empty()) args.erase(args.begin());
-  if (command == "server" && !args.empty() && args.front() == "remove") {
-    args.erase(args.begin());
-    return skiff::app::server_remove_main(args);
-  }
-  if (command == "server") return server(args);
-  if (command == "agent") return agent(args);
-  if (command == "up") return skiff::app::up_main(args);
-  if (command == "envtest") return skiff::app::envtest_main(args);
-  if (command == "keep") return skiff::app::keep_main(args);
-  if (command == "ls") return skiff::app::ls_main(args);
-  if (command == "pause") return skiff::app::pause_main(args);
-  if (command == "resume") return skiff::app::resume_main(args);
-  if (command == "down") return skiff::app::down_main(args);
-  if (command == "open") return skiff::app::open_main(args);
-  if (command == "tour") return skiff::app::tour_main(args);
-  if (command == "status") return skiff::app::status_main(args);
-  if (command == "token") return skiff::app::token_main(args);
-  if (command == "user") return skiff::app::user_main(args);
-  if (command == "encryption") return skiff::app::encryption_main(args);
-  if (command == "install") return skiff::app::install_main(args);
-  if (command == "uninstall") return skiff::app::uninstall_main(args);
-  if (command == "support") return skiff::app::support_main(args);
-  if (command == "sim") return skiff::app::sim_main(args);
-  if (command == "why") return skiff::app::why_main(args);
-  if (command == "history") return skiff::kubectl::history_main(args);
-  if (command == "undo") return skiff::kubectl::undo_main(args);
-  if (command == "snapshot") return skiff::app::snapshot_main(args);
-  if (command == "fork") return skiff::app::fork_main(args);
-  if (command == "kubectl") return skiff::kubectl::kubectl_main(args);
-  if (command == "image") return skiff::app::image_main(args);
-  if (command == "check") return skiff::app::check_main(args);
-  if (command == "demo") return skiff::app::demo_main(args);
-  if (command == "version" || command == "--version") {
-    std::printf("skiff %s\n", skiff::app::kubernetes_version().c_str());
-    return 0;
+  if (command == "--version") return version({});
+  for (const Command& known : kCommands) {
+    if (command == known.name) return known.run(std::move(args));
   }
   const bool asked = command == "help" || command == "--help" || command == "-h";
   if (!asked && !command.empty()) return unknown(command);
-  std::fputs(kUsage, asked ? stdout : stderr);
+  print_usage(asked ? stdout : stderr);
   return asked ? 0 : 1;
 }

@@ -19,6 +19,7 @@ namespace {
 using api::Value;
 
 void add_audit_flags(kubectl::Flags& f, apiserver::AuditSettings& a) {
+  f.group("Audit logging");
   f.add("audit-policy-file", &a.policy_file, "FILE",
         "which requests are noted (default: changes, reads of secrets, and who enters pods)");
   f.add("audit-log-path", &a.log_path, "FILE",
@@ -31,6 +32,7 @@ void add_audit_flags(kubectl::Flags& f, apiserver::AuditSettings& a) {
 }
 
 void add_oidc_flags(kubectl::Flags& f, AccessOptions& o) {
+  f.group("OIDC authentication");
   f.add("oidc-issuer-url", &o.oidc_issuer, "URL",
         "an OpenID Connect provider whose tokens say who people are");
   f.add("oidc-client-id", &o.oidc_client, "ID", "whom those tokens have to be for");
@@ -47,6 +49,7 @@ void add_oidc_flags(kubectl::Flags& f, AccessOptions& o) {
 }
 
 void add_other_flags(kubectl::Flags& f, AccessOptions& o) {
+  f.group("Authentication");
   f.add("token-auth-file", &o.token_file, "FILE",
         "people who come with a token, a line each: TOKEN,NAME,UID,\"GROUP,...\"");
   apiserver::AuthenticationSettings& who = o.access.authentication;
@@ -57,6 +60,7 @@ void add_other_flags(kubectl::Flags& f, AccessOptions& o) {
   f.add("authentication-token-webhook-version", &who.webhook_version, "V", "(default v1beta1)");
   f.add("authentication-token-webhook-cache-ttl", &o.token_webhook_keep, "SPAN", "(default 2m)");
   apiserver::AuthorizationSettings& what = o.access.authorization;
+  f.group("Authorization");
   f.add("authorization-config", &what.config_file, "FILE",
         "AuthorizationConfiguration: who is asked what people may do, in which order");
   f.add("authorization-mode", &what.modes, "MODE,...",
@@ -166,6 +170,7 @@ Result<std::shared_ptr<const registry::AdmissionSettings>> admission_settings(
 }
 
 void add_access_flags(kubectl::Flags& f, AccessOptions& o) {
+  f.group("Admission control");
   f.add("enable-admission-plugins", &o.admission_on, "NAME,...",
         "beside those that Kubernetes has on by itself");
   f.add("disable-admission-plugins", &o.admission_off, "NAME,...", "of those");

@@ -25,14 +25,17 @@ constexpr std::array<std::string_view, 8> kComponents = {
 constexpr std::array<std::string_view, 4> kAgentComponents = {"network", "proxy", "dns", "ingress"};
 
 void add_workload_flags(kubectl::Flags& f, ServerOptions& o) {
+  f.group("Scheduling and autoscaling");
   f.add("scheduler-config", &o.scheduler_config, "FILE",
         "how pods are placed: a KubeSchedulerConfiguration (profiles, plug-ins, extenders)");
   f.add("horizontal-pod-autoscaler-sync-period", &o.autoscaler_period, "SPAN",
         "how often autoscalers look at their metrics (default 15s)");
+  f.group("Simulation");
   f.add("sim-nodes", &o.simulated_nodes, "N",
         "so many nodes that are only simulated, beside the real ones");
   f.add("sim-pods", &o.simulated_pods, "FILE",
         "rules by which the pods on them start, end and fail");
+  f.group("Add-ons");
   f.add("manifests", &o.manifests, "DIR,...",
         "more directories whose files are applied and kept applied, beside DATA_DIR/manifests");
   f.add("helm-job-image", &o.helm_job_image, "IMAGE",
@@ -40,6 +43,7 @@ void add_workload_flags(kubectl::Flags& f, ServerOptions& o) {
 }
 
 void add_network_flags(kubectl::Flags& f, ServerOptions& o) {
+  f.group("Networking");
   f.add("cluster-cidr", &o.cluster_cidr, "CIDR[,CIDR]",
         "addresses of pods, IPv4, IPv6 or both (default 10.42.0.0/16; fd00:42::/56 where "
         "--node-ip is IPv6 alone)");
@@ -50,6 +54,7 @@ void add_network_flags(kubectl::Flags& f, ServerOptions& o) {
 }
 
 void add_ingress_flags(kubectl::Flags& f, ServerOptions& o) {
+  f.group("Networking");
   f.add("ingress-ports", &o.ingress_ports, "HTTP,HTTPS",
         "where this node serves Ingresses, from the first one on (default 80,443)");
   f.add("ingress-log", &o.ingress_log, "FILE",
@@ -58,6 +63,7 @@ void add_ingress_flags(kubectl::Flags& f, ServerOptions& o) {
 
 // Of servers and agents, as both run pods.
 void add_registry_flags(kubectl::Flags& f, ServerOptions& o) {
+  f.group("Images and registries");
   f.add(
       "default-registry", &o.default_registry, "HOST",
       "registry that image names without a host are pulled from when no local image has that name "
@@ -67,24 +73,8 @@ void add_registry_flags(kubectl::Flags& f, ServerOptions& o) {
         "(default /etc/skiff/registries.yaml, if there is one)");
 }
 
-void add_flags(kubectl::Flags& f, ServerOptions& o) {
-  f.add("data-dir", &o.data_dir, "DIR",
-        "everything skiff keeps (default " + default_data_dir() + ")", 'd');
-  f.add("bind-address", &o.bind_address, "ADDR", "address the API listens on (default 0.0.0.0)");
-  f.add("https-port", &o.https_port, "PORT", "port of the API (default 6443)");
-  f.add("kubelet-port", &o.kubelet_port, "PORT", "port of the node's own API (default 10250)");
-  f.add("node-name", &o.node_name, "NAME", "name of this node (default: the host's)");
-  f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
-        "address of this node, or one of each family (default: that of the default route)");
-  f.add("tls-san", &o.tls_san, "NAME,...", "more names or addresses for the serving certificate");
-  f.add("write-kubeconfig", &o.write_kubeconfig, "FILE", "also write the kubeconfig here");
-  f.add("disable", &o.disable, "COMPONENT,...",
-        "leave out: scheduler, controllers, kubelet, network, proxy, dns, ingress, helm");
-  add_ingress_flags(f, o);
-  add_network_flags(f, o);
-  f.add("token", &o.token, "TOKEN",
-        "bearer token with full rights, beside the certificate; with --server: the join token that "
-        "skiff token create prints there");
+void add_storage_flags(kubectl::Flags& f, ServerOptions& o) {
+  f.group("Datastore");
   f.add("datastore", &o.datastore, "KIND",
         "sqlite (default), memory (nothing is kept), or the http(s):// addresses of an etcd, with "
         "commas between them");
@@ -104,6 +94,7 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
         "an etcd 1h)");
   f.add("history-bytes", &o.history_bytes, "SIZE",
         "how much of it is kept on disk at most (default 256Mi; 0: no bound)");
+  f.group("Encryption at rest");
   f.add("encrypt", &o.encrypt, "KIND,...",
         "what is encrypted on disk: plural names such as secrets,configmaps, or none (default "
         "secrets)");
@@ -112,56 +103,88 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
         "the data directory)");
   f.add("encryption-keys-command", &o.encryption_keys_command, "CMD",
         "a shell command that prints the keys, for keys that must not lie on this disk");
-  add_registry_flags(f, o);
-  f.add("log-level", &o.log_level, "LEVEL", "debug, info (default), warn, error or off");
-  f.add("config", &o.config, "FILE", "YAML file whose keys are these flags");
-  f.add("cluster-init", &o.cluster_init, "",
-        "be the first of several servers; a data directory of a single server is converted");
-  f.add("server", &o.server, "URL", "join the cluster of the server at this address, with --token");
-  f.add("cluster-reset", &o.cluster_reset, "",
-        "the other servers are lost for good: make this one a cluster again, then stop");
+  f.group("Snapshots and backup");
   f.add("snapshot-schedule", &o.snapshot_schedule, "SPAN",
         "take a snapshot every so often, such as 6h (default: none)");
   f.add("snapshot-retention", &o.snapshot_retention, "N", "how many of them are kept (default 5)");
   f.add("snapshot-dir", &o.snapshot_dir, "DIR", "where they are kept (default DATA_DIR/snapshots)");
   add_snapshot_flags(f, o.snapshots);
+}
+
+void add_flags(kubectl::Flags& f, ServerOptions& o) {
+  f.group("General");
+  f.add("data-dir", &o.data_dir, "DIR",
+        "everything skiff keeps (default " + default_data_dir() + ")", 'd');
+  f.add("config", &o.config, "FILE", "YAML file whose keys are these flags");
+  f.add("disable", &o.disable, "COMPONENT,...",
+        "leave out: scheduler, controllers, kubelet, network, proxy, dns, ingress, helm");
+  f.add("log-level", &o.log_level, "LEVEL", "debug, info (default), warn, error or off");
+  f.add("help", &o.help, "", "show this", 'h');
+  f.group("API server");
+  f.add("bind-address", &o.bind_address, "ADDR", "address the API listens on (default 0.0.0.0)");
+  f.add("https-port", &o.https_port, "PORT", "port of the API (default 6443)");
+  f.add("tls-san", &o.tls_san, "NAME,...", "more names or addresses for the serving certificate");
+  f.add("write-kubeconfig", &o.write_kubeconfig, "FILE", "also write the kubeconfig here");
+  f.group("High availability");
+  f.add("cluster-init", &o.cluster_init, "",
+        "be the first of several servers; a data directory of a single server is converted");
+  f.add("server", &o.server, "URL", "join the cluster of the server at this address, with --token");
+  f.add("token", &o.token, "TOKEN",
+        "bearer token with full rights, beside the certificate; with --server: the join token that "
+        "skiff token create prints there");
+  f.add("cluster-reset", &o.cluster_reset, "",
+        "the other servers are lost for good: make this one a cluster again, then stop");
+  f.group("Node");
+  f.add("node-name", &o.node_name, "NAME", "name of this node (default: the host's)");
+  f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
+        "address of this node, or one of each family (default: that of the default route)");
+  f.add("kubelet-port", &o.kubelet_port, "PORT", "port of the node's own API (default 10250)");
+  add_network_flags(f, o);
+  add_ingress_flags(f, o);
+  add_registry_flags(f, o);
+  add_storage_flags(f, o);
   add_workload_flags(f, o);
   add_access_flags(f, *o.access);
-  f.add("help", &o.help, "", "show this", 'h');
 }
 
 void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
+  f.group("Cluster");
   f.add("server", &o.servers, "URL,...",
         "the cluster: https://HOST:6443 of one of its servers, or of several");
   f.add("token", &o.token, "TOKEN",
         "what skiff token create --agent prints there; needed once, to join");
+  f.group("General");
   f.add("data-dir", &o.data_dir, "DIR",
         "everything skiff keeps (default " + default_data_dir() + ")", 'd');
+  f.add("config", &o.config, "FILE", "YAML file whose keys are these flags");
+  f.add("disable", &o.disable, "COMPONENT,...", "leave out: network, proxy, dns, ingress");
+  f.add("log-level", &o.log_level, "LEVEL", "debug, info (default), warn, error or off");
+  f.add("help", &o.help, "", "show this", 'h');
+  f.group("Node");
   f.add("node-name", &o.node_name, "NAME", "name of this node (default: the host's)");
   f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
         "address of this node, or one of each family (default: that it speaks to the server from)");
   f.add("bind-address", &o.bind_address, "ADDR",
         "address the node's own API listens on (default 0.0.0.0)");
   f.add("kubelet-port", &o.kubelet_port, "PORT", "its port (default 10250)");
-  f.add("disable", &o.disable, "COMPONENT,...", "leave out: network, proxy, dns, ingress");
   add_ingress_flags(f, o);
   add_registry_flags(f, o);
-  f.add("log-level", &o.log_level, "LEVEL", "debug, info (default), warn, error or off");
-  f.add("config", &o.config, "FILE", "YAML file whose keys are these flags");
-  f.add("help", &o.help, "", "show this", 'h');
 }
 
 // Of servers and agents.
 void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
+  f.group("Node");
   f.add("kubelet-config", &o.kubelet_config, "FILE",
         "settings of this node in the words of upstream's KubeletConfiguration");
+  f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels of this node");
+  f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
+        "taints of this node when it registers for the first time");
+  f.group("Images and registries");
   f.add("image-credential-provider-config", &o.credential_providers, "FILE",
         "plug-ins that know how to log in to registries: a CredentialProviderConfig");
   f.add("image-credential-provider-bin-dir", &o.credential_provider_dir, "DIR",
         "the directory they are in");
-  f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels of this node");
-  f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
-        "taints of this node when it registers for the first time");
+  f.group("Networking");
   f.add(
       "proxy-mode", &o.proxy_mode, "MODE",
       "how this node leads clients to Services: nftables, or userspace where the machine lacks it "
@@ -386,7 +409,7 @@ std::string help_of(void (*add)(kubectl::Flags& flags, ServerOptions& options)) 
   kubectl::Flags flags;
   add(flags, options);
   add_node_flags(flags, options);
-  return "\n\nFlags:\n" + flags.help();
+  return "\n\n" + flags.help();
 }
 
 }  // namespace
