@@ -120,13 +120,13 @@ void note_answer(const Context& c, const http::Response& response) {
   std::string why = failed ? http::join(response.body) : "";
   const auto status = api::parse_json(why);
   why = status ? (*status)["message"].as_string() : why.substr(0, kLongest);
-  log::write(level, "apiserver", failed ? "a request failed" : "a request was answered",
+  log::write(level, "apiserver", failed ? "request failed" : "request completed",
              {{"request", c.audit_id},
               {"user", c.user ? c.user->name : ""},
               {"verb", c.info.verb},
               {"path", c.info.path},
               {"status", response.status},
-              {"why", why}});
+              {"error", why}});
 }
 
 FlowControl::Options flow_options(const Options& options) {
@@ -347,7 +347,7 @@ void Service::measure(int status, const Context& c, Duration took) {
   Measured& m = measured_[verb];
   if (m.durations == nullptr) {
     m.durations = &env_.metrics->histogram(
-        "apiserver_request_duration_seconds", "Time to answer requests other than watches.",
+        "apiserver_request_duration_seconds", "Request latency in seconds, excluding watches.",
         {0.0005, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10}, {"verb"},
         {measured_verb(verb)});
   }

@@ -74,11 +74,11 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
                                                           : answer.error().message);
   }
   if (answer->status < 200 || answer->status > 206) {
-    co_return Error{Code::internal, "failed to call webhook: the server answered with status " +
+    co_return Error{Code::internal, "failed to call webhook: the server returned status " +
                                         std::to_string(answer->status)};
   }
   auto parsed = api::parse_json(answer->body, {.max_bytes = kMaxAnswer});
-  if (!parsed) co_return failed("the answer is no JSON: " + parsed.error().message);
+  if (!parsed) co_return failed("the response is not valid JSON: " + parsed.error().message);
   co_return std::move(*parsed);
 }
 

@@ -27,7 +27,7 @@ Result<void> make_directory(const fs::path& directory) {
   if (directory.empty() || fs::is_directory(directory)) return {};
   SKIFF_CHECK(make_directory(directory.parent_path()));
   if (::mkdir(directory.c_str(), 0700) != 0 && errno != EEXIST) {
-    return errno_error(errno, "cannot make the directory " + directory.string());
+    return errno_error(errno, "failed to create the directory " + directory.string());
   }
   return {};
 }
@@ -36,10 +36,10 @@ Result<void> write_and_sync(int fd, std::string_view bytes, const std::string& p
   while (!bytes.empty()) {
     const ssize_t n = ::write(fd, bytes.data(), bytes.size());
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "cannot write " + path);
+    if (n < 0) return errno_error(errno, "failed to write " + path);
     bytes.remove_prefix(static_cast<std::size_t>(n));
   }
-  if (::fsync(fd) != 0) return errno_error(errno, "cannot write " + path);
+  if (::fsync(fd) != 0) return errno_error(errno, "failed to write " + path);
   return {};
 }
 
@@ -52,12 +52,12 @@ Result<void> write_file(const std::string& path, std::string_view bytes, mode_t 
   {
     const File file{
         ::open(fresh.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, mode)};
-    if (file.fd < 0) return errno_error(errno, "cannot create " + fresh);
+    if (file.fd < 0) return errno_error(errno, "failed to create " + fresh);
     ::fchmod(file.fd, mode);  // whatever the umask is
     written = write_and_sync(file.fd, bytes, fresh);
   }
   if (written && ::rename(fresh.c_str(), path.c_str()) != 0) {
-    written = errno_error(errno, "cannot rename " + fresh + " to " + path);
+    written = errno_error(errno, "failed to rename " + fresh + " to " + path);
   }
   if (!written) {
     ::unlink(fresh.c_str());
@@ -81,13 +81,13 @@ Result<void> write_public(const std::string& path, std::string_view bytes) {
 
 Result<std::string> read(const std::string& path) {
   const File file{::open(path.c_str(), O_RDONLY | O_CLOEXEC)};
-  if (file.fd < 0) return errno_error(errno, "cannot open " + path);
+  if (file.fd < 0) return errno_error(errno, "failed to open " + path);
   std::string out;
   char buffer[16 * 1024];
   for (;;) {
     const ssize_t n = ::read(file.fd, buffer, sizeof buffer);
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "cannot read " + path);
+    if (n < 0) return errno_error(errno, "failed to read " + path);
     if (n == 0) return out;
     out.append(buffer, static_cast<std::size_t>(n));
     if (out.size() > kMaxFile) {

@@ -16,14 +16,15 @@ TimePoint now() noexcept { return std::chrono::steady_clock::now(); }
 
 LoopTurns::LoopTurns(metrics::Registry& registry)
     : turns_(registry.histogram("skiff_loop_turn_seconds",
-                                "How long the loop worked without looking what else there is.",
+                                "Duration of event loop iterations in seconds.",
                                 {0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3})),
       began_(now()),
       minute_(began_) {
-  SKIFF_ASSERT(measured == nullptr, "two measure the turns of one loop");
+  SKIFF_ASSERT(measured == nullptr, "the event loop is already instrumented");
   measured = this;
   metrics::Gauge& gauge =
-      registry.gauge("skiff_loop_longest_turn_seconds", "The longest turn of the last minute.");
+      registry.gauge("skiff_loop_longest_turn_seconds",
+                     "Longest event loop iteration of the last minute, in seconds.");
   registry.on_render(
       [&gauge] { gauge.set(std::chrono::duration<double>(LoopTurns::longest()).count()); });
 }

@@ -88,7 +88,7 @@ Error errno_error(int number, std::string_view what) {
 
 void assertion_failed(const char* condition, const char* message, const char* file,
                       int line) noexcept {
-  std::fprintf(stderr, "skiff: broken invariant: %s (%s) at %s:%d\n", message, condition, file,
+  std::fprintf(stderr, "skiff: assertion failed: %s (%s) at %s:%d\n", message, condition, file,
                line);
   std::abort();
 }

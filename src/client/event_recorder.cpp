@@ -221,7 +221,7 @@ void EventRecorder::State::finished(std::list<Record>::iterator record,
     record->created = true;
     return;
   }
-  log::debug("client", "event not written", {{"why", result.error()}});
+  log::debug("client", "failed to record Event", {{"error", result.error()}});
   const bool expired_on_server = record->created && result.error().code == Code::not_found;
   record->created = false;
   if (!expired_on_server || record->pending || pending.size() >= kMaxPending) return;

@@ -72,7 +72,7 @@ std::string_view media_type(api::PatchType type) {
 
 Result<ObjectPtr> object_from(std::string body) {
   SKIFF_TRY(const Value checked, api::parse_json(body));
-  if (!checked.is_object()) return Error{Code::internal, "the server's answer is no object"};
+  if (!checked.is_object()) return Error{Code::internal, "the server's response is not an object"};
   auto owner = std::make_shared<const std::string>(std::move(body));
   const std::string_view json = *owner;
   return api::Object::wrap(std::move(owner), json);
@@ -353,7 +353,7 @@ Task<void> write_at_once(HttpClient* client, Batch* batch, std::size_t workers) 
 
 Task<std::vector<Result<ObjectPtr>>> HttpClient::batch(std::vector<Write> writes) {
   Batch batch;
-  const Error canceled{Code::canceled, "the batch was given up"};
+  const Error canceled{Code::canceled, "the batch was canceled"};
   batch.results.assign(writes.size(), canceled);
   batch.objects = by_object(writes);
   batch.writes = std::move(writes);

@@ -10,10 +10,10 @@ namespace {
 
 Result<std::string> read_file(const std::filesystem::path& path) {
   std::ifstream in(path, std::ios::binary);
-  if (!in) return errno_error(errno, "cannot read " + path.string());
+  if (!in) return errno_error(errno, "failed to read " + path.string());
   std::ostringstream text;
   text << in.rdbuf();
-  if (in.bad()) return errno_error(errno, "cannot read " + path.string());
+  if (in.bad()) return errno_error(errno, "failed to read " + path.string());
   return std::move(text).str();
 }
 
@@ -43,9 +43,9 @@ Result<std::string> data_or_file(const Value& from, const std::string& field,
 Result<void> read_user(const Value& user, const std::filesystem::path& dir, ClusterAccess& out) {
   for (const char* plugin : {"exec", "auth-provider", "username"}) {
     if (!user[plugin].is_null()) {
-      return Error{Code::bad_request, "the kubeconfig's user relies on \"" + std::string(plugin) +
-                                          "\", which skiff does not support: use a client "
-                                          "certificate or a token"};
+      return Error{Code::bad_request,
+                   "the kubeconfig's user relies on \"" + std::string(plugin) +
+                       "\", which skiff does not support; use a client certificate or a token"};
     }
   }
   SKIFF_TRY(out.tls.identity.certificate_pem, data_or_file(user, "client-certificate", dir));

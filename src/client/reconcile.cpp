@@ -70,7 +70,7 @@ struct Loop {
   bool released(const std::pair<const api::NamespacedName, Parked>& entry) const {
     if (entry.second.writes.settled()) return true;
     if (env.clock->now() < entry.second.until) return false;
-    log::warn("client", "cache never showed a write",
+    log::warn("client", "timed out waiting for a write to appear in the informer cache",
               {{"reconciler", reconciler->name()}, {"key", entry.first.to_string()}});
     return true;
   }
@@ -80,8 +80,8 @@ struct Loop {
     const bool routine = error.code == Code::conflict || error.code == Code::not_found;
     const auto level = routine ? log::Level::debug : log::Level::warn;
     if (log::enabled(level)) {
-      log::write(level, "client", "reconcile failed, trying again",
-                 {{"reconciler", reconciler->name()}, {"key", key.to_string()}, {"why", error}});
+      log::write(level, "client", "reconcile failed; retrying",
+                 {{"reconciler", reconciler->name()}, {"key", key.to_string()}, {"error", error}});
     }
     queue.add_rate_limited(key);
   }

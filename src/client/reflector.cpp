@@ -62,7 +62,7 @@ Task<bool> follow_stream(Reflection* r, std::unique_ptr<WatchStream> stream) {
     if (!events) {
       if (events.error().code == Code::expired) co_return true;
       log::debug("client", "watch ended",
-                 {{"resource", describe(r->ref)}, {"why", events.error()}});
+                 {{"resource", describe(r->ref)}, {"error", events.error()}});
       co_return false;
     }
     r->backoff.reset();
@@ -86,8 +86,8 @@ Task<void> follow(Reflection* r) {
       if (r->env.clock->now() - started >= kHealthyWatch) r->backoff.reset();
     } else {
       if (stream.error().code == Code::expired) co_return;
-      log::warn("client", "watch refused",
-                {{"resource", describe(r->ref)}, {"why", stream.error()}});
+      log::warn("client", "failed to start watch",
+                {{"resource", describe(r->ref)}, {"error", stream.error()}});
     }
     co_await r->env.clock->sleep_for(r->backoff.next());
   }
@@ -118,7 +118,7 @@ Task<void> reflect(Env env, Client* client, Ref ref, ListOptions options, WatchS
       co_await env.clock->sleep_for(r.backoff.next());
       continue;
     }
-    log::warn("client", "list failed", {{"resource", describe(r.ref)}, {"why", listed.error()}});
+    log::warn("client", "list failed", {{"resource", describe(r.ref)}, {"error", listed.error()}});
     co_await env.clock->sleep_for(r.backoff.next());
   }
 }

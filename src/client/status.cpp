@@ -94,7 +94,7 @@ Error error_from_status(const Value& status) {
 Error error_from_answer(int status, std::string_view body) {
   const auto parsed = api::parse_json(body);
   if (parsed && (*parsed)["kind"].as_string() == "Status") return error_from_status(*parsed);
-  std::string message = "the server answered with HTTP status " + std::to_string(status);
+  std::string message = "the server returned HTTP status " + std::to_string(status);
   if (!body.empty()) message += ": " + std::string(body.substr(0, 200));
   return {code_of(status), std::move(message)};
 }

@@ -21,15 +21,17 @@ struct Metrics {
     if (registry == nullptr) return;
     const std::vector<std::string> labels{"name"};
     const std::vector<double> bounds{1e-5, 1e-4, 1e-3, 1e-2, 0.1, 1, 10};
-    depth = &registry->gauge("workqueue_depth", "Keys waiting to be handed out.", labels, {name});
-    adds = &registry->counter("workqueue_adds_total", "Keys added.", labels, {name});
-    retries =
-        &registry->counter("workqueue_retries_total", "Keys added with back-off.", labels, {name});
+    depth = &registry->gauge("workqueue_depth", "Number of keys waiting in the work queue.", labels,
+                             {name});
+    adds = &registry->counter("workqueue_adds_total", "Number of keys added to the work queue.",
+                              labels, {name});
+    retries = &registry->counter("workqueue_retries_total", "Number of keys requeued with backoff.",
+                                 labels, {name});
     wait = &registry->histogram("workqueue_queue_duration_seconds",
-                                "How long keys wait before they are handed out.", bounds, labels,
-                                {name});
+                                "Time in seconds that a key waits in the work queue.", bounds,
+                                labels, {name});
     work = &registry->histogram("workqueue_work_duration_seconds",
-                                "How long the work on a key takes.", bounds, labels, {name});
+                                "Time in seconds spent processing a key.", bounds, labels, {name});
   }
 };
 

@@ -126,13 +126,13 @@ Task<Result<void>> Children::adopt(ObjectPtr owner, std::vector<ObjectPtr> orpha
   Ref at = owners_->ref().at(owner->key());
   SKIFF_CO_TRY(const ObjectPtr fresh, co_await context_.client->get(at));
   if (fresh->uid() != owner->uid()) {
-    co_return Error{Code::conflict, kind_ + " " + owner->key().to_string() +
-                                        " was replaced by another of the same name: the old one "
-                                        "adopts nothing"};
+    co_return Error{Code::conflict,
+                    kind_ + " " + owner->key().to_string() +
+                        " was replaced by an object of the same name and cannot adopt dependents"};
   }
   if (fresh->deleting()) {
     co_return Error{Code::conflict, kind_ + " " + owner->key().to_string() +
-                                        " is being deleted: it adopts nothing"};
+                                        " is being deleted and cannot adopt dependents"};
   }
   std::vector<Write> writes;
   for (const ObjectPtr& orphan : orphans) {

@@ -112,7 +112,7 @@ Task<Result<void>> pass_stream(Env env, client::HttpClient* cluster, http::Reque
   http::ClientRequest asked;
   asked.url = request.query.get("path");
   asked.timeout = kPatience;
-  if (!asked.url.starts_with('/')) co_return Error{Code::bad_request, "path: want a path"};
+  if (!asked.url.starts_with('/')) co_return Error{Code::bad_request, "path: expected an API path"};
   const std::string_view path = std::string_view(asked.url).substr(0, asked.url.find('?'));
   SKIFF_CO_TRY(const std::string decoded, http::percent_decode(path));
   SKIFF_CO_CHECK(check_api_path(decoded));
@@ -139,7 +139,7 @@ Task<Result<void>> pass(Env env, client::HttpClient* cluster, http::Request requ
     co_return co_await pass_stream(env, cluster, std::move(request), exchange);
   }
   SKIFF_CO_CHECK(check_api_path(request.path));
-  if (!request.target.starts_with('/')) co_return Error{Code::bad_request, "want a path"};
+  if (!request.target.starts_with('/')) co_return Error{Code::bad_request, "expected a path"};
   if (http::asks_for_upgrade(request)) {
     co_return co_await pass_upgrade(env, cluster, std::move(request), exchange);
   }

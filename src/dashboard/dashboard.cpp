@@ -104,7 +104,7 @@ struct Page::Impl {
   Task<Result<Value>> ask(http::Request request) {
     const std::string name = request.path.substr(std::string_view("/page/").size());
     if (request.method != http::Method::post) {
-      co_return Error{Code::bad_request, "want POST"};
+      co_return Error{Code::bad_request, "only POST is allowed"};
     }
     SKIFF_CO_TRY(Value question, api::parse_json(request.body));
     if (name == "session") {
@@ -117,7 +117,7 @@ struct Page::Impl {
       co_return Value::object(
           {{"context", access.context}, {"server", access.server}, {"namespace", access.ns}});
     }
-    if (!options.answer) co_return Error{Code::not_found, "the page has no such path"};
+    if (!options.answer) co_return Error{Code::not_found, "dashboard path not found"};
     co_return co_await options.answer(name, std::move(question));
   }
 
@@ -142,9 +142,9 @@ Result<void> Page::listen() {
   const auto address = asio::ip::make_address(impl_->options.address, bad);
   if (bad || !address.is_loopback()) {
     return Error{Code::bad_request,
-                 "--address: want one of this machine alone, such as 127.0.0.1: the page speaks "
-                 "plain HTTP. From elsewhere: ssh -L 8080:127.0.0.1:PORT HOST, or skiff open "
-                 "there with a kubeconfig"};
+                 "--address must be a loopback address, such as 127.0.0.1, because the dashboard "
+                 "uses plain HTTP. For remote access use ssh -L 8080:127.0.0.1:PORT HOST, or run "
+                 "skiff open on your own machine with a kubeconfig"};
   }
   return impl_->server->listen();
 }

@@ -24,17 +24,17 @@ bool is_loopback_name(std::string_view name) {
 Result<void> check_origin(const http::Request& request) {
   const std::string_view host = request.headers.get("Host");
   if (!is_loopback_name(host_name(host))) {
-    return Error{Code::forbidden, "the page is reached as 127.0.0.1 or localhost, not as \"" +
+    return Error{Code::forbidden, "the dashboard's Host must be 127.0.0.1 or localhost, not \"" +
                                       std::string(host) + "\""};
   }
   const std::string* origin = request.headers.find("Origin");
   if (origin != nullptr && *origin != "http://" + std::string(host)) {
-    return Error{Code::forbidden, "requests of other pages (" + *origin + ") are refused"};
+    return Error{Code::forbidden, "cross-origin requests (" + *origin + ") are refused"};
   }
   const std::string_view site = request.headers.get("Sec-Fetch-Site");
   const bool visit = request.headers.get("Sec-Fetch-Mode") == "navigate";
   if (!visit && (site == "cross-site" || site == "same-site")) {
-    return Error{Code::forbidden, "requests of other pages are refused"};
+    return Error{Code::forbidden, "cross-origin requests are refused"};
   }
   return {};
 }
@@ -45,15 +45,15 @@ Result<void> check_api_path(std::string_view path) {
   const bool known = std::any_of(std::begin(kRoots), std::end(kRoots), [&](std::string_view root) {
     return path == root || (path.starts_with(root) && path[root.size()] == '/');
   });
-  if (!known) return Error{Code::not_found, "the page has no such path"};
+  if (!known) return Error{Code::not_found, "dashboard path not found"};
   // Names of objects may be "proxy" too; the page can do without these few.
   for (std::size_t at = 0; at < path.size();) {
     const std::size_t end = std::min(path.find('/', at), path.size());
     const std::string_view segment = path.substr(at, end - at);
     if (segment == "proxy" || segment == "." || segment == "..") {
-      return Error{Code::forbidden,
-                   "the page does not lead to the web pages of pods, services and nodes: use "
-                   "kubectl port-forward"};
+      return Error{
+          Code::forbidden,
+          "the dashboard does not proxy to pods, Services or nodes; use kubectl port-forward"};
     }
     at = end + 1;
   }

@@ -31,7 +31,7 @@ Result<std::string> Sessions::begin(std::string_view key) {
   });
   if (found == keys_.end()) {
     return Error{Code::unauthorized,
-                 "this link was used already, or is too old: skiff open makes another"};
+                 "this link was already used or has expired; run skiff open for a new one"};
   }
   keys_.erase(found);
   tokens_.push_back(secret());

@@ -49,7 +49,7 @@ Endpoint address_of(const netlink::IpAddress& address, std::uint16_t port) {
 Result<int> open_port(const netlink::IpAddress& address, std::uint16_t port, int kind) {
   const Endpoint a = address_of(address, port);
   const int fd = ::socket(a.any.sa_family, kind | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (fd < 0) return errno_error(errno, "opening a socket for DNS");
+  if (fd < 0) return errno_error(errno, "failed to open a socket for DNS");
   const int on = 1;
   if (kind == SOCK_STREAM) ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   if (address.v6) ::setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof on);
@@ -60,9 +60,9 @@ Result<int> open_port(const netlink::IpAddress& address, std::uint16_t port, int
   ::close(fd);
   const std::string where = address.to_string() + " port " + std::to_string(port);
   if (number == EADDRINUSE) {
-    return Error{Code::conflict, where + " is taken: another DNS server runs on this machine"};
+    return Error{Code::conflict, where + " is in use: another DNS server runs on this machine"};
   }
-  return errno_error(number, "listening on " + where);
+  return errno_error(number, "failed to listen on " + where);
 }
 
 Result<void> hold_address(const netlink::IpAddress& address) {
@@ -182,8 +182,7 @@ struct Server::State {
     std::string problem;
     upstream.set(Settings::parse(map ? (*map)["data"] : none, &problem));
     if (problem.empty()) return;
-    log::warn("dns", "part of the ConfigMap kube-system/kube-dns makes no sense",
-              {{"error", problem}});
+    log::warn("dns", "invalid entry in ConfigMap kube-system/kube-dns", {{"error", problem}});
   }
 
   Task<void> serve_datagrams(Descriptor* socket);

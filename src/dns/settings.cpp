@@ -32,7 +32,7 @@ std::vector<Peer> peers_of(const api::Value& list, std::string* problem) {
     if (const auto peer = peer_of(item.as_string())) {
       out.push_back(*peer);
     } else {
-      *problem = "\"" + item.as_string() + "\" is no address of a DNS server";
+      *problem = "\"" + item.as_string() + "\" is not a valid DNS server address";
     }
   }
   return out;
@@ -56,7 +56,7 @@ Settings Settings::parse(const api::Value& data, std::string* problem) {
   for (const api::Member& stub : stubs.members()) {
     const auto domain = name_from_text(stub.name);
     std::vector<Peer> peers = peers_of(stub.value, problem);
-    if (!domain) *problem = "\"" + std::string(stub.name) + "\" is no domain";
+    if (!domain) *problem = "\"" + std::string(stub.name) + "\" is not a valid domain";
     if (domain && !peers.empty()) out.stubs.emplace(lower(*domain), std::move(peers));
   }
   return out;

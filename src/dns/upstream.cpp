@@ -79,7 +79,7 @@ Task<Result<Message>> by_tcp(Executor executor, Peer peer, std::string packet, A
   auto message = parse_message(into);
   if (!message) co_return message.error();
   if (!answers(*message, asked, id)) {
-    co_return Error{Code::unavailable, "DNS: a server answered another question"};
+    co_return Error{Code::unavailable, "DNS: the response does not match the query"};
   }
   co_return std::move(*message);
 }
@@ -133,7 +133,7 @@ Task<Result<Message>> Upstream::ask(Asked asked) {
                                                               : settings_.servers;
   const bool usual = peers == peers_;
   const std::size_t first = usual ? good_ : 0;
-  Result<Message> answer = Error{Code::unavailable, "DNS: no server to ask"};
+  Result<Message> answer = Error{Code::unavailable, "DNS: no upstream server is configured"};
   for (std::size_t i = 0; i < std::min(peers.size(), kMaxTries); ++i) {
     const std::size_t index = (first + i) % peers.size();
     answer = co_await ask_one(peers[index], packet, asked, query.id);

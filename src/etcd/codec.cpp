@@ -32,7 +32,7 @@ Result<std::string> Codec::open(std::string_view key, const Envelope& e) const {
   if (!sealer_) return Error{Code::invalid, "it is encrypted, and no key is configured"};
   SKIFF_TRY(std::string value, sealer_->open(key, e.value));
   if (e.slot != store::kNoSlot && e.slot > value.size()) {
-    return Error{Code::invalid, "it is damaged"};
+    return Error{Code::invalid, "it is corrupt"};
   }
   return value;
 }
@@ -69,7 +69,8 @@ Result<store::Record> Codec::make(std::string key, Envelope e, Revision created,
 
 Result<store::Record> Codec::record(const KeyValue& kv) {
   if (!keys.is_object(kv.key)) {
-    return Error{Code::invalid, "etcd's answer is malformed: it holds a key not asked for"};
+    return Error{Code::invalid,
+                 "etcd's response is malformed: it contains a key that was not requested"};
   }
   auto e = decode(kv.value);
   if (!e) return annotate(e.error(), "\"" + kv.key + "\" in etcd");
@@ -95,7 +96,7 @@ Result<Folder::Folded> Folder::feed(const WatchAnswer& answer) {
   Folded out;
   for (const WatchEvent& event : answer.events) {
     if (event.kv.modified < revision_ || event.kv.modified <= finished_) {
-      return Error{Code::invalid, "etcd's answer is malformed: revisions go back"};
+      return Error{Code::invalid, "etcd's response is malformed: revisions decrease"};
     }
     if (event.kv.modified != revision_) {
       SKIFF_CHECK(finish(out));

@@ -70,7 +70,7 @@ Task<Result<void>> EtcdElection::campaign() {
     co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
     auto won = co_await stand();
     if (won && *won) {
-      log::info("etcd", "this server leads", {{"name", candidate_}});
+      log::info("etcd", "elected leader", {{"name", candidate_}});
       tasks_.spawn("etcd lease", keep());
       co_return Result<void>();
     }
@@ -86,7 +86,7 @@ Task<Result<void>> EtcdElection::campaign() {
     if (is_final(*problem)) co_return *problem;
     if (said != problem->message) {
       said = problem->message;
-      log::warn("etcd", "cannot stand for leader now; will try again", {{"error", *problem}});
+      log::warn("etcd", "leader election failed; retrying", {{"error", *problem}});
     }
     gateway_.move_on();
     co_await env_.clock->sleep_for(pause);
@@ -103,7 +103,7 @@ Task<Result<Duration>> EtcdElection::take_lease() {
   const auto id = read_int(*answer, "ID");
   const auto given = read_int(*answer, "TTL");
   if (!id || !given || *id == 0 || *given <= 0 || *given > 1'000'000) {
-    co_return Error{Code::invalid, "etcd's answer is malformed: no lease"};
+    co_return Error{Code::invalid, "etcd's response is malformed: no lease"};
   }
   body = put_body(keys_.servers + candidate_, about_, *id);
   answer = co_await gateway_.call("/v3/kv/put", std::move(body));
@@ -174,7 +174,7 @@ Task<Result<Duration>> EtcdElection::renew(std::int64_t lease) {
   if (!answer) co_return answer.error();
   const auto ttl = read_int((*answer)["result"], "TTL");
   if (!ttl || *ttl > 1'000'000)
-    co_return Error{Code::invalid, "etcd's answer is malformed: no TTL"};
+    co_return Error{Code::invalid, "etcd's response is malformed: no TTL"};
   co_return Duration(std::chrono::seconds(std::max<std::int64_t>(*ttl, 0)));
 }
 
@@ -189,10 +189,10 @@ Task<void> EtcdElection::keep() {
                                            std::move(asking));
     if (ttl && *ttl <= Duration::zero()) break;
     if (ttl) until_ = std::max(until_, begun + *ttl);
-    if (!ttl) log::warn("etcd", "cannot renew the leader's lease", {{"error", ttl.error()}});
+    if (!ttl) log::warn("etcd", "failed to renew the leader lease", {{"error", ttl.error()}});
   }
   lease_ = 0;
-  log::warn("etcd", "this server leads no more", {{"name", candidate_}});
+  log::warn("etcd", "leadership lost", {{"name", candidate_}});
   changed_.notify_all();
 }
 
@@ -223,7 +223,8 @@ Task<void> EtcdElection::revoke(std::int64_t lease) {
   const std::string body = "{\"ID\":\"" + std::to_string(lease) + "\"}";
   const auto answer = co_await gateway_.call("/v3/lease/revoke", body);
   if (!answer && answer.error().code != Code::not_found) {
-    log::info("etcd", "the lease runs out by itself", {{"error", answer.error()}});
+    log::info("etcd", "failed to revoke the leader lease; it will expire",
+              {{"error", answer.error()}});
   }
 }
 
@@ -243,7 +244,7 @@ Result<std::unique_ptr<Election>> open_election(Env env, EtcdOptions options, st
                                                 std::string about) {
   SKIFF_CHECK(check_options(options));
   if (candidate.empty() || candidate.size() > 253) {
-    return Error{Code::bad_request, "etcd: a candidate's name has 1 to 253 characters"};
+    return Error{Code::bad_request, "etcd: a candidate name must have 1 to 253 characters"};
   }
   return std::unique_ptr<Election>(std::make_unique<EtcdElection>(
       env, std::move(options), std::move(candidate), std::move(about)));

@@ -131,7 +131,7 @@ Result<Envelope> decode(std::string_view bytes) {
   const std::uint64_t format = in.number();
   if (!in.failed() && format > kFormat) {
     return Error{Code::invalid, "it was written by a newer skiff (format " +
-                                    std::to_string(format) + "; this one knows " +
+                                    std::to_string(format) + "; this version supports " +
                                     std::to_string(kFormat) + ")"};
   }
   const std::uint64_t flags = in.number();
@@ -156,7 +156,7 @@ Result<Envelope> decode(std::string_view bytes) {
   read_attributes(in, e.attributes);
   e.value = in.rest();
   if (!e.sealed && e.slot != store::kNoSlot && e.slot > e.value.size()) in.fail();
-  if (in.failed()) return Error{Code::invalid, "it is damaged"};
+  if (in.failed()) return Error{Code::invalid, "it is corrupt"};
   return e;
 }
 

@@ -16,13 +16,13 @@ constexpr Duration kShortestRetention = 250ms;
 void EtcdLog::set_online(bool online, const Error* problem) {
   if (problem != nullptr && (online_ || problem_ != problem->message)) {
     problem_ = problem->message;
-    log::warn("etcd", "etcd does not answer: writes fail and reads may be stale until it does",
+    log::warn("etcd", "etcd is unavailable; writes fail and reads may be stale",
               {{"error", *problem}});
   }
   if (online == online_) return;
   online_ = online;
   connected_.set(online ? 1 : 0);
-  if (online) log::info("etcd", "etcd answers again", {{"endpoint", gateway_.endpoint()}});
+  if (online) log::info("etcd", "etcd is available again", {{"endpoint", gateway_.endpoint()}});
   if (user_ != nullptr) user_->decider_changed();
 }
 
@@ -31,10 +31,10 @@ void EtcdLog::set_full(bool full) {
   full_ = full;
   full_gauge_.set(full ? 1 : 0);
   if (full) {
-    log::error("etcd", "etcd's database is full: writes fail until it has room",
+    log::error("etcd", "etcd's database is full; writes fail until space is freed",
                {{"endpoint", gateway_.endpoint()}});
   } else {
-    log::info("etcd", "etcd takes writes again", {{"endpoint", gateway_.endpoint()}});
+    log::info("etcd", "etcd accepts writes again", {{"endpoint", gateway_.endpoint()}});
   }
 }
 
@@ -47,7 +47,7 @@ Task<Result<Revision>> EtcdLog::probe() {
   const auto answer = co_await gateway_.probe(request);
   if (!answer) co_return answer.error();
   if (cluster_.empty()) cluster_ = answer->cluster;
-  if (answer->cluster != cluster_) co_return replaced("it is another cluster");
+  if (answer->cluster != cluster_) co_return replaced("the cluster ID changed");
   if (answer->revision < known) {
     co_return replaced("it is at revision " + std::to_string(answer->revision) + ", was at " +
                        std::to_string(known));
@@ -61,15 +61,14 @@ Task<Result<void>> EtcdLog::check_instance() {
   const auto answer = co_await gateway_.probe(request);
   if (!answer) co_return answer.error();
   if (!answer->kvs.empty() && answer->kvs[0].value == instance_) co_return Result<void>();
-  co_return replaced("it was emptied since");
+  co_return replaced("its data was deleted");
 }
 
 // What this server has in memory and what etcd has cannot be brought together.
 Error EtcdLog::replaced(const std::string& how) {
   replaced_ = Error{Code::unavailable, "etcd at " + gateway_.endpoint() +
-                                           " is not the one it was, or was restored from a backup "
-                                           "(" +
-                                           how + "): restart skiff to take over what it holds now"};
+                                           " was replaced or restored from a backup (" + how +
+                                           "); restart skiff to load its current state"};
   return *replaced_;
 }
 
@@ -80,7 +79,7 @@ Task<void> EtcdLog::follow() {
     asked_ = false;
     Error ended = co_await follow_once();
     if (ended.code == Code::expired) {
-      log::warn("etcd", "everything is read anew", {{"reason", ended}});
+      log::warn("etcd", "reloading all state from etcd", {{"reason", ended}});
       const auto anew = co_await start_over();
       if (anew) continue;
       ended = anew.error();
@@ -155,14 +154,14 @@ Result<void> EtcdLog::take(const WatchAnswer& answer, Folder& folder) {
   SKIFF_TRY(auto folded, folder.feed(answer));
   if (!folded.records.empty()) {
     if (folded.records.front().item->modified < next_) {
-      return Error{Code::invalid, "etcd's answer is malformed: a revision comes twice"};
+      return Error{Code::invalid, "etcd's response is malformed: duplicate revision"};
     }
     next_ = folded.records.back().item->modified + 1;
     auto records = std::make_shared<std::vector<store::Record>>(std::move(folded.records));
     user_->deliver(std::move(records));
   }
   if (folded.foreign != 0) {
-    return Error{Code::expired, "somebody else than skiff changed its keys in etcd at revision " +
+    return Error{Code::expired, "another client modified skiff's keys in etcd at revision " +
                                     std::to_string(folded.foreign)};
   }
   // An answer without events says that there are none up to its revision.
@@ -206,7 +205,7 @@ Task<void> EtcdLog::retain() {
     if (target <= compacted_ || !online_) continue;
     const auto done = co_await retain_from(target);
     if (!done) {
-      log::warn("etcd", "cannot compact etcd; will try again", {{"error", done.error()}});
+      log::warn("etcd", "failed to compact etcd; retrying", {{"error", done.error()}});
       seen.emplace_front(limit, target);
     }
   }

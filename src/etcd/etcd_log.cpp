@@ -15,13 +15,18 @@ EtcdLog::EtcdLog(Env env, EtcdOptions options)
       gateway_(env, options_),
       codec_(options_.prefix, options_.sealer),
       connected_(registry_of(env, own_metrics_)
-                     .gauge("skiff_etcd_connected", "1 while etcd answers and its watch runs.")),
-      full_gauge_(registry_of(env, own_metrics_)
-                      .gauge("skiff_etcd_full", "1 while etcd's database takes no writes.")),
+                     .gauge("skiff_etcd_connected",
+                            "1 if etcd is reachable and its watch is active, otherwise 0.")),
+      full_gauge_(
+          registry_of(env, own_metrics_)
+              .gauge("skiff_etcd_full",
+                     "1 if etcd rejects writes because its database is full, otherwise 0.")),
       watches_(registry_of(env, own_metrics_)
-                   .counter("skiff_etcd_watches_total", "Times the watch began or went on.")),
-      read_anew_(registry_of(env, own_metrics_)
-                     .counter("skiff_etcd_rereads_total", "Times everything was read anew.")),
+                   .counter("skiff_etcd_watches_total",
+                            "Number of times the etcd watch was started or resumed.")),
+      read_anew_(
+          registry_of(env, own_metrics_)
+              .counter("skiff_etcd_rereads_total", "Number of full state reloads from etcd.")),
       tasks_(env.executor) {}
 
 store::Decider EtcdLog::decider() const {
@@ -34,13 +39,13 @@ Error EtcdLog::offline_error() const {
 }
 
 Task<Result<void>> EtcdLog::append(store::Records) {
-  co_return Error{Code::internal, "etcd gives revisions itself: nothing can be appended"};
+  co_return Error{Code::internal, "append is not supported: etcd assigns revisions"};
 }
 
 Task<Result<void>> EtcdLog::replace(Recovered, std::vector<store::Record>) {
   co_return Error{Code::bad_request,
-                  "a snapshot cannot be put into etcd, which numbers revisions itself: restore it "
-                  "with the sqlite datastore, or use etcdctl snapshot"};
+                  "cannot restore a snapshot into etcd, which assigns its own revisions; restore "
+                  "it with the sqlite datastore, or use etcdctl snapshot"};
 }
 
 Task<Result<EtcdLog::Recovered>> EtcdLog::replay(std::function<void(store::Record)> each) {
@@ -105,7 +110,8 @@ Task<Result<void>> EtcdLog::close() {
   closed_ = true;
   tasks_.cancel();
   co_await tasks_.join();
-  const Error error{Code::unavailable, "the store was closed: not known whether it happened"};
+  const Error error{Code::unavailable,
+                    "the store was closed; it is not known whether the write was applied"};
   fail_waiting(error);
   for (const auto& round : {round_, next_round_}) {
     if (!round) continue;

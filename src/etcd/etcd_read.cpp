@@ -13,7 +13,7 @@ constexpr std::size_t kSmallPage = 2U << 20U;  // bytes; pages grow while they a
 constexpr std::size_t kLargePage = 8U << 20U;
 
 Error malformed_page() {
-  return {Code::invalid, "etcd's answer is malformed: a page without progress"};
+  return {Code::invalid, "etcd's response is malformed: a page without progress"};
 }
 
 Revision to_revision(std::string_view text) {
@@ -79,9 +79,9 @@ Task<Result<void>> EtcdLog::check_format() {
   SKIFF_CO_TRY(const std::string format, co_await claim(name, wanted));
   if (format != wanted) {
     co_return Error{Code::invalid, "etcd at " + gateway_.endpoint() + ": \"" + name +
-                                       "\" holds \"" + format.substr(0, 40) +
-                                       "\", not \"1\": it belongs to a newer skiff or to somebody "
-                                       "else; choose another prefix or upgrade"};
+                                       "\" contains \"" + format.substr(0, 40) +
+                                       "\", not \"1\": it belongs to a newer skiff or another "
+                                       "application; choose another prefix or upgrade"};
   }
   const std::string random = std::to_string(env_.random->next());
   SKIFF_CO_TRY(instance_, co_await claim(codec_.keys.instance, random));
@@ -89,7 +89,7 @@ Task<Result<void>> EtcdLog::check_format() {
   SKIFF_CO_TRY(const std::string cluster, co_await claim(codec_.keys.cluster, options_.cluster));
   if (cluster == options_.cluster) co_return Result<void>();
   co_return Error{Code::conflict, "etcd at " + gateway_.endpoint() + ": \"" + options_.prefix +
-                                      "\" is another cluster's (" + cluster.substr(0, 12) +
+                                      "\" belongs to another cluster (" + cluster.substr(0, 12) +
                                       "..., this is " + options_.cluster.substr(0, 12) +
                                       "...): nothing was changed there"};
 }
@@ -142,8 +142,8 @@ Task<Error> EtcdLog::as_expired(Error error) {
   if (error.code != Code::expired) co_return error;
   const auto newest = co_await probe();
   if (newest) (void)co_await find_compacted(std::max(*newest, compacted_));
-  co_return Error{Code::expired,
-                  "etcd keeps no older revision than " + std::to_string(compacted_) + " any more"};
+  co_return Error{Code::expired, "etcd has compacted the revisions before " +
+                                     std::to_string(compacted_) + " and cannot serve them"};
 }
 
 Task<Result<std::vector<store::Record>>> EtcdLog::state(store::Range range, Revision at,
@@ -199,7 +199,7 @@ Task<Result<store::Record>> EtcdLog::erased_at(Revision at) {
   const auto answer = co_await gateway_.range(request);
   if (!answer) co_return answer.error();
   if (answer->kvs.empty() || answer->kvs[0].modified != at) {
-    co_return Error{Code::not_found, "not erased by skiff"};
+    co_return Error{Code::not_found, "not deleted by skiff"};
   }
   co_return codec_.erased(answer->kvs[0]);
 }
@@ -263,9 +263,9 @@ Task<Result<std::vector<store::Record>>> EtcdLog::range_history(store::Range ran
       if (at >= until || (limit != 0 && out.size() >= limit)) co_return out;
     }
     if (folded->foreign != 0) {
-      co_return Error{Code::unavailable, "somebody else than skiff changed etcd at revision " +
-                                             std::to_string(folded->foreign) +
-                                             ": that history cannot be told"};
+      co_return Error{Code::unavailable,
+                      "another client modified skiff's keys in etcd at revision " +
+                          std::to_string(folded->foreign) + "; that history is unavailable"};
     }
   }
 }

@@ -37,7 +37,8 @@ Task<std::vector<Result<Revision>>> EtcdLog::forward(std::vector<Op> ops) {
   if (decider() == store::Decider::nobody) {
     refused = offline_error();
   } else if (queued_jobs_ + ops.size() > kMaxJobs || queued_bytes_ + bytes > kMaxBytes) {
-    refused = Error{Code::too_many_requests, "etcd cannot keep up with the writes: try later"};
+    refused =
+        Error{Code::too_many_requests, "etcd cannot keep up with the writes; try again later"};
   }
   if (refused || ops.empty()) {
     const Result<Revision> same = refused ? Result<Revision>(*refused) : Result<Revision>(0);
@@ -154,10 +155,10 @@ Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
     const Known& found = written->found;
     if (auto no = refusal(op, found.exists, found.modified)) co_return *no;
     if (!looks) {
-      co_return Error{Code::conflict, quoted(op) + " was changed by somebody else meanwhile"};
+      co_return Error{Code::conflict, quoted(op) + " was modified concurrently"};
     }
   }
-  co_return Error{Code::too_many_requests, quoted(op) + " is changed by others all the time"};
+  co_return Error{Code::too_many_requests, quoted(op) + " has too many concurrent modifications"};
 }
 
 // An erase that brings no last state of its own shows the one there was.
@@ -200,7 +201,7 @@ Task<Result<EtcdLog::Written>> EtcdLog::write(JobPtr job, Known known) {
   if (!answer) {
     if (says_full(answer.error())) set_full(true);
     Error error = annotate(answer.error(), quoted(op));
-    if (maybe_done) error.message += " (not known whether it happened)";
+    if (maybe_done) error.message += " (it is not known whether the write was applied)";
     co_return error;
   }
   const auto read = read_txn(*answer);
@@ -235,9 +236,10 @@ Task<Result<Revision>> EtcdLog::own_write(std::string key, bool erase, std::uint
     const auto envelope = decode(answer->kvs[0].value);
     if (envelope && envelope->write_id == write_id) co_return answer->kvs[0].modified;
   }
-  co_return Error{Code::unavailable, "\"" + key +
-                                         "\": the connection to etcd broke and the key changed "
-                                         "meanwhile: not known whether it happened"};
+  co_return Error{Code::unavailable,
+                  "\"" + key +
+                      "\": the connection to etcd was lost and the key has since changed; it is "
+                      "not known whether the write was applied"};
 }
 
 }  // namespace skiff::etcd

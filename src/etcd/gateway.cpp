@@ -27,8 +27,9 @@ double seconds_of(Duration d) { return std::chrono::duration<double>(d).count();
 }  // namespace
 
 GatewayMetrics::GatewayMetrics(metrics::Registry& r)
-    : sent(r.counter("skiff_etcd_bytes_sent_total", "Bodies of requests to etcd.")),
-      received(r.counter("skiff_etcd_bytes_received_total", "Bodies of etcd's answers.")),
+    : sent(r.counter("skiff_etcd_bytes_sent_total", "Request body bytes sent to etcd.")),
+      received(
+          r.counter("skiff_etcd_bytes_received_total", "Response body bytes received from etcd.")),
       registry_(r) {}
 
 GatewayMetrics::Kind& GatewayMetrics::of(std::string_view path) {
@@ -38,14 +39,14 @@ GatewayMetrics::Kind& GatewayMetrics::of(std::string_view path) {
   const std::vector<std::string> label = {"request"};
   const metrics::LabelValues value = {std::string(name)};
   Kind kind{
-      registry_.counter("skiff_etcd_requests_total", "Requests to etcd, repeated ones too.", label,
+      registry_.counter("skiff_etcd_requests_total", "Requests to etcd, including retries.", label,
                         value),
       registry_.counter("skiff_etcd_failures_total",
                         "Requests that etcd refused or that did not reach it.", label, value),
-      registry_.histogram("skiff_etcd_request_seconds",
-                          "Until etcd's answer was there; of a watch, until it began.",
-                          {0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10},
-                          label, value)};
+      registry_.histogram(
+          "skiff_etcd_request_seconds",
+          "etcd request latency in seconds; for watches, the time to establish them.",
+          {0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10}, label, value)};
   return kinds_.emplace(std::string(name), kind).first->second;
 }
 
@@ -67,10 +68,10 @@ Result<void> check_options(const EtcdOptions& options) {
     return bad("etcd: the prefix \"" + prefix + "\" must begin with / and not end with it");
   }
   if (options.user.empty() != options.password.empty()) {
-    return bad("etcd: a user needs a password, and a password a user");
+    return bad("etcd: user and password must be set together");
   }
   if (options.tls.identity.certificate_pem.empty() != options.tls.identity.key_pem.empty()) {
-    return bad("etcd: a client certificate needs its key, and a key its certificate");
+    return bad("etcd: client certificate and key must be set together");
   }
   if (options.connections == 0 || options.request_timeout <= Duration::zero() ||
       options.health_interval <= Duration::zero() || options.lease < Duration(1s)) {
@@ -114,7 +115,7 @@ Task<Result<std::string>> LineReader::next(Duration idle) {
     }
     if (ended_) co_return *ended_;
     if (buffer_.size() > kMaxAnswer) {
-      co_return Error{Code::too_large, "etcd's answer is malformed: a message without an end"};
+      co_return Error{Code::too_large, "etcd's response is malformed: unterminated message"};
     }
     Task<Result<void>> filling = fill();
     const auto filled =
@@ -181,7 +182,7 @@ Task<Result<void>> Gateway::authenticate() {
       std::all_of(token_.begin(), token_.end(), [](char c) { return c > ' ' && c < '\x7f'; });
   if (usable) co_return Result<void>{};
   token_.clear();
-  co_return Error{Code::invalid, "etcd's answer is malformed: it has no token"};
+  co_return Error{Code::invalid, "etcd's response is malformed: it has no token"};
 }
 
 Task<Gateway::Attempt> Gateway::attempt(std::string path, std::string body, Duration limit) {

@@ -10,7 +10,7 @@ namespace {
 constexpr std::string_view kFull = "etcd's database is full";
 
 Error malformed(std::string_view what) {
-  return {Code::invalid, "etcd's answer is malformed: " + std::string(what)};
+  return {Code::invalid, "etcd's response is malformed: " + std::string(what)};
 }
 
 void add_bytes(std::string& out, std::string_view name, std::string_view bytes) {
@@ -238,7 +238,7 @@ Refusal refusal_of(int http_status, std::string_view body) {
   const api::Value* error = value ? value->find("error") : nullptr;
   if (error == nullptr) {
     const bool overloaded = http_status == 502 || http_status == 503 || http_status == 504;
-    return {Error{Code::unavailable, "this is no etcd with a v3 gateway: it answers with HTTP " +
+    return {Error{Code::unavailable, "the endpoint is not an etcd v3 gateway: it returned HTTP " +
                                          std::to_string(http_status)},
             overloaded};
   }
@@ -252,7 +252,7 @@ bool says_full(const Error& error) { return contains(error.message, kFull); }
 
 // The codes are gRPC's (google.golang.org/grpc/codes).
 Refusal refusal_of_status(std::int64_t code, std::string_view text) {
-  const std::string said = "etcd says: " + std::string(text.substr(0, 500));
+  const std::string said = "etcd error: " + std::string(text.substr(0, 500));
   if (contains(text, "required revision has been compacted")) {
     return {Error{Code::expired, "etcd has compacted that revision"}};
   }
@@ -260,7 +260,7 @@ Refusal refusal_of_status(std::int64_t code, std::string_view text) {
     return {Error{Code::bad_request, "that revision is in the future"}};
   }
   if (contains(text, "request is too large") || contains(text, "larger than max")) {
-    return {Error{Code::too_large, "larger than this etcd takes (--max-request-bytes)"}};
+    return {Error{Code::too_large, "the request exceeds etcd's size limit (--max-request-bytes)"}};
   }
   if (contains(text, "database space exceeded")) {
     return {
@@ -274,7 +274,7 @@ Refusal refusal_of_status(std::int64_t code, std::string_view text) {
     return {Error{Code::unauthorized, said}};
   }
   if (contains(text, "user name is empty")) {
-    return {Error{Code::unauthorized, "etcd asks for a user and a password"}};
+    return {Error{Code::unauthorized, "etcd requires a user and a password"}};
   }
   if (contains(text, "authentication failed") || contains(text, "authentication is not enabled")) {
     return {Error{Code::unauthorized, said}};

@@ -107,7 +107,7 @@ class ClientCall final : public Stream, private StreamEvents {
   void on_end(std::int32_t /*stream*/) override { over_ = true; }
   void on_close(std::int32_t /*stream*/, std::uint32_t error) override {
     over_ = true;
-    if (error != 0) why_ = "the stream was ended: " + std::string(nghttp2_http2_strerror(error));
+    if (error != 0) why_ = "the stream was reset: " + std::string(nghttp2_http2_strerror(error));
   }
 
   std::string request_;
@@ -115,7 +115,7 @@ class ClientCall final : public Stream, private StreamEvents {
   std::string http_status_;
   int status_ = -1;
   std::string message_;
-  std::string why_ = "there was no status";
+  std::string why_ = "no gRPC status received";
   bool over_ = false;
   Link link_;
 };
@@ -124,7 +124,7 @@ Task<Result<std::unique_ptr<ClientCall>>> begin(Env env, std::string path, std::
                                                 std::string request, Duration timeout) {
   constexpr std::size_t kLongest = 107;  // sockaddr_un
   if (path.size() > kLongest) {
-    co_return Error{Code::bad_request, path + ": the path of a socket has 107 bytes at most"};
+    co_return Error{Code::bad_request, path + ": the socket path exceeds 107 bytes"};
   }
   Link::Socket socket(env.executor);
   boost::system::error_code ec;
@@ -141,10 +141,10 @@ Task<Result<std::string>> call_once(Env env, std::string socket, std::string met
   auto beginning = begin(env, std::move(socket), std::move(method), std::move(request), timeout);
   SKIFF_CO_TRY(const auto call, co_await std::move(beginning));
   SKIFF_CO_TRY(auto answer, co_await call->next());
-  if (!answer) co_return error_of(13, "no message came before the status");
+  if (!answer) co_return error_of(13, "no response message received before the status");
   // What the status says comes after the message.
   SKIFF_CO_TRY(const auto more, co_await call->next());
-  if (more) co_return error_of(13, "more than one message came");
+  if (more) co_return error_of(13, "more than one response message received");
   co_return std::move(*answer);
 }
 

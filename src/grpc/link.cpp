@@ -102,7 +102,7 @@ Link::Link(Socket socket, Side side, StreamEvents& events)
   const auto make = side == Side::client ? nghttp2_session_client_new : nghttp2_session_server_new;
   make(&session_, callbacks, this);
   nghttp2_session_callbacks_del(callbacks);
-  SKIFF_ASSERT(session_ != nullptr, "nghttp2 cannot make a session");
+  SKIFF_ASSERT(session_ != nullptr, "failed to create an nghttp2 session");
   const nghttp2_settings_entry settings[] = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 100}};
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings, 1);
 }
@@ -174,9 +174,8 @@ Result<std::optional<std::string>> take_message(std::string& input) {
     size = size << 8U | static_cast<unsigned char>(input[i]);
   }
   if (input[0] != '\0' || size > kMaxMessage) {
-    return Error{Code::bad_request, input[0] != '\0'
-                                        ? "a message is compressed, which was not asked for"
-                                        : "a message is longer than 4 MiB"};
+    return Error{Code::bad_request, input[0] != '\0' ? "unexpected compressed message"
+                                                     : "a message is longer than 4 MiB"};
   }
   if (input.size() - kPrefix < size) return std::optional<std::string>();
   std::string message = input.substr(kPrefix, size);

@@ -85,7 +85,7 @@ Result<Fields> Fields::read(std::string_view bytes) {
   while (!bytes.empty()) {
     Field field;
     if (!take_field(bytes, field) || out.fields_.size() == kMostFields) {
-      return Error{Code::invalid, "the answer is no protobuf message"};
+      return Error{Code::invalid, "the response is not a valid protobuf message"};
     }
     out.fields_.push_back(field);
   }

@@ -81,7 +81,7 @@ class Conversation final : private StreamEvents {
       co_return Error{Code::not_acceptable, "unknown method " + call->method};
     }
     SKIFF_CO_TRY(auto request, take_message(call->input));
-    if (!request) co_return Error{Code::bad_request, "there is no message"};
+    if (!request) co_return Error{Code::bad_request, "the request message is missing"};
     auto work = method->second(std::move(*request));
     co_return co_await std::move(work);
   }

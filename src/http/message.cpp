@@ -252,7 +252,7 @@ std::string Query::to_string() const {
 Result<Url> Url::parse(std::string_view text) {
   const auto refuse = [&](std::string_view why) {
     return Error{Code::bad_request,
-                 "\"" + std::string(text) + "\" is not a usable URL: " + std::string(why)};
+                 "\"" + std::string(text) + "\" is not a valid URL: " + std::string(why)};
   };
   Url url;
   std::string_view rest = text;
@@ -262,7 +262,7 @@ Result<Url> Url::parse(std::string_view text) {
   }
   const std::string_view scheme = rest.substr(0, scheme_end);
   if (!iequals(scheme, "http") && !iequals(scheme, "https")) {
-    return refuse("only http and https are known");
+    return refuse("only http and https are supported");
   }
   url.tls = iequals(scheme, "https");
   rest.remove_prefix(scheme_end + 3);
@@ -270,7 +270,7 @@ Result<Url> Url::parse(std::string_view text) {
   const std::size_t authority_end = std::min(rest.find_first_of("/?"), rest.size());
   std::string_view authority = rest.substr(0, authority_end);
   rest.remove_prefix(authority_end);
-  if (authority.find('@') != std::string_view::npos) return refuse("it holds user information");
+  if (authority.find('@') != std::string_view::npos) return refuse("it contains user information");
 
   std::string_view port;
   if (authority.starts_with('[')) {
@@ -284,8 +284,8 @@ Result<Url> Url::parse(std::string_view text) {
     url.host = authority.substr(0, colon);
     port = authority.substr(colon);
   }
-  if (url.host.empty()) return refuse("it names no host");
-  if (url.host.find_first_of(" \t\r\n%") != std::string::npos) return refuse("the host is odd");
+  if (url.host.empty()) return refuse("the host is missing");
+  if (url.host.find_first_of(" \t\r\n%") != std::string::npos) return refuse("the host is invalid");
   url.port = url.tls ? 443 : 80;
   if (port.size() > 1) {
     port.remove_prefix(1);
@@ -295,7 +295,7 @@ Result<Url> Url::parse(std::string_view text) {
     }
   }
   for (const char c : rest) {
-    if (c <= ' ' || c == '\x7f') return refuse("it holds spaces or control characters");
+    if (c <= ' ' || c == '\x7f') return refuse("it contains spaces or control characters");
   }
   url.target = rest.starts_with('/') ? std::string(rest) : "/" + std::string(rest);
   return url;

@@ -38,7 +38,7 @@ Refusal refusal_of(const ErrorCode& ec) {
   if (ec == beast::error::body_limit) return {413, "Request entity too large: limit exceeded"};
   if (ec == beast::error::bad_content_length || ec == beast::error::multiple_content_length ||
       ec == beast::error::bad_transfer_encoding) {
-    return {400, "the request's Content-Length and Transfer-Encoding are wrong or contradict"};
+    return {400, "the request's Content-Length and Transfer-Encoding are invalid or conflicting"};
   }
   if (ec == beast::error::bad_chunk || ec == beast::error::bad_chunk_extension) {
     return {400, "the chunked request body is malformed"};
@@ -111,7 +111,7 @@ class RequestMessage final : public beast::basic_parser<true> {
                     ec);
     }
     if (!iequals(codings.front(), "chunked")) {
-      return refuse(501, "only the transfer encoding \"chunked\" is known", ec);
+      return refuse(501, "only the transfer encoding \"chunked\" is supported", ec);
     }
   }
 
@@ -206,7 +206,7 @@ std::optional<Refusal> split_target(Request& request) {
       return std::nullopt;
     }
     const std::size_t scheme = rest.find("://");
-    if (scheme == std::string_view::npos) return Refusal{400, "the request target is no path"};
+    if (scheme == std::string_view::npos) return Refusal{400, "the request target is not a path"};
     rest.remove_prefix(scheme + 3);
     rest.remove_prefix(std::min(rest.find_first_of("/?"), rest.size()));
   }
@@ -262,7 +262,7 @@ ParseStep RequestParser::feed(std::string_view input) {
   if (!in_header) m.body_section_bytes += used;
   if (m.body_section_bytes > kFramingAllowance + 9 * m.body_bytes ||
       (ec && left > kMaxChunkHeader)) {
-    return impl_->fail(used, {400, "the chunked request body is mostly framing"});
+    return impl_->fail(used, {400, "the chunked request body has too much framing overhead"});
   }
   return {used, m.is_done() ? ParseStatus::complete : ParseStatus::need_more};
 }
@@ -311,17 +311,17 @@ ParseStep ResponseParser::feed(std::string_view input) {
   ErrorCode ec;
   const std::size_t used = m.put(boost::asio::const_buffer(input.data(), input.size()), ec);
   if (ec && ec != beast::error::need_more) {
-    impl_->problem = "the answer is not HTTP: " + ec.message();
+    impl_->problem = "the response is not HTTP: " + ec.message();
     return {used, ParseStatus::failed};
   }
   if (!m.is_header_done()) {
     impl_->header_bytes += used;
     if (impl_->header_bytes + (input.size() - used) > impl_->max_header_bytes) {
-      impl_->problem = "the answer's header is too large";
+      impl_->problem = "the response's header is too large";
       return {used, ParseStatus::failed};
     }
   } else if (ec && input.size() - used > kMaxChunkHeader) {
-    impl_->problem = "the answer's chunked body is malformed";
+    impl_->problem = "the response's chunked body is malformed";
     return {used, ParseStatus::failed};
   }
   return {used, m.is_done() ? ParseStatus::complete : ParseStatus::need_more};
@@ -333,8 +333,8 @@ ParseStatus ResponseParser::finish() {
   if (m.is_done()) return ParseStatus::complete;
   if (m.got_some()) m.put_eof(ec);
   if (!m.got_some() || ec) {
-    impl_->problem = m.got_some() ? "the server closed the connection in the middle of its answer"
-                                  : "the server closed the connection without an answer";
+    impl_->problem = m.got_some() ? "the server closed the connection in the middle of its response"
+                                  : "the server closed the connection without a response";
     return ParseStatus::failed;
   }
   return ParseStatus::complete;

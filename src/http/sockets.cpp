@@ -81,15 +81,15 @@ Error listen_error(int number, const std::string& address, std::uint16_t port,
                                      port_flag};
     case EACCES:
       return {Code::forbidden, "not allowed to listen on " + where +
-                                   ": ports below 1024 belong to root; choose another with " +
+                                   ": ports below 1024 require root; choose another with " +
                                    port_flag};
     case EADDRNOTAVAIL:
-      return {Code::bad_request,
-              "cannot listen on " + where + ": this machine does not have the address " + address};
+      return {Code::bad_request, "failed to listen on " + where +
+                                     ": this machine does not have the address " + address};
     case EAFNOSUPPORT:
-      return {Code::bad_request, "cannot listen on " + where + ": this machine has no IPv6"};
+      return {Code::bad_request, "failed to listen on " + where + ": this machine has no IPv6"};
     default:
-      return errno_error(number, "cannot listen on " + where);
+      return errno_error(number, "failed to listen on " + where);
   }
 }
 
@@ -100,7 +100,7 @@ Result<Listener> listen_on(const std::string& address, std::uint16_t port,
   SocketAddress where;
   socklen_t size = 0;
   if (!parse_address(address, port, where, size)) {
-    return Error{Code::bad_request, "\"" + address + "\" is no IP address to listen on"};
+    return Error{Code::bad_request, "\"" + address + "\" is not a valid IP address to listen on"};
   }
   const int family = where.any.sa_family;
   const int fd = ::socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, IPPROTO_TCP);
@@ -119,7 +119,7 @@ Result<Listener> listen_on(const std::string& address, std::uint16_t port,
 Result<Listener> taken_over(int fd) {
   const int flags = ::fcntl(fd, F_GETFL);
   if (flags < 0 || ::fcntl(fd, F_SETFL, flags | O_NONBLOCK) != 0) {
-    return errno_error(errno, "cannot listen on the given socket");
+    return errno_error(errno, "failed to listen on the given socket");
   }
   return Listener{fd, addresses_of(fd).local_port};
 }
@@ -170,8 +170,7 @@ Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t por
   addrinfo* found = nullptr;
   const int rc = ::getaddrinfo(host.c_str(), std::to_string(port).c_str(), &hints, &found);
   if (rc != 0) {
-    return Error{Code::unavailable,
-                 "cannot find the address of \"" + host + "\": " + ::gai_strerror(rc)};
+    return Error{Code::unavailable, "failed to resolve \"" + host + "\": " + ::gai_strerror(rc)};
   }
   for (const addrinfo* i = found; i != nullptr; i = i->ai_next) {
     endpoints.push_back(endpoint(i->ai_addr, i->ai_addrlen));
@@ -185,14 +184,14 @@ Result<int> start_connect(const Endpoint& endpoint) {
   std::memcpy(&address, endpoint.bytes.data(), std::min(endpoint.bytes.size(), sizeof address));
   const int fd =
       ::socket(address.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, IPPROTO_TCP);
-  if (fd < 0) return errno_error(errno, "cannot open a socket");
+  if (fd < 0) return errno_error(errno, "failed to open a socket");
   tune(fd);
   const auto size = static_cast<socklen_t>(endpoint.bytes.size());
   if (::connect(fd, &address.any, size) == 0 || errno == EINPROGRESS) return fd;
   const int number = errno;
   ::close(fd);
   return Error{Code::unavailable,
-               errno_error(number, "cannot connect to " + endpoint.text).message};
+               errno_error(number, "failed to connect to " + endpoint.text).message};
 }
 
 int connect_error(int fd) noexcept {

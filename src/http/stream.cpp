@@ -58,7 +58,7 @@ Error handshake_error(SSL* ssl, int ssl_error) {
     const bool http = reason == SSL_R_HTTP_REQUEST;
     ERR_clear_error();
     return {http ? Code::bad_request : Code::unavailable,
-            http ? "the client speaks plain HTTP to an HTTPS port" : "the peer does not speak TLS"};
+            http ? "the client sent plain HTTP to an HTTPS port" : "the peer does not use TLS"};
   }
   if (reason == SSL_R_CERTIFICATE_VERIFY_FAILED) {
     const long verdict = SSL_get_verify_result(ssl);
@@ -111,7 +111,7 @@ Stream::~Stream() { close(); }
 void Stream::set_tls(SslPtr ssl) {
   BIO* source = BIO_new_socket(native(), BIO_NOCLOSE);
   BIO* sink = BIO_new(sink_method());
-  SKIFF_ASSERT(source != nullptr && sink != nullptr, "OpenSSL cannot make a BIO");
+  SKIFF_ASSERT(source != nullptr && sink != nullptr, "failed to create an OpenSSL BIO");
   BIO_set_data(sink, &scratch_);
   BIO_set_init(sink, 1);
   SSL_set_bio(ssl.get(), source, sink);
@@ -155,7 +155,7 @@ Task<Result<void>> Stream::handshake() {
     if (done == 1) co_return Result<void>{};
     if (interrupts == interrupts_) co_await readable();
     if (interrupts != interrupts_) {
-      co_return Error{Code::timeout, "the TLS handshake took too long"};
+      co_return Error{Code::timeout, "the TLS handshake timed out"};
     }
   }
   co_return Error{Code::unavailable, "the connection closed during the TLS handshake"};

@@ -81,7 +81,7 @@ Result<void> use_identity(SSL_CTX* context, const TlsIdentity& identity, WallTim
   }
   for (std::size_t i = 1; i < chain.size(); ++i) SSL_CTX_add1_chain_cert(context, chain[i].get());
   if (SSL_CTX_use_PrivateKey(context, key.get()) != 1 || SSL_CTX_check_private_key(context) != 1) {
-    return tls_error(Code::invalid, "the TLS private key does not belong to its certificate");
+    return tls_error(Code::invalid, "the TLS private key does not match its certificate");
   }
   known_past = time_of(X509_get0_notBefore(chain.front().get()));
   return {};
@@ -100,7 +100,7 @@ Result<void> trust(SSL_CTX* context, std::string_view ca_pem) {
 Result<void> trust_system(SSL_CTX* context) {
   if (const char* file = ::getenv("SSL_CERT_FILE"); file != nullptr) {
     if (SSL_CTX_load_verify_file(context, file) == 1) return {};
-    return tls_error(Code::invalid, "SSL_CERT_FILE names a file that holds no certificates");
+    return tls_error(Code::invalid, "SSL_CERT_FILE names a file that contains no certificates");
   }
   for (const char* file : kSystemRoots) {
     if (::access(file, R_OK) == 0 && SSL_CTX_load_verify_file(context, file) == 1) return {};
@@ -165,7 +165,7 @@ std::string tls_error_text() {
 Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServerOptions& options) {
   init_openssl();
   SSL_CTX* context = SSL_CTX_new(TLS_server_method());
-  SKIFF_ASSERT(context != nullptr, "OpenSSL cannot make a TLS context");
+  SKIFF_ASSERT(context != nullptr, "failed to create a TLS context");
   std::shared_ptr<TlsContext> self(new TlsContext(context));
   set_common(context);
   SKIFF_CHECK(use_identity(context, options.identity, self->known_past_));
@@ -189,7 +189,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServer
 Result<std::shared_ptr<const TlsContext>> TlsContext::for_client(const TlsClientOptions& options) {
   init_openssl();
   SSL_CTX* context = SSL_CTX_new(TLS_client_method());
-  SKIFF_ASSERT(context != nullptr, "OpenSSL cannot make a TLS context");
+  SKIFF_ASSERT(context != nullptr, "failed to create a TLS context");
   std::shared_ptr<TlsContext> self(new TlsContext(context));
   set_common(context);
   if (!options.identity.empty()) {
@@ -214,7 +214,7 @@ bool speaks_http2(const ssl_st& ssl) noexcept {
 
 SslPtr TlsContext::server_session(WallTime now) const {
   SslPtr ssl(SSL_new(context_));
-  SKIFF_ASSERT(ssl != nullptr, "OpenSSL cannot make a TLS session");
+  SKIFF_ASSERT(ssl != nullptr, "failed to create a TLS session");
   SSL_set_accept_state(ssl.get());
   set_check_time(ssl.get(), check_time(now));
   return ssl;
@@ -222,7 +222,7 @@ SslPtr TlsContext::server_session(WallTime now) const {
 
 Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host) const {
   SslPtr ssl(SSL_new(context_));
-  SKIFF_ASSERT(ssl != nullptr, "OpenSSL cannot make a TLS session");
+  SKIFF_ASSERT(ssl != nullptr, "failed to create a TLS session");
   SSL_set_connect_state(ssl.get());
   const std::string& name = expected_name_.empty() ? host : expected_name_;
   const bool address = is_address(name);
@@ -232,7 +232,7 @@ Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host)
     X509_VERIFY_PARAM_set_hostflags(param, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
     const int ok = address ? X509_VERIFY_PARAM_set1_ip_asc(param, name.c_str())
                            : X509_VERIFY_PARAM_set1_host(param, name.c_str(), name.size());
-    if (ok != 1) return Error{Code::bad_request, "\"" + name + "\" is no TLS server name"};
+    if (ok != 1) return Error{Code::bad_request, "\"" + name + "\" is not a valid TLS server name"};
     set_check_time(ssl.get(), check_time(now));
   }
   return ssl;

@@ -164,7 +164,7 @@ std::optional<Identity> Catalog::identity_for(const Certificate& certificate) {
   std::string problem;
   Identity identity;
   if (!secret) {
-    problem = known ? "there is no such Secret" : "";
+    problem = known ? "Secret not found" : "";
   } else {
     identity = {certificate.ports, use.hosts, text_of(*secret, "tls.crt"),
                 text_of(*secret, "tls.key")};
@@ -173,7 +173,7 @@ std::optional<Identity> Catalog::identity_for(const Certificate& certificate) {
   }
   std::string& said = complaints_[use.secret];
   if (problem != said && !problem.empty()) {
-    log::warn("ingress", "a certificate is missing: the default one is shown",
+    log::warn("ingress", "failed to load TLS Secret; using the default certificate",
               {{"secret", use.secret.to_string()}, {"error", problem}});
   }
   said = problem;

@@ -12,7 +12,7 @@ namespace {
 constexpr std::size_t kLongest = 512 * 1024 * 1024;
 constexpr std::size_t kPart = 64 * 1024;
 
-Error gone() { return {Code::unavailable, "the other process is gone"}; }
+Error gone() { return {Code::unavailable, "the peer process has exited"}; }
 
 // Room for one descriptor beside the bytes.
 union Control {

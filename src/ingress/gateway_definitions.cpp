@@ -444,7 +444,7 @@ api::Value version_of(const api::Value& kind, const std::string& name, bool firs
 api::Value definition_of(const char* text) {
   // Anchors reach no further than a document: what is shared comes first in each.
   const auto kind = api::parse_yaml(std::string(kShared) + text);
-  SKIFF_ASSERT(kind.has_value(), "a built-in definition is well formed");
+  SKIFF_ASSERT(kind.has_value(), "invalid built-in CRD");
   api::Value names = (*kind)["names"];
   names.set("listKind", names["kind"].as_string() + "List");
   names.set("categories", api::Value::array({"gateway-api"}));

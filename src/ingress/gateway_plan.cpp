@@ -90,9 +90,9 @@ class Planner {
     GatewayVerdict& verdict = plan_.verdicts.gateways[gateway.key()];
     verdict.conditions = {
         {"Accepted", any, all ? "Accepted" : "ListenersNotValid",
-         all ? "The Gateway is served" : "Some listeners are not served; they say why"},
+         all ? "The Gateway is accepted" : "Some listeners are invalid; see their conditions"},
         {"Programmed", any, any ? "Programmed" : "Invalid",
-         any ? "The proxy of every node serves it" : "No listener can be served"}};
+         any ? "Programmed in the ingress proxy on every node" : "No listener is valid"}};
   }
 
   void judge_listener(Listener& l) {
@@ -101,37 +101,39 @@ class Planner {
     const std::int64_t port = spec["port"].as_int();
     l.tls = protocol == "HTTPS";
     l.port = port == 80 ? web_.http : port == 443 ? web_.https : static_cast<std::uint16_t>(port);
-    Verdict accepted{"Accepted", true, "Accepted", "The listener is served"};
+    Verdict accepted{"Accepted", true, "Accepted", "The listener is accepted"};
     if (protocol != "HTTP" && !l.tls) {
-      accepted = {"Accepted", false, "UnsupportedProtocol", "Served are HTTP and HTTPS"};
+      accepted = {"Accepted", false, "UnsupportedProtocol", "Only HTTP and HTTPS are supported"};
     } else if (l.tls && spec["tls"]["mode"].as_string_or("Terminate") != "Terminate") {
-      accepted = {"Accepted", false, "UnsupportedValue", "TLS ends here: mode Terminate"};
+      accepted = {"Accepted", false, "UnsupportedValue", "Only TLS mode Terminate is supported"};
     }
     const Verdict refs = judge_references(l);
     const auto known = plan_.ports.find(l.port);
     const bool conflict = known != plan_.ports.end() && known->second != l.tls;
     if (conflict)
-      accepted = {"Accepted", false, "PortUnavailable", "The port has another protocol"};
+      accepted = {"Accepted", false, "PortUnavailable",
+                  "The port is in use with a different protocol"};
     l.serves = accepted.good && refs.good;
     if (l.serves) plan_.ports.emplace(l.port, l.tls);
     l.verdict.conditions = {
         accepted,
         refs,
         {"Programmed", l.serves, l.serves ? "Programmed" : "Invalid",
-         l.serves ? "The proxy of every node serves it" : "The listener is not valid"},
+         l.serves ? "Programmed in the ingress proxy on every node" : "The listener is not valid"},
         {"Conflicted", conflict, conflict ? "ProtocolConflict" : "NoConflicts",
-         conflict ? "The port has another protocol" : "No other listener is in its way"}};
+         conflict ? "The port is in use with a different protocol"
+                  : "No conflicts with other listeners"}};
   }
 
   Verdict judge_references(Listener& l) {
     const Value& kinds = (*l.spec)["allowedRoutes"]["kinds"];
-    Verdict out{"ResolvedRefs", true, "ResolvedRefs", "All references are good"};
+    Verdict out{"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
     if (kinds.empty()) l.verdict.kinds = {"HTTPRoute"};
     for (const Value& kind : kinds.items()) {
       if (is_kind(kind, kGatewayGroup, "HTTPRoute") && kind["kind"].is_string()) {
         l.verdict.kinds = {"HTTPRoute"};
       } else {
-        out = {"ResolvedRefs", false, "InvalidRouteKinds", "Served are HTTPRoutes"};
+        out = {"ResolvedRefs", false, "InvalidRouteKinds", "Only HTTPRoute is supported"};
       }
     }
     if (!l.tls) return out;
@@ -139,7 +141,8 @@ class Planner {
       const std::string& ns = ref["namespace"].as_string();
       const NamespacedName secret{ns.empty() ? l.gateway->ns() : ns, ref["name"].as_string()};
       if (!is_kind(ref, "", "Secret")) {
-        return {"ResolvedRefs", false, "InvalidCertificateRef", "Certificates are in Secrets"};
+        return {"ResolvedRefs", false, "InvalidCertificateRef",
+                "A certificateRef must refer to a Secret"};
       }
       if (!granted(kGatewayGroup, "Gateway", l.gateway->ns(), "", "Secret", secret)) {
         return {"ResolvedRefs", false, "RefNotPermitted",
@@ -205,12 +208,13 @@ class Planner {
       std::ranges::move(ingress::routes_of(route, hosts, l.port, usable),
                         std::back_inserter(plan_.routes));
     }
-    if (hosted) return {"Accepted", true, "Accepted", "The route is served"};
+    if (hosted) return {"Accepted", true, "Accepted", "The route is accepted"};
     if (!named) return {"Accepted", false, "NoMatchingParent", "The Gateway has no such listener"};
     if (!allowed) {
-      return {"Accepted", false, "NotAllowedByListeners", "No listener lets this route in"};
+      return {"Accepted", false, "NotAllowedByListeners", "No listener allows this route"};
     }
-    return {"Accepted", false, "NoMatchingListenerHostname", "No listener has one of its hosts"};
+    return {"Accepted", false, "NoMatchingListenerHostname",
+            "No listener matches the route's hostnames"};
   }
 
   static std::vector<std::string> hosts_of(const Listener& l, const api::Object& route) {
@@ -228,7 +232,7 @@ class Planner {
     const std::string& ns = backend["namespace"].as_string();
     const NamespacedName service{ns.empty() ? route.ns() : ns, backend["name"].as_string()};
     if (!is_kind(backend, "", "Service")) {
-      return {"ResolvedRefs", false, "InvalidKind", "Backends are Services"};
+      return {"ResolvedRefs", false, "InvalidKind", "A backendRef must refer to a Service"};
     }
     if (!granted(kGatewayGroup, "HTTPRoute", route.ns(), "", "Service", service)) {
       return {"ResolvedRefs", false, "RefNotPermitted",
@@ -238,7 +242,7 @@ class Planner {
       return {"ResolvedRefs", false, "BackendNotFound",
               "There is no Service " + service.to_string()};
     }
-    return {"ResolvedRefs", true, "ResolvedRefs", "All references are good"};
+    return {"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
   }
 
   Verdict judge_backends(const api::Object& route) const {
@@ -253,7 +257,7 @@ class Planner {
         if (!verdict.good) return verdict;
       }
     }
-    return {"ResolvedRefs", true, "ResolvedRefs", "All references are good"};
+    return {"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
   }
 
   const GatewayWorld& world_;

@@ -50,7 +50,7 @@ struct Ingress::State {
       const Result<void> told = co_await tell();
       if (!told) {
         if (told.error().message != trouble) {
-          log::warn("ingress", "Ingresses are not served on this node", {{"error", told.error()}});
+          log::warn("ingress", "failed to serve Ingresses on this node", {{"error", told.error()}});
         }
         trouble = told.error().message;
         co_await env.clock->sleep_for(kRetry);
@@ -82,7 +82,7 @@ struct Ingress::State {
   Task<Result<void>> begin() {
     process.reset();
     auto started = Process::start(env, *group, [this] {
-      log::error("ingress", "the proxy has ended; it is started again");
+      log::error("ingress", "ingress proxy exited; restarting");
       lost = true;
       moved.notify_all();
     });
@@ -129,7 +129,7 @@ struct Ingress::State {
     if (options.log_file.empty()) co_return Result<void>{};
     const int fd = open_log(options.log_file);
     if (fd < 0) {
-      log::warn("ingress", "requests are not logged",
+      log::warn("ingress", "failed to open the ingress access log",
                 {{"error", errno_error(errno, options.log_file)}});
       co_return Result<void>{};
     }

@@ -67,11 +67,11 @@ Result<int> Listeners::open(std::uint16_t port) {
   const int fd = listen_on(address_, port);
   if (fd >= 0) return sockets_.emplace(port, fd).first->second;
   if (fd == -EADDRINUSE) {
-    return Error{Code::unavailable, "port " + std::to_string(port) +
-                                        " is taken by another program: stop it, or choose others "
-                                        "with --ingress-ports HTTP,HTTPS"};
+    return Error{Code::unavailable,
+                 "port " + std::to_string(port) +
+                     " is in use by another program; stop it, or set --ingress-ports HTTP,HTTPS"};
   }
-  return errno_error(-fd, "listening on port " + std::to_string(port));
+  return errno_error(-fd, "failed to listen on port " + std::to_string(port));
 }
 
 void Listeners::close(std::uint16_t port) {

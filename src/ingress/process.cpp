@@ -22,7 +22,7 @@ Result<std::unique_ptr<Process>> Process::start(Env env, TaskGroup& group,
                                                 std::function<void()> ended) {
   int pair[2];
   if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
-    return errno_error(errno, "starting the proxy");
+    return errno_error(errno, "failed to start the proxy");
   }
   const int stdio[3] = {pair[1], STDERR_FILENO, STDERR_FILENO};
   const auto pid = sys::spawn_self({"skiff", "ingress-proxy"}, stdio);
@@ -30,7 +30,7 @@ Result<std::unique_ptr<Process>> Process::start(Env env, TaskGroup& group,
   const int pidfd = pid ? sys::real_system().pidfd_open(*pid) : -1;
   if (!pid || pidfd < 0) {
     ::close(pair[0]);
-    return pid ? errno_error(-pidfd, "watching the proxy") : pid.error();
+    return pid ? errno_error(-pidfd, "failed to watch the proxy") : pid.error();
   }
   auto watched = std::make_shared<Watched>(env.executor, *pid, pidfd);
   watched->ended = std::move(ended);

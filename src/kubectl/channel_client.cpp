@@ -29,7 +29,7 @@ Result<std::optional<ServerFrame>> take_frame(std::string& buffer) {
   const auto byte = [&](std::size_t i) { return static_cast<unsigned char>(buffer[i]); };
   if (buffer.size() < 2) return std::optional<ServerFrame>();
   if ((byte(0) & 0x70U) != 0 || (byte(1) & 0x80U) != 0)
-    return bad_request("the server sent no WebSocket frame");
+    return bad_request("the server sent an invalid WebSocket frame");
   std::uint64_t size = byte(1) & 0x7fU;
   std::size_t head = 2;
   const std::size_t more = size == 126 ? 2 : size == 127 ? 8 : 0;

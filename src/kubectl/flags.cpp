@@ -104,9 +104,9 @@ Result<void> Flags::set(Flag& flag, std::string_view value, std::string_view sho
   } else if (auto* number = std::get_if<std::int64_t*>(&flag.target)) {
     const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), **number);
     if (error != std::errc() || end != value.data() + value.size())
-      return refuse("want a whole number");
+      return refuse("expected an integer");
   } else if (auto* boolean = std::get_if<bool*>(&flag.target)) {
-    if (value != "true" && value != "false") return refuse("want true or false");
+    if (value != "true" && value != "false") return refuse("expected true or false");
     **boolean = value == "true";
   } else if (auto* repeated = std::get_if<Repeated*>(&flag.target)) {
     if (!flag.given) (*repeated)->values.clear();
@@ -178,7 +178,7 @@ Result<std::vector<std::string>> Flags::parse(std::span<const std::string> args)
 
 Result<void> Flags::load(const api::Value& document, std::string_view file) {
   if (!document.is_object() && !document.is_null()) {
-    return bad_request(std::string(file) + ": want a mapping of flag names to values");
+    return bad_request(std::string(file) + ": expected a mapping of flag names to values");
   }
   for (const auto& [key, value] : document.members()) {
     const std::string shown = std::string(file) + ": " + std::string(key);

@@ -114,7 +114,7 @@ Result<Value> secret(const std::string& sort, const std::string& name, const Req
     return v;
   }
   if (sort != "docker-registry")
-    return bad_request("want create secret generic|tls|docker-registry NAME");
+    return bad_request("expected create secret generic|tls|docker-registry NAME");
   const std::string server = o.text("docker-server");
   const std::string user = o.text("docker-username");
   const std::string password = o.text("docker-password");
@@ -208,7 +208,7 @@ Result<Value> service(const std::string& sort, const std::string& name, const Re
     if (sort == word) type = meaning;
   }
   if (type.empty())
-    return bad_request("want create service clusterip|nodeport|loadbalancer|externalname NAME");
+    return bad_request("expected create service clusterip|nodeport|loadbalancer|externalname NAME");
   const Value labels = Value::object({{"app", name}});
   Value v = head("v1", "Service", name);
   v.member("metadata").set("labels", labels);
@@ -370,7 +370,7 @@ Result<Value> ingress(const std::string& name, const Request& r) {
       std::getline(in, *part, end);
     }
     if (service.empty() || port.empty() || (!tls.empty() && tls != "tls")) {
-      return bad_request("--rule " + rule + ": want HOST/PATH=SERVICE:PORT[,tls[=SECRET]]");
+      return bad_request("--rule " + rule + ": expected HOST/PATH=SERVICE:PORT[,tls[=SECRET]]");
     }
     const bool prefix = path.ends_with('*');
     if (prefix) path.pop_back();
@@ -409,8 +409,8 @@ Result<Value> named(const std::string& type, const std::string& name, const Requ
   if (type == "quota" || type == "resourcequota") return quota(name, r);
   if (type == "poddisruptionbudget" || type == "pdb") return budget(name, r);
   if (type == "priorityclass" || type == "pc") return priority_class(name, r);
-  return bad_request("create does not make a " + type +
-                     " from flags: write it as a file (kubectl create -f), or use kubectl itself");
+  return bad_request("creating a " + type +
+                     " from flags is not supported; use kubectl create -f, or the full kubectl");
 }
 
 }  // namespace

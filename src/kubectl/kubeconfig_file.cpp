@@ -60,13 +60,11 @@ class Lock {
         held_ = true;
         return {};
       }
-      if (errno != EEXIST) return errno_error(errno, "cannot make " + path_);
+      if (errno != EEXIST) return errno_error(errno, "failed to create " + path_);
       ::usleep(kPause);
     }
-    return Error{Code::conflict,
-                 "another program is changing this kubeconfig, or did not clean up "
-                 "after itself: remove " +
-                     path_ + " if none is"};
+    return Error{Code::conflict, "the kubeconfig is locked by another program; remove " + path_ +
+                                     " if the lock is stale"};
   }
 
  private:
@@ -77,10 +75,10 @@ class Lock {
 Result<void> write_whole(int fd, std::string_view text) {
   while (!text.empty()) {
     const ssize_t n = ::write(fd, text.data(), text.size());
-    if (n < 0 && errno != EINTR) return errno_error(errno, "cannot write");
+    if (n < 0 && errno != EINTR) return errno_error(errno, "failed to write");
     if (n > 0) text.remove_prefix(static_cast<std::size_t>(n));
   }
-  return ::fsync(fd) == 0 ? Result<void>() : errno_error(errno, "cannot write");
+  return ::fsync(fd) == 0 ? Result<void>() : errno_error(errno, "failed to write");
 }
 
 Result<void> replace_file(const std::string& path, std::string_view text) {
@@ -91,13 +89,13 @@ Result<void> replace_file(const std::string& path, std::string_view text) {
   const std::string fresh = path + ".skiff-new";
   ::unlink(fresh.c_str());
   const int fd = ::open(fresh.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-  if (fd < 0) return errno_error(errno, "cannot create " + fresh);
+  if (fd < 0) return errno_error(errno, "failed to create " + fresh);
   if (::fchown(fd, was.st_uid, was.st_gid) != 0) errno = 0;  // not ours to give: it stays ours
   if (exists) ::fchmod(fd, was.st_mode & 07777U);
   Result<void> done = write_whole(fd, text);
   ::close(fd);
   if (done && ::rename(fresh.c_str(), path.c_str()) != 0) {
-    done = errno_error(errno, "cannot replace " + path);
+    done = errno_error(errno, "failed to replace " + path);
   }
   if (!done) ::unlink(fresh.c_str());
   return done;
@@ -109,11 +107,11 @@ Result<Value> read_config(const std::string& path) {
   std::ifstream in(path, std::ios::binary);
   std::stringstream text;
   text << in.rdbuf();
-  if (!in) return Error{Code::forbidden, "it cannot be read"};
+  if (!in) return Error{Code::forbidden, "failed to read the file"};
   SKIFF_TRY(auto documents, api::parse_yaml_stream(text.str()));
   if (documents.empty()) return Value::object();
   if (documents.size() > 1 || !documents[0].is_object()) {
-    return Error{Code::bad_request, "this is no kubeconfig"};
+    return Error{Code::bad_request, "not a valid kubeconfig"};
   }
   return std::move(documents[0]);
 }
@@ -125,7 +123,7 @@ Result<void> change_locked(const std::string& path,
   const std::string text = api::to_yaml(config);
   const auto again = api::parse_yaml(text);
   if (!again || !(*again == config)) {
-    return Error{Code::internal, "it holds something that would not survive being written"};
+    return Error{Code::internal, "rewriting the file would lose some of its content"};
   }
   return replace_file(path, text);
 }
@@ -178,7 +176,7 @@ Result<void> change_kubeconfig(const std::string& path,
   Lock lock(real.string() + ".lock");
   Result<void> done = lock.acquire();
   if (done) done = change_locked(real.string(), change);
-  return done ? done : Result<void>(annotate(done.error(), path + " is left as it is"));
+  return done ? done : Result<void>(annotate(done.error(), path + " was not modified"));
 }
 
 }  // namespace skiff::kubectl

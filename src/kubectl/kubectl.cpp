@@ -31,8 +31,7 @@ int unknown_verb(const std::string& verb) {
   constexpr std::string_view kUpstreams[] = {"alpha",  "certificate", "debug",  "kustomize",
                                              "kuberc", "options",     "plugin", "proxy"};
   if (std::ranges::find(kUpstreams, verb) != std::end(kUpstreams)) {
-    std::fprintf(stderr,
-                 "error: skiff has the verbs of a working day; \"%s\" needs kubectl itself\n",
+    std::fprintf(stderr, "error: skiff kubectl does not support \"%s\"; use the full kubectl\n",
                  verb.c_str());
     return 1;
   }
@@ -43,9 +42,9 @@ int unknown_verb(const std::string& verb) {
   if (!meant.empty()) {
     std::fprintf(stderr, "\nDid you mean this?\n\t%s\n", meant.c_str());
   } else {
-    std::fprintf(stderr,
-                 "skiff knows the everyday verbs (skiff kubectl --help): use kubectl itself "
-                 "for more\n");
+    std::fprintf(
+        stderr,
+        "skiff kubectl --help lists the supported commands; use the full kubectl for others\n");
   }
   return 1;
 }
@@ -111,7 +110,7 @@ int kubectl_main(std::vector<std::string> args) {
   if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
   if (request.verb == "config") return config_main(request);
   const std::string script = completion_script(request.words.empty() ? "" : request.words[0]);
-  std::fputs(script.empty() ? "want completion bash|zsh|fish\n" : script.c_str(),
+  std::fputs(script.empty() ? "expected completion bash|zsh|fish\n" : script.c_str(),
              script.empty() ? stderr : stdout);
   return script.empty() ? 1 : 0;
 }

@@ -59,99 +59,119 @@ struct VerbEntry {
 };
 
 constexpr VerbEntry kRows[] = {
-    {"get ", "sort-by", Kind::text, "PATH", "order, such as .metadata.name"},
-    {"get ", "label-columns", Kind::list, "LABEL,...", "a column for each", 'L'},
-    {"get ", "show-kind", Kind::on, "", "TYPE/ before names"},
-    {"get ", "raw", Kind::text, "PATH", "what the server answers there"},
-    {"get ", "watch-only", Kind::on, "", "changes alone"},
-    {"get ", "output-watch-events", Kind::on, "", "what kind of change it was"},
-    {"get patch auth ", "subresource", Kind::text, "NAME", "of the object: status, scale"},
-    {"get apply create edit ", "show-managed-fields", Kind::on, "", "in json and yaml"},
-    {"apply diff ", "server-side", Kind::on, "", "the server merges"},
-    {"apply diff ", "force-conflicts", Kind::on, "", "with --server-side: win conflicts"},
+    {"get ", "sort-by", Kind::text, "PATH", "JSONPath to sort by, such as .metadata.name"},
+    {"get ", "label-columns", Kind::list, "LABEL,...", "labels to show as additional columns", 'L'},
+    {"get ", "show-kind", Kind::on, "", "prefix each name with its resource type"},
+    {"get ", "raw", Kind::text, "PATH", "request this API path and print the raw response"},
+    {"get ", "watch-only", Kind::on, "", "watch for changes without listing first"},
+    {"get ", "output-watch-events", Kind::on, "", "with --watch, show the type of each event"},
+    {"get patch auth ", "subresource", Kind::text, "NAME",
+     "subresource to use, such as status or scale"},
+    {"get apply create edit ", "show-managed-fields", Kind::on, "",
+     "include managedFields in JSON and YAML output"},
+    {"apply diff ", "server-side", Kind::on, "", "use server-side apply"},
+    {"apply diff ", "force-conflicts", Kind::on, "",
+     "with --server-side, take ownership of conflicting fields"},
     {"apply create label annotate patch replace scale set edit expose run autoscale diff taint ",
-     "field-manager", Kind::text, "NAME", "who is said to have changed it"},
-    {"delete ", "now", Kind::on, "", "one second to end in"},
-    {"delete ", "cascade", Kind::text, "background|foreground|orphan", "what it owns", '\0',
-     "background"},
-    {"label annotate taint ", "overwrite", Kind::on, "", "values that are there"},
-    {"label annotate set ", "list", Kind::on, "", "show, change nothing"},
-    {"create run set ", "image", Kind::list, "IMAGE", "of the container"},
-    {"create run expose ", "port", Kind::number, "PORT", "that it listens on"},
-    {"create ", "from-literal", Kind::list, "KEY=VALUE", "configmap, secret"},
-    {"create ", "from-file", Kind::list, "[KEY=]FILE", "configmap, secret"},
-    {"create ", "from-env-file", Kind::list, "FILE", "configmap, secret"},
-    {"create expose patch ", "type", Kind::text, "TYPE", "secret, service; patch: json, merge"},
-    {"create ", "cert", Kind::text, "FILE", "secret tls"},
-    {"create ", "key", Kind::text, "FILE", "secret tls"},
-    {"create ", "docker-server", Kind::text, "HOST", "secret docker-registry", '\0',
-     "https://index.docker.io/v1/"},
-    {"create ", "docker-username", Kind::text, "NAME", "secret docker-registry"},
-    {"create ", "docker-password", Kind::text, "TEXT", "secret docker-registry"},
-    {"create ", "docker-email", Kind::text, "TEXT", "secret docker-registry"},
-    {"create ", "from", Kind::text, "cronjob/NAME", "job"},
-    {"create ", "rule", Kind::list, "HOST/PATH=SERVICE:PORT[,tls=SECRET]", "ingress"},
-    {"create ", "class", Kind::text, "NAME", "ingress"},
-    {"create ", "schedule", Kind::text, "CRON", "cronjob"},
-    {"create run ", "restart", Kind::text, "POLICY", "Always, OnFailure, Never"},
-    {"create ", "tcp", Kind::list, "PORT[:TARGET]", "service"},
-    {"create ", "node-port", Kind::number, "PORT", "service nodeport"},
-    {"create ", "clusterip", Kind::text, "ADDR", "service clusterip; None: headless"},
-    {"create ", "external-name", Kind::text, "NAME", "service externalname"},
-    {"create ", "verb", Kind::list, "VERB,...", "role, clusterrole"},
-    {"create ", "resource", Kind::list, "TYPE,...", "role, clusterrole"},
-    {"create ", "resource-name", Kind::list, "NAME,...", "role, clusterrole"},
-    {"create ", "non-resource-url", Kind::list, "PATH,...", "clusterrole"},
-    {"create ", "role", Kind::text, "NAME", "rolebinding"},
-    {"create ", "clusterrole", Kind::text, "NAME", "rolebinding, clusterrolebinding"},
-    {"create ", "user", Kind::list, "NAME", "rolebinding, clusterrolebinding"},
-    {"create ", "group", Kind::list, "NAME", "rolebinding, clusterrolebinding"},
-    {"create set ", "serviceaccount", Kind::list, "NS:NAME", "rolebinding, clusterrolebinding"},
-    {"create ", "hard", Kind::text, "NAME=AMOUNT,...", "quota"},
-    {"create ", "min-available", Kind::text, "N", "poddisruptionbudget"},
-    {"create ", "max-unavailable", Kind::text, "N", "poddisruptionbudget"},
-    {"create ", "value", Kind::number, "N", "priorityclass"},
-    {"create ", "global-default", Kind::on, "", "priorityclass"},
-    {"create ", "description", Kind::text, "TEXT", "priorityclass"},
-    {"create ", "preemption-policy", Kind::text, "POLICY", "priorityclass"},
-    {"create ", "duration", Kind::text, "SPAN", "token"},
-    {"run ", "command", Kind::on, "", "arguments are the command"},
-    {"run ", "env", Kind::list, "NAME=VALUE", "environment"},
-    {"run expose ", "labels", Kind::text, "KEY=VALUE,...", "of what is made", 'l'},
-    {"run ", "image-pull-policy", Kind::text, "POLICY", "Always, IfNotPresent, Never"},
-    {"run ", "rm", Kind::on, "", "with -i: delete it afterwards"},
-    {"run exec attach ", "stdin", Kind::on, "", "pass standard input", 'i'},
-    {"run exec attach ", "tty", Kind::on, "", "a terminal", 't'},
-    {"expose autoscale ", "name", Kind::text, "NAME", "of what is made"},
-    {"expose ", "target-port", Kind::text, "PORT", "where pods listen"},
-    {"expose ", "protocol", Kind::text, "TCP|UDP|SCTP", "of the port"},
-    {"expose ", "cluster-ip", Kind::text, "ADDR", "None: headless"},
-    {"expose ", "session-affinity", Kind::text, "None|ClientIP", "of clients"},
-    {"autoscale ", "min", Kind::number, "N", "replicas at least", '\0', "-1"},
-    {"autoscale ", "max", Kind::number, "N", "replicas at most", '\0', "-1"},
-    {"autoscale ", "cpu-percent", Kind::number, "N", "of the request, on average", '\0', "-1"},
-    {"set ", "limits", Kind::text, "cpu=N,...", "set resources"},
-    {"set ", "requests", Kind::text, "cpu=N,...", "set resources"},
-    {"scale ", "current-replicas", Kind::number, "N", "only when it has so many", '\0', "-1"},
-    {"patch ", "patch", Kind::text, "DOCUMENT", "what changes", 'p'},
-    {"patch ", "patch-file", Kind::text, "FILE", "what changes"},
-    {"logs ", "all-containers", Kind::on, "", "of the pod"},
-    {"logs ", "prefix", Kind::on, "", "pod and container before each line"},
-    {"port-forward ", "address", Kind::text, "ADDR", "where to listen (default localhost)"},
-    {"wait events ", "for", Kind::text, "WHAT", "condition=NAME, delete, ...; events: TYPE/NAME"},
-    {"events ", "types", Kind::list, "TYPE,...", "Normal, Warning"},
-    {"top ", "sort-by", Kind::text, "cpu|memory", "most first"},
-    {"top ", "containers", Kind::on, "", "of pods, each"},
-    {"describe ", "show-events", Kind::text, "true|false", "with its events", '\0', "true"},
-    {"explain ", "recursive", Kind::on, "", "fields of fields"},
-    {"drain ", "ignore-daemonsets", Kind::on, "", "leave their pods"},
-    {"drain ", "delete-emptydir-data", Kind::on, "", "pods with local storage too"},
-    {"drain ", "pod-selector", Kind::text, "LABELS", "only these pods"},
-    {"drain ", "force", Kind::on, "", "pods that nobody will replace, too"},
-    {"api-resources ", "namespaced", Kind::text, "true|false", "only those"},
-    {"api-resources ", "api-group", Kind::text, "GROUP", "only those of the group"},
-    {"config ", "current", Kind::on, "", "set-context: the current one"},
-    {"config ", "raw-secrets", Kind::on, "", "view: with keys and tokens"},
+     "field-manager", Kind::text, "NAME", "manager name to record in managedFields"},
+    {"delete ", "now", Kind::on, "", "use a grace period of one second"},
+    {"delete ", "cascade", Kind::text, "background|foreground|orphan",
+     "how to delete dependent objects (default background)", '\0', "background"},
+    {"label annotate taint ", "overwrite", Kind::on, "", "allow existing values to be replaced"},
+    {"label annotate set ", "list", Kind::on, "", "print the current values without changing them"},
+    {"create run set ", "image", Kind::list, "IMAGE", "container image"},
+    {"create run expose ", "port", Kind::number, "PORT", "port to expose"},
+    {"create ", "from-literal", Kind::list, "KEY=VALUE",
+     "key and value to add to a ConfigMap or Secret"},
+    {"create ", "from-file", Kind::list, "[KEY=]FILE", "file to add to a ConfigMap or Secret"},
+    {"create ", "from-env-file", Kind::list, "FILE",
+     "file of KEY=VALUE lines to add to a ConfigMap or Secret"},
+    {"create expose patch ", "type", Kind::text, "TYPE",
+     "Secret type, Service type, or patch type (strategic, json, merge)"},
+    {"create ", "cert", Kind::text, "FILE", "PEM certificate for a TLS Secret"},
+    {"create ", "key", Kind::text, "FILE", "PEM private key for a TLS Secret"},
+    {"create ", "docker-server", Kind::text, "HOST", "registry server for a docker-registry Secret",
+     '\0', "https://index.docker.io/v1/"},
+    {"create ", "docker-username", Kind::text, "NAME", "user name for a docker-registry Secret"},
+    {"create ", "docker-password", Kind::text, "TEXT", "password for a docker-registry Secret"},
+    {"create ", "docker-email", Kind::text, "TEXT", "email address for a docker-registry Secret"},
+    {"create ", "from", Kind::text, "cronjob/NAME", "CronJob to create the Job from"},
+    {"create ", "rule", Kind::list, "HOST/PATH=SERVICE:PORT[,tls=SECRET]",
+     "routing rule of an Ingress"},
+    {"create ", "class", Kind::text, "NAME", "IngressClass of an Ingress"},
+    {"create ", "schedule", Kind::text, "CRON", "schedule of a CronJob, in cron format"},
+    {"create run ", "restart", Kind::text, "POLICY", "restart policy: Always, OnFailure or Never"},
+    {"create ", "tcp", Kind::list, "PORT[:TARGET]", "TCP port and target port of a Service"},
+    {"create ", "node-port", Kind::number, "PORT", "node port of a NodePort Service"},
+    {"create ", "clusterip", Kind::text, "ADDR",
+     "IP address of a ClusterIP Service; None for headless"},
+    {"create ", "external-name", Kind::text, "NAME", "DNS name of an ExternalName Service"},
+    {"create ", "verb", Kind::list, "VERB,...", "verbs that a Role or ClusterRole allows"},
+    {"create ", "resource", Kind::list, "TYPE,...",
+     "resources that a Role or ClusterRole applies to"},
+    {"create ", "resource-name", Kind::list, "NAME,...",
+     "object names that a Role or ClusterRole is limited to"},
+    {"create ", "non-resource-url", Kind::list, "PATH,...",
+     "non-resource URLs that a ClusterRole allows"},
+    {"create ", "role", Kind::text, "NAME", "Role that a RoleBinding grants"},
+    {"create ", "clusterrole", Kind::text, "NAME",
+     "ClusterRole that a RoleBinding or ClusterRoleBinding grants"},
+    {"create ", "user", Kind::list, "NAME", "user to bind to the role"},
+    {"create ", "group", Kind::list, "NAME", "group to bind to the role"},
+    {"create set ", "serviceaccount", Kind::list, "NS:NAME", "ServiceAccount to bind to the role"},
+    {"create ", "hard", Kind::text, "NAME=AMOUNT,...", "hard limits of a ResourceQuota"},
+    {"create ", "min-available", Kind::text, "N", "minAvailable of a PodDisruptionBudget"},
+    {"create ", "max-unavailable", Kind::text, "N", "maxUnavailable of a PodDisruptionBudget"},
+    {"create ", "value", Kind::number, "N", "priority value of a PriorityClass"},
+    {"create ", "global-default", Kind::on, "", "make the PriorityClass the default"},
+    {"create ", "description", Kind::text, "TEXT", "description of a PriorityClass"},
+    {"create ", "preemption-policy", Kind::text, "POLICY", "preemption policy of a PriorityClass"},
+    {"create ", "duration", Kind::text, "DURATION", "lifetime of a ServiceAccount token"},
+    {"run ", "command", Kind::on, "", "use the arguments as the container's command"},
+    {"run ", "env", Kind::list, "NAME=VALUE", "environment variable to set in the container"},
+    {"run expose ", "labels", Kind::text, "KEY=VALUE,...", "labels for the new object", 'l'},
+    {"run ", "image-pull-policy", Kind::text, "POLICY",
+     "image pull policy: Always, IfNotPresent or Never"},
+    {"run ", "rm", Kind::on, "", "with -i, delete the pod when it exits"},
+    {"run exec attach ", "stdin", Kind::on, "", "pass standard input to the container", 'i'},
+    {"run exec attach ", "tty", Kind::on, "", "allocate a terminal", 't'},
+    {"expose autoscale ", "name", Kind::text, "NAME", "name of the new object"},
+    {"expose ", "target-port", Kind::text, "PORT", "container port that the Service forwards to"},
+    {"expose ", "protocol", Kind::text, "TCP|UDP|SCTP", "protocol of the Service port"},
+    {"expose ", "cluster-ip", Kind::text, "ADDR", "cluster IP of the Service; None for headless"},
+    {"expose ", "session-affinity", Kind::text, "None|ClientIP", "session affinity of the Service"},
+    {"autoscale ", "min", Kind::number, "N", "minimum number of replicas", '\0', "-1"},
+    {"autoscale ", "max", Kind::number, "N", "maximum number of replicas", '\0', "-1"},
+    {"autoscale ", "cpu-percent", Kind::number, "N",
+     "target average CPU utilization, in percent of the request", '\0', "-1"},
+    {"set ", "limits", Kind::text, "cpu=N,...", "resource limits, for set resources"},
+    {"set ", "requests", Kind::text, "cpu=N,...", "resource requests, for set resources"},
+    {"scale ", "current-replicas", Kind::number, "N",
+     "scale only if the current number of replicas is N", '\0', "-1"},
+    {"patch ", "patch", Kind::text, "DOCUMENT", "patch to apply", 'p'},
+    {"patch ", "patch-file", Kind::text, "FILE", "file with the patch to apply"},
+    {"logs ", "all-containers", Kind::on, "", "print the logs of all containers in the pod"},
+    {"logs ", "prefix", Kind::on, "", "prefix each line with the pod and container name"},
+    {"port-forward ", "address", Kind::text, "ADDR", "address to listen on (default localhost)"},
+    {"wait events ", "for", Kind::text, "WHAT",
+     "state to wait for (condition=NAME, delete, ...), or TYPE/NAME whose events to show"},
+    {"events ", "types", Kind::list, "TYPE,...", "event types to show: Normal, Warning"},
+    {"top ", "sort-by", Kind::text, "cpu|memory", "resource to sort by, in descending order"},
+    {"top ", "containers", Kind::on, "", "show usage per container"},
+    {"describe ", "show-events", Kind::text, "true|false",
+     "include the object's events (default true)", '\0', "true"},
+    {"explain ", "recursive", Kind::on, "", "show nested fields"},
+    {"drain ", "ignore-daemonsets", Kind::on, "", "skip pods managed by a DaemonSet"},
+    {"drain ", "delete-emptydir-data", Kind::on, "",
+     "also evict pods with emptyDir volumes, whose data is lost"},
+    {"drain ", "pod-selector", Kind::text, "LABELS",
+     "evict only pods that match this label selector"},
+    {"drain ", "force", Kind::on, "", "also evict pods that have no controller"},
+    {"api-resources ", "namespaced", Kind::text, "true|false",
+     "list only namespaced (true) or cluster-scoped (false) resources"},
+    {"api-resources ", "api-group", Kind::text, "GROUP", "list only resources in this API group"},
+    {"config ", "current", Kind::on, "", "with set-context, modify the current context"},
+    {"config ", "raw-secrets", Kind::on, "", "with view, include private keys and tokens"},
 };
 
 // "label " is part of "label annotate ", but not of "unlabel ".
@@ -179,43 +199,49 @@ std::span<const Entry> verbs() { return kVerbs; }
 void add_flags(Flags& f, Request& r, bool* show_help) {
   const auto is = [&](const char* verbs) { return has(verbs, r.verb); };
   f.add("kubeconfig", &r.kubeconfig, "FILE",
-        "default: $KUBECONFIG, else skiff's own, else ~/.kube/config");
-  f.add("context", &r.context, "NAME", "context of the kubeconfig");
-  f.add("namespace", &r.ns, "NS", "namespace", 'n');
-  f.add("output", &r.output, "FORMAT", "json, yaml, name, wide, jsonpath=..., custom-columns=...",
-        'o');
+        "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
+  f.add("context", &r.context, "NAME", "kubeconfig context to use");
+  f.add("namespace", &r.ns, "NS", "namespace to use (default: from the kubeconfig context)", 'n');
+  f.add("output", &r.output, "FORMAT",
+        "output format: json, yaml, name, wide, jsonpath=..., custom-columns=...", 'o');
   add_rows(f, r);
   if (!is("run expose ")) f.add("selector", &r.selector, "LABELS", "label selector", 'l');
-  if (is("expose ")) f.add("selector", &r.selector, "LABELS", "whom the service leads to");
-  f.add("all-namespaces", &r.all_namespaces, "", "all namespaces", 'A');
+  if (is("expose ")) f.add("selector", &r.selector, "LABELS", "pod selector of the Service");
+  f.add("all-namespaces", &r.all_namespaces, "", "act on all namespaces", 'A');
   f.add("field-selector", &r.field_selector, "FIELDS", "field selector");
   if (is("logs ")) {
-    f.add("follow", &r.follow, "", "keep reading", 'f');
-    f.add("previous", &r.previous, "", "the instance before", 'p');
-    f.add("timestamps", &r.timestamps, "", "show when");
-    f.add("tail", &r.tail, "N", "only the last N lines");
-    f.add("since", &r.since, "DURATION", "only what is newer");
+    f.add("follow", &r.follow, "", "stream new log lines", 'f');
+    f.add("previous", &r.previous, "", "print the logs of the previous container instance", 'p');
+    f.add("timestamps", &r.timestamps, "", "prefix each line with its timestamp");
+    f.add("tail", &r.tail, "N", "print only the last N lines");
+    f.add("since", &r.since, "DURATION", "print only lines newer than this duration, such as 5m");
   } else if (!is("exec attach cp top explain port-forward events auth config version ")) {
-    f.add("filename", &r.files, "FILE", "file, directory or - for standard input", 'f');
-    f.add("recursive", &r.recursive, "", "directories with all below", 'R');
+    f.add("filename", &r.files, "FILE", "manifest file or directory; - for standard input", 'f');
+    f.add("recursive", &r.recursive, "", "read the directories given with -f recursively", 'R');
   }
-  if (is("logs exec attach cp set ")) f.add("container", &r.container, "NAME", "container", 'c');
-  f.add("dry-run", &r.dry_run, "none|client|server", "show what would be, change nothing");
+  if (is("logs exec attach cp set "))
+    f.add("container", &r.container, "NAME", "container name", 'c');
+  f.add("dry-run", &r.dry_run, "none|client|server",
+        "show the result without persisting it (default none)");
   f.imply("dry-run", "client");
-  if (!is("drain ")) f.add("force", &r.force, "", "at once, without grace");
-  f.add("grace-period", &r.grace_period, "SECONDS", "time to end in");
-  f.add("all", &r.all, "", "all of the type");
-  f.add("ignore-not-found", &r.ignore_not_found, "", "absent things are no error");
-  f.add("no-headers", &r.no_headers, "", "no header line");
-  f.add("show-labels", &r.show_labels, "", "labels as last column");
+  if (!is("drain "))
+    f.add("force", &r.force, "", "delete immediately, without graceful termination");
+  f.add("grace-period", &r.grace_period, "SECONDS",
+        "termination grace period in seconds (default: the object's own)");
+  f.add("all", &r.all, "", "select all objects of the resource type");
+  f.add("ignore-not-found", &r.ignore_not_found, "", "do not fail if an object does not exist");
+  f.add("no-headers", &r.no_headers, "", "omit the header line");
+  f.add("show-labels", &r.show_labels, "", "show labels as the last column");
   // `rollout status` watches unless told otherwise; get and events only when told.
-  f.add("watch", is("rollout ") ? &r.wait : &r.watch, "", "then show changes", 'w');
-  if (!is("rollout ")) f.add("wait", &r.wait, "", "until it is gone (default true)");
-  if (is("scale create ")) f.add("replicas", &r.replicas, "N", "how many");
+  f.add("watch", is("rollout ") ? &r.wait : &r.watch, "", "watch for changes", 'w');
+  if (!is("rollout ")) f.add("wait", &r.wait, "", "wait until deletion completes (default true)");
+  if (is("scale create ")) f.add("replicas", &r.replicas, "N", "number of replicas");
   if (is("wait ")) r.timeout = "30s";
-  f.add("timeout", &r.timeout, "DURATION", "give up after");
-  if (is("rollout ")) f.add("to-revision", &r.to_revision, "N", "undo: that revision");
-  f.add("help", show_help, "", "show this", 'h');
+  f.add("timeout", &r.timeout, "DURATION", "maximum time to wait, such as 30s");
+  if (is("rollout "))
+    f.add("to-revision", &r.to_revision, "N",
+          "revision for rollout undo (default: the previous one)");
+  f.add("help", show_help, "", "show this help", 'h');
 }
 
 std::string completion_script(const std::string& shell) {

@@ -19,7 +19,8 @@ Error bad(std::string_view field, const std::string& why) {
 Result<std::int64_t> whole(std::string_view field, const Value& value, std::int64_t least,
                            std::int64_t most) {
   if (value.is_int() && value.as_int() >= least && value.as_int() <= most) return value.as_int();
-  return bad(field, "want a number from " + std::to_string(least) + " to " + std::to_string(most));
+  return bad(field,
+             "expected a number from " + std::to_string(least) + " to " + std::to_string(most));
 }
 
 // {"memory.available": "100Mi"} -> "memory.available<100Mi"
@@ -35,7 +36,7 @@ Result<std::string> thresholds(std::string_view field, const Value& value) {
 Result<void> reserve(std::string_view field, const Value& value, Options& o) {
   for (const auto& [name, amount] : value.members()) {
     const auto more = api::Quantity::parse(amount.as_string());
-    if (!more || more->negative()) return bad(field, "no quantity: " + amount.as_string());
+    if (!more || more->negative()) return bad(field, "invalid quantity: " + amount.as_string());
     std::string& sum = o.reserved[std::string(name)];
     const auto before = api::Quantity::parse(sum.empty() ? "0" : sum);
     sum = (*before + *more).to_string();
@@ -66,7 +67,7 @@ constexpr Field kFields[] = {
     {"containerLogMaxSize",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        const auto size = api::Quantity::parse(v.as_string());
-       if (!size || size->value() < 1) return bad(f, "want a size such as 10Mi");
+       if (!size || size->value() < 1) return bad(f, "expected a size such as 10Mi");
        o.log_max_bytes = size->value();
        return {};
      }},
@@ -145,7 +146,7 @@ Result<void> check(const Options& o) {
   SKIFF_TRY(const auto soft, parse_thresholds(o.eviction_soft));
   for (const Threshold& t : soft) {
     if (o.eviction_soft_grace.contains(t.signal)) continue;
-    return bad("evictionSoft", "evictionSoftGracePeriod says nothing about " + t.signal);
+    return bad("evictionSoft", "evictionSoftGracePeriod has no entry for " + t.signal);
   }
   return {};
 }
@@ -155,13 +156,13 @@ Result<void> check(const Options& o) {
 Result<Duration> parse_duration(std::string_view field, std::string_view text) {
   if (text.empty()) return bad(field, "a duration is missing");
   if (auto parsed = api::parse_go_duration(text)) return parsed;
-  return bad(field, "\"" + std::string(text) + "\" is no duration such as 1m30s");
+  return bad(field, "\"" + std::string(text) + "\" is not a valid duration, such as 1m30s");
 }
 
 Result<std::vector<std::string>> read_configuration(std::string_view text, Options& options) {
   SKIFF_TRY(const Value document, api::parse_yaml(text));
   if (document["kind"].as_string() != "KubeletConfiguration") {
-    return Error{Code::bad_request, "want a document of the kind KubeletConfiguration"};
+    return Error{Code::bad_request, "expected a document of the kind KubeletConfiguration"};
   }
   std::vector<std::string> ignored;
   for (const auto& [key, value] : document.members()) {

@@ -111,7 +111,8 @@ class Kubelet::Impl {
     SKIFF_CO_CHECK(server_.listen());
     listening_ = true;
     if (const Result<void> open = devices_.start(); !open) {
-      log::warn("kubelet", "device plug-ins cannot register", {{"error", open.error()}});
+      log::warn("kubelet", "failed to open the device plugin registration socket",
+                {{"error", open.error()}});
     }
     objects_.on_change([this](const std::string& uid) {
       const auto it = workers_.find(uid);
@@ -150,7 +151,7 @@ class Kubelet::Impl {
   // KEP-2000. Critical pods run on until the others had their time.
   Task<void> end_pods() {
     if (options_.shutdown_grace <= Duration::zero()) co_return;
-    log::info("kubelet", "the machine is shut down: pods are ended");
+    log::info("kubelet", "node is shutting down; terminating pods");
     node_.set_network_ready(false, "node is shutting down");
     worker_tasks_.spawn("node status", node_.report());
     const Duration others = options_.shutdown_grace - options_.shutdown_grace_critical;
@@ -181,7 +182,8 @@ class Kubelet::Impl {
     storage.added = [this](Plugin p) { return drivers_.add(p.name, p.endpoint); };
     storage.removed = [this](Plugin p) -> Task<void> {
       const Result<void> told = co_await drivers_.remove(p.name);
-      if (!told) log::warn("kubelet", "CSINode still names a driver", {{"error", told.error()}});
+      if (!told)
+        log::warn("kubelet", "failed to remove driver from CSINode", {{"error", told.error()}});
     };
     Plugins::Handler devices;
     devices.added = [this](Plugin p) { return claims_.add(std::move(p)); };
@@ -197,7 +199,7 @@ class Kubelet::Impl {
     for (;;) {
       const Result<void> done = co_await volumes_.tear_down(uid);
       if (done) co_return;
-      log::warn("kubelet", "volumes of a pod that is gone are still there",
+      log::warn("kubelet", "failed to clean up volumes of an orphaned pod",
                 {{"uid", uid}, {"error", done.error()}});
       co_await env_.clock->sleep_for(10s);
     }
@@ -208,7 +210,7 @@ class Kubelet::Impl {
     for (;;) {
       const Result<void> done = co_await claims_.unprepare(uid);
       if (done) co_return;
-      log::warn("kubelet", "a pod that is gone still has devices",
+      log::warn("kubelet", "failed to release devices of an orphaned pod",
                 {{"uid", uid}, {"error", done.error()}});
       co_await env_.clock->sleep_for(10s);
     }
@@ -276,10 +278,10 @@ class Kubelet::Impl {
       worker(pod->second).adopt(sandbox, containers);
     }
     for (const std::string& id : orphans) {
-      log::info("kubelet", "removing the sandbox of a pod that is gone", {{"sandbox", id}});
+      log::info("kubelet", "removing orphaned pod sandbox", {{"sandbox", id}});
       if (network_ != nullptr) co_await network_->detach(id);
       const Result<void> removed = co_await runtime_.remove_sandbox(id);
-      if (!removed) log::warn("kubelet", "sandbox not removed", {{"error", removed.error()}});
+      if (!removed) log::warn("kubelet", "failed to remove sandbox", {{"error", removed.error()}});
     }
     const std::vector<std::string> on_disk = co_await volumes_.pods_on_disk();
     for (const std::string& uid : on_disk) {

@@ -287,7 +287,8 @@ Task<void> NodeReporter::register_node() {
     }
     if (known && !network_ready_) co_return;
     if (known && co_await write_status()) co_return;
-    if (!known) log::warn("kubelet", "node not registered yet", {{"error", known.error()}});
+    if (!known)
+      log::warn("kubelet", "failed to register node; retrying", {{"error", known.error()}});
     co_await env_.clock->sleep_for(1s);
   }
 }
@@ -296,7 +297,7 @@ Task<void> NodeReporter::report() {
   for (;;) {
     const Result<void> written = co_await write_status();
     if (written) co_return;
-    log::warn("kubelet", "node status not written", {{"error", written.error()}});
+    log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
     co_await env_.clock->sleep_for(1s);
   }
 }
@@ -370,7 +371,7 @@ Task<void> NodeReporter::renew_lease() {
     lease_ = (*written)->root();
   } else {
     lease_ = Value();  // conflict or gone: read it anew
-    log::debug("kubelet", "lease not renewed", {{"error", written.error()}});
+    log::debug("kubelet", "failed to renew node lease", {{"error", written.error()}});
   }
 }
 
@@ -383,7 +384,8 @@ Task<void> NodeReporter::run() {
     // A node whose network is late is first reported when that is there, or takes too long.
     if (reported_ && due) {
       const Result<void> written = co_await write_status();
-      if (!written) log::warn("kubelet", "node status not written", {{"error", written.error()}});
+      if (!written)
+        log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
     }
     co_await env_.clock->sleep_for(kLeaseInterval);
   }

@@ -42,8 +42,7 @@ Task<Result<void>> Plugins::introduce(std::string socket, Known* known) {
   Plugin plugin{info.text(1), info.text(2), info.text(3), info.texts(4)};
   if (plugin.endpoint.empty()) plugin.endpoint = socket;
   const auto handler = handlers_.find(plugin.type);
-  Result<void> taken =
-      Error{Code::invalid, "no plug-ins of the type \"" + plugin.type + "\" are known here"};
+  Result<void> taken = Error{Code::invalid, "plugin type \"" + plugin.type + "\" is not supported"};
   if (handler != handlers_.end()) {
     auto adding = handler->second.added(plugin);
     taken = co_await std::move(adding);
@@ -54,7 +53,9 @@ Task<Result<void>> Plugins::introduce(std::string socket, Known* known) {
       grpc::call(env_, socket, "/pluginregistration.Registration/NotifyRegistrationStatus",
                  verdict.take(), kPatience);
   const auto told = co_await std::move(telling);
-  if (!told) log::debug("kubelet", "a plug-in was not told", {{"error", told.error()}});
+  if (!told)
+    log::debug("kubelet", "failed to notify plugin of its registration status",
+               {{"error", told.error()}});
   known->plugin = std::move(plugin);
   co_return taken;
 }
@@ -84,7 +85,7 @@ Task<TimePoint> Plugins::reconcile() {
       known.registered = done.has_value();
       known.again = env_.clock->now() + kRetry;
       if (!done) {
-        log::warn("kubelet", "a plug-in cannot be used yet",
+        log::warn("kubelet", "failed to register plugin; retrying",
                   {{"socket", socket}, {"error", done.error()}});
       }
     }

@@ -57,7 +57,7 @@ Result<void> load_default() {
   }
   if (!end) return end.error();
   if (end->status == 0) return {};
-  return Error{Code::unavailable, "cannot load AppArmor's default profile: " + end->errors};
+  return Error{Code::unavailable, "failed to load AppArmor's default profile: " + end->errors};
 }
 
 }  // namespace
@@ -78,7 +78,7 @@ Result<std::string> apparmor_profile(const std::string& wanted, bool privileged)
   // Confined ourselves we may not choose, and need not: containers inherit what holds for us.
   const bool free = read_apparmor_file("/proc/self/attr/current").starts_with("unconfined");
   const Result<void> loaded =
-      free ? load_default() : Error{Code::unavailable, "this process is confined itself"};
+      free ? load_default() : Error{Code::unavailable, "skiff itself is confined by AppArmor"};
   if (loaded) return std::string(kDefault);
   if (wanted.empty()) return std::string();
   return loaded.error();

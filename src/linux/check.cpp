@@ -50,14 +50,15 @@ Finding check_namespaces() {
     int flags = CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS;
     return ::unshare(flags | CLONE_NEWCGROUP) == 0 ? 0 : errno;
   });
-  return finding("namespaces", error, "mount, pid, net, ipc, uts and cgroup namespaces can be made",
+  return finding("namespaces", error,
+                 "mount, pid, net, ipc, uts and cgroup namespaces can be created",
                  "pods cannot run: start skiff as root (or with CAP_SYS_ADMIN); inside another "
                  "container, make that one privileged");
 }
 
 Finding check_user_namespaces() {
   int error = in_child([] { return ::unshare(CLONE_NEWUSER) == 0 ? 0 : errno; });
-  return finding("user namespaces", error, "can be made",
+  return finding("user namespaces", error, "can be created",
                  "pods with hostUsers: false cannot run; set sysctl user.max_user_namespaces "
                  "above 0 and kernel.unprivileged_userns_clone to 1 where it exists");
 }
@@ -128,8 +129,8 @@ Finding check_cgroups() {
   if (!f.ok) {
     f.detail += ", without " + missing;
     f.advice = "limits on " + missing +
-               " have no effect; enable the controllers (cgroup_enable=memory on the kernel's "
-               "command line is what some boards need)";
+               " have no effect; enable the controllers (some boards need cgroup_enable=memory on "
+               "the kernel command line)";
     return f;
   }
   const auto& h = layout->hierarchies.front();
@@ -181,10 +182,9 @@ Finding check_nftables() {
     std::memcpy(&status, reply + sizeof(nlmsghdr), sizeof status);
     return -status;
   });
-  return finding(
-      "nftables", error, "the kernel answers",
-      "services fall back to a userspace balancer, and pods that network policies select "
-      "do not run; load nf_tables and give skiff CAP_NET_ADMIN");
+  return finding("nftables", error, "supported by the kernel",
+                 "Services fall back to the userspace proxy, and pods selected by a NetworkPolicy "
+                 "cannot run; load nf_tables and give skiff CAP_NET_ADMIN");
 }
 
 Finding check_forwarding() {
@@ -196,8 +196,8 @@ Finding check_forwarding() {
   Finding f;
   f.what = "ip_forward";
   f.ok = may;
-  f.detail = on ? "on" : (may ? "off; skiff switches it on" : "off and not writable");
-  if (!may) f.advice = "pods reach nothing beyond their node: set sysctl net.ipv4.ip_forward=1";
+  f.detail = on ? "on" : (may ? "off; skiff enables it" : "off and not writable");
+  if (!may) f.advice = "pod traffic cannot leave the node; set sysctl net.ipv4.ip_forward=1";
   return f;
 }
 
@@ -234,10 +234,10 @@ Result<void> probe_overlay(const std::string& directory) {
   std::string probe = directory + "/overlay-probe";
   std::error_code ignored;
   std::filesystem::remove_all(probe, ignored);
-  if (::mkdir(probe.c_str(), 0700) != 0) return errno_error(errno, "making " + probe);
+  if (::mkdir(probe.c_str(), 0700) != 0) return errno_error(errno, "failed to create " + probe);
   int error = in_child([&probe] { return try_overlay(probe.c_str()); });
   std::filesystem::remove_all(probe, ignored);
-  if (error) return errno_error(error, "mounting an overlay below " + directory);
+  if (error) return errno_error(error, "failed to mount an overlay below " + directory);
   return {};
 }
 
@@ -291,7 +291,7 @@ Finding check_firewall() {
   Finding f;
   f.what = "forwarded packets";
   f.ok = true;
-  f.detail = "no rule of others drops them as a matter of course";
+  f.detail = "no firewall chain drops them by default";
   auto socket = netlink::open_socket(netlink::Protocol::netfilter);
   if (!socket) return f;
   for (const std::uint8_t family : {std::uint8_t{1} /* inet */, std::uint8_t{2} /* ip */}) {
@@ -306,10 +306,10 @@ Finding check_firewall() {
       const std::string chain = dropping_chain(message);
       if (chain.empty() || !f.ok) continue;
       f.ok = false;
-      f.detail = "the chain \"" + chain + "\" drops what no rule accepts";
+      f.detail = "the chain \"" + chain + "\" has a default drop policy";
       f.advice =
-          "pods may reach nothing beyond their node, and node ports may not answer: accept traffic "
-          "from and to the pods' addresses (10.42.0.0/16) and the bridge skiff0 there";
+          "pod egress and NodePorts may be blocked; in that chain, accept traffic from and to the "
+          "pod CIDR (10.42.0.0/16) and the bridge skiff0";
     }
   }
   return f;

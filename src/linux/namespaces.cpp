@@ -59,11 +59,11 @@ int to_int(std::string_view text) {
 
 Result<void> pin_namespace(const std::string& source, const std::string& path) {
   int fd = ::open(path.c_str(), O_RDONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0444);
-  if (fd < 0) return errno_error(errno, "creating the namespace file " + path);
+  if (fd < 0) return errno_error(errno, "failed to create the namespace file " + path);
   ::close(fd);
   if (int r = real_system().mount(source.c_str(), path.c_str(), nullptr, MS_BIND, nullptr); r < 0) {
     ::unlink(path.c_str());
-    return errno_error(-r, "pinning the namespace at " + path);
+    return errno_error(-r, "failed to pin the namespace at " + path);
   }
   return {};
 }
@@ -72,11 +72,11 @@ Result<void> make_pinned_netns(const std::string& path) {
   Result<void> result;
   std::thread([&] {
     if (int r = real_system().unshare(CLONE_NEWNET); r < 0) {
-      result = errno_error(-r, "making a network namespace");
+      result = errno_error(-r, "failed to create a network namespace");
       return;
     }
     if (int r = real_system().loopback_up(); r < 0) {
-      result = errno_error(-r, "bringing lo up in a new network namespace");
+      result = errno_error(-r, "failed to bring up lo in a new network namespace");
       return;
     }
     result = pin_namespace("/proc/thread-self/ns/net", path);
@@ -87,10 +87,10 @@ Result<void> make_pinned_netns(const std::string& path) {
 Result<void> unpin_namespace(const std::string& path) {
   int r = real_system().unmount(path.c_str(), MNT_DETACH | UMOUNT_NOFOLLOW);
   if (r < 0 && r != -EINVAL && r != -ENOENT) {
-    return errno_error(-r, "unmounting the namespace file " + path);
+    return errno_error(-r, "failed to unmount the namespace file " + path);
   }
   if (::unlink(path.c_str()) != 0 && errno != ENOENT) {
-    return errno_error(errno, "removing the namespace file " + path);
+    return errno_error(errno, "failed to remove the namespace file " + path);
   }
   return {};
 }

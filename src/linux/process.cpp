@@ -134,7 +134,7 @@ Result<pid_t> spawn_self(const std::vector<std::string>& argv, const int (&stdio
   int group = -1;
   if (!cgroup.empty()) {
     group = ::open(cgroup.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (group < 0) return errno_error(errno, "opening the control group " + cgroup);
+    if (group < 0) return errno_error(errno, "failed to open the cgroup " + cgroup);
   }
   int exe = open_self_read_only();
   sigset_t all;
@@ -145,7 +145,7 @@ Result<pid_t> spawn_self(const std::vector<std::string>& argv, const int (&stdio
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
   if (exe >= 0) ::close(exe);
   if (group >= 0) ::close(group);
-  if (pid < 0) return errno_error(-pid, "starting a process");
+  if (pid < 0) return errno_error(-pid, "failed to start a process");
   return pid;
 }
 

@@ -101,7 +101,7 @@ Result<pid_t> start(const Program& program, int input, int output, int errors) {
   ::posix_spawnattr_destroy(&attributes);
   ::posix_spawn_file_actions_destroy(&files);
   if (error == 0) return pid;
-  return errno_error(error, "cannot run " + words[0]);
+  return errno_error(error, "failed to run " + words[0]);
 }
 
 // Reads both until they end. An error: the program has to be killed.
@@ -114,7 +114,7 @@ Result<void> collect(const Program& program, const Pipe& output, const Pipe& err
   while (wait[0].fd >= 0 || wait[1].fd >= 0) {
     const auto left = std::chrono::ceil<std::chrono::milliseconds>(last - clock.now()).count();
     const int ready = left <= 0 ? 0 : ::poll(wait, 2, static_cast<int>(left));
-    if (ready == 0) return Error{Code::timeout, program.words[0] + " takes too long"};
+    if (ready == 0) return Error{Code::timeout, program.words[0] + " timed out"};
     for (int i = 0; i < 2 && ready > 0; ++i) {
       if (wait[i].revents == 0) continue;
       char buffer[4096];
@@ -123,7 +123,7 @@ Result<void> collect(const Program& program, const Pipe& output, const Pipe& err
       if (n <= 0) wait[i].fd = -1;
       if (n > 0) into[i]->append(buffer, static_cast<std::size_t>(n));
       if (into[i]->size() > program.most) {
-        return Error{Code::too_large, program.words[0] + " prints too much"};
+        return Error{Code::too_large, program.words[0] + " exceeded the output size limit"};
       }
     }
   }

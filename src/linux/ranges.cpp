@@ -10,7 +10,7 @@ Result<Ranges> Ranges::parse(std::string_view text) {
     const std::size_t comma = text.find(',');
     SKIFF_TRY(const Prefix range, Prefix::parse(text.substr(0, comma)));
     if (out.of(range.address.v6) != nullptr) {
-      return Error{Code::invalid, "two ranges are one of IPv4 and one of IPv6, not " +
+      return Error{Code::invalid, "dual-stack requires one IPv4 and one IPv6 range, not " +
                                       out.to_string() + " and " + range.to_string()};
     }
     out.list.push_back(range);

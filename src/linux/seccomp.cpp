@@ -109,7 +109,7 @@ Result<SeccompProgram> export_program(void* context) {
     if (::pread(fd, program->data(), static_cast<std::size_t>(size), 0) != size) r = -EIO;
   }
   ::close(fd);
-  if (r < 0) return errno_error(-r, "compiling the seccomp profile");
+  if (r < 0) return errno_error(-r, "failed to compile the seccomp profile");
   return SeccompProgram(std::move(program));
 }
 
@@ -153,7 +153,7 @@ Result<SeccompProgram> compile_seccomp_on(std::uint32_t native, const SeccompPro
   if (native != seccomp_arch_native()) {
     int r = seccomp_arch_add(context.get(), native);
     if (r == 0) r = seccomp_arch_remove(context.get(), seccomp_arch_native());
-    if (r < 0) return errno_error(-r, "seccomp profile: another machine's architecture");
+    if (r < 0) return errno_error(-r, "seccomp profile: non-native architecture");
   }
   // Sorted into a binary tree: the kernel looks at some ten instructions a call, not hundreds.
   seccomp_attr_set(context.get(), SCMP_FLTATR_CTL_OPTIMIZE, 2);

@@ -126,9 +126,11 @@ Result<SelinuxLabels> selinux_labels(const SelinuxOptions& options, std::string_
 Result<void> relabel(const std::string& path, const std::string& label) {
   const int error = relabel_below(path, label, 0);
   if (error == 0 || error == EOPNOTSUPP || error == EROFS) return {};
-  if (error != EINVAL) return errno_error(error, "giving " + path + " the SELinux label " + label);
-  return Error{Code::invalid, "the node's SELinux policy does not know the label " + label +
-                                  ": mend seLinuxOptions, or install the policy for containers"};
+  if (error != EINVAL)
+    return errno_error(error, "failed to give " + path + " the SELinux label " + label);
+  return Error{Code::invalid,
+               "the node's SELinux policy does not know the label " + label +
+                   "; correct seLinuxOptions, or install the container SELinux policy"};
 }
 
 std::string with_context(std::string options, const std::string& label) {

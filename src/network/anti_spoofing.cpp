@@ -71,14 +71,14 @@ void write_neighbours(nft::Batch& batch, const Kind& ip6) {
       .payload(Base::transport, kTarget, 16, Reg{1})
       .in_set(ip6.set, Reg{0}, true)
       .verdict(kDrop)
-      .comment("neighbour discovery for a strange address");
+      .comment("spoofed neighbor discovery");
   batch.add_rule("prerouting", forged);
 }
 
 void write_skeleton(nft::Batch& batch) {
-  const Kind ip{"IPv4 from a strange address", {0x08, 0x00}, 12, 4, "senders"};
-  const Kind arp{"ARP for a strange address", {0x08, 0x06}, 14, 4, "senders"};
-  const Kind ip6{"IPv6 from a strange address", {0x86, 0xdd}, 8, 16, "senders6"};
+  const Kind ip{"spoofed IPv4 source", {0x08, 0x00}, 12, 4, "senders"};
+  const Kind arp{"spoofed ARP sender", {0x08, 0x06}, 14, 4, "senders"};
+  const Kind ip6{"spoofed IPv6 source", {0x86, 0xdd}, 8, 16, "senders6"};
   batch.add_table();
   batch.delete_table();
   batch.add_table();

@@ -30,7 +30,7 @@ class Busy {
 
 inline Error busy_error(const std::string& pod_id) {
   return {Code::conflict,
-          fmt::format("another network operation on pod {} is under way; try again", pod_id)};
+          fmt::format("another network operation on pod {} is in progress; try again", pod_id)};
 }
 
 }  // namespace skiff::network

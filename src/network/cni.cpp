@@ -29,7 +29,7 @@ std::vector<std::string> names_in(const std::string& directory) {
 
 Result<Value> load_config(const std::string& directory) {
   Error none{Code::unavailable,
-             "no CNI configuration in " + directory + ": install a network plug-in"};
+             "no CNI configuration in " + directory + ": install a network plugin"};
   for (const std::string& name : names_in(directory)) {
     if (!name.ends_with(".conflist") && !name.ends_with(".conf") && !name.ends_with(".json"))
       continue;
@@ -62,7 +62,8 @@ class Chain {
     for (const Value& plugin : config["plugins"].items()) {
       SKIFF_TRY(const std::string answer, call("ADD", plugin, result));
       auto parsed = api::parse_json(answer);
-      if (!parsed) return annotate(parsed.error(), "the answer of " + plugin["type"].as_string());
+      if (!parsed)
+        return annotate(parsed.error(), "invalid result from " + plugin["type"].as_string());
       result = std::move(*parsed);
     }
     SKIFF_TRY(PodAddress address, cni::address_of(result, options_.v6_first));
@@ -110,10 +111,9 @@ class Chain {
       std::string path = directory + "/" + type;
       if (::access(path.c_str(), X_OK) == 0) return path;
     }
-    return Error{
-        Code::not_found,
-        fmt::format("no CNI plug-in \"{}\" in {}: install it, or name its place with --cni-bin-dir",
-                    type, join(options_.plugin_dirs, ", "))};
+    return Error{Code::not_found,
+                 fmt::format("no CNI plugin \"{}\" in {}; install it, or set --cni-bin-dir", type,
+                             join(options_.plugin_dirs, ", "))};
   }
 
   Result<std::string> call(const std::string& command, const Value& plugin,
@@ -163,7 +163,7 @@ struct CniNetwork::State {
     if (done) {
       abandoned.erase(id);
     } else if (abandoned.insert(id).second) {
-      log::warn("network", "a sandbox is not detached yet",
+      log::warn("network", "failed to detach sandbox from the network; retrying",
                 {{"sandbox", id}, {"error", done.error()}});
       abandoned_one.notify_all();
     }

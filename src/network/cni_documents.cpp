@@ -55,14 +55,14 @@ Result<Value> parse_config(std::string_view text) {
   SKIFF_TRY(const Value file, api::parse_json(text));
   if (file["name"].as_string().empty()) return Error{Code::invalid, "the network has no name"};
   const std::string version = version_of(file);
-  if (version.empty()) return Error{Code::invalid, "its cniVersion is none from 0.1.0 to 1.1.0"};
+  if (version.empty()) return Error{Code::invalid, "cniVersion must be between 0.1.0 and 1.1.0"};
   Value plugins = file["plugins"];
   if (plugins.is_null()) plugins.push_back(file);
-  if (plugins.items().empty()) return Error{Code::invalid, "it lists no plug-in"};
+  if (plugins.items().empty()) return Error{Code::invalid, "it lists no plugin"};
   for (const Value& plugin : plugins.items()) {
     const std::string& type = plugin["type"].as_string();
     if (type.empty() || type.find('/') != std::string::npos) {
-      return Error{Code::invalid, "each plug-in needs a type: the name of its program, not a path"};
+      return Error{Code::invalid, "each plugin needs a type: the name of its program, not a path"};
     }
   }
   return Value::object(
@@ -111,7 +111,7 @@ Result<PodAddress> address_of(const Value& result, bool v6_first) {
   take(result["ip4"]["ip"]);  // before version 0.3.0
   take(result["ip6"]["ip"]);
   if (!first) std::swap(first, second);
-  if (!first) return Error{Code::invalid, "the CNI plug-ins have given eth0 no address"};
+  if (!first) return Error{Code::invalid, "the CNI plugins assigned no address to eth0"};
   return PodAddress{*first, second, ""};
 }
 
@@ -124,7 +124,7 @@ std::string complaint(std::string_view output, std::string_view errors) {
   }
   out.resize(std::min(out.size(), kLongest));
   while (!api::is_utf8(out)) out.pop_back();
-  return out.empty() ? "it gives no reason" : out;
+  return out.empty() ? "no error message" : out;
 }
 
 }  // namespace skiff::network::cni

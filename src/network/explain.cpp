@@ -81,15 +81,15 @@ std::string why_closed(const Connection& c, std::span<const ObjectPtr> policies,
   if (c.from != nullptr) {
     const std::string names = closed_by(*c.from, to, target, false, c, policies, labels_of);
     if (!names.empty()) {
-      return "what " + c.from->key().to_string() + " sends is limited by NetworkPolicy " + names +
-             ", and no egress rule allows " + port + " there";
+      return "egress from " + c.from->key().to_string() + " is limited by NetworkPolicy " + names +
+             ", and no egress rule allows " + port + " to the destination";
     }
   }
   if (c.to != nullptr) {
     const std::string names = closed_by(*c.to, from, target, true, c, policies, labels_of);
     if (!names.empty()) {
-      return "who reaches " + c.to->key().to_string() + " is limited by NetworkPolicy " + names +
-             ", and no ingress rule allows " + port + " from there";
+      return "ingress to " + c.to->key().to_string() + " is limited by NetworkPolicy " + names +
+             ", and no ingress rule allows " + port + " from the source";
     }
   }
   return "";

@@ -58,7 +58,7 @@ Result<void> masquerade_outbound(const Options& options, const Prefix& pod_cidr)
   netlink::Bytes bridge(16, 0);
   std::copy(options.bridge.begin(), options.bridge.end(), bridge.begin());
   leave.meta(nft::Meta::oifname, r).compare(nft::Compare::neq, r, bridge);
-  leave.masquerade().comment("pods leave the cluster with the node's address");
+  leave.masquerade().comment("masquerade pod egress");
   batch.add_rule("postrouting", leave);
 
   SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
@@ -126,7 +126,7 @@ bool guard_present(const std::vector<Owner>& pods) {
   for (const Owner& pod : pods) ports.push_back({pod.link, pod.addresses});
   const Result<void> guarded = guard_all(ports);
   if (guarded) return true;
-  log::warn("network", "pods on this machine could send from addresses that are not theirs",
+  log::warn("network", "failed to install anti-spoofing rules; pods can spoof source addresses",
             {{"error", guarded.error()}});
   return false;
 }
@@ -163,7 +163,7 @@ Result<void> prepare_v6(const std::string& link) {
   const Result<void> on = netlink::write_sysctl(base + "/disable_ipv6", "0");
   if (!on) {
     return Error{Code::unavailable, "this machine has no IPv6 (" + on.error().message +
-                                        "): leave IPv6 out of --cluster-cidr and --service-cidr"};
+                                        "); remove IPv6 from --cluster-cidr and --service-cidr"};
   }
   SKIFF_CHECK(netlink::write_sysctl(base + "/accept_ra", "0"));
   // Nobody else can have our addresses: there is no need to wait and see.
@@ -285,7 +285,8 @@ Result<void> plug(const Plug& p) {
   pair.mtu = p.mtu;
   pair.peer_mac = mac_of(p.owner.addresses.front());
   pair.peer_netns = ::open(p.netns_path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (pair.peer_netns < 0) return errno_error(errno, "opening network namespace " + p.netns_path);
+  if (pair.peer_netns < 0)
+    return errno_error(errno, "failed to open network namespace " + p.netns_path);
   auto result = route.add_veth(pair);
   ::close(pair.peer_netns);
   if (!result) return result;

@@ -106,7 +106,7 @@ IpAddress Network::gateway() const {
 
 bool Network::ready() const noexcept { return !state_->pools.empty(); }
 
-std::string Network::why_not_ready() const { return "this node has no range of pod addresses yet"; }
+std::string Network::why_not_ready() const { return "this node has no pod CIDR yet"; }
 
 Task<Result<void>> Network::wait_ready() {
   const auto state = state_;
@@ -133,7 +133,7 @@ Task<Result<void>> Network::start(Ranges pod_cidrs) {
   for (const auto& owner : state->bridge.pods) {
     if (state->pods.contains(owner.pod_id)) continue;
     if (!state->hold(owner.addresses)) {
-      log::error("network", "two pods hold one address",
+      log::error("network", "duplicate pod IP address",
                  {{"address", owner.addresses.front().to_string()}, {"pod", owner.pod_id}});
     }
     state->pods.emplace(owner.pod_id, State::describe(owner));
@@ -173,7 +173,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
         co_await with_timeout(*state->env.clock, kPatience, "pod network", wait_ready());
     if (!ready) {
       co_return Error{Code::unavailable,
-                      "the pod network is not ready: this node has no range of addresses yet"};
+                      "the pod network is not ready: this node has no pod CIDR yet"};
     }
   }
   const Busy busy(state->busy, pod_id);
@@ -203,7 +203,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
   auto result = co_await state->env.blocking->run(std::move(connect));
   if (!result) {
     state->forget(pod_id);
-    co_return annotate(result.error(), "attaching pod " + pod_id);
+    co_return annotate(result.error(), "failed to attach pod " + pod_id);
   }
   auto look = [p] { return passes(p.host_interface) && settled(p); };
   for (Duration waited{}; waited < kLinkPatience; waited += kLinkPause) {
@@ -221,7 +221,7 @@ Task<Result<void>> Network::detach(std::string pod_id) {
   const Plug p = state->plug_for(pod_id, state->pods.at(pod_id), "");
   auto remove = [p] { return unplug(p); };
   auto removed = co_await state->env.blocking->run(std::move(remove));
-  if (!removed) co_return annotate(removed.error(), "detaching pod " + pod_id);
+  if (!removed) co_return annotate(removed.error(), "failed to detach pod " + pod_id);
   state->forget(pod_id);
   co_return Result<void>{};
 }

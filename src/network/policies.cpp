@@ -198,8 +198,8 @@ struct Policies::State {
     co_await policies.wait_synced();
     if (!tables.front().selects(pod->ns(), pod->labels())) co_return Result<void>();
     co_return Error{Code::unavailable,
-                    "a NetworkPolicy selects this pod, and this machine has no nftables to keep it "
-                    "with: load nf_tables, or let the pod run elsewhere"};
+                    "a NetworkPolicy selects this pod, and this machine has no nftables to enforce "
+                    "it; load nf_tables, or run the pod on another node"};
   }
 
   Task<Result<void>> in_force(std::uint64_t turn) {
@@ -233,7 +233,7 @@ Task<bool> Policies::State::apply(nft::Batch batch) {
   const Result<void> ok = co_await env.blocking->run(std::move(work));
   if (ok) co_return true;
   if (trouble != ok.error().message) {
-    log::error("network", "network policies are not in force", {{"error", ok.error()}});
+    log::error("network", "failed to enforce network policies", {{"error", ok.error()}});
   }
   trouble = ok.error().message;
   rebuild = dirty = true;
@@ -255,7 +255,7 @@ Task<bool> Policies::State::sync() {
     said = true;
   }
   if (said && !trouble.empty()) {
-    log::info("network", "network policies are in force again");
+    log::info("network", "network policy enforcement recovered");
     trouble.clear();
   }
   done = up_to;
@@ -313,7 +313,7 @@ Task<Result<void>> Policies::protect(ObjectPtr pod, std::vector<IpAddress> addre
   const Result<void> ok = co_await with_timeout(*s.env.clock, kPolicySyncTimeout,
                                                 "network policies", std::move(waiting));
   if (ok) co_return ok;
-  co_return Error{Code::unavailable, "network policies are not in force" +
+  co_return Error{Code::unavailable, "failed to enforce network policies" +
                                          (s.trouble.empty() ? "" : ": " + s.trouble)};
 }
 

@@ -83,7 +83,7 @@ void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip) {
         .bitwise(Reg{0}, Reg{0}, mark(nft::kCtEstablished | nft::kCtRelated), mark(0))
         .compare_u32(Compare::neq, Reg{0}, 0)
         .verdict(kPass)
-        .comment("answers, and what was let through before");
+        .comment("established and related connections");
     batch.add_rule(name, known);
     if (ip.v6 && hook == nft::Hook::input) let_neighbours_speak(batch);
     Rule self;
@@ -91,7 +91,7 @@ void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip) {
         .payload(Base::network, ip.destination, ip.size, ip.behind(Reg{0}))
         .in_set("selves", Reg{0})
         .verdict(kPass)
-        .comment("no policy keeps a pod from itself");
+        .comment("always allow a pod to reach itself");
     batch.add_rule(name, self);
     Rule out;
     batch.add_rule(

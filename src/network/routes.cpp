@@ -90,7 +90,8 @@ Result<RouteWork> bring_about(const std::vector<Peer>& peers, const Here& here) 
   RouteWork work = plan_routes(peers, now, here);
   if (!work.far.empty() && !here.ranges.empty()) {
     if (const auto made = make_tunnel(route, here, peers); !made) {
-      log::warn("network", "no tunnel to nodes behind a router", {{"error", made.error()}});
+      log::warn("network", "failed to create the overlay tunnel to nodes in other subnets",
+                {{"error", made.error()}});
     }
     SKIFF_TRY(now, look_around(route));
     work = plan_routes(peers, now, here);
@@ -125,8 +126,7 @@ struct Routes::State {
   Task<void> listen() {
     auto notices = netlink::RouteNotices::open(env.executor);
     if (!notices) {
-      log::warn("network", "changes of this machine's routes go unnoticed",
-                {{"error", notices.error()}});
+      log::warn("network", "failed to watch for route changes", {{"error", notices.error()}});
       co_return;
     }
     for (;;) {
@@ -164,7 +164,8 @@ struct Routes::State {
     if (!done) {
       const std::string& message = done.error().message;
       if (message != trouble) {
-        log::warn("network", "pods of other nodes may be out of reach", {{"error", done.error()}});
+        log::warn("network", "failed to sync routes; pods on other nodes may be unreachable",
+                  {{"error", done.error()}});
       }
       trouble = message;
       co_return false;
@@ -193,15 +194,14 @@ struct Routes::State {
       log::info("network", "route removed", {{"to", r.destination->to_string()}});
     }
     for (const auto& r : work.add) {
-      log::info("network", "route to a node's pods",
+      log::info("network", "pod CIDR route added",
                 {{"to", r.destination->to_string()},
                  {"via", r.gateway ? r.gateway->to_string() : WireGuardLink::kName}});
     }
     if (work.far == far) return;
     far = work.far;
     for (const std::string& name : far) {
-      log::warn("network", "there is no way to a node: its pods are out of reach",
-                {{"node", name}});
+      log::warn("network", "no route to node; its pods are unreachable", {{"node", name}});
     }
   }
 

@@ -17,7 +17,7 @@ Result<WireGuard::Key> key_of(int link) {
     SKIFF_CHECK(device.listen(fresh, kWireGuardPort));
     SKIFF_TRY(status, device.status());
   }
-  if (!status.public_key) return Error{Code::internal, "WireGuard has not taken its key"};
+  if (!status.public_key) return Error{Code::internal, "failed to set the WireGuard private key"};
   return *status.public_key;
 }
 
@@ -27,7 +27,7 @@ Result<int> WireGuardLink::set_up(netlink::Route& route, const netlink::Ranges& 
   const Result<void> made = route.add_wireguard(kName);
   if (!made && made.error().code != Code::already_exists) {
     return annotate(made.error(),
-                    "this takes a kernel with WireGuard (Linux 5.6, CONFIG_WIREGUARD)");
+                    "kernel WireGuard support is required (Linux 5.6, CONFIG_WIREGUARD)");
   }
   SKIFF_TRY(const auto link, route.link(kName));
   SKIFF_TRY(const WireGuard::Key key, key_of(link.index));

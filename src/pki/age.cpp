@@ -101,12 +101,12 @@ class Cipher {
   Cipher(const Secret& key, bool seals) : context_(EVP_CIPHER_CTX_new()), seals_(seals) {
     must(context_ && EVP_CipherInit_ex(context_.get(), EVP_chacha20_poly1305(), nullptr,
                                        raw(key.text), nullptr, seals ? 1 : 0) == 1,
-         "begin a cipher");
+         "initialize a cipher");
   }
 
   std::string seal(const Nonce& nonce, std::string_view text) {
     std::string out(text.size() + kTag, '\0');
-    SKIFF_ASSERT(seals_ && run(nonce, text, out), "sealing cannot fail");
+    SKIFF_ASSERT(seals_ && run(nonce, text, out), "encryption failed");
     must(EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_GET_TAG, kTag, raw(out) + text.size()) ==
              1,
          "seal");
@@ -133,13 +133,13 @@ class Cipher {
   bool run(const Nonce& nonce, std::string_view text, std::string& out) {
     if (seals_) {
       must(EVP_CipherInit_ex(context_.get(), nullptr, nullptr, nullptr, nonce.data(), -1) == 1,
-           "a cipher's nonce");
+           "set a cipher's nonce");
     }
     int n = 0;
     int rest = 0;
     must(EVP_CipherUpdate(context_.get(), raw(out), &n, raw(text), static_cast<int>(text.size())) ==
              1,
-         "a cipher");
+         "run a cipher");
     return EVP_CipherFinal_ex(context_.get(), raw(out) + n, &rest) == 1;
   }
 
@@ -169,7 +169,7 @@ Result<std::string> from_bare_base64(std::string_view text, std::size_t size) {
   padded.append((4 - padded.size() % 4) % 4, '=');
   const auto out = base64_decode(padded);
   if (out && out->size() == size && bare_base64(*out) == text) return out;
-  return Error{Code::invalid, "the sealed file's header is damaged"};
+  return Error{Code::invalid, "the encrypted file's header is corrupt"};
 }
 
 struct Header {
@@ -182,7 +182,7 @@ struct Header {
 
 // `text` ends before the line end of its last line.
 Result<Header> parse_header(std::string_view text) {
-  const Error damaged{Code::invalid, "the sealed file's header is damaged"};
+  const Error damaged{Code::invalid, "the encrypted file's header is corrupt"};
   Header h;
   const std::size_t end = text.rfind('\n');
   if (end == std::string_view::npos) return damaged;
@@ -195,7 +195,7 @@ Result<Header> parse_header(std::string_view text) {
   std::string_view stanza = take_part(rest, '\n');
   if (!stanza.starts_with(kStanza)) {
     return Error{Code::invalid,
-                 "the file is sealed for a key and not by a passphrase: open it with age"};
+                 "the file is encrypted to a key instead of a passphrase; decrypt it with age"};
   }
   stanza.remove_prefix(kStanza.size());
   SKIFF_TRY(h.salt, from_bare_base64(take_part(stanza, ' '), kSalt));
@@ -204,7 +204,7 @@ Result<Header> parse_header(std::string_view text) {
   if (!number) return damaged;
   for (const char digit : stanza) h.work = h.work * 10 + (digit - '0');
   if (h.work > kMostAgeWork) {
-    return Error{Code::invalid, "the sealed file asks for more than 1 GiB of memory to be opened"};
+    return Error{Code::invalid, "decrypting the file would require more than 1 GiB of memory"};
   }
   SKIFF_TRY(h.wrapped, from_bare_base64(rest, kFileKey + kTag));
   return h;
@@ -267,25 +267,25 @@ AgeOpener::~AgeOpener() { OPENSSL_cleanse(passphrase_.data(), passphrase_.size()
 Result<bool> AgeOpener::read_header() {
   const std::string_view begin = std::string_view(rest_).substr(0, kAgeMagic.size());
   if (begin != kAgeMagic.substr(0, begin.size())) {
-    return Error{Code::invalid, "this is no file that a passphrase seals"};
+    return Error{Code::invalid, "not a passphrase-encrypted age file"};
   }
   const std::size_t footer = rest_.find("\n" + std::string(kFooter));
   const std::size_t end = footer == std::string::npos ? footer : rest_.find('\n', footer + 1);
   if (end == std::string::npos || rest_.size() < end + 1 + kPayloadNonce) {
     if (rest_.size() <= kLongestHeader) return false;
-    return Error{Code::invalid, "the sealed file's header is damaged"};
+    return Error{Code::invalid, "the encrypted file's header is corrupt"};
   }
   SKIFF_TRY(const Header header, parse_header(std::string_view(rest_).substr(0, end)));
   const Secret wrapping(stretch(passphrase_, header.salt, header.work));
   Secret file_key("");
   if (!Cipher(wrapping, false).open(Nonce{}, header.wrapped, file_key.text)) {
-    return Error{Code::unauthorized, "the passphrase is not the one that it was sealed with"};
+    return Error{Code::unauthorized, "incorrect passphrase"};
   }
   const Secret mac_key(derive(file_key, "", "header"));
   const std::string mac = bare_base64(hmac(mac_key.text, header.covered));
   if (mac.size() != header.signed_by.size() ||
       CRYPTO_memcmp(mac.data(), header.signed_by.data(), mac.size()) != 0) {
-    return Error{Code::invalid, "the sealed file's header was altered"};
+    return Error{Code::invalid, "the encrypted file's header was altered"};
   }
   const Secret payload(derive(file_key, rest_.substr(end + 1, kPayloadNonce), "payload"));
   stream_ = std::make_unique<Stream>(Stream{Cipher(payload, false)});
@@ -308,7 +308,7 @@ Result<std::string> AgeOpener::add(std::string_view bytes) {
       std::string text;
       const std::string_view piece = std::string_view(rest_).substr(0, kPiece + kTag);
       if (!stream_->cipher.open(piece_nonce(stream_->number++, false), piece, text)) {
-        return Error{Code::invalid, "the sealed file was altered or is damaged"};
+        return Error{Code::invalid, "the encrypted file was altered or is corrupt"};
       }
       out += text;
       rest_.erase(0, kPiece + kTag);
@@ -318,9 +318,10 @@ Result<std::string> AgeOpener::add(std::string_view bytes) {
 }
 
 Result<std::string> AgeOpener::finish() {
-  const Error cut{Code::invalid, "the sealed file is cut short: copy it again, or use another one"};
+  const Error cut{Code::invalid,
+                  "the encrypted file is truncated: copy it again, or use another one"};
   if (!stream_) {
-    if (rest_.empty()) return Error{Code::invalid, "the sealed file is empty"};
+    if (rest_.empty()) return Error{Code::invalid, "the encrypted file is empty"};
     SKIFF_TRY(const bool ready, read_header());
     if (!ready) return cut;
   }
@@ -328,10 +329,10 @@ Result<std::string> AgeOpener::finish() {
   if (stream_->cipher.open(piece_nonce(stream_->number, true), rest_, text)) {
     // Only an empty file has an empty piece.
     if (!text.empty() || stream_->number == 0) return text;
-    return Error{Code::invalid, "the sealed file was altered or is damaged"};
+    return Error{Code::invalid, "the encrypted file was altered or is corrupt"};
   }
   if (stream_->cipher.open(piece_nonce(stream_->number, false), rest_, text)) return cut;
-  return Error{Code::invalid, "the sealed file is cut short or was altered: use another one"};
+  return Error{Code::invalid, "the encrypted file is truncated or was altered: use another one"};
 }
 
 }  // namespace skiff::pki

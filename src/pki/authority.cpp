@@ -29,7 +29,7 @@ void add_entry(X509_NAME* name, int nid, std::string_view value) {
   must(X509_NAME_add_entry_by_NID(name, nid, V_ASN1_UTF8STRING,
                                   reinterpret_cast<const unsigned char*>(value.data()),
                                   static_cast<int>(value.size()), -1, 0) == 1,
-       "name a subject");
+       "set a subject name");
 }
 
 void fill_name(X509_NAME* name, const Subject& subject) {
@@ -55,7 +55,7 @@ Result<NamesPtr> alternative_names(const std::vector<std::string>& dns,
   for (const std::string& text : ips) {
     AddressPtr value(a2i_IPADDRESS(text.c_str()));
     ERR_clear_error();
-    if (!value) return Error{Code::bad_request, "\"" + text + "\" is no IP address"};
+    if (!value) return Error{Code::bad_request, "\"" + text + "\" is not a valid IP address"};
     add(GEN_IPADD, value.release());
   }
   return names;
@@ -130,10 +130,10 @@ Result<CertificateAuthority> CertificateAuthority::load(const KeyPair& pair) {
   SKIFF_TRY(PrivateKey key, PrivateKey::from_pem(pair.key_pem));
   if (!certificate.is_authority()) {
     return Error{Code::invalid, "the certificate of \"" + certificate.subject().common_name +
-                                    "\" is not that of a certificate authority"};
+                                    "\" is not a CA certificate"};
   }
   if (certificate.public_key().id() != key.public_key().id()) {
-    return Error{Code::conflict, "the authority's key does not belong to its certificate"};
+    return Error{Code::conflict, "the CA key does not match its certificate"};
   }
   return CertificateAuthority(std::move(key), std::move(certificate));
 }
@@ -217,7 +217,7 @@ std::string make_signing_request(const PrivateKey& key, const Subject& subject,
   fill_name(X509_REQ_get_subject_name(request.get()), subject);
   X509_REQ_set_pubkey(request.get(), key.impl().key.get());
   const auto names = alternative_names(dns_names, ip_addresses);
-  SKIFF_ASSERT(names, "a signing request was given an address that is none");
+  SKIFF_ASSERT(names, "invalid IP address in a certificate signing request");
   if (sk_GENERAL_NAME_num(names->get()) > 0) {
     STACK_OF(X509_EXTENSION)* raw = nullptr;
     X509V3_add1_i2d(&raw, NID_subject_alt_name, names->get(), 0, 0);

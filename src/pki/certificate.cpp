@@ -33,7 +33,7 @@ std::vector<X509Ptr> read_all(std::string_view pem) {
 }
 
 Error no_certificate(std::string_view what) {
-  return {Code::invalid, std::string(what) + " holds no PEM certificate"};
+  return {Code::invalid, std::string(what) + " contains no PEM certificate"};
 }
 
 std::vector<std::string> entries(const X509_NAME* name, int nid) {
@@ -118,7 +118,7 @@ Certificate wrap(X509Ptr x509) {
 
 Result<Certificate> Certificate::from_pem(std::string_view pem) {
   std::vector<X509Ptr> all = read_all(pem);
-  if (all.empty()) return no_certificate("the text");
+  if (all.empty()) return no_certificate("the input");
   return wrap(std::move(all.front()));
 }
 
@@ -210,7 +210,7 @@ Result<void> verify_chain(std::string_view chain_pem, std::string_view ca_pem, W
   std::vector<X509Ptr> chain = read_all(chain_pem);
   const std::vector<X509Ptr> roots = read_all(ca_pem);
   if (chain.empty()) return no_certificate("the chain");
-  if (roots.empty()) return no_certificate("the authority's file");
+  if (roots.empty()) return no_certificate("the CA file");
   const StorePtr store(X509_STORE_new());
   for (const X509Ptr& root : roots) X509_STORE_add_cert(store.get(), root.get());
   const StackPtr others(sk_X509_new_null());
@@ -228,7 +228,7 @@ Result<void> verify_chain(std::string_view chain_pem, std::string_view ca_pem, W
   ERR_clear_error();
   if (good) return {};
   return Error{Code::unauthorized,
-               std::string("the certificate does not hold: ") +
+               std::string("certificate verification failed: ") +
                    X509_verify_cert_error_string(X509_STORE_CTX_get_error(context.get()))};
 }
 

@@ -20,13 +20,13 @@ Result<KeyPair> load_key_pair(const std::string& directory, const std::string& n
     return !r && r.error().code == Code::not_found;
   };
   if (missing(certificate) && missing(key)) {
-    return Error{Code::not_found, "there is no " + certificate_path};
+    return Error{Code::not_found, "file not found: " + certificate_path};
   }
   if (missing(certificate) || missing(key)) {
     const std::string& gone = missing(key) ? key_path : certificate_path;
-    return Error{Code::conflict, gone +
-                                     " is missing: restore it, or remove its other half to have "
-                                     "both made anew"};
+    return Error{
+        Code::conflict,
+        gone + " is missing; restore it, or remove both certificate and key to regenerate them"};
   }
   if (!certificate) return certificate.error();
   if (!key) return key.error();
@@ -35,9 +35,9 @@ Result<KeyPair> load_key_pair(const std::string& directory, const std::string& n
   auto private_key = PrivateKey::from_pem(*key);
   if (!private_key) return annotate(private_key.error(), key_path);
   if (parsed->public_key().id() != private_key->public_key().id()) {
-    return Error{Code::conflict, key_path + " does not belong to " + certificate_path +
-                                     ": restore the right one, or remove both to have them made "
-                                     "anew"};
+    return Error{Code::conflict,
+                 key_path + " does not match " + certificate_path +
+                     "; restore the correct file, or remove both to regenerate them"};
   }
   return KeyPair{std::move(*certificate), std::move(*key)};
 }

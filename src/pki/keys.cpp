@@ -60,8 +60,8 @@ void must(bool ok, const char* what) {
   const unsigned long code = ERR_peek_last_error();
   const char* reason = ERR_reason_error_string(code);
   log::error("pki", "OpenSSL failed",
-             {{"at", what}, {"reason", reason != nullptr ? reason : "unknown"}});
-  SKIFF_ASSERT(false, "OpenSSL failed where it cannot");
+             {{"operation", what}, {"reason", reason != nullptr ? reason : "unknown"}});
+  SKIFF_ASSERT(false, "unexpected OpenSSL failure");
 }
 
 BioPtr memory_bio(std::string_view text) {
@@ -118,7 +118,7 @@ PrivateKey PrivateKey::generate(Random& random) {
   EVP_PKEY* key = nullptr;
   must(params && EVP_PKEY_fromdata_init(context.get()) == 1 &&
            EVP_PKEY_fromdata(context.get(), &key, EVP_PKEY_KEYPAIR, params.get()) == 1,
-       "make a key");
+       "generate a key");
   return PrivateKey(std::make_shared<const Impl>(Impl{PkeyPtr(key)}));
 }
 

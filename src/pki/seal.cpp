@@ -60,8 +60,8 @@ Result<Key> parse_key(std::string_view line, std::size_t number) {
   if (raw) wipe(*raw);
   if (!good) {
     return Error{Code::bad_request, "line " + std::to_string(number) +
-                                        " is no key: want 32 bytes in base64, as "
-                                        "\"openssl rand -base64 32\" prints them"};
+                                        " is not a valid key: expected 32 bytes in base64, as "
+                                        "printed by \"openssl rand -base64 32\""};
   }
   key.id = id_of(key);
   return key;
@@ -108,7 +108,7 @@ Result<SealKeys> SealKeys::parse(std::string_view text) {
                                    [&](const Key& k) { return k.id == key.id; });
     if (!twice) impl->keys.push_back(key);
   }
-  if (impl->keys.empty()) return Error{Code::bad_request, "there is no key in it"};
+  if (impl->keys.empty()) return Error{Code::bad_request, "no key found"};
   return SealKeys(std::move(impl));
 }
 
@@ -171,7 +171,8 @@ std::vector<std::string> SealKeys::ids() const {
 }
 
 std::string SealKeys::seal(Random& random, std::string_view name, std::string_view value) const {
-  SKIFF_ASSERT(value.size() < std::numeric_limits<int>::max() / 2, "a value far beyond any limit");
+  SKIFF_ASSERT(value.size() < std::numeric_limits<int>::max() / 2,
+               "the value is too large to encrypt");
   const Key& key = impl_->keys.front();
   std::string out;
   out.resize(value.size() + kSealOverhead);
@@ -183,7 +184,7 @@ std::string SealKeys::seal(Random& random, std::string_view name, std::string_vi
   const CipherPtr context(EVP_CIPHER_CTX_new());
   must(context && EVP_EncryptInit_ex(context.get(), EVP_aes_256_gcm(), nullptr, key.bytes.data(),
                                      nonce) == 1,
-       "begin to seal");
+       "initialize encryption");
   authenticate(context.get(), std::string_view(out).substr(0, 1 + kIdBytes), name, true);
   int n = 0;
   must(EVP_EncryptUpdate(context.get(), data + kHeaderBytes, &n, bytes(value), length(value)) == 1,
@@ -199,8 +200,8 @@ std::string SealKeys::seal(Random& random, std::string_view name, std::string_vi
 Result<std::string> SealKeys::open(std::string_view name, std::string_view sealed) const {
   const auto wanted = sealed_with(sealed);
   if (!wanted) {
-    return Error{Code::invalid, "the sealed value of " + std::string(name) +
-                                    " is damaged, or was written by a newer version of skiff"};
+    return Error{Code::invalid, "the encrypted value of " + std::string(name) +
+                                    " is corrupt, or was written by a newer version of skiff"};
   }
   const std::string_view id = sealed.substr(1, kIdBytes);
   const auto key = std::find_if(impl_->keys.begin(), impl_->keys.end(),
@@ -219,7 +220,7 @@ Result<std::string> SealKeys::open(std::string_view name, std::string_view seale
   const CipherPtr context(EVP_CIPHER_CTX_new());
   must(context && EVP_DecryptInit_ex(context.get(), EVP_aes_256_gcm(), nullptr, key->bytes.data(),
                                      bytes(sealed.substr(1 + kIdBytes))) == 1,
-       "begin to open");
+       "initialize decryption");
   authenticate(context.get(), sealed.substr(0, 1 + kIdBytes), name, false);
   int n = 0;
   must(EVP_DecryptUpdate(context.get(), data, &n, bytes(cipher), length(cipher)) == 1, "open");
@@ -229,7 +230,7 @@ Result<std::string> SealKeys::open(std::string_view name, std::string_view seale
   if (EVP_DecryptFinal_ex(context.get(), data + n, &rest) != 1) {
     ERR_clear_error();
     wipe(out);
-    return Error{Code::invalid, "the sealed value of " + std::string(name) +
+    return Error{Code::invalid, "the encrypted value of " + std::string(name) +
                                     " was altered, or belongs to another object"};
   }
   return out;

@@ -86,12 +86,12 @@ bool is_signing_algorithm(std::string_view name) noexcept { return algorithm_of(
 Result<VerificationKey> VerificationKey::rsa(std::string_view modulus, std::string_view exponent) {
   init_openssl();
   if (modulus.size() > kMostBits / 8 + 1 || exponent.size() > 8) {
-    return Error{Code::invalid, "an RSA key that is too large"};
+    return Error{Code::invalid, "the RSA key is too large"};
   }
   const BnPtr n = number(modulus);
   const BnPtr e = number(exponent);
   if (BN_num_bits(n.get()) < kLeastBits || BN_is_odd(e.get()) == 0 || BN_is_one(e.get()) == 1) {
-    return Error{Code::invalid, "an RSA key that is too weak"};
+    return Error{Code::invalid, "the RSA key is too weak"};
   }
   const ParamBuildPtr builder(OSSL_PARAM_BLD_new());
   must(OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_N, n.get()) == 1 &&
@@ -109,7 +109,7 @@ Result<VerificationKey> VerificationKey::ec(std::string_view curve, std::string_
                              : curve == "P-521" ? 66
                                                 : 0;
   if (scalar == 0 || x.size() > scalar || y.size() > scalar) {
-    return Error{Code::invalid, "a key on an unknown curve"};
+    return Error{Code::invalid, "unsupported elliptic curve"};
   }
   std::string point(1, '\x04');  // uncompressed: both coordinates follow, padded
   for (const std::string_view half : {x, y}) {

@@ -61,7 +61,7 @@ Task<void> HealthPorts::follow(HealthMap wanted) {
     if (!port) {
       auto made = std::make_unique<Port>(env_, address_, service, health.port);
       if (const auto open = made->listen(); !open) {
-        log::warn("proxy", "no health checks for a service",
+        log::warn("proxy", "failed to open the health check NodePort of a Service",
                   {{"service", service.to_string()}, {"error", open.error()}});
         ports_.erase(service);
         continue;

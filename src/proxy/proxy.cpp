@@ -288,7 +288,7 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool whole, bool v6) {
       // The table guards 127.0.0.0/8 from here on.
       auto set = netlink::write_sysctl("net/ipv4/conf/all/route_localnet", "1");
       if (!set)
-        log::warn("proxy", "node ports will not answer on 127.0.0.1", {{"error", set.error()}});
+        log::warn("proxy", "failed to enable NodePorts on 127.0.0.1", {{"error", set.error()}});
     }
     return done;
   };
@@ -298,7 +298,7 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool whole, bool v6) {
     if (whole) ++statistics.rebuilds;
     statistics.last_bytes = *done;
     statistics.last_operations = operations;
-    if (!trouble.empty()) log::info("proxy", "services are in the kernel again");
+    if (!trouble.empty()) log::info("proxy", "Service rule sync recovered");
     trouble.clear();
     co_return true;
   }
@@ -307,7 +307,7 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool whole, bool v6) {
   // Somebody else emptied the table: a rebuild follows at once, and mends it.
   const auto level = whole ? log::Level::error : log::Level::warn;
   if (trouble != done.error().message && log::enabled(level)) {
-    log::write(level, "proxy", "could not change the service table", {{"error", done.error()}});
+    log::write(level, "proxy", "failed to sync Service rules", {{"error", done.error()}});
   }
   trouble = done.error().message;
   rebuild = true;
@@ -320,7 +320,8 @@ Task<void> Proxy::State::forget_flows(bool v6, std::vector<UdpFronts> fronts) {
   };
   auto done = co_await env.blocking->run(std::move(work));
   // A kernel without ctnetlink: such flows end by their own timeout.
-  if (!done) log::debug("proxy", "could not delete stale UDP flows", {{"error", done.error()}});
+  if (!done)
+    log::debug("proxy", "failed to delete stale UDP conntrack entries", {{"error", done.error()}});
 }
 
 Task<void> Proxy::State::run() {

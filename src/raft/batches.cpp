@@ -9,7 +9,7 @@ constexpr std::uint64_t kState = 1;
 constexpr std::uint64_t kMark = 2;
 constexpr std::uint64_t kRestart = 4;
 
-Error damaged() { return {Code::internal, "a record of raft's entries is damaged"}; }
+Error damaged() { return {Code::internal, "a Raft log record is corrupt"}; }
 
 }  // namespace
 
@@ -48,7 +48,7 @@ std::string encode_batch(const Entries::Batch& batch) {
 Result<Entries::Batch> decode_batch(std::string_view bytes) {
   if (bytes.empty()) return damaged();
   if (bytes.front() != kBatchVersion) {
-    return Error{Code::internal, "raft's entries were written by a newer skiff: update this one"};
+    return Error{Code::internal, "the Raft log was written by a newer skiff; upgrade this server"};
   }
   WireReader in(bytes.substr(1));
   Entries::Batch out;

@@ -56,7 +56,7 @@ Result<void> Core::start(const Self& self, const HardState& state, const Snapsho
   start.entries = all.data();
   const int rv = skiff_engine_start(engine_.get(), now(), &start, &update);
   if (rv == 0) return {};
-  return Error{Code::internal, std::string("raft cannot start: ") + skiff_engine_error(rv)};
+  return Error{Code::internal, std::string("failed to start Raft: ") + skiff_engine_error(rv)};
 }
 
 int Core::submit(const Entry& entry, skiff_update& update) {

@@ -31,17 +31,17 @@ std::string make_frame(const FrameHeader& header, std::string_view payload) {
 
 Result<Frame> parse_frame(std::string_view bytes) {
   if (bytes.size() < kFixed || get_fixed(bytes.data(), 4) != kMagic) {
-    return bad_request("this is no frame of skiff's");
+    return bad_request("not a skiff Raft frame");
   }
   const auto version = static_cast<unsigned char>(bytes[4]);
   const auto type = static_cast<unsigned char>(bytes[5]);
   if (version != kVersion) {
     return bad_request("frame of version " + std::to_string(version) +
-                       ", this server speaks version " + std::to_string(kVersion) +
-                       ": run the same skiff on all servers");
+                       ", but this server supports version " + std::to_string(kVersion) +
+                       "; run the same skiff version on all servers");
   }
   if (get_fixed(bytes.data() + 6, 8) != store::checksum(bytes.substr(kFixed), type)) {
-    return bad_request("a frame is damaged");
+    return bad_request("a frame is corrupt");
   }
   if (type < 1 || type > static_cast<unsigned>(FrameType::stranger)) {
     return bad_request("a frame is of an unknown type");
@@ -54,7 +54,7 @@ Result<Frame> parse_frame(std::string_view bytes) {
   frame.header.to = in.fixed(8);
   frame.header.address = in.bytes();
   if (!in.ok() || frame.header.from == 0 || frame.header.address.size() > 255) {
-    return bad_request("a frame's header is damaged");
+    return bad_request("a frame's header is corrupt");
   }
   frame.payload = in.rest();
   return frame;
@@ -116,10 +116,9 @@ Result<CoreMessage> decode_core(std::string_view payload) {
   }
   // A snapshot never comes as one message: it is put together from parts.
   if (!in.done() || m.type < 1 || m.type > SKIFF_TIMEOUT_NOW || m.type == SKIFF_SNAPSHOT) {
-    return bad_request("a message is damaged");
+    return bad_request("a message is corrupt");
   }
-  if (n > 0 && m.type != SKIFF_APPEND)
-    return bad_request("a message has entries that it should not");
+  if (n > 0 && m.type != SKIFF_APPEND) return bad_request("a message contains unexpected entries");
   return out;
 }
 
@@ -164,7 +163,7 @@ Result<SnapshotPart> decode_part(std::string_view payload) {
       in.fail();
     }
   }
-  if (!in.ok() || part.term == 0) return bad_request("a part of a snapshot is damaged");
+  if (!in.ok() || part.term == 0) return bad_request("a snapshot chunk is corrupt");
   part.records = in.rest();
   return part;
 }

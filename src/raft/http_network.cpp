@@ -36,7 +36,7 @@ std::string encode_piece(const Piece& piece) {
 }
 
 Result<Post> decode_post(std::string_view body) {
-  const Error bad{Code::bad_request, "the body holds no frames of skiff's"};
+  const Error bad{Code::bad_request, "the body contains no valid Raft frames"};
   Post out;
   if (body.empty()) return bad;
   WireReader in(body.substr(1));
@@ -82,7 +82,7 @@ Result<std::optional<std::string>> Assembly::add(const std::string& from, const 
   }
   if (partial.bytes.size() + piece.bytes.size() > max_bytes) {
     partial_.erase(it);
-    return Error{Code::too_large, "a frame is larger than any should be"};
+    return Error{Code::too_large, "a frame exceeds the size limit"};
   }
   partial.bytes += piece.bytes;
   if (++partial.next < partial.count) return std::optional<std::string>();
@@ -160,7 +160,7 @@ class Impl final : public HttpNetwork, public http::Handler {
     }
     const std::string peer =
         request.connection ? request.connection->peer_address : std::string("somebody");
-    complaints_(peer, "a request for raft was refused", refused);
+    complaints_(peer, "rejected Raft request", refused);
     const int status = refused.code == Code::not_found            ? 404
                        : refused.code == Code::forbidden          ? 403
                        : refused.code == Code::method_not_allowed ? 405
@@ -195,7 +195,7 @@ class Impl final : public HttpNetwork, public http::Handler {
         outcome = co_await post(peer, encode_frames(frames));
       }
       if (outcome) continue;
-      complaints_(peer->address, "a server cannot be reached", outcome.error());
+      complaints_(peer->address, "failed to reach Raft peer", outcome.error());
       // By the time it can be, what waits here is old.
       peer->queue.clear();
       peer->bytes = 0;
@@ -237,29 +237,30 @@ class Impl final : public HttpNetwork, public http::Handler {
     std::string said = response->body.substr(0, 200);
     while (!said.empty() && said.back() == '\n') said.pop_back();
     co_return Error{Code::unavailable,
-                    "it answered " + std::to_string(response->status) + ": " + said};
+                    "the peer returned " + std::to_string(response->status) + ": " + said};
   }
 
   // An empty message: all is well.
   Error take(const http::Request& request) {
-    if (request.path != kRaftPath) return {Code::not_found, "there is nothing here"};
+    if (request.path != kRaftPath) return {Code::not_found, "path not found"};
     const auto& certificate = request.connection ? request.connection->client_certificate
                                                  : std::optional<http::ClientCertificate>();
     if (!certificate) {
       const std::string why =
           request.connection ? request.connection->client_certificate_error : std::string();
-      return {Code::forbidden, "servers of the cluster show a certificate" +
+      return {Code::forbidden, "a server's client certificate is required" +
                                    (why.empty() ? std::string() : ": " + why)};
     }
     const auto& groups = certificate->organizations;
     if (std::find(groups.begin(), groups.end(), options_.organization) == groups.end()) {
       return {Code::forbidden, "the certificate of " + certificate->common_name +
-                                   " is not that of a server of the cluster"};
+                                   " is not a server certificate of this cluster"};
     }
     if (certificate->not_after < env_.clock->wall()) {
       return {Code::forbidden, "the certificate of " + certificate->common_name + " has expired"};
     }
-    if (request.method != http::Method::post) return {Code::method_not_allowed, "POST frames here"};
+    if (request.method != http::Method::post)
+      return {Code::method_not_allowed, "only POST is allowed"};
     const auto decoded = decode_post(request.body);
     if (!decoded) return decoded.error();
     for (const std::string_view frame : decoded->frames) {

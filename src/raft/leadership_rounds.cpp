@@ -12,7 +12,7 @@ WaiterPtr LeadershipRounds::wait_for_next() {
 }
 
 bool LeadershipRounds::begin(TimePoint now, std::set<Id> voters) {
-  SKIFF_ASSERT(!open_, "two rounds at once");
+  SKIFF_ASSERT(!open_, "a leadership confirmation round is already open");
   if (reads_.empty()) return false;
   ++number_;
   open_ = true;

@@ -3,7 +3,7 @@
 namespace skiff::raft {
 
 void OwnAppends::submit(store::Revision revision) {
-  SKIFF_ASSERT(revision > submitted_, "revisions grow along the shared log");
+  SKIFF_ASSERT(revision > submitted_, "revisions in the Raft log must increase");
   submitted_ = revision;
 }
 
@@ -35,7 +35,7 @@ std::optional<OwnAppends::Span> OwnAppends::waiting_for(Index index) const {
 
 void OwnAppends::succeed(Span span) {
   const auto it = appends_.find(span.last);
-  SKIFF_ASSERT(it != appends_.end() && !it->second.abandoned, "nobody waits for this append");
+  SKIFF_ASSERT(it != appends_.end() && !it->second.abandoned, "the append has no waiter");
   ++succeeding_;
   it->second.waiter->finish({});
   erase(it);
@@ -44,7 +44,7 @@ void OwnAppends::succeed(Span span) {
 void OwnAppends::applied_without(Index last) {
   const auto it = appends_.find(last);
   if (it == appends_.end()) return;
-  SKIFF_ASSERT(it->second.abandoned, "an append was applied, and who waits for it not told");
+  SKIFF_ASSERT(it->second.abandoned, "an append was applied without notifying its waiter");
   erase(it);
 }
 
@@ -58,13 +58,13 @@ void OwnAppends::fail(Index from, const Error& why) {
 void OwnAppends::gone_on(const Waiter& waiter, Index last) {
   if (!waiter.done) {
     const auto it = appends_.find(last);
-    SKIFF_ASSERT(it != appends_.end(), "an append was forgotten without an outcome");
+    SKIFF_ASSERT(it != appends_.end(), "an append was removed without a result");
     it->second.abandoned = true;
     changed_();
     return;
   }
   std::size_t& count = waiter.outcome ? succeeding_ : failing_;
-  SKIFF_ASSERT(count > 0, "an append that was told of its end twice");
+  SKIFF_ASSERT(count > 0, "an append was completed twice");
   if (--count == 0) {
     resumed_signal_.notify_all();
     changed_();

@@ -54,8 +54,9 @@ Task<bool> RaftLogImpl::apply_one() {
   }
   const auto outcome = co_await apply_records(index);
   if (!outcome) {
-    broken_ = "entry " + std::to_string(index) + " of the shared log: " + outcome.error().message;
-    log::error("raft", "this server cannot follow the cluster any more", {{"error", broken_}});
+    broken_ = "entry " + std::to_string(index) + " of the Raft log: " + outcome.error().message;
+    log::error("raft", "failed to apply Raft entry; replication to this server has stopped",
+               {{"error", broken_}});
     status_signal_.notify_all();
     co_return false;
   }
@@ -72,7 +73,7 @@ void RaftLogImpl::apply_servers(Index index) {
 
 // The store knows what it appended, and publishes it when it hears that it is committed.
 void RaftLogImpl::apply_own(OwnAppends::Span span) {
-  SKIFF_ASSERT(span.first == applied_ + 1, "a part of an append was applied before");
+  SKIFF_ASSERT(span.first == applied_ + 1, "the append was already partially applied");
   for (Index i = span.first; i <= span.last; ++i) {
     const store::Records records = entries_.take_records(i);
     inner_.add(*records);

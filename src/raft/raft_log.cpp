@@ -49,8 +49,8 @@ RaftLogImpl::~RaftLogImpl() { options_.network->receive({}); }
 Result<void> RaftLogImpl::make_reset(Entries::Loaded& loaded, Entries::Batch& batch) {
   if (has_nothing(loaded)) {
     return Error{Code::invalid,
-                 "there is nothing to go on from: this server never had the cluster's "
-                 "state; start a new cluster instead"};
+                 "failed to reset the cluster: this server has no cluster state; start a new "
+                 "cluster instead"};
   }
   Server self;
   self.id = options_.id;
@@ -68,7 +68,7 @@ Result<void> RaftLogImpl::make_reset(Entries::Loaded& loaded, Entries::Batch& ba
   batch.first = loaded.first + loaded.entries.size();
   batch.entries = {entry};
   batch.committed = batch.first;
-  log::warn("raft", "this server goes on alone as a new cluster",
+  log::warn("raft", "cluster reset; this server is now the only member",
             {{"cluster", state.cluster}, {"index", batch.first}});
   return {};
 }
@@ -192,11 +192,13 @@ Error RaftLogImpl::not_here() const {
   if (closing_) return {Code::unavailable, "the server is stopping; nothing was written"};
   if (!broken_.empty()) return {Code::unavailable, broken_};
   if (!disk_.trouble().empty()) return {Code::unavailable, disk_.trouble()};
-  if (leading()) return {Code::unavailable, "this server begins to lead; nothing was written"};
+  if (leading())
+    return {Code::unavailable, "this server is still becoming the leader; nothing was written"};
   if (decider() == Decider::elsewhere) {
-    return {Code::unavailable, "another server leads; nothing was written"};
+    return {Code::unavailable, "another server is the leader; nothing was written"};
   }
-  return {Code::unavailable, "a majority of the servers cannot be reached; nothing was written"};
+  return {Code::unavailable,
+          "no quorum: a majority of the servers cannot be reached; nothing was written"};
 }
 
 Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Records whole) {
@@ -215,7 +217,7 @@ Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Recor
 Task<Result<void>> RaftLogImpl::append(Records records) {
   if (decider() != Decider::here) co_return not_here();
   if (appends_.bytes() > options_.max_pending_bytes) {
-    co_return Error{Code::too_many_requests, "too much waits for the other servers"};
+    co_return Error{Code::too_many_requests, "the Raft replication queue is full"};
   }
   const Revision least = std::max(appends_.submitted(), applied_revision_);
   if (records->front().item->modified <= least) {
@@ -289,8 +291,8 @@ Task<Result<void>> RaftLogImpl::sync() {
 
 Task<Result<void>> RaftLogImpl::replace(Recovered, std::vector<Record>) {
   co_return Error{Code::invalid,
-                  "the state of a cluster of several servers cannot be replaced: stop "
-                  "all, restore one server alone, and let the others join it again"};
+                  "cannot replace the state of a high-availability cluster; stop all servers, "
+                  "restore one, and rejoin the others"};
 }
 
 // --- Stop.
@@ -298,8 +300,7 @@ Task<Result<void>> RaftLogImpl::replace(Recovered, std::vector<Record>) {
 Task<Result<void>> RaftLogImpl::close() {
   if (started_ && leading() && core_.voters() > 1 && disk_.trouble().empty()) {
     const auto outcome = co_await hand_over(0);
-    if (!outcome)
-      log::warn("raft", "the leadership was not handed over", {{"error", outcome.error()}});
+    if (!outcome) log::warn("raft", "failed to transfer leadership", {{"error", outcome.error()}});
   }
   closing_ = true;
   if (started_) {
@@ -324,16 +325,17 @@ Task<Result<void>> RaftLogImpl::close() {
 
 Result<std::unique_ptr<RaftLog>> make_raft_log(Env env, RaftOptions options) {
   const auto invalid = [](std::string what) { return Error{Code::invalid, std::move(what)}; };
-  if (options.id == 0) return invalid("a server's id is not 0");
+  if (options.id == 0) return invalid("the server ID must not be 0");
   if (!is_address(options.address)) {
-    return invalid("'" + options.address + "' is no address of a server: https://HOST:PORT");
+    return invalid("'" + options.address +
+                   "' is not a valid server address; expected https://HOST:PORT");
   }
   if (!options.inner || options.network == nullptr || options.entries == nullptr) {
-    return invalid("a shared log needs an inner log, a network and entries");
+    return invalid("a Raft log requires a state log, a transport and entry storage");
   }
   if (options.heartbeat < std::chrono::milliseconds(1) ||
       options.election_timeout < 2 * options.heartbeat) {
-    return invalid("an election timeout is at least two heartbeats");
+    return invalid("the election timeout must be at least two heartbeat intervals");
   }
   return std::unique_ptr<RaftLog>(std::make_unique<RaftLogImpl>(env, std::move(options)));
 }

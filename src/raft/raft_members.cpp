@@ -60,7 +60,7 @@ Task<Result<void>> RaftLogImpl::change(Verb verb, Server server) {
   put_bytes(payload, server.address);
   const auto answer = co_await ask(FrameType::change, std::move(payload));
   if (!answer) co_return answer.error();
-  if (answer->size() != 1) co_return Error{Code::unavailable, "the leader's answer is damaged"};
+  if (answer->size() != 1) co_return Error{Code::unavailable, "the leader's response is corrupt"};
   if (!answer->front()) co_return answer->front().error();
   co_return Result<void>();
 }
@@ -87,14 +87,14 @@ Task<void> RaftLogImpl::answer_change(FrameHeader header, std::uint64_t request,
 }
 
 Task<Result<void>> RaftLogImpl::change_here(Verb verb, Server server) {
-  if (changing_) co_return Error{Code::conflict, "another change of servers is under way"};
+  if (changing_) co_return Error{Code::conflict, "another membership change is in progress"};
   struct Flag {
     bool& flag;
     explicit Flag(bool& f) : flag(f) { flag = true; }
     ~Flag() { flag = false; }
   } flag(changing_);
   if (core_.change_pending()) {
-    co_return Error{Code::conflict, "another change of servers is under way"};
+    co_return Error{Code::conflict, "another membership change is in progress"};
   }
   switch (verb) {
     case Verb::add:
@@ -108,19 +108,19 @@ Task<Result<void>> RaftLogImpl::change_here(Verb verb, Server server) {
 
 Task<Result<void>> RaftLogImpl::add_here(Server server) {
   if (server.id == 0 || !is_address(server.address)) {
-    co_return Error{Code::invalid, "'" + server.address + "' is no address of a server"};
+    co_return Error{Code::invalid, "'" + server.address + "' is not a valid server address"};
   }
   Servers all = core_.servers();
   for (const Server& s : all) {
     if (s.id == server.id && s.address == server.address) co_return Result<void>();
     if (s.id == server.id || s.address == server.address) {
-      co_return Error{Code::already_exists, named(s.id) + " at " + s.address +
-                                                " is one of the servers already: remove it first"};
+      co_return Error{Code::already_exists,
+                      named(s.id) + " at " + s.address + " is already a member; remove it first"};
     }
   }
   if (all.size() >= 16) co_return Error{Code::invalid, "a cluster has at most 16 servers"};
   server.role = Role::standby;
-  log::info("raft", "a server joins", {{"server", server.id}, {"address", server.address}});
+  log::info("raft", "server is joining", {{"server", server.id}, {"address", server.address}});
   all.push_back(std::move(server));
   co_return co_await submit_servers(std::move(all));
 }
@@ -128,12 +128,12 @@ Task<Result<void>> RaftLogImpl::add_here(Server server) {
 Task<Result<void>> RaftLogImpl::promote_here(Id id) {
   Servers all = core_.servers();
   const Server* found = find_in(all, id);
-  if (found == nullptr) co_return Error{Code::not_found, named(id) + " is none of the servers"};
+  if (found == nullptr) co_return Error{Code::not_found, named(id) + " is not a member"};
   if (found->role == Role::voter) co_return Result<void>();
   SKIFF_CO_CHECK(co_await catch_up(id));
   all = core_.servers();
   Server* server = find_in(all, id);
-  if (server == nullptr) co_return Error{Code::not_found, named(id) + " is none of the servers"};
+  if (server == nullptr) co_return Error{Code::not_found, named(id) + " is not a member"};
   server->role = Role::voter;
   co_return co_await submit_servers(std::move(all));
 }
@@ -143,7 +143,7 @@ Task<Result<void>> RaftLogImpl::catch_up(Id id) {
   if (core_.matched(id) == core_.last()) co_return Result<void>();
   skiff_update update;
   if (core_.catch_up(id, update) != 0) {
-    co_return Error{Code::conflict, "another change of servers is under way"};
+    co_return Error{Code::conflict, "another membership change is in progress"};
   }
   absorb(update);
   settle();
@@ -152,14 +152,14 @@ Task<Result<void>> RaftLogImpl::catch_up(Id id) {
       const int state = log->core_.catch_up_state(server);
       if (state == 3) co_return Result<void>();
       if (state != 1) {
-        co_return Error{Code::unavailable, named(server) + " does not keep up with the leader"};
+        co_return Error{Code::unavailable, named(server) + " has not caught up with the leader"};
       }
       co_await log->change_signal_.wait();
     }
   };
   auto waiting = wait(this, id);
   co_return co_await with_timeout(*env_.clock, 6 * options_.request_timeout,
-                                  named(id) + " catches up", std::move(waiting));
+                                  named(id) + " catching up", std::move(waiting));
 }
 
 Task<Result<void>> RaftLogImpl::remove_here(Id id) {
@@ -170,8 +170,8 @@ Task<Result<void>> RaftLogImpl::remove_here(Id id) {
     co_return Error{Code::invalid,
                     "the last voter cannot be removed: promote another server first"};
   }
-  if (id == options_.id) co_return Error{Code::conflict, "the leader does not remove itself"};
-  log::info("raft", "a server is removed", {{"server", id}, {"address", server->address}});
+  if (id == options_.id) co_return Error{Code::conflict, "the leader cannot remove itself"};
+  log::info("raft", "removing server", {{"server", id}, {"address", server->address}});
   // It will not hear of it from raft.
   const Server gone = *server;
   std::erase_if(all, [&](const Server& s) { return s.id == id; });
@@ -192,7 +192,7 @@ Task<Result<void>> RaftLogImpl::submit_servers(Servers all) {
   skiff_update update;
   const int rv = core_.submit(entry, update);
   if (rv == SKIFF_CONFLICT) {
-    co_return Error{Code::conflict, "another change of servers is under way"};
+    co_return Error{Code::conflict, "another membership change is in progress"};
   }
   if (rv != 0) co_return not_here();
   const Index index = update.first;
@@ -203,8 +203,9 @@ Task<Result<void>> RaftLogImpl::submit_servers(Servers all) {
   auto wait = [](RaftLogImpl* log, Index until, Term term) -> Task<Result<void>> {
     while (log->applied_ < until) {
       if (!log->leading() || log->core_.term() != term) {
-        co_return Error{Code::unavailable,
-                        "the leader changed; it is not known whether the servers were changed"};
+        co_return Error{
+            Code::unavailable,
+            "the leader changed; it is not known whether the membership change was applied"};
       }
       co_await log->change_signal_.wait();
     }
@@ -212,10 +213,10 @@ Task<Result<void>> RaftLogImpl::submit_servers(Servers all) {
   };
   auto waiting = wait(this, index, entry.term);
   const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout,
-                                             "the change of servers", std::move(waiting));
+                                             "membership change", std::move(waiting));
   if (!outcome && outcome.error().code == Code::timeout) {
     co_return Error{Code::unavailable,
-                    "a majority does not answer; it is not known whether the servers were changed"};
+                    "no quorum; it is not known whether the membership change was applied"};
   }
   co_return outcome;
 }
@@ -224,7 +225,8 @@ Task<Result<void>> RaftLogImpl::submit_servers(Servers all) {
 
 Task<Result<void>> RaftLogImpl::transfer_leadership(Id to) {
   if (!started_ || !leading()) {
-    co_return Error{Code::conflict, "this server does not lead; ask the one that does"};
+    co_return Error{Code::conflict,
+                    "this server is not the leader; send the request to the leader"};
   }
   co_return co_await hand_over(to);
 }
@@ -234,8 +236,8 @@ Task<Result<void>> RaftLogImpl::hand_over(Id to) {
   const Term term = core_.term();
   const int rv = core_.transfer(to, update);
   if (rv == SKIFF_NOT_LEADER)
-    co_return Error{Code::conflict, "the leadership is being handed over"};
-  if (rv != 0) co_return Error{Code::invalid, "there is no such voter to hand the leadership to"};
+    co_return Error{Code::conflict, "a leadership transfer is in progress"};
+  if (rv != 0) co_return Error{Code::invalid, "no matching voter to transfer leadership to"};
   absorb(update);
   settle();
   auto wait = [](RaftLogImpl* log, Term before) -> Task<Result<void>> {
@@ -245,7 +247,7 @@ Task<Result<void>> RaftLogImpl::hand_over(Id to) {
         co_return Result<void>();
       }
       if (core.leading() && core.transferee() == 0) {
-        co_return Error{Code::unavailable, "the other server did not take the leadership over"};
+        co_return Error{Code::unavailable, "the target server did not become the leader"};
       }
       if (log->closed_) co_return Error{Code::unavailable, "the server is stopping"};
       co_await log->change_signal_.wait();
@@ -253,19 +255,20 @@ Task<Result<void>> RaftLogImpl::hand_over(Id to) {
   };
   // Who was to take over may have ended since, and a majority with it: then nobody ever leads.
   auto waiting = wait(this, term);
-  co_return co_await with_timeout(*env_.clock, kHandOver, "handing over the leadership",
+  co_return co_await with_timeout(*env_.clock, kHandOver, "leadership transfer",
                                   std::move(waiting));
 }
 
 Task<Result<void>> RaftLogImpl::reset_to_lone_survivor() {
   if (!started_ || closing_) co_return not_here();
   if (leading() || decider() == Decider::elsewhere) {
-    co_return Error{Code::conflict, "there is a leader: remove the other servers instead"};
+    co_return Error{Code::conflict,
+                    "the cluster still has a leader; remove the other servers instead"};
   }
   // Nothing may happen in between: what is on its way to the disk first, then the core anew.
   started_ = false;
   options_.network->receive({});
-  requests_.fail_all({Code::unavailable, "this server becomes a cluster of its own"});
+  requests_.fail_all({Code::unavailable, "this server is resetting the cluster"});
   while (transfers_.installing()) co_await change_signal_.wait();
   co_await disk_.wait_idle();
   const Result<void> outcome = co_await reset_now();
@@ -319,9 +322,9 @@ PeerStatus RaftLogImpl::peer_status(const Server& server) const {
   if (peer != nullptr && !peer->trouble.empty()) {
     out.trouble = peer->trouble;
   } else if ((leading() || out.leader) && (!out.last_contact || *out.last_contact > patience)) {
-    out.trouble = out.last_contact ? "it does not answer" : "it has not answered yet";
+    out.trouble = out.last_contact ? "not responding" : "no response yet";
   } else if (out.receiving_snapshot) {
-    out.trouble = "it receives a snapshot";
+    out.trouble = "receiving a snapshot";
   }
   out.healthy = out.trouble.empty();
   return out;

@@ -13,7 +13,8 @@ namespace {
 constexpr std::size_t kForwardBytes = 4U << 20U;
 
 Error unknown(std::string_view why) {
-  return {Code::unavailable, std::string(why) + "; it is not known whether this was done"};
+  return {Code::unavailable,
+          std::string(why) + "; it is not known whether the request was applied"};
 }
 
 }  // namespace
@@ -25,7 +26,8 @@ Task<Result<Verdicts>> RaftLogImpl::ask(FrameType type, std::string payload) {
   const auto to = find(core_.leader());
   if (decider() != Decider::elsewhere || !to) co_return not_here();
   if (requests_.size() >= options_.max_requests) {
-    co_return Error{Code::too_many_requests, "too much waits for the leader; nothing was sent"};
+    co_return Error{Code::too_many_requests,
+                    "request not sent: the queue to the Raft leader is full"};
   }
   Requests::Question question = requests_.ask();
   std::string body;
@@ -33,10 +35,10 @@ Task<Result<Verdicts>> RaftLogImpl::ask(FrameType type, std::string payload) {
   body += payload;
   send_frame_to(type, *to, body);
   auto waiting = question.answered();
-  const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout, "the leader",
-                                             std::move(waiting));
+  const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout,
+                                             "request to the leader", std::move(waiting));
   if (outcome) co_return question.take_verdicts();
-  if (outcome.error().code == Code::timeout) co_return unknown("the leader does not answer");
+  if (outcome.error().code == Code::timeout) co_return unknown("the leader does not respond");
   co_return outcome.error();
 }
 
@@ -44,7 +46,7 @@ Task<Result<Verdicts>> RaftLogImpl::forward_some(std::vector<Op> ops) {
   std::string payload;
   put_ops(payload, ops);
   auto answer = co_await ask(FrameType::forward, std::move(payload));
-  if (answer && answer->size() != ops.size()) co_return unknown("the leader's answer is damaged");
+  if (answer && answer->size() != ops.size()) co_return unknown("the leader's response is corrupt");
   co_return answer;
 }
 
@@ -77,7 +79,7 @@ void RaftLogImpl::receive_answer(std::string_view payload) {
   if (get_verdicts(in, verdicts) && in.done()) {
     requests_.answer(number, std::move(verdicts));
   } else {
-    requests_.answer(number, unknown("the leader's answer is damaged"));
+    requests_.answer(number, unknown("the leader's response is corrupt"));
   }
 }
 
@@ -102,11 +104,12 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
   const bool busy = answering_ >= options_.max_requests;
   const bool elsewhere = decider() != Decider::here && !warming();
   const Error why =
-      busy ? Error{Code::too_many_requests, "the leader is busy; nothing was done"} : not_here();
+      busy ? Error{Code::too_many_requests, "the leader is busy; the request was not applied"}
+           : not_here();
   if (header.type == FrameType::forward) {
     auto ops = get_ops(in);
     if (!ops) {
-      complaints_(header.address, "garbage from a server", ops.error());
+      complaints_(header.address, "invalid message from Raft peer", ops.error());
     } else if (busy || elsewhere) {
       answer(FrameType::verdicts, header.from, number, Verdicts(ops->size(), why));
     } else {
@@ -167,10 +170,10 @@ Task<Result<Revision>> RaftLogImpl::barrier() {
   const auto answer = co_await ask(FrameType::read, {});
   if (decider() == Decider::nobody) {
     co_return Error{Code::unavailable,
-                    "a majority of the servers cannot be reached: what is read may be stale"};
+                    "a majority of the servers cannot be reached: reads may be stale"};
   }
   if (!answer) co_return Error{Code::unavailable, answer.error().message};
-  if (answer->size() != 1) co_return Error{Code::unavailable, "the leader's answer is damaged"};
+  if (answer->size() != 1) co_return Error{Code::unavailable, "the leader's response is corrupt"};
   co_return answer->front();
 }
 
@@ -181,7 +184,7 @@ Task<Result<Revision>> RaftLogImpl::confirm_leadership() {
   WaiterPtr majority;
   if (core_.voters() > 1) {
     if (rounds_.waiting() >= options_.max_requests) {
-      co_return Error{Code::too_many_requests, "too many reads wait for a majority"};
+      co_return Error{Code::too_many_requests, "too many reads are waiting for quorum"};
     }
     majority = rounds_.wait_for_next();
     if (!rounds_.open()) next_round();
@@ -196,10 +199,10 @@ Task<Result<Revision>> RaftLogImpl::confirm_leadership() {
     co_return Result<void>();
   };
   auto waiting = wait(this, majority, committed);
-  const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout, "a majority",
-                                             std::move(waiting));
+  const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout,
+                                             "waiting for quorum", std::move(waiting));
   if (outcome) co_return applied_revision_;
-  co_return Error{Code::unavailable, "a majority of the servers does not answer"};
+  co_return Error{Code::unavailable, "a majority of the servers does not respond"};
 }
 
 void RaftLogImpl::next_round() {

@@ -35,7 +35,7 @@ Task<void> RaftLogImpl::send_snapshot(Id to, Transfers::Outgoing out) {
   while (!out->stopped() && leading() && core_.matched(to) < out->wanted()) {
     const auto outcome = co_await send_state(to, out);
     if (outcome) continue;
-    log::warn("raft", "a snapshot did not get through; it will be tried again",
+    log::warn("raft", "failed to send snapshot; retrying",
               {{"server", to}, {"error", outcome.error()}});
     do {
       co_await env_.clock->sleep_for(kRepeat);
@@ -61,7 +61,7 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out) {
   part.at.resumable = applied_revision_;
   const store::Revision revision = applied_revision_;
   ++peers_[to].snapshots;
-  if (part.mark.term == 0) co_return Error{Code::unavailable, "nothing is applied yet"};
+  if (part.mark.term == 0) co_return Error{Code::unavailable, "no entry has been applied yet"};
   log::info("raft", "sending a snapshot", {{"server", to}, {"index", part.mark.index}});
   SKIFF_CO_CHECK(co_await inner_.flush());
   std::vector<Record> records;
@@ -104,12 +104,13 @@ Task<Result<void>> RaftLogImpl::wait_installed(Id to, Transfers::Outgoing out, s
   for (int silent = 0; silent < kFewer && leading(); ++silent) {
     const std::uint64_t heard = out->answers();
     auto waiting = wait(this, to, out.get());
-    const auto done = co_await with_timeout(*env_.clock, kRepeat, "a snapshot", std::move(waiting));
+    const auto done =
+        co_await with_timeout(*env_.clock, kRepeat, "snapshot installation", std::move(waiting));
     if (done) co_return Result<void>();
     if (out->answers() != heard) silent = -1;
     send_frame(FrameType::snapshot, to, last);
   }
-  co_return Error{Code::unavailable, "the server has not put it in place"};
+  co_return Error{Code::unavailable, "the peer has not installed the snapshot"};
 }
 
 Task<Result<void>> RaftLogImpl::send_part(Id to, Transfers::Outgoing out, SnapshotPart part) {
@@ -125,15 +126,16 @@ Task<Result<void>> RaftLogImpl::wait_acked(Id to, Transfers::Outgoing out, std::
   int silent = 0;
   while (out->unacknowledged().size() > at_most) {
     if (out->stopped() || !leading()) {
-      co_return Error{Code::unavailable, "this server leads no longer"};
+      co_return Error{Code::unavailable, "this server is no longer the leader"};
     }
     auto waiting = out->wait_beyond(out->acknowledged());
-    const auto heard = co_await with_timeout(*env_.clock, kRepeat, "an answer", std::move(waiting));
+    const auto heard =
+        co_await with_timeout(*env_.clock, kRepeat, "snapshot acknowledgement", std::move(waiting));
     if (heard) {
       silent = 0;
       continue;
     }
-    if (++silent > kPatience) co_return Error{Code::unavailable, "the server does not answer"};
+    if (++silent > kPatience) co_return Error{Code::unavailable, "the peer does not respond"};
     for (const std::string& payload : out->unacknowledged()) {
       send_frame(FrameType::snapshot, to, payload);
     }
@@ -154,7 +156,7 @@ void RaftLogImpl::receive_ack(const FrameHeader& header, std::string_view payloa
 void RaftLogImpl::receive_part(const FrameHeader& header, std::string_view payload) {
   auto part = decode_part(payload);
   if (!part) {
-    complaints_(header.address, "garbage from a server", part.error());
+    complaints_(header.address, "invalid message from Raft peer", part.error());
     return;
   }
   if (leading() || part->term < core_.term()) return;
@@ -174,7 +176,7 @@ void RaftLogImpl::receive_part(const FrameHeader& header, std::string_view paylo
   if (part->seq == snapshot->received()) {
     auto records = decode_records(part->records, options_.sealer.get());
     if (!records) {
-      complaints_(header.address, "a snapshot cannot be read", records.error());
+      complaints_(header.address, "failed to decode snapshot", records.error());
       transfers_.take_incoming();
       return;
     }
@@ -208,7 +210,7 @@ void RaftLogImpl::offer_snapshot(const FrameHeader& header) {
   skiff_update update;
   const int rv = core_.receive(m, update);
   if (rv > 0) {
-    complaints_(header.address, "a snapshot cannot be followed",
+    complaints_(header.address, "failed to process snapshot",
                 {Code::internal, skiff_engine_error(rv)});
   }
   const bool wanted = update.snapshot;
@@ -232,7 +234,7 @@ Task<void> RaftLogImpl::install(std::shared_ptr<IncomingSnapshot> snapshot) {
   if (user_ != nullptr) user_->replace(at, snapshot->take_records());
   skiff_update update;
   if (core_.snapshot_persisted(update) == 0) absorb(update);
-  log::info("raft", "a snapshot was put in place", {{"index", mark.index}});
+  log::info("raft", "snapshot installed", {{"index", mark.index}});
   apply_signal_.notify_all();
   settle();
 }

@@ -27,7 +27,7 @@ void RaftLogImpl::absorb(skiff_update& update, std::span<const Entry> given, Ind
   if (update.n_entries > 0) absorb_entries(update, given, given_first);
   if (update.snapshot) {
     // The core has forgotten its entries already.
-    SKIFF_ASSERT(transfers_.installing(), "the core wants a snapshot that did not come");
+    SKIFF_ASSERT(transfers_.installing(), "Raft requested a snapshot that was not received");
     truncate(entries_.first());
     disk_.drop_entries();
   }
@@ -43,8 +43,7 @@ void RaftLogImpl::promise(const HardState& state) { outbox_.hold_until(disk_.put
 void RaftLogImpl::truncate(Index from) {
   entries_.truncate(from);
   appends_.fail(from, {Code::unavailable,
-                       "another server leads now; it is not known whether this "
-                       "write will be made"});
+                       "the leader changed; it is not known whether this write will be committed"});
 }
 
 void RaftLogImpl::absorb_entries(const skiff_update& update, std::span<const Entry> given,
@@ -125,12 +124,12 @@ void RaftLogImpl::state_changed() {
     removed_ = false;  // whoever said so has been overruled: its entry was never committed
     appends_.begin_leadership();
     peers_.begin_leadership();
-    log::info("raft", "this server leads now", {{"term", core_.term()}, {"index", term_first_}});
+    log::info("raft", "became Raft leader", {{"term", core_.term()}, {"index", term_first_}});
   } else if (!leads && was_leading_) {
-    log::warn("raft", "this server leads no longer", {{"term", core_.term()}});
-    const Error lost{
-        Code::unavailable,
-        "this server no longer leads; it is not known whether this write will be made"};
+    log::warn("raft", "lost Raft leadership", {{"term", core_.term()}});
+    const Error lost{Code::unavailable,
+                     "this server is no longer the leader; it is not known whether this write will "
+                     "be committed"};
     appends_.fail(0, lost);
     rounds_.fail_all(lost);
     for (const auto& [id, out] : transfers_.outgoing()) {
@@ -152,7 +151,7 @@ void RaftLogImpl::settle() {
   if (told_ != before) {
     // Whoever was asked may have done it or not, and its answer may not come any more.
     requests_.fail_all(
-        {Code::unavailable, "the leader changed; it is not known whether this was done"});
+        {Code::unavailable, "the leader changed; it is not known whether the request was applied"});
   }
   told_.decider = decider();
   const bool changed = told_ != before;
@@ -184,7 +183,8 @@ void RaftLogImpl::tick() {
     skiff_update update;
     const int rv = core_.timeout(update);
     if (rv != 0) {
-      complaints_("timeout", "raft cannot go on", {Code::internal, skiff_engine_error(rv)});
+      complaints_("timeout", "failed to process Raft timeout",
+                  {Code::internal, skiff_engine_error(rv)});
     }
     absorb(update);
   }
@@ -209,7 +209,7 @@ Task<void> RaftLogImpl::write_loop() {
       co_await env_.clock->sleep_for(kRetryDisk);
     }
     if (!disk_.trouble().empty()) {
-      log::info("raft", "the disk takes writes again");
+      log::info("raft", "Raft log writes recovered");
       disk_.recovered();
       status_signal_.notify_all();
     }
@@ -218,7 +218,7 @@ Task<void> RaftLogImpl::write_loop() {
 }
 
 void RaftLogImpl::write_failed(const Error& error) {
-  if (disk_.failed(error)) log::error("raft", "the disk takes no writes", {{"error", error}});
+  if (disk_.failed(error)) log::error("raft", "failed to write the Raft log", {{"error", error}});
   appends_.fail(0, {Code::unavailable, error.message});
   // They stay in the log and may yet be made: nothing is decided before that is known.
   if (leading()) term_first_ = entries_.last();
@@ -252,11 +252,11 @@ bool RaftLogImpl::accept(const FrameHeader& header) {
   const std::string who = "server " + std::to_string(header.from) + " at " + header.address;
   if (header.from == options_.id) {
     complaints_(who, "another server has this server's identity",
-                {Code::conflict, "empty its data directory and let it join again"});
+                {Code::conflict, "empty its data directory and rejoin it"});
     return false;
   }
   if (header.to != options_.id) {
-    complaints_(who, "a message for another server came here",
+    complaints_(who, "received a message addressed to another server",
                 {Code::bad_request, "is one address used by two servers?"});
     return false;
   }
@@ -267,12 +267,12 @@ bool RaftLogImpl::accept(const FrameHeader& header) {
       state.cluster = header.cluster;
       state.self = options_.id;
       promise(state);
-      log::info("raft", "this server joins a cluster", {{"invited by", header.address}});
+      log::info("raft", "joining cluster", {{"leader", header.address}});
     } else {
-      complaints_(who, "a server of another cluster speaks to this one",
+      complaints_(who, "received a message from a different cluster",
                   {Code::forbidden,
-                   "its cluster was reset or is not this one; empty the data "
-                   "directory of the wrong one and let it join again"});
+                   "the peer's cluster was reset or is a different one; empty the data directory "
+                   "of the wrong server and rejoin it"});
       return false;
     }
   }
@@ -283,7 +283,7 @@ void RaftLogImpl::receive(std::string bytes) {
   if (closed_ || !started_) return;
   const auto frame = parse_frame(bytes);
   if (!frame) {
-    complaints_("frame", "garbage from the network", frame.error());
+    complaints_("frame", "received an invalid Raft frame", frame.error());
     return;
   }
   if (!accept(frame->header)) return;
@@ -320,7 +320,7 @@ void RaftLogImpl::receive_frame(const FrameHeader& header, std::string_view payl
 void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view payload) {
   auto message = decode_core(payload);
   if (!message) {
-    complaints_(header.address, "garbage from a server", message.error());
+    complaints_(header.address, "invalid message from Raft peer", message.error());
     return;
   }
   Peer& peer = peers_[header.from];
@@ -346,11 +346,12 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
   // A single such result may just be old.
   if (rv == SKIFF_LOST && ++peer.lost >= kLost) {
     peer.trouble =
-        "it lost entries that it had acknowledged: remove it, empty its data directory "
-        "and let it join again";
-    complaints_(header.address, "a server is not to be trusted", {Code::internal, peer.trouble});
+        "it lost entries that it had acknowledged: remove it, empty its data directory and rejoin "
+        "it";
+    complaints_(header.address, "Raft peer lost acknowledged entries",
+                {Code::internal, peer.trouble});
   } else if (rv > 0) {
-    complaints_(header.address, "a message from a server cannot be followed",
+    complaints_(header.address, "failed to process message from Raft peer",
                 {Code::internal, skiff_engine_error(rv)});
   }
   if (rv == 0 && m.type == SKIFF_APPEND_RESULT && m.rejected == 0) {
@@ -369,7 +370,7 @@ void RaftLogImpl::receive_stranger(const FrameHeader& header, std::string_view p
   const Term term = in.number();
   if (!in.done() || removed_ || leading() || term < core_.term()) return;
   removed_ = true;
-  log::warn("raft", "this server was removed from the cluster", {{"says", header.address}});
+  log::warn("raft", "this server was removed from the cluster", {{"reported_by", header.address}});
   status_signal_.notify_all();
 }
 

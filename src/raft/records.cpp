@@ -20,7 +20,7 @@ constexpr std::uint64_t kVolatile = 2;
 constexpr std::uint64_t kSealed = 4;
 constexpr std::uint64_t kAuthor = 8;
 
-Error damaged(std::string_view what) { return {Code::internal, std::string(what) + " is damaged"}; }
+Error damaged(std::string_view what) { return {Code::internal, std::string(what) + " is corrupt"}; }
 
 void put_attributes(std::string& out, const store::Attributes& attributes) {
   put_number(out, attributes.size());
@@ -105,7 +105,7 @@ Result<std::vector<Record>> decode_records(std::string_view bytes, const store::
   if (bytes.empty()) return damaged("an entry of the log");
   if (bytes.front() < 1 || bytes.front() > kRecordsVersion) {
     return Error{Code::internal,
-                 "an entry of the log was written by a newer skiff: update this server"};
+                 "an entry of the log was written by a newer skiff: upgrade this server"};
   }
   if (bytes.size() < 9) return damaged("an entry of the log");
   const std::string_view body = bytes.substr(9);
@@ -161,7 +161,7 @@ Result<std::vector<store::Op>> get_ops(WireReader& in) {
     if (op.revision_slot != store::kNoSlot && op.revision_slot > op.value.size()) in.fail();
     out.push_back(std::move(op));
   }
-  if (!in.ok()) return Error{Code::bad_request, "forwarded writes are damaged"};
+  if (!in.ok()) return Error{Code::bad_request, "forwarded writes are corrupt"};
   return out;
 }
 

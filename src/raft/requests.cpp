@@ -6,7 +6,7 @@ Requests::Question Requests::ask() {
   const std::uint64_t number = next_++;
   auto request = std::make_shared<Request>(executor_);
   const bool fresh = open_.emplace(number, request).second;
-  SKIFF_ASSERT(fresh, "two questions with one number");
+  SKIFF_ASSERT(fresh, "duplicate request ID");
   return Question(*this, number, std::move(request));
 }
 
@@ -33,7 +33,8 @@ bool SeenRequests::first_time(Id from, std::uint64_t number) {
     seen_.erase(order_.front());
     order_.pop_front();
   }
-  SKIFF_ASSERT(seen_.size() == order_.size(), "requests are remembered for ever");
+  SKIFF_ASSERT(seen_.size() == order_.size(),
+               "the request deduplication index and queue differ in size");
   return true;
 }
 

@@ -16,7 +16,7 @@ class Complaints {
 
   // `about` is a server's address, or what is wrong: complaints about one thing share the bound.
   void operator()(const std::string& about, std::string_view message, const Error& error) {
-    if (due(about)) log::warn("raft", message, {{"about", about}, {"error", error}});
+    if (due(about)) log::warn("raft", message, {{"source", about}, {"error", error}});
   }
 
   bool due(const std::string& about) {

@@ -34,12 +34,12 @@ Task<Result<void>> OutgoingSnapshot::wait_beyond(std::uint64_t parts) {
 
 IncomingSnapshot::IncomingSnapshot(Id from, const SnapshotPart& first)
     : from_(from), transfer_(first.transfer), term_(first.term), mark_(first.mark), at_(first.at) {
-  SKIFF_ASSERT(first.seq == 0 && mark_.index != 0, "a snapshot begins with what it is of");
+  SKIFF_ASSERT(first.seq == 0 && mark_.index != 0, "a snapshot must begin with its metadata");
 }
 
 void IncomingSnapshot::add(const SnapshotPart& part, std::vector<store::Record> records) {
   SKIFF_ASSERT(part.transfer == transfer_ && part.seq == received_ && !complete_,
-               "a snapshot would have a hole");
+               "a snapshot chunk is out of sequence");
   records_.insert(records_.end(), std::make_move_iterator(records.begin()),
                   std::make_move_iterator(records.end()));
   ++received_;
@@ -68,13 +68,13 @@ void Transfers::end(Id server, const Outgoing& transfer) {
 }
 
 void Transfers::begin_install(std::uint64_t transfer) {
-  SKIFF_ASSERT(!installing_, "two snapshots are put in place at once");
+  SKIFF_ASSERT(!installing_, "a snapshot installation is already in progress");
   installing_ = true;
   last_ = transfer;
 }
 
 void Transfers::end_install() {
-  SKIFF_ASSERT(installing_, "no snapshot is being put in place");
+  SKIFF_ASSERT(installing_, "no snapshot installation is in progress");
   installing_ = false;
 }
 

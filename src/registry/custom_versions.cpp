@@ -89,7 +89,7 @@ Task<Result<void>> convert_items(Core* core, api::ResourcePtr served, std::vecto
     documents.push_back(object_of(item)->root());
   }
   if (others.empty()) co_return Result<void>();
-  if (!core->admission) co_return errors::internal("nobody is there to ask conversion webhooks");
+  if (!core->admission) co_return errors::internal("no conversion webhook client is configured");
   SKIFF_CO_TRY(std::vector<Value> converted,
                co_await core->admission->convert(served, std::move(documents)));
   for (std::size_t i = 0; i < others.size(); ++i) {

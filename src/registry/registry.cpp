@@ -66,7 +66,7 @@ Task<void> write_bootstrap_later(Core* core) {
     }
     const Result<void> written = co_await write_bootstrap(core);
     if (written) break;
-    log::warn("registry", "not all first objects are there", {{"error", written.error()}});
+    log::warn("registry", "failed to create bootstrap objects", {{"error", written.error()}});
     co_await core->env.clock->sleep_for(kRetry);
   }
   co_await adopt_allocations(core);

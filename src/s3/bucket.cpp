@@ -48,9 +48,10 @@ Result<Page> parse_page(const std::string& body, const std::string& prefix) {
     page.objects.push_back(std::exchange(object, {}));
   };
   SKIFF_CHECK(read_xml(body, each));
-  if (odd) return Error{Code::invalid, "the answer lists what was not asked for"};
+  if (odd) return Error{Code::invalid, "the response lists objects that were not requested"};
   if (!more) page.next.clear();
-  if (more && page.next.empty()) return Error{Code::invalid, "the answer's next page is missing"};
+  if (more && page.next.empty())
+    return Error{Code::invalid, "the response has no valid continuation token"};
   return page;
 }
 
@@ -61,7 +62,7 @@ Result<std::string> wanted(const std::string& body, std::string_view path) {
     if (at == path) out = text;
   };
   SKIFF_CHECK(read_xml(body, each));
-  if (out.empty()) return Error{Code::invalid, "the answer lacks " + std::string(path)};
+  if (out.empty()) return Error{Code::invalid, "the response lacks " + std::string(path)};
   return out;
 }
 
@@ -150,7 +151,7 @@ Task<Result<std::vector<Object>>> Bucket::list(std::string prefix) {
     }
     next = std::move(found->next);
   }
-  co_return Error{Code::invalid, "s3://" + name_ + ": the list of objects has no end"};
+  co_return Error{Code::invalid, "s3://" + name_ + ": the object listing has too many pages"};
 }
 
 Task<Result<void>> Bucket::remove(std::string key) {
@@ -187,7 +188,7 @@ Task<Result<Part>> read_part(Env env, std::string file, std::uint64_t from, std:
 Task<Result<void>> Bucket::put(std::string key, std::string file) {
   std::error_code ec;
   const std::uint64_t size = std::filesystem::file_size(file, ec);
-  if (ec) co_return errno_error(ec.value(), "cannot read " + file);
+  if (ec) co_return errno_error(ec.value(), "failed to read " + file);
   if (size > kPart) co_return co_await put_parts(std::move(key), std::move(file), size);
   SKIFF_CO_TRY(Part part, co_await read_part(env_, file, 0, size));
   Call call;
@@ -249,7 +250,7 @@ Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, 
     SKIFF_CO_TRY(const http::ClientResponse answer, co_await perform(std::move(call)));
     const std::string_view tag = answer.headers.get("ETag");
     if (tag.empty()) {
-      co_return Error{Code::invalid, Place{name_, key}.to_string() + ": an answer lacks its ETag"};
+      co_return Error{Code::invalid, Place{name_, key}.to_string() + ": a response lacks its ETag"};
     }
     list += "<Part><PartNumber>" + std::to_string(number) + "</PartNumber><ETag>" +
             xml_escape(tag) + "</ETag></Part>";
@@ -271,7 +272,7 @@ Task<Result<void>> Bucket::get(std::string key, std::string file) {
     std::filesystem::remove(file, ec);
     if (!whole) co_return whole.error();
     co_return Error{Code::unavailable,
-                    Place{name_, key}.to_string() + ": the connection breaks again and again"};
+                    Place{name_, key}.to_string() + ": the connection failed repeatedly"};
   }
 }
 
@@ -298,7 +299,7 @@ Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint6
   const std::string wanted_range = "bytes " + std::to_string(*have) + "-";
   if (status == 200) *have = 0;  // it knows no ranges
   if (status == 206 && !(*stream)->headers().get("Content-Range").starts_with(wanted_range)) {
-    co_return Error{Code::invalid, "the server answers with another part than was asked for"};
+    co_return Error{Code::invalid, "the server returned a different byte range than requested"};
   }
   co_return co_await store(stream->get(), std::move(file), have);
 }

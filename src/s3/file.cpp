@@ -16,7 +16,7 @@ Result<void> File::open(const std::string& path) {
   path_ = path;
   fd_ = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
   struct stat about {};
-  if (fd_ < 0 || ::fstat(fd_, &about) != 0) return errno_error(errno, "cannot read " + path);
+  if (fd_ < 0 || ::fstat(fd_, &about) != 0) return errno_error(errno, "failed to read " + path);
   size_ = static_cast<std::uint64_t>(about.st_size);
   return {};
 }
@@ -28,7 +28,7 @@ Result<void> File::resume(const std::string& path, std::uint64_t from) {
   fd_ = ::open(path.c_str(), O_WRONLY | O_CLOEXEC | fresh, 0600);
   const auto at = static_cast<off_t>(from);
   if (fd_ < 0 || ::ftruncate(fd_, at) != 0 || ::lseek(fd_, at, SEEK_SET) != at) {
-    return errno_error(errno, "cannot write " + path);
+    return errno_error(errno, "failed to write " + path);
   }
   return {};
 }
@@ -40,8 +40,8 @@ Result<std::string> File::read(std::uint64_t from, std::size_t bytes) const {
     const ssize_t n =
         ::pread(fd_, out.data() + have, bytes - have, static_cast<off_t>(from + have));
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "cannot read " + path_);
-    if (n == 0) return Error{Code::conflict, path_ + " has become shorter while it was read"};
+    if (n < 0) return errno_error(errno, "failed to read " + path_);
+    if (n == 0) return Error{Code::conflict, path_ + " was truncated while being read"};
     have += static_cast<std::size_t>(n);
   }
   return out;
@@ -51,14 +51,14 @@ Result<void> File::append(std::string_view bytes) {
   while (!bytes.empty()) {
     const ssize_t n = ::write(fd_, bytes.data(), bytes.size());
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "cannot write " + path_);
+    if (n < 0) return errno_error(errno, "failed to write " + path_);
     bytes.remove_prefix(static_cast<std::size_t>(n));
   }
   return {};
 }
 
 Result<void> File::sync() {
-  return ::fsync(fd_) == 0 ? Result<void>() : errno_error(errno, "cannot write " + path_);
+  return ::fsync(fd_) == 0 ? Result<void>() : errno_error(errno, "failed to write " + path_);
 }
 
 }  // namespace skiff::s3

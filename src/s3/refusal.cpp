@@ -22,12 +22,12 @@ struct Advice {
   std::string_view text;
 };
 constexpr Advice kAdvice[] = {
-    {"NoSuchBucket", "make the bucket first"},
-    {"NoSuchKey", "skiff snapshot ls shows what there is"},
-    {"InvalidAccessKeyId", "the access key is not known there"},
-    {"SignatureDoesNotMatch", "the secret key is not that of the access key"},
-    {"RequestTimeTooSkewed", "set this machine's clock"},
-    {"AccessDenied", "these credentials may not do that in this bucket"},
+    {"NoSuchBucket", "create the bucket first"},
+    {"NoSuchKey", "list snapshots with skiff snapshot ls"},
+    {"InvalidAccessKeyId", "the access key is unknown"},
+    {"SignatureDoesNotMatch", "the secret key does not match the access key"},
+    {"RequestTimeTooSkewed", "synchronize this machine's clock"},
+    {"AccessDenied", "the credentials lack permission for this operation on the bucket"},
     {"ExpiredToken", "the session token has expired"},
 };
 
@@ -60,9 +60,10 @@ Error refusal(int status, const std::string& body, const std::string& what) {
   const bool told = read_xml(body, each).has_value() && !code.empty();
   std::string out = what + ": ";
   if (!told) {
-    out +=
-        "the server answers " + std::to_string(status) + " " + std::string(http::reason_of(status));
-    if (status / 100 == 3) out += ": the bucket is elsewhere, see --s3-region and --s3-endpoint";
+    out += "the server returned " + std::to_string(status) + " " +
+           std::string(http::reason_of(status));
+    if (status / 100 == 3)
+      out += ": the bucket is at another endpoint; check --s3-region and --s3-endpoint";
     return {code_of(status), out};
   }
   out += code;

@@ -23,8 +23,8 @@ std::string first_of(const Environment& environment, std::initializer_list<const
 }
 
 constexpr std::string_view kWhatToGive =
-    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give --s3-credentials FILE with "
-    "aws_access_key_id and aws_secret_access_key below [default]";
+    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --s3-credentials FILE with "
+    "aws_access_key_id and aws_secret_access_key in the [default] profile";
 
 }  // namespace
 
@@ -39,7 +39,7 @@ Result<void> Settings::complete(const Environment& environment) {
   if (region.empty()) region = first_of(environment, {"AWS_REGION", "AWS_DEFAULT_REGION"});
   if (region.empty()) region = "us-east-1";
   if (region.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-_") != std::string::npos) {
-    return bad_request("--s3-region " + region + ": want a name such as eu-central-1");
+    return bad_request("--s3-region " + region + ": expected a name such as eu-central-1");
   }
   if (endpoint.empty()) {
     endpoint = first_of(environment, {"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"});
@@ -53,9 +53,9 @@ Result<void> Settings::complete(const Environment& environment) {
   const auto url = http::Url::parse(endpoint);
   if (!url) return annotate(url.error(), "--s3-endpoint");
   if (url->target != "/")
-    return bad_request("--s3-endpoint " + endpoint + ": want an address without path");
+    return bad_request("--s3-endpoint " + endpoint + ": expected an address without path");
   if (!lookup.empty() && lookup != "auto" && lookup != "dns" && lookup != "path") {
-    return bad_request("--s3-bucket-lookup " + lookup + ": want auto, dns or path");
+    return bad_request("--s3-bucket-lookup " + lookup + ": expected auto, dns or path");
   }
   if (ca_file.empty()) ca_file = environment("AWS_CA_BUNDLE");
   if (!ca_file.empty()) {
@@ -97,7 +97,7 @@ Result<Credentials> parse_credentials(std::string_view text, std::string_view pr
   }
   if (!out.key_id.empty() && !out.secret.empty()) return out;
   return Error{Code::unauthorized,
-               "there are no aws_access_key_id and aws_secret_access_key below [" +
+               "aws_access_key_id or aws_secret_access_key is missing in profile [" +
                    std::string(profile) + "]"};
 }
 
@@ -125,7 +125,7 @@ Result<Credentials> find_credentials(const std::string& file, const Environment&
 
 Result<Place> Place::parse(std::string_view text) {
   const std::string shown(text);
-  if (!is_one(text)) return bad_request(shown + ": want s3://BUCKET/NAME");
+  if (!is_one(text)) return bad_request(shown + ": expected s3://BUCKET/NAME");
   text.remove_prefix(kScheme.size());
   Place out;
   out.bucket = take_part(text, '/');
@@ -134,12 +134,12 @@ Result<Place> Place::parse(std::string_view text) {
                     out.bucket.find_first_not_of(
                         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
                         "0123456789.-_") == std::string::npos;
-  if (!good) return bad_request(shown + ": \"" + out.bucket + "\" cannot be the name of a bucket");
+  if (!good) return bad_request(shown + ": \"" + out.bucket + "\" is not a valid bucket name");
   const bool odd = std::any_of(out.key.begin(), out.key.end(),
                                [](char c) { return static_cast<unsigned char>(c) < ' '; });
   if (odd || out.key.size() > kLongestKey || out.key.starts_with('/') ||
       out.key.find("//") != std::string::npos) {
-    return bad_request(shown + ": the name in the bucket cannot be used");
+    return bad_request(shown + ": invalid object key");
   }
   return out;
 }

@@ -56,9 +56,9 @@ class Parser {
   Result<void> run() {
     while (!rest_.empty()) {
       const bool good = rest_.front() == '<' ? markup() : text();
-      if (!good) return Error{Code::invalid, "the answer is no XML that can be read"};
+      if (!good) return Error{Code::invalid, "the response is not valid XML"};
     }
-    if (!open_.empty() || !over_) return Error{Code::invalid, "the answer's XML is cut short"};
+    if (!open_.empty() || !over_) return Error{Code::invalid, "the response's XML is truncated"};
     return {};
   }
 

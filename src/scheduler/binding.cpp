@@ -22,7 +22,7 @@ void Scheduler::Impl::settle(const Attempt& attempt, const Result<ObjectPtr>& re
   }
   if (attempt.what == Attempt::What::preemption) {
     if (result || result.error().code == Code::not_found) return;
-    log::warn("scheduler", "a pod that was to make room stays",
+    log::warn("scheduler", "failed to delete preemption victim",
               {{"pod", attempt.pod->key.to_string()}, {"error", result.error()}});
     snapshot_.spare(uid);
     queue_.wake(change::pod_left);

@@ -39,7 +39,8 @@ const PluginUse kDefaults[] = {{"SchedulingGates"},
                                {"DefaultBinder"}};
 
 Result<void> check_fields(const Value& document, const std::string& path, Names known) {
-  if (!document.is_null() && !document.is_object()) return bad_request(path + ": want an object");
+  if (!document.is_null() && !document.is_object())
+    return bad_request(path + ": expected an object");
   for (const api::Member& m : document.members()) {
     if (std::ranges::find(known, std::string_view(m.name)) != known.end()) continue;
     const std::string field = (path.empty() ? "" : path + ".") + std::string(m.name);
@@ -113,7 +114,7 @@ Result<void> read_plugins(const Value& plugins, const std::string& path, Profile
 
 Result<std::int64_t> percentage(const Value& v, const std::string& path) {
   if (v.as_int() >= 0 && v.as_int() <= 100) return v.as_int();
-  return bad_request(path + ".percentageOfNodesToScore: want a number from 0 to 100");
+  return bad_request(path + ".percentageOfNodesToScore: expected a number from 0 to 100");
 }
 
 Result<Profile> read_profile(const Value& v, const std::string& path, std::int64_t share) {
@@ -153,7 +154,7 @@ Result<std::vector<Profile>> read_profiles(const Value& document) {
       profile.scheduler_name = "default-scheduler";
     }
     if (!names.insert(profile.scheduler_name).second || profile.scheduler_name.empty()) {
-      return bad_request(path + ".schedulerName: want a name of its own");
+      return bad_request(path + ".schedulerName: must be set and unique");
     }
     out.push_back(std::move(profile));
   }
@@ -190,7 +191,7 @@ Result<ExtenderOptions> read_extender(const Value& v, const Configuration::ReadP
   out.url = v["urlPrefix"].as_string();
   while (out.url.ends_with('/')) out.url.pop_back();
   if (!out.url.starts_with("http://") && !out.url.starts_with("https://")) {
-    return bad_request("extenders.urlPrefix: want http://... or https://..., not \"" + out.url +
+    return bad_request("extenders.urlPrefix: expected http://... or https://..., not \"" + out.url +
                        "\"");
   }
   out.filter_verb = v["filterVerb"].as_string();
@@ -236,7 +237,7 @@ bool Profile::uses(std::string_view point, std::string_view plugin) const {
 Result<Configuration> Configuration::parse(const Value& document, const ReadPem& read) {
   if (document["apiVersion"].as_string() != kVersion ||
       document["kind"].as_string() != "KubeSchedulerConfiguration") {
-    return bad_request(std::string("want a KubeSchedulerConfiguration of ") + kVersion);
+    return bad_request(std::string("expected a KubeSchedulerConfiguration of ") + kVersion);
   }
   SKIFF_CHECK(check_fields(
       document, "",
@@ -257,7 +258,7 @@ Result<Configuration> Configuration::parse(const Value& document, const ReadPem&
   const std::int64_t longest = document["podMaxBackoffSeconds"].as_int(10);
   if (first < 1) return bad_request("podInitialBackoffSeconds: must be greater than 0");
   if (longest < first)
-    return bad_request("podMaxBackoffSeconds: must not be less than the initial one");
+    return bad_request("podMaxBackoffSeconds: must not be less than podInitialBackoffSeconds");
   out.first_backoff = std::chrono::seconds(first);
   out.longest_backoff = std::chrono::seconds(longest);
   return out;

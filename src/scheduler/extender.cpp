@@ -101,7 +101,7 @@ Task<Result<Extender::Filtered>> Extender::filter(PodInfoPtr pod, std::vector<Ca
   if (answer) complaint = field(*answer, "Error").as_string();
   if (!complaint.empty()) {
     if (!options_.ignorable) co_return Error{Code::unavailable, std::move(complaint)};
-    log::warn("scheduler", "an extender is left out",
+    log::warn("scheduler", "skipping ignorable extender after an error",
               {{"url", options_.url}, {"error", complaint}});
     co_return out;
   }
@@ -129,7 +129,7 @@ Task<std::map<std::string, std::int64_t>> Extender::prioritize(PodInfoPtr pod,
   std::string verb = options_.prioritize_verb;
   const auto answer = co_await ask(std::move(verb), std::move(body));
   if (!answer) {
-    log::warn("scheduler", "an extender gives no points",
+    log::warn("scheduler", "failed to get scores from extender",
               {{"url", options_.url}, {"error", answer.error()}});
     co_return out;
   }

@@ -85,8 +85,9 @@ Result<Framework> Framework::make(const Profile& profile, const Storage* storage
     if (out.order_ == plugin.get()) ++orders;
   }
   if (orders != 1) {
-    return Error{Code::bad_request, profile.scheduler_name + ": queueSort: want one plug-in, not " +
-                                        std::to_string(orders)};
+    return Error{
+        Code::bad_request,
+        profile.scheduler_name + ": queueSort: expected one plugin, not " + std::to_string(orders)};
   }
   // Cheap ones first, as the default profile lists them.
   const auto place_of = [&](const Plugin* plugin) {

@@ -55,9 +55,10 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
                [this](const ObjectPtr& old, const ObjectPtr& now) { on_device_claim(old, now); }),
       queue_(env, options_.configuration.first_backoff, options_.configuration.longest_backoff),
       latency_(env.metrics->histogram("scheduler_scheduling_algorithm_duration_seconds",
-                                      "Time to place one pod, without binding it.",
+                                      "Time in seconds to schedule one pod, excluding binding.",
                                       {1e-5, 1e-4, 1e-3, 1e-2, 1e-1, 1})),
-      pending_(env.metrics->gauge("scheduler_pending_pods", "Pods that wait for a node.")),
+      pending_(
+          env.metrics->gauge("scheduler_pending_pods", "Number of pods waiting to be scheduled.")),
       scheduled_(attempts("scheduled")),
       unschedulable_(attempts("unschedulable")),
       failed_(attempts("error")) {
@@ -114,8 +115,7 @@ void Scheduler::Impl::add_handlers() {
 
 metrics::Counter& Scheduler::Impl::attempts(std::string result) {
   return env_.metrics->counter("scheduler_schedule_attempts_total",
-                               "Attempts to place a pod, by result.", {"result"},
-                               {std::move(result)});
+                               "Scheduling attempts, by result.", {"result"}, {std::move(result)});
 }
 
 void Scheduler::Impl::on_node(const ObjectPtr& old, const ObjectPtr& now) {
@@ -269,7 +269,7 @@ Result<Explanation> Scheduler::Impl::explain(const api::NamespacedName& key) {
   out.node = (*object)["spec"]["nodeName"].as_string();
   const Lane* lane = lane_of(out.scheduler);
   if (lane == nullptr) {
-    return Error{Code::not_found, "it is placed by another scheduler, " + out.scheduler};
+    return Error{Code::not_found, "the pod uses another scheduler, " + out.scheduler};
   }
   // As if it were not there yet.
   Value root = object->root();
@@ -294,7 +294,8 @@ Result<void> Scheduler::check(const Options& options) {
     SKIFF_TRY(const Framework framework, Framework::make(profile, nullptr, options.plugins));
     orders.emplace(framework.order() ? framework.order()->name() : "");
   }
-  if (orders.size() > 1) return Error{Code::bad_request, "queueSort: profiles differ in it"};
+  if (orders.size() > 1)
+    return Error{Code::bad_request, "queueSort: must be the same in all profiles"};
   return {};
 }
 

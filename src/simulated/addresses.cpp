@@ -21,7 +21,7 @@ std::string Addresses::take() {
     used_[at] = true;
     return boost::asio::ip::address_v4(kFirst + static_cast<std::uint32_t>(at)).to_string();
   }
-  SKIFF_ASSERT(false, "more pods than there are addresses for simulated ones");
+  SKIFF_ASSERT(false, "the IP range for simulated pods is exhausted");
   return {};
 }
 

@@ -190,7 +190,9 @@ struct Nodes::State {
     if (writes.empty()) co_return;
     const auto results = co_await client.batch(std::move(writes));
     for (const auto& result : results) {
-      if (!result) log::warn("simulated", "a node stays silent", {{"error", result.error()}});
+      if (!result)
+        log::warn("simulated", "failed to send simulated node heartbeat",
+                  {{"error", result.error()}});
     }
   }
 
@@ -242,7 +244,7 @@ struct Nodes::State {
       const auto results = co_await client.batch(std::move(some));
       for (const auto& result : results) {
         if (result || result.error().code == Code::already_exists) continue;
-        log::warn("simulated", "a node could not be made", {{"error", result.error()}});
+        log::warn("simulated", "failed to create simulated node", {{"error", result.error()}});
       }
     }
   }

@@ -14,7 +14,7 @@ Result<Between> parse_between(const std::string& text) {
   SKIFF_TRY(const Duration least, api::parse_go_duration(text.substr(0, dash)));
   if (dash == std::string::npos) return Between{least, least};
   SKIFF_TRY(const Duration most, api::parse_go_duration(text.substr(dash + 1)));
-  if (most < least) return bad_request(text + ": want the shorter time first");
+  if (most < least) return bad_request(text + ": the shorter duration must come first");
   return Between{least, most};
 }
 
@@ -26,7 +26,7 @@ Result<double> parse_share(const Value& value) {
   const auto read = std::from_chars(text.data(), end, percent);
   const bool good = read.ec == std::errc() && read.ptr + 1 == end && *read.ptr == '%';
   if (!good || percent < 0 || percent > 100)
-    return bad_request("fails: want a percentage, such as 10%");
+    return bad_request("fails: expected a percentage, such as 10%");
   return percent / 100.0;
 }
 
@@ -43,13 +43,14 @@ Result<Rule> parse_rule(const Value& document) {
     } else if (name == "runs") {
       SKIFF_TRY(out.runs, parse_between(m.value.as_string()));
     } else if (name == "exitCode") {
-      if (!m.value.is_int()) return bad_request("exitCode: want a number");
+      if (!m.value.is_int()) return bad_request("exitCode: expected a number");
       out.exit_code = static_cast<int>(m.value.as_int());
     } else if (name == "fails") {
       SKIFF_TRY(out.fails, parse_share(m.value));
     } else {
-      return bad_request("unknown field \"" + std::string(name) +
-                         "\"; there are namespace, selector, starts, runs, exitCode and fails");
+      return bad_request(
+          "unknown field \"" + std::string(name) +
+          "\"; valid fields are namespace, selector, starts, runs, exitCode and fails");
     }
   }
   return out;
@@ -58,7 +59,7 @@ Result<Rule> parse_rule(const Value& document) {
 }  // namespace
 
 Result<std::vector<Rule>> parse_rules(const Value& document) {
-  if (!document["pods"].is_array()) return bad_request("want a list named pods");
+  if (!document["pods"].is_array()) return bad_request("expected a list named pods");
   std::vector<Rule> out;
   for (const Value& rule : document["pods"].items()) {
     auto parsed = parse_rule(rule);

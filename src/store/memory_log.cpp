@@ -70,14 +70,15 @@ Task<Result<std::vector<Record>>> Log::superseded_by(std::vector<Record> records
 // What a log of one server answers to what only shared ones are asked.
 
 Task<std::vector<Result<Revision>>> Log::forward(std::vector<Op> ops) {
-  const Result<Revision> refusal = Error{Code::internal, "this log decides for itself"};
+  const Result<Revision> refusal =
+      Error{Code::internal, "this log does not support forwarding writes"};
   co_return std::vector<Result<Revision>>(ops.size(), refusal);
 }
 
 Task<Result<Revision>> Log::barrier() { co_return Revision{0}; }
 
 Task<Result<void>> Log::replace(Recovered, std::vector<Record>) {
-  co_return Error{Code::internal, "this log cannot take over another state"};
+  co_return Error{Code::internal, "this log does not support replacing its state"};
 }
 
 std::unique_ptr<Log> make_memory_log() { return std::make_unique<MemoryLog>(); }

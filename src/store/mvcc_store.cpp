@@ -33,17 +33,19 @@ std::string splice(std::string value, std::uint32_t slot, Revision revision) {
 }  // namespace
 
 StoreMetrics::StoreMetrics(metrics::Registry& r)
-    : commits(r.counter("skiff_store_commits_total", "Ops made durable.")),
-      appends(r.counter("skiff_store_appends_total", "Batches of Ops given to the log.")),
-      failures(r.counter("skiff_store_append_failures_total", "Batches the log could not keep.")),
-      events(r.counter("skiff_store_watch_events_total", "Events given to watches.")),
+    : commits(r.counter("skiff_store_commits_total", "Write operations committed.")),
+      appends(r.counter("skiff_store_appends_total", "Write batches appended to the log.")),
+      failures(r.counter("skiff_store_append_failures_total",
+                         "Write batches that failed to be appended to the log.")),
+      events(r.counter("skiff_store_watch_events_total", "Events delivered to watches.")),
       expired(r.counter("skiff_store_watch_expired_total", "Watches dropped for falling behind.")),
       revision(r.gauge("skiff_store_revision", "Newest durable revision.")),
       compacted(r.gauge("skiff_store_compacted_revision", "Oldest readable revision.")),
       window(r.gauge("skiff_store_window_revision", "Oldest revision that is kept in memory.")),
-      keys(r.gauge("skiff_store_keys", "Keys that exist.")),
+      keys(r.gauge("skiff_store_keys", "Number of keys in the store.")),
       watchers(r.gauge("skiff_store_watchers", "Open watches.")),
-      history_bytes(r.gauge("skiff_store_history_bytes", "Memory held by superseded versions.")) {}
+      history_bytes(
+          r.gauge("skiff_store_history_bytes", "Memory used by superseded versions, in bytes.")) {}
 
 MvccStore::MvccStore(Env env, std::unique_ptr<Log> log, StoreOptions options)
     : env_(env),
@@ -96,7 +98,8 @@ void MvccStore::place(Record record) {
 
 Error MvccStore::too_old(Revision at, Revision oldest) const {
   return {Code::expired, "revision " + std::to_string(at) +
-                             " is too old: the oldest that is kept is " + std::to_string(oldest)};
+                             " is too old: the oldest retained revision is " +
+                             std::to_string(oldest)};
 }
 
 Error MvccStore::in_future(Revision at) const {
@@ -226,7 +229,8 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::commit(std::vector<Op> ops) {
 std::optional<Error> MvccStore::cannot_decide() const {
   if (closed_) return closed_error();
   if (waiting_bytes_ > options_.max_waiting_bytes) {
-    return Error{Code::too_many_requests, "the disk cannot keep up with the writes: try later"};
+    return Error{Code::too_many_requests,
+                 "the disk cannot keep up with the writes; try again later"};
   }
   switch (log_->decider()) {
     case Decider::here:
@@ -237,8 +241,8 @@ std::optional<Error> MvccStore::cannot_decide() const {
       break;
   }
   return Error{Code::unavailable,
-               "nothing was written: there is no leader, because most of the servers (or the "
-               "datastore) cannot be reached; reads go on and may be stale"};
+               "nothing was written: there is no leader, because a majority of the servers (or the "
+               "datastore) cannot be reached; reads may be stale"};
 }
 
 Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
@@ -320,7 +324,8 @@ Task<void> MvccStore::write_batches() {
 void MvccStore::fail(Batch& batch, const Error& error) {
   const Error told{Code::unavailable, error.message, error.details};
   if (!failing_) {
-    log::error("store", "cannot write; reads go on and the next write tries again",
+    log::error("store",
+               "failed to write to the datastore; reads continue and the next write retries",
                {{"error", told.message}});
   }
   failing_ = told;

@@ -137,7 +137,7 @@ Task<bool> MvccStore::read_past(Revision target, Revision from, std::vector<Reco
     Range everything;
     auto page = co_await log_->history(std::move(everything), cursor, from, kPastPage);
     if (!page) {
-      log::warn("store", "cannot read history for a watch", {{"error", page.error()}});
+      log::warn("store", "failed to read history for a watch", {{"error", page.error()}});
       co_return false;
     }
     for (Record& record : *page) {
@@ -177,7 +177,7 @@ Task<bool> MvccStore::link_past(std::vector<Record> records, std::vector<Change>
       const auto some = std::span(records).subspan(from, std::min(kPage, records.size() - from));
       const auto found = co_await find_replaced(some, &seen, &before);
       if (!found) {
-        log::warn("store", "cannot read history for a watch", {{"error", found.error()}});
+        log::warn("store", "failed to read history for a watch", {{"error", found.error()}});
       }
       if (!found || closed_) co_return false;
       co_await yield();

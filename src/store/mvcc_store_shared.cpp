@@ -79,8 +79,9 @@ void MvccStore::replace(Recovered at, std::vector<Record> state) {
   ++generation_;
   give_up();
   if (at.revision < revision_) {
-    log::warn("store", "the state that replaces this one is older",
-              {{"revision", std::to_string(at.revision)}, {"was", std::to_string(revision_)}});
+    log::warn("store", "replacing the store's state with an older revision",
+              {{"revision", std::to_string(at.revision)},
+               {"previous_revision", std::to_string(revision_)}});
   }
   hub_->end_all(Error{Code::expired,
                       "this server's state was replaced by another server's: list again and watch "
@@ -116,7 +117,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
   const std::size_t count = ops.size();
   if (waiting_bytes_ > options_.max_waiting_bytes) {
     const Error busy{Code::too_many_requests,
-                     "the leader cannot keep up with the writes: try later"};
+                     "the leader cannot keep up with the writes; try again later"};
     out.assign(count, busy);
     co_return out;
   }
@@ -128,7 +129,8 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
   }
   const Counted waiting(waiting_bytes_, bytes);
   const auto verdicts = co_await log_->forward(std::move(ops));
-  SKIFF_ASSERT(verdicts.size() == count, "the log forwarded some Ops only");
+  SKIFF_ASSERT(verdicts.size() == count,
+               "the number of results differs from the number of forwarded operations");
   Revision needed = 0;
   bool refused = false;
   for (const auto& v : verdicts) {
@@ -148,8 +150,9 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
     if (v && shown) {
       out.push_back(co_await find_version(std::move(keys[i]), *v));
     } else if (v || (behind && tells_of_state(v.error()))) {
-      out.push_back(annotate(*behind, v ? "written, but this server cannot show it yet"
-                                        : "refused for a state this server cannot show yet"));
+      out.push_back(
+          annotate(*behind, v ? "written, but not yet replicated to this server"
+                              : "rejected at a revision not yet replicated to this server"));
     } else {
       out.push_back(v.error());
     }
@@ -169,7 +172,7 @@ Task<Result<ItemPtr>> MvccStore::find_version(std::string key, Revision revision
   if (records && !records->empty()) co_return records->front().item;
   co_return Error{Code::unavailable,
                   "written at revision " + std::to_string(revision) +
-                      ", which this server has already forgotten: read it again"};
+                      ", which this server has already compacted; read the object again"};
 }
 
 Task<Result<Revision>> MvccStore::barrier() {

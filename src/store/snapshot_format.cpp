@@ -61,7 +61,7 @@ void put_record(std::string& out, const Item& item, const Sealer* sealer) {
 }
 
 Result<Record> get_record(std::string_view& in, const Sealer* sealer) {
-  const Error bad{Code::invalid, "a record that cannot be read"};
+  const Error bad{Code::invalid, "an unreadable record"};
   std::uint64_t flags = 0;
   std::uint64_t created = 0;
   std::uint64_t modified = 0;
@@ -80,9 +80,9 @@ Result<Record> get_record(std::string_view& in, const Sealer* sealer) {
   if (flags == 0) {
     item->value = value;
   } else if (sealer == nullptr) {
-    return Error{Code::invalid,
-                 "encrypted values and no key was given: give the key that was "
-                 "used when it was taken"};
+    return Error{
+        Code::invalid,
+        "encrypted values and no key was given; provide the key that was in use when it was taken"};
   } else {
     auto opened = sealer->open(key, value);
     if (!opened) return annotate(opened.error(), item->key);

@@ -19,9 +19,9 @@ class Reader {
       const std::uint64_t at = info_.bytes;
       SKIFF_TRY(const BlockHead block, next_block(index));
       const auto type = static_cast<BlockType>(block.type);
-      if ((index == 0) != (type == BlockType::about)) return altered("block out of place");
+      if ((index == 0) != (type == BlockType::about)) return altered("block out of order");
       if (type == BlockType::about) {
-        if (!decode_about(body_, info_)) return altered("its first block");
+        if (!decode_about(body_, info_)) return altered("invalid first block");
       } else if (type == BlockType::records) {
         SKIFF_CHECK(records(sealer, each));
       } else if (type == BlockType::end) {
@@ -38,11 +38,11 @@ class Reader {
     return {Code::invalid, "the snapshot " + info_.path + " " + std::string(what)};
   }
   Error altered(std::string_view what) const {
-    return about("was altered or is damaged (" + std::string(what) + " near byte " +
+    return about("was altered or is corrupt (" + std::string(what) + " near byte " +
                  std::to_string(info_.bytes) + "): use another one");
   }
   Error cut() const {
-    return about("is cut short after " + std::to_string(info_.bytes) +
+    return about("is truncated after " + std::to_string(info_.bytes) +
                  " bytes: copy it again, or use another one");
   }
 
@@ -54,13 +54,13 @@ class Reader {
   }
 
   Result<void> head() {
-    if (!in_.is_open()) return errno_error(errno, "cannot read the snapshot " + info_.path);
+    if (!in_.is_open()) return errno_error(errno, "failed to read the snapshot " + info_.path);
     std::string bytes;
     const bool whole = read(bytes, kSnapshotHead);
     const std::string_view begin = std::string_view(bytes).substr(0, info_.bytes);
     if (begin.substr(0, kSnapshotMagic.size()) != kSnapshotMagic.substr(0, begin.size()) ||
         begin.empty()) {
-      return Error{Code::invalid, info_.path + " is not a snapshot of skiff"};
+      return Error{Code::invalid, info_.path + " is not a skiff snapshot"};
     }
     if (!whole) return cut();
     const std::uint64_t format = get_number(begin.substr(kSnapshotMagic.size()));
@@ -77,7 +77,7 @@ class Reader {
     std::string bytes;
     if (!read(bytes, kSnapshotBlockHead)) return cut();
     const BlockHead block = decode_block_head(bytes);
-    if (block.length > kSnapshotBlock) return altered("a block too large");
+    if (block.length > kSnapshotBlock) return altered("oversized block");
     // In pieces: a length that lies about a short file must not cost its memory.
     body_.clear();
     while (body_.size() < block.length) {
@@ -98,7 +98,8 @@ class Reader {
       auto record = get_record(rest, each ? sealer : &keep);
       if (!record) return annotate(record.error(), "the snapshot " + info_.path + " has");
       if (record->item->key <= last_key_ && info_.keys != 0) return altered("keys out of order");
-      if (record->item->modified > info_.revision) return altered("a record of the future");
+      if (record->item->modified > info_.revision)
+        return altered("record newer than the snapshot revision");
       last_key_ = record->item->key;
       ++info_.keys;
       if (each) each(std::move(*record));
@@ -110,9 +111,9 @@ class Reader {
     const bool right = body_.size() == 16 &&
                        get_number(std::string_view(body_).substr(0, 8)) == info_.keys &&
                        get_number(std::string_view(body_).substr(8, 8)) == at;
-    if (!right) return altered("its totals");
+    if (!right) return altered("totals do not match");
     return in_.peek() == std::ifstream::traits_type::eof() ? Result<void>()
-                                                           : Result<void>(altered("more after it"));
+                                                           : Result<void>(altered("trailing data"));
   }
 
   // Checking needs no keys.

@@ -60,10 +60,10 @@ class NewFile {
   Error failed(const char* doing) const {
     const int number = errno;
     if (number == ENOSPC || number == EDQUOT) {
-      return {Code::unavailable, "cannot write the snapshot " + path_ +
-                                     ": the disk is full; make room, or write it elsewhere"};
+      return {Code::unavailable, "failed to write the snapshot " + path_ +
+                                     ": the disk is full; free up space, or write it elsewhere"};
     }
-    return errno_error(number, std::string("cannot ") + doing + " the snapshot " + path_);
+    return errno_error(number, std::string("failed to ") + doing + " the snapshot " + path_);
   }
   std::string path_;
   std::string temporary_;

@@ -85,7 +85,7 @@ class Checker {
       case T::bind:
         return bind(n);
     }
-    return bad(n, "an expression of an unknown sort");
+    return bad(n, "unknown expression type");
   }
 
   // What the schema says of a place. The first step names a variable, and all begin at `self`:

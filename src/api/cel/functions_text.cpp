@@ -278,7 +278,7 @@ Result<Data> format(Scope& scope, Arguments a) {
       case 'x':
       case 'X':
       case 'o':
-        if (!v.is_int()) return failed("only integers can be formatted so");
+        if (!v.is_int()) return failed("this formatting clause can only be used on integers");
         std::snprintf(buffer, sizeof buffer,
                       (*s)[i] == 'x'   ? "%llx"
                       : (*s)[i] == 'X' ? "%llX"

@@ -287,8 +287,7 @@ class Parser {
     auto bodies = list(")");
     bound_.resize(bound_.size() - names.size());
     if (!bodies) return bodies.error();
-    if (bodies->size() != arguments - names.size())
-      return bad(at, "a comma with nothing behind it");
+    if (bodies->size() != arguments - names.size()) return bad(at, "unexpected trailing comma");
     bodies->insert(bodies->begin(), range);
     auto node = make(Type::macro, at, std::move(*bodies));
     node->text = name;

@@ -263,7 +263,7 @@ class Reader {
 
  private:
   void take(char c) {
-    SKIFF_ASSERT(rest_.starts_with(c), "a signature that cannot be read");
+    SKIFF_ASSERT(rest_.starts_with(c), "malformed function signature");
     rest_.remove_prefix(1);
   }
   std::string_view rest_;

@@ -149,12 +149,12 @@ Result<TimeZone> TimeZone::parse(std::string_view text) {
   if (text[4] != '\0') {
     // Version 2 and later: the same again with 64 bits, and rules for the future.
     const std::size_t skipped = kHeader + h.size(4);
-    if (text.size() < skipped) return damaged("cut short");
+    if (text.size() < skipped) return damaged("truncated");
     text.remove_prefix(skipped);
     SKIFF_TRY(h, read_header(text));
     time = 8;
   }
-  if (text.size() < kHeader + h.size(time)) return damaged("cut short");
+  if (text.size() < kHeader + h.size(time)) return damaged("truncated");
   const std::string_view times = text.substr(kHeader);
   const std::string_view kinds = times.substr(h.transitions * time);
   const std::string_view types = kinds.substr(h.transitions);

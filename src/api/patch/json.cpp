@@ -251,7 +251,7 @@ Result<void> JsonPatch::apply(const Value& operation) {
 }  // namespace
 
 Result<void> json_patch(Value& doc, const Value& operations) {
-  if (!operations.is_array()) return bad_request("a JSON patch is an array of operations");
+  if (!operations.is_array()) return bad_request("a JSON patch must be an array of operations");
   if (operations.size() > kMaxOperations) {
     return Error{Code::too_large, "The allowed maximum operations in a JSON patch is " +
                                       std::to_string(kMaxOperations) + ", got " +
@@ -260,7 +260,7 @@ Result<void> json_patch(Value& doc, const Value& operations) {
   Value result = doc;
   JsonPatch patch(result);
   for (const Value& operation : operations.items()) {
-    if (!operation.is_object()) return bad_request("a JSON patch operation is an object");
+    if (!operation.is_object()) return bad_request("a JSON patch operation must be an object");
     SKIFF_CHECK(patch.apply(operation));
   }
   doc = std::move(result);

@@ -29,7 +29,8 @@ void check_rule(FieldErrors& errors, const Path& path, const Value& rule) {
   for (const char* list : {"operations", "apiGroups", "apiVersions", "resources"})
     if (rule[list].empty()) errors.required(child(path, list));
   for (const char* list : {"apiVersions", "resources"})
-    if (has_item(rule[list], "")) errors.required(child(path, list), "none may be empty");
+    if (has_item(rule[list], ""))
+      errors.required(child(path, list), "must not contain empty entries");
   for (const auto& [list, others] :
        {std::pair("operations", "operations"), std::pair("apiGroups", "API groups"),
         std::pair("apiVersions", "API versions")})

@@ -78,8 +78,8 @@ void check_stored_versions(const Subject& s) {
     const auto is_it = [&](const Value& version) { return version["name"] == stored[i]; };
     if (std::ranges::none_of(s.doc["spec"]["versions"].items(), is_it))
       s.errors.invalid(at("status.storedVersions", i), stored[i],
-                       "missing from spec.versions; write all objects again, then take it out of "
-                       "status.storedVersions first");
+                       "missing from spec.versions; migrate all stored objects and remove the "
+                       "version from status.storedVersions first");
   }
 }
 

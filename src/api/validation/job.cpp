@@ -314,7 +314,7 @@ void check_job_status(const Subject& s) {
                      "cannot set completionTime when there is no Complete=True condition");
   if (status.has("completedIndexes") && s.doc["spec"]["completionMode"].as_string() != "Indexed")
     s.errors.invalid("status.completedIndexes", status["completedIndexes"],
-                     "only an Indexed job has them");
+                     "may only be set for an Indexed Job");
   for (const Member& m : status["uncountedTerminatedPods"].members())
     check_unique(s.errors, child("status.uncountedTerminatedPods", m.name), m.value);
   if (!s.old) return;

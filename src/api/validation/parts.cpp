@@ -63,9 +63,9 @@ void check_scope(FieldErrors& errors, const Path& path, const Value& scope) {
     check_one_of(errors, child(path, "operator"), how, {"In", "NotIn", "Exists", "DoesNotExist"});
   const bool compares = how == "In" || how == "NotIn";
   if (compares && scope["values"].empty())
-    errors.required(child(path, "values"), "In and NotIn need at least one");
+    errors.required(child(path, "values"), "at least one value is required for In and NotIn");
   if (!compares && !scope["values"].empty())
-    errors.invalid(child(path, "values"), scope["values"], "only In and NotIn take values");
+    errors.invalid(child(path, "values"), scope["values"], "may only be set for In and NotIn");
 }
 
 void check_topology_term(FieldErrors& errors, const Path& path, const Value& term) {
@@ -139,7 +139,8 @@ void check_csi_driver_spec(FieldErrors& errors, const Path& path, const Value& s
   check_unique(errors, child(path, "tokenRequests"), spec["tokenRequests"], "audience");
   if (spec.has("serviceAccountTokenInSecrets") && spec["tokenRequests"].empty())
     errors.invalid(child(path, "serviceAccountTokenInSecrets"),
-                   spec["serviceAccountTokenInSecrets"], "may only be set beside tokenRequests");
+                   spec["serviceAccountTokenInSecrets"],
+                   "may only be set together with tokenRequests");
 }
 
 void check_attachment_source(FieldErrors& errors, const Path& path, const Value& source) {
@@ -156,8 +157,8 @@ void check_limit_response(FieldErrors& errors, const Path& path, const Value& re
   const Path here = child(path, "queuing");
   const Value& queuing = response["queuing"];
   const bool queues = response["type"].as_string() == "Queue";
-  if (queues && queuing.is_null()) errors.required(here, "the type Queue needs it");
-  if (!queues && !queuing.is_null()) errors.forbidden(here, "only the type Queue takes it");
+  if (queues && queuing.is_null()) errors.required(here, "must be set when type is Queue");
+  if (!queues && !queuing.is_null()) errors.forbidden(here, "may only be set when type is Queue");
   if (queuing["handSize"].as_int() > queuing["queues"].as_int())
     errors.invalid(child(here, "handSize"), queuing["handSize"],
                    "should not be greater than queues (" + to_json(queuing["queues"]) + ")");

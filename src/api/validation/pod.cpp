@@ -435,7 +435,7 @@ void validate_pod_spec(FieldErrors& errors, const Path& path, const Value& spec,
   if (spec.has("hostnameOverride") &&
       (spec["setHostnameAsFQDN"].as_bool() || spec["hostNetwork"].as_bool()))
     errors.forbidden(child(path, "hostnameOverride"),
-                     "may not be specified beside setHostnameAsFQDN or hostNetwork");
+                     "may not be specified together with setHostnameAsFQDN or hostNetwork");
   validate_volumes(errors, child(path, "volumes"), spec["volumes"]);
   validate_containers(errors, path, spec, context);
   validate_labels(errors, child(path, "nodeSelector"), spec["nodeSelector"]);

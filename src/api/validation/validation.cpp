@@ -35,7 +35,8 @@ const PartRule* rule_of(const Type& type) {
     std::unordered_map<const Type*, const PartRule*> map;
     for (auto list : {part_rules(), admission_part_rules()})
       for (const PartRule& r : list) map.emplace(find_type(r.type), &r);
-    SKIFF_ASSERT(!map.contains(nullptr), "every rule is about a type of the schema");
+    SKIFF_ASSERT(!map.contains(nullptr),
+                 "a validation rule refers to a type that is not in the schema");
     return map;
   }();
   const auto found = rules.find(&type);

@@ -22,7 +22,7 @@ Result<Value> read_document(const std::string& path, const char* kind) {
   if (!document) return annotate(document.error(), path);
   const std::string& version = (*document)["apiVersion"].as_string();
   const bool known = version.starts_with(kGroup) && (*document)["kind"].as_string() == kind;
-  if (!known) return wrong(path + ": want a " + kind + " of apiserver.config.k8s.io/v1");
+  if (!known) return wrong(path + ": expected a " + kind + " of apiserver.config.k8s.io/v1");
   return document;
 }
 
@@ -31,14 +31,14 @@ Result<Duration> parse_duration(const Value& value, Duration fallback) {
   if (value.is_null()) return fallback;
   const auto parsed = api::parse_go_duration(value.as_string());
   if (parsed && *parsed >= Duration{}) return parsed;
-  return wrong("\"" + value.as_string() + "\" is no duration such as 30s or 5m");
+  return wrong("\"" + value.as_string() + "\" is not a valid duration, such as 30s or 5m");
 }
 
 Result<void> add_issuer(Access::State& state, const Value& entry,
                         std::vector<std::string> algorithms) {
   SKIFF_TRY(auto issuer, JwtIssuer::make(state.env, entry, std::move(algorithms)));
   for (const auto& other : state.issuers) {
-    if (other->url() == issuer->url()) return wrong("issuer " + issuer->url() + " stands twice");
+    if (other->url() == issuer->url()) return wrong("issuer " + issuer->url() + " is duplicated");
   }
   state.issuers.push_back(std::move(issuer));
   return {};
@@ -113,7 +113,7 @@ Task<Result<void>> read_authentication(Access::State* state, AuthenticationSetti
   }
   if (!settings.config_file.empty()) {
     if (!settings.jwt.is_null()) {
-      co_return wrong("--authentication-config and --oidc-... flags: give one of them");
+      co_return wrong("--authentication-config and --oidc-... flags are mutually exclusive");
     }
     SKIFF_CO_TRY(const Value document,
                  read_document(settings.config_file, "AuthenticationConfiguration"));
@@ -121,8 +121,8 @@ Task<Result<void>> read_authentication(Access::State* state, AuthenticationSetti
     if (entries.size() > kMostIssuers) co_return wrong("more than 64 issuers");
     if (!document["anonymous"].is_null()) {
       co_return wrong(settings.config_file +
-                      ": anonymous is not supported: without credentials only /healthz, /livez, "
-                      "/readyz and /version answer");
+                      ": anonymous is not supported: only /healthz, /livez, /readyz and /version "
+                      "are served without credentials");
     }
     for (std::size_t i = 0; i < entries.size(); ++i) {
       const auto added = add_issuer(
@@ -169,7 +169,8 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
       }
       const Value& place = authorizer["webhook"]["connectionInfo"];
       if (place["type"].as_string() != "KubeConfigFile") {
-        co_return wrong(settings.config_file + ": connectionInfo.type: only KubeConfigFile");
+        co_return wrong(settings.config_file +
+                        ": connectionInfo.type: only KubeConfigFile is supported");
       }
       auto options = webhook_options(authorizer);
       if (!options) co_return annotate(options.error(), settings.config_file);
@@ -197,7 +198,7 @@ Task<Result<registry::UserPtr>> Access::State::authenticate(std::string token) {
     if (!parsed || one->url() != issuer) continue;
     std::string copy = token;
     user = co_await one->authenticate(std::move(copy));
-    if (!user) log::info("apiserver", "a token is refused", {{"why", user.error()}});
+    if (!user) log::info("apiserver", "token rejected", {{"error", user.error()}});
   }
   if (!user && tokens) {
     std::string copy = token;

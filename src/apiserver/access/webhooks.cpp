@@ -83,8 +83,9 @@ Task<Result<registry::User>> TokenWebhook::authenticate(std::string token) {
   review.set("spec", Value::object({{"token", token}}));
   const auto answer = co_await post(&client_, std::move(review), 30s);
   if (!answer) {
-    log::warn("apiserver", "the token webhook does not answer", {{"error", answer.error()}});
-    co_return Error{Code::unauthorized, "the token webhook does not answer"};
+    log::warn("apiserver", "token authentication webhook request failed",
+              {{"error", answer.error()}});
+    co_return Error{Code::unauthorized, "token authentication webhook request failed"};
   }
   const Value& status = (*answer)["status"];
   if (!status["authenticated"].as_bool()) {
@@ -141,7 +142,7 @@ Task<Decision> AccessWebhook::decide(registry::UserPtr user, Attributes attribut
   }
   const auto answer = co_await ask(std::move(spec));
   if (!answer) {
-    log::warn("apiserver", "an authorization webhook does not answer",
+    log::warn("apiserver", "authorization webhook request failed",
               {{"webhook", options_.name}, {"error", answer.error()}});
     co_return options_.deny_on_error ? Decision::deny : Decision::no_opinion;
   }

@@ -57,7 +57,7 @@ Result<void> permit_labels(const AdmissionRequest& r, bool of_server) {
 Result<void> permit_node(const std::string& node, const AdmissionRequest& r, bool of_server) {
   if (!r.object) return refused(r, "a node may not delete nodes");
   if ((*r.object)["metadata"]["name"].as_string() != node) {
-    return refused(r, "node \"" + node + "\" may change no other node");
+    return refused(r, "node \"" + node + "\" may not modify other nodes");
   }
   if (r.old && !((*r.old)["spec"]["taints"] == (*r.object)["spec"]["taints"])) {
     return refused(r, "a node may not change its taints");
@@ -83,10 +83,12 @@ Result<void> permit_new_pod(const std::string& node, const AdmissionRequest& r) 
   }
   for (const Value& owner : pod["metadata"]["ownerReferences"].items()) {
     if (owner["kind"].as_string() != "Node" || owner["name"].as_string() != node)
-      return refused(r, "a mirror pod may have no other owner than its node");
+      return refused(r, "a mirror pod may only be owned by its node");
   }
   if (!used_by(pod).empty()) {
-    return refused(r, "a mirror pod may use no secrets, config maps, accounts or claims");
+    return refused(r,
+                   "a mirror pod may not reference Secrets, ConfigMaps, ServiceAccounts, PVCs or "
+                   "ResourceClaims");
   }
   return {};
 }
@@ -95,14 +97,14 @@ Result<void> permit_pod(const std::string& node, const AdmissionRequest& r) {
   if (r.target->subresource == "eviction") return {};  // authorized by the pod's name
   if (!r.old) return permit_new_pod(node, r);
   if ((*r.old)["spec"]["nodeName"].as_string() != node)
-    return refused(r, "node \"" + node + "\" may only change pods that run there");
+    return refused(r, "node \"" + node + "\" may only modify pods that are bound to it");
   if (!r.object) return {};
   // By labels it could draw a Service's clients to its pod, by claims read those of others.
   if ((*r.object)["metadata"]["labels"] != (*r.old)["metadata"]["labels"])
     return refused(r, "a node may not change the labels of a pod");
   for (const char* field : {"resourceClaimStatuses", "extendedResourceClaimStatus"}) {
     if ((*r.object)["status"][field] != (*r.old)["status"][field])
-      return refused(r, "a node may not change the claims of a pod");
+      return refused(r, "a node may not change the ResourceClaims of a pod");
   }
   return {};
 }
@@ -118,7 +120,7 @@ Result<void> permit_storage(const AdmissionRequest& r) {
     return doc;
   };
   if (rest(*r.object) == rest(*r.old)) return {};
-  return refused(r, "a node may only tell of the size of a claim, and let go of a volume");
+  return refused(r, "a node may only update the size of a PVC or release a PersistentVolume");
 }
 
 // A token that is bound to nothing would outlive the pod, and the node's own rights.
@@ -127,7 +129,7 @@ Result<void> permit_token(store::Store& store, const std::string& node, const Ad
   const auto pod = store.get("/core/pods/" + r.target->ns + "/" + bound["name"].as_string());
   const bool own = pod && (*registry::object_of(*pod))["spec"]["nodeName"].as_string() == node;
   if (bound["kind"].as_string() == "Pod" && own) return {};
-  return refused(r, "a node may only ask for tokens that are bound to one of its pods");
+  return refused(r, "a node may only request tokens that are bound to one of its pods");
 }
 
 void add(std::vector<std::string>& out, std::string_view kind, const std::string& ns,
@@ -202,11 +204,11 @@ Result<void> NodeAccess::permit(store::Store& store, const std::string& node,
   const bool named_alike =
       kind.is("coordination.k8s.io", "leases") || kind.is("storage.k8s.io", "csinodes");
   if (named_alike && object["metadata"]["name"].as_string() != node) {
-    return refused(r, "node \"" + node + "\" may only have one of its own name");
+    return refused(r, "node \"" + node + "\" may only modify the object with its own name");
   }
   const bool slice = kind.is("resource.k8s.io", "resourceslices");
   if (slice && object["spec"]["nodeName"].as_string() != node) {
-    return refused(r, "node \"" + node + "\" may only speak of its own devices");
+    return refused(r, "node \"" + node + "\" may only modify its own ResourceSlices");
   }
   return {};
 }

@@ -36,7 +36,8 @@ Code code_of_reason(std::string_view reason) {
 Result<Value> mutated(const ShownWrite& shown, Value change, bool json_patch) {
   Value next = shown.object;
   if (json_patch) {
-    if (!change.is_array()) return Error{Code::invalid, "type mismatch: a JSON patch is a list"};
+    if (!change.is_array())
+      return Error{Code::invalid, "type mismatch: a JSON patch must be a list"};
     for (const Value& operation : change.items()) {
       const Result<void> done = api::json_patch(next, Value::array({operation}));
       // A test that fails says that the patch is not for this object.
@@ -46,7 +47,7 @@ Result<Value> mutated(const ShownWrite& shown, Value change, bool json_patch) {
     return next;
   }
   if (!change.is_object())
-    return Error{Code::invalid, "type mismatch: an apply configuration is an Object"};
+    return Error{Code::invalid, "type mismatch: an apply configuration must be an Object"};
   change.set("apiVersion", next["apiVersion"]);
   change.set("kind", next["kind"]);
   api::FieldWrite write;

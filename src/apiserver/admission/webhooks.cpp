@@ -144,8 +144,8 @@ Task<Result<void>> Webhooks::ask(Question* q) {
   if (answer) answer = response_in(*answer, hook, uid, q->mutating);
   if (!answer) {
     if (hook.fails_closed) co_return failed(hook, answer.error().message);
-    log::warn("apiserver", "an admission webhook failed and is ignored, as its policy says",
-              {{"webhook", hook.name}, {"why", answer.error()}});
+    log::warn("apiserver", "admission webhook failed; continuing because failurePolicy is Ignore",
+              {{"webhook", hook.name}, {"error", answer.error()}});
     q->annotate(q->mutating ? "failed-open.mutation" : "failed-open.validating", hook.name);
     co_return Result<void>();
   }

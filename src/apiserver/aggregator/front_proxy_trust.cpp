@@ -87,8 +87,8 @@ Task<void> keep_front_proxy_trusted(Env env, registry::Registry* registry, Front
     const auto done = co_await publish(registry, &trust, env.clock->wall());
     if (!done) {
       // Another server was faster, or nobody decides just now.
-      log::debug("apiserver", "the front proxy's authority is not published yet",
-                 {{"why", done.error()}});
+      log::debug("apiserver", "failed to publish the front proxy CA; retrying",
+                 {{"error", done.error()}});
       co_await env.clock->sleep_for(retry);
       retry = std::min(retry * 2, kLongestRetry);
       continue;

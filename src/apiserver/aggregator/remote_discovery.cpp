@@ -74,7 +74,7 @@ Value RemoteDiscovery::version(const ApiService& service) const {
 }
 
 Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
-  if (!service->available) co_return Error{Code::unavailable, "it is not available"};
+  if (!service->available) co_return Error{Code::unavailable, "the APIService is not available"};
   auto whole = co_await aggregator_.ask(service, "/apis", kAccept);
   if (!whole) co_return whole.error();
   const bool aggregated =
@@ -143,8 +143,8 @@ Task<void> RemoteDiscovery::ask(ApiServicePtr service) {
   auto found = co_await fetch(service);
   const std::string why = found ? "" : found.error().message;
   if (std::exchange(by_name_[service->name].told, why) != why && !found) {
-    log::warn("apiserver", "another API server does not say what it serves",
-              {{"apiservice", service->name}, {"why", why}});
+    log::warn("apiserver", "discovery failed for aggregated APIService",
+              {{"apiservice", service->name}, {"error", why}});
   }
   const bool current = found.has_value();
   std::string hash;

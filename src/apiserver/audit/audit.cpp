@@ -153,7 +153,8 @@ Audit::Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLog> log,
              std::unique_ptr<AuditSender> sender)
     : env_(env), policy_(std::move(policy)), log_(std::move(log)), sender_(std::move(sender)) {
   if (env_.metrics) {
-    events_ = &env_.metrics->counter("apiserver_audit_event_total", "Audit events.");
+    events_ =
+        &env_.metrics->counter("apiserver_audit_event_total", "Number of audit events generated.");
   }
 }
 

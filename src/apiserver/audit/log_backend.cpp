@@ -66,7 +66,7 @@ struct AuditLog::File {
     fs::rename(path, aside, ec);
     ::close(fd);
     if (const auto opened = open(); !opened) {
-      log::error("apiserver", "no audit log", {{"error", opened.error()}});
+      log::error("apiserver", "failed to open the audit log", {{"error", opened.error()}});
     }
     remove_old();
   }
@@ -117,8 +117,9 @@ Result<std::unique_ptr<AuditLog>> AuditLog::open(Env env, const AuditSettings& s
 AuditLog::AuditLog(Env env, std::shared_ptr<File> file)
     : env_(env), file_(std::move(file)), unwritten_(std::make_shared<std::atomic<std::size_t>>(0)) {
   if (env_.metrics) {
-    lost_ = &env_.metrics->counter("apiserver_audit_error_total",
-                                   "Audit events that could not be kept.");
+    lost_ =
+        &env_.metrics->counter("apiserver_audit_error_total",
+                               "Number of audit events that were dropped or failed to be written.");
   }
 }
 

@@ -103,7 +103,7 @@ Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::ui
   const auto level = std::find(kLevels.begin(), kLevels.end(), document["level"].as_string());
   if (level == kLevels.end()) {
     return wrong("level \"" + document["level"].as_string() +
-                 "\": want None, Metadata, Request or RequestResponse");
+                 "\": expected None, Metadata, Request or RequestResponse");
   }
   rule.verdict.level = static_cast<AuditLevel>(level - kLevels.begin());
   SKIFF_TRY(const std::uint8_t own, read_stages(document["omitStages"]));
@@ -116,19 +116,21 @@ Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::ui
   rule.urls = strings(document["nonResourceURLs"]);
   for (const Value& r : document["resources"].items()) {
     if (!r["resourceNames"].empty() && r["resources"].empty()) {
-      return wrong("resourceNames need resources beside them");
+      return wrong("resourceNames requires resources");
     }
     rule.resources.push_back(
         {r["group"].as_string(), strings(r["resources"]), strings(r["resourceNames"])});
   }
   if (!rule.urls.empty() && (!rule.resources.empty() || !rule.namespaces.empty())) {
-    return wrong("a rule is about resources or about nonResourceURLs, not about both");
+    return wrong("a rule cannot have both resources and nonResourceURLs");
   }
   for (const std::string& url : rule.urls) {
     const std::size_t star = url.find('*');
     const bool good = url == "*" || (url.starts_with('/') &&
                                      (star == std::string::npos || star == url.size() - 1));
-    if (!good) return wrong("nonResourceURL \"" + url + "\": want /PATH, or * at its end");
+    if (!good)
+      return wrong("nonResourceURL \"" + url +
+                   "\": must start with / and may only have * at the end");
   }
   return rule;
 }
@@ -136,9 +138,9 @@ Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::ui
 Result<AuditPolicy> AuditPolicy::parse(const Value& document) {
   const std::string& version = document["apiVersion"].as_string();
   if (document["kind"].as_string() != "Policy" || version != "audit.k8s.io/v1") {
-    return wrong("want a document of kind Policy in audit.k8s.io/v1");
+    return wrong("expected a document of kind Policy in audit.k8s.io/v1");
   }
-  if (document["rules"].empty()) return wrong("it has no rules: nothing would be noted");
+  if (document["rules"].empty()) return wrong("at least one rule is required");
   SKIFF_TRY(const std::uint8_t omitted, read_stages(document["omitStages"]));
   const bool managed = document["omitManagedFields"].as_bool();
   AuditPolicy out;

@@ -14,8 +14,9 @@ constexpr int kAttempts = 5;
 AuditSender::AuditSender(Env env, client::ClusterAccess access)
     : env_(env), client_(env, access), url_(access.server), arrived_(env.executor) {
   if (env_.metrics) {
-    lost_ = &env_.metrics->counter("apiserver_audit_error_total",
-                                   "Audit events that could not be kept.");
+    lost_ =
+        &env_.metrics->counter("apiserver_audit_error_total",
+                               "Number of audit events that were dropped or failed to be written.");
   }
 }
 
@@ -38,7 +39,8 @@ Task<bool> AuditSender::deliver(std::string body) {
     const auto answer = co_await client_.request(std::move(request));
     if (answer && answer->status / 100 == 2) co_return true;
     const std::string why = answer ? std::to_string(answer->status) : answer.error().message;
-    log::warn("apiserver", "audit events not delivered", {{"to", url_}, {"why", why}});
+    log::warn("apiserver", "failed to send audit events to the webhook",
+              {{"to", url_}, {"error", why}});
     if (attempt == kAttempts) co_return false;
     co_await env_.clock->sleep_for(wait);
     wait *= 2;

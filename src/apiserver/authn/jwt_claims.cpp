@@ -31,9 +31,9 @@ Result<std::vector<std::string>> texts(const Value& value, const std::string& wh
     if (!value.as_string().empty()) out.push_back(value.as_string());
     return out;
   }
-  if (!value.is_array()) return oidc_error(what + " is neither a text nor a list of texts");
+  if (!value.is_array()) return oidc_error(what + " is neither a string nor a list of strings");
   for (const Value& one : value.items()) {
-    if (!one.is_string()) return oidc_error(what + " has something in it that is no text");
+    if (!one.is_string()) return oidc_error(what + " contains a value that is not a string");
     if (!one.as_string().empty()) out.push_back(one.as_string());
   }
   return out;
@@ -69,7 +69,8 @@ Result<ClaimRules::Mapping> ClaimRules::Mapping::parse(const Value& document,
     return wrong(field + ".prefix", "required when claim is set; it may be \"\"");
   }
   if (!text.empty() && !out.prefix.empty()) {
-    return wrong(field + ".prefix", "an expression puts its prefix there itself");
+    return wrong(field + ".prefix",
+                 "cannot be set with expression; add the prefix in the expression");
   }
   if (!text.empty()) {
     SKIFF_TRY(out.expression, compile(text, field + ".expression", "claims"));
@@ -90,7 +91,7 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
     rule.text = one["expression"].as_string();
     rule.message = one["message"].as_string();
     if (rule.claim.empty() == rule.text.empty()) {
-      return wrong(place, "exactly one of claim and expression is wanted");
+      return wrong(place, "exactly one of claim and expression is required");
     }
     if (!rule.text.empty()) {
       SKIFF_TRY(rule.expression, compile(rule.text, place + ".expression", variable));
@@ -106,7 +107,7 @@ static Result<void> check_email(const Value& document) {
   const bool uses = text.find("claims.email") != std::string::npos;
   if (!uses || api::to_json(document).find("claims.email_verified") != std::string::npos) return {};
   return wrong("claimMappings.username.expression",
-               "claims.email is used, so claims.email_verified must be looked at too, there, in "
+               "claims.email is used, so claims.email_verified must also be checked here, in "
                "claimMappings.extra or in claimValidationRules");
 }
 
@@ -125,12 +126,12 @@ Result<ClaimRules> ClaimRules::parse(const Value& document) {
     const std::string field = "claimMappings.extra[" + key + "]";
     const std::size_t slash = key.find('/');
     if (slash == std::string::npos || slash == 0 || slash + 1 == key.size()) {
-      return wrong(field, "want a key with a domain before it, such as example.org/team");
+      return wrong(field, "must be a domain-prefixed key, such as example.org/team");
     }
     const std::string domain = key.substr(0, slash);
     if (domain == "kubernetes.io" || domain == "k8s.io" || domain.ends_with(".kubernetes.io") ||
         domain.ends_with(".k8s.io")) {
-      return wrong(field, "k8s.io and kubernetes.io are not for configurations");
+      return wrong(field, "the domains k8s.io and kubernetes.io are reserved");
     }
     SKIFF_TRY(Program program, compile(extra["valueExpression"].as_string(), field, "claims"));
     out.extra_.emplace_back(key, std::move(program));
@@ -166,12 +167,12 @@ Result<std::string> ClaimRules::username(const Value& claims) const {
   if (username_.expression) {
     const auto name = evaluate(*username_.expression, "claims", claims);
     if (!name) return oidc_error("username expression: " + name.error().message);
-    if (name->as_string().empty()) return oidc_error("the username expression gives no name");
+    if (name->as_string().empty()) return oidc_error("the username expression returned no name");
     return name->as_string();
   }
   const Value& claim = claims[username_.claim];
   if (!claim.is_string() || claim.as_string().empty()) {
-    return oidc_error("claim " + username_.claim + " holds no username");
+    return oidc_error("claim " + username_.claim + " contains no username");
   }
   const Value* verified = claims.find("email_verified");
   if (username_.claim == "email" && verified && !verified->as_bool()) {

@@ -29,7 +29,7 @@ Result<pki::VerificationKey> key_of(const Value& key) {
     SKIFF_TRY(const std::string y, number("y"));
     return pki::VerificationKey::ec(key["crv"].as_string(), x, y);
   }
-  return Error{Code::invalid, "a key of another kind"};
+  return Error{Code::invalid, "unsupported key type"};
 }
 
 Result<Value> part(std::string_view text) {
@@ -83,7 +83,7 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
   }
   for (const std::string* url : {&out->url_, &out->discovery_url_}) {
     if (!url->starts_with("https://") || !http::Url::parse(*url)) {
-      return wrong("issuer.url \"" + *url + "\": want an https:// URL");
+      return wrong("issuer.url \"" + *url + "\": expected an https:// URL");
     }
   }
   for (const Value& audience : issuer["audiences"].items()) {
@@ -167,7 +167,7 @@ Task<void> JwtIssuer::refresh() {
   } done{this};
   const Result<void> fetched = co_await fetch();
   if (!fetched) {
-    log::warn("apiserver", "no keys of an OpenID Connect issuer",
+    log::warn("apiserver", "failed to fetch the OIDC issuer's keys",
               {{"issuer", url_}, {"error", fetched.error()}});
   }
 }
@@ -181,7 +181,7 @@ Task<Result<Value>> JwtIssuer::get(std::string url) {
   const auto answer = co_await client_->request(std::move(request));
   if (!answer) co_return annotate(answer.error(), url);
   if (answer->status != 200) {
-    co_return Error{Code::unavailable, url + " answers " + std::to_string(answer->status)};
+    co_return Error{Code::unavailable, url + " returned " + std::to_string(answer->status)};
   }
   auto document = api::parse_json(answer->body, {.max_bytes = kMaxDocument});
   if (!document) co_return annotate(document.error(), url);
@@ -192,11 +192,12 @@ Task<Result<void>> JwtIssuer::fetch() {
   std::string discovery = discovery_url_;
   SKIFF_CO_TRY(const Value document, co_await get(std::move(discovery)));
   if (document["issuer"].as_string() != url_) {
-    co_return Error{Code::invalid,
-                    "the discovery document is that of \"" + document["issuer"].as_string() + "\""};
+    co_return Error{Code::invalid, "the discovery document has a different issuer: \"" +
+                                       document["issuer"].as_string() + "\""};
   }
   std::string keys = document["jwks_uri"].as_string();
-  if (!keys.starts_with("https://")) co_return Error{Code::invalid, "jwks_uri is no https:// URL"};
+  if (!keys.starts_with("https://"))
+    co_return Error{Code::invalid, "jwks_uri is not an https:// URL"};
   SKIFF_CO_TRY(const Value set, co_await get(std::move(keys)));
   SKIFF_CO_TRY(keys_, parse_key_set(api::to_json(set)));
   co_return Result<void>();

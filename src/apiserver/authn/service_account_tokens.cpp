@@ -115,7 +115,7 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
   SKIFF_TRY(const pki::VerifiedToken verified, pki::verify_token(token, state_->keys));
   SKIFF_TRY(const Value claims, api::parse_json(verified.claims_json));
   if (claims["iss"].as_string() != state_->options.issuer) {
-    return refused("the token was issued by somebody else");
+    return refused("the token has an unknown issuer");
   }
   const std::int64_t now = seconds(state_->env.clock->wall());
   if (claims["exp"].as_int() <= now - kLeeway) return refused("service account token has expired");
@@ -127,14 +127,14 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
   for (const std::string& a : audiences_of(claims["aud"])) {
     if (std::find(wanted.begin(), wanted.end(), a) != wanted.end()) out.audiences.push_back(a);
   }
-  if (out.audiences.empty()) return refused("token audiences do not fit this server");
+  if (out.audiences.empty()) return refused("token audiences do not match this server");
   const Value& bound = claims["kubernetes.io"];
   out.ns = bound["namespace"].as_string();
   out.name = bound["serviceaccount"]["name"].as_string();
   out.uid = bound["serviceaccount"]["uid"].as_string();
   if (out.ns.empty() || out.name.empty() ||
       claims["sub"].as_string() != std::string(kSubject) + out.ns + ":" + out.name) {
-    return refused("the token speaks for no service account");
+    return refused("the token does not identify a service account");
   }
   for (const auto& [kind, member] :
        {std::pair("Pod", "pod"), std::pair("Secret", "secret"), std::pair("Node", "node")}) {

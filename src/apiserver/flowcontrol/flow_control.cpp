@@ -197,12 +197,14 @@ FlowControl::SchemaPtr FlowControl::connect(FlowSchema rules) const {
   if (!env_.metrics) return schema;
   const std::vector<std::string> names{"priority_level", "flow_schema"};
   const metrics::LabelValues values{schema->rules.level, schema->rules.name};
-  schema->dispatched = &env_.metrics->counter("apiserver_flowcontrol_dispatched_requests_total",
-                                              "Requests that got a seat.", names, values);
-  schema->executing = &env_.metrics->gauge("apiserver_flowcontrol_current_executing_requests",
-                                           "Requests that have seats now.", names, values);
+  schema->dispatched = &env_.metrics->counter(
+      "apiserver_flowcontrol_dispatched_requests_total",
+      "Number of requests dispatched by API Priority and Fairness.", names, values);
+  schema->executing =
+      &env_.metrics->gauge("apiserver_flowcontrol_current_executing_requests",
+                           "Number of requests currently executing.", names, values);
   schema->queued = &env_.metrics->gauge("apiserver_flowcontrol_current_inqueue_requests",
-                                        "Requests that wait for a seat.", names, values);
+                                        "Number of requests currently queued.", names, values);
   return schema;
 }
 
@@ -243,7 +245,8 @@ FlowControl::Seat FlowControl::try_enter(const SchemaPtr& schema, int seats) {
 Error FlowControl::refuse(const Schema& schema, std::string_view reason) {
   if (env_.metrics) {
     env_.metrics
-        ->counter("apiserver_flowcontrol_rejected_requests_total", "Requests that got no seat.",
+        ->counter("apiserver_flowcontrol_rejected_requests_total",
+                  "Number of requests rejected by API Priority and Fairness.",
                   {"priority_level", "flow_schema", "reason"},
                   {schema.level->name, schema.rules.name, std::string(reason)})
         .add();

@@ -113,7 +113,8 @@ Task<void> Usage::read(std::string name) {
   const auto answer = co_await nodes_->request(std::move(request));
   if (!answer || answer->status != 200) {
     const std::string why = answer ? std::to_string(answer->status) : answer.error().message;
-    log::debug("apiserver", "a node's usage is not known", {{"node", name}, {"why", why}});
+    log::debug("apiserver", "failed to fetch node resource usage",
+               {{"node", name}, {"error", why}});
     co_return;
   }
   const auto summary = api::parse_json(answer->body);

@@ -22,7 +22,7 @@ Result<std::int64_t> number(const http::Query& query, std::string_view name,
   const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
   if (error != std::errc() || end != text->data() + text->size() || value < 0) {
     return Error{Code::bad_request,
-                 std::string(name) + ": want a whole number, not \"" + *text + "\""};
+                 std::string(name) + ": expected an integer, not \"" + *text + "\""};
   }
   return value;
 }
@@ -49,9 +49,8 @@ Result<api::ResourcePtr> resource_of(registry::Catalog& catalog, const http::Que
   api::ResourcePtr found = version.empty() ? catalog.stored(group, q.get("resource"))
                                            : catalog.find(group, version, q.get("resource"));
   if (!found) {
-    return Error{Code::not_found, "the server knows no resource \"" +
-                                      std::string(q.get("resource")) + "\" in API group \"" +
-                                      std::string(group) + "\""};
+    return Error{Code::not_found, "unknown resource \"" + std::string(q.get("resource")) +
+                                      "\" in API group \"" + std::string(group) + "\""};
   }
   return found;
 }
@@ -150,7 +149,7 @@ http::Response Service::store_status() const {
 
 Task<Result<http::Response>> Service::snapshots(Context* c) {
   if (!options_.backups) {
-    co_return Error{Code::unavailable, "this server takes no snapshots"};
+    co_return Error{Code::unavailable, "this server does not support snapshots"};
   }
   if (c->request.method == http::Method::post) {
     SKIFF_CO_TRY(const store::SnapshotInfo info, co_await options_.backups->take(false));
@@ -165,13 +164,14 @@ Task<Result<http::Response>> Service::snapshots(Context* c) {
 }
 
 Task<Result<void>> Service::stream_snapshot(Context* c, http::Exchange* exchange) {
-  if (!options_.backups) co_return Error{Code::unavailable, "this server takes no snapshots"};
+  if (!options_.backups)
+    co_return Error{Code::unavailable, "this server does not support snapshots"};
   SKIFF_CO_TRY(const store::SnapshotInfo info, co_await options_.backups->take(true));
   std::ifstream file(info.path, std::ios::binary);
   // Open files live on without a name: nothing is left behind, whatever happens to the client.
   const bool open = static_cast<bool>(file);
   std::remove(info.path.c_str());
-  if (!open) co_return Error{Code::internal, "the snapshot cannot be read back"};
+  if (!open) co_return Error{Code::internal, "failed to read the saved snapshot"};
   http::Response head = http::Response::make(200, "application/octet-stream", {});
   head.compressible = false;
   head.headers.add("Skiff-Revision", std::to_string(info.revision));

@@ -34,10 +34,10 @@ Task<Result<void>> Service::stream_state(Context* c, http::Exchange* exchange) {
   if (const std::string* text = c->request.query.find("revision")) {
     const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), at);
     if (error != std::errc() || end != text->data() + text->size() || at < 1) {
-      co_return Error{Code::bad_request, "revision: want a revision, not \"" + *text + "\""};
+      co_return Error{Code::bad_request, "revision: expected a revision, not \"" + *text + "\""};
     }
     if (at > store.revision()) {
-      co_return Error{Code::bad_request, "revision " + *text + " is still to come: the newest is " +
+      co_return Error{Code::bad_request, "revision " + *text + " is in the future: the newest is " +
                                              std::to_string(store.revision())};
     }
   }

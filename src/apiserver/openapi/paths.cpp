@@ -42,47 +42,49 @@ struct Parameter {
 
 constexpr Parameter kListParameters[] = {
     {"allowWatchBookmarks", "boolean", "Ask for bookmark events in a watch."},
-    {"continue", "string", "The token of the page before."},
+    {"continue", "string", "Continuation token from the previous page."},
     {"fieldSelector", "string",
      "Restricts the list of returned objects to those whose fields match."},
     {"labelSelector", "string",
      "Restricts the list of returned objects to those whose labels match."},
-    {"limit", "integer", "At most so many objects."},
-    {"resourceVersion", "string", "Which state to read."},
-    {"resourceVersionMatch", "string", "How resourceVersion is meant."},
-    {"sendInitialEvents", "boolean", "Begin a watch with the present state."},
-    {"timeoutSeconds", "integer", "End the request after so many seconds."},
+    {"limit", "integer", "Maximum number of objects to return."},
+    {"resourceVersion", "string", "Resource version at which to serve the request."},
+    {"resourceVersionMatch", "string", "How resourceVersion is applied: Exact or NotOlderThan."},
+    {"sendInitialEvents", "boolean", "Start a watch with events for the existing objects."},
+    {"timeoutSeconds", "integer", "Request timeout in seconds."},
     {"watch", "boolean", "Watch for changes to the described resources instead of listing them."}};
 constexpr Parameter kWriteParameters[] = {
-    {"dryRun", "string", "All: compute the answer but store nothing."},
-    {"fieldManager", "string", "Who makes the change."},
+    {"dryRun", "string", "If All, process the request without persisting it."},
+    {"fieldManager", "string", "Manager name to record in managedFields."},
     {"fieldValidation", "string", "What to do about unknown fields: Ignore, Warn or Strict."}};
 constexpr Parameter kDeleteParameters[] = {
-    {"dryRun", "string", "All: compute the answer but store nothing."},
-    {"gracePeriodSeconds", "integer", "How long the object has to end."},
+    {"dryRun", "string", "If All, process the request without persisting it."},
+    {"gracePeriodSeconds", "integer", "Seconds that the object has to terminate gracefully."},
     {"orphanDependents", "boolean", "Superseded by propagationPolicy."},
-    {"propagationPolicy", "string", "What happens to dependents."}};
+    {"propagationPolicy", "string",
+     "How dependents are deleted: Orphan, Background or Foreground."}};
 
-constexpr Parameter kPretty[] = {{"pretty", "string", "true: indent the answer for people."}};
+constexpr Parameter kPretty[] = {{"pretty", "string", "If true, indent the response."}};
 constexpr Parameter kLogParameters[] = {
-    {"container", "string", "Whose log; may be left out when there is only one container."},
-    {"follow", "boolean", "Go on as the log grows."},
+    {"container", "string", "Container whose log to return; optional if the pod has only one."},
+    {"follow", "boolean", "Stream new log lines."},
     {"insecureSkipTLSVerifyBackend", "boolean", "Do not check the node's certificate."},
-    {"limitBytes", "integer", "End after so many bytes."},
+    {"limitBytes", "integer", "Maximum number of bytes to return."},
     {"previous", "boolean", "The log of the container before the last restart."},
-    {"sinceSeconds", "integer", "Only what was written in the last so many seconds."},
+    {"sinceSeconds", "integer", "Return only lines newer than this number of seconds."},
     {"stream", "string", "All, Stdout or Stderr."},
-    {"tailLines", "integer", "Only so many lines from the end."},
+    {"tailLines", "integer", "Number of lines to return from the end of the log."},
     {"timestamps", "boolean", "Begin each line with its time."}};
 constexpr Parameter kExecParameters[] = {
-    {"command", "string", "The program and its arguments, each a parameter of its own."},
-    {"container", "string", "Where; may be left out when there is only one container."},
-    {"stderr", "boolean", "Join its standard error."},
-    {"stdin", "boolean", "Join its standard input."},
-    {"stdout", "boolean", "Join its standard output."},
-    {"tty", "boolean", "Give it a terminal."}};
-constexpr Parameter kPortParameters[] = {{"ports", "integer", "Which ports are forwarded."}};
-constexpr Parameter kProxyParameters[] = {{"path", "string", "What to ask for there."}};
+    {"command", "string", "Command to run; repeat the parameter for each argument."},
+    {"container", "string", "Target container; optional if the pod has only one."},
+    {"stderr", "boolean", "Attach standard error."},
+    {"stdin", "boolean", "Attach standard input."},
+    {"stdout", "boolean", "Attach standard output."},
+    {"tty", "boolean", "Allocate a terminal."}};
+constexpr Parameter kPortParameters[] = {{"ports", "integer", "Ports to forward."}};
+constexpr Parameter kProxyParameters[] = {
+    {"path", "string", "URL path to request from the target."}};
 
 // What a path understands, whatever the method.
 std::span<const Parameter> path_parameters(std::string_view sub) {
@@ -294,7 +296,7 @@ Value path_item(Dialect dialect, const api::Resource& r, std::span<const Operati
   }
   if (r.namespaced && !everywhere) {
     parameters.push_back(
-        parameter(dialect, "namespace", "path", "string", "which namespace it is in"));
+        parameter(dialect, "namespace", "path", "string", "namespace of the object"));
   }
   for (const Parameter& p : path_parameters(sub ? sub->name : "")) {
     parameters.push_back(parameter(dialect, p.name, "query", p.type, p.description));

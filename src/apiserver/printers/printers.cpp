@@ -76,8 +76,8 @@ constexpr Row kPrinters[] = {
 api::ResourcePtr scale_kind() {
   static constexpr api::Column kColumns[] = {
       {"Name", "string", "name", "Name must be unique within a namespace.", 0},
-      {"Desired", "integer", "", "How many replicas are wanted.", 0},
-      {"Available", "integer", "", "How many replicas there are.", 0},
+      {"Desired", "integer", "", "Desired number of replicas.", 0},
+      {"Available", "integer", "", "Current number of replicas.", 0},
       {"Age", "string", "", "How long ago the object was created.", 0},
   };
   static const api::Resource scale = [] {

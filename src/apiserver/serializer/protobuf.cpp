@@ -38,7 +38,7 @@ class Reader {
   Result<std::uint64_t> varint() {
     std::uint64_t value = 0;
     for (unsigned shift = 0; shift < 64; shift += 7) {
-      if (rest_.empty()) return malformed("it ends inside a number");
+      if (rest_.empty()) return malformed("truncated number");
       const auto byte = static_cast<std::uint8_t>(rest_.front());
       rest_.remove_prefix(1);
       value |= static_cast<std::uint64_t>(byte & 0x7FU) << shift;
@@ -71,7 +71,7 @@ class Reader {
 
  private:
   Result<std::uint64_t> fixed(std::size_t size) {
-    if (rest_.size() < size) return malformed("it ends inside a number");
+    if (rest_.size() < size) return malformed("truncated number");
     std::uint64_t value = 0;
     for (std::size_t i = size; i-- > 0;) {
       value = value << 8U | static_cast<std::uint8_t>(rest_[i]);
@@ -235,7 +235,7 @@ Result<Value> read_value(const Field& f, Kind kind, const Token& t, int level) {
       return out;
     }
     case Kind::map:
-      return malformed("a map stands where none can");
+      return malformed("unexpected map");
   }
   return Value();
 }

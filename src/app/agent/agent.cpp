@@ -37,7 +37,7 @@ class Agent {
       std::fprintf(stderr, "skiff: %s\n", started->error().message.c_str());
       *exit_code = 1;
     } else if (started) {
-      log::info("app", "this node is part of the cluster",
+      log::info("app", "node joined the cluster",
                 {{"node", options_.node_name}, {"server", options_.server}});
       auto told = wait_for(&signals);
       if (chose_address_) {
@@ -67,8 +67,7 @@ class Agent {
   // As a server does: certificate, routes and statuses speak of the address.
   Task<void> follow_address(int* exit_code) {
     co_await address_lost(&clock_, options_.node_ip, "skiff0", false);
-    log::info("app", "this machine's address has changed: starting anew",
-              {{"lost", options_.node_ip}});
+    log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     *exit_code = kStartAnew;
   }
 
@@ -108,7 +107,7 @@ class Agent {
     if (whole && known->good_at(clock_.wall())) co_return known;
     if (!known && options_.token.empty()) {
       co_return Error{Code::bad_request,
-                      "joining takes --token: skiff token create --agent prints one on a server"};
+                      "--token is required to join; run skiff token create --agent on a server"};
     }
     std::string cluster_id;
     if (known) {
@@ -143,7 +142,7 @@ class Agent {
   void move() {
     options_.server = servers_->current();
     const Result<void> moved = adopt(identity_);
-    if (!moved) log::error("app", "the new server cannot be used", {{"error", moved.error()}});
+    if (!moved) log::error("app", "failed to switch to the new server", {{"error", moved.error()}});
   }
 
   void choose_node_ip() {
@@ -198,10 +197,11 @@ class Agent {
       const auto fresh = co_await renew_node_identity(env_, options_, identity_, false);
       const Result<void> used = fresh ? adopt(*fresh) : fresh.error();
       if (used) {
-        log::info("app", "certificates renewed", {{"next", format_time(identity_.renew_at())}});
+        log::info("app", "certificates renewed",
+                  {{"next_renewal", format_time(identity_.renew_at())}});
         continue;
       }
-      log::error("app", "certificates cannot be renewed; trying again", {{"error", used.error()}});
+      log::error("app", "failed to renew certificates; retrying", {{"error", used.error()}});
       co_await clock_.sleep_for(kRetry);
     }
   }

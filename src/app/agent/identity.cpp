@@ -46,8 +46,8 @@ Result<std::string> certificate_in(const api::Object& request) {
   for (const Value& c : status["conditions"].items()) {
     const std::string& type = c["type"].as_string();
     if (type != "Denied" && type != "Failed") continue;
-    return Error{Code::forbidden, "the cluster refuses this node a certificate (" + type + ", " +
-                                      request.name() + "): " + c["message"].as_string()};
+    return Error{Code::forbidden, "the node's CertificateSigningRequest was rejected (" + type +
+                                      ", " + request.name() + "): " + c["message"].as_string()};
   }
   return pki::base64_decode(status["certificate"].as_string());
 }
@@ -64,8 +64,8 @@ Task<Result<std::string>> await_certificate(Env env, client::Client* client, std
     if (!certificate.empty()) co_return certificate;
     if (told || env.clock->now() - begin < kPatience) continue;
     told = true;
-    log::warn("app", "nobody has approved this node's certificate yet",
-              {{"with", "kubectl certificate approve " + name}});
+    log::warn("app", "waiting for approval of the node's CertificateSigningRequest",
+              {{"command", "kubectl certificate approve " + name}});
   }
 }
 
@@ -125,10 +125,10 @@ Task<Result<pki::KeyPair>> revive(Env env, std::string server, NodeIdentity old)
   SKIFF_CO_TRY(const auto answer, co_await client.request(std::move(request)));
   if (answer.status != 200) {
     co_return annotate(client::error_from_answer(answer.status, answer.body),
-                       "this node's certificate has expired, and the cluster gives it no other");
+                       "failed to renew the expired node certificate");
   }
   SKIFF_CO_TRY(const Value document, api::parse_json(answer.body));
-  log::info("app", "this node was away for long: the cluster knows it again");
+  log::info("app", "renewed the expired node certificate");
   co_return pki::KeyPair{document["certificate"].as_string(), old.client.key_pem};
 }
 
@@ -174,8 +174,7 @@ Result<NodeIdentity> load_node_identity(const ServerOptions& options) {
   if (certificate.subject().common_name != user_name(options)) {
     return Error{Code::conflict, options.data_dir + " belongs to the node " +
                                      certificate.subject().common_name.substr(12) +
-                                     ": start with --node-name of that, or with another "
-                                     "--data-dir"};
+                                     "; use that name as --node-name, or use another --data-dir"};
   }
   // One that is missing is asked for anew.
   if (auto serving = pki::load_key_pair(directory, "kubelet")) out.serving = std::move(*serving);
@@ -216,8 +215,8 @@ Task<Result<NodeIdentity>> join_as_node(Env env, ServerOptions options, Value wo
   auto pair = co_await obtain(env, &client, user_name(options), client_wish());
   if (!pair && pair.error().code == Code::unauthorized) {
     co_return Error{Code::unauthorized,
-                    "cannot join: the token is not known there, or has expired: make a new one "
-                    "with skiff token create --agent"};
+                    "cannot join: the token is unknown or has expired; create a new one with skiff "
+                    "token create --agent"};
   }
   if (!pair) co_return annotate(pair.error(), "cannot join");
   out.client = std::move(*pair);

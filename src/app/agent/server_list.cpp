@@ -65,8 +65,8 @@ void AgentServers::take_time(const api::Value& words) {
   const bool jumped = std::chrono::abs(clock_.wall() - before) > kMaxClockSkew;
   if (!jumped) return;
   if (wrong) {
-    log::warn("app", "this machine's clock is wrong: the cluster's time counts here",
-              {{"clock", format_time(before)}, {"cluster", format_time(*theirs)}});
+    log::warn("app", "clock skew detected; using the cluster's time",
+              {{"local_time", format_time(before)}, {"cluster_time", format_time(*theirs)}});
   }
   if (callbacks_.time_set) callbacks_.time_set();
 }
@@ -125,7 +125,7 @@ Task<bool> AgentServers::move_on(http::Client* http, std::string cluster_id) {
     if (url == current_) continue;
     const Result<void> answers = co_await check(http, url, cluster_id);
     if (!answers) continue;
-    log::info("app", "another server is spoken to", {{"server", url}, {"instead of", current_}});
+    log::info("app", "switched to another server", {{"server", url}, {"previous", current_}});
     current_ = url;
     if (callbacks_.moved) callbacks_.moved();
     co_return true;
@@ -145,7 +145,7 @@ Task<void> AgentServers::learn(client::Client* client) {
   for (const std::string& url : listed) text += url + "\n";
   auto write = [file = file_, text] { return files::write_private(file, text); };
   const Result<void> written = co_await env_.blocking->run(std::move(write));
-  if (!written) log::warn("app", "servers are not remembered", {{"error", written.error()}});
+  if (!written) log::warn("app", "failed to save the server list", {{"error", written.error()}});
   if (callbacks_.learned) callbacks_.learned();
 }
 
@@ -161,7 +161,7 @@ Task<void> AgentServers::follow(std::string ca_pem, client::Client* client, Call
   TimePoint learn_at{};
   for (;;) {
     const Result<void> answers = co_await check(&http, current_, cluster_id);
-    if (!answers) log::debug("app", "the server does not answer", {{"error", answers.error()}});
+    if (!answers) log::debug("app", "server health check failed", {{"error", answers.error()}});
     const bool reached = answers || co_await move_on(&http, cluster_id);
     if (reached && clock_.now() >= learn_at) {
       co_await learn(client);

@@ -83,7 +83,7 @@ class Writer {
     if (!written_) return written_;  // a full disk
     if (code == ARCHIVE_OK) return {};
     const char* why = archive_error_string(archive_);
-    return Error{Code::internal, why != nullptr ? why : "the archive cannot be written"};
+    return Error{Code::internal, why != nullptr ? why : "failed to write the snapshot archive"};
   }
 
   pki::AgeSealer seal_;
@@ -100,11 +100,11 @@ Result<void> add_keys(Writer& writer, const ClusterKeys& keys, WallTime time) {
     const bool half = name.ends_with(".new") || name.starts_with('.');  // of a write that was cut
     if (entry.is_regular_file() && !half && name != kEncryptionKeys) names.push_back(name);
   }
-  if (ec) return errno_error(ec.value(), "the cluster's keys in " + keys.directory);
+  if (ec) return errno_error(ec.value(), "failed to read the cluster's keys in " + keys.directory);
   if (std::find(names.begin(), names.end(), "ca.key") == names.end()) {
     return Error{
         Code::not_found,
-        keys.directory + " does not hold the cluster's keys: run this where its server is"};
+        keys.directory + " does not contain the cluster's keys; run this command on the server"};
   }
   std::sort(names.begin(), names.end());
   for (const std::string& name : names) {
@@ -123,7 +123,7 @@ Result<void> add_snapshot(Writer& writer, const SnapshotInfo& info) {
   while (left > 0) {
     in.read(piece.data(), static_cast<std::streamsize>(std::min<std::uint64_t>(left, kPiece)));
     const auto n = static_cast<std::size_t>(in.gcount());
-    if (n == 0) return Error{Code::internal, "cannot read " + info.path};
+    if (n == 0) return Error{Code::internal, "failed to read " + info.path};
     SKIFF_CHECK(writer.data(std::string_view(piece).substr(0, n)));
     left -= n;
   }
@@ -137,7 +137,7 @@ class Source {
       : path_(path), file_(path, std::ios::binary), seal_(passphrase), piece_(kPiece, '\0') {}
 
   Result<void> check_open() const {
-    return file_.is_open() ? Result<void>() : errno_error(errno, "cannot read " + path_);
+    return file_.is_open() ? Result<void>() : errno_error(errno, "failed to read " + path_);
   }
   // The next plain bytes; empty at the proper end.
   Result<std::string_view> next() {
@@ -221,7 +221,8 @@ class Reader {
 
  private:
   Error odd() const {
-    return {Code::invalid, path_ + " is sealed, but holds no cluster that this skiff can read"};
+    return {Code::invalid,
+            path_ + " was decrypted, but is not a snapshot that this version can read"};
   }
   Error problem() const { return source_.trouble() ? *source_.trouble() : odd(); }
 

@@ -17,21 +17,21 @@ NewFile::~NewFile() {
 Result<void> NewFile::open() {
   ::unlink(part_.c_str());  // left over; its mode may be another
   fd_ = ::open(part_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-  return fd_ < 0 ? errno_error(errno, "cannot write " + part_) : Result<void>();
+  return fd_ < 0 ? errno_error(errno, "failed to write " + part_) : Result<void>();
 }
 
 Result<void> NewFile::write(std::string_view bytes) {
   while (!bytes.empty()) {
     const ssize_t n = ::write(fd_, bytes.data(), bytes.size());
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "cannot write " + part_);
+    if (n < 0) return errno_error(errno, "failed to write " + part_);
     bytes.remove_prefix(static_cast<std::size_t>(n));
   }
   return {};
 }
 
 Result<void> NewFile::sync() {
-  return ::fsync(fd_) == 0 ? Result<void>() : errno_error(errno, "cannot write " + part_);
+  return ::fsync(fd_) == 0 ? Result<void>() : errno_error(errno, "failed to write " + part_);
 }
 
 Result<void> NewFile::keep() {

@@ -102,7 +102,7 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
     if (log.error().code == Code::conflict || log.error().code == Code::unavailable) {
       co_return annotate(log.error(), "stop the server first");
     }
-    std::printf("the present database cannot be read (%s); it is put aside unread\n",
+    std::printf("failed to read the existing database (%s); keeping it as a backup\n",
                 log.error().message.c_str());
     co_return kUnknownWay;
   }
@@ -115,17 +115,16 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
 Result<void> check_fits(const SnapshotInfo& info, const RestoreRequest& r) {
   std::error_code ec;
   if (fs::exists(r.data_dir + "/server.json", ec)) {
-    return bad_request(
-        r.data_dir +
-        " belongs to a cluster of several servers, whose log is elsewhere: restore into an "
-        "empty data directory and let the others join it anew");
+    return bad_request(r.data_dir +
+                       " belongs to a high-availability cluster; restore into an empty data "
+                       "directory, then rejoin the other servers");
   }
   const auto pem = files::read(r.data_dir + "/pki/ca.crt");
   const auto own = pem ? pki::Certificate::from_pem(*pem) : pem.error();
   const bool other = own && !info.cluster.empty() && own->fingerprint() != info.cluster;
   if (other && !r.force) {
-    return bad_request(r.from + " is of another cluster than " + r.data_dir +
-                       ": --force restores it all the same");
+    return bad_request(r.from + " belongs to a different cluster than " + r.data_dir +
+                       "; use --force to restore it anyway");
   }
   return {};
 }
@@ -134,15 +133,15 @@ Result<void> check_fits(const SnapshotInfo& info, const RestoreRequest& r) {
 Result<std::string> newest(std::vector<std::string> names, const std::string& where) {
   std::erase_if(names, [](const std::string& name) { return !SnapshotName::parse(name); });
   std::sort(names.begin(), names.end());
-  if (names.empty()) return Error{Code::not_found, "there is no snapshot of skiff in " + where};
+  if (names.empty()) return Error{Code::not_found, "no snapshot found in " + where};
   const auto cluster = [](const std::string& name) {
     const std::string owner = SnapshotName::parse(name)->owner;
     return owner.substr(owner.rfind('-') + 1);
   };
   for (const std::string& name : names) {
     if (cluster(name) == cluster(names.back()) || cluster(name).empty()) continue;
-    return bad_request(where + " holds snapshots of several clusters: name the one you want (" +
-                       name + ", " + names.back() + ", ...)");
+    return bad_request(where + " contains snapshots of several clusters; specify one (" + name +
+                       ", " + names.back() + ", ...)");
   }
   return names.back();
 }
@@ -180,7 +179,7 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
 Result<std::string> type_passphrase() {
   termios before{};
   if (::tcgetattr(STDIN_FILENO, &before) != 0) {
-    return bad_request("it is sealed: give --passphrase-file FILE");
+    return bad_request("the snapshot is encrypted; set --passphrase-file FILE");
   }
   std::fputs("passphrase: ", stderr);
   termios silent = before;
@@ -234,8 +233,8 @@ Result<Sealers> find_sealers(Env env, const RestoreRequest& r, const Found& foun
     // The server encrypts at its first start what is to be.
     if (found.pki.empty()) return out;
     return bad_request(
-        "this cluster's encryption keys are printed by a command and not in its snapshots: give "
-        "--encryption-keys-command as its server has it");
+        "the snapshot does not include the encryption keys; set --encryption-keys-command as on "
+        "the original server");
   }
   const std::string came = found.pki + "/encryption.keys";
   std::error_code ec;
@@ -276,7 +275,7 @@ Result<std::string> put_in_place(const Found& found, const RestoreRequest& r,
       SKIFF_TRY(kept, set_aside(pki, now));
     }
     fs::rename(found.pki, pki, ec);
-    if (ec) return errno_error(ec.value(), "cannot put " + pki + " in place");
+    if (ec) return errno_error(ec.value(), "failed to move " + pki + " into place");
   }
   // The server looks at its first start whether all that is to be encrypted on disk is.
   fs::remove(pki + "/encryption.json", ec);
@@ -287,7 +286,7 @@ Result<std::string> put_in_place(const Found& found, const RestoreRequest& r,
   for (const char* part : {"-mark", "-wal", ""}) {
     if (!fs::exists(fresh + part, ec)) continue;
     fs::rename(fresh + part, database + part, ec);
-    if (ec) return errno_error(ec.value(), "cannot put " + database + " in place");
+    if (ec) return errno_error(ec.value(), "failed to move " + database + " into place");
   }
   return kept;
 }
@@ -297,7 +296,8 @@ Result<std::string> put_in_place(const Found& found, const RestoreRequest& r,
 bool names_file(const s3::Place& place) { return place.key.ends_with(".age"); }
 
 Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
-  if (r.from.empty()) co_return bad_request("which one? skiff snapshot restore FILE");
+  if (r.from.empty())
+    co_return bad_request("no snapshot specified; usage: skiff snapshot restore FILE");
   SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
   Stage stage(r.data_dir);
   SKIFF_CO_CHECK(stage.make());
@@ -314,9 +314,9 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   };
   const auto loaded = store::load_snapshot(found.snapshot, how, each);
   if (!loaded && !sealers.opens) {
-    co_return bad_request(loaded.error().message +
-                          ". They are in the pki directory of its server: copy " + "that into " +
-                          r.data_dir + ", or restore a sealed snapshot, which has them");
+    co_return bad_request(
+        loaded.error().message + ". The keys are in the original server's pki directory; copy " +
+        "it into " + r.data_dir + ", or restore an encrypted snapshot, which includes them");
   }
   if (!loaded) co_return loaded.error();
   const std::string fresh = stage.path() + "/state.db";
@@ -330,7 +330,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
               static_cast<long long>(found.info.revision),
               static_cast<unsigned long long>(found.info.keys),
               found.pki.empty() ? "" : ", and the cluster's keys");
-  if (!kept.empty()) std::printf("what was there is kept as %s\n", kept.c_str());
+  if (!kept.empty()) std::printf("the previous data is kept as %s\n", kept.c_str());
   std::printf("start the server to use it%s%s\n", flags_of(found.settings).empty() ? "" : ", with",
               flags_of(found.settings).c_str());
   co_return Result<void>();

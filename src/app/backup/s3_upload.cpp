@@ -73,7 +73,7 @@ Task<Result<void>> SnapshotCopies::bring_up_to_date() {
     std::string file = directory + "/" + name;
     SKIFF_CO_CHECK(co_await bucket_.put(std::move(key), std::move(file)));
     last_ = name;
-    log::info("app", "snapshot copied", {{"to", options_.place.to_string()}, {"file", name}});
+    log::info("app", "snapshot uploaded", {{"to", options_.place.to_string()}, {"file", name}});
   }
   // Old ones go only now that the new ones are there.
   for (const std::string& name : plan.remove) {
@@ -95,8 +95,7 @@ Task<void> SnapshotCopies::run() {
       wait = kFirstPause;
       continue;
     }
-    log::error("app", "no copy of the snapshot was made; it will be tried again",
-               {{"error", done.error()}});
+    log::error("app", "failed to upload snapshot; retrying", {{"error", done.error()}});
     co_await race(changed_.wait(), pause(wait));
     wait = std::min(2 * wait, kLongestPause);
     due_ = true;

@@ -92,12 +92,12 @@ void ServerSnapshots::tell(const char* place, const std::string& trouble) {
     const auto since = env_.clock->wall().time_since_epoch();
     env_.metrics
         ->gauge("skiff_snapshot_last_success_timestamp_seconds",
-                "When a snapshot was last written or copied, and all was well.", {"place"}, {place})
+                "Unix time of the last successful snapshot save or upload.", {"place"}, {place})
         .set(std::chrono::duration<double>(since).count());
     return;
   }
   env_.metrics
-      ->counter("skiff_snapshot_failures_total", "Snapshots that could not be written or copied.",
+      ->counter("skiff_snapshot_failures_total", "Number of failed snapshot saves and uploads.",
                 {"place"}, {place})
       .add();
   if (!events_) return;
@@ -108,9 +108,9 @@ void ServerSnapshots::tell(const char* place, const std::string& trouble) {
 
 std::vector<std::string> ServerSnapshots::troubles() const {
   std::vector<std::string> out;
-  if (!keeper_.trouble().empty()) out.push_back("no snapshot is taken: " + keeper_.trouble());
+  if (!keeper_.trouble().empty()) out.push_back("failed to save snapshot: " + keeper_.trouble());
   if (copies_ && !copies_->trouble().empty()) {
-    out.push_back("snapshots are not copied: " + copies_->trouble());
+    out.push_back("failed to upload snapshot: " + copies_->trouble());
   }
   return out;
 }

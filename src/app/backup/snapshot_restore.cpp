@@ -41,7 +41,7 @@ Result<std::string> set_aside(const std::string& database, WallTime now) {
     const std::string from = database + part;
     if (!fs::exists(from, ec)) continue;
     fs::rename(from, database + suffix + part, ec);
-    if (ec) return errno_error(ec.value(), "cannot move " + from + " aside");
+    if (ec) return errno_error(ec.value(), "failed to move " + from + " to its backup path");
   }
   return database + suffix;
 }

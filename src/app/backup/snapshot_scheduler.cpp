@@ -18,7 +18,7 @@ constexpr Duration kRetry = 10min;
 Result<void> make_directory(const std::string& path, bool first) {
   std::error_code ec;
   fs::create_directories(path, ec);
-  if (ec) return errno_error(ec.value(), "cannot make the snapshot directory " + path);
+  if (ec) return errno_error(ec.value(), "failed to create the snapshot directory " + path);
   fs::permissions(path, fs::perms::owner_all, ec);
   if (!first) return {};
   // What a process that was killed left behind.
@@ -229,7 +229,7 @@ Task<void> SnapshotKeeper::run() {
                 {{"file", done->path}, {"revision", done->revision}, {"bytes", done->bytes}});
     } else {
       wait = std::min(options_.every, kRetry);
-      log::error("app", "no snapshot was taken; it will be tried again", {{"error", done.error()}});
+      log::error("app", "failed to save snapshot; retrying", {{"error", done.error()}});
     }
   }
 }

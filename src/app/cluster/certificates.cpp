@@ -170,14 +170,14 @@ Task<void> keep_identity_fresh(Env env, ServerOptions options, std::string servi
     const Result<Identity> fresh = co_await env.blocking->run(make);
     if (!fresh || fresh->renew_at <= now) {
       const std::string why =
-          fresh ? "the certificate authority itself is about to expire" : fresh.error().message;
-      log::error("app", "certificates cannot be renewed; trying again", {{"error", why}});
+          fresh ? "the CA certificate is about to expire" : fresh.error().message;
+      log::error("app", "failed to renew certificates; retrying", {{"error", why}});
       co_await env.clock->sleep_for(kRetry);
       continue;
     }
     renew_at = fresh->renew_at;
     renewed(*fresh);
-    log::info("app", "certificates renewed", {{"next", format_time(renew_at)}});
+    log::info("app", "certificates renewed", {{"next_renewal", format_time(renew_at)}});
   }
 }
 

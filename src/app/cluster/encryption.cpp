@@ -18,8 +18,9 @@ std::string keys_path(const std::string& directory) { return directory + "/encry
 std::string progress_path(const std::string& directory) { return directory + "/encryption.json"; }
 
 constexpr std::string_view kFileHead =
-    "# The keys that the Secrets in state.db are encrypted with: the first encrypts, all decrypt.\n"
-    "# Whoever has this file and the database can read them. Keep a copy with your backups.\n";
+    "# Encryption keys for the Secrets in state.db: the first encrypts, all decrypt.\n"
+    "# Anyone with this file and the database can read the Secrets. Keep a copy with your "
+    "backups.\n";
 
 Result<void> write_keys(const std::string& directory, const pki::SealKeys& keys) {
   return files::write_private(keys_path(directory), std::string(kFileHead) + keys.to_text());
@@ -71,8 +72,8 @@ Result<std::vector<std::string>> encryption_prefixes(const std::vector<std::stri
       return Error{Code::bad_request,
                    "--encrypt " + kind + ": " +
                        (found != all.end() ? "Leases and Events are not encrypted"
-                                           : "no such kind: want plural names such as secrets or "
-                                             "configmaps, with their group: deployments.apps")};
+                                           : "unknown resource; use plural names with their API "
+                                             "group, such as secrets or deployments.apps")};
     }
     out.push_back("/" + (group.empty() ? "core" : group) + "/" + plural + "/");
   }
@@ -109,7 +110,7 @@ Result<std::unique_ptr<Encryption>> Encryption::open(Env env, const ServerOption
     return Error{Code::not_found,
                  "the encryption keys are missing: this server's data is encrypted with the key " +
                      progress.sealed_with + ", which was in " + path +
-                     " or given by --encryption-keys; put it back"};
+                     " or set by --encryption-keys; restore the key file"};
   }
   const pki::SealKeys fresh = pki::SealKeys::generate(*env.random);
   SKIFF_CHECK(write_keys(directory, fresh));
@@ -178,12 +179,13 @@ Task<Result<void>> Encryption::reload() {
   // What objects, or until all are rewritten also what they were sealed with before, must stay.
   const std::string needed = lacks(had.front()) ? had.front() : progress_.sealed_with;
   if (lacks(needed)) {
-    co_return Error{Code::conflict, "the key " + needed + " is missing in " + origin +
-                                        ", and values are still encrypted with it: keep it below "
-                                        "the new one until skiff encryption status lets it go"};
+    co_return Error{Code::conflict,
+                    "the key " + needed + " is missing in " + origin +
+                        ", and values are still encrypted with it; keep it below the new key until "
+                        "skiff encryption status reports it as no longer needed"};
   }
   sealer_->set_keys(std::move(fresh));
-  log::info("app", "encryption keys read again", {{"encrypts", has.front()}});
+  log::info("app", "encryption keys reloaded", {{"active_key", has.front()}});
   kick();
   co_return Result<void>();
 }
@@ -201,7 +203,7 @@ Task<Result<void>> Encryption::add_key(std::string key, bool seal) {
   const auto write = [&] { return write_keys(directory, keys); };
   SKIFF_CO_CHECK(co_await env_.blocking->run(write));
   sealer_->set_keys(keys);
-  log::info("app", seal ? "a new key encrypts" : "a new key was added",
+  log::info("app", seal ? "new encryption key activated" : "new encryption key added",
             {{"key", more.ids().front()}});
   kick();
   co_return Result<void>();
@@ -229,14 +231,14 @@ Result<std::string> output_of(const std::string& command, Duration limit) {
   const std::string what = "\"" + command + "\"";
   auto end = sys::run_program({.words = {"sh", "-c", command}, .limit = limit});
   if (!end && end.error().code == Code::timeout) {
-    return Error{Code::unavailable, what + " takes too long"};
+    return Error{Code::unavailable, what + " timed out"};
   }
   if (!end && end.error().code == Code::too_large) {
-    return Error{Code::unavailable, what + " prints too much to be keys"};
+    return Error{Code::unavailable, what + " exceeded the output size limit"};
   }
   if (!end) return end.error();
   if (end->status == 0) return std::move(end->output);
-  const std::string says = end->errors.empty() ? "" : " says \"" + end->errors + "\" and";
+  const std::string says = end->errors.empty() ? "" : " printed \"" + end->errors + "\" and";
   return Error{Code::unavailable, what + says + " failed"};
 }
 

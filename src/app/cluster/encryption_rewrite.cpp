@@ -108,9 +108,9 @@ Task<void> Encryption::rewrite() {
     }
     progress_ = {id, kinds_, store_->revision()};
     if (const auto ok = write_progress(); !ok) {
-      log::warn("app", "cannot note that encryption is up to date", {{"error", ok.error()}});
+      log::warn("app", "failed to save re-encryption progress", {{"error", ok.error()}});
     }
-    log::info("app", "everything covered is encrypted with the newest key",
+    log::info("app", "re-encryption with the newest key completed",
               {{"key", id}, {"objects", done_}});
   }
   rewriting_ = false;
@@ -131,7 +131,7 @@ Task<void> Encryption::retire() {
       origin_,
       "# Older keys were removed: nothing was encrypted with them any more.\n" + kept.to_text());
   if (!written) {
-    log::warn("app", "an old encryption key stays", {{"error", written.error()}});
+    log::warn("app", "failed to remove old encryption keys", {{"error", written.error()}});
     co_return;
   }
   sealer_->set_keys(kept);

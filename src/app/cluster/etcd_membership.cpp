@@ -24,9 +24,9 @@ Siblings::Siblings(Env env, ServerOptions options)
 Task<Result<void>> Siblings::prepare() {
   const std::string& directory = options_.data_dir;
   if (path_exists(directory + "/server.json")) {
-    co_return Error{Code::conflict, directory +
-                                        " is of a server that keeps the cluster's state with "
-                                        "others: over an etcd, start with another --data-dir"};
+    co_return Error{
+        Code::conflict,
+        directory + " belongs to a Raft cluster member; use another --data-dir with etcd"};
   }
   if (path_exists(directory + "/pki/ca.crt")) co_return Result<void>();
   SKIFF_CO_TRY(const etcd::EtcdOptions settings, etcd_options(options_, ""));
@@ -35,23 +35,22 @@ Task<Result<void>> Siblings::prepare() {
   if (options_.server.empty()) {
     if (cluster.empty()) co_return Result<void>();
     co_return Error{Code::conflict,
-                    place + " holds a cluster already (" + start_of(cluster) +
-                        "): to join it, give --server https://ONE-OF-ITS-SERVERS:6443 and --token "
-                        "(skiff token create prints one there); to begin another, "
-                        "--datastore-prefix"};
+                    place + " already contains a cluster (" + start_of(cluster) +
+                        "); to join it, set --server https://SERVER:6443 and --token (from skiff "
+                        "token create); to create another, set --datastore-prefix"};
   }
   if (options_.token.empty()) {
     co_return Error{Code::bad_request,
-                    "joining takes --token: skiff token create prints one on a server of the "
-                    "cluster"};
+                    "--token is required to join; run skiff token create on an existing server"};
   }
   SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
   if (cluster.empty() || token.cluster_id != cluster) {
-    co_return Error{Code::conflict,
-                    place + " holds " +
-                        (cluster.empty() ? "no cluster" : "the cluster " + start_of(cluster)) +
-                        ", and the token is of " + start_of(token.cluster_id) +
-                        ": give the --datastore and --datastore-prefix of the servers there"};
+    co_return Error{
+        Code::conflict,
+        place + " contains " +
+            (cluster.empty() ? "no cluster" : "the cluster " + start_of(cluster)) +
+            ", but the token belongs to " + start_of(token.cluster_id) +
+            "; use the same --datastore and --datastore-prefix as the existing servers"};
   }
   co_return co_await join_cluster(env_, options_, "");
 }
@@ -61,7 +60,7 @@ Result<void> Siblings::connect(const Identity& identity) {
   const ServerRecord me{options_.node_name, "", options_.own_url(), kubernetes_version()};
   SKIFF_TRY(election_, etcd::open_election(env_, settings_, me.name, me.to_json()));
   if (path_exists(options_.data_dir + "/state.db")) {
-    log::warn("app", "the data directory holds a database that is not used: etcd has the state",
+    log::warn("app", "ignoring the local database because the datastore is etcd",
               {{"file", options_.data_dir + "/state.db"}});
   }
   return {};

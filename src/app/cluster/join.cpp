@@ -52,13 +52,13 @@ Task<Result<api::Value>> ask(http::Client* client, http::ClientRequest request) 
   if (answer->status / 100 != 2) {
     Error refused = client::error_from_answer(answer->status, answer->body);
     const bool other = answer->status == 404 && refused.message.find("skiff") == std::string::npos;
-    if (other) refused.message = "that is no skiff server that others can join";
+    if (other) refused.message = "the endpoint is not a skiff server that accepts joins";
     if (refused.message.starts_with("cannot join")) co_return refused;
     co_return annotate(std::move(refused), "cannot join");
   }
   auto document = api::parse_json(answer->body);
   if (!document) {
-    co_return Error{Code::unavailable, "cannot join: " + url + " does not answer as skiff does"};
+    co_return Error{Code::unavailable, "cannot join: " + url + " is not a skiff server"};
   }
   co_return std::move(*document);
 }
@@ -72,7 +72,7 @@ Task<Result<api::Value>> ask_in_turn(Env env, http::Client* client, http::Client
     http::ClientRequest one = request;
     auto answer = co_await ask(client, std::move(one));
     const bool busy = !answer && answer.error().code == Code::conflict &&
-                      answer.error().message.ends_with("another change of servers is under way");
+                      answer.error().message.ends_with("another membership change is in progress");
     if (!busy || env.clock->now() >= end) co_return answer;
     co_await env.clock->sleep_for(kPause);
   }
@@ -94,7 +94,7 @@ Result<void> keep_keys(const ServerOptions& options, const api::Value& answer,
   const pki::KeyPair ca{answer["ca"].as_string(), answer["caKey"].as_string()};
   SKIFF_TRY(const auto authority, pki::CertificateAuthority::load(ca));
   if (authority.certificate().fingerprint() != token.cluster_id) {
-    return Error{Code::unauthorized, "cannot join: the server handed over another authority"};
+    return Error{Code::unauthorized, "cannot join: the server returned a different CA"};
   }
   const std::string account_key = answer["serviceAccountKey"].as_string();
   SKIFF_TRY([[maybe_unused]] const auto key, pki::PrivateKey::from_pem(account_key));
@@ -108,8 +108,8 @@ Result<void> keep_keys(const ServerOptions& options, const api::Value& answer,
 
 Result<JoinToken> JoinToken::parse(std::string_view text) {
   const Error malformed{Code::bad_request,
-                        "--token is no join token: want skiff10::HASH::ID.SECRET, as skiff token "
-                        "create prints it on a server of the cluster"};
+                        "--token is not a valid join token: expected skiff10::HASH::ID.SECRET, as "
+                        "printed by skiff token create"};
   if (!text.starts_with(kPrefix)) return malformed;
   text.remove_prefix(kPrefix.size());
   const std::size_t colons = text.find("::");
@@ -159,14 +159,13 @@ api::Value token_secret(const JoinToken& token, WallTime expires, std::string_vi
 
 Result<void> check_token(const api::Value& document, std::string_view secret, WallTime now) {
   const Error wrong{Code::unauthorized,
-                    "the token is not known here: it was removed, or never made; make one with "
-                    "skiff token create"};
+                    "the token is unknown or was deleted; create one with skiff token create"};
   if (decoded(document, "usage-skiff-join-server") != "true") return wrong;
   if (!pki::constant_time_equal(decoded(document, "token-secret"), secret)) return wrong;
   const auto expires = parse_time(decoded(document, "expiration"));
   if (!expires || *expires <= now) {
     return Error{Code::unauthorized,
-                 "the token has expired: make a new one with skiff token create"};
+                 "the token has expired; create a new one with skiff token create"};
   }
   return {};
 }
@@ -177,7 +176,7 @@ Result<void> check_clocks(WallTime mine, WallTime theirs) {
   return Error{Code::conflict, "cannot join: this machine's clock is " +
                                    amount(std::chrono::abs(ahead)) +
                                    (ahead > Duration::zero() ? " ahead of" : " behind") +
-                                   " the server's: set it right (NTP) and try again"};
+                                   " the server's; synchronize it (NTP) and try again"};
 }
 
 api::Value cluster_settings(const ServerOptions& o) {
@@ -195,7 +194,7 @@ Result<void> check_settings(const api::Value& mine, const api::Value& cluster) {
     if (here == m.value.as_string()) continue;
     return Error{Code::conflict, "cannot join: this cluster was started with --" + flag + " " +
                                      m.value.as_string() + ", and this server has " + here +
-                                     ": start it with the cluster's"};
+                                     "; use the cluster's value"};
   }
   return {};
 }
@@ -209,10 +208,9 @@ Task<Result<api::Value>> ask_authority(Env env, std::string server, std::string 
   SKIFF_CO_TRY(api::Value answer, co_await ask(&client, std::move(request)));
   const auto certificate = pki::Certificate::from_pem(answer["ca"].as_string());
   if (!certificate || certificate->fingerprint() != cluster_id) {
-    co_return Error{Code::unauthorized,
-                    "cannot join: the server at " + server +
-                        " is not of the cluster that made this token (its certificate authority "
-                        "is another): check --server, or make a token there"};
+    co_return Error{Code::unauthorized, "cannot join: the server at " + server +
+                                            " has a CA that does not match the token; check "
+                                            "--server, or create a token on that server"};
   }
   answer.set("ca", certificate->to_pem());
   co_return answer;

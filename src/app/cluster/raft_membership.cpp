@@ -39,9 +39,9 @@ Result<Membership> Membership::read(const std::string& data_dir) {
     m.removed = (*document)["removed"].as_bool();
   }
   if (m.id == 0 || m.name.empty()) {
-    return Error{Code::invalid, path +
-                                    " is damaged: put back a copy, or join the cluster anew "
-                                    "with an empty data directory"};
+    return Error{
+        Code::invalid,
+        path + " is corrupt; restore it from a backup, or rejoin with an empty data directory"};
   }
   return m;
 }
@@ -92,10 +92,9 @@ bool ServerGroup::shares(const ServerOptions& options) {
 Result<void> ServerGroup::check_new_directory() const {
   for (const char* name : {"/state.db", "/pki/ca.crt"}) {
     if (!path_exists(options_.data_dir + name)) continue;
-    return Error{Code::conflict,
-                 options_.data_dir +
-                     " holds a cluster already: join with an empty --data-dir, or leave out "
-                     "--server to start what is there"};
+    return Error{Code::conflict, options_.data_dir +
+                                     " already contains a cluster; join with an empty --data-dir, "
+                                     "or omit --server to start the existing cluster"};
   }
   return {};
 }
@@ -118,12 +117,13 @@ Task<Result<void>> ServerGroup::prepare() {
     if (!me_.joining) co_return Result<void>();
     if (begins) {
       co_return Error{Code::conflict,
-                      "this server has not finished joining: give --server and --token again"};
+                      "this server has not finished joining; set --server and --token again"};
     }
   } else if (options_.cluster_reset) {
-    co_return Error{Code::conflict, options_.data_dir +
-                                        " is not of a server that has others beside it: start it "
-                                        "without --cluster-reset"};
+    co_return Error{
+        Code::conflict,
+        options_.data_dir +
+            " does not belong to a high-availability cluster; start without --cluster-reset"};
   } else {
     me_ = {options_.node_name, raft::random_id(*env_.random), !begins, !begins, false};
     if (!begins) SKIFF_CO_CHECK(check_new_directory());
@@ -132,8 +132,7 @@ Task<Result<void>> ServerGroup::prepare() {
   if (begins) co_return me_.write(options_.data_dir);
   if (options_.token.empty()) {
     co_return Error{Code::bad_request,
-                    "joining takes --token: skiff token create prints one on a server of the "
-                    "cluster"};
+                    "--token is required to join; run skiff token create on an existing server"};
   }
   // Noted before it is asked for: should the answer get lost, it is asked for again by the same id.
   SKIFF_CO_CHECK(me_.write(options_.data_dir));
@@ -207,7 +206,7 @@ Task<void> ServerGroup::hand_over() {
   });
   if (s.leader != s.id || !other) co_return;
   const Result<void> done = co_await log_->transfer_leadership(0);
-  if (!done) log::warn("app", "leadership was not handed over", {{"error", done.error()}});
+  if (!done) log::warn("app", "failed to transfer leadership", {{"error", done.error()}});
 }
 
 Task<void> ServerGroup::stop() {
@@ -249,10 +248,10 @@ Task<void> ServerGroup::become_voter() {
     if (me && me->server.role == raft::Role::voter) co_return;
     const Result<void> promoted = co_await log_->promote(me_.id);
     if (promoted) {
-      log::info("app", "this server votes from now on");
+      log::info("app", "server promoted to voter");
       co_return;
     }
-    log::debug("app", "not a voter yet", {{"error", promoted.error()}});
+    log::debug("app", "failed to promote server to voter; retrying", {{"error", promoted.error()}});
     co_await env_.clock->sleep_for(kRetry);
   }
 }
@@ -261,9 +260,9 @@ Task<void> ServerGroup::watch_removal(std::function<void()> removed) {
   while (log_->status().state != "removed") co_await log_->status_changed();
   me_.removed = true;
   if (const auto ok = me_.write(options_.data_dir); !ok) {
-    log::warn("app", "cannot note the removal", {{"error", ok.error()}});
+    log::warn("app", "failed to record this server's removal", {{"error", ok.error()}});
   }
-  log::warn("app", "this server was removed from its cluster: it stops");
+  log::warn("app", "this server was removed from its cluster; stopping");
   removed();
 }
 
@@ -271,17 +270,17 @@ Task<Result<void>> ServerGroup::admit(ServerRecord newcomer) {
   store::Store& store = registry_->store();
   const std::string key = std::string(kServerRecords) + newcomer.name;
   const raft::Id id = parse_id(newcomer.id);
-  if (id == 0) co_return Error{Code::bad_request, "the newcomer has no id"};
+  if (id == 0) co_return Error{Code::bad_request, "the join request has no server ID"};
   const auto have = store.get(key);
   if (have) {
     const auto old = ServerRecord::parse((*have)->value);
     if (!old || old->id != newcomer.id) {
-      co_return Error{Code::already_exists,
-                      "this cluster has a server named " + newcomer.name + " already, at " +
-                          (old ? old->address : "an unknown address") +
-                          ": start the new one with another --node-name, or take the old one out "
-                          "with skiff server remove " +
-                          newcomer.name};
+      co_return Error{
+          Code::already_exists,
+          "this cluster has a server named " + newcomer.name + " already, at " +
+              (old ? old->address : "an unknown address") +
+              "; use another --node-name, or remove the old server with skiff server remove " +
+              newcomer.name};
     }
   }
   store::Op op;

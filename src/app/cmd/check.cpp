@@ -47,7 +47,8 @@ void print_writes(const std::string& data_dir) {
   std::string text;
   run_alone([&](Env env) { return read_metrics(env, data_dir, &text); });
   if (text.empty()) {
-    std::printf("\nNo server runs on %s: what it writes is not known.\n", data_dir.c_str());
+    std::printf("\nNo server is running on %s, so disk write statistics are unavailable.\n",
+                data_dir.c_str());
     return;
   }
   constexpr std::size_t kShown = 8;
@@ -60,7 +61,7 @@ void print_writes(const std::string& data_dir) {
   if (an_hour_old) {
     std::printf("; at this rate %s a day.\n", format_bytes(writes.per_day).c_str());
   } else {
-    std::printf(". What that makes a day can be told after an hour.\n");
+    std::printf(". A daily estimate is available after one hour.\n");
   }
   std::uint64_t rest = 0;
   for (std::size_t i = 0; i < writes.records.size(); ++i) {
@@ -68,7 +69,7 @@ void print_writes(const std::string& data_dir) {
     if (i < kShown) std::printf("  %-40s %s\n", what.c_str(), format_bytes(bytes).c_str());
     if (i >= kShown) rest += bytes;
   }
-  if (rest > 0) std::printf("  %-40s %s\n", "all else", format_bytes(rest).c_str());
+  if (rest > 0) std::printf("  %-40s %s\n", "other", format_bytes(rest).c_str());
 }
 
 }  // namespace
@@ -83,20 +84,24 @@ int check_main(std::vector<std::string> args) {
   std::string data_dir = default_data_dir();
   bool help = false;
   kubectl::Flags flags;
-  flags.add("data-dir", &data_dir, "DIR", "of the server whose writes are shown", 'd');
-  flags.add("help", &help, "", "show this", 'h');
+  flags.add("data-dir", &data_dir, "DIR",
+            "data directory of the server whose disk writes to report", 'd');
+  flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   const bool security = rest && *rest == std::vector<std::string>{"security"};
   if (!rest || (!rest->empty() && !security)) {
     std::fprintf(stderr, "skiff check: %s\n",
-                 rest ? "takes no argument but security" : rest.error().message.c_str());
+                 rest ? "unexpected argument; the subcommands are network and security"
+                      : rest.error().message.c_str());
     return 1;
   }
   if (help) {
     std::printf(
-        "usage: skiff check              what this machine can do, and what a server writes\n"
-        "       skiff check network      what reaches what in a cluster, and why not\n"
-        "       skiff check security     what of the CIS Kubernetes Benchmark holds\n\n%s",
+        "usage: skiff check              check host requirements and report the server's disk "
+        "writes\n"
+        "       skiff check network      diagnose connectivity in a cluster\n"
+        "       skiff check security     check the server against the CIS Kubernetes "
+        "Benchmark\n\n%s",
         flags.help().c_str());
     return 0;
   }
@@ -104,10 +109,10 @@ int check_main(std::vector<std::string> args) {
   std::vector<sys::Finding> findings = sys::check_host();
   findings.push_back(
       finding("pod network", network::check(), "only pods with hostNetwork will run"));
-  findings.push_back(finding(
-      "services", proxy::check(),
-      "skiff itself leads clients to services, which see the node's address; pods leave the "
-      "cluster with their own addresses, and none that a NetworkPolicy selects runs here"));
+  findings.push_back(
+      finding("services", proxy::check(),
+              "the userspace proxy is used: client IPs are not preserved, pod egress is not "
+              "masqueraded, and pods selected by a NetworkPolicy cannot run on this node"));
   findings.push_back(sys::check_firewall());
   std::size_t missing = 0;
   for (const sys::Finding& f : findings) {
@@ -118,10 +123,10 @@ int check_main(std::vector<std::string> args) {
     }
   }
   if (missing == 0) {
-    std::printf("\nThis machine can do everything skiff needs.\n");
+    std::printf("\nThis machine meets all requirements.\n");
   } else {
-    std::printf("\n%zu of %zu things are missing; what that costs stands beside each.\n", missing,
-                findings.size());
+    std::printf("\n%zu of %zu requirements are not met; the impact of each is shown above.\n",
+                missing, findings.size());
   }
   print_writes(data_dir);
   return missing == 0 ? 0 : 1;

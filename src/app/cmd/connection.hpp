@@ -11,7 +11,8 @@
 namespace skiff::app {
 
 inline constexpr const char* kNoCluster =
-    "no cluster is known here (skiff up makes one; --data-dir and --kubeconfig name others)";
+    "no cluster is configured (create one with skiff up, or select one with --data-dir or "
+    "--kubeconfig)";
 
 // Which kubeconfig a command means: `given`; else that of the server with this data directory; and
 // where the default directory has no server, the one kubectl takes, which knows clusters of

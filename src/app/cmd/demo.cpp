@@ -33,17 +33,17 @@ struct Settings {
 const char* kPaths =
     "GET  /             this pod's host name\n"
     "GET  /healthz      ok, or 500 after /fail\n"
-    "GET  /readyz       ok once ready and until it stops\n"
-    "ANY  /echo         method, path, headers and body as they came\n"
+    "GET  /readyz       ok from readiness until shutdown\n"
+    "ANY  /echo         the request's method, path, headers and body\n"
     "GET  /env          environment variables\n"
-    "GET  /delay?ms=N   answers after N milliseconds\n"
-    "GET  /status?code=N answers with that status\n"
-    "GET  /dns?name=X   looks X up\n"
-    "GET  /get?url=U    fetches U and shows the answer\n"
-    "GET  /burn?ms=N    keeps one core busy\n"
-    "GET  /memory?mb=N  holds N MB from now on\n"
+    "GET  /delay?ms=N   responds after N milliseconds\n"
+    "GET  /status?code=N responds with status N\n"
+    "GET  /dns?name=X   resolves X\n"
+    "GET  /get?url=U    fetches U and returns the response\n"
+    "GET  /burn?ms=N    keeps one CPU busy for N milliseconds\n"
+    "GET  /memory?mb=N  allocates and holds N MB\n"
     "POST /fail         makes /healthz fail\n"
-    "POST /exit?code=N  ends the process\n";
+    "POST /exit?code=N  exits with code N\n";
 
 std::int64_t number(const http::Query& query, const char* name, std::int64_t fallback,
                     std::int64_t max) {
@@ -106,7 +106,7 @@ class Demo final : public http::Handler {
     }
     if (path == "/status") {
       const auto code = static_cast<int>(number(request.query, "code", 200, 599));
-      co_return http::Response::text(std::max(code, 200), "as you wish\n");
+      co_return http::Response::text(std::max(code, 200), "requested status returned\n");
     }
     if (path == "/delay") {
       co_await env_.clock->sleep_for(
@@ -149,7 +149,7 @@ class Demo final : public http::Handler {
       asio::post(io_, [code = exit_code_] { std::exit(code); });
       co_return http::Response::text(200, "bye\n");
     }
-    co_return http::Response::text(404, std::string("no such path; there are:\n") + kPaths);
+    co_return http::Response::text(404, std::string("path not found; available paths:\n") + kPaths);
   }
 
   static std::string echo(const http::Request& request) {
@@ -238,9 +238,10 @@ int demo_main(std::vector<std::string> args) {
   Settings settings;
   kubectl::Flags flags;
   flags.add("port", &settings.port, "PORT", "port to listen on (default 8080)");
-  flags.add("message", &settings.message, "TEXT", "shown before the host name");
-  flags.add("ready-after-ms", &settings.ready_after_ms, "N", "/readyz fails until then");
-  flags.add("help", &settings.help, "", "show this", 'h');
+  flags.add("message", &settings.message, "TEXT", "text to return before the host name");
+  flags.add("ready-after-ms", &settings.ready_after_ms, "N",
+            "milliseconds after startup during which /readyz fails (default 0)");
+  flags.add("help", &settings.help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest) {
     std::fprintf(stderr, "skiff demo: %s\n", rest.error().message.c_str());

@@ -34,8 +34,8 @@ class Etcd final : public http::Handler {
   explicit Etcd(std::string directory) : directory_(std::move(directory)) {}
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
-    http::Response response = http::Response::text(
-        501, "this is skiff envtest's etcd: it keeps state for skiff's kube-apiserver alone\n");
+    http::Response response =
+        http::Response::text(501, "skiff envtest's etcd only supports skiff's kube-apiserver\n");
     if (request.path == "/health") {
       response = http::Response::text(200, R"({"health":"true","reason":""})");
     } else if (request.path == kDirectoryPath) {
@@ -100,21 +100,28 @@ constexpr const char* kIgnored[] = {"advertise-address",
                                     "watch-cache"};
 
 void add_api_flags(kubectl::Flags& f, ApiFlags& a, ServerOptions& o) {
-  f.add("etcd-servers", &a.etcd_servers, "URL,...", "where state is kept");
-  f.add("secure-port", &o.https_port, "PORT", "port of the API");
-  f.add("bind-address", &o.bind_address, "ADDR", "address it listens on");
-  f.add("cert-dir", &a.cert_dir, "DIR", "has apiserver.crt and apiserver.key");
-  f.add("tls-cert-file", &a.certificate, "FILE", "instead of apiserver.crt");
-  f.add("tls-private-key-file", &a.key, "FILE", "instead of apiserver.key");
-  f.add("client-ca-file", &o.given.client_ca, "FILE", "signs users' certificates");
-  f.add("service-cluster-ip-range", &o.service_cidr, "CIDR", "addresses of services");
-  f.add("service-node-port-range", &o.node_ports, "A-B", "node ports");
-  f.add("service-account-issuer", &o.given.service_account_issuer, "URL", "named in tokens");
-  f.add("service-account-signing-key-file", &o.given.service_account_key, "FILE", "signs tokens");
-  f.add("service-account-key-file", &a.verify_with, "FILE", "checks tokens");
+  f.add("etcd-servers", &a.etcd_servers, "URL,...", "etcd endpoints");
+  f.add("secure-port", &o.https_port, "PORT", "API server port");
+  f.add("bind-address", &o.bind_address, "ADDR", "IP address that the API server listens on");
+  f.add("cert-dir", &a.cert_dir, "DIR", "directory that contains apiserver.crt and apiserver.key");
+  f.add("tls-cert-file", &a.certificate, "FILE",
+        "serving certificate (default: apiserver.crt in --cert-dir)");
+  f.add("tls-private-key-file", &a.key, "FILE",
+        "serving private key (default: apiserver.key in --cert-dir)");
+  f.add("client-ca-file", &o.given.client_ca, "FILE",
+        "CA bundle that verifies client certificates");
+  f.add("service-cluster-ip-range", &o.service_cidr, "CIDR", "Service IP range");
+  f.add("service-node-port-range", &o.node_ports, "MIN-MAX", "port range for NodePort Services");
+  f.add("service-account-issuer", &o.given.service_account_issuer, "URL",
+        "issuer (iss claim) of ServiceAccount tokens");
+  f.add("service-account-signing-key-file", &o.given.service_account_key, "FILE",
+        "private key that signs ServiceAccount tokens");
+  f.add("service-account-key-file", &a.verify_with, "FILE",
+        "key that verifies ServiceAccount tokens");
   add_access_flags(f, *o.access);
-  for (const char* name : kIgnored) f.add(name, &a.ignored, "VALUE", "accepted, without effect");
-  f.add("help", &a.help, "", "show this", 'h');
+  for (const char* name : kIgnored)
+    f.add(name, &a.ignored, "VALUE", "accepted for compatibility and ignored");
+  f.add("help", &a.help, "", "show this help", 'h');
 }
 
 Result<void> check_flags(const ApiFlags& a) {
@@ -139,7 +146,7 @@ Result<void> choose_store(const ApiFlags& a, ServerOptions& o) {
     directory = co_await ask_etcd(env, first);
     co_return Result<void>();
   });
-  if (code != 0) return Error{Code::unavailable, "cannot ask " + first};
+  if (code != 0) return Error{Code::unavailable, "failed to query " + first};
   if (directory.empty()) {
     o.datastore = a.etcd_servers;
     o.data_dir = a.cert_dir + "/skiff";
@@ -161,7 +168,7 @@ Result<void> link_to(const fs::path& target, const fs::path& link) {
   fs::remove(fresh, ec);
   fs::create_symlink(target, fresh, ec);
   if (!ec) fs::rename(fresh, link, ec);
-  if (ec) return errno_error(ec.value(), "cannot make " + link.string());
+  if (ec) return errno_error(ec.value(), "failed to create " + link.string());
   return {};
 }
 
@@ -170,14 +177,14 @@ Result<void> link_to(const fs::path& target, const fs::path& link) {
 int envtest_main(std::vector<std::string> args) {
   bool help = false;
   kubectl::Flags flags;
-  flags.add("help", &help, "", "show this", 'h');
+  flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest || rest->size() > 1 || help) {
     std::fprintf(
         help ? stdout : stderr,
         "usage: export KUBEBUILDER_ASSETS=$(skiff envtest)\n\n"
         "Lets tests that use controller-runtime's envtest start skiff instead of etcd and\n"
-        "kube-apiserver. The links are made in DIRECTORY (skiff envtest DIRECTORY), else in\n"
+        "kube-apiserver. Creates symlinks in DIRECTORY (skiff envtest DIRECTORY), by default in\n"
         "~/.cache/skiff/envtest.\n");
     return help ? 0 : 1;
   }
@@ -211,13 +218,13 @@ int etcd_main(std::vector<std::string> args) {
   bool unsafe = false;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("listen-client-urls", &listen, "URL", "where it listens");
-  flags.add("data-dir", &data_dir, "DIR", "what it keeps");
-  flags.add("unsafe-no-fsync", &unsafe, "", "accepted: it is so");
+  flags.add("listen-client-urls", &listen, "URL", "URL to listen on for clients");
+  flags.add("data-dir", &data_dir, "DIR", "data directory");
+  flags.add("unsafe-no-fsync", &unsafe, "", "accepted for compatibility and ignored");
   for (const char* name : {"advertise-client-urls", "listen-peer-urls", "log-level", "name"}) {
-    flags.add(name, &ignored, "VALUE", "accepted, without effect");
+    flags.add(name, &ignored, "VALUE", "accepted for compatibility and ignored");
   }
-  flags.add("help", &help, "", "show this", 'h');
+  flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest) return fail_program("etcd", rest.error().message);
   if (help) {

@@ -19,11 +19,10 @@ namespace fs = std::filesystem;
 using api::Value;
 
 constexpr const char* kForkUsage =
-    "usage: skiff fork      a copy of the cluster on another port, to try things out on\n"
-    "\n"
-    "Controllers and scheduler work on the copy; no container runs: pods that are scheduled are "
-    "said\nto run. It ends with Ctrl-C, and nothing of it is kept.\n"
-    "\nFlags:\n";
+    "usage: skiff fork      run a temporary copy of the cluster on another port\n\n"
+    "Controllers and the scheduler run on the copy. No containers are started: scheduled pods are\n"
+    "reported as running. Ctrl-C stops and discards the copy.\n\n"
+    "Flags:\n";
 // A line holds one object, and those are bounded.
 constexpr std::size_t kLongestLine = 16U << 20U;
 
@@ -99,11 +98,13 @@ Task<Result<void>> read_state(Env env, ForkArguments asked, State* state) {
     }
     rest.erase(0, from);
     if (rest.size() > kLongestLine) {
-      co_return Error{Code::too_large, "the server sent what is no state"};
+      co_return Error{Code::too_large,
+                      "failed to download cluster state: invalid response from the server"};
     }
   }
   if (state->whole) co_return Result<void>();
-  co_return Error{Code::unavailable, "the state did not come through whole: try again"};
+  co_return Error{Code::unavailable,
+                  "failed to download cluster state: incomplete response; try again"};
 }
 
 Task<Result<void>> build(Env env, ForkArguments asked, ServerOptions options, State* state,
@@ -142,7 +143,7 @@ int run_fork(const ForkArguments& asked, const std::string& directory) {
   if (code != 0) return code;
   options->service_cidr = service_cidr;
   std::printf(
-      "a copy of revision %lld; Ctrl-C ends it\n"
+      "running a copy of revision %lld; press Ctrl-C to stop\n"
       "  kubectl --kubeconfig %s/kubeconfig get all -A\n",
       static_cast<long long>(state.revision), directory.c_str());
   std::fflush(stdout);
@@ -155,12 +156,13 @@ int fork_main(std::vector<std::string> args) {
   ForkArguments asked;
   kubectl::Flags flags;
   flags.add("data-dir", &asked.data_dir, "DIR",
-            "directory of the server to copy (default " + default_data_dir() + ")", 'd');
-  flags.add("kubeconfig", &asked.kubeconfig, "FILE", "or a kubeconfig that leads to it");
-  flags.add("https-port", &asked.https_port, "PORT", "port of the copy (default 7443)");
-  flags.add("revision", &asked.revision, "N", "as it was at this revision (default: now)");
-  flags.add("log-level", &asked.log_level, "LEVEL", "of the copy (default warn)");
-  flags.add("help", &asked.help, "", "show this", 'h');
+            "data directory of the server to copy (default " + default_data_dir() + ")", 'd');
+  flags.add("kubeconfig", &asked.kubeconfig, "FILE",
+            "kubeconfig of the cluster to copy, instead of --data-dir");
+  flags.add("https-port", &asked.https_port, "PORT", "API server port of the copy (default 7443)");
+  flags.add("revision", &asked.revision, "N", "revision to copy (default: the latest)");
+  flags.add("log-level", &asked.log_level, "LEVEL", "log level of the copy (default warn)");
+  flags.add("help", &asked.help, "", "show this help", 'h');
   const auto words = flags.parse(args);
   if (!words) {
     std::fprintf(stderr, "skiff fork: %s\n", words.error().message.c_str());
@@ -172,7 +174,7 @@ int fork_main(std::vector<std::string> args) {
   }
   std::string directory = (fs::temp_directory_path() / "skiff-fork-XXXXXX").string();
   if (::mkdtemp(directory.data()) == nullptr) {
-    std::perror("skiff fork: cannot make a directory for the copy");
+    std::perror("skiff fork: failed to create a temporary directory");
     return 1;
   }
   const int code = run_fork(asked, directory);

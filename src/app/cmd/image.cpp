@@ -25,13 +25,14 @@ namespace skiff::app {
 namespace {
 
 constexpr const char* kImageUsage =
-    "usage: skiff image import FILE|- [--name NAME]   load a docker or OCI archive\n"
-    "       skiff image pull NAME                     fetch from its registry\n"
+    "usage: skiff image import FILE|- [--name NAME]   import a Docker or OCI archive\n"
+    "       skiff image pull NAME                     pull an image from its registry\n"
     "       skiff image ls                            list images\n"
-    "       skiff image tag NAME NEW-NAME             give another name\n"
-    "       skiff image rm NAME                       remove\n\n"
-    "On the server of this machine; where there is none, on every node of the cluster of skiff up "
-    "that kubectl speaks to.\n\nFlags:\n";
+    "       skiff image tag NAME NEW-NAME             add a name to an image\n"
+    "       skiff image rm NAME                       remove an image\n\n"
+    "Acts on this machine's server or, if there is none, on every node of the local cluster in the "
+    "current kubectl context.\n\n"
+    "Flags:\n";
 
 struct Arguments {
   std::string data_dir = default_data_dir();
@@ -52,7 +53,7 @@ class Spool {
   Result<std::string> fill_from_stdin(const std::string& directory) {
     std::string path = directory + "/import-XXXXXX";
     const int fd = ::mkostemp(path.data(), O_CLOEXEC);
-    if (fd < 0) return errno_error(errno, "cannot make a file in " + directory);
+    if (fd < 0) return errno_error(errno, "failed to create a file in " + directory);
     path_ = path;
     std::string buffer(1U << 20U, '\0');
     int error = 0;
@@ -62,7 +63,7 @@ class Spool {
       if (::write(fd, buffer.data(), static_cast<std::size_t>(n)) != n) error = errno;
     }
     ::close(fd);
-    if (error != 0) return errno_error(error, "cannot write " + path);
+    if (error != 0) return errno_error(error, "failed to write " + path);
     return path;
   }
 
@@ -181,9 +182,9 @@ Task<Result<api::Value>> ask_desk(Env env, Desk desk, http::Method method, std::
                                   http::Query query) {
   SKIFF_CO_TRY(const DeskSettings settings, desk.settings());
   if (desk.keeper() == 0) {
-    co_return Error{
-        Code::unavailable,
-        "the cluster \"" + desk.name() + "\" does not run: skiff up " + desk.name() + " starts it"};
+    co_return Error{Code::unavailable, "the cluster \"" + desk.name() +
+                                           "\" is not running: skiff up " + desk.name() +
+                                           " starts it"};
   }
   SKIFF_CO_TRY(const auto client, co_await connect_remote(env, desk.file("node-1"), ""));
   std::optional<api::Value> first;
@@ -254,7 +255,7 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
     } else {
       words[0] = std::filesystem::absolute(words[0]);
       if (::access(words[0].c_str(), R_OK) != 0) {
-        co_return errno_error(errno, "cannot read " + words[0]);
+        co_return errno_error(errno, "failed to read " + words[0]);
       }
     }
   }
@@ -276,9 +277,9 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
     co_await env.clock->sleep_for(kNodeWait);
   }
   co_return Error{Code::unavailable,
-                  "another skiff has the images of " + args.data_dir +
-                      " and does not answer at port " + std::to_string(args.kubelet_port) +
-                      ": give its --kubelet-port, or run this in its network namespace"};
+                  "another skiff process has locked the image store in " + args.data_dir +
+                      " and does not respond on port " + std::to_string(args.kubelet_port) +
+                      "; set --kubelet-port, or run this command in its network namespace"};
 }
 
 // Every tag that an import gave; of a pulled image, which may have others, the one that was asked
@@ -318,10 +319,12 @@ int image_main(std::vector<std::string> args) {
   Arguments parsed;
   kubectl::Flags flags;
   flags.add("data-dir", &parsed.data_dir, "DIR", "the server's data directory", 'd');
-  flags.add("cluster", &parsed.cluster, "NAME", "one of skiff ls: on all its nodes");
-  flags.add("kubelet-port", &parsed.kubelet_port, "PORT", "port of the node's API (default 10250)");
-  flags.add("name", &parsed.name, "NAME", "import: name of the image, instead of the archive's");
-  flags.add("help", &parsed.help, "", "show this", 'h');
+  flags.add("cluster", &parsed.cluster, "NAME",
+            "local cluster (see skiff ls) whose nodes to act on");
+  flags.add("kubelet-port", &parsed.kubelet_port, "PORT", "kubelet API port (default 10250)");
+  flags.add("name", &parsed.name, "NAME",
+            "name for the imported image (default: the name in the archive)");
+  flags.add("help", &parsed.help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) {
     std::fprintf(stderr, "skiff image: %s\n", rest.error().message.c_str());

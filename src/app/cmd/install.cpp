@@ -26,7 +26,7 @@ constexpr const char* kConfig = "/etc/skiff.yaml";
 constexpr Duration kPatience = 60s;
 
 Error failed(const std::string& what, const std::error_code& why) {
-  return {Code::unavailable, "cannot " + what + ": " + why.message()};
+  return {Code::unavailable, "failed to " + what + ": " + why.message()};
 }
 
 // "--https-port 7443 --cluster-init" as the file has it.
@@ -59,10 +59,10 @@ Result<void> write_config(const std::vector<std::string>& flags) {
   for (const api::Member& m : said.members()) settings.set(m.name, m.value);
   std::ofstream out(kConfig);
   fs::permissions(kConfig, fs::perms::owner_read | fs::perms::owner_write, ec);  // it has tokens
-  out << "# Every flag of `skiff server` (or `skiff agent`) can stand here, without its dashes.\n";
+  out << "# Keys are the flags of `skiff server` (or `skiff agent`) without the leading dashes.\n";
   if (!settings.empty()) out << api::to_yaml(settings);
   out.close();
-  if (!out) return Error{Code::unavailable, std::string("cannot write ") + kConfig};
+  if (!out) return Error{Code::unavailable, std::string("failed to write ") + kConfig};
   return {};
 }
 
@@ -75,10 +75,10 @@ Result<bool> place_program() {
   const std::string fresh = std::string(kProgram) + ".new";
   fs::create_directories(fs::path(kProgram).parent_path(), ec);
   fs::copy_file(own, fresh, fs::copy_options::overwrite_existing, ec);
-  if (ec) return failed("copy this program to " + fresh, ec);
+  if (ec) return failed("copy the skiff binary to " + fresh, ec);
   if (upgrade) fs::rename(kProgram, kPrevious, ec);
   if (!ec) fs::rename(fresh, kProgram, ec);
-  if (ec) return failed("put " + std::string(kProgram) + " in its place", ec);
+  if (ec) return failed("move " + std::string(kProgram) + " into place", ec);
   return upgrade;
 }
 
@@ -169,16 +169,17 @@ Task<Result<void>> install(Env env, Installation asked) {
     fs::rename(kPrevious, kProgram, ec);
     const Result<void> again = service->restart();
     const bool back = again && co_await becomes_ready(env, service.get(), options);
-    co_return Error{Code::unavailable,
-                    back ? "this version does not become ready here; the one before runs again"
-                         : "neither this version nor the one before becomes ready here; their log "
-                           "says why (journalctl -u skiff)"};
+    co_return Error{
+        Code::unavailable,
+        back ? "the new version failed to become ready; rolled back to the previous version"
+             : "both the new and the previous version failed to become ready; see the log "
+               "(journalctl -u skiff)"};
   }
   if (!ready) {
     co_return Error{Code::unavailable,
-                    "it does not become ready; its log says why (journalctl -u skiff)"};
+                    "the service failed to become ready; see the log (journalctl -u skiff)"};
   }
-  std::printf("skiff runs, by %s, now and after every boot. Its settings: %s\n",
+  std::printf("skiff is running under %s and starts at boot. Configuration: %s\n",
               std::string(service->name()).c_str(), kConfig);
   if (!asked.agent) {
     std::printf("\n  export KUBECONFIG=%s\n  kubectl get nodes\n", options.kubeconfig().c_str());
@@ -205,15 +206,15 @@ Task<Result<void>> uninstall(Env env, bool keep_data) {
     data_dir = (*settings)["data-dir"].as_string();
   }
   if (!co_await wait_for_predecessor(env.clock, data_dir)) {
-    co_return Error{Code::conflict, "a skiff that was started by hand runs on " + data_dir +
-                                        ": stop it, and try again"};
+    co_return Error{Code::conflict, "a manually started skiff process is using " + data_dir +
+                                        "; stop it and try again"};
   }
   SKIFF_CO_CHECK(co_await remove_node_traces(env, data_dir));
   std::error_code ec;
   for (const char* file : {kProgram, kPrevious, kConfig}) fs::remove(file, ec);
   if (!keep_data) SKIFF_CO_CHECK(remove_data(data_dir));
-  std::printf(keep_data ? "skiff is gone; its data are still in %s.\n"
-                        : "skiff is gone, and what it had in %s.\n",
+  std::printf(keep_data ? "Uninstalled skiff; its data remains in %s.\n"
+                        : "Uninstalled skiff and removed its data in %s.\n",
               data_dir.c_str());
   co_return Result<void>();
 }
@@ -229,21 +230,22 @@ int install_main(std::vector<std::string> args) {
   Installation asked;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("agent", &asked.agent, "", "a further node of a cluster, not a server");
-  flags.add("help", &help, "", "show this", 'h');
+  flags.add("agent", &asked.agent, "", "install an agent node instead of a server");
+  flags.add("help", &help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) return fail_command("install", rest.error().message);
   if (help) {
     std::printf(
-        "usage: skiff install [-- FLAGS OF skiff server]\n"
+        "usage: skiff install [-- SERVER FLAGS]\n"
         "       skiff install --agent -- --server URL --token TOKEN\n\n"
-        "Runs skiff as a service, now and after every boot. Called again by a newer skiff it is "
-        "the upgrade:\npods keep running, and where the new version does not become ready the old "
-        "one comes back.\n\n%s",
+        "Installs and starts skiff as a system service. To upgrade, run it again with a newer "
+        "binary:\n"
+        "pods keep running, and the upgrade is rolled back if the new version does not become "
+        "ready.\n\n%s",
         flags.help().c_str());
     return 0;
   }
-  if (::geteuid() != 0) return fail_command("install", "only root can do that");
+  if (::geteuid() != 0) return fail_command("install", "must be run as root");
   asked.flags = std::move(*rest);
   const auto options = parse_options(asked.agent, asked.flags);
   if (!options) return fail_command("install", options.error().message);
@@ -254,20 +256,20 @@ int uninstall_main(std::vector<std::string> args) {
   bool keep_data = false;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("keep-data", &keep_data, "", "leave the cluster's state and volumes");
-  flags.add("help", &help, "", "show this", 'h');
+  flags.add("keep-data", &keep_data, "", "keep the cluster's state and volumes");
+  flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest || !rest->empty()) {
     return fail_command("uninstall", rest ? "takes no arguments" : rest.error().message);
   }
   if (help) {
     std::printf(
-        "usage: skiff uninstall\n\nStops the service and every pod, and removes all that skiff "
-        "has on this machine.\n\n%s",
+        "usage: skiff uninstall\n\n"
+        "Stops the service and all pods, and removes skiff and its data from this machine.\n\n%s",
         flags.help().c_str());
     return 0;
   }
-  if (::geteuid() != 0) return fail_command("uninstall", "only root can do that");
+  if (::geteuid() != 0) return fail_command("uninstall", "must be run as root");
   return run_command("uninstall", [keep_data](Env env) { return uninstall(env, keep_data); });
 }
 

@@ -66,7 +66,7 @@ class Answers {
   Task<Result<Value>> answer(std::string name, Value question) {
     if (name == "why") co_return co_await why(std::move(question));
     if (name == "undo") co_return co_await undo(std::move(question));
-    co_return Error{Code::not_found, "the page has no such path"};
+    co_return Error{Code::not_found, "dashboard path not found"};
   }
 
  private:
@@ -144,11 +144,11 @@ Task<Result<void>> serve(Env env, OpenArguments asked) {
   dashboard::Page page(env, std::move(options));
   SKIFF_CO_CHECK(page.listen());
   const std::string link = page.new_link();
-  std::printf("The page of %s (%s), good for one browser:\n\n  %s\n\n",
+  std::printf("Dashboard for %s (%s); this link works once:\n\n  %s\n\n",
               client.access().server.c_str(), version["gitVersion"].as_string().c_str(),
               link.c_str());
   const bool terminal = ::isatty(STDIN_FILENO) != 0;
-  std::printf("%sCtrl-C ends it.\n", terminal ? "Enter makes another link, " : "");
+  std::printf("%sCtrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
   std::fflush(stdout);
   if (!asked.no_browser) start_browser(link);
   TaskGroup tasks(env.executor);
@@ -173,30 +173,32 @@ int open_main(std::vector<std::string> args) {
   bool help = false;
   kubectl::Flags flags;
   flags.add("kubeconfig", &asked.kubeconfig, "FILE",
-            "default: $KUBECONFIG, else skiff's own, else ~/.kube/config");
-  flags.add("context", &asked.context, "NAME", "context of the kubeconfig");
-  flags.add("data-dir", &asked.data_dir, "DIR", "the kubeconfig of the server with this directory",
+            "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
+  flags.add("context", &asked.context, "NAME", "kubeconfig context to use");
+  flags.add("data-dir", &asked.data_dir, "DIR", "use the kubeconfig in this server data directory",
             'd');
-  flags.add("address", &asked.address, "ADDR", "of this machine alone (default 127.0.0.1)");
-  flags.add("port", &asked.port, "PORT", "default: any free one");
-  flags.add("no-browser", &asked.no_browser, "", "only print the link");
+  flags.add("address", &asked.address, "ADDR", "loopback address to listen on (default 127.0.0.1)");
+  flags.add("port", &asked.port, "PORT", "port to listen on (default: any free port)");
+  flags.add("no-browser", &asked.no_browser, "", "print the link without opening a browser");
   flags.add("scheduler-config", &asked.scheduler_config, "FILE",
-            "the KubeSchedulerConfiguration that the server has, if it has one");
-  flags.add("help", &help, "", "show this", 'h');
+            "KubeSchedulerConfiguration file that the server uses, if any");
+  flags.add("help", &help, "", "show this help", 'h');
   const auto words = flags.parse(args);
   if (!words) return fail_open(words.error().message);
   if (help || words->size() > 1) {
-    std::fprintf(help ? stdout : stderr,
-                 "usage: skiff open [NAME]      the cluster in a browser, with your own rights\n\n"
-                 "NAME is one of skiff ls; without it, the cluster that kubectl speaks to.\n\n"
-                 "Flags:\n%s",
-                 flags.help().c_str());
+    std::fprintf(
+        help ? stdout : stderr,
+        "usage: skiff open [NAME]      open the dashboard in a browser, with your own "
+        "permissions\n\n"
+        "NAME is a local cluster (see skiff ls); the default is the current kubectl context.\n\n"
+        "Flags:\n%s",
+        flags.help().c_str());
     return help ? 0 : 1;
   }
   if (!dashboard::has_page())
-    return fail_open("this skiff was built without the page: npm was missing");
+    return fail_open("this binary was built without the dashboard; install npm and rebuild");
   constexpr std::int64_t kLastPort = 65535;
-  if (asked.port < 0 || asked.port > kLastPort) return fail_open("--port: want 0 to 65535");
+  if (asked.port < 0 || asked.port > kLastPort) return fail_open("--port: expected 0 to 65535");
   if (!words->empty()) {
     const auto desk = Desk::named(words->front());
     if (!desk) return fail_open(desk.error().message);

@@ -35,7 +35,7 @@ class Line {
 
 std::string pull_bar(const runtime::PullProgress& progress) {
   constexpr std::size_t kWidth = 40;
-  if (progress.total == 0) return "asking the registry";
+  if (progress.total == 0) return "contacting the registry";
   const std::uint64_t done = std::min(progress.done, progress.total);
   const auto filled = static_cast<std::size_t>(static_cast<double>(done) /
                                                static_cast<double>(progress.total) * kWidth);

@@ -176,16 +176,19 @@ int sim_main(std::vector<std::string> args) {
   std::int64_t seed = -1;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("html", &html, "FILE", "also write a page with charts");
-  flags.add("seed", &seed, "N", "instead of the file's: other names, other choices among equals");
-  flags.add("help", &help, "", "show this", 'h');
+  flags.add("html", &html, "FILE", "write an HTML report with charts to this file");
+  flags.add("seed", &seed, "N",
+            "random seed for generated names and tie-breaking (default: the scenario's seed)");
+  flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest || help || rest->size() != 1) {
-    std::fprintf(help ? stdout : stderr,
-                 "usage: skiff sim FILE [FLAGS]\n\n"
-                 "Plays a cluster in virtual time: the real API, scheduler and controllers, with "
-                 "simulated nodes. The same file and seed give the same outcome.\n\nFlags:\n%s",
-                 flags.help().c_str());
+    std::fprintf(
+        help ? stdout : stderr,
+        "usage: skiff sim FILE [FLAGS]\n\n"
+        "Simulates a cluster in virtual time, using the real API server, scheduler and controllers "
+        "with simulated nodes. The same file and seed give the same result.\n\n"
+        "Flags:\n%s",
+        flags.help().c_str());
     return help ? 0 : 1;
   }
   log::set_level(log::Level::error);  // what happens is in the report
@@ -199,7 +202,7 @@ int sim_main(std::vector<std::string> args) {
   std::ofstream out(html);
   out << as_html(*report);
   out.close();
-  if (!out) return fail_sim({Code::unavailable, "cannot write " + html});
+  if (!out) return fail_sim({Code::unavailable, "failed to write " + html});
   std::printf("\nCharts: %s\n", html.c_str());
   return 0;
 }

@@ -28,13 +28,13 @@ using api::Value;
 using store::SnapshotInfo;
 
 constexpr const char* kSnapshotUsage =
-    "usage: skiff snapshot save [FILE]     the cluster's state to a file, while it runs or not\n"
-    "       skiff snapshot restore FILE    a data directory made of it; not while its server runs\n"
-    "       skiff snapshot ls [DIR]        the snapshots in a directory, each read to its end\n"
-    "\nWith --passphrase-file, save puts the cluster's keys in too and seals the file: then it is "
-    "all\n"
-    "that a new machine needs. FILE and DIR may be s3://BUCKET/FOLDER.\n"
-    "\nFlags:\n";
+    "usage: skiff snapshot save [FILE]     back up the state of a running or stopped cluster\n"
+    "       skiff snapshot restore FILE    restore a data directory; stop the server first\n"
+    "       skiff snapshot ls [DIR]        list and verify the snapshots in a directory\n\n"
+    "With --passphrase-file, save includes the cluster's keys and encrypts the snapshot, so that "
+    "it\n"
+    "can be restored on a new machine. FILE and DIR may be s3://BUCKET/FOLDER.\n\n"
+    "Flags:\n";
 
 struct SnapshotArguments {
   std::string verb;
@@ -179,8 +179,8 @@ std::string sealed_name(Env env, const SnapshotInfo& info) {
 Task<Result<void>> save_sealed(Env env, SnapshotArguments asked) {
   if (!asked.kubeconfig.empty()) {
     co_return bad_request(
-        "a sealed snapshot holds the cluster's keys, which are in its server's data directory: run "
-        "this there, without --kubeconfig");
+        "an encrypted snapshot includes the keys in the server's data directory; run this command "
+        "on the server, without --kubeconfig");
   }
   SKIFF_CO_TRY(const std::string passphrase, read_passphrase(asked.passphrase_file, true));
   const bool away = s3::Place::is_one(asked.path);
@@ -209,7 +209,7 @@ Task<Result<void>> save_sealed(Env env, SnapshotArguments asked) {
   print_saved(info, path);
   if (keys.encryption.empty()) {
     std::printf(
-        "its encryption keys are printed by a command and stay out: restore with "
+        "the encryption keys come from a command and are not included; restore with "
         "--encryption-keys-command\n");
   }
   co_return Result<void>();
@@ -218,7 +218,7 @@ Task<Result<void>> save_sealed(Env env, SnapshotArguments asked) {
 Task<Result<void>> save(Env env, SnapshotArguments asked) {
   if (!asked.passphrase_file.empty()) co_return co_await save_sealed(env, std::move(asked));
   if (s3::Place::is_one(asked.path)) {
-    co_return bad_request("what leaves this machine is sealed: give --passphrase-file FILE");
+    co_return bad_request("snapshots uploaded to S3 must be encrypted; set --passphrase-file FILE");
   }
   if (asked.path.empty()) {
     std::string now = format_time(env.clock->wall());
@@ -228,8 +228,8 @@ Task<Result<void>> save(Env env, SnapshotArguments asked) {
   SKIFF_CO_TRY(const SnapshotInfo saved, co_await save_state(env, asked));
   print_saved(saved, asked.path);
   std::printf(
-      "without the cluster's keys: only this data directory can use it (to have them in it, "
-      "sealed: --passphrase-file FILE)\n");
+      "saved without the cluster's keys, so it can only be restored into this data directory; use "
+      "--passphrase-file FILE to include them\n");
   co_return Result<void>();
 }
 
@@ -302,13 +302,13 @@ Task<Result<void>> ls(Env env, SnapshotArguments asked) {
   } else {
     std::printf(": no schedule (skiff server --snapshot-schedule)\n");
   }
-  print_trouble("the last one failed", report);
+  print_trouble("the last snapshot failed", report);
   if (const Value* copies = report.find("copies")) {
     const std::string& last = (*copies)["last"].as_string();
     std::printf("copies in %s, %lld are kept%s%s\n", (*copies)["place"].as_string().c_str(),
                 static_cast<long long>((*copies)["keep"].as_int()), last.empty() ? "" : "; last ",
                 last.c_str());
-    print_trouble("the last copy failed", *copies);
+    print_trouble("the last upload failed", *copies);
   }
   print_list(report["items"]);
   co_return Result<void>();
@@ -339,15 +339,19 @@ int snapshot_main(std::vector<std::string> args) {
   bool help = false;
   kubectl::Flags flags;
   flags.add("data-dir", &asked.data_dir, "DIR",
-            "the server's directory (default " + default_data_dir() + ")", 'd');
-  flags.add("kubeconfig", &asked.kubeconfig, "FILE", "a server elsewhere (save, ls)");
+            "the server's data directory (default " + default_data_dir() + ")", 'd');
+  flags.add("kubeconfig", &asked.kubeconfig, "FILE",
+            "kubeconfig of a remote server, for save and ls");
   flags.add("passphrase-file", &asked.passphrase_file, "FILE",
-            "its first line seals what is saved, and opens what is restored");
-  flags.add("force", &asked.force, "", "restore: also what is of another cluster");
-  flags.add("encryption-keys", &asked.encryption_keys, "FILE", "as the server has it, if it does");
-  flags.add("encryption-keys-command", &asked.encryption_keys_command, "CMD", "likewise");
+            "file whose first line is the passphrase that encrypts or decrypts the snapshot");
+  flags.add("force", &asked.force, "",
+            "restore even if the snapshot belongs to a different cluster");
+  flags.add("encryption-keys", &asked.encryption_keys, "FILE",
+            "encryption key file, if the server runs with --encryption-keys");
+  flags.add("encryption-keys-command", &asked.encryption_keys_command, "CMD",
+            "command that prints the encryption keys, if the server uses one");
   add_s3_flags(flags, asked.s3);
-  flags.add("help", &help, "", "show this", 'h');
+  flags.add("help", &help, "", "show this help", 'h');
   auto words = flags.parse(args);
   if (!words) {
     std::fprintf(stderr, "skiff snapshot: %s\n", words.error().message.c_str());

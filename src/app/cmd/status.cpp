@@ -24,7 +24,7 @@ struct StatusArguments {
   std::string server;
   std::string output;
   std::string span = "24h";
-  std::string description = "made by skiff token create";
+  std::string description = "created by skiff token create";
   bool agent = false;
   bool help = false;
   std::vector<std::string> words;
@@ -69,7 +69,7 @@ std::string lag_of(const api::Value& server) {
 std::string health_of(const api::Value& server) {
   const std::string& trouble = server["trouble"].as_string();
   if (server["healthy"].as_bool()) return trouble.empty() ? "ok" : trouble;
-  return trouble.empty() ? "not heard of" : trouble;
+  return trouble.empty() ? "unreachable" : trouble;
 }
 
 bool over_etcd(const api::Value& status) {
@@ -83,7 +83,7 @@ void print_table(const api::Value& status) {
     std::printf("%-20s %-30s %-8s %-10s %s\n", name.c_str(), s["address"].as_string().c_str(),
                 s["role"].as_string().c_str(), lag_of(s).c_str(), health_of(s).c_str());
   }
-  std::printf("\ndatastore %s, revision %lld, history from %lld; answered by %s (*)\n",
+  std::printf("\ndatastore %s, revision %lld, history from %lld; reported by %s (*)\n",
               status["datastore"].as_string().c_str(),
               static_cast<long long>(status["revision"].as_int()),
               static_cast<long long>(status["compacted"].as_int()),
@@ -92,11 +92,11 @@ void print_table(const api::Value& status) {
     std::printf("NO ETCD: writes fail, reads may be stale.\n");
   } else if (!status["quorum"].as_bool()) {
     std::printf(
-        "NO QUORUM: writes fail, reads may be stale. Bring servers back; if they are lost for "
-        "good, see skiff server --cluster-reset.\n");
+        "NO QUORUM: writes fail, reads may be stale. Restart the failed servers; if they are "
+        "permanently lost, see skiff server --cluster-reset.\n");
   }
   if (const std::string& trouble = status["trouble"].as_string(); !trouble.empty()) {
-    std::printf("trouble: %s\n", trouble.c_str());
+    std::printf("error: %s\n", trouble.c_str());
   }
 }
 
@@ -125,7 +125,7 @@ Task<void> print_health(client::HttpClient* client, const api::Value* server) {
   if (!nodes || !pods) co_return;  // the table says that there is no quorum
   const Health health = cluster_health(*server, *nodes, *pods);
   std::printf("%s; %s. %s\n", health.nodes.c_str(), health.pods.c_str(),
-              health.warnings.empty() ? "Nothing needs attention." : "What needs attention:");
+              health.warnings.empty() ? "Nothing needs attention." : "Warnings:");
   for (const Health::Warning& w : health.warnings) {
     std::printf("! %s\n    %s\n", w.what.c_str(), w.advice.c_str());
   }
@@ -158,7 +158,8 @@ Task<Result<void>> remove_server(Env env, StatusArguments asked) {
 Task<Result<void>> create_token(Env env, StatusArguments asked) {
   auto life = parse_span(asked.span);
   if (!life || *life <= Duration::zero()) {
-    co_return Error{Code::bad_request, "--ttl " + asked.span + ": write 30m, 24h or 7d"};
+    co_return Error{Code::bad_request,
+                    "--ttl " + asked.span + ": expected a duration such as 30m, 24h or 7d"};
   }
   SKIFF_CO_TRY(const auto client, co_await connect(env, asked));
   SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(client->access().tls.ca_pem));
@@ -183,9 +184,8 @@ Task<Result<std::vector<Peer>>> all_servers(Env env, StatusArguments asked) {
   SKIFF_CO_TRY(const api::Value status,
                co_await ask(client.get(), http::Method::get, "/skiff/v1/status"));
   if (over_etcd(status) && !status["quorum"].as_bool()) {
-    co_return Error{Code::unavailable,
-                    "which servers there are etcd knows, and it does not answer: " +
-                        status["trouble"].as_string()};
+    co_return Error{Code::unavailable, "failed to list servers: etcd is unavailable: " +
+                                           status["trouble"].as_string()};
   }
   std::vector<Peer> out;
   const auto servers = status["servers"].items();
@@ -214,8 +214,8 @@ void print_encryption(const std::string& name, const api::Value& e) {
   const auto keys = e["keys"].items();
   for (std::size_t i = 1; i < keys.size(); ++i) {
     const char* state = e["oldKeysNeeded"].as_bool()
-                            ? "still needed, for history or for what is not rewritten yet"
-                            : "not needed any more: can be removed";
+                            ? "still needed for history or for objects not yet re-encrypted"
+                            : "no longer needed and can be removed";
     std::printf("  older key %s: %s\n", keys[i].as_string().c_str(), state);
   }
 }
@@ -255,8 +255,9 @@ int run_action(StatusArguments asked, const char* command, const Action& action)
 
 void add_common(kubectl::Flags& flags, StatusArguments& asked) {
   flags.add("data-dir", &asked.data_dir, "DIR", "the server's data directory", 'd');
-  flags.add("kubeconfig", &asked.kubeconfig, "FILE", "instead of DIR/kubeconfig");
-  flags.add("help", &asked.help, "", "show this", 'h');
+  flags.add("kubeconfig", &asked.kubeconfig, "FILE",
+            "kubeconfig file (default DATA_DIR/kubeconfig)");
+  flags.add("help", &asked.help, "", "show this help", 'h');
 }
 
 // Parses; -1: go on.
@@ -279,10 +280,10 @@ int status_main(std::vector<std::string> args) {
   StatusArguments asked;
   kubectl::Flags flags;
   add_common(flags, asked);
-  flags.add("output", &asked.output, "json", "the whole answer as JSON", 'o');
+  flags.add("output", &asked.output, "json", "print the full status as JSON", 'o');
   const int code =
       parse(flags, asked, args, "status",
-            "usage: skiff status        how the cluster is, and what to do about each warning\n",
+            "usage: skiff status        show cluster health, with a remedy for each warning\n",
             [](const StatusArguments& a) {
               return a.words.empty() && (a.output.empty() || a.output == "json");
             });
@@ -294,8 +295,8 @@ int server_remove_main(std::vector<std::string> args) {
   kubectl::Flags flags;
   add_common(flags, asked);
   const int code = parse(flags, asked, args, "server remove",
-                         "usage: skiff server remove NAME      takes a server out of the cluster; "
-                         "it stops by itself\n",
+                         "usage: skiff server remove NAME      remove a server from the cluster; "
+                         "that server then exits\n",
                          [](const StatusArguments& a) { return a.words.size() == 1; });
   return code >= 0 ? code : run_action(std::move(asked), "server remove", remove_server);
 }
@@ -304,13 +305,13 @@ int token_main(std::vector<std::string> args) {
   StatusArguments asked;
   kubectl::Flags flags;
   add_common(flags, asked);
-  flags.add("ttl", &asked.span, "SPAN", "how long it is good (default 24h)");
-  flags.add("description", &asked.description, "TEXT", "what it is for");
-  flags.add("agent", &asked.agent, "", "lets nodes join (skiff agent), and no servers");
+  flags.add("ttl", &asked.span, "DURATION", "token lifetime (default 24h)");
+  flags.add("description", &asked.description, "TEXT", "description to store with the token");
+  flags.add("agent", &asked.agent, "", "create a token that can only join agent nodes");
   const int code =
       parse(flags, asked, args, "token",
-            "usage: skiff token create             lets servers join, and nodes\n"
-            "       skiff token create --agent     lets nodes join\n\n"
+            "usage: skiff token create             create a join token for servers and agents\n"
+            "       skiff token create --agent     create a join token for agents only\n\n"
             "Tokens are Secrets in kube-system: kubectl -n kube-system get secrets "
             "--field-selector type=bootstrap.kubernetes.io/token\n",
             [](const StatusArguments& a) { return a.words == std::vector<std::string>{"create"}; });
@@ -323,9 +324,11 @@ int encryption_main(std::vector<std::string> args) {
   add_common(flags, asked);
   const int code =
       parse(flags, asked, args, "encryption",
-            "usage: skiff encryption status     keys, and how far a change of keys has come\n"
-            "       skiff encryption rotate     a new key, and everything encrypted anew with it\n"
-            "       skiff encryption reload     read the file or command of the keys again\n",
+            "usage: skiff encryption status     show the keys for encryption at rest and rotation "
+            "progress\n"
+            "       skiff encryption rotate     generate a new key and re-encrypt all encrypted "
+            "resources\n"
+            "       skiff encryption reload     reload the keys from their file or command\n",
             [](const StatusArguments& a) {
               return a.words.size() == 1 &&
                      (a.words[0] == "status" || a.words[0] == "rotate" || a.words[0] == "reload");

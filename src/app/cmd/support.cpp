@@ -65,7 +65,7 @@ class Bundle {
     good_ = archive_write_close(archive_) == ARCHIVE_OK && good_;
     if (good_) return {};
     const char* why = archive_error_string(archive_);
-    return Error{Code::unavailable, why != nullptr ? why : "the file cannot be written"};
+    return Error{Code::unavailable, why != nullptr ? why : "failed to write the support bundle"};
   }
 
  private:
@@ -112,7 +112,7 @@ Task<std::string> text_at(client::HttpClient* client, std::string path) {
   request.url = std::move(path);
   request.timeout = 30s;
   const auto answer = co_await client->request(std::move(request));
-  co_return answer ? answer->body : "not to be had: " + answer.error().message + "\n";
+  co_return answer ? answer->body : "unavailable: " + answer.error().message + "\n";
 }
 
 Task<Result<void>> collect(Env env, SupportArguments asked) {
@@ -130,16 +130,17 @@ Task<Result<void>> collect(Env env, SupportArguments asked) {
       auto document = co_await ask_remote(client->get(), path);
       if (document) redact(*document);
       bundle.add(name_of(path) + ".json", document ? api::to_json(*document, 1)
-                                                   : "not to be had: " + document.error().message);
+                                                   : "unavailable: " + document.error().message);
     }
   } else {
-    bundle.add("server.txt", "not reached: " + client.error().message + "\n");
+    bundle.add("server.txt", "unreachable: " + client.error().message + "\n");
   }
   SKIFF_CO_CHECK(bundle.close());
   std::printf(
-      "%s\nIt has the state of nodes and workloads, metrics and the log. Secrets, ConfigMaps, "
-      "values of\nenvironment variables, arguments and annotations are left out. Look into it "
-      "before you send it.\n",
+      "%s\n"
+      "The bundle contains node and workload state, metrics and logs. Secrets, ConfigMaps, "
+      "environment\n"
+      "variable values, arguments and annotations are omitted. Review it before you share it.\n",
       asked.output.c_str());
   co_return Result<void>();
 }
@@ -151,15 +152,15 @@ int support_main(std::vector<std::string> args) {
   asked.output = "skiff-support.tar.gz";
   bool help = false;
   kubectl::Flags flags;
-  flags.add("data-dir", &asked.data_dir, "DIR", "of the server", 'd');
-  flags.add("kubeconfig", &asked.kubeconfig, "FILE", "of a server elsewhere");
-  flags.add("output", &asked.output, "FILE", "(default skiff-support.tar.gz)", 'o');
-  flags.add("help", &help, "", "show this", 'h');
+  flags.add("data-dir", &asked.data_dir, "DIR", "the server's data directory", 'd');
+  flags.add("kubeconfig", &asked.kubeconfig, "FILE", "kubeconfig of a remote server");
+  flags.add("output", &asked.output, "FILE", "output file (default skiff-support.tar.gz)", 'o');
+  flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest || !rest->empty() || help) {
     std::fprintf(help ? stdout : stderr,
-                 "usage: skiff support [FLAGS]\n\nWrites one file for whoever helps you, without "
-                 "secrets.\n\n%s",
+                 "usage: skiff support [FLAGS]\n\n"
+                 "Writes a support bundle with diagnostics and without secrets.\n\n%s",
                  flags.help().c_str());
     return help ? 0 : 1;
   }

@@ -27,33 +27,33 @@ class Tour {
   }
 
   int run() {
-    say("A cluster with three machines, made of namespaces of this one.");
+    say("Create a three-node cluster in Linux namespaces on this machine.");
     skiff("up " + desk_.name() + " --nodes 3 --kubeconfig " + desk_.file("kubeconfig"));
     kubectl("get nodes");
-    say("Deploy: three copies of a small web server. Its image is skiff itself: nothing is "
-        "fetched.");
+    say("Deploy three replicas of a small web server. Its image is built in, so nothing is "
+        "pulled.");
     kubectl("create deployment web --image=skiff/demo --port=8080 --replicas=3");
     kubectl("rollout status deployment/web --timeout=60s");
     kubectl("get pods -o wide");
-    say("Balance: one address for all of them. Whoever answers says its name.");
+    say("Load-balance them behind a Service. Each response names the pod that served it.");
     kubectl("expose deployment web --port=80 --target-port=8080 --type=NodePort");
     ask_around();
-    say("Kill a pod: another one takes its place.");
+    say("Delete a pod: the Deployment replaces it.");
     kubectl("delete pod " + first_pod() + " --grace-period=0");
     settle();
     kubectl("get pods");
-    say("Roll out a change, pod by pod, and take it back.");
+    say("Perform a rolling update, then roll it back.");
     kubectl("set env deployment/web GREETING=hello");
     kubectl("rollout status deployment/web --timeout=60s");
     kubectl("rollout undo deployment/web");
     kubectl("rollout status deployment/web --timeout=60s");
-    say("Lose a machine: node-3 has no power any more. Once its node is given up, its pods start "
-        "elsewhere.");
+    say("Simulate a failure of node-3. Once its Node is deleted, its pods are recreated on other "
+        "nodes.");
     pull_plug("node-3");
     kubectl("delete node node-3");
     settle();
     kubectl("get pods -o wide");
-    say("Travel in time: everything that was can be looked at, and brought back.");
+    say("Delete the Deployment, view its history and restore it.");
     kubectl("delete deployment web");
     skiff("history deployment/web --limit 3");
     skiff("undo deployment/web");
@@ -137,7 +137,7 @@ class Tour {
       }
     }
     if (answered == kWanted) co_return Result<void>();
-    co_return Error{Code::unavailable, "the service does not answer at " + url};
+    co_return Error{Code::unavailable, "the service does not respond at " + url};
   }
 
   api::Value pods() {
@@ -193,26 +193,31 @@ int tour_main(std::vector<std::string> args) {
   bool keep = false;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("pace", &pace, "MS", "time to read before each part (default 1500 on a terminal)");
-  flags.add("keep", &keep, "", "leave the cluster, to try more");
-  flags.add("help", &help, "", "show this", 'h');
+  flags.add("pace", &pace, "MS",
+            "pause before each step, in milliseconds (default 1500 on a terminal)");
+  flags.add("keep", &keep, "", "keep the cluster after the tour");
+  flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest || !rest->empty() || help || pace < 0 || pace > 60'000) {
     std::fprintf(help ? stdout : stderr,
-                 "usage: skiff tour      deploy, balance, kill a pod, roll out, undo, lose a node, "
-                 "travel in time\n\nIt needs no network, and a minute.\n\nFlags:\n%s",
+                 "usage: skiff tour      demonstrate Deployments, Services, rollouts, node failure "
+                 "and undo\n\n"
+                 "Takes about a minute and needs no network access.\n\n"
+                 "Flags:\n%s",
                  flags.help().c_str());
     return help ? 0 : 1;
   }
   const auto desk = Desk::named("tour");
   const int code = Tour(*desk, pace).run();
   if (keep) {
-    std::printf("\nThe cluster stays: export KUBECONFIG=%s, and skiff down tour in the end.\n",
-                desk->kubeconfig().c_str());
+    std::printf(
+        "\nThe cluster is still running. Use it with export KUBECONFIG=%s, and delete it with "
+        "skiff down tour.\n",
+        desk->kubeconfig().c_str());
     return code;
   }
   if (desk->exists()) (void)down_main({"tour"});
-  if (code == 0) std::printf("That was it. A cluster of your own: skiff up\n");
+  if (code == 0) std::printf("Tour complete. Create your own cluster with: skiff up\n");
   return code;
 }
 

@@ -70,7 +70,7 @@ Result<pid_t> start_keeper(const Desk& desk) {
   const int error = ::posix_spawn(&pid, program.c_str(), &files, &attributes, argv, environment);
   posix_spawnattr_destroy(&attributes);
   posix_spawn_file_actions_destroy(&files);
-  if (error != 0) return errno_error(error, "cannot start " + program);
+  if (error != 0) return errno_error(error, "failed to start " + program);
   return pid;
 }
 
@@ -111,7 +111,8 @@ Task<Result<void>> wait_until_ready(Env env, Desk desk, std::int64_t nodes) {
     const auto answer = co_await ask_remote(client.get(), "/api/v1/nodes");
     if (answer && count_ready(*answer) >= nodes) co_return Result<void>();
   }
-  co_return Error{Code::timeout, "not ready after a minute: " + last_words(desk)};
+  co_return Error{Code::timeout,
+                  "the cluster did not become ready within a minute: " + last_words(desk)};
 }
 
 // What was current before skiff made contexts: `current`, unless it is one of ours.
@@ -144,7 +145,9 @@ Result<void> merge_kubeconfig(const Desk& desk, DeskSettings& settings, const Up
   if (user && settings.made_kubeconfig) {
     const bool given = ::chown(settings.kubeconfig.c_str(), user->uid, user->gid) == 0 &&
                        (had_directory || ::chown(directory.c_str(), user->uid, user->gid) == 0);
-    if (!given) return errno_error(errno, "cannot give " + settings.kubeconfig + " to its user");
+    if (!given)
+      return errno_error(
+          errno, "failed to change the owner of " + settings.kubeconfig + " to the invoking user");
   }
   return desk.save(settings);
 }
@@ -152,10 +155,10 @@ Result<void> merge_kubeconfig(const Desk& desk, DeskSettings& settings, const Up
 // What a cluster cannot do here, in one line; "" for nothing worth a word.
 std::string what_is_lost() {
   if (::geteuid() == 0) return "";
-  std::string out = "Without root: pods have no CPU and memory limits";
+  std::string out = "Rootless mode: CPU and memory limits are not enforced";
   // See find_hub_users(): without a range of its own, the cluster has no user but this one.
   if (find_hub_users().count == 0) {
-    out += ", and run as user 0 or not at all (with the package uidmap, as any user)";
+    out += ", and pods can only run as UID 0 (install the uidmap package for other UIDs)";
   }
   return out + ".\n";
 }
@@ -171,12 +174,11 @@ bool has_kubectl() {
 // Who speaks to the cluster now, and what one does next.
 void print_way_on(const Desk& desk, const DeskSettings& settings) {
   const std::string name = desk.name() == "default" ? "" : " " + desk.name();
-  std::printf("%s speaks to it now (context %s in %s).\n",
-              has_kubectl() ? "kubectl" : "There is no kubectl here, but skiff kubectl",
+  std::printf("%s now uses this cluster (context %s in %s).\n",
+              has_kubectl() ? "kubectl" : "kubectl is not installed, but skiff kubectl",
               desk.context().c_str(), settings.kubeconfig.c_str());
-  std::printf(
-      "Look at it: skiff open%s    See what it can do: skiff tour    End it: skiff down%s\n",
-      name.c_str(), name.c_str());
+  std::printf("Dashboard: skiff open%s    Demo: skiff tour    Delete: skiff down%s\n", name.c_str(),
+              name.c_str());
 }
 
 Result<DeskSettings> settings_for(const Desk& desk, const UpArguments& asked, bool fresh) {
@@ -186,7 +188,7 @@ Result<DeskSettings> settings_for(const Desk& desk, const UpArguments& asked, bo
   }
   if (asked.nodes != 0) settings.nodes = asked.nodes;
   if (settings.nodes < 1 || settings.nodes > kMostMachines) {
-    return Error{Code::bad_request, "--nodes: want 1 to " + std::to_string(kMostMachines)};
+    return Error{Code::bad_request, "--nodes: expected 1 to " + std::to_string(kMostMachines)};
   }
   if (desk.keeper() != 0) return settings;
   if (fresh) {
@@ -196,8 +198,9 @@ Result<DeskSettings> settings_for(const Desk& desk, const UpArguments& asked, bo
   if (asked.port != 0) settings.port = asked.port;
   const std::int64_t port = free_port(settings.address, settings.port);
   if (port == 0 || (asked.port != 0 && port != asked.port)) {
-    return Error{Code::unavailable, "port " + std::to_string(settings.port) + " of " +
-                                        settings.address + " is taken: choose another with --port"};
+    return Error{Code::unavailable, "port " + std::to_string(settings.port) + " on " +
+                                        settings.address +
+                                        " is in use; choose another with --port"};
   }
   settings.port = port;
   return settings;
@@ -213,7 +216,7 @@ Result<void> remove_files(const Desk& desk) {
   if (run_as_hub_root(find_hub_users(), remove, desk.directory()) != 0) {
     std::error_code ec;
     fs::remove_all(desk.directory(), ec);
-    if (ec) return errno_error(ec.value(), "cannot remove " + desk.directory());
+    if (ec) return errno_error(ec.value(), "failed to remove " + desk.directory());
   }
   std::error_code ec;  // the directories above, where nothing else is in them
   fs::remove(desks_directory(), ec);
@@ -282,7 +285,7 @@ std::string ports_of(const Desk& desk) {
 int list_clusters() {
   const std::vector<Desk> all = Desk::all();
   if (all.empty()) {
-    std::printf("No clusters. Make one: skiff up\n");
+    std::printf("No clusters. Create one with: skiff up\n");
     return 0;
   }
   std::printf("%-16s %-8s %-5s %-26s %-20s %s\n", "NAME", "STATUS", "NODES", "SERVER", "CONTEXT",
@@ -305,8 +308,9 @@ int list_clusters() {
 Result<void> signal_inside(const Desk& desk, int number) {
   const pid_t keeper = desk.keeper();
   if (keeper == 0) {
-    return Error{Code::bad_request, "the cluster \"" + desk.name() + "\" does not run: skiff up " +
-                                        desk.name() + " starts it"};
+    return Error{Code::bad_request, "the cluster \"" + desk.name() +
+                                        "\" is not running: skiff up " + desk.name() +
+                                        " starts it"};
   }
   std::set<pid_t> told;
   for (bool more = true; more;) {  // somebody may have had children meanwhile
@@ -316,7 +320,7 @@ Result<void> signal_inside(const Desk& desk, int number) {
       if (!told.insert(tree[i]).second) continue;
       more = true;
       if (::kill(tree[i], number) != 0 && errno != ESRCH) {
-        return errno_error(errno, "cannot signal process " + std::to_string(tree[i]));
+        return errno_error(errno, "failed to signal process " + std::to_string(tree[i]));
       }
     }
   }
@@ -331,7 +335,8 @@ Result<void> down(const Desk& desk) {
     constexpr int kTries = 2000;
     constexpr useconds_t kPause = 5'000;
     for (int i = 0; desk.keeper() != 0; ++i) {
-      if (i == kTries) return Error{Code::timeout, "its keeper does not end"};
+      if (i == kTries)
+        return Error{Code::timeout, "timed out waiting for the cluster's supervisor to exit"};
       ::usleep(kPause);
     }
   }
@@ -353,7 +358,7 @@ Result<void> down(const Desk& desk) {
 // Parses [NAME]; -1: go on.
 int parse(kubectl::Flags& flags, UpArguments& asked, const std::vector<std::string>& args,
           const char* command, const char* usage) {
-  flags.add("help", &asked.help, "", "show this", 'h');
+  flags.add("help", &asked.help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) {
     std::fprintf(stderr, "skiff %s: %s\n", command, rest.error().message.c_str());
@@ -376,7 +381,7 @@ int for_each(const char* command, const char* usage, const std::vector<std::stri
              const char* done, Result<void> (*change)(const Desk& desk)) {
   UpArguments asked;
   kubectl::Flags flags;
-  flags.add("all", &asked.all, "", "every cluster of skiff ls", 'a');
+  flags.add("all", &asked.all, "", "act on all local clusters", 'a');
   if (const int code = parse(flags, asked, args, command, usage); code >= 0) return code;
   std::vector<Desk> desks;
   if (asked.all) {
@@ -406,18 +411,19 @@ int for_each(const char* command, const char* usage, const std::vector<std::stri
 int up_main(std::vector<std::string> args) {
   UpArguments asked;
   kubectl::Flags flags;
-  flags.add("nodes", &asked.nodes, "N", "how many (default 1); more can be added later", 'n');
+  flags.add("nodes", &asked.nodes, "N", "number of nodes; can be increased later (default 1)", 'n');
   flags.add("sim-nodes", &asked.simulated_nodes, "N",
-            "so many more that are only simulated, to try a manifest on");
-  flags.add("port", &asked.port, "PORT", "of the API (default: the first free one from 6443 on)");
+            "number of additional simulated nodes (default 0)");
+  flags.add("port", &asked.port, "PORT",
+            "API server port (default: the first free port from 6443)");
   flags.add("address", &asked.address, "ADDR",
-            "where the API and node ports listen (default 127.0.0.1)");
+            "IP address that the API server and NodePorts listen on (default 127.0.0.1)");
   flags.add("kubeconfig", &asked.kubeconfig, "FILE",
-            "gets the context (default: $KUBECONFIG, else ~/.kube/config)");
+            "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
   const int code = parse(flags, asked, args, "up",
-                         "usage: skiff up [NAME] [FLAGS] [-- FLAGS OF skiff server]\n\n"
-                         "A cluster on this machine, in the background, in namespaces of its own. "
-                         "skiff down removes it.\n");
+                         "usage: skiff up [NAME] [FLAGS] [-- SERVER FLAGS]\n\n"
+                         "Starts a local cluster in the background, isolated in Linux namespaces. "
+                         "skiff down deletes it.\n");
   if (code >= 0) return code;
   if (asked.simulated_nodes > 0) {
     asked.server_flags.push_back("--sim-nodes=" + std::to_string(asked.simulated_nodes));
@@ -428,26 +434,25 @@ int up_main(std::vector<std::string> args) {
 int ls_main(std::vector<std::string> args) {
   UpArguments asked;
   kubectl::Flags flags;
-  const int code =
-      parse(flags, asked, args, "ls", "usage: skiff ls      the clusters of skiff up\n");
+  const int code = parse(flags, asked, args, "ls", "usage: skiff ls      list local clusters\n");
   return code >= 0 ? code : list_clusters();
 }
 
 int pause_main(std::vector<std::string> args) {
-  return for_each("pause",
-                  "usage: skiff pause [NAME]      it uses no processor until skiff resume\n", args,
-                  "is paused", [](const Desk& d) { return signal_inside(d, SIGSTOP); });
+  return for_each(
+      "pause",
+      "usage: skiff pause [NAME]      suspend a local cluster; it uses no CPU until skiff resume\n",
+      args, "is paused", [](const Desk& d) { return signal_inside(d, SIGSTOP); });
 }
 
 int resume_main(std::vector<std::string> args) {
-  return for_each("resume",
-                  "usage: skiff resume [NAME]      goes on where skiff pause stopped it\n", args,
-                  "goes on", [](const Desk& d) { return signal_inside(d, SIGCONT); });
+  return for_each("resume", "usage: skiff resume [NAME]      resume a paused local cluster\n", args,
+                  "resumed", [](const Desk& d) { return signal_inside(d, SIGCONT); });
 }
 
 int down_main(std::vector<std::string> args) {
-  return for_each("down", "usage: skiff down [NAME]      removes a cluster and everything in it\n",
-                  args, "is gone", down);
+  return for_each("down", "usage: skiff down [NAME]      delete a local cluster and all its data\n",
+                  args, "deleted", down);
 }
 
 }  // namespace skiff::app

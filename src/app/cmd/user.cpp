@@ -22,12 +22,11 @@ const Ref kClusterBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindin
 const Ref kBindings{"rbac.authorization.k8s.io", "v1", "rolebindings"};
 
 constexpr const char* kUserUsage =
-    "usage: skiff user add NAME --role ROLE [--namespace NS]   prints a kubeconfig for somebody "
-    "new\n"
-    "       skiff user rm NAME                                 takes his roles away\n"
-    "       skiff user ls                                      who has been given what\n\n"
-    "ROLE is view, edit, admin, cluster-admin or any other ClusterRole, or with --namespace a Role "
-    "there.\n";
+    "usage: skiff user add NAME --role ROLE [--namespace NS]   grant a role and print a "
+    "kubeconfig\n"
+    "       skiff user rm NAME                                 remove a user's role bindings\n"
+    "       skiff user ls                                      list users and their roles\n\n"
+    "ROLE is view, edit, admin, cluster-admin, any other ClusterRole, or a Role in --namespace.\n";
 
 struct UserArguments {
   std::string data_dir = default_data_dir();
@@ -63,8 +62,9 @@ Task<Result<Value>> find_role(client::HttpClient* client, UserArguments asked) {
   }
   const auto found = co_await client->get(kClusterRoles.at("", asked.role));
   if (!found && found.error().code == Code::not_found) {
-    co_return Error{Code::not_found, "there is no role " + asked.role +
-                                         ": view, edit, admin and cluster-admin are always there"};
+    co_return Error{Code::not_found,
+                    "unknown role " + asked.role +
+                        "; the built-in roles are view, edit, admin and cluster-admin"};
   }
   if (!found) co_return found.error();
   ref.set("kind", "ClusterRole");
@@ -126,7 +126,9 @@ Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, UserArgu
       co_return pki::KeyPair{std::move(pem), key.to_pem()};
     }
     if (env.clock->now() > end) {
-      co_return Error{Code::timeout, "nobody signs the certificate: are controllers running?"};
+      co_return Error{
+          Code::timeout,
+          "timed out waiting for the certificate to be signed; check that controllers are enabled"};
     }
     co_await env.clock->sleep_for(pause);
   }
@@ -135,13 +137,14 @@ Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, UserArgu
 Task<Result<void>> add(Env env, UserArguments asked) {
   const auto life = parse_span(asked.span);
   if (!life || *life < 10min) {
-    co_return Error{Code::bad_request, "--ttl " + asked.span + ": write 12h or 30d"};
+    co_return Error{Code::bad_request,
+                    "--ttl " + asked.span + ": expected a duration such as 12h or 30d"};
   }
   const bool reserved = asked.words[1].starts_with("system:") ||
                         std::any_of(asked.groups.begin(), asked.groups.end(),
                                     [](const std::string& g) { return g.starts_with("system:"); });
   if (reserved) {
-    co_return Error{Code::bad_request, "names that begin with system: are the cluster's own"};
+    co_return Error{Code::bad_request, "names that begin with system: are reserved"};
   }
   SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, asked));
   SKIFF_CO_TRY(Value role, co_await find_role(client.get(), asked));
@@ -156,8 +159,8 @@ Task<Result<void>> add(Env env, UserArguments asked) {
   std::fputs(text.c_str(), stdout);
   if (server.find("//127.0.0.1") != std::string::npos) {
     std::fputs(
-        "skiff user add: this kubeconfig works on this machine; --server https://ADDRESS:6443 "
-        "makes one for others\n",
+        "skiff user add: this kubeconfig only works on this machine; use --server "
+        "https://ADDRESS:6443 for remote access\n",
         stderr);
   }
   co_return Result<void>();
@@ -182,15 +185,16 @@ Task<Result<void>> remove(Env env, UserArguments asked) {
   std::string prefix = prefix_of(asked.words[1]);
   SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
   if (found.empty()) {
-    co_return Error{Code::not_found, asked.words[1] + " has no role that skiff user add gave"};
+    co_return Error{Code::not_found,
+                    asked.words[1] + " has no role bindings created by skiff user add"};
   }
   for (const auto& [kind, binding] : found) {
     const Ref at = kind.at(binding->key());
     SKIFF_CO_CHECK(co_await client->remove(at));
   }
   std::printf(
-      "%s may do nothing any more that skiff user add allowed; the certificate stays good "
-      "for who he is\n",
+      "removed the role bindings that skiff user add created for %s; the certificate still "
+      "authenticates until it expires\n",
       asked.words[1].c_str());
   co_return Result<void>();
 }
@@ -221,16 +225,16 @@ bool fits(const UserArguments& a) {
 int user_main(std::vector<std::string> args) {
   UserArguments asked;
   kubectl::Flags flags;
-  flags.add("role", &asked.role, "ROLE", "what he may do");
-  flags.add("namespace", &asked.ns, "NS", "only there", 'n');
-  flags.add("group", &asked.groups, "NAME,...", "groups he belongs to");
-  flags.add("ttl", &asked.span, "SPAN", "how long the certificate is good (default 365d)");
-  flags.add("server", &asked.server, "URL", "where the kubeconfig leads to");
+  flags.add("role", &asked.role, "ROLE", "ClusterRole or Role to grant");
+  flags.add("namespace", &asked.ns, "NS",
+            "namespace in which to grant the role (default: cluster-wide)", 'n');
+  flags.add("group", &asked.groups, "NAME,...", "groups that the user belongs to");
+  flags.add("ttl", &asked.span, "DURATION", "client certificate lifetime (default 365d)");
+  flags.add("server", &asked.server, "URL", "API server URL to write into the kubeconfig");
   flags.add("data-dir", &asked.data_dir, "DIR", "the server's data directory", 'd');
   flags.add("kubeconfig", &asked.kubeconfig, "FILE",
-            "an administrator's, instead of "
-            "DIR/kubeconfig");
-  flags.add("help", &asked.help, "", "show this", 'h');
+            "admin kubeconfig file (default DATA_DIR/kubeconfig)");
+  flags.add("help", &asked.help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) {
     std::fprintf(stderr, "skiff user: %s\n", rest.error().message.c_str());

@@ -74,13 +74,13 @@ Task<Result<void>> answer(Env env, Question q) {
 }  // namespace
 
 std::string verdict_of(const Explanation& e, const api::NamespacedName& pod) {
-  if (!e.held_by.empty()) return pod.to_string() + " is held back: " + e.held_by;
+  if (!e.held_by.empty()) return pod.to_string() + " is blocked from scheduling: " + e.held_by;
   const auto best = std::ranges::max_element(
       e.nodes, {}, [](const NodeReport& node) { return node.refusals.empty() ? node.total : -1; });
   const bool fits = best != e.nodes.end() && best->refusals.empty();
-  const std::string now = fits ? "would go to " + best->node : "would find no node";
-  if (e.node.empty()) return pod.to_string() + " has no node and " + now + " now";
-  return pod.to_string() + " is on " + e.node + "; placed now, it " + now;
+  const std::string now = fits ? "would be scheduled on " + best->node : "would be unschedulable";
+  if (e.node.empty()) return pod.to_string() + " is unscheduled and " + now + " now";
+  return pod.to_string() + " is on " + e.node + "; if recreated now, it " + now;
 }
 
 Task<Result<Explanation>> explain_pod(Env env, client::HttpClient* client,
@@ -105,10 +105,10 @@ int why_main(std::vector<std::string> args) {
   kubectl::Flags flags;
   flags.add("namespace", &q.pod.ns, "NS", "the pod's namespace", 'n');
   flags.add("data-dir", &q.data_dir, "DIR", "the server's data directory", 'd');
-  flags.add("kubeconfig", &q.kubeconfig, "FILE", "instead of DIR/kubeconfig");
+  flags.add("kubeconfig", &q.kubeconfig, "FILE", "kubeconfig file (default DATA_DIR/kubeconfig)");
   flags.add("scheduler-config", &q.scheduler_config, "FILE",
-            "the KubeSchedulerConfiguration that the server has, if it has one");
-  flags.add("help", &help, "", "show this", 'h');
+            "KubeSchedulerConfiguration file that the server uses, if any");
+  flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest) {
     std::fprintf(stderr, "skiff why: %s\n", rest.error().message.c_str());
@@ -116,8 +116,9 @@ int why_main(std::vector<std::string> args) {
   }
   if (help || rest->size() != 1) {
     std::fprintf(help ? stdout : stderr,
-                 "usage: skiff why POD      each node: what refused the pod and what would have to "
-                 "change, or its score\n\nFlags:\n%s",
+                 "usage: skiff why POD      explain scheduling: each node's score, or why it was "
+                 "rejected\n\n"
+                 "Flags:\n%s",
                  flags.help().c_str());
     return help ? 0 : 1;
   }

@@ -77,7 +77,7 @@ std::string trouble_of(const Cluster& cluster, const api::Object& service) {
   const Value& selector = service["spec"]["selector"];
   if (service["spec"]["type"].as_string() == "ExternalName") return "";
   if (ready_endpoints(cluster, service) > 0) return "";
-  if (selector.empty()) return "it has no selector, and nobody gave it endpoints";
+  if (selector.empty()) return "it has no selector and no endpoints";
   const auto matching = api::LabelSelector::from_map(selector);
   std::size_t pods = 0;
   for (const ObjectPtr& pod : cluster.pods) {
@@ -96,7 +96,7 @@ void tell_of_ingress(const Cluster& cluster, const api::Object& ingress, Told& t
       if (service == nullptr) {
         trouble = "there is no Service " + name;
       } else if (const std::string why = trouble_of(cluster, *service); !why.empty()) {
-        trouble = "Service " + name + " leads nowhere: " + why;
+        trouble = "Service " + name + " has no ready endpoints: " + why;
       }
     }
   }
@@ -107,7 +107,7 @@ void tell_of_ingress(const Cluster& cluster, const api::Object& ingress, Told& t
     }
   }
   const std::string who = "Ingress " + ingress.key().to_string();
-  told.say(trouble.empty(), trouble.empty() ? who + " has where to go" : who + ": " + trouble);
+  told.say(trouble.empty(), trouble.empty() ? who + " has ready backends" : who + ": " + trouble);
 }
 
 void tell_of_encryption(const Cluster& cluster, Told& told) {
@@ -117,8 +117,8 @@ void tell_of_encryption(const Cluster& cluster, Told& told) {
   if (std::ranges::none_of(cluster.nodes, encrypts)) return;
   for (const ObjectPtr& node : cluster.nodes) {
     told.say(encrypts(node), "node " + node->name() +
-                                 (encrypts(node) ? " encrypts what its pods send to other nodes"
-                                                 : " is cut off from the nodes that encrypt: start "
+                                 (encrypts(node) ? " encrypts pod traffic to other nodes"
+                                                 : " cannot reach nodes that use WireGuard; start "
                                                    "it with --pod-network wireguard"));
   }
 }
@@ -126,13 +126,11 @@ void tell_of_encryption(const Cluster& cluster, Told& told) {
 void tell_all(const Cluster& cluster, Told& told) {
   for (const ObjectPtr& node : cluster.nodes) {
     const std::string& range = (*node)["spec"]["podCIDR"].as_string();
-    told.say(!range.empty(),
-             "node " + node->name() +
-                 (range.empty() ? " has no addresses for pods" : " has pods in " + range));
+    told.say(!range.empty(), "node " + node->name() +
+                                 (range.empty() ? " has no pod CIDR" : " has pod CIDR " + range));
     if ((*node)["metadata"]["annotations"]["skiff.io/service-proxy"].as_string() == "userspace") {
       told.say(true, "node " + node->name() +
-                         " leads to Services without nftables: their pods see its address as the "
-                         "client's");
+                         " uses the userspace Service proxy: client IPs are not preserved");
     }
   }
   tell_of_encryption(cluster, told);
@@ -142,7 +140,7 @@ void tell_all(const Cluster& cluster, Told& told) {
     told.say(why.empty(), why.empty() ? who + " has endpoints" : who + ": " + why);
     const bool waits = (*service)["spec"]["type"].as_string() == "LoadBalancer" &&
                        (*service)["status"]["loadBalancer"]["ingress"].empty();
-    if (waits) told.say(false, who + " has no address yet: kubectl describe says why");
+    if (waits) told.say(false, who + " has no external address yet; see kubectl describe");
   }
   for (const ObjectPtr& ingress : cluster.ingresses) tell_of_ingress(cluster, *ingress, told);
 }
@@ -185,7 +183,7 @@ void tell_of_way(const Cluster& cluster, const std::string& from, const std::str
   const Place here(from), there(to);
   const api::Object* sender = cluster.find(cluster.pods, here.ns, here.name);
   if (sender == nullptr && from != "outside") {
-    return told.say(false, "there is no pod " + from + "; say \"outside\" for a client elsewhere");
+    return told.say(false, "there is no pod " + from + "; use \"outside\" for an external client");
   }
   const api::Object* service = cluster.find(cluster.services, there.ns, there.name);
   Objects targets;
@@ -213,7 +211,8 @@ void tell_of_way(const Cluster& cluster, const std::string& from, const std::str
     if (service != nullptr) c.port = port_behind(*service, *pod, there.port);
     const std::string why = network::why_closed(c, cluster.policies, labels_of);
     const std::string way = from + " to " + pod->key().to_string();
-    told.say(why.empty(), why.empty() ? way + ": no policy is in the way" : way + ": " + why);
+    told.say(why.empty(),
+             why.empty() ? way + ": not blocked by any NetworkPolicy" : way + ": " + why);
   }
 }
 
@@ -249,15 +248,15 @@ int check_network_main(std::vector<std::string> args) {
   if (kubeconfig.empty()) kubeconfig = default_data_dir() + "/kubeconfig";
   bool help = false;
   kubectl::Flags flags;
-  flags.add("kubeconfig", &kubeconfig, "FILE", "the cluster to look at");
-  flags.add("help", &help, "", "show this", 'h');
+  flags.add("kubeconfig", &kubeconfig, "FILE", "kubeconfig of the cluster to check");
+  flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   const bool wrong = !rest || (!rest->empty() && rest->size() != 2);
   if (help || wrong) {
     std::fprintf(
         wrong ? stderr : stdout,
-        "usage: skiff check network            what leads nowhere, and why\n"
-        "       skiff check network FROM TO    whether a pod (or \"outside\") may reach a\n"
+        "usage: skiff check network            find problems with nodes, Services and Ingresses\n"
+        "       skiff check network FROM TO    check whether a pod (or \"outside\") may reach a\n"
         "                                      pod or Service: NAMESPACE/NAME[:PORT]\n\n%s",
         flags.help().c_str());
     return wrong ? 1 : 0;

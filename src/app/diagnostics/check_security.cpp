@@ -47,7 +47,7 @@ Finding judge(bool good, std::string detail) {
 // Whether nobody but its owner, root or whoever runs skiff, can touch the file.
 Finding check_file(const std::string& path, mode_t most) {
   struct stat info {};
-  if (::stat(path.c_str(), &info) != 0) return {Verdict::none, path + " is not there"};
+  if (::stat(path.c_str(), &info) != 0) return {Verdict::none, path + " does not exist"};
   const mode_t mode = info.st_mode & 0777U;
   char text[8];
   std::snprintf(text, sizeof text, "%04o", mode);
@@ -64,7 +64,8 @@ Task<Finding> authority_key(const Probe* p) {
 Task<Finding> pki_directory(const Probe* p) { co_return check_file(p->data_dir + "/pki", 0700); }
 Task<Finding> audit_file(const Probe* p) {
   const bool on = p->metrics.find("apiserver_audit_event_total") != std::string::npos;
-  co_return judge(on, on ? "requests are noted" : "--audit-log-path none: nothing is noted");
+  co_return judge(
+      on, on ? "audit logging is enabled" : "audit logging is disabled by --audit-log-path none");
 }
 
 // The status of a GET without any credentials; 0 when nobody answers.
@@ -88,24 +89,24 @@ std::string host_of(const Probe* p) {
 Task<Finding> anonymous_api(const Probe* p) {
   const int status = co_await ask_as_nobody(p->env, p->client->access().server + "/api/v1/secrets");
   co_return judge(status == 401 || status == 403,
-                  "a request without credentials is answered " + std::to_string(status));
+                  "an anonymous request returns " + std::to_string(status));
 }
 
 Task<Finding> anonymous_kubelet(const Probe* p) {
   const int status = co_await ask_as_nobody(p->env, "https://" + host_of(p) + ":10250/pods");
-  if (status == 0) co_return Finding{Verdict::none, "no kubelet answers on port 10250"};
+  if (status == 0) co_return Finding{Verdict::none, "no kubelet is listening on port 10250"};
   co_return judge(status == 401 || status == 403,
-                  "a request without credentials is answered " + std::to_string(status));
+                  "an anonymous request returns " + std::to_string(status));
 }
 
 Task<Finding> read_only_port(const Probe* p) {
   const int status = co_await ask_as_nobody(p->env, "http://" + host_of(p) + ":10255/pods");
-  co_return judge(status == 0, status == 0 ? "nothing answers on port 10255" : "it is open");
+  co_return judge(status == 0, status == 0 ? "port 10255 is closed" : "port 10255 is open");
 }
 
 Task<Finding> profiling(const Probe* p) {
   const auto answer = co_await ask_remote(p->client, "/debug/pprof/");
-  co_return judge(!answer, answer ? "it is served" : "it is not served");
+  co_return judge(!answer, answer ? "profiling is enabled" : "profiling is disabled");
 }
 
 // Whether somebody may do something, as the API server says.
@@ -127,22 +128,23 @@ Task<Result<bool>> may(client::HttpClient* client, std::string user, std::string
 Task<Finding> roles_decide(const Probe* p) {
   const auto allowed = co_await may(p->client, "nobody", "system:authenticated", "get", "secrets");
   if (!allowed) co_return Finding{Verdict::fail, allowed.error().message};
-  co_return judge(!*allowed, *allowed ? "somebody without a role may read secrets"
-                                      : "somebody without a role may not read secrets");
+  co_return judge(!*allowed, *allowed ? "a user without a role can read Secrets"
+                                      : "a user without a role cannot read Secrets");
 }
 
 Task<Finding> nodes_are_bound(const Probe* p) {
   const auto allowed =
       co_await may(p->client, "system:node:skiff-check", "system:nodes", "get", "secrets");
   if (!allowed) co_return Finding{Verdict::fail, allowed.error().message};
-  co_return judge(!*allowed, *allowed ? "a node may read secrets that no pod of its uses"
-                                      : "a node may read only what its pods use");
+  co_return judge(!*allowed, *allowed ? "a node can read Secrets that its pods do not use"
+                                      : "a node can only read Secrets that its pods use");
 }
 
 Task<Finding> secrets_encrypted(const Probe* p) {
   const std::string& kinds = p->encryption["kinds"].as_string();
   const bool good = kinds.find("secrets") != std::string::npos;
-  co_return judge(good, good ? kinds + " encrypted on disk, AES-256-GCM" : "secrets are in clear");
+  co_return judge(
+      good, good ? kinds + " encrypted at rest, AES-256-GCM" : "Secrets are stored unencrypted");
 }
 
 // In a namespace that is not there nothing can be made; in one that is, a pod gets its account.
@@ -152,52 +154,55 @@ Task<Finding> namespaces_hold(const Probe* p) {
   client::WriteOptions options;
   options.dry_run = true;
   const auto made = co_await p->client->create(at, std::move(document), options);
-  co_return judge(!made, made ? "objects appear in namespaces that are not there"
-                              : "nothing is made where there is no namespace");
+  co_return judge(!made, made ? "objects can be created in nonexistent namespaces"
+                              : "objects in nonexistent namespaces are rejected");
 }
 
-constexpr const char* kNoManifest = "skiff is one program: there are no manifests of its parts";
+constexpr const char* kNoManifest = "skiff is a single binary without static pod manifests";
 constexpr const char* kOneProcess =
-    "controllers and scheduler are in the server's process, without ports";
-constexpr const char* kNoEtcd = "the state is in DATA_DIR/state.db; no port leads to it";
+    "controllers and scheduler run in the server process and open no ports";
+constexpr const char* kNoEtcd =
+    "state is stored in DATA_DIR/state.db, which is not exposed on any port";
 
 const Row kRows[] = {
-    {"1.1.1-8", "Manifests of the control plane are root's", nullptr, kNoManifest},
-    {"1.1.9-10", "The pod network's configuration is root's", nullptr, "it has no files"},
-    {"1.1.11-12", "The state's directory is nobody else's", data_directory},
-    {"1.1.13-14", "The administrator's kubeconfig is nobody else's", admin_config},
+    {"1.1.1-8", "Control plane manifests are owned by root", nullptr, kNoManifest},
+    {"1.1.9-10", "Pod network configuration is owned by root", nullptr,
+     "there are no configuration files"},
+    {"1.1.11-12", "Data directory permissions are restricted", data_directory},
+    {"1.1.13-14", "Admin kubeconfig permissions are restricted", admin_config},
     {"1.1.15-18", "Kubeconfigs of scheduler and controllers", nullptr, kOneProcess},
-    {"1.1.19", "The keys' directory is nobody else's", pki_directory},
-    {"1.1.20-21", "Certificates and keys are nobody else's", authority_key},
-    {"1.2.1", "Nobody is anonymous", anonymous_api},
+    {"1.1.19", "PKI directory permissions are restricted", pki_directory},
+    {"1.1.20-21", "Certificate and key permissions are restricted", authority_key},
+    {"1.2.1", "Anonymous requests are rejected", anonymous_api},
     {"1.2.2", "No static tokens", nullptr, "? start the server without --token"},
-    {"1.2.3", "Services have no external addresses of their choice", nullptr,
+    {"1.2.3", "Service external IPs are denied", nullptr,
      "? a ValidatingAdmissionPolicy can refuse spec.externalIPs"},
-    {"1.2.4-5", "Kubelets are spoken to with certificates, both ways", anonymous_kubelet},
-    {"1.2.6, 8", "Roles decide", roles_decide},
-    {"1.2.7, 14", "A node reads what its pods use", nodes_are_bound},
-    {"1.2.9", "Events have a limit", nullptr, "? priority and fairness bounds every client"},
-    {"1.2.11", "Images are pulled always", nullptr, "? where tenants share nodes"},
-    {"1.2.12-13", "Accounts and namespaces are checked", namespaces_hold},
+    {"1.2.4-5", "Kubelet connections use mutual TLS", anonymous_kubelet},
+    {"1.2.6, 8", "RBAC authorization is enabled", roles_decide},
+    {"1.2.7, 14", "Node authorization is enabled", nodes_are_bound},
+    {"1.2.9", "Events are rate-limited", nullptr,
+     "? API Priority and Fairness limits every client"},
+    {"1.2.11", "Images are always pulled", nullptr, "? recommended if tenants share nodes"},
+    {"1.2.12-13", "ServiceAccount and namespace admission is enabled", namespaces_hold},
     {"1.2.15", "No profiling", profiling},
-    {"1.2.16-19", "Requests are noted, in files that are kept and bounded", audit_file},
-    {"1.2.20", "Requests end", nullptr, "after a minute, unless they are streams"},
-    {"1.2.21-22", "Tokens end with their accounts, and have a key of their own", nullptr,
-     "looked up for each request"},
-    {"1.2.23, 26", "The store is reached with certificates", nullptr, kNoEtcd},
-    {"1.2.24-25, 29", "TLS with certificates of the cluster's own authority", nullptr,
-     "TLS 1.2 and 1.3 only; no plain port"},
-    {"1.2.27-28", "Secrets are encrypted on disk", secrets_encrypted},
+    {"1.2.16-19", "Audit logs are written, rotated and retained", audit_file},
+    {"1.2.20", "Requests time out", nullptr, "after a minute, unless they are streams"},
+    {"1.2.21-22", "ServiceAccount tokens are revocable and use their own key", nullptr,
+     "the ServiceAccount is looked up for each request"},
+    {"1.2.23, 26", "Datastore connections use TLS", nullptr, kNoEtcd},
+    {"1.2.24-25, 29", "TLS certificates are issued by the cluster CA", nullptr,
+     "TLS 1.2 and 1.3 only; no plaintext port"},
+    {"1.2.27-28", "Secrets are encrypted at rest", secrets_encrypted},
     {"1.3.1-7, 1.4.1-2", "Controllers and scheduler", nullptr, kOneProcess},
     {"2.1-7", "etcd", nullptr, kNoEtcd},
-    {"3.1.1-3", "People do not use certificates for ever", nullptr,
+    {"3.1.1-3", "Users do not rely on client certificates", nullptr,
      "? OpenID Connect: --oidc-issuer-url or --authentication-config"},
     {"3.2.1-2", "There is an audit policy", audit_file},
-    {"4.1.1-10", "The kubelet's files are nobody else's", pki_directory},
-    {"4.2.1-3", "The kubelet answers only who may ask", anonymous_kubelet},
+    {"4.1.1-10", "Kubelet file permissions are restricted", pki_directory},
+    {"4.2.1-3", "The kubelet authenticates and authorizes requests", anonymous_kubelet},
     {"4.2.4", "The kubelet has no read-only port", read_only_port},
     {"4.2.5-14", "The kubelet's settings", nullptr,
-     "certificates renew themselves; seccomp's default profile is on"},
+     "certificates rotate automatically; the default seccomp profile is enabled"},
 };
 
 Task<Finding> look(const Row* row, const Probe* probe) {
@@ -228,10 +233,10 @@ Task<Result<void>> check_rows(Env env, std::string data_dir) {
     std::printf("%-5s %-17s %s: %s\n", word, row.id, row.title, finding.detail.c_str());
   }
   std::printf(
-      "\nRows of the CIS Kubernetes Benchmark, sections 1 to 4. \"-\": skiff has no such "
-      "thing, or no other way; \"look\": yours to decide.\n");
+      "\nCIS Kubernetes Benchmark, sections 1 to 4. \"-\": not applicable or not configurable; "
+      "\"look\": needs manual review.\n");
   if (failed == 0) co_return Result<void>();
-  co_return Error{Code::invalid, std::to_string(failed) + " rows do not hold"};
+  co_return Error{Code::invalid, std::to_string(failed) + " checks failed"};
 }
 
 }  // namespace

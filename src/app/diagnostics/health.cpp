@@ -21,21 +21,19 @@ void look_at_node(const Value& node, Health& out) {
   const std::string& name = node["metadata"]["name"].as_string();
   const Value& ready = condition(node, "Ready");
   if (ready["status"].as_string() != "True") {
-    out.warnings.push_back(
-        {"node " + name + " is not ready: " + ready["message"].as_string(),
-         "start skiff there again; if the machine is gone for good: skiff kubectl "
-         "delete node " +
-             name});
+    out.warnings.push_back({"node " + name + " is not ready: " + ready["message"].as_string(),
+                            "restart skiff on that node; if the machine is permanently lost: skiff "
+                            "kubectl delete node " +
+                                name});
   } else if (node["spec"]["unschedulable"].as_bool()) {
-    out.warnings.push_back(
-        {"node " + name + " takes no new pods", "skiff kubectl uncordon " + name});
+    out.warnings.push_back({"node " + name + " is cordoned", "skiff kubectl uncordon " + name});
   }
   for (const char* type : {"MemoryPressure", "DiskPressure", "PIDPressure"}) {
     const Value& pressure = condition(node, type);
     if (pressure["status"].as_string() != "True") continue;
     out.warnings.push_back(
         {"node " + name + " has " + type + ": " + pressure["message"].as_string(),
-         "skiff kubectl top pod -A --sort-by=memory shows who takes what"});
+         "skiff kubectl top pod -A --sort-by=memory shows usage per pod"});
   }
 }
 
@@ -61,35 +59,36 @@ void look_at_pod(const Value& pod, Health& out) {
   const Value& why = waiting(pod);
   const std::string& reason = why["reason"].as_string();
   if (reason == "CrashLoopBackOff") {
-    out.warnings.push_back({who + " ends again and again", "skiff kubectl logs -p " + where});
+    out.warnings.push_back({who + " is in CrashLoopBackOff", "skiff kubectl logs -p " + where});
   } else if (reason == "ErrImagePull" || reason == "ImagePullBackOff" ||
              reason == "ErrImageNeverPull" || reason == "InvalidImageName") {
-    out.warnings.push_back({who + " has no image: " + why["message"].as_string(),
-                            "skiff image import FILE, or correct its name"});
+    out.warnings.push_back({who + " failed to pull its image: " + why["message"].as_string(),
+                            "skiff image import FILE, or correct the image name"});
   } else if (!reason.empty()) {
-    out.warnings.push_back({who + " does not start: " + reason + ": " + why["message"].as_string(),
+    out.warnings.push_back({who + " failed to start: " + reason + ": " + why["message"].as_string(),
                             "skiff kubectl describe pod " + where});
   }
   const Value& scheduled = condition(pod, "PodScheduled");
   if (scheduled["reason"].as_string() == "Unschedulable") {
     out.warnings.push_back(
-        {who + " fits on no node: " + scheduled["message"].as_string(), "skiff why " + where});
+        {who + " is unschedulable: " + scheduled["message"].as_string(), "skiff why " + where});
   }
 }
 
 void look_at_server(const Value& server, Health& out) {
   for (const Value& trouble : server["snapshotTroubles"].items()) {
     out.warnings.push_back(
-        {trouble.as_string(), "it is tried again; skiff snapshot ls shows what there is"});
+        {trouble.as_string(),
+         "the server retries automatically; skiff snapshot ls lists existing snapshots"});
   }
   constexpr std::int64_t kNoticed = 250;
   // A request that comes in the middle of a turn of the server's loop waits for its end.
   const std::int64_t turn = server["longestTurnMs"].as_int();
   if (turn < kNoticed) return;
-  out.warnings.push_back(
-      {"server " + server["answeredBy"].as_string() + " was busy for " + std::to_string(turn) +
-           " ms at a stretch within the last minute, and answers had to wait",
-       "look at the machine's load first: the server needs up to one processor for itself"});
+  out.warnings.push_back({"server " + server["answeredBy"].as_string() +
+                              " blocked its event loop for " + std::to_string(turn) +
+                              " ms within the last minute, delaying responses",
+                          "check the machine's load: the server needs up to one full CPU"});
 }
 
 std::string counted(std::size_t n, const char* what) {

@@ -5,7 +5,7 @@ namespace {
 
 using api::Value;
 
-constexpr const char* kLeftOut = "(left out)";
+constexpr const char* kLeftOut = "(redacted)";
 
 void redact_container(Value& container) {
   if (container.has("args")) container.set("args", Value::array({kLeftOut}));

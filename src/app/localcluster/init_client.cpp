@@ -28,7 +28,7 @@ Task<Result<void>> Inside::start(TaskGroup& group) {
     co_return Error{Code::unavailable, message.words[1]};
   }
   if (message.descriptors.size() != doors_.size()) {
-    co_return Error{Code::internal, "the inside of the cluster is not what it should be"};
+    co_return Error{Code::internal, "unexpected message from the namespace init process"};
   }
   doors_ = message.descriptors;
   group.spawn("the inside", listen());
@@ -55,12 +55,12 @@ Task<Result<TcpSocket>> Inside::connect(std::string address, std::uint16_t port)
   const HubMessage ask{{"socket"}, {}};
   SKIFF_CO_CHECK(send_hub_message(hub_.control, ask));
   const auto fd = co_await sockets_.pop();
-  if (!fd) co_return Error{Code::unavailable, "the cluster has ended"};
+  if (!fd) co_return Error{Code::unavailable, "the cluster has stopped"};
   TcpSocket socket(env_.executor, asio::ip::tcp::v4(), *fd);
   const asio::ip::tcp::endpoint to(asio::ip::make_address(address), port);
   boost::system::error_code ec;
   co_await socket.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
-  if (ec) co_return errno_error(ec.value(), "connecting to " + address);
+  if (ec) co_return errno_error(ec.value(), "failed to connect to " + address);
   co_return std::move(socket);
 }
 

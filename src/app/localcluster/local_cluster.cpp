@@ -65,8 +65,8 @@ std::string desks_directory() {
 Result<Desk> Desk::named(const std::string& name) {
   if (!is_label(name)) {
     return Error{Code::bad_request, "\"" + name +
-                                        "\" cannot be a cluster's name: use at most 40 of a-z, 0-9 "
-                                        "and -, such as dev-2"};
+                                        "\" is not a valid cluster name; use at most 40 characters "
+                                        "from a-z, 0-9 and -, such as dev-2"};
   }
   return Desk(name, desks_directory() + "/" + name);
 }
@@ -93,9 +93,8 @@ bool Desk::exists() const { return ::access(file(kSettings).c_str(), F_OK) == 0;
 Result<DeskSettings> Desk::settings() const {
   auto text = files::read(file(kSettings));
   if (!text && text.error().code == Code::not_found) {
-    return Error{Code::not_found, "there is no cluster \"" + name_ +
-                                      "\": skiff ls shows those "
-                                      "there are"};
+    return Error{Code::not_found,
+                 "there is no cluster \"" + name_ + "\"; list clusters with skiff ls"};
   }
   if (!text) return text.error();
   auto document = api::parse_yaml(*text);
@@ -137,10 +136,10 @@ pid_t Desk::keeper() const {
 Result<void> Desk::hold() const {
   const std::string path = file("lock");
   const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);  // never closed
-  if (fd < 0) return errno_error(errno, "cannot open " + path);
+  if (fd < 0) return errno_error(errno, "failed to open " + path);
   flock lock = whole_file(F_WRLCK);
   if (::fcntl(fd, F_SETLK, &lock) == 0) return {};
-  return Error{Code::conflict, "the cluster \"" + name_ + "\" runs already"};
+  return Error{Code::conflict, "the cluster \"" + name_ + "\" is already running"};
 }
 
 std::vector<pid_t> process_tree(pid_t pid) {
@@ -171,9 +170,9 @@ Result<void> power_off(const Desk& desk, const std::string& node) {
     const auto fields = stat_fields(pid);
     if (words.find(wanted) == std::string::npos || fields.size() < 2) continue;
     if (::kill(std::atoi(fields[1].c_str()), SIGKILL) == 0) return {};
-    return errno_error(errno, "cannot end " + node);
+    return errno_error(errno, "failed to stop " + node);
   }
-  return Error{Code::not_found, node + " does not run in the cluster \"" + desk.name() + "\""};
+  return Error{Code::not_found, node + " is not running in the cluster \"" + desk.name() + "\""};
 }
 
 bool is_stopped(pid_t pid) {

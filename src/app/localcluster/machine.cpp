@@ -27,7 +27,7 @@ using netlink::Prefix;
 Result<void> join_groups(const std::vector<std::string>& files) {
   for (const std::string& file : files) {
     if (int r = sys::real_system().write_file(file.c_str(), "0"); r < 0) {
-      return errno_error(-r, "joining the control group " + file);
+      return errno_error(-r, "failed to join the cgroup " + file);
     }
   }
   return {};
@@ -44,7 +44,7 @@ Result<void> write_resolv_conf(const fs::path& target) {
   std::ofstream(file) << text;
   if (below_run || !fs::exists(target, ec)) return {};
   const int r = sys::real_system().mount(file.c_str(), target.c_str(), nullptr, MS_BIND, nullptr);
-  if (r < 0) return errno_error(-r, "mounting " + target.string());
+  if (r < 0) return errno_error(-r, "failed to mount " + target.string());
   return {};
 }
 
@@ -53,17 +53,19 @@ Result<void> mount_own() {
   std::error_code ec;
   const fs::path resolver = fs::weakly_canonical("/etc/resolv.conf", ec);
   int r = system.mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, nullptr);
-  if (r < 0) return errno_error(-r, "mounting /proc");
+  if (r < 0) return errno_error(-r, "failed to mount /proc");
   r = system.mount("tmpfs", "/run", "tmpfs", MS_NOSUID | MS_NODEV, "mode=755");
-  if (r < 0) return errno_error(-r, "mounting /run");
+  if (r < 0) return errno_error(-r, "failed to mount /run");
   return write_resolv_conf(resolver);
 }
 
 Result<void> configure_network(const MachineStart& start) {
   char byte = 0;
-  if (::read(start.plugged_in, &byte, 1) != 1) return Error{Code::unavailable, "there is no cable"};
+  if (::read(start.plugged_in, &byte, 1) != 1)
+    return Error{Code::unavailable, "the node's veth interface was not created"};
   ::close(start.plugged_in);
-  if (int r = sys::real_system().loopback_up(); r < 0) return errno_error(-r, "bringing lo up");
+  if (int r = sys::real_system().loopback_up(); r < 0)
+    return errno_error(-r, "failed to bring up the loopback interface");
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto eth0, route.link("eth0"));
   const Prefix machines = *Prefix::parse(kHubNetwork);
@@ -80,7 +82,7 @@ Result<void> configure_network(const MachineStart& start) {
 
 Result<void> write_output_to(const std::string& path) {
   const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-  if (fd < 0) return errno_error(errno, "opening " + path);
+  if (fd < 0) return errno_error(errno, "failed to open " + path);
   ::dup2(fd, STDOUT_FILENO);
   ::dup2(fd, STDERR_FILENO);
   ::close(fd);
@@ -93,7 +95,7 @@ Result<void> set_up(const MachineStart& start) {
   SKIFF_CHECK(join_groups(start.group_files));
   SKIFF_CHECK(mount_own());
   if (int r = sys::real_system().set_hostname(start.name); r < 0) {
-    return errno_error(-r, "naming the machine");
+    return errno_error(-r, "failed to set the host name");
   }
   return configure_network(start);
 }
@@ -142,7 +144,7 @@ int run_machine(const MachineStart& start) {
     const int status = wait_for_command(pid);
     if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return 0;
     if (clock.now() - began < kLived) return 1;
-    std::fprintf(stderr, "skiff: the node crashed and is started again; its pods keep running\n");
+    std::fprintf(stderr, "skiff: the node crashed and is restarting; its pods keep running\n");
   }
 }
 

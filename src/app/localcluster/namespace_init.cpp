@@ -61,14 +61,14 @@ Result<void> map_users(pid_t pid, const HubUsers& users) {
     u.insert(u.end(), rest.begin(), rest.end());
     g.insert(g.end(), rest.begin(), rest.end());
     if (run_program(std::move(u)) == 0 && run_program(std::move(g)) == 0) return {};
-    return Error{Code::forbidden, "newuidmap refuses the range that /etc/subuid gives this user"};
+    return Error{Code::forbidden, "newuidmap rejected this user's range from /etc/subuid"};
   }
   sys::System& system = sys::real_system();
   int r = system.write_file((process + "/setgroups").c_str(), "deny");
   if (r >= 0) r = system.write_file((process + "/uid_map").c_str(), "0 " + uid + " 1");
   if (r >= 0) r = system.write_file((process + "/gid_map").c_str(), "0 " + gid + " 1");
   if (r >= 0) return {};
-  return errno_error(-r, "this system does not let users have namespaces of their own");
+  return errno_error(-r, "failed to set up an unprivileged user namespace");
 }
 
 // --- the hub itself
@@ -124,7 +124,8 @@ Result<void> send_outbound_to(std::uint16_t port) {
 }
 
 Result<void> make_bridge() {
-  if (int r = sys::real_system().loopback_up(); r < 0) return errno_error(-r, "bringing lo up");
+  if (int r = sys::real_system().loopback_up(); r < 0)
+    return errno_error(-r, "failed to bring up the loopback interface");
   // What machines say to each other is no traffic of ours, even where br_netfilter shows it to us.
   const auto apart = netlink::write_sysctl("net/bridge/bridge-nf-call-iptables", "0");
   if (!apart && apart.error().code != Code::not_found) return apart;
@@ -143,12 +144,12 @@ Result<void> make_bridge() {
 Result<void> mount_inside() {
   sys::System& system = sys::real_system();
   int r = system.mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr);
-  if (r < 0) return errno_error(-r, "keeping mounts to ourselves");
+  if (r < 0) return errno_error(-r, "failed to make mounts private");
   r = system.mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, nullptr);
   if (r >= 0) return {};
   return errno_error(-r,
-                     "mounting /proc in a namespace of our own (a container that hides parts "
-                     "of /proc does not allow it)");
+                     "failed to mount /proc in the new namespace (not possible in a container that "
+                     "masks parts of /proc)");
 }
 
 class Hub {
@@ -183,7 +184,8 @@ class Hub {
     const int out = tcp_listener(kHubAddress, 0, SOCK_STREAM);
     const int questions = tcp_listener(kHubAddress, 53, SOCK_STREAM);
     const int packets = tcp_listener(kHubAddress, 53, SOCK_DGRAM);
-    if (out < 0 || questions < 0 || packets < 0) return errno_error(errno, "listening inside");
+    if (out < 0 || questions < 0 || packets < 0)
+      return errno_error(errno, "failed to listen in the cluster's network namespace");
     SKIFF_CHECK(send_outbound_to(port_of(out)));
     SKIFF_CHECK(send_hub_message(control_, {{"ready"}, {out, questions, packets}}));
     for (const int fd : {out, questions, packets}) ::close(fd);
@@ -229,7 +231,7 @@ class Hub {
 
   Result<void> start_machine(MachineStart start) {
     int pipe[2];
-    if (::pipe2(pipe, O_CLOEXEC) != 0) return errno_error(errno, "making a pipe");
+    if (::pipe2(pipe, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
     start.plugged_in = pipe[0];
     constexpr std::uint64_t kOwn =
         CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWUTS | CLONE_NEWIPC;
@@ -241,12 +243,13 @@ class Hub {
     }
     ::close(pipe[0]);
     Result<void> done;
-    if (pid < 0) done = errno_error(-pid, "making its namespaces");
+    if (pid < 0) done = errno_error(-pid, "failed to create the node's namespaces");
     if (done) {
       machines_[pid] = start.name;
       done = plug_in(pid, start.number);
     }
-    if (done && ::write(pipe[1], "+", 1) != 1) done = errno_error(errno, "waking it up");
+    if (done && ::write(pipe[1], "+", 1) != 1)
+      done = errno_error(errno, "failed to signal the node process");
     ::close(pipe[1]);
     if (!done && pid > 0) ::kill(pid, SIGKILL);
     return done;
@@ -256,7 +259,7 @@ class Hub {
   static Result<void> plug_in(pid_t pid, int number) {
     const std::string path = "/proc/" + std::to_string(pid) + "/ns/net";
     const int netns = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-    if (netns < 0) return errno_error(errno, "opening " + path);
+    if (netns < 0) return errno_error(errno, "failed to open " + path);
     netlink::VethPair cable;
     cable.name = "machine" + std::to_string(number);
     cable.peer_name = "eth0";
@@ -313,7 +316,7 @@ Result<void> send_hub_message(int fd, const HubMessage& message) {
     std::memcpy(CMSG_DATA(rights), message.descriptors.data(), size);
   }
   if (::sendmsg(fd, &header, MSG_NOSIGNAL) >= 0) return {};
-  return errno_error(errno, "speaking to the other side of the cluster");
+  return errno_error(errno, "failed to communicate over the cluster's control socket");
 }
 
 Result<HubMessage> receive_hub_message(int fd) {
@@ -329,8 +332,9 @@ Result<HubMessage> receive_hub_message(int fd) {
   do {
     n = ::recvmsg(fd, &header, MSG_CMSG_CLOEXEC);
   } while (n < 0 && errno == EINTR);
-  if (n < 0 && errno == EAGAIN) return Error{Code::unavailable, "nothing was said yet"};
-  if (n <= 0) return Error{Code::canceled, "the other side of the cluster has ended"};
+  if (n < 0 && errno == EAGAIN)
+    return Error{Code::unavailable, "no control message is available yet"};
+  if (n <= 0) return Error{Code::canceled, "the cluster's control socket was closed"};
   HubMessage message;
   for (const cmsghdr* c = CMSG_FIRSTHDR(&header); c != nullptr;
        c = CMSG_NXTHDR(&header, const_cast<cmsghdr*>(c))) {
@@ -375,7 +379,7 @@ namespace {
 template <class F>
 Result<pid_t> fork_inside(const HubUsers& users, std::uint64_t flags, F function) {
   int go[2];
-  if (::pipe2(go, O_CLOEXEC) != 0) return errno_error(errno, "making a pipe");
+  if (::pipe2(go, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
   if (users.own) flags |= CLONE_NEWUSER;
   const pid_t pid = sys::real_system().fork_into(flags, -1, nullptr);
   if (pid == 0) {
@@ -384,9 +388,10 @@ Result<pid_t> fork_inside(const HubUsers& users, std::uint64_t flags, F function
   }
   ::close(go[0]);
   Result<void> mapped;
-  if (pid < 0) mapped = errno_error(-pid, "making namespaces of our own");
+  if (pid < 0) mapped = errno_error(-pid, "failed to create the cluster's namespaces");
   if (mapped && users.own) mapped = map_users(pid, users);
-  if (mapped && ::write(go[1], "+", 1) != 1) mapped = errno_error(errno, "starting the inside");
+  if (mapped && ::write(go[1], "+", 1) != 1)
+    mapped = errno_error(errno, "failed to start the namespace init process");
   ::close(go[1]);
   if (mapped) return pid;
   if (pid > 0) ::waitpid(pid, nullptr, 0);  // it has seen the pipe close
@@ -398,7 +403,7 @@ Result<pid_t> fork_inside(const HubUsers& users, std::uint64_t flags, F function
 Result<HubProcess> start_hub(const HubUsers& users) {
   int ends[2];
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
-    return errno_error(errno, "making a socket");
+    return errno_error(errno, "failed to create a socket");
   }
   constexpr std::uint64_t kOwn = CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET;
   auto run = [&] {

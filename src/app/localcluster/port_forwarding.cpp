@@ -44,7 +44,8 @@ Result<std::uint16_t> DeskPorts::open(const std::string& name, std::uint16_t wan
   if (!ec) door->acceptor.bind(at, ec);
   if (!ec) door->acceptor.listen(tcp::acceptor::max_listen_connections, ec);
   if (ec) {
-    return errno_error(ec.value(), "cannot listen on " + address_ + ":" + std::to_string(wanted));
+    return errno_error(ec.value(),
+                       "failed to listen on " + address_ + ":" + std::to_string(wanted));
   }
   door->inside = inside;
   const std::uint16_t port = door->acceptor.local_endpoint().port();
@@ -111,7 +112,7 @@ void DeskPorts::look_at(const std::string& service, const api::Object* object) {
   for (const auto& [name, port] : wanted) {
     auto opened = open(name, port, port);
     if (!opened) opened = open(name, 0, port);
-    if (!opened) log::warn("up", "a node port is not open", {{"error", opened.error()}});
+    if (!opened) log::warn("up", "failed to forward NodePort", {{"error", opened.error()}});
     changed = true;
   }
   if (changed) write_file();
@@ -125,7 +126,7 @@ void DeskPorts::write_file() const {
         name + " " + address_ + ":" + std::to_string(door->acceptor.local_endpoint().port()) + "\n";
   }
   if (const auto done = files::write_private(file_, text); !done) {
-    log::warn("up", "the list of ports cannot be written", {{"error", done.error()}});
+    log::warn("up", "failed to write the list of forwarded ports", {{"error", done.error()}});
   }
 }
 

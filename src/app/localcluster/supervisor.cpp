@@ -35,7 +35,8 @@ Result<std::unique_ptr<sys::Cgroups>> make_groups(const Desk& desk) {
   const auto seen = sys::detect_cgroup_layout(system);
   if (!seen && seen.error().code == Code::unavailable) {
     // `ip netns exec` hides them. What we mount is for us and our cluster, and ends with us.
-    if (int r = system.unshare(CLONE_NEWNS); r < 0) return errno_error(-r, "making a namespace");
+    if (int r = system.unshare(CLONE_NEWNS); r < 0)
+      return errno_error(-r, "failed to create a namespace");
     system.mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr);
     SKIFF_CHECK(sys::mount_cgroup_hierarchies(system, desk.file("cgroup")));
   }
@@ -162,7 +163,7 @@ class Keeper {
     ports_->follow_services(*client_);
     for (;;) {
       const Result<void> started = co_await start_agents();
-      if (!started) log::error("up", "a node cannot be started", {{"error", started.error()}});
+      if (!started) log::error("up", "failed to start node", {{"error", started.error()}});
       connected_ = true;
       while (!look_again_) co_await over_.wait();
       look_again_ = false;
@@ -171,7 +172,7 @@ class Keeper {
 
   void machine_ended(const std::string& name) {
     running_.erase(name);
-    if (!name.empty()) log::warn("up", "a node has ended", {{"node", name}});
+    if (!name.empty()) log::warn("up", "node process exited", {{"node", name}});
     if (!name.empty() && name != node_name(1)) return;
     ending_ = true;  // without its server there is no cluster
     over_.notify_all();
@@ -227,7 +228,7 @@ Result<int> keep(const Desk& desk, const std::string& program) {
   if (groups) {
     Result<void> gone = groups->kill("");
     if (gone) gone = groups->remove("");
-    if (!gone) log::warn("up", "control groups are left", {{"error", gone.error()}});
+    if (!gone) log::warn("up", "failed to remove cgroups", {{"error", gone.error()}});
   }
   return exit_code;
 }

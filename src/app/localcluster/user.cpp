@@ -59,8 +59,8 @@ std::string what_forbids_namespaces() {
   if (::geteuid() == 0) return "";
   for (const Switch& s : kSwitches) {
     if (trim(read(s.file)) != s.forbids) continue;
-    return std::string("this machine lets users make no namespaces (") + s.name + " is " +
-           s.forbids + "). Use sudo, or once: sudo sysctl -w " + s.name + "=" + s.allows;
+    return std::string("unprivileged user namespaces are disabled (") + s.name + " is " +
+           s.forbids + "). Use sudo, or enable them: sudo sysctl -w " + s.name + "=" + s.allows;
   }
   return "";
 }

@@ -57,7 +57,7 @@ Result<void> unmount_below(const std::vector<std::string>& roots) {
   std::sort(found.begin(), found.end(), std::greater<>());
   for (const std::string& point : found) {
     if (::umount2(point.c_str(), MNT_DETACH) != 0 && errno != EINVAL) {
-      return errno_error(errno, "cannot unmount " + point);
+      return errno_error(errno, "failed to unmount " + point);
     }
   }
   return {};

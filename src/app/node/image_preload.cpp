@@ -42,7 +42,8 @@ Task<void> preload_images(Env env, runtime::ImageStore* images, std::string dire
     const std::string archive = path;
     const auto imported = co_await images->import_archive(archive);
     if (!imported) {
-      log::warn("app", "image archive not imported", {{"file", path}, {"error", imported.error()}});
+      log::warn("app", "failed to import image archive",
+                {{"file", path}, {"error", imported.error()}});
       continue;
     }
     auto note = [directory, line = identity] {

@@ -18,12 +18,12 @@ inline Result<bool> try_lock_images(const std::string& data_dir) {
   std::filesystem::create_directories(data_dir, ec);
   const std::string path = data_dir + "/images.lock";
   const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-  if (fd < 0) return errno_error(errno, "cannot open " + path);
+  if (fd < 0) return errno_error(errno, "failed to open " + path);
   if (::lockf(fd, F_TLOCK, 0) == 0) return true;
   const int error = errno;
   ::close(fd);
   if (error == EACCES || error == EAGAIN) return false;
-  return errno_error(error, "cannot lock " + path);
+  return errno_error(error, "failed to lock " + path);
 }
 
 }  // namespace skiff::app

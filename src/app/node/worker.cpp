@@ -61,7 +61,7 @@ Result<void> configure(const ServerOptions& options, kubelet::Options& o) {
     std::string names;
     for (const std::string& name : *ignored) names += (names.empty() ? "" : ", ") + name;
     if (!names.empty()) {
-      log::warn("app", "fields of the KubeletConfiguration mean nothing here", {{"fields", names}});
+      log::warn("app", "ignoring unsupported KubeletConfiguration fields", {{"fields", names}});
     }
   }
   if (!options.credential_providers.empty()) {
@@ -126,9 +126,8 @@ Result<void> Worker::look_for_nftables() {
     return annotate(able.error(), "--proxy-mode nftables");
   }
   log::warn("app",
-            "this machine does without nftables: skiff itself leads clients to Services, pods "
-            "leave the cluster with their own addresses, and none that a NetworkPolicy selects "
-            "runs here",
+            "nftables is unavailable, using the userspace proxy: pod egress is not masqueraded, "
+            "and pods selected by a NetworkPolicy cannot run on this node",
             {{"error", able.error()}});
   return {};
 }
@@ -180,7 +179,7 @@ void Worker::set_identity(const Identity& identity) {
   if (const auto ok =
           kubelet_->set_tls(kubelet_tls(identity), tls_identity(identity.node_api_user));
       !ok) {
-    log::error("app", "the node API keeps its old certificate", {{"error", ok.error()}});
+    log::error("app", "failed to reload the kubelet serving certificate", {{"error", ok.error()}});
   }
 }
 
@@ -212,7 +211,7 @@ void Worker::make_dns() {
   o.service_cidr = ranges_.service;
   auto server = std::make_unique<dns::Server>(env_, informers_, std::move(o));
   if (const auto open = server->listen(); !open) {
-    log::warn("app", "pods on this machine will not find services by name",
+    log::warn("app", "failed to start cluster DNS; pods on this node cannot resolve Services",
               {{"error", open.error()}});
     return;
   }
@@ -222,7 +221,8 @@ void Worker::make_dns() {
 Task<Result<void>> Worker::make_network() {
   const Result<void> able = network::check();
   if (!able) {
-    log::warn("app", "only pods with hostNetwork will run on this machine",
+    log::warn("app",
+              "pod networking is unavailable; only pods with hostNetwork will run on this node",
               {{"error", able.error()}});
     co_return Result<void>();
   }
@@ -283,11 +283,10 @@ Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
   const bool inside = std::ranges::all_of(
       ranges.list, [this](const auto& range) { return ranges_.cluster.contains(range.address); });
   if (!inside || ranges.list.size() != ranges_.cluster.list.size()) {
-    log::warn(
-        "app",
-        "this node's pods have addresses of other ranges than --cluster-cidr says; delete its "
-        "Node and start again to have it given others",
-        {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", ranges_.cluster.to_string()}});
+    log::warn("app",
+              "the node's pod CIDRs do not match --cluster-cidr; delete the Node and restart to "
+              "allocate new ones",
+              {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", ranges_.cluster.to_string()}});
   }
   SKIFF_CO_CHECK(co_await network_->start(std::move(ranges)));
   std::set<std::string> live = sandbox_ids();
@@ -299,7 +298,8 @@ Task<Result<void>> Worker::open_images() {
   for (bool said = false;; said = true) {
     SKIFF_CO_TRY(const bool ours, try_lock_images(options_.data_dir));
     if (ours) break;
-    if (!said) log::info("app", "the node waits for another skiff that has its images");
+    if (!said)
+      log::info("app", "waiting for another skiff process to release the image store lock");
     co_await env_.clock->sleep_for(100ms);
   }
   runtime::ImageOptions image_options;
@@ -322,8 +322,10 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   runtime_options.seccomp_profile_root = options_.data_dir + "/kubelet/seccomp";
   auto made = runtime::make_runtime(env_, std::move(runtime_options));
   if (!made) {
-    log::warn("app", "no pods will run on this machine; skiff check says why",
-              {{"error", made.error()}});
+    log::warn(
+        "app",
+        "failed to start the container runtime; no pods will run on this node; run skiff check",
+        {{"error", made.error()}});
     co_return Result<void>();
   }
   runtime_ = std::move(*made);

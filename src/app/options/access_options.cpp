@@ -21,64 +21,76 @@ using api::Value;
 void add_audit_flags(kubectl::Flags& f, apiserver::AuditSettings& a) {
   f.group("Audit logging");
   f.add("audit-policy-file", &a.policy_file, "FILE",
-        "which requests are noted (default: changes, reads of secrets, and who enters pods)");
-  f.add("audit-log-path", &a.log_path, "FILE",
-        "where (default DATA_DIR/audit/audit.log; - is standard output, none is nowhere)");
-  f.add("audit-log-maxsize", &a.max_size, "MB", "a full file is put aside (default 10)");
-  f.add("audit-log-maxbackup", &a.max_backups, "N", "how many of those are kept (default 10)");
-  f.add("audit-log-maxage", &a.max_age, "DAYS", "and for how long (default 30)");
+        "audit policy file (default: log writes, reads of Secrets, and connections to pods)");
+  f.add(
+      "audit-log-path", &a.log_path, "FILE",
+      "audit log file; - for standard output, none to disable (default DATA_DIR/audit/audit.log)");
+  f.add("audit-log-maxsize", &a.max_size, "MB",
+        "size in MB at which the audit log is rotated (default 10)");
+  f.add("audit-log-maxbackup", &a.max_backups, "N",
+        "number of rotated audit log files to keep (default 10)");
+  f.add("audit-log-maxage", &a.max_age, "DAYS",
+        "number of days to keep rotated audit log files (default 30)");
   f.add("audit-webhook-config-file", &a.webhook_config, "FILE",
-        "kubeconfig of a server that is sent the same");
+        "kubeconfig of a webhook that receives audit events");
 }
 
 void add_oidc_flags(kubectl::Flags& f, AccessOptions& o) {
   f.group("OIDC authentication");
   f.add("oidc-issuer-url", &o.oidc_issuer, "URL",
-        "an OpenID Connect provider whose tokens say who people are");
-  f.add("oidc-client-id", &o.oidc_client, "ID", "whom those tokens have to be for");
+        "issuer URL of the OpenID Connect (OIDC) provider that authenticates users");
+  f.add("oidc-client-id", &o.oidc_client, "ID", "OIDC client ID; must match the token's aud claim");
   f.add("oidc-ca-file", &o.oidc_ca, "FILE",
-        "the authority of the provider's certificate (default: the system's)");
-  f.add("oidc-username-claim", &o.oidc_username_claim, "CLAIM", "(default sub)");
-  f.add("oidc-username-prefix", &o.oidc_username_prefix, "TEXT",
-        "put before names (default: the issuer's URL and #, but nothing before email; -: nothing)");
-  f.add("oidc-groups-claim", &o.oidc_groups_claim, "CLAIM", "which claim names groups");
-  f.add("oidc-groups-prefix", &o.oidc_groups_prefix, "TEXT", "put before groups");
-  f.add("oidc-required-claim", &o.oidc_required, "CLAIM=VALUE,...", "what tokens have to say");
+        "CA bundle that verifies the OIDC provider (default: system CAs)");
+  f.add("oidc-username-claim", &o.oidc_username_claim, "CLAIM",
+        "OIDC claim used as the user name (default sub)");
+  f.add(
+      "oidc-username-prefix", &o.oidc_username_prefix, "TEXT",
+      "prefix for OIDC user names; - for none (default ISSUER_URL#, or none for the email claim)");
+  f.add("oidc-groups-claim", &o.oidc_groups_claim, "CLAIM",
+        "OIDC claim that lists the user's groups");
+  f.add("oidc-groups-prefix", &o.oidc_groups_prefix, "TEXT", "prefix for OIDC group names");
+  f.add("oidc-required-claim", &o.oidc_required, "CLAIM=VALUE,...",
+        "claims and values that an OIDC token must contain");
   f.add("oidc-signing-algs", &o.access.authentication.algorithms, "NAME,...",
-        "what tokens may be signed with (default RS256)");
+        "accepted signing algorithms for OIDC tokens (default RS256)");
 }
 
 void add_other_flags(kubectl::Flags& f, AccessOptions& o) {
   f.group("Authentication");
   f.add("token-auth-file", &o.token_file, "FILE",
-        "people who come with a token, a line each: TOKEN,NAME,UID,\"GROUP,...\"");
+        "static token file with one user per line: TOKEN,NAME,UID,\"GROUP,...\"");
   apiserver::AuthenticationSettings& who = o.access.authentication;
   f.add("authentication-config", &who.config_file, "FILE",
-        "AuthenticationConfiguration: providers with their claims and rules");
+        "AuthenticationConfiguration file with JWT issuers, claim mappings and validation rules");
   f.add("authentication-token-webhook-config-file", &who.webhook_config, "FILE",
-        "kubeconfig of a server that is asked about unknown tokens");
-  f.add("authentication-token-webhook-version", &who.webhook_version, "V", "(default v1beta1)");
-  f.add("authentication-token-webhook-cache-ttl", &o.token_webhook_keep, "SPAN", "(default 2m)");
+        "kubeconfig of a webhook that authenticates bearer tokens");
+  f.add("authentication-token-webhook-version", &who.webhook_version, "VERSION",
+        "TokenReview API version sent to the authentication webhook (default v1beta1)");
+  f.add("authentication-token-webhook-cache-ttl", &o.token_webhook_keep, "DURATION",
+        "how long to cache responses of the authentication webhook (default 2m)");
   apiserver::AuthorizationSettings& what = o.access.authorization;
   f.group("Authorization");
   f.add("authorization-config", &what.config_file, "FILE",
-        "AuthorizationConfiguration: who is asked what people may do, in which order");
+        "AuthorizationConfiguration file with the ordered list of authorizers");
   f.add("authorization-mode", &what.modes, "MODE,...",
-        "the same in short: Node, RBAC, Webhook, AlwaysAllow, AlwaysDeny (default Node,RBAC)");
+        "ordered list of authorizers: Node, RBAC, Webhook, AlwaysAllow, AlwaysDeny (default "
+        "Node,RBAC)");
   f.add("authorization-webhook-config-file", &what.webhook_config, "FILE",
-        "kubeconfig of the server asked in mode Webhook");
-  f.add("authorization-webhook-version", &what.webhook_version, "V", "(default v1beta1)");
-  f.add("authorization-webhook-cache-authorized-ttl", &o.access_webhook_keep_allowed, "SPAN",
-        "(default 5m)");
-  f.add("authorization-webhook-cache-unauthorized-ttl", &o.access_webhook_keep_refused, "SPAN",
-        "(default 30s)");
+        "kubeconfig of the authorization webhook, for --authorization-mode Webhook");
+  f.add("authorization-webhook-version", &what.webhook_version, "VERSION",
+        "SubjectAccessReview API version sent to the authorization webhook (default v1beta1)");
+  f.add("authorization-webhook-cache-authorized-ttl", &o.access_webhook_keep_allowed, "DURATION",
+        "how long to cache requests that the authorization webhook allowed (default 5m)");
+  f.add("authorization-webhook-cache-unauthorized-ttl", &o.access_webhook_keep_refused, "DURATION",
+        "how long to cache requests that the authorization webhook denied (default 30s)");
 }
 
 // The --oidc-... flags as an entry of an AuthenticationConfiguration.
 Result<Value> oidc_entry(const AccessOptions& o) {
   if (o.oidc_issuer.empty() && o.oidc_client.empty()) return Value();
   if (o.oidc_issuer.empty() || o.oidc_client.empty()) {
-    return bad_request("--oidc-issuer-url and --oidc-client-id: give both or none");
+    return bad_request("--oidc-issuer-url and --oidc-client-id must be set together");
   }
   Value issuer = Value::object({{"url", o.oidc_issuer}});
   issuer.set("audiences", Value::array({o.oidc_client}));
@@ -99,7 +111,7 @@ Result<Value> oidc_entry(const AccessOptions& o) {
   for (const std::string& required : o.oidc_required) {
     const std::size_t equals = required.find('=');
     if (equals == std::string::npos || equals == 0) {
-      return bad_request("--oidc-required-claim " + required + ": want CLAIM=VALUE");
+      return bad_request("--oidc-required-claim " + required + ": expected CLAIM=VALUE");
     }
     rules.push_back(Value::object(
         {{"claim", required.substr(0, equals)}, {"requiredValue", required.substr(equals + 1)}}));
@@ -152,8 +164,8 @@ Result<apiserver::AccessSettings> access_settings(const AccessOptions& o,
   const bool webhook = std::find(modes.begin(), modes.end(), "Webhook") != modes.end();
   if (webhook == out.authorization.webhook_config.empty()) {
     return bad_request(
-        "--authorization-mode Webhook and --authorization-webhook-config-file: give both or "
-        "none");
+        "--authorization-mode Webhook and --authorization-webhook-config-file must be set "
+        "together");
   }
   return out;
 }
@@ -172,10 +184,11 @@ Result<std::shared_ptr<const registry::AdmissionSettings>> admission_settings(
 void add_access_flags(kubectl::Flags& f, AccessOptions& o) {
   f.group("Admission control");
   f.add("enable-admission-plugins", &o.admission_on, "NAME,...",
-        "beside those that Kubernetes has on by itself");
-  f.add("disable-admission-plugins", &o.admission_off, "NAME,...", "of those");
+        "admission plugins to enable in addition to the default ones");
+  f.add("disable-admission-plugins", &o.admission_off, "NAME,...",
+        "default admission plugins to disable");
   f.add("admission-control-config-file", &o.admission_config, "FILE",
-        "AdmissionConfiguration: defaults of plug-ins, and who is exempt");
+        "AdmissionConfiguration file with admission plugin settings and exemptions");
   add_audit_flags(f, o.access.audit);
   add_oidc_flags(f, o);
   add_other_flags(f, o);

@@ -27,118 +27,128 @@ constexpr std::array<std::string_view, 4> kAgentComponents = {"network", "proxy"
 void add_workload_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Scheduling and autoscaling");
   f.add("scheduler-config", &o.scheduler_config, "FILE",
-        "how pods are placed: a KubeSchedulerConfiguration (profiles, plug-ins, extenders)");
-  f.add("horizontal-pod-autoscaler-sync-period", &o.autoscaler_period, "SPAN",
-        "how often autoscalers look at their metrics (default 15s)");
+        "KubeSchedulerConfiguration file with scheduler profiles, plugins and extenders");
+  f.add("horizontal-pod-autoscaler-sync-period", &o.autoscaler_period, "DURATION",
+        "interval between HorizontalPodAutoscaler (HPA) evaluations (default 15s)");
   f.group("Simulation");
   f.add("sim-nodes", &o.simulated_nodes, "N",
-        "so many nodes that are only simulated, beside the real ones");
+        "number of simulated nodes to add to the cluster (default 0)");
   f.add("sim-pods", &o.simulated_pods, "FILE",
-        "rules by which the pods on them start, end and fail");
+        "file with rules for how pods on simulated nodes start, exit and fail");
   f.group("Add-ons");
   f.add("manifests", &o.manifests, "DIR,...",
-        "more directories whose files are applied and kept applied, beside DATA_DIR/manifests");
+        "directories of manifests to deploy automatically, in addition to DATA_DIR/manifests");
   f.add("helm-job-image", &o.helm_job_image, "IMAGE",
-        "what installs HelmCharts that name no jobImage (default " + o.helm_job_image + ")");
+        "image that installs HelmCharts that set no jobImage (default " + o.helm_job_image + ")");
 }
 
 void add_network_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Networking");
   f.add("cluster-cidr", &o.cluster_cidr, "CIDR[,CIDR]",
-        "addresses of pods, IPv4, IPv6 or both (default 10.42.0.0/16; fd00:42::/56 where "
-        "--node-ip is IPv6 alone)");
+        "pod IP range: IPv4, IPv6, or both for dual-stack (default 10.42.0.0/16, or fd00:42::/56 "
+        "if --node-ip is IPv6 only)");
   f.add("service-cidr", &o.service_cidr, "CIDR[,CIDR]",
-        "addresses of services, likewise (default 10.43.0.0/16; fd00:43::/112)");
-  f.add("service-node-port-range", &o.node_ports, "A-B", "node ports (default 30000-32767)");
-  f.add("cluster-domain", &o.cluster_domain, "NAME", "DNS domain (default cluster.local)");
+        "Service IP range: IPv4, IPv6, or both for dual-stack (default 10.43.0.0/16, or "
+        "fd00:43::/112 if --node-ip is IPv6 only)");
+  f.add("service-node-port-range", &o.node_ports, "MIN-MAX",
+        "port range for NodePort Services (default 30000-32767)");
+  f.add("cluster-domain", &o.cluster_domain, "NAME", "cluster DNS domain (default cluster.local)");
 }
 
 void add_ingress_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Networking");
   f.add("ingress-ports", &o.ingress_ports, "HTTP,HTTPS",
-        "where this node serves Ingresses, from the first one on (default 80,443)");
+        "ingress controller ports on this node, opened once an Ingress exists (default 80,443)");
   f.add("ingress-log", &o.ingress_log, "FILE",
-        "where their requests are noted (default DATA_DIR/logs/ingress.log; none: nowhere)");
+        "ingress access log file; none to disable (default DATA_DIR/logs/ingress.log)");
 }
 
 // Of servers and agents, as both run pods.
 void add_registry_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Images and registries");
-  f.add(
-      "default-registry", &o.default_registry, "HOST",
-      "registry that image names without a host are pulled from when no local image has that name "
-      "(default docker.io; none: they have to be present)");
+  f.add("default-registry", &o.default_registry, "HOST",
+        "registry for image names without a host that are not present locally; none to disable "
+        "such pulls (default docker.io)");
   f.add("registries", &o.registries, "FILE",
-        "mirrors, credentials and certificates of registries, as k3s' registries.yaml has them "
-        "(default /etc/skiff/registries.yaml, if there is one)");
+        "private registry mirrors, credentials and certificates, in k3s' registries.yaml format "
+        "(default /etc/skiff/registries.yaml, if it exists)");
 }
 
 void add_storage_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Datastore");
   f.add("datastore", &o.datastore, "KIND",
-        "sqlite (default), memory (nothing is kept), or the http(s):// addresses of an etcd, with "
-        "commas between them");
+        "datastore: sqlite (default), memory (not persistent), or comma-separated http(s):// etcd "
+        "endpoints");
   f.add("datastore-prefix", &o.datastore_prefix, "PREFIX",
-        "etcd: what all keys of this cluster begin with (default /skiff)");
+        "etcd key prefix for this cluster (default /skiff)");
   f.add("datastore-cafile", &o.datastore_ca, "FILE",
-        "etcd: the authority its certificate is from (default: the system's)");
-  f.add("datastore-certfile", &o.datastore_cert, "FILE", "etcd: certificate to show to it");
-  f.add("datastore-keyfile", &o.datastore_key, "FILE", "etcd: the key of that certificate");
-  f.add("datastore-user", &o.datastore_user, "NAME", "etcd: user, where it has authentication on");
-  f.add("datastore-password-file", &o.datastore_password, "FILE", "etcd: the user's password");
+        "CA bundle that verifies the etcd server (default: system CAs)");
+  f.add("datastore-certfile", &o.datastore_cert, "FILE", "etcd client certificate file");
+  f.add("datastore-keyfile", &o.datastore_key, "FILE", "etcd client private key file");
+  f.add("datastore-user", &o.datastore_user, "NAME", "user name for etcd authentication");
+  f.add("datastore-password-file", &o.datastore_password, "FILE",
+        "file with the password for etcd authentication");
   f.add("durability", &o.durability, "MODE",
-        "full (default): a power cut loses nothing; relaxed: a power cut may lose writes of the "
-        "last seconds that were already acknowledged, a crash of skiff alone loses nothing");
-  f.add("history", &o.history, "SPAN",
-        "how long what was overwritten or deleted can still be read and undone (default 24h; over "
-        "an etcd 1h)");
+        "write durability: full (default) survives power loss; relaxed survives a crash of skiff, "
+        "but power loss may drop the last seconds of acknowledged writes");
+  f.add("history", &o.history, "DURATION",
+        "how long to retain old object versions for skiff history and skiff undo (default 24h, or "
+        "1h with etcd)");
   f.add("history-bytes", &o.history_bytes, "SIZE",
-        "how much of it is kept on disk at most (default 256Mi; 0: no bound)");
+        "maximum disk space in bytes for old object versions; 0 for no limit (default 256Mi)");
   f.group("Encryption at rest");
   f.add("encrypt", &o.encrypt, "KIND,...",
-        "what is encrypted on disk: plural names such as secrets,configmaps, or none (default "
-        "secrets)");
+        "resources to encrypt at rest, such as secrets,configmaps, or none (default secrets)");
   f.add("encryption-keys", &o.encryption_keys, "FILE",
-        "keys, one a line, 32 bytes in base64; the first encrypts, all decrypt (default: made in "
-        "the data directory)");
+        "encryption key file with one base64 32-byte key per line; the first encrypts, all decrypt "
+        "(default: generated in the data directory)");
   f.add("encryption-keys-command", &o.encryption_keys_command, "CMD",
-        "a shell command that prints the keys, for keys that must not lie on this disk");
+        "shell command that prints the encryption keys, so that they are not stored on disk");
   f.group("Snapshots and backup");
-  f.add("snapshot-schedule", &o.snapshot_schedule, "SPAN",
-        "take a snapshot every so often, such as 6h (default: none)");
-  f.add("snapshot-retention", &o.snapshot_retention, "N", "how many of them are kept (default 5)");
-  f.add("snapshot-dir", &o.snapshot_dir, "DIR", "where they are kept (default DATA_DIR/snapshots)");
+  f.add("snapshot-schedule", &o.snapshot_schedule, "DURATION",
+        "interval between automatic snapshots, such as 6h (default: disabled)");
+  f.add("snapshot-retention", &o.snapshot_retention, "N",
+        "number of automatic snapshots to keep (default 5)");
+  f.add("snapshot-dir", &o.snapshot_dir, "DIR",
+        "directory for automatic snapshots (default DATA_DIR/snapshots)");
   add_snapshot_flags(f, o.snapshots);
 }
 
 void add_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("General");
-  f.add("data-dir", &o.data_dir, "DIR",
-        "everything skiff keeps (default " + default_data_dir() + ")", 'd');
-  f.add("config", &o.config, "FILE", "YAML file whose keys are these flags");
-  f.add("disable", &o.disable, "COMPONENT,...",
-        "leave out: scheduler, controllers, kubelet, network, proxy, dns, ingress, helm");
-  f.add("log-level", &o.log_level, "LEVEL", "debug, info (default), warn, error or off");
-  f.add("help", &o.help, "", "show this", 'h');
+  f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + default_data_dir() + ")", 'd');
+  f.add("config", &o.config, "FILE",
+        "YAML configuration file whose keys are flag names without the leading dashes");
+  f.add(
+      "disable", &o.disable, "COMPONENT,...",
+      "components to disable: scheduler, controllers, kubelet, network, proxy, dns, ingress, helm");
+  f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
+  f.add("help", &o.help, "", "show this help", 'h');
   f.group("API server");
-  f.add("bind-address", &o.bind_address, "ADDR", "address the API listens on (default 0.0.0.0)");
-  f.add("https-port", &o.https_port, "PORT", "port of the API (default 6443)");
-  f.add("tls-san", &o.tls_san, "NAME,...", "more names or addresses for the serving certificate");
-  f.add("write-kubeconfig", &o.write_kubeconfig, "FILE", "also write the kubeconfig here");
+  f.add("bind-address", &o.bind_address, "ADDR",
+        "IP address that the API server listens on (default 0.0.0.0)");
+  f.add("https-port", &o.https_port, "PORT", "API server port (default 6443)");
+  f.add("tls-san", &o.tls_san, "NAME,...",
+        "additional host names or IP addresses (SANs) for the API server certificate");
+  f.add("write-kubeconfig", &o.write_kubeconfig, "FILE",
+        "write a copy of the admin kubeconfig to this file");
   f.group("High availability");
-  f.add("cluster-init", &o.cluster_init, "",
-        "be the first of several servers; a data directory of a single server is converted");
-  f.add("server", &o.server, "URL", "join the cluster of the server at this address, with --token");
+  f.add(
+      "cluster-init", &o.cluster_init, "",
+      "initialize a high-availability cluster; converts an existing single-server data directory");
+  f.add("server", &o.server, "URL",
+        "URL of an existing server whose cluster to join; requires --token");
   f.add("token", &o.token, "TOKEN",
-        "bearer token with full rights, beside the certificate; with --server: the join token that "
-        "skiff token create prints there");
+        "with --server, the join token from skiff token create; otherwise a static bearer token "
+        "with admin permissions");
   f.add("cluster-reset", &o.cluster_reset, "",
-        "the other servers are lost for good: make this one a cluster again, then stop");
+        "recover from permanent loss of quorum: make this server the only member, then exit");
   f.group("Node");
-  f.add("node-name", &o.node_name, "NAME", "name of this node (default: the host's)");
+  f.add("node-name", &o.node_name, "NAME", "node name (default: the host name)");
   f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
-        "address of this node, or one of each family (default: that of the default route)");
-  f.add("kubelet-port", &o.kubelet_port, "PORT", "port of the node's own API (default 10250)");
+        "node IP address, or one per IP family for dual-stack (default: the source address of the "
+        "default route)");
+  f.add("kubelet-port", &o.kubelet_port, "PORT", "kubelet API port (default 10250)");
   add_network_flags(f, o);
   add_ingress_flags(f, o);
   add_registry_flags(f, o);
@@ -150,23 +160,25 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
 void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Cluster");
   f.add("server", &o.servers, "URL,...",
-        "the cluster: https://HOST:6443 of one of its servers, or of several");
+        "URLs of one or more servers of the cluster, as https://HOST:6443");
   f.add("token", &o.token, "TOKEN",
-        "what skiff token create --agent prints there; needed once, to join");
+        "join token from skiff token create --agent; required only on the first start");
   f.group("General");
-  f.add("data-dir", &o.data_dir, "DIR",
-        "everything skiff keeps (default " + default_data_dir() + ")", 'd');
-  f.add("config", &o.config, "FILE", "YAML file whose keys are these flags");
-  f.add("disable", &o.disable, "COMPONENT,...", "leave out: network, proxy, dns, ingress");
-  f.add("log-level", &o.log_level, "LEVEL", "debug, info (default), warn, error or off");
-  f.add("help", &o.help, "", "show this", 'h');
+  f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + default_data_dir() + ")", 'd');
+  f.add("config", &o.config, "FILE",
+        "YAML configuration file whose keys are flag names without the leading dashes");
+  f.add("disable", &o.disable, "COMPONENT,...",
+        "components to disable: network, proxy, dns, ingress");
+  f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
+  f.add("help", &o.help, "", "show this help", 'h');
   f.group("Node");
-  f.add("node-name", &o.node_name, "NAME", "name of this node (default: the host's)");
+  f.add("node-name", &o.node_name, "NAME", "node name (default: the host name)");
   f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
-        "address of this node, or one of each family (default: that it speaks to the server from)");
+        "node IP address, or one per IP family for dual-stack (default: the source address used to "
+        "reach the server)");
   f.add("bind-address", &o.bind_address, "ADDR",
-        "address the node's own API listens on (default 0.0.0.0)");
-  f.add("kubelet-port", &o.kubelet_port, "PORT", "its port (default 10250)");
+        "IP address that the kubelet API listens on (default 0.0.0.0)");
+  f.add("kubelet-port", &o.kubelet_port, "PORT", "kubelet API port (default 10250)");
   add_ingress_flags(f, o);
   add_registry_flags(f, o);
 }
@@ -174,28 +186,25 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
 // Of servers and agents.
 void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Node");
-  f.add("kubelet-config", &o.kubelet_config, "FILE",
-        "settings of this node in the words of upstream's KubeletConfiguration");
-  f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels of this node");
+  f.add("kubelet-config", &o.kubelet_config, "FILE", "KubeletConfiguration file for this node");
+  f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels to set on this node");
   f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
-        "taints of this node when it registers for the first time");
+        "taints to set when this node first registers");
   f.group("Images and registries");
   f.add("image-credential-provider-config", &o.credential_providers, "FILE",
-        "plug-ins that know how to log in to registries: a CredentialProviderConfig");
+        "CredentialProviderConfig file that lists image credential provider plugins");
   f.add("image-credential-provider-bin-dir", &o.credential_provider_dir, "DIR",
-        "the directory they are in");
+        "directory of the image credential provider plugins");
   f.group("Networking");
-  f.add(
-      "proxy-mode", &o.proxy_mode, "MODE",
-      "how this node leads clients to Services: nftables, or userspace where the machine lacks it "
-      "(default: what works)");
+  f.add("proxy-mode", &o.proxy_mode, "MODE",
+        "Service proxy mode: nftables or userspace (default: nftables if available)");
   f.add("pod-network", &o.pod_network, "KIND",
-        "plain (default), wireguard (encrypted between nodes) or cni (plug-ins that you install); "
-        "agents take what the cluster had when they joined");
+        "pod network backend: plain (default), wireguard (encrypted between nodes) or cni "
+        "(external plugins); agents default to the cluster's setting at join time");
   f.add("cni-conf-dir", &o.cni_config_dir, "DIR",
-        "cni: its configuration (default /etc/cni/net.d)");
+        "CNI configuration directory, for --pod-network cni (default /etc/cni/net.d)");
   f.add("cni-bin-dir", &o.cni_plugin_dirs, "DIR,...",
-        "cni: the plug-ins (default /opt/cni/bin,/usr/lib/cni)");
+        "CNI plugin directories, for --pod-network cni (default /opt/cni/bin,/usr/lib/cni)");
 }
 
 std::string host_name() {
@@ -212,7 +221,7 @@ std::string host_name() {
 Result<api::Value> read_config(const std::string& path) {
   std::ifstream in(path);
   if (!in)
-    return bad_request("cannot read --config " + path + ": no such file, or no right to read it");
+    return bad_request("failed to read --config " + path + ": file not found or permission denied");
   std::stringstream text;
   text << in.rdbuf();
   auto document = api::parse_yaml(text.str());
@@ -222,23 +231,23 @@ Result<api::Value> read_config(const std::string& path) {
 
 Result<void> check_cluster(const ServerOptions& o) {
   if (o.cluster_init && !o.server.empty()) {
-    return bad_request("--cluster-init begins a cluster and --server joins one: give one of them");
+    return bad_request("--cluster-init and --server are mutually exclusive");
   }
   if (o.cluster_reset && (o.cluster_init || !o.server.empty())) {
-    return bad_request("--cluster-reset goes with neither --cluster-init nor --server");
+    return bad_request("--cluster-reset cannot be used with --cluster-init or --server");
   }
   const bool several = o.cluster_init || o.cluster_reset || !o.server.empty();
   if (o.external_datastore() && (o.cluster_init || o.cluster_reset)) {
     return bad_request(
-        "servers over one etcd are a cluster without more ado: leave out --cluster-init and "
-        "--cluster-reset");
+        "--cluster-init and --cluster-reset cannot be used with etcd: servers that share an etcd "
+        "already form a cluster");
   }
   if (several && !o.external_datastore() && o.datastore != "sqlite") {
-    return bad_request("several servers keep their state on disk: leave out --datastore " +
+    return bad_request("high availability requires a persistent datastore; remove --datastore " +
                        o.datastore);
   }
   if (!o.server.empty() && !o.server.starts_with("https://")) {
-    return bad_request("--server " + o.server + ": want https://HOST:PORT");
+    return bad_request("--server " + o.server + ": expected https://HOST:PORT");
   }
   return {};
 }
@@ -246,7 +255,7 @@ Result<void> check_cluster(const ServerOptions& o) {
 Result<void> check_store(ServerOptions& o) {
   if (o.datastore != "sqlite" && o.datastore != "memory" && !o.external_datastore()) {
     return bad_request("unknown --datastore \"" + o.datastore +
-                       "\": use sqlite, memory or the http(s):// address of an etcd");
+                       "\": use sqlite, memory or an http(s):// etcd endpoint");
   }
   if (o.durability != "full" && o.durability != "relaxed") {
     return bad_request("unknown --durability \"" + o.durability + "\": use full or relaxed");
@@ -255,13 +264,13 @@ Result<void> check_store(ServerOptions& o) {
                                      &o.datastore_user, &o.datastore_password};
   for (const std::string* value : needs_etcd) {
     if (o.external_datastore() || value->empty()) continue;
-    return bad_request("--datastore-... flags are for an etcd: give its address with --datastore");
+    return bad_request("--datastore-... flags require etcd; set --datastore to an etcd endpoint");
   }
   if (o.datastore_user.empty() != o.datastore_password.empty()) {
-    return bad_request("--datastore-user and --datastore-password-file: give both or none");
+    return bad_request("--datastore-user and --datastore-password-file must be set together");
   }
   if (o.datastore_cert.empty() != o.datastore_key.empty()) {
-    return bad_request("--datastore-certfile and --datastore-keyfile: give both or none");
+    return bad_request("--datastore-certfile and --datastore-keyfile must be set together");
   }
   if (o.history.empty()) o.history = o.external_datastore() ? "1h" : "24h";
   const auto age = parse_span(o.history);
@@ -269,16 +278,17 @@ Result<void> check_store(ServerOptions& o) {
   o.history_age = *age;
   const auto size = api::Quantity::parse(o.history_bytes);
   if (!size || size->negative()) {
-    return bad_request("--history-bytes " + o.history_bytes + ": want a size such as 256Mi or 1G");
+    return bad_request("--history-bytes " + o.history_bytes +
+                       ": expected a size such as 256Mi or 1G");
   }
   o.history_size = static_cast<std::size_t>(size->value());
   const auto every = parse_span(o.snapshot_schedule);
   if (!every) return annotate(every.error(), "--snapshot-schedule");
   o.snapshot_every = *every;
-  if (o.snapshot_retention < 1) return bad_request("--snapshot-retention: want 1 or more");
+  if (o.snapshot_retention < 1) return bad_request("--snapshot-retention: expected 1 or more");
   SKIFF_CHECK(check_snapshot_places(o.snapshots, o.snapshot_every > Duration::zero()));
   if (!o.encryption_keys.empty() && !o.encryption_keys_command.empty()) {
-    return bad_request("--encryption-keys and --encryption-keys-command: give one of them");
+    return bad_request("--encryption-keys and --encryption-keys-command are mutually exclusive");
   }
   return {};
 }
@@ -296,8 +306,9 @@ Result<void> check_addresses(ServerOptions& o) {
   const bool bad_second =
       !o.second_node_ip.empty() && (!second || !first || first->v6 == second->v6);
   if (bad_first || bad_second) {
-    return bad_request("--node-ip " + given +
-                       ": want an address, or one of IPv4 and one of IPv6 with a comma");
+    return bad_request(
+        "--node-ip " + given +
+        ": expected an IP address, or an IPv4 and an IPv6 address separated by a comma");
   }
   if (o.agent) return {};
   const ServerOptions usual;
@@ -312,8 +323,7 @@ Result<void> check_addresses(ServerOptions& o) {
   for (const netlink::Prefix& range : services->list) {
     if (pods->of(range.address.v6) != nullptr || o.disabled("kubelet")) continue;
     return bad_request("--service-cidr " + range.to_string() +
-                       " needs pods of the same family: name a range "
-                       "for them in --cluster-cidr too");
+                       " requires a pod range of the same IP family; add one to --cluster-cidr");
   }
   return {};
 }
@@ -321,27 +331,28 @@ Result<void> check_addresses(ServerOptions& o) {
 Result<void> check_node(const ServerOptions& o, std::span<const std::string_view> components) {
   for (const std::string& label : o.node_labels) {
     if (label.find('=') == std::string::npos)
-      return bad_request("--node-label " + label + ": want KEY=VALUE");
+      return bad_request("--node-label " + label + ": expected KEY=VALUE");
   }
   for (const std::string& taint : o.node_taints) {
     const bool effect = taint.ends_with(":NoSchedule") || taint.ends_with(":PreferNoSchedule") ||
                         taint.ends_with(":NoExecute");
     if (!effect) {
-      return bad_request("--node-taint " + taint +
-                         ": want KEY=VALUE:EFFECT, with NoSchedule, PreferNoSchedule or NoExecute");
+      return bad_request(
+          "--node-taint " + taint +
+          ": expected KEY=VALUE:EFFECT, with NoSchedule, PreferNoSchedule or NoExecute");
     }
   }
   if (o.https_port < 1 || o.https_port > 65535 || o.kubelet_port < 1 || o.kubelet_port > 65535) {
-    return bad_request("ports lie between 1 and 65535");
+    return bad_request("--https-port and --kubelet-port must be between 1 and 65535");
   }
   SKIFF_CHECK(parse_ingress_ports(o.ingress_ports));
   const std::string& mode = o.proxy_mode;
   if (!mode.empty() && mode != "nftables" && mode != "userspace") {
-    return bad_request("--proxy-mode " + mode + ": want nftables or userspace");
+    return bad_request("--proxy-mode " + mode + ": expected nftables or userspace");
   }
   const std::string& network = o.pod_network;
   if (!network.empty() && network != "plain" && network != "wireguard" && network != "cni") {
-    return bad_request("--pod-network " + network + ": want plain, wireguard or cni");
+    return bad_request("--pod-network " + network + ": expected plain, wireguard or cni");
   }
   for (const std::string& name : o.disable) {
     if (std::find(components.begin(), components.end(), name) != components.end()) continue;
@@ -360,19 +371,18 @@ Result<void> check(ServerOptions& o) {
   const auto period = parse_span(o.autoscaler_period);
   if (!period || *period < 1s) {
     return bad_request("--horizontal-pod-autoscaler-sync-period " + o.autoscaler_period +
-                       ": want a span of time such as 15s");
+                       ": expected a duration such as 15s");
   }
   o.autoscaler_every = *period;
   constexpr std::int64_t kMostSimulated = 1'000'000;
   if (o.simulated_nodes < 0 || o.simulated_nodes > kMostSimulated) {
-    return bad_request("--sim-nodes: want a number from 0 to 1000000");
+    return bad_request("--sim-nodes: expected a number from 0 to 1000000");
   }
   return check_node(o, kComponents);
 }
 
 Result<void> check_agent(ServerOptions& o) {
-  const std::string wanted =
-      "skiff agent takes --server https://HOST:6443, the address of the cluster's server";
+  const std::string wanted = "skiff agent requires --server https://HOST:6443";
   if (o.servers.empty()) return bad_request(wanted);
   for (std::string& server : o.servers) {
     while (server.ends_with('/')) server.pop_back();
@@ -451,7 +461,8 @@ Result<Duration> parse_span(std::string_view text) {
   if (good && unit == "d" && number <= kMost / 576)
     return Duration(std::chrono::hours(24 * number));
   if (good && unit.empty() && number == 0) return Duration::zero();
-  return bad_request("\"" + std::string(text) + "\" is no span of time: write 90s, 30m, 24h or 7d");
+  return bad_request("\"" + std::string(text) +
+                     "\" is not a valid duration; use a value such as 90s, 30m, 24h or 7d");
 }
 
 Result<std::pair<std::uint16_t, std::uint16_t>> parse_ingress_ports(std::string_view text) {
@@ -463,7 +474,7 @@ Result<std::pair<std::uint16_t, std::uint16_t>> parse_ingress_ports(std::string_
   const bool good = comma && second.ec == std::errc() && second.ptr == end;
   if (good && ports.first > 0 && ports.second > 0 && ports.first != ports.second) return ports;
   return Error{Code::bad_request,
-               "--ingress-ports " + std::string(text) + ": want two ports, such as 80,443"};
+               "--ingress-ports " + std::string(text) + ": expected two ports, such as 80,443"};
 }
 
 std::string default_data_dir() {
@@ -484,8 +495,7 @@ Result<ServerOptions> parse_server_options(std::span<const std::string> args) {
 }
 
 std::string server_help() {
-  return "usage: skiff server [FLAGS]\n\nRuns a whole cluster: control plane and a node." +
-         help_of(add_flags);
+  return "usage: skiff server [FLAGS]\n\nRuns the control plane and a node." + help_of(add_flags);
 }
 
 Result<ServerOptions> parse_agent_options(std::span<const std::string> args) {
@@ -497,8 +507,8 @@ Result<ServerOptions> parse_agent_options(std::span<const std::string> args) {
 }
 
 std::string agent_help() {
-  return "usage: skiff agent --server URL --token TOKEN [FLAGS]\n\nRuns a further node of a "
-         "cluster." +
+  return "usage: skiff agent --server URL --token TOKEN [FLAGS]\n\n"
+         "Runs an agent (worker) node that joins an existing cluster." +
          help_of(add_agent_flags);
 }
 

@@ -27,7 +27,7 @@ Result<std::string> take_value(std::string_view& line) {
       return out;
     }
   }
-  return Error{Code::bad_request, "a quoted value has no end"};
+  return Error{Code::bad_request, "unterminated quoted value"};
 }
 
 Result<std::vector<std::string>> values_of(std::string_view line) {
@@ -64,7 +64,7 @@ Result<std::vector<apiserver::StaticToken>> parse_token_file(std::string_view te
     auto values = values_of(line);
     if (!values) return annotate(values.error(), where);
     if (commas + 1 < kColumns || values->size() + 1 < kColumns) {
-      return Error{Code::bad_request, where + ": want TOKEN,NAME,UID and \"GROUP,...\""};
+      return Error{Code::bad_request, where + ": expected TOKEN,NAME,UID and \"GROUP,...\""};
     }
     apiserver::StaticToken token = token_of(std::move(*values));
     if (!token.token.empty()) out.push_back(std::move(token));

@@ -39,7 +39,7 @@ Result<void> make_data_dir(const std::string& path) {
   std::error_code ec;
   std::filesystem::create_directories(path, ec);
   if (ec) {
-    return annotate(errno_error(ec.value(), "cannot make the data directory " + path),
+    return annotate(errno_error(ec.value(), "failed to create the data directory " + path),
                     "choose another with --data-dir");
   }
   ::chmod(path.c_str(), 0700);
@@ -72,7 +72,7 @@ int start_anew() {
   for (std::string& word : words) argv.push_back(word.data());
   argv.push_back(nullptr);
   ::execv("/proc/self/exe", argv.data());
-  std::fprintf(stderr, "skiff: cannot start anew: %s\n", sys::error_text(errno));
+  std::fprintf(stderr, "skiff: failed to restart: %s\n", sys::error_text(errno));
   return 1;
 }
 
@@ -97,8 +97,8 @@ void end_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_
   timer->expires_after(12s);
   timer->async_wait([waits_for = std::move(waits_for)](boost::system::error_code ec) {
     if (ec) return;
-    log::error("app", "stopping takes too long: ending at once; nothing acknowledged is lost",
-               {{"waits for", waits_for()}});
+    log::error("app", "graceful shutdown timed out, exiting now; no acknowledged write is lost",
+               {{"waiting_for", waits_for()}});
     std::_Exit(1);
   });
 }

@@ -59,18 +59,23 @@ double open_files() {
 void publish_process(metrics::Registry& registry) {
   const std::string version = kubernetes_version();
   registry
-      .gauge("kubernetes_build_info", "1, labelled with the version.", {"git_version"}, {version})
+      .gauge("kubernetes_build_info", "Constant 1, labeled with the Kubernetes version.",
+             {"git_version"}, {version})
       .set(1);
-  registry.gauge("process_start_time_seconds", "When the process started, since 1970.")
+  registry
+      .gauge("process_start_time_seconds", "Process start time in seconds since the Unix epoch.")
       .set(boot_time() + read_stat().start_ticks);
   rlimit limit{};
   ::getrlimit(RLIMIT_NOFILE, &limit);
-  registry.gauge("process_max_fds", "How many files it may have open.")
+  registry.gauge("process_max_fds", "Limit on open file descriptors.")
       .set(static_cast<double>(limit.rlim_cur));
-  metrics::Counter* cpu = &registry.counter("process_cpu_seconds_total", "Processor time used.");
-  metrics::Gauge* resident = &registry.gauge("process_resident_memory_bytes", "Memory in use.");
-  metrics::Gauge* mapped = &registry.gauge("process_virtual_memory_bytes", "Memory mapped.");
-  metrics::Gauge* files = &registry.gauge("process_open_fds", "Open files.");
+  metrics::Counter* cpu =
+      &registry.counter("process_cpu_seconds_total", "CPU time used, in seconds.");
+  metrics::Gauge* resident =
+      &registry.gauge("process_resident_memory_bytes", "Resident memory in bytes.");
+  metrics::Gauge* mapped =
+      &registry.gauge("process_virtual_memory_bytes", "Virtual memory in bytes.");
+  metrics::Gauge* files = &registry.gauge("process_open_fds", "Open file descriptors.");
   registry.on_render([=] {
     const Stat now = read_stat();
     cpu->add(now.cpu_seconds - cpu->value());

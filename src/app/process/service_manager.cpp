@@ -19,14 +19,14 @@ bool succeeds(const std::string& command) {
 
 Result<void> run(const std::string& command) {
   if (succeeds(command)) return {};
-  return Error{Code::unavailable, "failed: " + command};
+  return Error{Code::unavailable, "command failed: " + command};
 }
 
 Result<void> write(const fs::path& path, const std::string& text, fs::perms mode) {
   std::ofstream out(path);
   out << text;
   out.close();
-  if (!out) return Error{Code::unavailable, "cannot write " + path.string()};
+  if (!out) return Error{Code::unavailable, "failed to write " + path.string()};
   std::error_code ec;
   fs::permissions(path, mode, ec);
   return {};
@@ -126,9 +126,9 @@ Result<std::unique_ptr<ServiceManager>> ServiceManager::find() {
   std::error_code ec;
   if (fs::exists("/run/systemd/system", ec)) return std::make_unique<Systemd>();
   if (fs::exists("/run/openrc", ec)) return std::make_unique<OpenRc>();
-  return Error{Code::unavailable,
-               "neither systemd nor OpenRC runs this machine: start `skiff server` by whatever "
-               "does"};
+  return Error{
+      Code::unavailable,
+      "neither systemd nor OpenRC was found; configure your init system to run `skiff server`"};
 }
 
 }  // namespace skiff::app

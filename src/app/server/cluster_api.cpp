@@ -18,7 +18,7 @@ http::Response as_json(int status, const api::Value& document) {
   return http::Response::make(status, "application/json", std::move(body));
 }
 
-Error unknown() { return {Code::not_found, "skiff serves nothing there"}; }
+Error unknown() { return {Code::not_found, "unknown skiff API path"}; }
 
 }  // namespace
 
@@ -63,8 +63,8 @@ Task<ClusterApi::Answer> ClusterApi::answer(const http::Request* request) {
   }
   if (!allowed(*request)) {
     co_return Error{Code::forbidden,
-                    "this asks for a client certificate of the cluster's administrator: use the "
-                    "kubeconfig in the server's data directory"};
+                    "an admin client certificate is required; use the kubeconfig in the server's "
+                    "data directory"};
   }
   if (path == "status" && method == http::Method::get) {
     co_return co_await status(request->query.get("local") == "true");
@@ -72,11 +72,12 @@ Task<ClusterApi::Answer> ClusterApi::answer(const http::Request* request) {
   constexpr std::string_view kServers = "servers/";
   if (path.starts_with(kServers) && method == http::Method::delete_) {
     if (siblings_) {
-      co_return Error{Code::conflict,
-                      "servers over one etcd come and go: stop it, and it is gone from the list"};
+      co_return Error{
+          Code::conflict,
+          "servers that use etcd need no removal; stop the server and it leaves the list"};
     }
     if (!cluster_) {
-      co_return Error{Code::conflict, "this server runs alone: there is none to remove"};
+      co_return Error{Code::conflict, "cannot remove a server from a single-server cluster"};
     }
     SKIFF_CO_CHECK(co_await cluster_->remove(path.substr(kServers.size())));
     co_return api::Value::object({{"removed", path.substr(kServers.size())}});
@@ -88,11 +89,11 @@ Task<ClusterApi::Answer> ClusterApi::answer(const http::Request* request) {
 Task<ClusterApi::Answer> ClusterApi::join(const http::Request* request) {
   if (!cluster_ && !siblings_) {
     co_return Error{Code::conflict,
-                    "that server runs alone: start it again with --cluster-init, which keeps all "
-                    "its data, and then join"};
+                    "the target is a single server; restart it with --cluster-init, which keeps "
+                    "its data, then join"};
   }
   const auto body = api::parse_json(request->body);
-  if (!body) co_return Error{Code::bad_request, "the request is no JSON"};
+  if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
   const std::string token = (*body)["token"].as_string();
   const std::size_t dot = token.find('.');
   const std::string id = token.substr(0, dot);
@@ -104,7 +105,7 @@ Task<ClusterApi::Answer> ClusterApi::join(const http::Request* request) {
   SKIFF_CO_CHECK(
       check_token(secret ? registry::object_of(*secret)->root() : none, shown, env_.clock->wall()));
   const auto theirs = parse_time((*body)["time"].as_string());
-  if (!theirs) co_return Error{Code::bad_request, "the request does not say what time it is"};
+  if (!theirs) co_return Error{Code::bad_request, "the request has no valid timestamp"};
   SKIFF_CO_CHECK(check_clocks(*theirs, env_.clock->wall()));
   SKIFF_CO_CHECK(check_settings((*body)["settings"], cluster_settings(options_)));
   ServerRecord newcomer;
@@ -124,7 +125,7 @@ Task<ClusterApi::Answer> ClusterApi::join(const http::Request* request) {
     SKIFF_CO_CHECK(co_await cluster_->admit(newcomer));
   }
   SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
-  log::info("app", "a server joins", {{"name", newcomer.name}, {"address", newcomer.address}});
+  log::info("app", "server is joining", {{"name", newcomer.name}, {"address", newcomer.address}});
   co_return api::Value::object({{"ca", ca.certificate_pem},
                                 {"caKey", ca.key_pem},
                                 {"serviceAccountKey", identity_.service_account_key_pem},
@@ -146,7 +147,7 @@ Task<ClusterApi::Answer> ClusterApi::node_certificate(const http::Request* reque
   const bool node = subject.organizations == std::vector<std::string>{"system:nodes"} &&
                     subject.common_name.starts_with(kNode);
   if (!node || wanted.public_key_pem != old.public_key().to_pem()) {
-    co_return Error{Code::unauthorized, "that is not the certificate and the key of a node"};
+    co_return Error{Code::unauthorized, "invalid node certificate or key"};
   }
   const std::string name = subject.common_name.substr(kNode.size());
   if (!registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""})) {
@@ -162,7 +163,7 @@ Task<ClusterApi::Answer> ClusterApi::node_certificate(const http::Request* reque
   leaf.lifetime = std::chrono::hours(1);
   SKIFF_CO_TRY(std::string fresh,
                authority.sign(*env_.clock, *env_.random, old.public_key(), leaf));
-  log::info("app", "a node comes back with an expired certificate", {{"node", name}});
+  log::info("app", "renewing an expired node certificate", {{"node", name}});
   co_return api::Value::object({{"certificate", std::move(fresh)}});
 }
 
@@ -230,7 +231,7 @@ Task<ClusterApi::Answer> ClusterApi::encryption(const http::Request* request, st
   }
   if (what == "encryption/keys" && post) {
     const auto body = api::parse_json(request->body);
-    if (!body) co_return Error{Code::bad_request, "the request is no JSON"};
+    if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
     std::string key = (*body)["key"].as_string();
     const bool seal = (*body)["seal"].as_bool();
     SKIFF_CO_CHECK(co_await encryption_.add_key(std::move(key), seal));

@@ -82,7 +82,7 @@ struct Cluster::State {
     registry::Options registry_options;
     registry = std::make_unique<registry::Registry>(env, *store, registry_options);
     const Result<void> started = co_await registry->start(api_tasks);
-    SKIFF_ASSERT(started.has_value(), "an API in memory does not start");
+    SKIFF_ASSERT(started.has_value(), "failed to start the in-memory API server");
     client = std::make_unique<registry::DirectClient>(*registry, registry::master_user("skiff"));
   }
 
@@ -125,7 +125,7 @@ struct Cluster::State {
     api::ResourcePtr resource;
     while (!(resource = registry->catalog().find_kind(gv->group, gv->version, kind))) {
       if (env.clock->now() >= end) {
-        co_return Error{Code::bad_request, what + ": there is no such kind"};
+        co_return Error{Code::bad_request, what + ": unknown kind"};
       }
       co_await env.clock->sleep_for(10ms);
     }

@@ -95,7 +95,7 @@ Task<void> Leader::wait_to_lead() {
   for (;;) {
     const Result<void> elected = co_await election_->campaign();
     if (elected) co_return;
-    log::error("app", "controllers and scheduler cannot run: no election is possible",
+    log::error("app", "leader election failed; controllers and scheduler cannot run",
                {{"error", elected.error()}});
     co_await env_.clock->sleep_for(kRetry);
   }
@@ -163,7 +163,8 @@ controllers::Options Leader::controller_options() const {
   if (authority) {
     o.authority = std::move(*authority);
   } else {
-    log::error("app", "no certificates are signed", {{"error", authority.error()}});
+    log::error("app", "failed to load the CA; certificate signing is disabled",
+               {{"error", authority.error()}});
   }
   return o;
 }
@@ -200,7 +201,7 @@ Task<void> Leader::follow() {
     co_await wait_to_lead();
     start_parts();
     co_await wait_to_lose();
-    log::info("app", "this server no longer leads: its controllers stop");
+    log::info("app", "leadership lost; stopping controllers");
     co_await resign();
     // Joining a group makes the task deaf to cancellation, for good: what comes next must hear it.
     co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());

@@ -21,7 +21,7 @@ class Kept : public http::Exchange {
   Task<Result<void>> write(http::Buffers part) override {
     if (http::total_size(answer_.body) + http::total_size(part) > kMaxAnswer) {
       broken_ = true;
-      co_return Error{Code::canceled, "the answer is too long"};
+      co_return Error{Code::canceled, "the response is too long"};
     }
     for (http::Buffer& piece : part) answer_.body.push_back(std::move(piece));
     co_return Result<void>();
@@ -34,7 +34,7 @@ class Kept : public http::Exchange {
 
   Result<api::Value> document() const {
     const std::string body = http::join(answer_.body);
-    if (!answered_ || broken_) return Error{Code::unavailable, "the answer is incomplete"};
+    if (!answered_ || broken_) return Error{Code::unavailable, "the response is incomplete"};
     if (answer_.status / 100 != 2) return client::error_from_answer(answer_.status, body);
     api::ParseLimits limits;
     limits.max_bytes = kMaxAnswer;
@@ -59,7 +59,7 @@ class FirstLines final : public Kept {
     co_return enough();
   }
   Result<std::string> lines() const {
-    if (!answered_) return Error{Code::unavailable, "there is no answer"};
+    if (!answered_) return Error{Code::unavailable, "no response received"};
     std::string body = http::join(answer_.body);
     if (answer_.status != 200) return client::error_from_answer(answer_.status, body);
     return body;
@@ -69,7 +69,7 @@ class FirstLines final : public Kept {
   // An error ends the answer.
   Result<void> enough() const {
     const bool whole = answer_.status == 200 && http::join(answer_.body).ends_with('\n');
-    return whole ? Result<void>(Error{Code::canceled, "that is enough"}) : Result<void>();
+    return whole ? Result<void>(Error{Code::canceled, "canceled by the receiver"}) : Result<void>();
   }
 };
 

@@ -113,7 +113,8 @@ Task<void> Manifests::run() {
 Task<void> Manifests::keep(const ManifestRecord* record) {
   auto write = [path = options_.record, copy = *record] { return copy.write(path); };
   const Result<void> written = co_await env_.blocking->run(std::move(write));
-  if (!written) log::warn("app", "manifests are not noted", {{"error", written.error()}});
+  if (!written)
+    log::warn("app", "failed to save the list of applied manifests", {{"error", written.error()}});
 }
 
 Task<bool> Manifests::look(ManifestFiles seen) {
@@ -124,7 +125,7 @@ Task<bool> Manifests::look(ManifestFiles seen) {
   Result<void> ready = co_await define_addons();
   if (ready) ready = co_await read_addons();
   if (!ready) {
-    log::debug("app", "manifests wait", {{"error", ready.error()}});
+    log::debug("app", "manifests cannot be applied yet", {{"error", ready.error()}});
     co_return false;
   }
   // Noted before it is done: should this process end in between, the file is still known.
@@ -149,7 +150,7 @@ Task<bool> Manifests::look(ManifestFiles seen) {
     if (done) {
       record.applied.erase(name);
     } else {
-      log::warn("app", "a removed manifest's objects are still there",
+      log::warn("app", "failed to delete the objects of a removed manifest",
                 {{"addon", name}, {"error", done.error()}});
       settled = false;
     }
@@ -242,7 +243,7 @@ Task<bool> Manifests::apply(const ManifestFile* file) {
   const bool settled = !outcome.may_recover;
   const Result<void> noted = co_await note(file, std::move(outcome));
   if (!noted) {
-    log::warn("app", "a manifest's state is not noted",
+    log::warn("app", "failed to update Addon status",
               {{"file", file->path}, {"error", noted.error()}});
     co_return false;
   }
@@ -332,7 +333,8 @@ Task<Result<void>> Manifests::remove_object(ManifestObject object) {
                        object.ns, object.name, ""};
   const auto removed = co_await client_.remove(at, options);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-  log::info("app", "removed with its manifest", {{"object", object.to_string()}});
+  log::info("app", "deleted object that was removed from its manifest",
+            {{"object", object.to_string()}});
   co_return Result<void>();
 }
 
@@ -389,9 +391,10 @@ Task<Result<void>> Manifests::note(const ManifestFile* file, Outcome outcome) {
   const std::string detail = outcome.message.empty() ? "" : ": " + outcome.message;
   events_.event(**written, good ? "Normal" : "Warning", good ? "AppliedManifest" : outcome.reason,
                 what + file->path + detail);
-  log::write(good ? log::Level::info : log::Level::warn, "app",
-             good ? "manifest applied" : "manifest not applied",
-             {{"file", file->path}, {"objects", outcome.objects.size()}, {"why", outcome.message}});
+  log::write(
+      good ? log::Level::info : log::Level::warn, "app",
+      good ? "manifest applied" : "failed to apply manifest",
+      {{"file", file->path}, {"objects", outcome.objects.size()}, {"error", outcome.message}});
   co_return Result<void>();
 }
 

@@ -67,8 +67,8 @@ class Server {
       *exit_code = 1;
     } else if (options_.cluster_reset) {
       std::printf(
-          "This server is a cluster of its own again. Start it without --cluster-reset; the "
-          "others can only come back with empty data directories.\n");
+          "Cluster reset: this server is now the only member. Start it without --cluster-reset, "
+          "then rejoin the other servers with empty data directories.\n");
     } else {
       log::info("app", "skiff is ready",
                 {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
@@ -147,7 +147,7 @@ class Server {
       const bool good = range.length >= 8 && range.length <= (v6 ? 126 : 30);
       if (good || !runs_network()) continue;
       return Error{Code::bad_request,
-                   "--cluster-cidr " + range.to_string() + ": want a prefix from /8 to " +
+                   "--cluster-cidr " + range.to_string() + ": expected a prefix from /8 to " +
                        (v6 ? "/126, such as fd00:42::/56" : "/30, such as 10.42.0.0/16")};
     }
     return {};
@@ -201,7 +201,7 @@ class Server {
         dash == std::string::npos ? 0 : std::atoi(options_.node_ports.c_str() + dash + 1);
     if (o.node_port_min < 1 || o.node_port_max > 65535 || o.node_port_max < o.node_port_min) {
       return Error{Code::bad_request, "--service-node-port-range " + options_.node_ports +
-                                          ": want FIRST-LAST, such as 30000-32767"};
+                                          ": expected FIRST-LAST, such as 30000-32767"};
     }
     o.shared = cluster_ || siblings_;
     // Of several servers, the leader lists those that answer.
@@ -279,7 +279,7 @@ class Server {
     store::Store* store = store_.get();
     apiserver::HealthCheck check;
     check.name = "store";
-    const char* none = siblings_ ? "etcd does not answer: reads may be stale, writes fail"
+    const char* none = siblings_ ? "etcd is unavailable: reads may be stale, writes fail"
                                  : "no quorum: reads may be stale, writes fail";
     check.check = [store, none]() -> Result<void> {
       if (const auto error = store->failing()) return *error;
@@ -345,14 +345,14 @@ class Server {
     identity_ = fresh;
     const auto told = [](const char* who, const Result<void>& ok) {
       if (!ok)
-        log::error("app", "a renewed certificate is not used",
-                   {{"by", who}, {"error", ok.error()}});
+        log::error("app", "failed to load the renewed certificate",
+                   {{"component", who}, {"error", ok.error()}});
     };
-    told("the API", https_->set_tls(api_tls(fresh)));
-    told("calls to nodes", nodes_->set_tls(node_client_tls(fresh)));
+    told("API server", https_->set_tls(api_tls(fresh)));
+    told("kubelet client", nodes_->set_tls(node_client_tls(fresh)));
     told("the kubeconfig", write_kubeconfigs());
     api_->set_front_proxy(tls_identity(fresh.front_proxy));
-    if (cluster_) told("the other servers", cluster_->set_identity(fresh));
+    if (cluster_) told("Raft transport", cluster_->set_identity(fresh));
     worker_->set_identity(fresh);
   }
 
@@ -365,8 +365,7 @@ class Server {
   // of a new start, and it leaves none of them behind.
   Task<void> follow_address() {
     co_await address_lost(&clock_, options_.node_ip, "skiff0", true);
-    log::info("app", "this machine's address has changed: starting anew",
-              {{"lost", options_.node_ip}});
+    log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     address_lost_ = true;
     end();
   }
@@ -382,7 +381,9 @@ class Server {
     for (;;) {
       co_await signals.async_wait(asio::use_awaitable);
       const Result<void> read = co_await encryption_->reload();
-      if (!read) log::error("app", "encryption keys stay as they were", {{"error", read.error()}});
+      if (!read)
+        log::error("app", "failed to reload encryption keys; keeping the current keys",
+                   {{"error", read.error()}});
     }
   }
 
@@ -401,22 +402,22 @@ class Server {
     if (worker_) co_await worker_->stop_kubelet();
     stopping_ = "controllers and scheduler";
     if (leader_) co_await leader_->stop();
-    stopping_ = "the election in etcd";
+    stopping_ = "etcd leader election";
     if (siblings_) co_await siblings_->stop();
-    stopping_ = "the node's parts";
+    stopping_ = "node components";
     co_await end_all(&parts_, &clock_);
     stopping_ = "the container runtime";
     if (worker_) co_await worker_->stop();
     worker_.reset();
     manifests_.reset();
     leader_.reset();
-    stopping_ = "the leadership's handing over";
+    stopping_ = "leadership transfer";
     if (cluster_) co_await cluster_->hand_over();  // while the others can still be heard
     stopping_ = "open connections";
     if (tunnels_) co_await tunnels_->stop();
     if (listening_) co_await https_->stop(2s);
     https_.reset();
-    stopping_ = "the API's parts";
+    stopping_ = "API server components";
     co_await end_all(&core_, &clock_);
     own_api_.reset();
     api_.reset();
@@ -427,7 +428,7 @@ class Server {
     stopping_ = "the store";
     if (store_) {
       const Result<void> closed = co_await store_->close();
-      if (!closed) log::error("app", "store not closed cleanly", {{"error", closed.error()}});
+      if (!closed) log::error("app", "failed to close the datastore", {{"error", closed.error()}});
     }
     store_.reset();
     stopping_ = "connections to other servers";

@@ -106,8 +106,9 @@ td { border-top: 1px solid #8884; padding: 6px 12px 6px 0; vertical-align: top }
 )";
 
 std::string headline(const SimReport& r) {
-  return fmt::format("{} nodes for {}, played in {:.1f} s. Seed {}, outcome {}.", r.scenario.nodes,
-                     span_text(r.scenario.lasts), r.seconds, r.scenario.seed, r.state);
+  return fmt::format("{} nodes for {}, simulated in {:.1f} s. Seed {}, outcome {}.",
+                     r.scenario.nodes, span_text(r.scenario.lasts), r.seconds, r.scenario.seed,
+                     r.state);
 }
 
 }  // namespace
@@ -125,11 +126,11 @@ std::string as_text(const SimReport& report) {
                        span_text(s.at), s.running, s.starting, s.pending, s.succeeded, s.failed,
                        s.ready_nodes, s.cpu * 100, s.memory * 100);
   }
-  if (!report.scenario.events.empty()) out += "\nWhat was done:\n";
+  if (!report.scenario.events.empty()) out += "\nScenario events:\n";
   for (const SimEvent& e : report.scenario.events) {
     out += fmt::format("{:>7}  {}\n", span_text(e.at), e.text);
   }
-  if (!report.problems.empty()) out += "\nWhat the cluster complained of:\n";
+  if (!report.problems.empty()) out += "\nWarning events:\n";
   for (const SimProblem& p : report.problems) {
     out += fmt::format("{:>6}x  {}: {}\n", p.count, p.reason, p.message);
   }
@@ -150,7 +151,7 @@ std::string as_html(const SimReport& report) {
                 {"pending", "b", count(&SimSample::pending)},
                 {"failed", "c", count(&SimSample::failed)},
                 {"succeeded", "d", count(&SimSample::succeeded)}});
-  out += chart(report, "Asked for", "%", 100,
+  out += chart(report, "Resource requests", "%", 100,
                {{"cpu", "a", [](const SimSample& s) { return s.cpu * 100; }},
                 {"memory", "b", [](const SimSample& s) { return s.memory * 100; }}});
   out += chart(report, "Nodes", "", 1, {{"ready", "d", count(&SimSample::ready_nodes)}});

@@ -14,7 +14,7 @@ using api::Value;
 using Kind = SimEvent::Kind;
 
 Result<std::string> read_manifest(const std::filesystem::path& directory, const Value& name) {
-  if (name.as_string().empty()) return bad_request("want the name of a file with manifests");
+  if (name.as_string().empty()) return bad_request("expected the name of a file with manifests");
   return files::read(directory / name.as_string());
 }
 
@@ -31,14 +31,14 @@ Result<SimEvent> parse_event(const Value& document, const std::filesystem::path&
     const std::string_view name = m.name;
     if (name == "at") continue;
     if (!out.text.empty())
-      return bad_request("an event is one thing: apply, silent, back or restart");
+      return bad_request("an event must have exactly one of apply, silent, back and restart");
     if (name == "apply") {
       SKIFF_TRY(out.manifest, read_manifest(directory, m.value));
       out.text = m.value.as_string() + " is applied";
     } else if (name == "silent" || name == "back") {
       out.kind = name == "silent" ? Kind::silent : Kind::back;
       for (const Value& node : m.value.items()) out.nodes.push_back(node.as_string());
-      out.text = names_of(out.nodes) + (name == "silent" ? " fall silent" : " come back");
+      out.text = names_of(out.nodes) + (name == "silent" ? " become unreachable" : " recover");
     } else if (name == "restart") {
       out.kind = Kind::restart;
       out.text = "the control plane is killed and starts again";
@@ -46,7 +46,7 @@ Result<SimEvent> parse_event(const Value& document, const std::filesystem::path&
       return bad_request("unknown field \"" + std::string(name) + "\"");
     }
   }
-  if (out.text.empty()) return bad_request("want one of apply, silent, back and restart");
+  if (out.text.empty()) return bad_request("expected one of apply, silent, back and restart");
   return out;
 }
 
@@ -54,7 +54,7 @@ Result<void> read_field(std::string_view name, const Value& value,
                         const std::filesystem::path& directory, SimScenario& out) {
   if (name == "nodes") {
     out.nodes = value.as_int(-1);
-    if (out.nodes < 0) return bad_request("want a number");
+    if (out.nodes < 0) return bad_request("expected a number");
   } else if (name == "seed") {
     out.seed = static_cast<std::uint64_t>(value.as_int());
   } else if (name == "lasts") {
@@ -71,7 +71,7 @@ Result<void> read_field(std::string_view name, const Value& value,
     }
   } else if (name != "pods") {
     return bad_request(
-        "there is no such field; there are nodes, seed, lasts, manifests, pods and events");
+        "unknown field; valid fields are nodes, seed, lasts, manifests, pods and events");
   }
   return {};
 }

@@ -24,11 +24,11 @@ Task<Result<std::string>> read_line(http::ByteStream* stream) {
     char c = 0;
     const std::span<char> room(&c, 1);
     SKIFF_CO_TRY(const std::size_t bytes, co_await stream->read_some(room));
-    if (bytes == 0) co_return Error{Code::unavailable, "the server ended the connection"};
+    if (bytes == 0) co_return Error{Code::unavailable, "the server closed the connection"};
     if (c == '\n') co_return line;
     line += c;
   }
-  co_return Error{Code::bad_request, "the server did not say where the connection shall lead"};
+  co_return Error{Code::bad_request, "the server sent no tunnel target"};
 }
 
 }  // namespace
@@ -44,7 +44,7 @@ Result<TunnelTarget> TunnelTarget::parse(const std::string& text, const TunnelOp
   const auto address = netlink::IpAddress::parse(out.host);
   const bool pod = address && options.pods.contains(*address);
   if (error != std::errc() || stop != end || out.port == 0 || !pod) {
-    return Error{Code::bad_request, "a tunnel leads to pods and the kubelet, not to " + text};
+    return Error{Code::bad_request, "the tunnel target must be a pod or the kubelet, not " + text};
   }
   return out;
 }
@@ -63,8 +63,8 @@ Task<Result<std::unique_ptr<http::ByteStream>>> AgentTunnel::open() {
   SKIFF_CO_TRY(const auto answer, co_await http_.stream(std::move(request)));
   if (answer->status() == 101) co_return answer->upgraded();
   if (answer->status() == 204) co_return nullptr;
-  co_return Error{Code::unavailable,
-                  "the server answers " + std::to_string(answer->status()) + " to " + kTunnelPath};
+  co_return Error{Code::unavailable, "the server returned " + std::to_string(answer->status()) +
+                                         " for " + kTunnelPath};
 }
 
 Task<void> AgentTunnel::keep(TaskGroup* group) {
@@ -87,7 +87,7 @@ Task<void> AgentTunnel::keep(TaskGroup* group) {
       group->spawn("tunnel in use", std::move(leading));
       continue;
     }
-    log::debug("app", "no tunnel to the server",
+    log::debug("app", "failed to open a tunnel to the server",
                {{"server", options_.server}, {"error", target.error()}});
     co_await env_.clock->sleep_for(pause);
     pause = std::min(pause * 2, kLongestPause);
@@ -97,7 +97,7 @@ Task<void> AgentTunnel::keep(TaskGroup* group) {
 Task<void> AgentTunnel::lead(std::unique_ptr<http::ByteStream> server, std::string target) {
   const auto to = TunnelTarget::parse(target, options_);
   if (!to) {
-    log::warn("app", "a connection of the server's leads nowhere", {{"error", to.error()}});
+    log::warn("app", "failed to connect to the tunnel target", {{"error", to.error()}});
     co_return;
   }
   const auto there = co_await PlainStream::connect(env_, to->host, to->port, kConnectTimeout);

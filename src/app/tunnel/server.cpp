@@ -61,7 +61,7 @@ Task<bool> Tunnels::reachable(std::string name, std::string peer) {
 
 void Tunnels::enter(const std::string& name, Spare* spare) {
   Site& site = sites_[name];
-  if (site.connections++ == 0) log::info("app", "a node is reached by tunnel", {{"node", name}});
+  if (site.connections++ == 0) log::info("app", "node tunnel connected", {{"node", name}});
   site.spares.push_back(spare);
   changed_.notify_all();
 }
@@ -77,7 +77,7 @@ void Tunnels::leave(const std::string& name, Spare* spare) {
 Task<void> Tunnels::handle(http::Request request, http::Exchange& exchange) {
   const std::string name = node_of(request);
   if (name.empty()) {
-    const Error refused{Code::forbidden, "this asks for the certificate of one of the nodes"};
+    const Error refused{Code::forbidden, "a node client certificate is required"};
     exchange.respond(apiserver::status_response(refused));
     co_return;
   }
@@ -130,7 +130,8 @@ std::string Tunnels::way(const std::string& node, const std::string& target) {
   if (!ec) acceptor->bind(here, ec);
   if (!ec) acceptor->listen(asio::socket_base::max_listen_connections, ec);
   if (ec || ports.size() >= kMostPorts) {
-    log::warn("app", "no port to begin a tunnel at", {{"node", node}, {"error", ec.message()}});
+    log::warn("app", "failed to listen on a local tunnel port",
+              {{"node", node}, {"error", ec.message()}});
     return kHere + "0";  // where nobody answers
   }
   const int port = acceptor->local_endpoint(ec).port();
@@ -182,7 +183,7 @@ Task<void> Tunnels::carry(tcp::socket socket, std::string node, std::string targ
     auto ending = env_.clock->sleep_until(end);
     co_await race(std::move(waiting), std::move(ending));
   }
-  log::warn("app", "a node has opened no connection to be reached by", {{"node", node}});
+  log::warn("app", "no tunnel connection is available for the node", {{"node", node}});
 }
 
 Task<void> Tunnels::stop() {

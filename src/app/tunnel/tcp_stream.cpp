@@ -25,7 +25,7 @@ Task<Result<std::unique_ptr<PlainStream>>> PlainStream::connect(Env env, std::st
                                                                 Duration patience) {
   boost::system::error_code bad;
   const auto address = asio::ip::make_address(host, bad);
-  if (bad) co_return Error{Code::bad_request, "\"" + host + "\" is no address"};
+  if (bad) co_return Error{Code::bad_request, "\"" + host + "\" is not a valid IP address"};
   auto connecting = connect_to(env.executor, tcp::endpoint(address, port));
   co_return co_await with_timeout(*env.clock, patience, std::string("connecting"),
                                   std::move(connecting));

@@ -319,11 +319,11 @@ std::string helm_target_namespace(const Value& chart) {
 std::string helm_not_ours(const Value& chart) {
   const Value& spec = chart["spec"];
   const Value& annotations = chart["metadata"]["annotations"];
-  if (annotations.has(kUnmanaged)) return "its annotation says that nobody is to";
+  if (annotations.has(kUnmanaged)) return "it is annotated as unmanaged";
   const std::string& manager = annotations[kManagedBy].as_string();
-  if (!manager.empty() && manager != kHelmController) return manager + " does";
+  if (!manager.empty() && manager != kHelmController) return manager + " manages it";
   if (text(spec, "chart").empty() && text(spec, "chartContent").empty()) {
-    return "it names no chart";
+    return "it specifies no chart";
   }
   return "";
 }

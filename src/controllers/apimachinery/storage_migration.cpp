@@ -97,7 +97,8 @@ Task<Result<void>> MigrationController::migrate(std::string group, std::string p
   const auto definition = co_await context_.client->get(at);
   if (!definition && definition.error().code != Code::not_found) co_return definition.error();
   const auto served = definition ? custom_resource((*definition)->root()) : std::nullopt;
-  if (!served) co_return Error{Code::invalid, "this cluster stores no " + at.name};
+  if (!served)
+    co_return Error{Code::invalid, "this cluster does not store the resource " + at.name};
   SKIFF_CO_CHECK(co_await rewrite_all(served->ref));
   // A conflict, and so another round, if the definition has changed meanwhile.
   Value status = migrated_status(**definition);

@@ -41,8 +41,8 @@ Result<void> check_usages(const Usages& usages, const std::string& purpose) {
   Usages rest = usages;
   rest.erase("key encipherment");
   if (rest == Usages{"digital signature", purpose}) return {};
-  return invalid("usages did not match: want \"digital signature\", \"" + purpose +
-                 "\" and perhaps \"key encipherment\"");
+  return invalid("usages did not match: expected \"digital signature\", \"" + purpose +
+                 "\" and optionally \"key encipherment\"");
 }
 
 // For people: "client auth", and what goes with it where it is wanted.
@@ -52,8 +52,8 @@ Result<void> check_client_usages(const Usages& usages) {
   rest.erase("key encipherment");
   if (rest == Usages{"client auth"}) return {};
   return invalid(
-      "usages did not match: want \"client auth\", and nothing beyond \"digital "
-      "signature\" and \"key encipherment\"");
+      "usages did not match: expected \"client auth\", and nothing beyond \"digital signature\" "
+      "and \"key encipherment\"");
 }
 
 Result<void> check_node_name(const pki::Subject& subject) {
@@ -86,9 +86,9 @@ std::optional<std::string> approval(const Value& request, const pki::SigningRequ
   const std::string& name = wanted.subject.common_name;
   const bool itself = in_group(request, kNodes) && request["spec"]["username"].as_string() == name;
   if (signer == kNodeClient) {
-    if (itself) return "a node asks for its next client certificate";
+    if (itself) return "Auto-approved renewal of a node client certificate";
     if (!in_group(request, kBootstrappers)) return std::nullopt;
-    return "a new node asks for its client certificate with a bootstrap token";
+    return "Auto-approved node client certificate requested with a bootstrap token";
   }
   if (signer != kNodeServer || !itself) return std::nullopt;
   const std::string own = name.substr(kNodePrefix.size());
@@ -96,7 +96,7 @@ std::optional<std::string> approval(const Value& request, const pki::SigningRequ
       std::ranges::any_of(wanted.dns_names, [&](const std::string& n) { return n != own; }) ||
       std::ranges::any_of(wanted.ip_addresses, taken);
   if (others) return std::nullopt;
-  return "a node asks for a serving certificate of its own name and addresses";
+  return "Auto-approved serving certificate for the node's own name and addresses";
 }
 
 Result<pki::LeafOptions> certificate_for(const Value& request, const pki::SigningRequest& wanted) {
@@ -116,18 +116,20 @@ Result<pki::LeafOptions> certificate_for(const Value& request, const pki::Signin
   } else if (signer == kNodeClient) {
     SKIFF_CHECK(check_node_name(wanted.subject));
     SKIFF_CHECK(check_usages(usages, "client auth"));
-    if (!nameless(wanted)) return invalid("names are not allowed in a client certificate");
+    if (!nameless(wanted))
+      return invalid("subject alternative names are not allowed in a client certificate");
     leaf.client = true;
   } else if (signer == kNodeServer) {
     SKIFF_CHECK(check_node_name(wanted.subject));
     SKIFF_CHECK(check_usages(usages, "server auth"));
     const bool none = wanted.dns_names.empty() && wanted.ip_addresses.empty();
     if (none || !wanted.email_addresses.empty() || !wanted.uris.empty()) {
-      return invalid("want DNS names or addresses, and nothing else");
+      return invalid(
+          "subject alternative names are required and must be DNS names or IP addresses");
     }
     leaf.server = true;
   } else {
-    return Error{Code::not_found, "no signer of this cluster is called " + signer};
+    return Error{Code::not_found, "unknown signer " + signer};
   }
   return leaf;
 }

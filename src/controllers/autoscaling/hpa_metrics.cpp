@@ -47,7 +47,7 @@ Error unreachable(std::string_view which, const Error& why) {
 }  // namespace
 
 Task<Result<Value>> MetricsReader::get(std::string path, ApiQuery query) const {
-  if (!read_) co_return Error{Code::unavailable, "the API cannot be asked from here"};
+  if (!read_) co_return Error{Code::unavailable, "no metrics API client is configured"};
   co_return co_await read_(std::move(path), std::move(query));
 }
 

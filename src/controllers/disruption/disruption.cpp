@@ -137,8 +137,8 @@ Task<Result<std::int64_t>> DisruptionController::expected_scale(
     ref = ref.at(ns, owner["name"].as_string()).sub("scale");
     const auto scale = co_await context_.client->get(ref);
     if (!scale)
-      co_return annotate(scale.error(), "the scale of " + owner["kind"].as_string() + " " +
-                                            owner["name"].as_string());
+      co_return annotate(scale.error(), "failed to get the scale of " + owner["kind"].as_string() +
+                                            " " + owner["name"].as_string());
     sum += (**scale)["spec"]["replicas"].as_int();
   }
   co_return sum;

@@ -120,8 +120,8 @@ Task<Result<Remains>> NamespaceController::empty(std::string ns) {
     // A custom kind may go at any time, and all its objects with it.
     if (!done && done.error().code != Code::not_found) {
       remains.failure = done.error().message;
-      log::warn("controllers", "cannot empty namespace",
-                {{"namespace", ns}, {"resource", content.plural}, {"why", done.error()}});
+      log::warn("controllers", "failed to delete namespace content",
+                {{"namespace", ns}, {"resource", content.plural}, {"error", done.error()}});
     }
     if (pods && !remains.instances.empty()) break;
   }

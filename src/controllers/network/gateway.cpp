@@ -80,7 +80,7 @@ Task<void> GatewayController::begin(TaskGroup* group) {
     const auto made = co_await context_.client->create(resources::kCustomResourceDefinitions,
                                                        std::move(definition));
     if (!made && made.error().code != Code::already_exists) {
-      log::warn("controllers", "a kind of the Gateway API is missing", {{"error", made.error()}});
+      log::warn("controllers", "failed to install Gateway API CRD", {{"error", made.error()}});
     }
   }
   const std::vector<Ref> needed = {gateway_kind("gatewayclasses"), gateway_kind("gateways"),
@@ -118,7 +118,7 @@ Task<void> GatewayController::look_at_certificates() {
         const NamespacedName key{ns.empty() ? gateway->ns() : ns, ref["name"].as_string()};
         const auto secret = co_await context_.client->get(resources::kSecrets.at(key));
         if (!secret) {
-          certificates_[key] = "there is no such Secret";
+          certificates_[key] = "Secret not found";
           continue;
         }
         const auto crt = pki::base64_decode((**secret)["data"]["tls.crt"].as_string());
@@ -237,7 +237,8 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
   for (const ObjectPtr& one : oldest_first(known_.classes)) {
     if ((*one)["spec"]["controllerName"].as_string() != kGatewayController) continue;
     Value status = (*one)["status"];
-    const Verdicts accepted = {{"Accepted", true, "Accepted", "Served by the nodes' own proxies"}};
+    const Verdicts accepted = {
+        {"Accepted", true, "Accepted", "Handled by the built-in ingress proxy"}};
     set(status, accepted, *one);
     SKIFF_CO_CHECK(co_await store(&known_.classes, gateway_kind("gatewayclasses"), one,
                                   std::move(status), &outcome));

@@ -81,7 +81,7 @@ class LoadBalancerController final : public LoopController {
   // Who has a port of this service already; "" when all are free.
   std::string holder_of_ports(const api::Object& service) const {
     for (const std::string& port : balancer_ports(service.root())) {
-      if (reserved_.contains(port)) return port + " is the nodes' own";
+      if (reserved_.contains(port)) return port + " is reserved by the nodes";
       for (const ObjectPtr& rival : services_.by_index(kByPort, port)) {
         if (rival->uid() != service.uid() && came_first(*rival, service)) {
           return port + " belongs to Service " + rival->key().to_string();

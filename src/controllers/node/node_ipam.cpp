@@ -124,11 +124,10 @@ void NodeIpamController::note(const ObjectPtr& previous, const ObjectPtr& curren
     if (!doubled) continue;
     const auto& [first, node] = *doubled;
     event(*node, "Warning", "CIDRConflict",
-          "Pod range " + (*node)["spec"]["podCIDR"].as_string() + " is also that of node " +
-              first->name() +
-              ": delete this Node and restart its server, and it gets a range of its own");
-    log::error("controllers", "two nodes have one range of pod addresses",
-               {{"node", node->name()}, {"other", first->name()}});
+          "Pod CIDR " + (*node)["spec"]["podCIDR"].as_string() + " is also assigned to node " +
+              first->name() + "; delete this Node and restart skiff on it to allocate a new one");
+    log::error("controllers", "two nodes have the same pod CIDR",
+               {{"node", node->name()}, {"other_node", first->name()}});
   }
   // The pods of a simulated node have addresses that lead nowhere.
   if ((*current)["spec"]["podCIDRs"].empty() && has_machine(*current) &&
@@ -194,7 +193,7 @@ void NodeIpamController::tell(const std::vector<ObjectPtr>& left_out) {
     if (told_.contains(node->uid())) continue;
     event(*node, "Normal", "CIDRNotAvailable",
           "Node " + node->name() + " status is now: CIDRNotAvailable");
-    log::error("controllers", "no range of pod addresses is left for a node",
+    log::error("controllers", "failed to allocate pod CIDR: the cluster CIDR is exhausted",
                {{"node", node->name()}, {"clusterCIDR", cluster_}});
   }
   told_ = std::move(troubled);
@@ -215,7 +214,7 @@ Task<Result<Outcome>> NodeIpamController::reconcile(NamespacedName) {
     const auto& [node, ranges] = given[i];
     if (results[i]) {
       outcome.wrote(nodes_, **results[i]);
-      log::info("controllers", "a node has its range of pod addresses",
+      log::info("controllers", "pod CIDR allocated",
                 {{"node", node->name()}, {"podCIDR", ranges.front().to_string()}});
       continue;
     }

@@ -225,7 +225,7 @@ Task<Result<ObjectPtr>> NodeLifecycleController::silence(ObjectPtr node, Outcome
   const auto written = co_await update_status(resources::kNodes, node, std::move(status));
   if (!written) co_return written.error();
   outcome->wrote(nodes_, **written);
-  log::warn("controllers", "node has gone silent", {{"node", node->name()}});
+  log::warn("controllers", "node stopped sending heartbeats", {{"node", node->name()}});
   event(**written, "Normal", "NodeNotReady",
         "Node " + node->name() + " status is now: NodeNotReady");
   co_return *written;

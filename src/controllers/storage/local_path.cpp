@@ -54,11 +54,11 @@ class LocalPath final : public LoopController {
     Outcome outcome;
     if (claim->annotations()[kProvisioner].as_string() != kLocalPath) co_return outcome;
     const ObjectPtr storage_class = classes_.get("", api::storage_class_of(claim->root()));
-    if (!storage_class) co_return Error{Code::not_found, "the claim's StorageClass is gone"};
+    if (!storage_class) co_return Error{Code::not_found, "the PVC's StorageClass no longer exists"};
     const ObjectPtr node = nodes_.get("", claim->annotations()[kSelectedNode].as_string());
     Result<Value> made = Error{Code::invalid,
-                               "directories are made on the node of the first pod: the class needs "
-                               "volumeBindingMode WaitForFirstConsumer"};
+                               "local-path volumes are created on the first pod's node; the "
+                               "StorageClass needs volumeBindingMode WaitForFirstConsumer"};
     if (node) made = local_volume(*claim, *storage_class, *node);
     if (!made) {
       event(*claim, "Warning", "ProvisioningFailed",

@@ -102,7 +102,8 @@ Result<Value> local_volume(const api::Object& claim, const api::Object& storage_
   const std::string directory =
       simulated ? "/simulated" : node.annotations()[kLocalDirectory].as_string();
   if (directory.empty()) {
-    return Error{Code::unavailable, "node " + node.name() + " offers no directory for volumes"};
+    return Error{Code::unavailable,
+                 "node " + node.name() + " has no directory for local-path volumes"};
   }
   if (claim["spec"]["volumeMode"].as_string_or("Filesystem") != "Filesystem") {
     return Error{Code::invalid,

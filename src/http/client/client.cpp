@@ -87,7 +87,7 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url) {
     auto stream = std::make_unique<Stream>(env.executor, *fd, scratch);
     co_await stream->writable();
     if (const int number = connect_error(*fd); number != 0) {
-      const std::string text = errno_error(number, "cannot connect to " + endpoint.text).message;
+      const std::string text = errno_error(number, "failed to connect to " + endpoint.text).message;
       problem = Error{Code::unavailable, text};
       continue;
     }

@@ -169,7 +169,7 @@ Link::Link(const Env& env, const ClientOptions& options, int fd, Scratch& scratc
   nghttp2_session_callbacks* c = nullptr;
   nghttp2_option* o = nullptr;
   SKIFF_ASSERT(nghttp2_session_callbacks_new(&c) == 0 && nghttp2_option_new(&o) == 0,
-               "nghttp2 has no memory");
+               "nghttp2 is out of memory");
   nghttp2_session_callbacks_set_on_header_callback(c, Callbacks::header);
   nghttp2_session_callbacks_set_on_data_chunk_recv_callback(c, Callbacks::data);
   nghttp2_session_callbacks_set_on_frame_recv_callback(c, Callbacks::received);
@@ -177,7 +177,7 @@ Link::Link(const Env& env, const ClientOptions& options, int fd, Scratch& scratc
   nghttp2_session_callbacks_set_on_frame_not_send_callback(c, Callbacks::not_sent);
   nghttp2_session_callbacks_set_on_stream_close_callback(c, Callbacks::closed);
   nghttp2_option_set_no_auto_window_update(o, 1);
-  SKIFF_ASSERT(nghttp2_session_client_new2(&session_, c, this, o) == 0, "nghttp2 has no memory");
+  SKIFF_ASSERT(nghttp2_session_client_new2(&session_, c, this, o) == 0, "nghttp2 is out of memory");
   nghttp2_option_del(o);
   nghttp2_session_callbacks_del(c);
   const nghttp2_settings_entry settings[] = {{NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
@@ -293,7 +293,7 @@ class Call final : public RequestStream {
       if (part.empty()) co_return all;
       all += part;
     }
-    co_return Error{Code::too_large, "the answer is too long"};
+    co_return Error{Code::too_large, "the response is too long"};
   }
 
  private:
@@ -336,7 +336,8 @@ struct H2cClient::State {
     for (auto [at, end] = links.equal_range(url.authority()); at != end; ++at) {
       if (at->second->has_room()) return at->second;
     }
-    if (!is_numeric(url.host)) return Error{Code::bad_request, url.host + " is no IP address"};
+    if (!is_numeric(url.host))
+      return Error{Code::bad_request, url.host + " is not a valid IP address"};
     SKIFF_TRY(const auto endpoints, resolve(url.host, url.port));
     SKIFF_TRY(const int fd, start_connect(endpoints.front()));
     auto link = std::make_shared<Link>(env, options, fd, scratch);
@@ -378,7 +379,8 @@ Task<Result<std::unique_ptr<RequestStream>>> H2cClient::begin(ClientRequest requ
   Task<Result<void>> waiting = call->begun();
   const auto begun = co_await race_for(
       std::move(waiting), state_->env.clock->sleep_for(state_->options.connect_timeout));
-  if (!begun || !*begun) co_return Error{Code::unavailable, url.authority() + " takes no request"};
+  if (!begun || !*begun)
+    co_return Error{Code::unavailable, url.authority() + " did not accept the request"};
   if (request.sent != nullptr) *request.sent = true;
   co_return std::unique_ptr<RequestStream>(std::move(call));
 }

@@ -49,7 +49,7 @@ class ClientBytes final : public ByteStream {
   }
 
  private:
-  static Error broken() { return {Code::unavailable, "the connection broke"}; }
+  static Error broken() { return {Code::unavailable, "the connection was lost"}; }
 
   std::shared_ptr<Pool> pool_;
   std::unique_ptr<Stream> stream_;
@@ -84,7 +84,7 @@ Task<Result<void>> Answer::send_part(Outgoing out) {
     const IoStatus status = stream_->write_now(out);
     if (status == IoStatus::ok) co_return Result<void>{};
     if (status != IoStatus::would_block) {
-      co_return Error{Code::unavailable, "the server takes no more of the request"};
+      co_return Error{Code::unavailable, "the server stopped reading the request"};
     }
     co_await stream_->writable();
   }
@@ -163,11 +163,10 @@ Task<Result<void>> Answer::advance() {
   const bool refused = stream_->certificate_refused();
   stream_->close();
   if (refused) {
-    co_return Error{Code::unauthorized,
-                    "the server wants a client certificate that it trusts, and got none such"};
+    co_return Error{Code::unauthorized, "the server requires a trusted client certificate"};
   }
   const std::string& problem = parser_->problem();
-  co_return Error{Code::unavailable, problem.empty() ? "the connection broke" : problem};
+  co_return Error{Code::unavailable, problem.empty() ? "the connection was lost" : problem};
 }
 
 Task<Result<void>> Answer::read_header() {
@@ -196,7 +195,7 @@ Task<Result<std::string>> Answer::read_all(std::size_t limit) {
     if (part->empty()) co_return whole;
     if (whole.size() + part->size() > limit) {
       co_return Error{Code::too_large,
-                      "the answer is longer than " + std::to_string(limit) + " bytes"};
+                      "the response is longer than " + std::to_string(limit) + " bytes"};
     }
     if (whole.empty()) {
       whole = std::move(*part);
@@ -207,7 +206,8 @@ Task<Result<std::string>> Answer::read_all(std::size_t limit) {
 }
 
 std::unique_ptr<ByteStream> Answer::upgraded() {
-  SKIFF_ASSERT(complete_ && stream_ && status() == 101, "only an upgrade leaves a connection");
+  SKIFF_ASSERT(complete_ && stream_ && status() == 101,
+               "the connection can only be taken after an upgrade");
   return std::make_unique<ClientBytes>(pool_, std::move(stream_), std::move(input_));
 }
 

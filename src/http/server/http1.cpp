@@ -153,7 +153,7 @@ Task<bool> Http1::finish() {
   if (form_ == Form::streamed) co_return co_await finish_stream();
   if (form_ == Form::none || aborted_) {
     keep_alive_ = keep_alive_ && !aborted_;
-    response_ = core_.refusal({500, "the request was left without an answer"});
+    response_ = core_.refusal({500, "the handler sent no response"});
     form_ = Form::whole;
   }
   co_return co_await finish_whole();

@@ -49,8 +49,8 @@ class UpgradedStream final : public ByteStream {
 };
 
 Error Http1::gone_error() const {
-  return expired_ ? Error{Code::canceled, "the client does not read what it asked for"}
-                  : Error{Code::canceled, "the client has gone away"};
+  return expired_ ? Error{Code::canceled, "timed out writing the response to the client"}
+                  : Error{Code::canceled, "the client disconnected"};
 }
 
 Task<Result<void>> Http1::send(Outgoing out) {
@@ -73,13 +73,13 @@ Task<Result<void>> Http1::send(Outgoing out) {
 }
 
 void Http1::respond(Response response) {
-  SKIFF_ASSERT(form_ == Form::none, "a request was answered twice");
+  SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
   form_ = Form::whole;
   response_ = std::move(response);
 }
 
 Task<Result<void>> Http1::start(Response response) {
-  SKIFF_ASSERT(form_ == Form::none, "a request was answered twice");
+  SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
   form_ = Form::streamed;
   patient_ = response.patient;
   chunked_ = minor_version_ > 0 && !response.length;
@@ -125,7 +125,7 @@ Task<Result<void>> Http1::write(Buffers part) {
   if (left_) {
     if (size > *left_) {
       aborted_ = true;
-      co_return Error{Code::internal, "a body is longer than was announced"};
+      co_return Error{Code::internal, "the body exceeds its Content-Length"};
     }
     *left_ -= size;
   }
@@ -172,7 +172,7 @@ void Http1::body_has_come() {
 }
 
 Task<Result<ByteStream*>> Http1::upgrade(Headers headers) {
-  SKIFF_ASSERT(form_ == Form::none, "a request was answered twice");
+  SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
   form_ = Form::upgraded;
   patient_ = true;  // a person may look at a page of output for a while
   keep_alive_ = false;

@@ -135,7 +135,7 @@ Task<void> Http2Exchange::run() {
   if (!handled_well(error)) aborted_ = true;
   if (form_ == Form::none || (form_ == Form::whole && aborted_)) {
     form_ = Form::whole;
-    response_ = http2_.connection().core.refusal({500, "the request was left without an answer"});
+    response_ = http2_.connection().core.refusal({500, "the handler sent no response"});
   }
   const auto state = co_await asio::this_coro::cancellation_state;
   // Once cancelled, a task can await nothing more.
@@ -165,7 +165,7 @@ void Http2Exchange::finish() {
 // --- the answer ----------------------------------------------------------------------------------
 
 void Http2Exchange::respond(Response response) {
-  SKIFF_ASSERT(form_ == Form::none, "a request was answered twice");
+  SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
   form_ = Form::whole;
   response_ = std::move(response);
 }
@@ -200,7 +200,7 @@ void Http2Exchange::send_whole(Response response) {
 }
 
 Task<Result<void>> Http2Exchange::start(Response response) {
-  SKIFF_ASSERT(form_ == Form::none, "a request was answered twice");
+  SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
   form_ = Form::streamed;
   patient_ = response.patient;
   if (closed_) co_return gone_error();
@@ -275,14 +275,14 @@ Task<void> Http2Exchange::abandoned() {
 }
 
 Task<Result<ByteStream*>> Http2Exchange::upgrade(Headers /*headers*/) {
-  co_return Error{Code::bad_request, "HTTP/2 has no upgrades: ask again over HTTP/1.1"};
+  co_return Error{Code::bad_request, "HTTP/2 does not support upgrades; retry over HTTP/1.1"};
 }
 
 // --- the end -------------------------------------------------------------------------------------
 
 Error Http2Exchange::gone_error() const {
-  return expired_ ? Error{Code::canceled, "the client does not read what it asked for"}
-                  : Error{Code::canceled, "the client has gone away"};
+  return expired_ ? Error{Code::canceled, "timed out writing the response to the client"}
+                  : Error{Code::canceled, "the client disconnected"};
 }
 
 void Http2Exchange::reset(std::uint32_t error_code) {

@@ -65,7 +65,7 @@ bool Server::Impl::accept_some() {
       crowd = std::max(crowd, connections.size());
       added->begin();
     } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
-      log::warn("http", "cannot accept connections: raise the limit of open files",
+      log::warn("http", "failed to accept connections; raise the open file limit",
                 {{"server", options.name}, {"error", errno_error(errno, "accept")}});
       return false;
     } else if (errno != EINTR && errno != ECONNABORTED) {
@@ -142,7 +142,7 @@ void Server::Impl::register_metrics() {
   if (env.metrics == nullptr) return;
   open_connections = &env.metrics->gauge("skiff_http_connections", "Open connections.", {"server"},
                                          {options.name});
-  requests = &env.metrics->counter("skiff_http_requests_total", "Requests handed to a handler.",
+  requests = &env.metrics->counter("skiff_http_requests_total", "Requests dispatched to a handler.",
                                    {"server"}, {options.name});
   refusals = &env.metrics->counter("skiff_http_refusals_total",
                                    "Requests refused as malformed, too large or too slow.",

@@ -55,7 +55,7 @@ class SpdyChannels final : public Channels {
   }
 
  private:
-  static Error over() { return {Code::canceled, "the client has gone away"}; }
+  static Error over() { return {Code::canceled, "the client disconnected"}; }
 
   Task<Result<void>> send(std::string head, std::string bytes) {
     const Turns::Turn turn = co_await turns_.wait();

@@ -35,7 +35,7 @@ std::uint32_t take32(std::string_view& bytes) {
 }
 
 Error broken(std::string_view what) {
-  return {Code::bad_request, "broken SPDY frame: " + std::string(what)};
+  return {Code::bad_request, "malformed SPDY frame: " + std::string(what)};
 }
 
 std::string control_head(FrameType type, std::uint8_t flags, std::size_t size) {
@@ -86,7 +86,7 @@ const std::string& dictionary() {
 }
 
 Inflater::Inflater() : stream_(std::make_unique<z_stream_s>()) {
-  SKIFF_ASSERT(inflateInit(stream_.get()) == Z_OK, "zlib does not start");
+  SKIFF_ASSERT(inflateInit(stream_.get()) == Z_OK, "failed to initialize zlib");
 }
 
 Inflater::~Inflater() { inflateEnd(stream_.get()); }
@@ -111,9 +111,9 @@ Result<std::string> Inflater::inflate(std::string_view block, std::size_t limit)
       continue;
     }
     // Z_BUF_ERROR: all is read and there is nothing more to say.
-    if (state != Z_OK && state != Z_BUF_ERROR) return broken("its headers cannot be unpacked");
+    if (state != Z_OK && state != Z_BUF_ERROR) return broken("its headers cannot be decompressed");
     if (z.avail_in == 0 && z.avail_out > 0) return out;
-    if (state == Z_BUF_ERROR) return broken("its headers cannot be unpacked");
+    if (state == Z_BUF_ERROR) return broken("its headers cannot be decompressed");
   }
 }
 
@@ -135,7 +135,7 @@ Result<Headers> Decoder::headers(std::string_view block) {
   for (std::uint32_t i = 0; i < count; ++i) {
     const auto name = take_text();
     auto value = name ? take_text() : std::nullopt;
-    if (!value || name->empty()) return broken("its headers are cut off");
+    if (!value || name->empty()) return broken("its headers are truncated");
     while (!value->empty()) {  // several values of one name are divided by a zero byte
       out.add(std::string(*name), std::string(take_part(*value, '\0')));
     }
@@ -219,7 +219,7 @@ Encoder::Encoder() : stream_(std::make_unique<z_stream_s>()) {
   // Headers are few and short here: the smallest window and little memory do.
   const int started =
       deflateInit2(stream_.get(), Z_BEST_SPEED, Z_DEFLATED, 11, 1, Z_DEFAULT_STRATEGY);
-  SKIFF_ASSERT(started == Z_OK, "zlib does not start");
+  SKIFF_ASSERT(started == Z_OK, "failed to initialize zlib");
   deflateSetDictionary(stream_.get(), bytes_of(words), static_cast<uInt>(words.size()));
 }
 
@@ -241,7 +241,7 @@ std::string Encoder::compress(const Headers& headers) {
   z.next_out = reinterpret_cast<Bytef*>(out.data());
   z.avail_out = static_cast<uInt>(out.size());
   deflate(&z, Z_SYNC_FLUSH);
-  SKIFF_ASSERT(z.avail_in == 0 && z.avail_out > 0, "there is room for all");
+  SKIFF_ASSERT(z.avail_in == 0 && z.avail_out > 0, "the compression buffer is too small");
   out.resize(out.size() - z.avail_out);
   return out;
 }

@@ -99,7 +99,7 @@ Task<Result<std::unique_ptr<WebSocket>>> WebSocket::accept(Env env, Request requ
   beast::error_code error;
   co_await impl->stream.async_accept(handshake, asio::redirect_error(asio::use_awaitable, error));
   if (error && exchange->answered()) co_return gone();
-  if (error) co_return Error{Code::bad_request, "this is no WebSocket handshake of RFC 6455"};
+  if (error) co_return Error{Code::bad_request, "invalid WebSocket handshake (RFC 6455)"};
   co_return std::unique_ptr<WebSocket>(new WebSocket(std::move(impl)));
 }
 

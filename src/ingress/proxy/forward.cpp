@@ -134,7 +134,7 @@ Task<void> Forwarder::forward(Work* work) {
   std::uint64_t all = 0;
   for (const Share& share : route->shares) all += share.weight;
   if (all == 0) {
-    refuse(work, 500, "The route leads to no service.");
+    refuse(work, 500, "The route has no backend.");
     co_return;
   }
   std::uint64_t drawn = env_.random->below(all);
@@ -144,7 +144,7 @@ Task<void> Forwarder::forward(Work* work) {
     drawn -= share.weight;
   }
   if (work->share->pool.empty()) {
-    refuse(work, 500, "The route's backend cannot be used; its status says why.");
+    refuse(work, 500, "The route's backend is invalid; see the route's status.");
     co_return;
   }
   mirror(*work);
@@ -163,7 +163,7 @@ Task<void> Forwarder::forward(Work* work) {
   if (work->answered) co_return;
   refuse(work, 503,
          tried.empty() ? "The service has no ready endpoints."
-                       : "No endpoint of the service takes connections.");
+                       : "No endpoint of the service accepts connections.");
 }
 
 // Copies for whoever is to see what real clients ask. Large requests are not copied.
@@ -225,10 +225,11 @@ Task<void> Forwarder::ask(Work* work, EndpointPtr endpoint) {
   const TimePoint limit = env_.clock->now() + request.timeout;
   if (safe) request.timeout = {};
   Task<Result<std::unique_ptr<http::ResponseStream>>> asking = client_.stream(std::move(request));
-  Result<std::unique_ptr<http::ResponseStream>> answer = Error{Code::unavailable, "it is gone"};
+  Result<std::unique_ptr<http::ResponseStream>> answer =
+      Error{Code::unavailable, "the backend is unavailable"};
   if (safe) {
     auto in_time = co_await race_for(std::move(asking), watch(endpoint, limit));
-    if (env_.clock->now() >= limit) answer = Error{Code::timeout, "no answer"};
+    if (env_.clock->now() >= limit) answer = Error{Code::timeout, "no response"};
     if (in_time) answer = std::move(*in_time);
   } else {
     answer = co_await std::move(asking);
@@ -266,9 +267,9 @@ Task<void> Forwarder::watch(EndpointPtr endpoint, TimePoint limit) const {
 
 void Forwarder::give_up(Work* work, const Error& error) {
   if (error.code == Code::timeout) {
-    refuse(work, 504, "The service did not answer in time.");
+    refuse(work, 504, "The service did not respond in time.");
   } else {
-    refuse(work, 502, "The service broke the connection before it answered.");
+    refuse(work, 502, "The service closed the connection before responding.");
   }
 }
 
@@ -296,7 +297,7 @@ Task<void> Forwarder::pass_through(Work* work, EndpointPtr endpoint) {
   auto* client = dynamic_cast<http::Http2Stream*>(work->exchange);
   Task<void> whole = client ? race(std::move(passing), client->abandoned()) : std::move(passing);
   co_await std::move(whole);
-  if (!work->exchange->answered()) refuse(work, 400, "The request was taken back.");
+  if (!work->exchange->answered()) refuse(work, 400, "The request was canceled.");
 }
 
 // Ends only when the client breaks off or no answer comes: otherwise the answer says when all is
@@ -306,7 +307,7 @@ Task<void> Forwarder::upload(Work* work, http::RequestStream* to) {
     Result<std::string> part = std::exchange(work->request.body, std::string());
     if (part->empty() && work->body != nullptr) part = co_await work->body->read_body();
     if (!part) {
-      if (!work->answered) refuse(work, 400, "The request's body did not arrive whole.");
+      if (!work->answered) refuse(work, 400, "The request body is incomplete.");
       co_return;
     }
     const bool last = part->empty();
@@ -361,7 +362,7 @@ Task<void> Forwarder::relay(Work* work, http::ResponseStream* answer) {
   if (bodiless || whole) {
     auto body = co_await answer->read_all(kWhole);
     if (!body) {
-      refuse(work, 502, "The service broke off its answer.");
+      refuse(work, 502, "The service sent an incomplete response.");
       co_return;
     }
     work->visit.bytes = body->size();

@@ -84,17 +84,17 @@ Result<void> enter_jail() {
   // Compiling the filter takes files; being ruled by it needs none.
   SKIFF_TRY(const sys::SeccompProgram program, sys::compile_seccomp(profile()));
   if (::geteuid() == 0) {
-    SKIFF_CHECK(done(system.set_groups(nullptr, 0), "leaving root's groups"));
-    SKIFF_CHECK(done(system.set_gid(kUser), "becoming the proxy's group"));
-    SKIFF_CHECK(done(system.set_uid(kUser), "becoming the proxy's user"));
+    SKIFF_CHECK(done(system.set_groups(nullptr, 0), "failed to drop supplementary groups"));
+    SKIFF_CHECK(done(system.set_gid(kUser), "failed to set the proxy's GID"));
+    SKIFF_CHECK(done(system.set_uid(kUser), "failed to set the proxy's UID"));
   }
-  SKIFF_CHECK(done(system.set_capabilities(0, 0, 0), "giving up capabilities"));
+  SKIFF_CHECK(done(system.set_capabilities(0, 0, 0), "failed to drop capabilities"));
   SKIFF_CHECK(done(system.prctl(PR_SET_NO_NEW_PRIVS, 1, 0), "PR_SET_NO_NEW_PRIVS"));
   SKIFF_CHECK(done(system.prctl(PR_SET_DUMPABLE, 0, 0), "PR_SET_DUMPABLE"));
   sock_fprog filter{};
   filter.len = static_cast<unsigned short>(program->size());
   filter.filter = reinterpret_cast<sock_filter*>(const_cast<std::uint64_t*>(program->data()));
-  return done(system.load_seccomp(filter, 0), "limiting system calls");
+  return done(system.load_seccomp(filter, 0), "failed to load the seccomp filter");
 }
 
 }  // namespace skiff::ingress

@@ -100,7 +100,8 @@ class Proxy {
 
   static void told(std::uint16_t port, const Result<void>& done) {
     if (done) return;
-    log::error("ingress", "a port is not served", {{"port", port}, {"error", done.error()}});
+    log::error("ingress", "failed to serve ingress port",
+               {{"port", port}, {"error", done.error()}});
   }
 
   RealClock clock_;
@@ -119,7 +120,8 @@ class Proxy {
 
 int proxy_main() {
   if (const auto jailed = enter_jail(); !jailed) {
-    log::error("ingress", "the proxy does not run without its walls", {{"error", jailed.error()}});
+    log::error("ingress", "failed to sandbox the ingress proxy; exiting",
+               {{"error", jailed.error()}});
     return 1;
   }
   asio::io_context io(1);

@@ -126,7 +126,7 @@ int config_main(const Request& request) {
     return 0;
   }
   if (what == "set-context") return set_context(path, *config, request);
-  return fail("want config get-contexts, current-context, use-context, set-context or view");
+  return fail("expected config get-contexts, current-context, use-context, set-context or view");
 }
 
 }  // namespace skiff::kubectl

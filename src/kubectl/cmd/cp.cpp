@@ -120,7 +120,8 @@ class Unpacker {
     if (!name.starts_with(source_)) return {};
     const fs::path rest = name.substr(std::min(name.size(), source_.size() + 1));
     for (const fs::path& part : rest) {
-      if (part == "..") return bad_request("the archive holds a path that leaves it: " + e.name);
+      if (part == "..")
+        return bad_request("the archive contains a path outside the destination: " + e.name);
     }
     const fs::path path = rest.empty() ? target_ : target_ / rest;
     if (e.type != '0' && e.type != '5') {
@@ -132,7 +133,7 @@ class Unpacker {
     fs::create_directories(e.type == '5' ? path : path.parent_path(), ec);
     if (e.type == '5') return {};
     fd_ = ::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, e.mode);
-    if (fd_ < 0) return errno_error(errno, "cannot write " + path.string());
+    if (fd_ < 0) return errno_error(errno, "failed to write " + path.string());
     found_ = true;
     return {};
   }
@@ -140,7 +141,7 @@ class Unpacker {
   Result<void> data(std::string_view bytes) {
     while (fd_ >= 0 && !bytes.empty()) {
       const ssize_t n = ::write(fd_, bytes.data(), bytes.size());
-      if (n < 0) return errno_error(errno, "cannot write");
+      if (n < 0) return errno_error(errno, "failed to write");
       bytes.remove_prefix(static_cast<std::size_t>(n));
     }
     return {};

@@ -30,7 +30,7 @@ Task<Result<Value>> job_from_cron_job(Session* s, std::string name) {
   std::vector<std::string> from(1, s->request.options.text("from"));
   SKIFF_CO_TRY(const auto found, co_await find_targets(s, std::move(from)));
   if (found.size() != 1 || !found[0].resource->is("batch", "cronjobs")) {
-    co_return bad_request("--from wants cronjob/NAME");
+    co_return bad_request("--from must be cronjob/NAME");
   }
   const api::Object& cron = *found[0].object;
   Value job = cron["spec"]["jobTemplate"];

@@ -67,7 +67,7 @@ std::string file_name(const api::Resource& r, const Value& object) {
 Task<Result<void>> edit_one(Session* s, Target target) {
   const std::string before = render("yaml", target.object->root()).value();
   const Scratch scratch("kubectl-edit");
-  if (scratch.path().empty()) co_return bad_request("no directory for temporary files");
+  if (scratch.path().empty()) co_return bad_request("failed to create a temporary directory");
   const std::string file = scratch.path() + "/" + target.ref.name + ".yaml";
   std::ofstream(file) << "# Please edit the object below. Lines beginning with a '#' will be "
                          "ignored,\n# and an empty file will abort the edit.\n#\n"
@@ -166,7 +166,7 @@ Task<Result<int>> run_diff(Session* s) {
   const Scratch live("LIVE");
   const Scratch merged("MERGED");
   if (live.path().empty() || merged.path().empty())
-    co_return bad_request("no directory for temporary files");
+    co_return bad_request("failed to create a temporary directory");
   s->request.dry_run = "server";
   for (Value& object : objects) {
     const api::Resource& r = *resource_of(object);

@@ -234,7 +234,7 @@ Task<Result<int>> run_top(Session* s) {
   const std::string name = words.size() > 1 ? words[1] : "";
   if (what == "node" || what == "nodes" || what == "no") co_return co_await top_nodes(s, name);
   if (what == "pod" || what == "pods" || what == "po") co_return co_await top_pods(s, name);
-  co_return Error{Code::bad_request, "want top node|pod [NAME]"};
+  co_return Error{Code::bad_request, "expected top node|pod [NAME]"};
 }
 
 }  // namespace skiff::kubectl

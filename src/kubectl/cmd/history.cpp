@@ -13,19 +13,19 @@ namespace {
 using api::Value;
 
 constexpr const char* kHistoryUsage =
-    "usage: skiff history TYPE NAME | TYPE/NAME | TYPE      changes of an object or of all of a "
-    "kind\n"
-    "       skiff history -n NAMESPACE                      changes of everything in a namespace\n"
-    "\n"
-    "Changes of status and other noise alone are left out; --all shows them.\n"
-    "\nFlags:\n";
+    "usage: skiff history TYPE NAME | TYPE/NAME | TYPE      show changes to an object or a "
+    "resource type\n"
+    "       skiff history -n NAMESPACE                      show changes to all objects in a "
+    "namespace\n\n"
+    "Changes that only affect status or system metadata are hidden; --all shows them.\n\n"
+    "Flags:\n";
 constexpr const char* kUndoUsage =
-    "usage: skiff undo TYPE NAME | TYPE/NAME [--to-revision N]   an object: before its last "
-    "change, or as it was at N\n"
-    "       skiff undo -n NAMESPACE --to-revision N              everything in a namespace\n"
-    "\n"
-    "An undo is a new write and can itself be undone. skiff history shows the revisions.\n"
-    "\nFlags:\n";
+    "usage: skiff undo TYPE NAME | TYPE/NAME [--to-revision N]   revert an object's last change, "
+    "or roll back to revision N\n"
+    "       skiff undo -n NAMESPACE --to-revision N              roll back all objects in a "
+    "namespace\n\n"
+    "An undo is a new write and can itself be undone. skiff history shows the revisions.\n\n"
+    "Flags:\n";
 
 int own_main(const std::string& verb, std::vector<std::string> args) {
   Request request;
@@ -33,21 +33,26 @@ int own_main(const std::string& verb, std::vector<std::string> args) {
   bool help = false;
   Flags f;
   f.add("kubeconfig", &request.kubeconfig, "FILE",
-        "default: $KUBECONFIG, else skiff's own, else ~/.kube/config");
-  f.add("data-dir", &request.data_dir, "DIR", "the kubeconfig of the server with this directory",
+        "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
+  f.add("data-dir", &request.data_dir, "DIR", "use the kubeconfig in this server data directory",
         'd');
-  f.add("context", &request.context, "NAME", "context of the kubeconfig");
-  f.add("namespace", &request.ns, "NS", "namespace", 'n');
+  f.add("context", &request.context, "NAME", "kubeconfig context to use");
+  f.add("namespace", &request.ns, "NS", "namespace to use (default: from the kubeconfig context)",
+        'n');
   if (verb == "history") {
-    f.add("all-namespaces", &request.all_namespaces, "", "a kind in all namespaces", 'A');
-    f.add("output", &request.output, "FORMAT", "diff (default), yaml or json", 'o');
-    f.add("limit", &request.limit, "N", "only the newest so many (default 20; 0: all)");
-    f.add("all", &request.show_all, "", "status and other noise too");
+    f.add("all-namespaces", &request.all_namespaces, "", "show the resource type in all namespaces",
+          'A');
+    f.add("output", &request.output, "FORMAT", "output format: diff (default), yaml or json", 'o');
+    f.add("limit", &request.limit, "N",
+          "number of most recent changes to show; 0 for all (default 20)");
+    f.add("all", &request.show_all, "", "include changes to status and system metadata");
   } else {
-    f.add("to-revision", &request.to_revision, "N", "as it was at this revision");
-    f.add("dry-run", &request.all, "", "say what would be done, and have the server check it");
+    f.add("to-revision", &request.to_revision, "N",
+          "revision to roll back to (default: the one before the last change)");
+    f.add("dry-run", &request.all, "",
+          "print the changes and validate them on the server without applying them");
   }
-  f.add("help", &help, "", "show this", 'h');
+  f.add("help", &help, "", "show this help", 'h');
   auto words = f.parse(args);
   if (!words) {
     std::fprintf(stderr, "error: %s\n", words.error().message.c_str());
@@ -86,7 +91,7 @@ std::string changes_text(const Change& c, bool all) {
     const auto found = differences(nothing, fresh);
     return found.empty() ? " " : diff_text(found, secret);
   }
-  if (c.previous.is_null()) return "  (what was there before is no longer kept)\n";
+  if (c.previous.is_null()) return "  (the previous version has been compacted)\n";
   const Value before = all ? c.previous : without_noise(c.previous);
   return diff_text(differences(before, after), secret);
 }
@@ -113,15 +118,17 @@ void print_diffs(const History& h, const Request& r) {
     if (text == " ") text.clear();
     ++printed;
     std::string head = "revision " + std::to_string(c->revision) + "  " + short_time(c->time);
-    head += "  " + (c->author.empty() ? std::string("(author not known)") : c->author) + "  ";
-    head += (c->verb == "kept" ? std::string("last changed before what is kept:") : c->verb) + " ";
+    head += "  " + (c->author.empty() ? std::string("(unknown author)") : c->author) + "  ";
+    head +=
+        (c->verb == "kept" ? std::string("last changed before the retained history:") : c->verb) +
+        " ";
     blocks.push_back(head + name_of(*c, r.all_namespaces) + "\n" + text);
   }
   for (auto block = blocks.rbegin(); block != blocks.rend(); ++block) {
     std::fputs(block->c_str(), stdout);
   }
   if (hidden > 0) {
-    std::printf("(%zu changes of status alone are not shown: --all shows them)\n", hidden);
+    std::printf("(%zu status-only changes hidden; --all shows them)\n", hidden);
   }
 }
 
@@ -142,7 +149,7 @@ void print_documents(const History& h, const Request& r) {
 }
 
 Error nothing_found(const Session& s, const Named& named, std::int64_t compacted) {
-  const std::string kept = "revision " + std::to_string(compacted) + " on";
+  const std::string kept = "revision " + std::to_string(compacted) + " onward";
   if (named.resource == nullptr) {
     return {Code::not_found, "nothing changed in namespace " + s.ns + " from " + kept};
   }
@@ -151,7 +158,8 @@ Error nothing_found(const Session& s, const Named& named, std::int64_t compacted
   }
   const std::string where = named.resource->namespaced ? " in namespace " + s.ns : "";
   return {Code::not_found, display_name(*named.resource, named.name) + " does not exist" + where +
-                               ", nor did it from " + kept + ", which is what is kept"};
+                               "and has no history from " + kept +
+                               "(older revisions are compacted)"};
 }
 
 }  // namespace
@@ -162,7 +170,7 @@ int undo_main(std::vector<std::string> args) { return own_main("undo", std::move
 Result<Named> parse_one(const std::vector<std::string>& words, bool kind_alone) {
   SKIFF_TRY(const std::vector<Named> names, parse_names(words));
   const bool one = names.size() == 1 && (kind_alone || !names[0].name.empty());
-  if (!one) return Error{Code::bad_request, "name one object: TYPE NAME or TYPE/NAME"};
+  if (!one) return Error{Code::bad_request, "specify one object: TYPE NAME or TYPE/NAME"};
   return names[0];
 }
 
@@ -218,7 +226,7 @@ Task<Result<int>> run_history(Session* s) {
   if (!documents && !r.output.empty() && r.output != "diff") {
     co_return Error{Code::bad_request, "unknown output \"" + r.output + "\": diff, yaml or json"};
   }
-  if (r.limit < 0) co_return Error{Code::bad_request, "--limit: want 0 or more"};
+  if (r.limit < 0) co_return Error{Code::bad_request, "--limit: expected 0 or more"};
   Named named;
   if (!r.words.empty()) {
     SKIFF_CO_TRY(named, parse_one(r.words, true));

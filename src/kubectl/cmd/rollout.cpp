@@ -200,7 +200,7 @@ Task<Result<int>> rollout_undo(Session* s, Named named) {
 // restart, pause, resume: one merge patch each.
 Task<Result<int>> nudge(Session* s, Named named, std::string what) {
   const bool dry = s->request.dry_run == "client" || s->request.dry_run == "server";
-  if (dry) co_return bad_request("rollout " + what + " has no --dry-run");
+  if (dry) co_return bad_request("rollout " + what + " does not support --dry-run");
   Value patch = Value::object();
   if (what == "restart") {
     patch.member("spec")
@@ -232,7 +232,7 @@ Task<Result<int>> run_rollout(Session* s) {
                                                   "resume",  "status", "undo"};
   std::vector<std::string> words = s->request.words;
   if (words.empty() || !kCommands.contains(words.front())) {
-    co_return bad_request("want rollout history|pause|restart|resume|status|undo");
+    co_return bad_request("expected rollout history|pause|restart|resume|status|undo");
   }
   const std::string what = words.front();
   words.erase(words.begin());
@@ -246,7 +246,7 @@ Task<Result<int>> run_rollout(Session* s) {
     const bool pauses = what == "pause" || what == "resume";
     const bool can = r.is("apps", "deployments") ||
                      (!pauses && (r.is("apps", "daemonsets") || r.is("apps", "statefulsets")));
-    if (!can) co_return bad_request(std::string(r.plural) + " have no rollout " + what);
+    if (!can) co_return bad_request(std::string(r.plural) + " do not support rollout " + what);
     s->ns = t.ref.ns;
     Named named{t.resource, t.ref.name};
     SKIFF_CO_CHECK(co_await roll(s, std::move(named), what));

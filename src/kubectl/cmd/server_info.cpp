@@ -167,7 +167,7 @@ Task<Result<int>> run_auth(Session* s) {
   std::vector<std::string> words = s->request.words;
   const std::string what = words.empty() ? "" : words.front();
   if (what == "whoami") co_return co_await who_am_i(s);
-  if (what != "can-i") co_return bad_request("want auth can-i VERB TYPE, or auth whoami");
+  if (what != "can-i") co_return bad_request("expected auth can-i VERB TYPE, or auth whoami");
   words.erase(words.begin());
   co_return co_await can_i(s, std::move(words));
 }

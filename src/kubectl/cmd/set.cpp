@@ -127,7 +127,7 @@ void list_environment(const Target& t) {
 
 Task<Result<int>> run_set(Session* s) {
   std::vector<std::string> words = s->request.words;
-  if (words.empty()) co_return bad_request("want set image|env|resources|serviceaccount");
+  if (words.empty()) co_return bad_request("expected set image|env|resources|serviceaccount");
   const std::string what = words.front();
   words.erase(words.begin());
   std::string account;
@@ -137,7 +137,7 @@ Task<Result<int>> run_set(Session* s) {
     words.pop_back();
   } else if (what != "image" && what != "env" && what != "resources") {
     co_return bad_request("unknown command \"" + what +
-                          "\": want image, env, resources or serviceaccount");
+                          "\": expected image, env, resources or serviceaccount");
   }
   const Words given = parse_arguments(words);
   if (what == "image" && given.changes.empty()) {

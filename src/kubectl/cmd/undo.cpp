@@ -15,9 +15,9 @@ constexpr const char* kManager = "skiff-undo";
 constexpr int kMaxAttempts = 10;
 
 std::string not_kept(std::int64_t revision, std::int64_t compacted) {
-  return "revision " + std::to_string(revision) + " is no longer kept: the oldest that can be " +
+  return "revision " + std::to_string(revision) + " has been compacted: the oldest that can be " +
          "restored is " + std::to_string(compacted) +
-         " (skiff server --history and --history-bytes keep more)";
+         " (raise --history and --history-bytes on the server to retain more)";
 }
 
 // The store's own word on what it retains; 0 when it does not say.
@@ -134,16 +134,14 @@ Task<Result<void>> perform(Session* s, const RestoreStep* step) {
   if (done) co_return Result<void>();
   Error e = done.error();
   if (e.code == Code::conflict || e.code == Code::already_exists) {
-    e.message =
-        "it was changed meanwhile and is left as it is: look at skiff history, and undo "
-        "again (" +
-        e.message + ")";
+    e.message = "skipped because it was modified concurrently; check skiff history and retry (" +
+                e.message + ")";
   }
   co_return annotate(std::move(e), display_name(*step->resource, step->name));
 }
 
 void say(const Session& s, const RestoreStep& step, UndoReport* report) {
-  const char* verb = step.type == RestoreStep::Type::create   ? "created again"
+  const char* verb = step.type == RestoreStep::Type::create   ? "recreated"
                      : step.type == RestoreStep::Type::update ? "restored"
                                                               : "deleted";
   report->text += display_name(*step.resource, step.name) + " " + verb +
@@ -181,15 +179,14 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
     const Change* c = change_to_undo(h);
     if (c == nullptr && now.is_null()) {
       co_return Error{Code::bad_request, "nothing to undo: " + name +
-                                             " does not exist, nor did it "
-                                             "from revision " +
+                                             " does not exist and has no history from revision " +
                                              std::to_string(h.compacted) +
-                                             " on, which is what is kept"};
+                                             " onward (older revisions are compacted)"};
     }
     if (c == nullptr) {
       co_return Error{Code::bad_request,
                       "nothing to undo: " + name + " has not changed since revision " +
-                          std::to_string(h.compacted) + ", the oldest that is kept"};
+                          std::to_string(h.compacted) + ", the oldest retained revision"};
     }
     if (c->verb == "created") {
       co_return Error{Code::bad_request, "nothing to undo: " + name + " was created at revision " +
@@ -203,11 +200,12 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
     }
   }
   if (!now.is_null() && same_but_noise(r, was, now)) {
-    report->text += name + " unchanged: it is what it was\n";
+    report->text += name + " unchanged\n";
     co_return Result<void>();
   }
   if (now["metadata"].find("deletionTimestamp") != nullptr) {
-    co_return Error{Code::bad_request, name + " is being deleted: undo once it is gone"};
+    co_return Error{Code::bad_request,
+                    name + " is being deleted; retry once the deletion completes"};
   }
   RestoreStep step;
   step.type = now.is_null() ? RestoreStep::Type::create : RestoreStep::Type::update;
@@ -249,7 +247,7 @@ Task<Result<bool>> restore_namespace(Session* s, std::int64_t revision, UndoRepo
   SKIFF_CO_TRY(const Value now, co_await read(s, path));
   if (now["metadata"].find("deletionTimestamp") != nullptr) {
     co_return Error{Code::bad_request,
-                    "namespace " + s->ns + " is being deleted: undo once it is gone"};
+                    "namespace " + s->ns + " is being deleted; retry once the deletion completes"};
   }
   if (!now.is_null()) co_return false;
   SKIFF_CO_TRY(const Value was, co_await read(s, path + exactly(revision)));
@@ -286,7 +284,7 @@ Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
   SKIFF_CO_TRY(const std::vector<Dated> now, co_await read_namespace(s, 0));
   const std::vector<RestoreStep> steps = plan_restore(*was, now);
   if (steps.empty() && !made) {
-    report->text += "namespace " + s->ns + " unchanged: it is what it was\n";
+    report->text += "namespace " + s->ns + " unchanged\n";
     co_return Result<void>();
   }
   for (const RestoreStep& step : steps) {
@@ -303,14 +301,14 @@ Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
   report->text += "namespace " + s->ns + ": " +
                   std::to_string(steps.size() - report->refusals.size()) + " changes" +
                   (s->request.all ? " would be made, " : " made, ") +
-                  std::to_string(report->refusals.size()) + " refused\n";
+                  std::to_string(report->refusals.size()) + " failed\n";
   co_return Result<void>();
 }
 
 Task<Result<UndoReport>> undo_asked(Session* s) {
   if (s->request.to_revision < 0) {
     co_return Error{Code::bad_request,
-                    "--to-revision: want a revision, such as skiff history shows"};
+                    "--to-revision: expected a revision number from skiff history"};
   }
   UndoReport report;
   if (s->request.words.empty()) {

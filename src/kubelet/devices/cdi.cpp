@@ -95,7 +95,7 @@ std::vector<Value> read_cdi_directories(const std::vector<std::string>& director
       if (document) {
         out.push_back(std::move(*document));
       } else {
-        log::warn("kubelet", "not a CDI specification",
+        log::warn("kubelet", "failed to parse CDI specification",
                   {{"file", entry.path().string()}, {"error", document.error()}});
       }
     }

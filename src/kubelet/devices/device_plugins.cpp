@@ -111,7 +111,7 @@ Task<Result<std::string>> Devices::on_register(std::string request) {
   resource.socket = directory_ + "/" + endpoint;
   resource.pre_start = options.number(1) != 0;
   resource.registration = ++registrations_;
-  log::info("kubelet", "a device plug-in is there", {{"resource", name}});
+  log::info("kubelet", "device plugin registered", {{"resource", name}});
   tasks_.spawn("devices " + name, follow(name, resource.registration));
   co_return std::string();
 }
@@ -137,7 +137,7 @@ Task<void> Devices::follow(std::string name, std::uint64_t registration) {
     resource.devices = std::move(now);
     if (changed_) changed_();
   }
-  log::warn("kubelet", "a device plug-in is gone: its devices are not given to pods",
+  log::warn("kubelet", "device plugin disconnected; its devices are no longer allocatable",
             {{"resource", name}});
   for (auto& [id, healthy] : resources_.at(name).devices) healthy = false;
   if (changed_) changed_();
@@ -206,12 +206,12 @@ Task<Result<void>> Devices::grant(const Value* pod, std::string container, std::
                             Message().item(1, wanted.take()).take(), kDevicePluginTimeout);
   const auto answer = co_await std::move(calling);
   Grant* grant = find(uid, container, resource);
-  if (grant == nullptr) co_return Error{Code::canceled, "the pod is gone"};
+  if (grant == nullptr) co_return Error{Code::canceled, "the pod was deleted"};
   const auto fields = answer ? Fields::read(*answer) : answer.error();
   if (!fields || fields->items(1).size() != 1) {
     grants_.erase(grants_.begin() + (grant - grants_.data()));
-    co_return fields ? Error{Code::invalid, "the device plug-in of " + resource +
-                                                " did not say what belongs to its devices"}
+    co_return fields ? Error{Code::invalid, "the device plugin of " + resource +
+                                                " returned no container allocation response"}
                      : annotate(fields.error(), "Allocate failed");
   }
   grant->answer = fields->items(1).front();
@@ -315,7 +315,8 @@ void Devices::write_checkpoint() const {
   const Result<void> written =
       files::write_private(directory_ + "/kubelet_internal_checkpoint", api::to_json(out));
   if (!written) {
-    log::warn("kubelet", "who has which devices is not written down", {{"error", written.error()}});
+    log::warn("kubelet", "failed to write device allocation checkpoint",
+              {{"error", written.error()}});
   }
 }
 

@@ -121,7 +121,7 @@ Task<Result<void>> ResourceClaims::add(Plugin driver) {
     endpoints.push_back({driver.endpoint, std::string(service)});
     away_.erase(driver.name);
     health_.follow(driver.name, driver.endpoint);
-    log::info("kubelet", "a driver of devices is there",
+    log::info("kubelet", "DRA driver registered",
               {{"driver", driver.name}, {"socket", driver.endpoint}});
     co_return Result<void>();
   }
@@ -139,7 +139,7 @@ void ResourceClaims::remove(const Plugin& driver) {
   health_.forget(driver.endpoint);
   std::erase_if(known->second, [&](const Endpoint& e) { return e.socket == driver.endpoint; });
   if (!known->second.empty()) return;
-  log::info("kubelet", "a driver of devices is gone", {{"driver", driver.name}});
+  log::info("kubelet", "DRA driver unregistered", {{"driver", driver.name}});
   away_.emplace(driver.name, env_.clock->now());
 }
 
@@ -194,8 +194,7 @@ Task<Result<void>> ResourceClaims::prepare(ObjectPtr pod) {
         continue;
       co_return Error{Code::unavailable,
                       "old ResourceClaim with same name " + claim.name + " and different UID " +
-                          uid +
-                          " still exists (a pod that was deleted by force has not ended yet)"};
+                          uid + " still exists (a force-deleted pod has not terminated yet)"};
     }
     Claim& claim = claims_[object->uid()];
     claim.ns = object->ns();
@@ -391,7 +390,7 @@ Task<void> ResourceClaims::start() {
   const Result<void> deleted = co_await delete_slices("");
   started_ = deleted.has_value();
   if (!started_) {
-    log::warn("kubelet", "ResourceSlices not deleted yet", {{"error", deleted.error()}});
+    log::warn("kubelet", "failed to delete ResourceSlices", {{"error", deleted.error()}});
   }
 }
 
@@ -435,7 +434,7 @@ Task<Result<void>> ResourceClaims::delete_slices(std::string driver) {
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   }
   if (!slices.items.empty()) {
-    log::info("kubelet", "devices of drivers that are not there are no longer offered",
+    log::info("kubelet", "deleted ResourceSlices of unregistered DRA drivers",
               {{"driver", driver}, {"slices", slices.items.size()}});
   }
   co_return Result<void>();

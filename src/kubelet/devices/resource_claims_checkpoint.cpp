@@ -59,8 +59,7 @@ void ResourceClaims::write_checkpoint() const {
   const Result<void> written =
       files::write_private(options_.root_dir + "/dra_manager_state", api::to_json(out));
   if (!written) {
-    log::warn("kubelet", "which claims are prepared is not written down",
-              {{"error", written.error()}});
+    log::warn("kubelet", "failed to write ResourceClaim checkpoint", {{"error", written.error()}});
   }
 }
 

@@ -231,7 +231,7 @@ Task<void> Evictor::collect_images(DiskUsage disk) {
     if (!removed) continue;  // in use after all
     used_.erase(id);
     available += image.size;
-    log::info("kubelet", "image removed, the disk is nearly full",
+    log::info("kubelet", "removed image to free disk space",
               {{"image", image.tags.empty() ? id : image.tags.front()}, {"bytes", image.size}});
   }
 }

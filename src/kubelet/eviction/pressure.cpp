@@ -49,17 +49,17 @@ Result<Threshold> parse_threshold(std::string_view text) {
     return Error{Code::bad_request, "eviction threshold \"" + std::string(text) + "\": " + why};
   };
   const std::size_t less = text.find('<');
-  if (less == std::string_view::npos) return bad("want SIGNAL<QUANTITY or SIGNAL<PERCENT%");
+  if (less == std::string_view::npos) return bad("expected SIGNAL<QUANTITY or SIGNAL<PERCENT%");
   Threshold t;
   t.signal = text.substr(0, less);
   t.text = text.substr(less + 1);
-  if (find_signal(t.signal) == nullptr) return bad("no such signal");
+  if (find_signal(t.signal) == nullptr) return bad("unknown signal");
   if (t.text.ends_with('%')) {
     double percent = 0;
     const char* end = t.text.data() + t.text.size() - 1;
     const auto [at, error] = std::from_chars(t.text.data(), end, percent);
     if (error != std::errc() || at != end || percent < 0 || percent >= 100) {
-      return bad("a percentage lies between 0 and 100");
+      return bad("the percentage must be between 0 and 100");
     }
     t.share = percent / 100;
     return t;

@@ -47,7 +47,7 @@ Result<void> read_token(const std::string& field, const Value& value, Credential
   out.needs_account = value["requireServiceAccount"].as_bool();
   const std::string& cache = value["cacheType"].as_string();
   if (cache != "ServiceAccount" && cache != "Token") {
-    return bad(field + ".cacheType", "want ServiceAccount or Token");
+    return bad(field + ".cacheType", "expected ServiceAccount or Token");
   }
   out.cached_by_token = cache == "Token";
   for (const bool required : {true, false}) {
@@ -55,7 +55,7 @@ Result<void> read_token(const std::string& field, const Value& value, Credential
         required ? "requiredServiceAccountAnnotationKeys" : "optionalServiceAccountAnnotationKeys";
     for (const Value& key : value[name].items()) {
       if (out.annotations.emplace(key.as_string(), required).second) continue;
-      return bad(field + "." + name, "\"" + key.as_string() + "\" is there twice");
+      return bad(field + "." + name, "\"" + key.as_string() + "\" is duplicated");
     }
     if (required && !out.needs_account && !out.annotations.empty()) {
       return bad(field + "." + name, "needs requireServiceAccount");
@@ -69,7 +69,7 @@ Result<void> read_program(const std::string& field, const Value& value, const st
   out.name = value["name"].as_string();
   if (out.name.empty() || out.name == "." || out.name == ".." ||
       out.name.find_first_of("/ ") != std::string::npos) {
-    return bad(field + ".name", "want the name of a file in " + programs);
+    return bad(field + ".name", "expected the name of a file in " + programs);
   }
   out.program = programs + "/" + out.name;
   if (::access(out.program.c_str(), X_OK) != 0) {
@@ -93,7 +93,7 @@ Result<CredentialProvider> read_provider(const std::string& field, const Value& 
   const std::set<std::string> versions = {"v1", "v1beta1", "v1alpha1"};
   if (!out.api_version.starts_with(kGroup) ||
       !versions.contains(out.api_version.substr(kGroup.size()))) {
-    return bad(field + ".apiVersion", "want " + std::string(kGroup) + "v1");
+    return bad(field + ".apiVersion", "expected " + std::string(kGroup) + "v1");
   }
   for (const Value& pattern : value["matchImages"].items()) {
     out.match_images.push_back(pattern.as_string());
@@ -116,7 +116,7 @@ Result<std::vector<std::string>> files_of(const std::string& path) {
     if (end == ".yaml" || end == ".yml" || end == ".json") files.push_back(entry.path());
   }
   std::sort(files.begin(), files.end());
-  if (files.empty()) return Error{Code::not_found, path + ": no configuration files in there"};
+  if (files.empty()) return Error{Code::not_found, path + ": no configuration files found"};
   return files;
 }
 
@@ -133,7 +133,7 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
     const std::string& version = (*document)["apiVersion"].as_string();
     if ((*document)["kind"].as_string() != "CredentialProviderConfig" ||
         !version.starts_with("kubelet.config.k8s.io/v1")) {
-      return bad(file, "want a CredentialProviderConfig of kubelet.config.k8s.io/v1");
+      return bad(file, "expected a CredentialProviderConfig of kubelet.config.k8s.io/v1");
     }
     std::size_t index = 0;
     for (const Value& value : (*document)["providers"].items()) {

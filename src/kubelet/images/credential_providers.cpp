@@ -32,7 +32,8 @@ std::string scope_of(const Value& answer, const std::string& image) {
 
 Result<Value> read_answer(const CredentialProvider& provider, const sys::ProgramEnd& end) {
   if (end.status != 0) {
-    return Error{Code::unavailable, "ended with " + std::to_string(end.status) + ": " + end.errors};
+    return Error{Code::unavailable,
+                 "exited with status " + std::to_string(end.status) + ": " + end.errors};
   }
   // What cannot be read may hold credentials all the same: it is not repeated.
   auto answer = api::parse_json(end.output);
@@ -40,7 +41,7 @@ Result<Value> read_answer(const CredentialProvider& provider, const sys::Program
     return Error{Code::invalid, "printed no CredentialProviderResponse"};
   }
   if ((*answer)["apiVersion"].as_string() != provider.api_version) {
-    return Error{Code::invalid, "answered in " + (*answer)["apiVersion"].as_string() +
+    return Error{Code::invalid, "returned apiVersion " + (*answer)["apiVersion"].as_string() +
                                     " instead of " + provider.api_version};
   }
   return answer;
@@ -66,7 +67,7 @@ Task<runtime::Keyring> CredentialProviders::credentials(ObjectPtr pod, std::stri
     if (keys) {
       all.add(*keys);
     } else {
-      log::error("kubelet", "a credential provider gave no credentials",
+      log::error("kubelet", "image credential provider failed",
                  {{"provider", provider.name},
                   {"image", image},
                   {"pod", pod_label(pod->root())},
@@ -150,13 +151,15 @@ Task<Result<runtime::Keyring>> CredentialProviders::run(const CredentialProvider
   SKIFF_CO_TRY(const Value answer, read_answer(*provider, end));
   const std::string scope = scope_of(answer, image);
   if (scope.empty()) {
-    co_return Error{Code::invalid, "gave no valid cacheKeyType (Image, Registry or Global)"};
+    co_return Error{Code::invalid,
+                    "returned an invalid cacheKeyType (expected Image, Registry or Global)"};
   }
   for (const auto& [pattern, auth] : answer["auth"].members()) {
     const bool echo = !account.token.empty() && auth["password"].as_string() == account.token;
     if (echo && !provider->cached_by_token) {
-      co_return Error{Code::invalid,
-                      "gave the account's token as a password, for which cacheType must be Token"};
+      co_return Error{
+          Code::invalid,
+          "returned the ServiceAccount token as a password, which requires cacheType Token"};
     }
   }
   Kept kept;

@@ -24,7 +24,7 @@ struct OpenFile {
 Result<std::string> read_piece(int fd, off_t from) {
   std::string piece(kPiece, '\0');
   const ssize_t n = ::pread(fd, piece.data(), piece.size(), from);
-  if (n < 0) return errno_error(errno, "reading a layer");
+  if (n < 0) return errno_error(errno, "failed to read a layer");
   piece.resize(static_cast<std::size_t>(n));
   return piece;
 }

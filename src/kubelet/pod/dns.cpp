@@ -35,7 +35,7 @@ std::string fit(runtime::DnsConfig& dns) {
   std::string left_out;
   if (dns.servers.size() > kMaxServers) {
     dns.servers.resize(kMaxServers);
-    left_out = "some nameservers have been left out: resolvers read no more than three";
+    left_out = "some nameservers were omitted: the limit is 3";
   }
   std::size_t bytes = 0, kept = 0;
   for (; kept < std::min(dns.searches.size(), kMaxSearches); ++kept) {
@@ -45,7 +45,7 @@ std::string fit(runtime::DnsConfig& dns) {
   if (kept < dns.searches.size()) {
     dns.searches.resize(kept);
     left_out += left_out.empty() ? "" : "; ";
-    left_out += "some search domains have been left out: there may be 32, in 2048 characters";
+    left_out += "some search domains were omitted: the limit is 32 domains and 2048 characters";
   }
   return left_out;
 }

@@ -126,7 +126,7 @@ Task<Result<std::optional<std::string>>> file_value(ObjectPtr pod, const Value* 
   const std::string& path = (*ref)["path"].as_string();
   const std::string& key = (*ref)["key"].as_string();
   const bool optional = (*ref)["optional"].as_bool();
-  Result<std::string> text = Error{Code::invalid, "this node reads no files for variables"};
+  Result<std::string> text = Error{Code::invalid, "this node does not support fileKeyRef"};
   if (sources->read_file) {
     Task<Result<std::string>> reading =
         sources->read_file(pod, (*ref)["volumeName"].as_string(), path);

@@ -46,7 +46,7 @@ Result<network::Bandwidth> bandwidth_of(const Value& pod) {
     constexpr std::int64_t kLeast = 1'000, kMost = 1'000'000'000'000'000;  // as upstream
     if (!rate || rate->value() < kLeast || rate->value() > kMost) {
       return Error{Code::invalid, std::string("annotation ") + name + ": \"" + text +
-                                      "\" is no rate from 1k to 1P bits per second"};
+                                      "\" is not a rate between 1k and 1P bits per second"};
     }
     *to = static_cast<std::uint64_t>(rate->value());
   }
@@ -68,12 +68,12 @@ Task<void> PodWorker::take_up_sandbox() {
   const network::Sandbox found{sandbox_id_, sandbox->netns_path, {}, pod_};
   const Result<network::PodAddress> address = co_await ctx_.network->attach(found);
   if (!address) {
-    log::warn("kubelet", "sandbox has no network",
+    log::warn("kubelet", "failed to restore sandbox network",
               {{"pod", pod_->key().to_string()}, {"error", address.error()}});
     co_return;
   }
   if (const Result<void> safe = co_await guard(*address); !safe) {
-    log::warn("kubelet", "pod runs on without its policies",
+    log::warn("kubelet", "failed to enforce network policies for a running pod",
               {{"pod", pod_->key().to_string()}, {"error", safe.error()}});
   }
   set_address(*address);
@@ -81,7 +81,7 @@ Task<void> PodWorker::take_up_sandbox() {
   // Volumes stand already; using them again declares what this pod wants to hear of.
   const Result<void> fresh =
       co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
-  if (!fresh) log::warn("kubelet", "volumes not refreshed", {{"error", fresh.error()}});
+  if (!fresh) log::warn("kubelet", "failed to refresh volumes", {{"error", fresh.error()}});
 }
 
 // What NetworkPolicies say of the pod is in force once this returns.
@@ -180,8 +180,8 @@ Task<Result<void>> PodWorker::create_sandbox() {
   };
   if (!is_host_network(pod_->root()) && ctx_.network == nullptr) {
     co_return refuse({Code::unavailable,
-                      "this node has no pod network (skiff check says why); only pods with "
-                      "hostNetwork can run here"});
+                      "this node has no pod network (run skiff check); only pods with hostNetwork "
+                      "can run here"});
   }
   auto config = co_await describe_sandbox();
   if (!config) co_return refuse(config.error());
@@ -191,7 +191,7 @@ Task<Result<void>> PodWorker::create_sandbox() {
   if (is_host_network(pod_->root())) co_return Result<void>();
   const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);
   const Result<network::Bandwidth> bandwidth = bandwidth_of(pod_->root());
-  Result<network::PodAddress> address = Error{Code::unavailable, "the sandbox is gone"};
+  Result<network::PodAddress> address = Error{Code::unavailable, "the sandbox no longer exists"};
   if (sandbox && bandwidth) {
     const network::Sandbox made{sandbox_id_, sandbox->netns_path, *bandwidth, pod_};
     address = co_await ctx_.network->attach(made);

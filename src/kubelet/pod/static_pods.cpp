@@ -34,7 +34,7 @@ bool is_manifest(const fs::path& path) {
 Result<Value> static_pod(std::string_view text, const std::string& node) {
   SKIFF_TRY(Value pod, api::parse_yaml(text));
   if (pod["kind"].as_string() != "Pod" || pod["metadata"]["name"].as_string().empty()) {
-    return Error{Code::invalid, "not a Pod with a name"};
+    return Error{Code::invalid, "the manifest must be a Pod with a name"};
   }
   SKIFF_CHECK(api::decode(*api::find_resource("", "v1", "pods")->type, pod, nullptr));
   const std::string hash = pki::sha256_hex(text).substr(0, 32);
@@ -68,7 +68,7 @@ StaticPods::Manifests StaticPods::read(const std::string& directory, const std::
     text << in.rdbuf();
     Result<Value> pod = static_pod(text.str(), node);
     if (!pod) {
-      log::warn("kubelet", "not a static pod",
+      log::warn("kubelet", "invalid static pod manifest",
                 {{"file", entry.path().string()}, {"error", pod.error()}});
       continue;
     }
@@ -109,7 +109,7 @@ Task<void> StaticPods::reconcile() {
     Value document = std::move(pod);
     const auto made = co_await client_.create(ref, std::move(document));
     if (!made && made.error().code != Code::already_exists) {
-      log::warn("kubelet", "static pod not made", {{"pod", key}, {"error", made.error()}});
+      log::warn("kubelet", "failed to create static pod", {{"pod", key}, {"error", made.error()}});
     }
   }
 }

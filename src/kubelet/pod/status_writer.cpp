@@ -130,7 +130,7 @@ Task<void> StatusWriter::run() {
         last->second.revision = client::revision_of(**result);
         last->second.kept = covers((**result)["status"], p.status);
       } else if (result.error().code != Code::not_found && result.error().code != Code::conflict) {
-        log::warn("kubelet", "pod status not written",
+        log::warn("kubelet", "failed to update pod status",
                   {{"pod", p.pod->key().to_string()}, {"error", result.error()}});
         pending_.try_emplace(uid, p);
         again = true;

@@ -67,7 +67,7 @@ Task<void> PodWorker::stop_container(std::string name, std::string id, Duration 
                             : Duration(0);
   const Result<void> stopped = co_await ctx_.runtime.stop_container(id, left);
   if (!stopped) {
-    log::warn("kubelet", "container not stopped",
+    log::warn("kubelet", "failed to stop container",
               {{"pod", pod_->key().to_string()}, {"container", name}, {"error", stopped.error()}});
   }
 }
@@ -163,7 +163,7 @@ Task<bool> PodWorker::give_devices_back() {
   const std::string uid = pod_->uid();
   const Result<void> done = co_await ctx_.claims->unprepare(uid);
   if (!done) {
-    log::warn("kubelet", "devices not given back",
+    log::warn("kubelet", "failed to release devices",
               {{"pod", pod_->key().to_string()}, {"error", done.error()}});
   }
   co_return done.has_value();
@@ -180,14 +180,14 @@ Task<bool> PodWorker::clean_up() {
     }
     const Result<void> stopped = co_await ctx_.runtime.stop_sandbox(id);
     if (!stopped) {
-      log::warn("kubelet", "sandbox not stopped",
+      log::warn("kubelet", "failed to stop sandbox",
                 {{"pod", pod_->key().to_string()}, {"error", stopped.error()}});
       clean = false;
     }
   }
   const Result<void> volumes = co_await ctx_.volumes.tear_down(pod_->uid());
   if (!volumes) {
-    log::warn("kubelet", "volumes not removed",
+    log::warn("kubelet", "failed to remove volumes",
               {{"pod", pod_->key().to_string()}, {"error", volumes.error()}});
     clean = false;
   }
@@ -224,7 +224,7 @@ Task<void> PodWorker::terminate() {
     std::optional<Value> final_status = last;
     const Result<void> done = co_await ctx_.statuses.finish(pod_, std::move(final_status));
     if (done) break;
-    log::warn("kubelet", "pod not removed from the API",
+    log::warn("kubelet", "failed to delete pod from the API server",
               {{"pod", pod_->key().to_string()}, {"error", done.error()}});
     co_await env_.clock->sleep_for(1s);
   }

@@ -243,7 +243,7 @@ Task<TimePoint> PodWorker::proceed(Actions actions) {
       // ConfigMaps, Secrets and tokens may have changed.
       const Result<void> fresh =
           co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
-      if (!fresh) log::warn("kubelet", "volumes not refreshed", {{"error", fresh.error()}});
+      if (!fresh) log::warn("kubelet", "failed to refresh volumes", {{"error", fresh.error()}});
     }
   }
   if (!stopping()) {

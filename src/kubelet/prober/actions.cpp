@@ -19,7 +19,7 @@ std::string lower_first(std::string text) {
 Task<Result<void>> connect(Socket* socket, std::string host, std::uint16_t port) {
   boost::system::error_code ec;
   const auto address = asio::ip::make_address(host, ec);
-  if (ec) co_return unavailable("not an address: " + host);
+  if (ec) co_return unavailable("invalid IP address: " + host);
   const asio::ip::tcp::endpoint target(address, port);
   co_await socket->async_connect(target, asio::redirect_error(asio::use_awaitable, ec));
   if (!ec) co_return Result<void>();

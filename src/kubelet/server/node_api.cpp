@@ -137,7 +137,8 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
 Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchange) {
   const std::vector<std::string> parts = split_path(request.path);
   if (parts.size() != 4) {
-    exchange.respond(http::Response::text(404, "want /containerLogs/NAMESPACE/POD/CONTAINER\n"));
+    exchange.respond(
+        http::Response::text(404, "expected /containerLogs/NAMESPACE/POD/CONTAINER\n"));
     co_return;
   }
   const auto options = parse_log_options(request.query, env_.clock->wall());
@@ -182,7 +183,7 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
   const Result<void> done =
       co_await read_log(env_, status->log_path, *options, std::move(running), write);
   if (!done) {
-    log::warn("kubelet", "log not read", {{"pod", name}, {"error", done.error()}});
+    log::warn("kubelet", "failed to read container log", {{"pod", name}, {"error", done.error()}});
     exchange.abort();
   }
 }

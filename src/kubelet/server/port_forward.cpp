@@ -114,7 +114,7 @@ Task<void> PortForward::open(const Channels::Event* event) {
     half_.erase(request);
   } else if (half_.size() > kMostConnections) {
     half_.erase(request);
-    co_await refuse(event->channel, "too many streams without their other half");
+    co_await refuse(event->channel, "too many unpaired port-forward streams");
   }
 }
 

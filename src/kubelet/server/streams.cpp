@@ -108,7 +108,7 @@ Task<Result<void>> await_streams(RemoteChannels* channels, std::size_t count) {
     const auto type =
         std::find(std::begin(kTypes), std::end(kTypes), event->headers.get("streamType"));
     if (event->type != Channels::Event::Type::opened || type == std::end(kTypes)) {
-      co_return Error{Code::bad_request, "the client speaks before its streams are open"};
+      co_return Error{Code::bad_request, "the client sent data before opening its streams"};
     }
     auto& number = channels->numbers[static_cast<std::size_t>(type - std::begin(kTypes))];
     if (!number) --count;

@@ -69,7 +69,7 @@ Task<Result<CsiNodeInfo>> CsiDriver::introduce() {
   SKIFF_CO_TRY(const Fields segments, Fields::read(topology));
   SKIFF_CO_TRY(out.topology, segments.map(1));
   if (out.node_id.empty()) {
-    co_return Error{Code::invalid, "driver " + name_ + " has no id for this node"};
+    co_return Error{Code::invalid, "driver " + name_ + " returned no node ID"};
   }
   co_return out;
 }

@@ -34,13 +34,13 @@ Task<Result<void>> CsiDrivers::add(std::string name, std::string socket) {
   }
   SKIFF_CO_CHECK(co_await tell(name, std::move(entry)));
   drivers_[name] = driver;
-  log::info("kubelet", "a storage driver is there", {{"driver", name}, {"socket", socket}});
+  log::info("kubelet", "CSI driver registered", {{"driver", name}, {"socket", socket}});
   co_return Result<void>();
 }
 
 Task<Result<void>> CsiDrivers::remove(std::string name) {
   if (drivers_.erase(name) == 0) co_return Result<void>();
-  log::info("kubelet", "a storage driver is gone", {{"driver", name}});
+  log::info("kubelet", "CSI driver unregistered", {{"driver", name}});
   co_return co_await tell(std::move(name), Value());
 }
 

@@ -69,7 +69,7 @@ Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
   if (!written && written.error().code != Code::not_found) co_return written.error();
   if (written && !last) outcome.wrote(volumes_, **written);
   if (written && last) outcome.removed(volumes_, *volume);
-  log::info("kubelet", "a volume's directory is removed", {{"volume", key.name}});
+  log::info("kubelet", "removed local volume directory", {{"volume", key.name}});
   co_return outcome;
 }
 

@@ -37,7 +37,7 @@ bool is_mounted(const std::string& path) {
 Result<void> check_nothing_mounted(const std::string& path) {
   const std::vector<std::string> points = mounts_at(path);
   if (points.empty()) return {};
-  return Error{Code::conflict, "something is still mounted on " + points.front()};
+  return Error{Code::conflict, "a file system is still mounted on " + points.front()};
 }
 
 }  // namespace skiff::kubelet

@@ -60,8 +60,8 @@ Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
   }
   if (error == ENODEV) {
     return Error{Code::unavailable,
-                 "this machine has no NFS client: its kernel has none, and there is no mount.nfs "
-                 "(Debian's package nfs-common)"};
+                 "no NFS client: the kernel lacks NFS support and mount.nfs was not found; install "
+                 "nfs-common (Debian)"};
   }
   return errno_error(error, "mount " + source);
 }

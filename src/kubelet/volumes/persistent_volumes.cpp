@@ -52,9 +52,10 @@ Result<void> run(const std::vector<std::string>& words) {
 Result<void> mount_disk(const std::string& device, const Value& spec, const std::string& at) {
   if (is_mounted(at)) return {};
   const std::string type(spec["local"]["fsType"].as_string_or("ext4"));
-  if (type.find('/') != std::string::npos) return invalid("\"" + type + "\" is no file system");
+  if (type.find('/') != std::string::npos)
+    return invalid("\"" + type + "\" is not a valid file system type");
   // blkid answers alike for a disk that is empty and one that it cannot read.
-  if (std::ifstream(device).get() == EOF) return invalid("cannot read " + device);
+  if (std::ifstream(device).get() == EOF) return invalid("failed to read " + device);
   constexpr int kNothingFound = 2;
   SKIFF_TRY(const auto probe, sys::run_program({.words = {"blkid", "-p", device}}));
   if (probe.status == kNothingFound && probe.errors.empty())
@@ -103,10 +104,10 @@ Task<Result<void>> Volumes::set_up_claim(ObjectPtr pod, std::string volume_name,
   SKIFF_CO_TRY(const ObjectPtr volume, co_await client_.get(kPersistentVolumes.at("", name)));
   const Value& spec = (*volume)["spec"];
   if (spec["claimRef"]["uid"].as_string() != bound->uid()) {
-    co_return invalid("volume " + name + " belongs to another claim");
+    co_return invalid("volume " + name + " is bound to another PVC");
   }
   if (spec["csi"].is_object()) {
-    if (drivers_ == nullptr) co_return invalid("this node has no storage drivers");
+    if (drivers_ == nullptr) co_return invalid("CSI is not available on this node");
     SKIFF_CO_TRY(std::string where,
                  co_await drivers_->publish_claim(pod, volume_name, bound, volume));
     claims_[pod->uid()][volume_name] = std::move(where);

@@ -79,7 +79,7 @@ Result<std::string> hugetlbfs_options(const Value& pod, std::string_view medium)
   }
   if (fitting.size() == 1) return fitting.front();
   return invalid(
-      "the pod has to ask for huge pages of the medium's size, as in hugepages-2Mi: 100Mi");
+      "the pod must request huge pages of the medium's size, such as hugepages-2Mi: 100Mi");
 }
 
 Result<void> make_empty_dir(const std::string& path, const Value& pod, const Value& source) {
@@ -275,7 +275,7 @@ Task<Result<void>> Volumes::set_up_one(ObjectPtr pod, const Value* volume,
     co_return co_await set_up_claim(pod, name, std::move(claim));
   }
   if (type == "csi") {
-    if (drivers_ == nullptr) co_return invalid("this node has no storage drivers");
+    if (drivers_ == nullptr) co_return invalid("CSI is not available on this node");
     const std::string name = (*volume)["name"].as_string();
     SKIFF_CO_TRY(std::string where, co_await drivers_->publish_inline(pod, name));
     claims_[pod->uid()][name] = std::move(where);
@@ -400,7 +400,7 @@ Task<Result<void>> Volumes::add_token(ObjectPtr pod, const Value* source, int mo
 // Volumes of other systems than this node's own need a driver.
 Error Volumes::not_ours(std::string_view type) {
   return invalid("volumes of the type " + std::string(type) +
-                 " are not mounted by the node itself: install a CSI driver for them");
+                 " have no built-in support; install a CSI driver for them");
 }
 
 // A server that does not answer holds up who waits for it, and nobody else.

@@ -51,14 +51,14 @@ bool CgroupsBody::is_unified(std::string_view controller) const {
 
 Result<void> CgroupsBody::write(const std::string& file, std::string_view value) const {
   int r = system_.write_file(file.c_str(), value);
-  if (r < 0) return errno_error(-r, "writing \"" + std::string(value) + "\" to " + file);
+  if (r < 0) return errno_error(-r, "failed to write \"" + std::string(value) + "\" to " + file);
   return {};
 }
 
 Result<std::string> CgroupsBody::read(const std::string& file) const {
   std::string text;
   int r = system_.read_file(file.c_str(), text);
-  if (r < 0) return errno_error(-r, "reading " + file);
+  if (r < 0) return errno_error(-r, "failed to read " + file);
   return text;
 }
 
@@ -82,7 +82,7 @@ Result<void> CgroupsBody::create(const std::string& group) {
          slash = target.find('/', slash + 1)) {
       std::string part = target.substr(0, slash);
       r = system_.make_directory(part.c_str(), 0755);
-      if (r < 0 && r != -EEXIST) return errno_error(-r, "making the control group " + part);
+      if (r < 0 && r != -EEXIST) return errno_error(-r, "failed to create the cgroup " + part);
       if (slash == std::string::npos) break;
     }
     if (h.unified && !h.controllers.empty()) SKIFF_CHECK(enable_above(h, target));
@@ -107,7 +107,7 @@ Result<void> CgroupsBody::enable_above(const Hierarchy& h, const std::string& ta
       SKIFF_CHECK(move_to_leaf(group));
       r = system_.write_file(file.c_str(), wanted);
     }
-    if (r < 0) return errno_error(-r, "enabling controllers (" + wanted + ") in " + file);
+    if (r < 0) return errno_error(-r, "failed to enable controllers (" + wanted + ") in " + file);
   }
   return {};
 }
@@ -115,11 +115,11 @@ Result<void> CgroupsBody::enable_above(const Hierarchy& h, const std::string& ta
 Result<void> CgroupsBody::move_to_leaf(const std::string& group) {
   std::string leaf = group + "/skiff-init";
   int r = system_.make_directory(leaf.c_str(), 0755);
-  if (r < 0 && r != -EEXIST) return errno_error(-r, "making the control group " + leaf);
+  if (r < 0 && r != -EEXIST) return errno_error(-r, "failed to create the cgroup " + leaf);
   SKIFF_TRY(std::string list, read(group + "/cgroup.procs"));
   for (pid_t pid : parse_pids(list)) {
     r = system_.write_file((leaf + "/cgroup.procs").c_str(), std::to_string(pid));
-    if (r < 0 && r != -ESRCH) return errno_error(-r, "moving a process to " + leaf);
+    if (r < 0 && r != -ESRCH) return errno_error(-r, "failed to move a process to " + leaf);
   }
   return {};
 }
@@ -169,7 +169,7 @@ Result<std::vector<std::string>> CgroupsBody::children(const std::string& group)
     std::vector<std::string> names;
     int r = system_.list_directory(path(i, group).c_str(), names, true);
     if (r == -ENOENT) continue;
-    if (r < 0) return errno_error(-r, "listing " + path(i, group));
+    if (r < 0) return errno_error(-r, "failed to list " + path(i, group));
     all.insert(all.end(), names.begin(), names.end());
   }
   std::sort(all.begin(), all.end());
@@ -181,7 +181,8 @@ Result<void> CgroupsBody::gather(const std::string& directory, std::vector<pid_t
   std::string text;
   int r = system_.read_file((directory + "/cgroup.procs").c_str(), text);
   if (r == -ENOENT || r == -ENODEV) return {};
-  if (r < 0 && r != -EOPNOTSUPP) return errno_error(-r, "reading " + directory + "/cgroup.procs");
+  if (r < 0 && r != -EOPNOTSUPP)
+    return errno_error(-r, "failed to read " + directory + "/cgroup.procs");
   for (pid_t pid : parse_pids(text)) pids.push_back(pid);
   std::vector<std::string> names;
   system_.list_directory(directory.c_str(), names, true);
@@ -232,8 +233,9 @@ Result<void> CgroupsBody::kill(const std::string& group) {
   }
   SKIFF_TRY(auto pids, processes(group));
   if (pids.empty()) return {};
-  return Error{Code::unavailable, "process " + std::to_string(pids.front()) +
-                                      " does not die: it hangs in the kernel, see its /proc stack"};
+  return Error{Code::unavailable,
+               "process " + std::to_string(pids.front()) +
+                   " did not exit after SIGKILL: it is blocked in the kernel; see /proc/PID/stack"};
 }
 
 Result<void> CgroupsBody::remove_tree(const std::string& directory) {
@@ -249,7 +251,7 @@ Result<void> CgroupsBody::remove_tree(const std::string& directory) {
     if (r != -EBUSY) break;
     ::usleep(5'000);
   }
-  if (r < 0 && r != -ENOENT) return errno_error(-r, "removing the control group " + directory);
+  if (r < 0 && r != -ENOENT) return errno_error(-r, "failed to remove the cgroup " + directory);
   return {};
 }
 

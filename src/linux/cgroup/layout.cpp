@@ -125,10 +125,10 @@ Result<CgroupLayout> detect_cgroup_layout(System& system) {
   std::string mountinfo;
   std::string self;
   if (int r = system.read_file("/proc/self/mountinfo", mountinfo, 8U << 20U); r < 0) {
-    return errno_error(-r, "reading /proc/self/mountinfo");
+    return errno_error(-r, "failed to read /proc/self/mountinfo");
   }
   if (int r = system.read_file("/proc/self/cgroup", self); r < 0) {
-    return errno_error(-r, "reading /proc/self/cgroup (does this kernel have control groups?)");
+    return errno_error(-r, "failed to read /proc/self/cgroup (does this kernel have cgroups?)");
   }
   std::string controllers;
   for (const auto& mount : parse_mountinfo(mountinfo)) {
@@ -139,9 +139,9 @@ Result<CgroupLayout> detect_cgroup_layout(System& system) {
   }
   auto layout = parse_cgroup_layout(mountinfo, self, controllers);
   if (!layout.has("memory") && !layout.has("pids") && !layout.has("cpu")) {
-    return Error{Code::unavailable,
-                 "no control group hierarchy with cpu, memory or pids is mounted: mount cgroup2 at "
-                 "/sys/fs/cgroup"};
+    return Error{
+        Code::unavailable,
+        "no cgroup hierarchy with cpu, memory or pids is mounted: mount cgroup2 at /sys/fs/cgroup"};
   }
   return layout;
 }
@@ -149,7 +149,7 @@ Result<CgroupLayout> detect_cgroup_layout(System& system) {
 Result<void> mount_cgroup_hierarchies(System& system, const std::string& directory) {
   std::string self;
   if (int r = system.read_file("/proc/self/cgroup", self); r < 0) {
-    return errno_error(-r, "reading /proc/self/cgroup (does this kernel have control groups?)");
+    return errno_error(-r, "failed to read /proc/self/cgroup (does this kernel have cgroups?)");
   }
   for (std::size_t end = directory.find('/', 1);; end = directory.find('/', end + 1)) {
     system.make_directory(directory.substr(0, end).c_str(), 0755);
@@ -170,7 +170,7 @@ Result<void> mount_cgroup_hierarchies(System& system, const std::string& directo
     const int r =
         system.mount("cgroup", target.c_str(), unified ? "cgroup2" : "cgroup",
                      MS_NOSUID | MS_NODEV | MS_NOEXEC, unified ? nullptr : controllers.c_str());
-    if (r < 0 && r != -EBUSY) return errno_error(-r, "mounting control groups at " + target);
+    if (r < 0 && r != -EBUSY) return errno_error(-r, "failed to mount cgroups at " + target);
   }
   return {};
 }

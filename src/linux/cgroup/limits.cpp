@@ -78,10 +78,10 @@ Result<void> CgroupsBody::set_memory_v1(const std::string& dir, std::int64_t byt
   if (r == -EBUSY) {
     return Error{Code::conflict, "the memory in use is above the new limit of " + value + " bytes"};
   }
-  if (r < 0) return errno_error(-r, "writing " + value + " to " + memory);
+  if (r < 0) return errno_error(-r, "failed to write " + value + " to " + memory);
   r = system_.write_file(both.c_str(), value);
   if (r < 0 && r != -ENOENT && r != -EOPNOTSUPP) {
-    return errno_error(-r, "writing " + value + " to " + both);
+    return errno_error(-r, "failed to write " + value + " to " + both);
   }
   return {};
 }
@@ -187,7 +187,7 @@ Result<void> CgroupsBody::attach_device_program(const std::string& dir,
   load.insn_cnt = static_cast<std::uint32_t>(program.size());
   load.license = reinterpret_cast<std::uint64_t>(license);
   int fd = static_cast<int>(::syscall(SYS_bpf, BPF_PROG_LOAD, &load, sizeof load));
-  if (fd < 0) return errno_error(errno, "loading the device filter");
+  if (fd < 0) return errno_error(errno, "failed to load the device filter");
   int target = ::open(dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   int error = errno;
   if (target >= 0) {
@@ -201,7 +201,7 @@ Result<void> CgroupsBody::attach_device_program(const std::string& dir,
     ::close(target);
   }
   ::close(fd);
-  if (error) return errno_error(error, "attaching the device filter to " + dir);
+  if (error) return errno_error(error, "failed to attach the device filter to " + dir);
   return {};
 }
 

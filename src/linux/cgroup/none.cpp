@@ -13,13 +13,13 @@ class NoCgroups final : public Cgroups {
   }
   CgroupEntry entry(const std::string&) const override { return {}; }
   Result<CgroupStats> stats(const std::string&) const override {
-    return Error{Code::unavailable, "there are no control groups to count in"};
+    return Error{Code::unavailable, "failed to read resource usage: cgroups are unavailable"};
   }
   Result<std::vector<pid_t>> processes(const std::string&) const override {
     return std::vector<pid_t>();
   }
   Result<void> freeze(const std::string&, bool) override {
-    return Error{Code::unavailable, "there are no control groups to freeze"};
+    return Error{Code::unavailable, "failed to freeze processes: cgroups are unavailable"};
   }
   Result<void> kill(const std::string&) override { return {}; }
   Result<void> remove(const std::string&) override { return {}; }

@@ -19,12 +19,12 @@ RouteNotices::~RouteNotices() = default;
 
 Result<std::unique_ptr<RouteNotices>> RouteNotices::open(Executor executor) {
   const int fd = ::socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE);
-  if (fd < 0) return errno_error(errno, "opening a netlink socket");
+  if (fd < 0) return errno_error(errno, "failed to open a netlink socket");
   sockaddr_nl here{};
   here.nl_family = AF_NETLINK;
   here.nl_groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_IFADDR | RTMGRP_IPV6_ROUTE;
   if (::bind(fd, reinterpret_cast<const sockaddr*>(&here), sizeof here) != 0) {
-    const Error error = errno_error(errno, "listening for changes of routes");
+    const Error error = errno_error(errno, "failed to listen for changes of routes");
     ::close(fd);
     return error;
   }

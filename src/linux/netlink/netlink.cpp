@@ -140,7 +140,7 @@ class KernelSocket final : public Socket {
       if (n < 0) {
         if (errno == EAGAIN && until == Until::sent) break;
         if (errno == EINTR) continue;
-        return errno_error(errno, "reading from netlink");
+        return errno_error(errno, "failed to read from netlink");
       }
       ended = parse({buffer_.data(), static_cast<std::size_t>(n)}, first.nlmsg_seq, until, reply);
     }
@@ -164,7 +164,7 @@ class KernelSocket final : public Socket {
       send_buffer_ = request.size();
     }
     while (::send(fd_, request.data(), request.size(), 0) < 0) {
-      if (errno != EINTR) return errno_error(errno, "writing to netlink");
+      if (errno != EINTR) return errno_error(errno, "failed to write to netlink");
     }
     return {};
   }
@@ -241,9 +241,9 @@ Result<std::unique_ptr<Socket>> open_socket(Protocol protocol, const std::string
   const auto open = [&]() -> Result<void> {
     // In the order of Protocol.
     constexpr std::pair<int, const char*> kKinds[] = {
-        {NETLINK_ROUTE, "opening a rtnetlink socket"},
-        {NETLINK_NETFILTER, "opening a netfilter socket"},
-        {NETLINK_GENERIC, "opening a generic netlink socket"}};
+        {NETLINK_ROUTE, "failed to open a rtnetlink socket"},
+        {NETLINK_NETFILTER, "failed to open a netfilter socket"},
+        {NETLINK_GENERIC, "failed to open a generic netlink socket"}};
     const auto [number, what] = kKinds[static_cast<std::size_t>(protocol)];
     fd = ::socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, number);
     if (fd >= 0) return {};
@@ -262,27 +262,28 @@ Result<std::unique_ptr<Socket>> open_socket(Protocol protocol, const std::string
   address.nl_family = AF_NETLINK;
   auto socket = std::make_unique<KernelSocket>(fd);
   if (::bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof address) != 0) {
-    return errno_error(errno, "binding a netlink socket");
+    return errno_error(errno, "failed to bind a netlink socket");
   }
   return std::unique_ptr<Socket>(std::move(socket));
 }
 
 Result<void> in_netns(const std::string& path, const std::function<Result<void>()>& function) {
   const int own = ::open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC);
-  if (own < 0) return errno_error(errno, "opening this thread's network namespace");
+  if (own < 0) return errno_error(errno, "failed to open this thread's network namespace");
   const int target = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (target < 0) {
-    const Error e = errno_error(errno, "opening network namespace " + path);
+    const Error e = errno_error(errno, "failed to open network namespace " + path);
     ::close(own);
     return e;
   }
   Result<void> result;
   if (::setns(target, CLONE_NEWNET) != 0) {
-    result = errno_error(errno, "entering network namespace " + path);
+    result = errno_error(errno, "failed to enter network namespace " + path);
   } else {
     result = function();
     // A pool thread left in a pod's namespace would do its next work there.
-    SKIFF_ASSERT(::setns(own, CLONE_NEWNET) == 0, "could not return to the own network namespace");
+    SKIFF_ASSERT(::setns(own, CLONE_NEWNET) == 0,
+                 "failed to return to the original network namespace");
   }
   ::close(target);
   ::close(own);
@@ -292,7 +293,7 @@ Result<void> in_netns(const std::string& path, const std::function<Result<void>(
 Result<void> write_sysctl(const std::string& name, std::string_view value) {
   const std::string path = "/proc/sys/" + name;
   const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return errno_error(errno, "reading " + path);
+  if (fd < 0) return errno_error(errno, "failed to read " + path);
   std::array<char, 256> now{};
   const ssize_t n = ::read(fd, now.data(), now.size());
   ::close(fd);
@@ -300,11 +301,12 @@ Result<void> write_sysctl(const std::string& name, std::string_view value) {
   while (!text.empty() && (text.back() == '\n' || text.back() == ' ')) text.remove_suffix(1);
   if (text == value) return {};
   const int out = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);
-  if (out < 0) return errno_error(errno, "writing " + path);
+  if (out < 0) return errno_error(errno, "failed to write " + path);
   const ssize_t written = ::write(out, value.data(), value.size());
   const int number = errno;
   ::close(out);
-  if (written != static_cast<ssize_t>(value.size())) return errno_error(number, "writing " + path);
+  if (written != static_cast<ssize_t>(value.size()))
+    return errno_error(number, "failed to write " + path);
   return {};
 }
 

@@ -364,7 +364,7 @@ Result<void> probe(netlink::Socket& socket) {
   } else {
     e.code = Code::unavailable;
     e.message = fmt::format(
-        "this kernel lacks what services need of nftables ({}): enable CONFIG_NF_TABLES, "
+        "this kernel lacks nftables features required for Services ({}): enable CONFIG_NF_TABLES, "
         "NF_TABLES_IPV4, NFT_NAT, NFT_MASQ, NFT_NUMGEN, NFT_FIB_IPV4, NFT_REJECT and NFT_CT",
         e.message);
   }

@@ -184,7 +184,7 @@ Result<std::vector<Link>> Route::links() {
   w.begin_message(RTM_GETLINK, NLM_F_DUMP);
   w.header(ifinfomsg{});
   w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::done, "listing links"));
+  SKIFF_TRY(auto reply, request(w, Until::done, "failed to list links"));
   std::vector<Link> links;
   for (const auto& m : reply.messages) {
     if (m.type == RTM_NEWLINK) links.push_back(parse_link(m));
@@ -200,7 +200,7 @@ Result<Link> Route::link(std::string_view name) {
   w.attribute(IFLA_IFNAME, name);
   w.end_message();
   SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("link {}", name)));
-  if (reply.messages.empty()) return Error{Code::internal, "netlink answered with no link"};
+  if (reply.messages.empty()) return Error{Code::internal, "the netlink response contains no link"};
   return parse_link(reply.messages.front());
 }
 
@@ -221,7 +221,7 @@ Result<void> Route::add_bridge(std::string_view name, const MacAddress& mac, std
   w.end_nest(data);
   w.end_nest(info);
   w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("creating bridge {}", name)));
+  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("failed to create bridge {}", name)));
   return {};
 }
 
@@ -246,7 +246,7 @@ Result<void> Route::add_veth(const VethPair& pair) {
   w.end_nest(data);
   w.end_nest(info);
   w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("creating veth {}", pair.name)));
+  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("failed to create veth {}", pair.name)));
   return {};
 }
 
@@ -268,7 +268,7 @@ Result<void> Route::add_vxlan(std::string_view name, const MacAddress& mac, std:
   w.end_nest(data);
   w.end_nest(info);
   w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("creating tunnel {}", name)));
+  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("failed to create tunnel {}", name)));
   return {};
 }
 
@@ -282,7 +282,7 @@ Result<void> Route::add_wireguard(std::string_view name) {
   w.attribute(IFLA_INFO_KIND, std::string_view("wireguard"));
   w.end_nest(info);
   w.end_message();
-  SKIFF_CHECK(request(w, Until::ack, fmt::format("creating WireGuard link {}", name)));
+  SKIFF_CHECK(request(w, Until::ack, fmt::format("failed to create WireGuard link {}", name)));
   return {};
 }
 
@@ -304,7 +304,7 @@ Result<void> Route::change_link(int index, const LinkChange& change) {
                                        change.alias->size()));
   }
   w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("changing link {}", index)));
+  SKIFF_TRY(auto reply, request(w, Until::ack, fmt::format("failed to change link {}", index)));
   return {};
 }
 
@@ -315,7 +315,7 @@ Result<void> Route::delete_link(int index) {
   head.ifi_index = index;
   w.header(head);
   w.end_message();
-  const auto reply = request(w, Until::ack, fmt::format("deleting link {}", index));
+  const auto reply = request(w, Until::ack, fmt::format("failed to delete link {}", index));
   if (!reply && reply.error().code != Code::not_found) return reply.error();
   return {};
 }
@@ -340,7 +340,7 @@ Result<std::vector<LinkAddress>> Route::addresses() {
   w.begin_message(RTM_GETADDR, NLM_F_DUMP);
   w.header(ifaddrmsg{});
   w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::done, "listing addresses"));
+  SKIFF_TRY(auto reply, request(w, Until::done, "failed to list addresses"));
   std::vector<LinkAddress> found;
   for (const auto& m : reply.messages) {
     if (m.type != RTM_NEWADDR || m.payload.size() < sizeof(ifaddrmsg)) continue;
@@ -370,7 +370,7 @@ Result<std::vector<Prefix>> Route::addresses(int link) {
 Result<void> Route::add_address(int link, const Prefix& address) {
   Writer w;
   write_address(w, RTM_NEWADDR, kCreate, link, address);
-  auto reply = request(w, Until::ack, "adding address " + address.to_string());
+  auto reply = request(w, Until::ack, "failed to add address " + address.to_string());
   if (!reply && reply.error().code != Code::already_exists) return reply.error();
   return {};
 }
@@ -378,7 +378,7 @@ Result<void> Route::add_address(int link, const Prefix& address) {
 Result<void> Route::delete_address(int link, const Prefix& address) {
   Writer w;
   write_address(w, RTM_DELADDR, NLM_F_ACK, link, address);
-  SKIFF_TRY(auto reply, request(w, Until::ack, "deleting address " + address.to_string()));
+  SKIFF_TRY(auto reply, request(w, Until::ack, "failed to delete address " + address.to_string()));
   return {};
 }
 
@@ -387,7 +387,7 @@ Result<std::vector<RouteEntry>> Route::routes() {
   w.begin_message(RTM_GETROUTE, NLM_F_DUMP);
   w.header(rtmsg{});
   w.end_message();
-  SKIFF_TRY(auto reply, request(w, Until::done, "listing routes"));
+  SKIFF_TRY(auto reply, request(w, Until::done, "failed to list routes"));
   std::vector<RouteEntry> found;
   for (const auto& m : reply.messages) {
     if (m.type != RTM_NEWROUTE || m.payload.size() < sizeof(rtmsg)) continue;
@@ -405,7 +405,7 @@ Result<void> Route::add_route(const RouteEntry& route) {
   Writer w;
   write_route(w, RTM_NEWROUTE, kCreate, route);
   const std::string to = route.destination ? route.destination->to_string() : "default";
-  auto reply = request(w, Until::ack, "adding route to " + to);
+  auto reply = request(w, Until::ack, "failed to add route to " + to);
   if (!reply && reply.error().code != Code::already_exists) return reply.error();
   return {};
 }
@@ -414,7 +414,7 @@ Result<void> Route::replace_route(const RouteEntry& route) {
   Writer w;
   write_route(w, RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE | NLM_F_ACK, route);
   const std::string to = route.destination ? route.destination->to_string() : "default";
-  SKIFF_CHECK(request(w, Until::ack, "replacing route to " + to));
+  SKIFF_CHECK(request(w, Until::ack, "failed to replace route to " + to));
   return {};
 }
 
@@ -422,7 +422,7 @@ Result<void> Route::delete_route(const RouteEntry& route) {
   Writer w;
   write_route(w, RTM_DELROUTE, NLM_F_ACK, route);
   const std::string to = route.destination ? route.destination->to_string() : "default";
-  SKIFF_TRY(auto reply, request(w, Until::ack, "deleting route to " + to));
+  SKIFF_TRY(auto reply, request(w, Until::ack, "failed to delete route to " + to));
   return {};
 }
 

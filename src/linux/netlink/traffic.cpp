@@ -37,7 +37,7 @@ Result<void> limit_rate(Socket& route, int link, std::uint64_t bits_per_second) 
   w.end_message();
   SKIFF_TRY(const Reply reply, route.exchange(w.bytes(), Until::ack));
   if (reply.refusals.empty()) return {};
-  Error e = refusal_error(reply.refusals.front(), "limiting the rate of a link");
+  Error e = refusal_error(reply.refusals.front(), "failed to limit the rate of a link");
   if (reply.refusals.front().number == ENOENT) {
     e.code = Code::unavailable;
     e.message = "this kernel cannot limit the rate of links: it lacks CONFIG_NET_SCH_TBF";

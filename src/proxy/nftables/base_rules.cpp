@@ -68,14 +68,15 @@ void write_front(nft::Batch& batch, const IpHeader& ip, const Prefix* cluster, F
   pick(load_key(outside, ip, local), local).comment("policy Local");
   batch.add_rule("services", outside);
   Rule all;
-  mark_for_masquerade(masquerades(all, ip, front, kMasqueradeAll)).comment("masquerade everyone");
+  mark_for_masquerade(masquerades(all, ip, front, kMasqueradeAll))
+      .comment("masquerade all clients");
   batch.add_rule("services", all);
   Rule node;
   mark_for_masquerade(from_this_node(masquerades(node, ip, front, kMasqueradeNode), true))
       .comment("masquerade the node itself");
   batch.add_rule("services", node);
   Rule spread;
-  pick(load_key(spread, ip, front), front).comment("to the picker for the pool's size");
+  pick(load_key(spread, ip, front), front).comment("select an endpoint by endpoint count");
   batch.add_rule("services", spread);
 }
 
@@ -185,7 +186,7 @@ void write_guards(nft::Batch& batch, const Options& options, const IpHeader& ip)
   lo[1] = 'o';
   guard.meta(Meta::iifname, Reg{0}).compare(Compare::neq, Reg{0}, lo);
   nft::match_range(guard, ip.destination, loopback_of(false), Compare::eq, kScratch);
-  guard.verdict(drop()).comment("route_localnet is on: keep strangers off 127.0.0.0/8");
+  guard.verdict(drop()).comment("route_localnet is on: drop external traffic to 127.0.0.0/8");
   batch.add_rule("localnet", guard);
 }
 

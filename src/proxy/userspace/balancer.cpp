@@ -144,8 +144,7 @@ void Balancer::State::change(const DoorKey& key, Entrance& entrance, Door door) 
 
 void Balancer::State::complain(const DoorKey& key, const std::string& why) {
   if (std::exchange(complaints[key], why) == why) return;
-  log::warn("proxy", "a port of a service cannot be served",
-            {{"port", text_of(key)}, {"error", why}});
+  log::warn("proxy", "failed to open Service port", {{"port", text_of(key)}, {"error", why}});
 }
 
 void Balancer::State::install(Opening& opening, Door door) {
@@ -238,7 +237,7 @@ Task<void> Balancer::State::prepare(std::set<IpAddress> addresses, std::set<IpAd
   }
   const std::string now = held ? "" : held.error().message;
   if (!held && now != trouble) {
-    log::error("proxy", "services have no addresses on this machine, only node ports",
+    log::error("proxy", "failed to set up Service IPs; only NodePorts work on this node",
                {{"error", held.error()}});
   }
   trouble = now;

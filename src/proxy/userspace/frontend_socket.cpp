@@ -13,7 +13,7 @@ constexpr int kBacklog = 4096;
 
 Result<void> set(int fd, int level, int option, int value) {
   if (::setsockopt(fd, level, option, &value, sizeof value) == 0) return {};
-  return errno_error(errno, "preparing a socket");
+  return errno_error(errno, "failed to prepare a socket");
 }
 
 Result<void> prepare(int fd, const DoorKey& key) {
@@ -49,12 +49,12 @@ Result<void> set_filter(int fd, const std::vector<sock_filter>& filter) {
     const int none = 0;
     const bool done =
         ::setsockopt(fd, SOL_SOCKET, SO_DETACH_FILTER, &none, sizeof none) == 0 || errno == ENOENT;
-    return done ? Result<void>() : errno_error(errno, "removing a socket's filter");
+    return done ? Result<void>() : errno_error(errno, "failed to remove a socket's filter");
   }
   std::vector<sock_filter> program = filter;
   const sock_fprog given{static_cast<unsigned short>(program.size()), program.data()};
   if (::setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &given, sizeof given) == 0) return {};
-  return errno_error(errno, "limiting who may come in");
+  return errno_error(errno, "failed to attach the source address filter");
 }
 
 Result<int> open_door(const DoorKey& key, const std::vector<sock_filter>& filter) {
@@ -64,7 +64,7 @@ Result<int> open_door(const DoorKey& key, const std::vector<sock_filter>& filter
   }
   const int kind = (tcp ? SOCK_STREAM : SOCK_DGRAM) | SOCK_CLOEXEC | SOCK_NONBLOCK;
   const int fd = ::socket(key.v6 ? AF_INET6 : AF_INET, kind, 0);
-  if (fd < 0) return errno_error(errno, "opening a socket");
+  if (fd < 0) return errno_error(errno, "failed to open a socket");
   IpAddress all;
   all.v6 = key.v6;
   const SocketAddress where = socket_address({key.address.value_or(all), key.port});
@@ -72,7 +72,7 @@ Result<int> open_door(const DoorKey& key, const std::vector<sock_filter>& filter
   if (done) done = set_filter(fd, filter);
   if (done && ::bind(fd, where.data(), static_cast<socklen_t>(where.size())) != 0) {
     done = errno == EADDRINUSE
-               ? Result<void>(Error{Code::conflict, "another program of this machine has the port"})
+               ? Result<void>(Error{Code::conflict, "the port is in use by another program"})
                : Result<void>(errno_error(errno, "listening"));
   }
   if (done && tcp && ::listen(fd, kBacklog) != 0) done = errno_error(errno, "listening");

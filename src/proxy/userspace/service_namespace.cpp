@@ -64,7 +64,7 @@ Result<std::unique_ptr<ServiceSpace>> ServiceSpace::make(bool v4, bool v6) {
     }
     if (fd < 0) number = errno;
   }).join();
-  if (fd < 0) return errno_error(number, "making a network namespace for services");
+  if (fd < 0) return errno_error(number, "failed to create a network namespace for services");
   std::unique_ptr<ServiceSpace> space(new ServiceSpace(fd));
   SKIFF_CHECK(space->connect(v4, v6));
   return space;

@@ -18,7 +18,7 @@ class DiskEntries final : public Entries {
 
   Task<Result<void>> write(Batch batch) override {
     auto job = [this, batch = std::move(batch)]() -> Result<void> {
-      if (!segments_) return Error{Code::unavailable, "raft's entries are closed"};
+      if (!segments_) return Error{Code::unavailable, "Raft log storage is closed"};
       return segments_->write(batch);
     };
     co_return co_await thread_.run(std::move(job));
@@ -36,10 +36,10 @@ class DiskEntries final : public Entries {
   Segments::Meter meter() {
     Segments::Meter out;
     if (env_.metrics == nullptr) return out;
-    auto& bytes = env_.metrics->counter("skiff_raft_bytes_written_total",
-                                        "Bytes written to the entries of the shared log.");
+    auto& bytes =
+        env_.metrics->counter("skiff_raft_bytes_written_total", "Bytes written to the Raft log.");
     auto& syncs =
-        env_.metrics->counter("skiff_raft_fsyncs_total", "Waits for the disk by the shared log.");
+        env_.metrics->counter("skiff_raft_fsyncs_total", "Number of fsync calls on the Raft log.");
     out.wrote = [&bytes](std::size_t n) { bytes.add(static_cast<double>(n)); };
     out.synced = [&syncs] { syncs.add(); };
     return out;
@@ -55,7 +55,8 @@ class DiskEntries final : public Entries {
 
 Result<std::unique_ptr<Entries>> open_raft_entries(Env env, EntriesOptions options) {
   if (options.directory.empty() || options.segment_bytes < 4096) {
-    return Error{Code::invalid, "raft's entries need a directory and files of at least 4096 bytes"};
+    return Error{Code::invalid,
+                 "Raft log storage requires a directory and a segment size of at least 4096 bytes"};
   }
   return std::unique_ptr<Entries>(std::make_unique<DiskEntries>(env, std::move(options)));
 }

@@ -8,7 +8,7 @@ constexpr std::size_t kMaxWaiting = 4096;
 }  // namespace
 
 void DiskQueue::loaded(HardState state, SnapshotMark snapshot) {
-  SKIFF_ASSERT(asked_ == 0, "something was to be written before the disk was read");
+  SKIFF_ASSERT(asked_ == 0, "a write was queued before the log was loaded");
   state_ = state;
   snapshot_ = std::move(snapshot);
 }
@@ -21,7 +21,7 @@ Entries::Batch& DiskQueue::ask() {
 }
 
 std::uint64_t DiskQueue::put_state(const HardState& state) {
-  SKIFF_ASSERT(state.term >= state_.term, "a term would be forgotten");
+  SKIFF_ASSERT(state.term >= state_.term, "the term must not decrease");
   SKIFF_ASSERT(state.term > state_.term || state_.vote == 0 || state.vote == state_.vote,
                "a second vote in one term");
   state_ = state;
@@ -76,7 +76,7 @@ Task<DiskQueue::Write> DiskQueue::take() {
 }
 
 void DiskQueue::written(std::uint64_t number) {
-  SKIFF_ASSERT(number > written_ && number <= asked_, "a write that nobody asked for");
+  SKIFF_ASSERT(number > written_ && number <= asked_, "completed a write that was never queued");
   written_ = number;
   written_signal_.notify_all();
 }
@@ -96,7 +96,7 @@ Task<void> DiskQueue::wait_idle() {
 }
 
 void Outbox::hold_until(std::uint64_t write) {
-  SKIFF_ASSERT(write >= gate_, "messages would leave before what they tell is on disk");
+  SKIFF_ASSERT(write >= gate_, "messages must not be sent before their state is durable");
   gate_ = write;
 }
 

@@ -3,12 +3,12 @@
 namespace skiff::raft {
 
 const EntryWindow::Stored& EntryWindow::stored(Index index) const {
-  SKIFF_ASSERT(has(index), "an entry of the shared log is not in memory");
+  SKIFF_ASSERT(has(index), "an entry of the Raft log is not in memory");
   return entries_[index - first_];
 }
 
 void EntryWindow::reset(Index first, std::span<const Entry> entries) {
-  SKIFF_ASSERT(first != 0, "entries of the shared log are counted from 1");
+  SKIFF_ASSERT(first != 0, "Raft log indexes start at 1");
   entries_.clear();
   bytes_ = 0;
   first_ = first;
@@ -16,10 +16,10 @@ void EntryWindow::reset(Index first, std::span<const Entry> entries) {
 }
 
 void EntryWindow::add(Index index, Entry entry) {
-  SKIFF_ASSERT(index == last() + 1, "the shared log would have a gap");
+  SKIFF_ASSERT(index == last() + 1, "the Raft log would have a gap");
   SKIFF_ASSERT(entry.data != nullptr && entry.term != 0, "an entry without a term or data");
   SKIFF_ASSERT(empty() || entries_.back().entry.term <= entry.term,
-               "an entry of an older term after one of a newer");
+               "entry terms must not decrease");
   bytes_ += cost(entry);
   entries_.push_back(Stored{std::move(entry), nullptr});
 }
@@ -32,7 +32,7 @@ void EntryWindow::truncate(Index from) {
 }
 
 void EntryWindow::forget_before(Index first) {
-  SKIFF_ASSERT(first <= last() + 1, "entries would be forgotten before they came");
+  SKIFF_ASSERT(first <= last() + 1, "cannot discard entries beyond the end of the log");
   for (; first_ < first; ++first_) {
     bytes_ -= cost(entries_.front().entry);
     entries_.pop_front();
@@ -40,12 +40,12 @@ void EntryWindow::forget_before(Index first) {
 }
 
 void EntryWindow::keep_records(Index index, store::Records records) {
-  SKIFF_ASSERT(at(index).kind == Entry::Kind::records, "this entry holds no records");
+  SKIFF_ASSERT(at(index).kind == Entry::Kind::records, "this entry contains no records");
   entries_[index - first_].records = std::move(records);
 }
 
 store::Records EntryWindow::take_records(Index index) {
-  SKIFF_ASSERT(has(index), "an entry of the shared log is not in memory");
+  SKIFF_ASSERT(has(index), "an entry of the Raft log is not in memory");
   return std::move(entries_[index - first_].records);
 }
 

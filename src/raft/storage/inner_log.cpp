@@ -37,7 +37,7 @@ InnerBuffer::Taken InnerBuffer::take() {
 void InnerBuffer::put_back(Taken taken) {
   SKIFF_ASSERT(empty() || taken.records.empty() ||
                    taken.records.back().item->modified < records_.front().item->modified,
-               "records were put back behind newer ones");
+               "requeued records must precede newer ones");
   records_.insert(records_.begin(), taken.records.begin(), taken.records.end());
   bytes_ += taken.bytes;
 }
@@ -142,7 +142,7 @@ Task<void> InnerLog::write(WaiterPtr waiter) {
   } else {
     buffer_.put_back(std::move(taken));
     if (trouble_.empty()) {
-      log::warn("raft", "the database takes no writes; entries are kept until it does",
+      log::warn("raft", "failed to write to the database; retaining Raft entries until it recovers",
                 {{"error", outcome.error()}});
     }
     trouble_ = outcome.error().message;
@@ -157,8 +157,8 @@ Task<void> InnerLog::replace(store::Recovered at, store::Records state) {
     auto outcome = co_await log_->replace(at, std::move(copy));
     if (outcome) outcome = co_await log_->sync();
     if (outcome) break;
-    trouble_ = "a snapshot cannot be put in place: " + outcome.error().message;
-    complaints_("snapshot", "a snapshot cannot be put in place", outcome.error());
+    trouble_ = "failed to install snapshot: " + outcome.error().message;
+    complaints_("snapshot", "failed to install snapshot", outcome.error());
     co_await env_.clock->sleep_for(kRetry);
   }
   trouble_.clear();
@@ -167,7 +167,7 @@ Task<void> InnerLog::replace(store::Recovered at, store::Records state) {
 
 Task<Result<void>> InnerLog::close(bool flush_first) {
   co_await tasks_.join();
-  SKIFF_ASSERT(!busy_, "the inner log is closed while somebody works on it");
+  SKIFF_ASSERT(!busy_, "the inner log was closed while in use");
   Result<void> outcome;
   if (flush_first) outcome = co_await flush();
   co_await tasks_.join();  // it may have told us before its own end

@@ -95,7 +95,7 @@ Error disk_error(int number, const std::string& what) {
   Error error = errno_error(number, what);
   error.code = Code::unavailable;
   if (number == ENOSPC || number == EDQUOT) {
-    error.message = what + ": the disk is full; writes go on by themselves when there is room";
+    error.message = what + ": the disk is full; writes resume when space is available";
   }
   return error;
 }
@@ -145,7 +145,7 @@ Result<void> Segments::list() {
     if (segments_[i].seq != segments_[i - 1].seq + 1) {
       return Error{Code::internal, path(segments_[i - 1].seq + 1) +
                                        " is missing: remove this server from the cluster, empty "
-                                       "its data directory and let it join again"};
+                                       "its data directory and rejoin it"};
     }
   }
   return {};
@@ -179,15 +179,14 @@ Result<std::string> Segments::read_file(const std::string& path) const {
 Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t& previous_end,
                                     Entries::Loaded& loaded) {
   const std::string name = path(segment.seq);
-  const Error bad{Code::internal,
-                  name +
-                      " is damaged: remove this server from the cluster, empty its data "
-                      "directory and let it join again"};
+  const Error bad{Code::internal, name +
+                                      " is corrupt: remove this server from the cluster, empty its "
+                                      "data directory and rejoin it"};
   SKIFF_TRY(const auto file, read_file(name));
   const auto header = decode_header(file);
   if (!header || header->seq != segment.seq) {
     if (file.size() >= 16 && file.starts_with(kMagic) && get_fixed(file.data() + 8, 4) > kFormat) {
-      return Error{Code::internal, name + " was written by a newer skiff: update this one"};
+      return Error{Code::internal, name + " was written by a newer skiff: upgrade this server"};
     }
     // A file that was taken into use when the machine stopped still is what it was before.
     const bool unused = file.find_first_not_of('\0') == file.npos ||

@@ -30,7 +30,7 @@ Result<Labels> labels_of(const std::string& text) {
   Labels out;
   for (const auto& r : selector.requirements()) {
     if (r.op != api::LabelSelector::Operator::in || r.values.size() != 1) {
-      return Error{Code::bad_request, "invalid selector: " + text + ": want NAME=VALUE,..."};
+      return Error{Code::bad_request, "invalid selector: " + text + ": expected NAME=VALUE,..."};
     }
     out[r.key] = r.values.front();
   }

@@ -70,8 +70,8 @@ Result<std::size_t> index_of(std::string_view name, std::string_view flag) {
   const auto at = std::find_if(kPlugins.begin(), kPlugins.end(),
                                [&](const Row& row) { return row.name == name; });
   if (at != kPlugins.end()) return static_cast<std::size_t>(at - kPlugins.begin());
-  return bad_request(std::string(flag) + ": there is no plug-in " + std::string(name) +
-                     "; there are " + all_names());
+  return bad_request(std::string(flag) + ": unknown admission plugin " + std::string(name) +
+                     "; available plugins: " + all_names());
 }
 
 Result<void> turn(const std::vector<std::string>& names, bool on, std::string_view flag,
@@ -128,7 +128,7 @@ Result<EventLimit> read_event_limit(const Value& c) {
     out.type = EventLimit::Type::per_source_and_object;
   } else {
     return bad_request("limits: type \"" + type +
-                       "\": want Server, Namespace, User or SourceAndObject");
+                       "\": expected Server, Namespace, User or SourceAndObject");
   }
   out.per_second = c["qps"].as_double();
   out.burst = c["burst"].as_double();
@@ -187,11 +187,12 @@ Result<AdmissionSettings> admission_settings(const std::vector<std::string>& ena
   SKIFF_CHECK(turn(enable, true, "--enable-admission-plugins", out));
   for (const std::string& name : enable) {
     if (std::find(disable.begin(), disable.end(), name) == disable.end()) continue;
-    return bad_request("--enable- and --disable-admission-plugins both name " + name);
+    return bad_request("--enable-admission-plugins and --disable-admission-plugins both contain " +
+                       name);
   }
   if (!configuration.is_null() && configuration["kind"].as_string() != "AdmissionConfiguration") {
     return bad_request(
-        "want a document of kind AdmissionConfiguration (apiserver.config.k8s.io/v1)");
+        "expected a document of kind AdmissionConfiguration (apiserver.config.k8s.io/v1)");
   }
   for (const Value& entry : configuration["plugins"].items()) {
     const Result<void> read = read_plugin(entry, out);

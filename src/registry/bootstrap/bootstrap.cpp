@@ -171,7 +171,7 @@ Task<Result<void>> write_bootstrap(Core* core) {
   core->bootstrapping = false;
   for (const auto& r : results) {
     if (!r && r.error().code != Code::already_exists) {
-      co_return annotate(r.error(), "cannot write the cluster's first objects");
+      co_return annotate(r.error(), "failed to create bootstrap objects");
     }
   }
   co_return Result<void>();
@@ -189,7 +189,7 @@ Task<void> keep_kubernetes_service(Core* core) {
     std::vector<std::string> keys{events->back().item->key};
     { const KeyLocks::Guard turn = co_await core->locks.lock(std::move(keys)); }
     if (auto ok = co_await write_bootstrap(core); !ok) {
-      log::warn("registry", "cannot restore the kubernetes service", {{"error", ok.error()}});
+      log::warn("registry", "failed to restore the kubernetes Service", {{"error", ok.error()}});
     }
   }
 }

@@ -282,8 +282,7 @@ Task<Result<void>> catch_up(Core* core, std::string resource_version,
   if (reached) co_return Result<void>();
   if (reached.error().code != Code::unavailable) co_return reached.error();
   if (warnings) {
-    warnings->emplace_back(
-        "this may be stale: the server that answered reaches no quorum of the cluster's servers");
+    warnings->emplace_back("this response may be stale: the server has no quorum");
   }
   co_return Result<void>();
 }

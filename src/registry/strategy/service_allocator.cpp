@@ -59,9 +59,9 @@ Result<ServiceAllocator::Pool> ServiceAllocator::parse_pool(std::string_view cid
   }
   const int most = parsed && parsed->is_v4() ? 32 : 128;
   if (!parsed || bits < 0 || bits > most - 2) {
-    return Error{Code::invalid, "service CIDR \"" + std::string(cidr) +
-                                    "\" is not a range of at least four addresses; write it like "
-                                    "10.96.0.0/16"};
+    return Error{Code::invalid,
+                 "service CIDR \"" + std::string(cidr) +
+                     "\" is not a range of at least four addresses, such as 10.96.0.0/16"};
   }
   Pool pool;
   pool.family = parsed->is_v4() ? IpFamily::v4 : IpFamily::v6;

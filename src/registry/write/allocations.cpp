@@ -206,7 +206,7 @@ Task<void> repair_allocations(Core* core) {
       if (!since || now - *since > kOld) ops.push_back(erase(item->key, item->modified));
     }
     if (!ops.empty()) {
-      log::info("registry", "service addresses nobody uses are free again",
+      log::info("registry", "released unused Service IP and port allocations",
                 {{"count", ops.size()}});
       co_await core->store.commit(std::move(ops));
     }

@@ -141,8 +141,8 @@ Error no_quorum() {
   auto details = std::make_shared<ErrorDetails>();
   details->retry_after_seconds = 1;
   return {Code::unavailable,
-          "nothing was written: this server reaches no quorum of the cluster's servers (or not its "
-          "datastore); reads go on and may be stale",
+          "nothing was written: this server has no quorum or cannot reach its datastore; reads may "
+          "be stale",
           std::move(details)};
 }
 

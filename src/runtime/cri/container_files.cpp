@@ -104,7 +104,7 @@ Result<void> make_root(const ContainerStart& s) {
   if (::stat(top.c_str(), &st) != 0) return errno_error(errno, "image layer " + top);
   if (::chown(root.upper_dir.c_str(), st.st_uid, st.st_gid) != 0 ||
       ::chmod(root.upper_dir.c_str(), st.st_mode & 07777U) != 0) {
-    return errno_error(errno, "preparing " + root.upper_dir);
+    return errno_error(errno, "failed to prepare " + root.upper_dir);
   }
   return {};
 }
@@ -250,7 +250,7 @@ Result<void> remove_container_files(const Layout& layout, const SandboxConfig& s
   std::string dir = layout.container(sandbox_id, id);
   // From here on it is no container: should we be interrupted, recover() goes on removing.
   if (::unlink((dir + "/container.json").c_str()) != 0 && errno != ENOENT && errno != ENOTDIR) {
-    return errno_error(errno, "removing " + dir + "/container.json");
+    return errno_error(errno, "failed to remove " + dir + "/container.json");
   }
   std::string group = container_group(sandbox, id);
   SKIFF_CHECK(cgroups.kill(group));

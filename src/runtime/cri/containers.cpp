@@ -129,20 +129,20 @@ Task<Result<std::string>> RuntimeBody::do_create_container(std::string sandbox_i
     co_return Error{Code::conflict, "sandbox \"" + sandbox_id + "\" is not ready"};
   }
   if (!config.process_target.empty() && !sandbox->status.config.runtime_handler.empty()) {
-    co_return Error{Code::invalid,
-                    "the pod's RuntimeClass does not let one container see the "
-                    "processes of another"};
+    co_return Error{
+        Code::invalid,
+        "the pod's RuntimeClass does not support sharing a PID namespace between containers"};
   }
   if (!config.hooks.empty() && sandbox->status.config.runtime_handler.empty() &&
       (runtime_for_hooks().empty() || sandbox->status.config.own_users)) {
     co_return Error{Code::invalid,
-                    "the container's devices bring hooks (CDI), which take crun or runc on the "
-                    "node, and a pod without users of its own"};
+                    "the container's CDI devices use hooks, which require crun or runc on the node "
+                    "and are incompatible with hostUsers: false"};
   }
   if (const auto target = containers_.find(config.process_target);
       !config.process_target.empty() &&
       (target == containers_.end() || target->second->status.state != ContainerState::running)) {
-    co_return Error{Code::conflict, "the container whose processes are to be seen does not run"};
+    co_return Error{Code::conflict, "the target container of the PID namespace is not running"};
   }
   auto c = std::make_shared<ContainerRecord>(env_.executor);
   c->status.id = new_id();
@@ -173,7 +173,7 @@ Task<Result<void>> RuntimeBody::do_start_container(std::string id) {
   ContainerPtr c = *found;
   auto guard = co_await c->lock.acquire();
   if (c->status.state != ContainerState::created) {
-    co_return Error{Code::conflict, "container \"" + id + "\" was started before"};
+    co_return Error{Code::conflict, "container \"" + id + "\" was already started"};
   }
   auto owner = find_sandbox(c->status.sandbox_id);
   if (!owner) co_return owner.error();
@@ -253,7 +253,7 @@ Task<void> RuntimeBody::kill_leftovers(SandboxPtr sandbox, std::string container
                cgroups = cgroups_.get()] { return cgroups->kill(group); };
   auto killed = co_await env_.blocking->run(work);
   if (!killed) {
-    log::warn("runtime", "killing what a container left behind",
+    log::warn("runtime", "failed to kill remaining container processes",
               {{"container", container_id}, {"error", killed.error()}});
   }
 }
@@ -266,7 +266,7 @@ Task<Result<void>> RuntimeBody::wait_exited(ContainerPtr c) {
 Task<Result<void>> RuntimeBody::ask_to_stop(ContainerPtr c, Duration grace) {
   auto owner = find_sandbox(c->status.sandbox_id);
   auto shim = owner ? (*owner)->shim : nullptr;
-  if (!shim) co_return Error{Code::unavailable, "the pod's shim is gone"};
+  if (!shim) co_return Error{Code::unavailable, "the pod's shim has exited"};
   auto request = shim->next_request();
   auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(std::max(grace, Duration{0}));
   Frame frame(Type::stop, request);

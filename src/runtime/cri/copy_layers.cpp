@@ -16,7 +16,7 @@ namespace {
 
 constexpr std::size_t copy_chunk = 16U << 20U;
 
-Error failed(const std::string& path) { return errno_error(errno, "copying " + path); }
+Error failed(const std::string& path) { return errno_error(errno, "failed to copy " + path); }
 
 Result<void> copy_file(const std::string& from, const std::string& to, const struct stat& st) {
   OwnedFd in(::open(from.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));

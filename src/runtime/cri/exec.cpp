@@ -95,7 +95,7 @@ class KillUnlessEnded {
 
 Task<Result<int>> wait_end(std::shared_ptr<ShimClient::ExecEnd> end) {
   while (!end->ended && !end->lost) co_await end->changed.wait();
-  if (!end->ended) co_return Error{Code::unavailable, "the pod's shim went away meanwhile"};
+  if (!end->ended) co_return Error{Code::unavailable, "the pod's shim exited unexpectedly"};
   co_return end->exit_code;
 }
 
@@ -163,7 +163,7 @@ Task<Result<RuntimeBody::Started>> RuntimeBody::start_exec(ContainerPtr c,
   SKIFF_CO_TRY(LaunchPlan plan, co_await env_.blocking->run(work));
   Started started;
   started.shim = sandbox->shim;
-  if (!started.shim) co_return Error{Code::unavailable, "the pod's shim is gone"};
+  if (!started.shim) co_return Error{Code::unavailable, "the pod's shim has exited"};
   auto request = started.shim->next_request();
   started.exec_id = std::to_string(request);
   started.end = started.shim->expect_exec(started.exec_id);

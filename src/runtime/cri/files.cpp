@@ -70,14 +70,14 @@ std::string runtime_for_hooks() {
 Result<std::string> read_text(const std::string& path, std::size_t limit) {
   std::string text;
   int r = sys::real_system().read_file(path.c_str(), text, limit);
-  if (r < 0) return errno_error(-r, "reading " + path);
+  if (r < 0) return errno_error(-r, "failed to read " + path);
   return text;
 }
 
 Result<void> write_text(const std::string& path, std::string_view text) {
   std::string temporary = path + ".tmp";
   int fd = ::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
-  if (fd < 0) return errno_error(errno, "writing " + temporary);
+  if (fd < 0) return errno_error(errno, "failed to write " + temporary);
   int error = ::fchmod(fd, 0644) == 0 ? 0 : errno;  // whatever the umask: containers read some
   while (!text.empty() && error == 0) {
     ssize_t n = ::write(fd, text.data(), text.size());
@@ -91,18 +91,18 @@ Result<void> write_text(const std::string& path, std::string_view text) {
   if (error == 0 && ::rename(temporary.c_str(), path.c_str()) != 0) error = errno;
   if (error == 0) return {};
   ::unlink(temporary.c_str());
-  return errno_error(error, "writing " + path);
+  return errno_error(error, "failed to write " + path);
 }
 
 Result<void> make_directories(const std::string& path, unsigned mode) {
   if (::mkdir(path.c_str(), mode) == 0 || errno == EEXIST) return {};
   auto slash = path.rfind('/');
   if (errno != ENOENT || slash == 0 || slash == std::string::npos) {
-    return errno_error(errno, "making the directory " + path);
+    return errno_error(errno, "failed to create the directory " + path);
   }
   SKIFF_CHECK(make_directories(path.substr(0, slash), mode));
   if (::mkdir(path.c_str(), mode) == 0 || errno == EEXIST) return {};
-  return errno_error(errno, "making the directory " + path);
+  return errno_error(errno, "failed to create the directory " + path);
 }
 
 Result<void> remove_all(const std::string& path) {
@@ -113,7 +113,7 @@ Result<void> remove_all(const std::string& path) {
     fs::remove_all(path, ec);
     if (!ec) break;
   }
-  if (ec) return errno_error(ec.value(), "removing " + path);
+  if (ec) return errno_error(ec.value(), "failed to remove " + path);
   return {};
 }
 

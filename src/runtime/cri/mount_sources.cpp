@@ -42,7 +42,7 @@ Result<std::string> resolve_sub_path(const Mount& m) {
     return Error{Code::invalid,
                  "failed to prepare subPath for volumeMount \"" + m.container_path +
                      "\": subPath \"" + m.sub_path + "\": " +
-                     (error == -EXDEV ? "it leads out of the volume" : sys::error_text(error))};
+                     (error == -EXDEV ? "the path escapes the volume" : sys::error_text(error))};
   };
   std::string sub = m.sub_path;
   while (sub.ends_with('/')) sub.pop_back();

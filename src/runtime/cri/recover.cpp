@@ -133,7 +133,7 @@ void RuntimeBody::load_container(SandboxPtr sandbox, const std::string& id) {
   set_exited(c, record);
   c->status.reason = "ContainerStatusUnknown";
   c->status.message =
-      "how the container ended is not known: its shim died, or the machine restarted";
+      "the container's exit status is unknown: its shim died or the machine restarted";
 }
 
 void RuntimeBody::note_entry(const Message& m) {
@@ -168,11 +168,11 @@ Task<void> RuntimeBody::adopt(SandboxPtr sandbox) {
     if (c->status.state != ContainerState::running) load_container(sandbox, cid);
   }
   if (connected) co_return;
-  log::warn("runtime", "a pod's shim is gone; the pod is stopped",
+  log::warn("runtime", "failed to reconnect to shim; stopping the pod",
             {{"sandbox", id}, {"error", connected.error()}});
   auto stopped = co_await do_stop_sandbox(sandbox);
   if (!stopped) {
-    log::error("runtime", "clearing up a stopped pod",
+    log::error("runtime", "failed to clean up stopped pod",
                {{"sandbox", id}, {"error", stopped.error()}});
   }
 }
@@ -196,7 +196,8 @@ Task<void> RuntimeBody::clear_half_made(std::string id) {
   };
   auto cleared = co_await env_.blocking->run(work);
   if (!cleared) {
-    log::warn("runtime", "removing a half-made pod", {{"sandbox", id}, {"error", cleared.error()}});
+    log::warn("runtime", "failed to remove partially created pod",
+              {{"sandbox", id}, {"error", cleared.error()}});
   }
 }
 
@@ -206,8 +207,8 @@ Task<Result<void>> RuntimeBody::recover() {
   overlay_ = found.overlay;
   if (!overlay_) {
     log::warn("runtime",
-              "overlayfs is refused here: each container gets a full copy of its image, which "
-              "takes time and disk",
+              "overlayfs is unavailable; each container gets a full copy of its image, which is "
+              "slower and uses more disk space",
               {{"error", found.overlay_error}});
   }
   for (auto& f : found.sandboxes) {
@@ -257,7 +258,7 @@ Task<Result<void>> RuntimeBody::recover() {
       };
       auto removed = co_await env_.blocking->run(work);
       if (!removed) {
-        log::warn("runtime", "removing a half-made container",
+        log::warn("runtime", "failed to remove partially created container",
                   {{"container", id}, {"error", removed.error()}});
       }
     }

@@ -142,10 +142,11 @@ Result<void> launch_shim(const SandboxStart& s, const std::string& dir) {
   if (complaint.empty()) {
     complaint = WIFSIGNALED(status)
                     ? "the shim was killed by " + sys::signal_name(WTERMSIG(status))
-                    : "the shim ended with code " + std::to_string(WEXITSTATUS(status));
+                    : "the shim exited with code " + std::to_string(WEXITSTATUS(status));
   }
   bool privilege = complaint.find("not permitted") != std::string::npos;
-  return Error{privilege ? Code::forbidden : Code::internal, "starting the pod: " + complaint};
+  return Error{privilege ? Code::forbidden : Code::internal,
+               "failed to start the pod: " + complaint};
 }
 
 Result<void> mount_shm(const SandboxStart& s, const std::string& dir) {
@@ -154,7 +155,7 @@ Result<void> mount_shm(const SandboxStart& s, const std::string& dir) {
   std::string options = "mode=1777,size=" + std::to_string(s.config.shm_size_bytes);
   int r = sys::real_system().mount("shm", shm.c_str(), "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC,
                                    options.c_str());
-  if (r < 0) return errno_error(-r, "mounting the pod's /dev/shm");
+  if (r < 0) return errno_error(-r, "failed to mount the pod's /dev/shm");
   return {};
 }
 
@@ -197,7 +198,7 @@ Result<void> release_sandbox(const Layout& layout, const SandboxConfig& config,
   SKIFF_CHECK(sys::unpin_namespace(layout.users(id)));
   std::string shm = layout.sandbox(id) + "/shm";
   int r = sys::real_system().unmount(shm.c_str(), MNT_DETACH | UMOUNT_NOFOLLOW);
-  if (r < 0 && r != -EINVAL && r != -ENOENT) return errno_error(-r, "unmounting " + shm);
+  if (r < 0 && r != -EINVAL && r != -ENOENT) return errno_error(-r, "failed to unmount " + shm);
   return {};
 }
 

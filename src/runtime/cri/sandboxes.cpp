@@ -30,17 +30,16 @@ Result<void> check(const SandboxConfig& config) {
     return Error{Code::invalid, "sandbox: unknown QoS class \"" + config.qos_class + "\""};
   }
   if (!config.runtime_handler.empty() && find_handler(config.runtime_handler).empty()) {
-    return Error{Code::not_found,
-                 "no runtime for \"" + config.runtime_handler +
-                     "\" is configured: this node has the handler skiff, and those "
-                     "OCI runtimes that are installed, such as crun and runc"};
+    return Error{Code::not_found, "no runtime for \"" + config.runtime_handler +
+                                      "\" is configured; available handlers are skiff and any "
+                                      "installed OCI runtime, such as crun or runc"};
   }
   if (config.own_users && !config.runtime_handler.empty()) {
-    return Error{Code::invalid, "hostUsers: false goes with no RuntimeClass but skiff's own"};
+    return Error{Code::invalid, "hostUsers: false is only supported by the skiff runtime handler"};
   }
   for (const auto& [name, value] : config.sysctls) {
     if (name.find("..") != std::string::npos || name.starts_with('/')) {
-      return Error{Code::invalid, "sysctl \"" + name + "\" is not a name"};
+      return Error{Code::invalid, "sysctl \"" + name + "\" is not a valid name"};
     }
     bool network = name.starts_with("net.");
     bool ipc = name.starts_with("kernel.shm") || name.starts_with("kernel.msg") ||
@@ -71,15 +70,14 @@ Result<std::unique_ptr<Runtime>> make_runtime(Env env, RuntimeOptions options) {
   }
   if (::geteuid() != 0) {
     return Error{Code::forbidden,
-                 "running containers takes root: start skiff as root, or disable the kubelet "
-                 "(`skiff check` says what this machine allows)"};
+                 "running containers requires root; start skiff as root, or disable the kubelet "
+                 "(see `skiff check`)"};
   }
   auto cgroups =
       sys::make_cgroups(sys::real_system(), options.cgroup_parent, cgroup_name(options.state_dir));
   // The root of a user namespace has groups only where they were handed to its user.
   if (!sys::user_range().everybody && (!cgroups || !(*cgroups)->create("shims"))) {
-    log::info("runtime",
-              "pods have no CPU and memory limits: this user may make no control groups");
+    log::info("runtime", "CPU and memory limits are not enforced: no permission to create cgroups");
     cgroups = sys::make_no_cgroups();
   }
   if (!cgroups) return cgroups.error();
@@ -107,7 +105,7 @@ Task<void> RuntimeBody::close() {
 RuntimeInfo RuntimeBody::info() const {
   RuntimeInfo info;
   info.ready = recovered_;
-  if (!recovered_) info.message = "the runtime is still taking stock of what runs";
+  if (!recovered_) info.message = "the runtime is still recovering container state";
   info.handlers = installed_handlers();
   return info;
 }
@@ -229,8 +227,8 @@ Task<Result<void>> RuntimeBody::connect(SandboxPtr sandbox, std::string director
   auto request = shim->next_request();
   std::string frame = Frame(Type::hello, request).put(Tag::version, protocol::version).finish();
   auto hello = shim->call(request, std::move(frame));
-  auto answer =
-      co_await with_timeout(*env_.clock, kShimTimeout, "greeting the pod's shim", std::move(hello));
+  auto answer = co_await with_timeout(*env_.clock, kShimTimeout, "handshake with the pod's shim",
+                                      std::move(hello));
   if (!answer) {
     shim->close();
     co_return answer.error();
@@ -244,13 +242,13 @@ Task<Result<void>> RuntimeBody::connect(SandboxPtr sandbox, std::string director
 void RuntimeBody::shim_lost(const SandboxPtr& sandbox) {
   sandbox->status.shim_pid = 0;
   if (sandbox->stopping || events_.closed() || sandbox->status.state != SandboxState::ready) return;
-  log::warn("runtime", "a pod's shim has died; its containers are killed",
+  log::warn("runtime", "shim exited unexpectedly; killing its containers",
             {{"sandbox", sandbox->status.id}, {"pod", sandbox->status.config.name}});
   // Nothing holds the namespaces any more; containers that still run have no parent to speak of.
   tasks_.spawn("clear after shim", [](RuntimeBody* self, SandboxPtr s) -> Task<void> {
     auto stopped = co_await self->do_stop_sandbox(s);
     if (!stopped) {
-      log::error("runtime", "clearing up after a dead shim", {{"error", stopped.error()}});
+      log::error("runtime", "failed to clean up after shim exit", {{"error", stopped.error()}});
     }
   }(this, sandbox));
 }
@@ -269,9 +267,9 @@ Task<Result<void>> RuntimeBody::end_shim(SandboxPtr sandbox) {
   std::string frame = Frame(Type::shutdown, request).finish();
   auto call = shim->call(request, std::move(frame));
   auto answer =
-      co_await with_timeout(*env_.clock, kShimTimeout, "ending the pod's shim", std::move(call));
+      co_await with_timeout(*env_.clock, kShimTimeout, "stopping the pod's shim", std::move(call));
   if (!answer && answer.error().code == Code::timeout && sandbox->status.shim_pid > 0) {
-    log::warn("runtime", "a pod's shim does not end and is killed",
+    log::warn("runtime", "shim did not exit in time; killing it",
               {{"sandbox", sandbox->status.id}});
     ::kill(sandbox->status.shim_pid, SIGKILL);
   }

@@ -38,7 +38,7 @@ ShimClient::~ShimClient() = default;
 Result<void> ShimClient::connect(const std::string& directory) {
   // By way of a descriptor: the address of a socket is short, a state directory may not be.
   OwnedFd dir(::open(directory.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
-  if (!dir) return errno_error(errno, "opening " + directory);
+  if (!dir) return errno_error(errno, "failed to open " + directory);
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
   std::string path = "/proc/self/fd/" + std::to_string(dir.get()) + "/shim.sock";
@@ -46,13 +46,13 @@ Result<void> ShimClient::connect(const std::string& directory) {
   OwnedFd fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   if (!fd || ::connect(fd.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) < 0) {
     int error = errno;
-    Error e = errno_error(error, "connecting to " + directory + "/shim.sock");
+    Error e = errno_error(error, "failed to connect to " + directory + "/shim.sock");
     if (error == ECONNREFUSED) e.code = Code::unavailable;
     return e;
   }
   boost::system::error_code ec;
   socket_.assign(asio::local::stream_protocol(), fd.get(), ec);
-  if (ec) return Error{Code::internal, "using the shim's socket: " + ec.message()};
+  if (ec) return Error{Code::internal, "failed to use the shim's socket: " + ec.message()};
   (void)fd.release();
   connected_ = true;
   return {};
@@ -119,7 +119,7 @@ Task<Result<ShimClient::AnswerPtr>> ShimClient::call(std::uint64_t request, std:
                                                      std::vector<OwnedFd> descriptors) {
   auto self = shared_from_this();
   auto pending = std::make_shared<Pending>(executor_);
-  if (!connected_) co_return Error{Code::unavailable, "the pod's shim is gone"};
+  if (!connected_) co_return Error{Code::unavailable, "the pod's shim has exited"};
   // Also when the caller is cancelled.
   struct Forget {
     ShimClient& client;
@@ -129,7 +129,7 @@ Task<Result<ShimClient::AnswerPtr>> ShimClient::call(std::uint64_t request, std:
   pending_[request] = pending;
   post(std::move(frame), std::move(descriptors));
   while (!pending->answer && !pending->lost) co_await pending->done.wait();
-  if (!pending->answer) co_return Error{Code::unavailable, "the pod's shim is gone"};
+  if (!pending->answer) co_return Error{Code::unavailable, "the pod's shim has exited"};
   if (pending->answer->message.type == Type::failed) {
     co_return Error{Code::internal, std::string(pending->answer->message.text(Tag::message))};
   }

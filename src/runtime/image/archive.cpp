@@ -27,7 +27,7 @@ Error archive_error(archive* a, std::string_view what) {
   const char* text = archive_error_string(a);
   const int number = archive_errno(a);
   if (number == ENOSPC || number == EDQUOT) return errno_error(number, what);
-  return {Code::invalid, fmt::format("{}: {}", what, text == nullptr ? "damaged archive" : text)};
+  return {Code::invalid, fmt::format("{}: {}", what, text == nullptr ? "corrupt archive" : text)};
 }
 
 std::string entry_name(archive_entry* entry) {
@@ -71,7 +71,7 @@ class Pass {
     archive_read_support_format_tar(reader_.get());
   }
   Result<void> open() {
-    if (::lseek(fd_, 0, SEEK_SET) < 0) return errno_error(errno, "reading the archive");
+    if (::lseek(fd_, 0, SEEK_SET) < 0) return errno_error(errno, "failed to read the archive");
     if (archive_read_open_fd(reader_.get(), fd_, 128U << 10U) != ARCHIVE_OK) return error();
     return {};
   }
@@ -246,12 +246,12 @@ Result<void> ImageArchive::add_manifest(const Descriptor& descriptor,
     }
     SKIFF_TRY(text, document(blob(chosen->digest)));
     SKIFF_TRY(manifest, parse_manifest(text));
-    if (manifest.index) return Error{Code::invalid, "damaged image: an index of indexes"};
+    if (manifest.index) return Error{Code::invalid, "corrupt image: nested image index"};
   }
   ArchivedImage image;
   SKIFF_TRY(image.config, document(blob(manifest.config.digest)));
   if ("sha256:" + sha256_hex(image.config) != manifest.config.digest) {
-    return Error{Code::invalid, "damaged image: its configuration does not match its digest"};
+    return Error{Code::invalid, "corrupt image: its configuration does not match its digest"};
   }
   SKIFF_TRY(image.parsed, parse_config(image.config));
   image.manifest = std::move(text);

@@ -43,7 +43,7 @@ Result<void> write_all(int fd, std::string_view data, const std::string& path) {
   while (!data.empty()) {
     const ssize_t n = ::write(fd, data.data(), data.size());
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "writing " + path);
+    if (n < 0) return errno_error(errno, "failed to write " + path);
     data.remove_prefix(static_cast<std::size_t>(n));
   }
   return {};
@@ -51,13 +51,13 @@ Result<void> write_all(int fd, std::string_view data, const std::string& path) {
 
 Result<std::string> read_file(const std::string& path) {
   const Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!fd) return errno_error(errno, "reading " + path);
+  if (!fd) return errno_error(errno, "failed to read " + path);
   std::string text;
   std::array<char, 65'536> buffer{};
   for (;;) {
     const ssize_t n = ::read(fd.get(), buffer.data(), buffer.size());
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "reading " + path);
+    if (n < 0) return errno_error(errno, "failed to read " + path);
     if (n == 0) return text;
     text.append(buffer.data(), static_cast<std::size_t>(n));
   }
@@ -68,16 +68,17 @@ Result<void> replace_file(const std::string& path, std::string_view content) {
   const std::string temporary = path + ".new";
   {
     const Fd fd(::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
-    if (!fd) return errno_error(errno, "writing " + temporary);
+    if (!fd) return errno_error(errno, "failed to write " + temporary);
     SKIFF_CHECK(write_all(fd.get(), content, temporary));
-    if (::fsync(fd.get()) != 0) return errno_error(errno, "writing " + temporary);
+    if (::fsync(fd.get()) != 0) return errno_error(errno, "failed to write " + temporary);
   }
   if (::rename(temporary.c_str(), path.c_str()) != 0) {
-    return errno_error(errno, "writing " + path);
+    return errno_error(errno, "failed to write " + path);
   }
   const Fd directory(
       ::open(fs::path(path).parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!directory || ::fsync(directory.get()) != 0) return errno_error(errno, "writing " + path);
+  if (!directory || ::fsync(directory.get()) != 0)
+    return errno_error(errno, "failed to write " + path);
   return {};
 }
 
@@ -105,7 +106,8 @@ void remove_tree(const std::string& path) noexcept {
     }
   }
   fs::remove_all(path, error);
-  if (error) log::warn("runtime", "could not remove", {{"path", path}, {"error", error.message()}});
+  if (error)
+    log::warn("runtime", "failed to remove path", {{"path", path}, {"error", error.message()}});
 }
 
 Result<std::string> ImageDisk::open() const {
@@ -113,7 +115,8 @@ Result<std::string> ImageDisk::open() const {
     std::error_code error;
     fs::create_directories(root_ + name, error);
     if (error)
-      return errno_error(error.value(), "making the image store's directory " + root_ + name);
+      return errno_error(error.value(),
+                         "failed to create the image store's directory " + root_ + name);
   }
   // Layers hold set-user-ID programs of strangers: nobody else on this machine gets near them.
   if (::chmod(root_.c_str(), 0711) != 0) return errno_error(errno, "chmod " + root_);
@@ -147,19 +150,19 @@ Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& 
   static std::atomic<std::uint64_t> counter{0};
   const std::string directory =
       fmt::format("{}/ingest/unpack-{}-{}", root_, ::getpid(), counter.fetch_add(1));
-  if (::mkdir(directory.c_str(), 0755) != 0) return errno_error(errno, "making " + directory);
+  if (::mkdir(directory.c_str(), 0755) != 0)
+    return errno_error(errno, "failed to create " + directory);
   auto layer = unpack_layer(source, directory, limits);
   if (layer && !packed.empty() && layer->packed != packed) {
-    layer =
-        Error{Code::invalid, fmt::format("layer sha256:{} is damaged: its bytes have the digest "
-                                         "sha256:{}",
-                                         packed, layer->packed)};
+    layer = Error{Code::invalid,
+                  fmt::format("layer sha256:{} is corrupt: its bytes have the digest sha256:{}",
+                              packed, layer->packed)};
   }
   if (layer && layer->diff_id != diff_id) {
-    layer = Error{Code::invalid,
-                  fmt::format("a layer is damaged: unpacked it has the digest sha256:{}, and the "
-                              "image's configuration says sha256:{}",
-                              layer->diff_id, diff_id)};
+    layer =
+        Error{Code::invalid, fmt::format("a layer is corrupt: unpacked it has the digest "
+                                         "sha256:{}, and the image's configuration says sha256:{}",
+                                         layer->diff_id, diff_id)};
   }
   if (!layer) {
     remove_tree(directory);
@@ -169,7 +172,8 @@ Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& 
     const int number = errno;
     remove_tree(directory);
     // Another image brought the same layer meanwhile.
-    if (number != EEXIST && number != ENOTEMPTY) return errno_error(number, "placing a layer");
+    if (number != EEXIST && number != ENOTEMPTY)
+      return errno_error(number, "failed to store a layer");
   }
   return NewLayer{diff_id, layer->size};
 }
@@ -178,13 +182,13 @@ Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::stri
                                         const std::string& packed,
                                         const UnpackLimits& limits) const {
   const Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!fd) return errno_error(errno, "reading " + path);
+  if (!fd) return errno_error(errno, "failed to read " + path);
   std::vector<char> buffer(256U << 10U);
   const ByteSource source = [&]() -> Result<std::span<const char>> {
     for (;;) {
       const ssize_t n = ::read(fd.get(), buffer.data(), buffer.size());
       if (n < 0 && errno == EINTR) continue;
-      if (n < 0) return errno_error(errno, "reading " + path);
+      if (n < 0) return errno_error(errno, "failed to read " + path);
       return std::span<const char>(buffer.data(), static_cast<std::size_t>(n));
     }
   };
@@ -193,7 +197,8 @@ Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::stri
 
 Result<void> ImageDisk::sync() const {
   const Fd root(::open(root_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!root || ::syncfs(root.get()) != 0) return errno_error(errno, "writing the image store");
+  if (!root || ::syncfs(root.get()) != 0)
+    return errno_error(errno, "failed to write the image store");
   return {};
 }
 
@@ -261,31 +266,33 @@ Result<std::string> ImageDisk::make_builtin(const std::string& hex,
   if (fs::exists(directory + "/skiff", error)) return directory;
   const std::string temporary = fmt::format("{}/ingest/builtin-{}", root_, hex);
   remove_tree(temporary);
-  if (::mkdir(temporary.c_str(), 0755) != 0) return errno_error(errno, "making " + temporary);
+  if (::mkdir(temporary.c_str(), 0755) != 0)
+    return errno_error(errno, "failed to create " + temporary);
   const std::string file = temporary + "/skiff";
   struct stat s {};
-  if (::stat(executable.c_str(), &s) != 0) return errno_error(errno, "reading " + executable);
+  if (::stat(executable.c_str(), &s) != 0)
+    return errno_error(errno, "failed to read " + executable);
   const bool usable = (s.st_mode & 0555U) == 0555U;
   // A link costs nothing; other file systems and odd modes need a copy (shared blocks if they can).
   if (!usable ||
       ::linkat(AT_FDCWD, executable.c_str(), AT_FDCWD, file.c_str(), AT_SYMLINK_FOLLOW) != 0) {
     const Fd from(::open(executable.c_str(), O_RDONLY | O_CLOEXEC));
-    if (!from) return errno_error(errno, "reading " + executable);
+    if (!from) return errno_error(errno, "failed to read " + executable);
     const Fd to(::open(file.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0755));
-    if (!to) return errno_error(errno, "writing " + file);
+    if (!to) return errno_error(errno, "failed to write " + file);
     if (::ioctl(to.get(), FICLONE, from.get()) != 0) {
       for (off_t done = 0; done < s.st_size;) {
         const ssize_t n =
             ::sendfile(to.get(), from.get(), nullptr, static_cast<std::size_t>(s.st_size - done));
-        if (n <= 0) return errno_error(n == 0 ? EIO : errno, "copying " + executable);
+        if (n <= 0) return errno_error(n == 0 ? EIO : errno, "failed to copy " + executable);
         done += n;
       }
     }
-    if (::fchmod(to.get(), 0755) != 0) return errno_error(errno, "writing " + file);
+    if (::fchmod(to.get(), 0755) != 0) return errno_error(errno, "failed to write " + file);
   }
   if (::rename(temporary.c_str(), directory.c_str()) != 0 && errno != EEXIST &&
       errno != ENOTEMPTY) {
-    return errno_error(errno, "placing the built-in image");
+    return errno_error(errno, "failed to store the built-in image");
   }
   return directory;
 }
@@ -295,13 +302,13 @@ std::vector<std::string> ImageDisk::builtins() const { return names_in(root_ + "
 Result<int> ImageDisk::spool(int fd) const {
   std::string path = root_ + "/ingest/spool-XXXXXX";
   Fd file(::mkostemp(path.data(), O_CLOEXEC));
-  if (!file) return errno_error(errno, "making a temporary file in " + root_ + "/ingest");
+  if (!file) return errno_error(errno, "failed to create a temporary file in " + root_ + "/ingest");
   ::unlink(path.c_str());
   std::vector<char> buffer(256U << 10U);
   for (;;) {
     const ssize_t n = ::read(fd, buffer.data(), buffer.size());
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "reading the archive");
+    if (n < 0) return errno_error(errno, "failed to read the archive");
     if (n == 0) break;
     SKIFF_CHECK(
         write_all(file.get(), {buffer.data(), static_cast<std::size_t>(n)}, "the archive's copy"));

@@ -26,7 +26,7 @@ std::vector<std::string> names(const Value& object) {
   return out;
 }
 
-Error damaged(std::string why) { return {Code::invalid, "damaged image: " + std::move(why)}; }
+Error damaged(std::string why) { return {Code::invalid, "corrupt image: " + std::move(why)}; }
 
 Result<Value> object(std::string_view json, std::string_view what) {
   auto v = api::parse_json(json, kLimits);
@@ -78,7 +78,7 @@ Result<ConfigDocument> parse_config(std::string_view json) {
   }
   if (out.diff_ids.size() > kMaxLayers) {
     return damaged(
-        fmt::format("it has {} layers; {} is the most", out.diff_ids.size(), kMaxLayers));
+        fmt::format("it has {} layers; the maximum is {}", out.diff_ids.size(), kMaxLayers));
   }
   return out;
 }
@@ -105,7 +105,8 @@ Result<ManifestDocument> parse_manifest(std::string_view json) {
     out.layers.push_back(std::move(d));
   }
   if (out.layers.size() > kMaxLayers) {
-    return damaged(fmt::format("it has {} layers; {} is the most", out.layers.size(), kMaxLayers));
+    return damaged(
+        fmt::format("it has {} layers; the maximum is {}", out.layers.size(), kMaxLayers));
   }
   return out;
 }

@@ -17,7 +17,7 @@ namespace skiff::runtime {
 namespace {
 
 Error failed(std::string_view what, std::string_view path) {
-  return errno_error(errno, fmt::format("unpacking {}: {}", path, what));
+  return errno_error(errno, fmt::format("failed to unpack {}: {}", path, what));
 }
 
 int open_beneath(int root, const char* path) {
@@ -89,7 +89,7 @@ Result<std::string> clean_path(std::string_view path, std::size_t max_bytes) {
 
 Result<Extractor> Extractor::open(const std::string& directory) {
   const int root = ::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (root < 0) return errno_error(errno, "opening " + directory);
+  if (root < 0) return errno_error(errno, "failed to open " + directory);
   return Extractor(root);
 }
 
@@ -148,7 +148,7 @@ Result<int> Extractor::open_directory(const std::string& path, bool create) {
   ::close(parent);
   errno = number;
   // A link that leads nowhere is there and can not be opened either: it must not loop.
-  if (made != 0) return failed("making the directory", path);
+  if (made != 0) return failed("creating the directory", path);
   fd = open_beneath(root_, path.c_str());
   if (fd < 0 && errno == ENOSYS) return walk(path);
   if (fd < 0) return failed("opening the directory", path);
@@ -198,7 +198,7 @@ Result<void> Extractor::add_directory(const std::string& path, const FileMeta& m
   if (!there || !S_ISDIR(s.st_mode)) {
     SKIFF_CHECK(clear(at, &whiteout));
     if (::mkdirat(at.directory, at.name.c_str(), 0700) != 0) {
-      return failed("making the directory", path);
+      return failed("creating the directory", path);
     }
   }
   directories_.emplace_back(path, meta);
@@ -229,7 +229,7 @@ Result<void> Extractor::add_symlink(const std::string& path, const std::string& 
   SKIFF_TRY(const auto at, place(path));
   SKIFF_CHECK(clear(at));
   if (::symlinkat(target.c_str(), at.directory, at.name.c_str()) != 0) {
-    return failed("making the link", path);
+    return failed("creating the link", path);
   }
   if (::fchownat(at.directory, at.name.c_str(), meta.uid, meta.gid, AT_SYMLINK_NOFOLLOW) != 0) {
     errno = 0;  // as in own()
@@ -265,7 +265,7 @@ Result<void> Extractor::add_fifo(const std::string& path, const FileMeta& meta) 
   SKIFF_TRY(const auto at, place(path));
   SKIFF_CHECK(clear(at));
   if (::mkfifoat(at.directory, at.name.c_str(), meta.mode & 07777U) != 0) {
-    return failed("making the pipe", path);
+    return failed("creating the pipe", path);
   }
   if (::fchownat(at.directory, at.name.c_str(), meta.uid, meta.gid, AT_SYMLINK_NOFOLLOW) != 0) {
     errno = 0;
@@ -283,7 +283,7 @@ Result<void> Extractor::add_whiteout(const std::string& path) {
     return {};
   }
   if (::mknodat(at.directory, at.name.c_str(), S_IFCHR, makedev(0, 0)) != 0) {
-    return failed("making the whiteout", path);
+    return failed("creating the whiteout", path);
   }
   return {};
 }

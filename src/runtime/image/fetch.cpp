@@ -26,14 +26,14 @@ std::uint64_t size_of(const std::string& path) {
 Result<void> append(const std::string& path, const std::string& data, bool anew) {
   const int fd =
       ::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | (anew ? O_TRUNC : O_APPEND), 0600);
-  if (fd < 0) return errno_error(errno, "writing " + path);
+  if (fd < 0) return errno_error(errno, "failed to write " + path);
   std::string_view rest = data;
   Result<void> result;
   while (!rest.empty()) {
     const ssize_t n = ::write(fd, rest.data(), rest.size());
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) {
-      result = errno_error(errno, "writing " + path);
+      result = errno_error(errno, "failed to write " + path);
       break;
     }
     rest.remove_prefix(static_cast<std::size_t>(n));
@@ -71,7 +71,7 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
     have += data.size();
     if (layer.size != 0 && have > layer.size) {
       co_return Error{Code::invalid,
-                      fmt::format("more came than the {} bytes that were announced", layer.size)};
+                      fmt::format("received more than the expected {} bytes", layer.size)};
     }
     const bool first = std::exchange(anew, false);
     auto write = [path, data = std::move(data), first] { return append(path, data, first); };
@@ -100,7 +100,7 @@ Task<Result<void>> from_registry(std::shared_ptr<Fetch> fetch, Descriptor layer,
       done = stream.error();
     }
     if (done || attempt == kAttempts || !worth_retrying(done.error())) co_return done;
-    log::debug("runtime", "layer download broke off, trying again",
+    log::debug("runtime", "layer download interrupted; retrying",
                {{"digest", layer.digest}, {"error", done.error()}});
     co_await state.env.clock->sleep_for(wait);
     wait *= 2;
@@ -112,7 +112,8 @@ Task<Result<void>> from_neighbours(std::shared_ptr<Fetch> fetch, Descriptor laye
   auto& state = *fetch->state;
   auto look = [path] { return size_of(path); };
   const std::uint64_t have = co_await state.env.blocking->run(std::move(look));
-  if (layer.size == 0 || have >= layer.size) co_return Error{Code::not_found, "nothing to ask for"};
+  if (layer.size == 0 || have >= layer.size)
+    co_return Error{Code::not_found, "the layer is not available from peers"};
   auto asking = state.neighbours(fetch->image, std::move(name), have);
   auto stream = co_await std::move(asking);
   if (!stream) co_return stream.error();
@@ -147,7 +148,7 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
     if (got) {
       auto placed = co_await place(fetch, name, path);
       if (placed) co_return placed;
-      log::warn("runtime", "another node sent a damaged layer",
+      log::warn("runtime", "another node sent a corrupt layer",
                 {{"digest", layer.digest}, {"error", placed.error()}});
     } else if (got.error().code != Code::not_found) {
       // It may have been rubbish: the registry shall not have to go on from there.

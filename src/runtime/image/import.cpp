@@ -68,7 +68,7 @@ Result<std::shared_ptr<OpenArchive>> open_archive(int fd, const ImageDisk& disk,
     SKIFF_TRY(open->fd, disk.spool(fd));
   } else {
     open->fd = ::fcntl(fd, F_DUPFD_CLOEXEC, 0);
-    if (open->fd < 0) return errno_error(errno, "reading the archive");
+    if (open->fd < 0) return errno_error(errno, "failed to read the archive");
   }
   SKIFF_TRY(auto archive, ImageArchive::open(open->fd, limits, architecture));
   open->archive.emplace(std::move(archive));
@@ -91,7 +91,8 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   if (!name.empty() && found.size() != 1) {
     co_return Error{
         Code::invalid,
-        fmt::format("the archive holds {} images: one name is not enough", found.size())};
+        fmt::format("the archive contains {} images; a name can only be set for a single image",
+                    found.size())};
   }
   std::vector<Arrival> arrivals;
   std::vector<std::string> all_layers;
@@ -101,9 +102,10 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
     if (!tags) co_return tags.error();
     const auto& ids = image.parsed.diff_ids;
     if (ids.size() != image.layers.size()) {
-      co_return Error{Code::invalid, fmt::format("damaged image: the archive lists {} layers, its "
-                                                 "configuration {}",
-                                                 image.layers.size(), ids.size())};
+      co_return Error{
+          Code::invalid,
+          fmt::format("corrupt image: the archive lists {} layers, its configuration {}",
+                      image.layers.size(), ids.size())};
     }
     all_layers.insert(all_layers.end(), ids.begin(), ids.end());
     for (std::size_t i = 0; i < ids.size(); ++i) {
@@ -139,7 +141,7 @@ Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, st
   }
   auto open = [path]() -> Result<int> {
     const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return errno_error(errno, "reading " + path);
+    if (fd < 0) return errno_error(errno, "failed to read " + path);
     return fd;
   };
   const auto fd = co_await state->env.blocking->run(std::move(open));

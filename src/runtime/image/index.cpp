@@ -105,7 +105,7 @@ Result<ImageIndex> ImageIndex::parse(std::string_view json) {
   SKIFF_TRY(const auto doc, api::parse_json(json, {256U << 20U, 32}));
   ImageIndex index;
   if (doc["version"].as_int() != 1) {
-    return Error{Code::invalid, "the image index is of a version this skiff does not know"};
+    return Error{Code::invalid, "unsupported image index version"};
   }
   for (const auto& m : doc["layers"].members()) {
     index.layers[m.name] = static_cast<std::uint64_t>(m.value.as_int());

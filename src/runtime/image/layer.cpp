@@ -23,7 +23,7 @@ constexpr std::string_view kOpaque = ".wh..wh..opq";
 constexpr std::string_view kAufs = ".wh..wh.";  // aufs's own bookkeeping: not content
 
 Error too_big(std::string_view what) {
-  return {Code::too_large, fmt::format("the image layer {}: it is damaged or hostile", what)};
+  return {Code::too_large, fmt::format("the image layer {}: it is corrupt or malicious", what)};
 }
 
 // Packed bytes in, tar bytes out; hashes and counts both.
@@ -107,7 +107,7 @@ class Unpacker {
 
   Error failure() {
     if (error_) return *error_;
-    return archive_error(reader_.get(), "unpacking the layer");
+    return archive_error(reader_.get(), "failed to unpack the layer");
   }
 
   const ByteSource& source_;
@@ -162,7 +162,7 @@ class LayerWriter {
 
   Error failure() {
     if (error_) return *error_;
-    return archive_error(tar_.get(), "reading the layer");
+    return archive_error(tar_.get(), "failed to read the layer");
   }
 
   static FileMeta meta_of(archive_entry* entry) {

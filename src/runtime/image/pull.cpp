@@ -23,7 +23,8 @@ Result<std::unique_ptr<http::Client>> ImageStore::State::make_http(
     std::ifstream file(*path);
     text->assign(std::istreambuf_iterator<char>(file), {});
     if (text->empty()) {
-      return Error{Code::invalid, fmt::format("the registry's file {} can not be read", *path)};
+      return Error{Code::invalid,
+                   fmt::format("failed to read registry configuration file {}", *path)};
     }
   }
   return std::make_unique<http::Client>(env, std::move(http));
@@ -35,7 +36,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   const auto self = shared_from_this();
   const std::string what = ref.digest.empty() ? ref.tag : ref.digest;
   if (!ref.digest.empty() && sha256_of_digest(ref.digest).empty()) {
-    co_return Error{Code::invalid, "images are known by sha256 digests only"};
+    co_return Error{Code::invalid, "only sha256 image digests are supported"};
   }
   auto manifest = co_await repository->manifest(what);
   if (!manifest) {
@@ -62,13 +63,12 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   }
   Arrival arrival;
   auto config = co_await repository->document(parsed->config.digest);
-  if (!config) co_return annotate(config.error(), "the image's configuration");
+  if (!config) co_return annotate(config.error(), "failed to fetch the image configuration");
   auto config_document = parse_config(*config);
   if (!config_document) co_return config_document.error();
   if (config_document->diff_ids.size() != parsed->layers.size()) {
     co_return Error{Code::invalid,
-                    fmt::format("damaged image: its manifest has {} layers, its "
-                                "configuration {}",
+                    fmt::format("corrupt image: its manifest has {} layers, its configuration {}",
                                 parsed->layers.size(), config_document->diff_ids.size())};
   }
   const Lease lease(self, config_document->diff_ids);
@@ -122,7 +122,7 @@ Task<Result<Image>> ImageStore::State::pull_now(std::shared_ptr<Pull> pull, Keyr
   for (const Mirror& mirror : mirrors_of(ref->registry)) {
     auto image = co_await pull_from(pull, *ref, keyring, mirror);
     if (image) co_return std::move(image);
-    log::debug("runtime", "a mirror does not have the image",
+    log::debug("runtime", "failed to pull image from mirror",
                {{"mirror", mirror.url}, {"error", image.error()}});
   }
   const std::string full = ref->to_string();

@@ -13,7 +13,7 @@ Error bad(const std::string& what) { return {Code::invalid, "registries: " + wha
 
 Result<Mirror> read_mirror(std::string url, const Value& rewrites) {
   if (!url.starts_with("http://") && !url.starts_with("https://")) {
-    return bad("endpoint \"" + url + "\": want http://HOST or https://HOST");
+    return bad("endpoint \"" + url + "\": expected http://HOST or https://HOST");
   }
   while (url.ends_with('/')) url.pop_back();
   if (url.ends_with("/v2")) url.resize(url.size() - 3);
@@ -24,7 +24,7 @@ Result<Mirror> read_mirror(std::string url, const Value& rewrites) {
     try {
       (void)std::regex(pattern);
     } catch (const std::regex_error&) {
-      return bad("rewrite \"" + pattern + "\" is no regular expression");
+      return bad("rewrite \"" + pattern + "\" is not a valid regular expression");
     }
     out.rewrites.emplace_back(pattern, m.value.as_string());
   }

@@ -189,7 +189,7 @@ Task<Result<Repository::Answer>> Repository::follow(Answer answer, std::uint64_t
   for (int hops = 0; redirect(answer.stream->status()); ++hops) {
     std::string to(answer.stream->headers().get("Location"));
     if (hops == kMaxRedirects || to.empty()) {
-      co_return Error{Code::unavailable, fmt::format("{} redirects without end", answer.url)};
+      co_return Error{Code::unavailable, fmt::format("{}: too many redirects", answer.url)};
     }
     const auto from = http::Url::parse(answer.url);
     if (!from) co_return from.error();
@@ -226,9 +226,9 @@ Task<Result<void>> Repository::authorize(Challenge challenge) {
     co_return Result<void>{};
   }
   if (challenge.scheme != "bearer") {
-    co_return Error{Code::unauthorized,
-                    fmt::format("the registry asks for {} authentication, which is not known",
-                                challenge.scheme)};
+    co_return Error{
+        Code::unauthorized,
+        fmt::format("the registry requires unsupported {} authentication", challenge.scheme)};
   }
   auto token = co_await fetch_token(std::move(challenge), std::move(auth));
   if (!token) co_return token.error();
@@ -243,7 +243,7 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
   if (!url) co_return annotate(url.error(), "failed to authorize");
   if (auth && !url->tls && base_.starts_with("https://")) {
     co_return Error{Code::unauthorized,
-                    "failed to authorize: the registry sends credentials to plain HTTP: refused"};
+                    "failed to authorize: refusing to send credentials over plain HTTP"};
   }
   http::Query query;
   const std::string service(challenge.get("service"));
@@ -311,7 +311,7 @@ Task<Result<Repository::Manifest>> Repository::manifest(std::string tag_or_diges
     co_return co_await refusal(std::move(*answer), "manifests " + tag_or_digest);
   }
   auto body = co_await answer->stream->read_all(document_bytes_);
-  if (!body) co_return annotate(body.error(), "reading the manifest");
+  if (!body) co_return annotate(body.error(), "failed to read the manifest");
   Manifest m{std::move(*body), ""};
   m.digest = "sha256:" + sha256_hex(m.document);
   if (!sha256_of_digest(tag_or_digest).empty() && m.digest != tag_or_digest) {
@@ -329,11 +329,10 @@ Task<Result<std::string>> Repository::document(std::string digest) {
     co_return co_await refusal(std::move(*answer), "blobs " + digest);
   }
   auto body = co_await answer->stream->read_all(document_bytes_);
-  if (!body) co_return annotate(body.error(), "reading " + digest);
+  if (!body) co_return annotate(body.error(), "failed to read " + digest);
   if ("sha256:" + sha256_hex(*body) != digest) {
-    co_return Error{Code::invalid, fmt::format("what the registry sent for {} does not match "
-                                               "that digest",
-                                               digest)};
+    co_return Error{Code::invalid,
+                    fmt::format("the content received for {} does not match that digest", digest)};
   }
   co_return std::move(*body);
 }

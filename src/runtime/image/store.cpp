@@ -98,7 +98,8 @@ Task<Result<Image>> ImageStore::State::admit(Arrival arrival) {
       if (i.layers.contains(l)) continue;
       const auto it = self->unpacked.find(l);
       if (it == self->unpacked.end()) {
-        return Error{Code::internal, fmt::format("layer sha256:{} was lost on the way", l)};
+        return Error{Code::internal,
+                     fmt::format("layer sha256:{} is missing from the image store", l)};
       }
       i.layers[l] = it->second;
     }
@@ -167,7 +168,7 @@ Task<Result<Image>> ImageStore::State::builtin_image(std::string tag) {
   auto make = [target = disk, builtin, tag]() -> Result<Made> {
     struct stat s {};
     if (::stat(builtin.executable.c_str(), &s) != 0) {
-      return errno_error(errno, "reading " + builtin.executable);
+      return errno_error(errno, "failed to read " + builtin.executable);
     }
     // One identity per version of the binary; hashing all of it would cost more than it tells.
     const std::string identity = fmt::format("{} {} {} {} {}.{}", tag, s.st_dev, s.st_ino,
@@ -230,7 +231,7 @@ Task<Result<void>> ImageStore::open() {
       auto index = ImageIndex::parse(json);
       if (!index)
         return annotate(index.error(),
-                        "the image index is damaged; remove the images directory to start over");
+                        "the image index is corrupt; remove the images directory to start over");
       found.index = std::move(*index);
     }
     std::vector<std::string> layers, blobs;
@@ -310,7 +311,7 @@ Task<Result<void>> ImageStore::tag(std::string ref, std::string new_name) {
   const auto name = ImageReference::parse(new_name);
   if (!name) co_return name.error();
   if (!name->digest.empty()) {
-    co_return Error{Code::invalid, "a new name can not have a digest: digests follow from content"};
+    co_return Error{Code::invalid, "an image tag cannot contain a digest"};
   }
   const std::string tag = name->to_string(), registry = state->options.default_registry;
   if (const auto* builtin = state->builtin_tag(ref); builtin != nullptr) {
@@ -346,7 +347,8 @@ Task<Result<void>> ImageStore::remove(std::string ref) {
     co_return forgotten;
   }
   if (state->builtin_tag(ref) != nullptr) {
-    co_return Error{Code::conflict, fmt::format("image \"{}\" is built in and stays", ref)};
+    co_return Error{Code::conflict,
+                    fmt::format("image \"{}\" is built in and cannot be removed", ref)};
   }
   State::Edit edit = [state, ref](ImageIndex& i) -> Result<void> {
     const auto& registry = state->options.default_registry;
@@ -361,8 +363,9 @@ Task<Result<void>> ImageStore::remove(std::string ref) {
       return {};
     }
     if (state->in_use && state->in_use(id)) {
-      return Error{Code::conflict,
-                   fmt::format("image \"{}\" is used by a container: remove that first", ref)};
+      return Error{
+          Code::conflict,
+          fmt::format("image \"{}\" is used by a container; remove the container first", ref)};
     }
     i.images.erase(id);
     return {};

@@ -106,7 +106,7 @@ void Shim::start(Client& client, const Message& m) {
   std::string id(m.text(Tag::container));
   loop_.used_much();
   if (shutting_down_) return client.fail(m.request, "the sandbox is being stopped");
-  if (id.empty() || find(id)) return client.fail(m.request, "the container was started before");
+  if (id.empty() || find(id)) return client.fail(m.request, "the container was already started");
   containers_.emplace_back();
   Container& c = containers_.back();
   c.id = std::move(id);
@@ -121,9 +121,9 @@ void Shim::start(Client& client, const Message& m) {
                                 static_cast<unsigned>(m.number(Tag::log_max_files)));
   int r = c.log->open();
   if (r < 0) {
-    return launch_failed(
-        &c, nullptr,
-        "opening the log file " + std::string(m.text(Tag::log_path)) + ": " + sys::error_text(r));
+    return launch_failed(&c, nullptr,
+                         "failed to open the log file " + std::string(m.text(Tag::log_path)) +
+                             ": " + sys::error_text(r));
   }
   Launch launch;
   launch.clone_flags = m.number(Tag::clone_flags);

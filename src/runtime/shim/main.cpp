@@ -89,7 +89,7 @@ Fd listen_in(const std::string& directory, std::string& error) {
       (::unlink(address.sun_path) < 0 && errno != ENOENT) ||
       ::bind(fd.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) < 0 ||
       ::listen(fd.get(), 16) < 0) {
-    error = with_errno("listening in " + directory);
+    error = with_errno("failed to listen in " + directory);
     return {};
   }
   // What is made for containers has the modes that are named: mount points and devices are for all.
@@ -117,7 +117,7 @@ Fd listen_in(const std::string& directory, std::string& error) {
   if (share_pid) {
     pause = start_pause(directory);
     if (pause < 0) {
-      complain(std::string("starting the pause process: ") + sys::error_text(pause));
+      complain(std::string("failed to start the pause process: ") + sys::error_text(pause));
       ::_exit(1);
     }
   }
@@ -144,11 +144,11 @@ int shim_main(int argc, char** argv) {
   std::string plan;
   auto& system = sys::real_system();
   int r = system.read_file((directory + "/shim.plan").c_str(), plan, protocol::max_frame);
-  if (r < 0) return complain("reading " + directory + "/shim.plan: " + sys::error_text(r));
+  if (r < 0) return complain("failed to read " + directory + "/shim.plan: " + sys::error_text(r));
   protocol::Message m;
   std::size_t used = 0;
   if (protocol::parse(plan, m, used) != protocol::Parse::message) {
-    return complain(directory + "/shim.plan is damaged");
+    return complain(directory + "/shim.plan is corrupt");
   }
   shim::StepRunner runner(system);
   if (!runner.run(m.text(protocol::Tag::steps))) return complain(runner.error());

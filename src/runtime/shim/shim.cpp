@@ -107,7 +107,7 @@ void Shim::handle(Client& client, const Message& m, std::vector<Fd> descriptors)
     case Type::shutdown:
       return shut_down(client, m);
     default:
-      return client.fail(m.request, "this shim is older than the request");
+      return client.fail(m.request, "this shim version does not support the request");
   }
 }
 
@@ -179,7 +179,7 @@ void Shim::list(Client& client, const Message& m) {
 void Shim::remove(Client& client, const Message& m) {
   Container* c = find(m.text(Tag::container));
   if (c && (c->state != State::exited || c->pid > 0)) {
-    return client.fail(m.request, "the container still runs");
+    return client.fail(m.request, "the container is still running");
   }
   if (c) std::erase_if(containers_, [c](const Container& other) { return &other == c; });
   client.ok(m.request);
@@ -189,7 +189,8 @@ void Shim::reopen(Client& client, const Message& m) {
   Container* c = find(m.text(Tag::container));
   if (!c || !c->log) return client.fail(m.request, "the container is not running");
   int r = c->log->reopen();
-  if (r < 0) return client.fail(m.request, std::string("opening the log: ") + sys::error_text(r));
+  if (r < 0)
+    return client.fail(m.request, std::string("failed to open the log: ") + sys::error_text(r));
   client.ok(m.request);
 }
 

@@ -151,8 +151,8 @@ int StepRunner::root_layers(StepFields& f) {
   if (!f.ok()) return -EBADMSG;
   int r = system_.mount_overlay(lower, upper, work, label, target);
   if (r == -EINVAL) {
-    error_ = "mounting the root file system: the image has too many layers (" +
-             std::to_string(lower.size()) + ") for this kernel; Linux 6.5 or later takes them";
+    error_ = "failed to mount the root file system: the image has too many layers (" +
+             std::to_string(lower.size()) + ") for this kernel; use Linux 6.5 or later";
   }
   return r;
 }
@@ -202,7 +202,7 @@ int StepRunner::place_bind(StepFields& f) {
   if (fd < 0) return fd;
   int r = system_.move_mount(slots_[slot], "", fd, "", onto_descriptor);
   if (r == -ENOTDIR) {
-    error_ = "mounting at " + target +
+    error_ = "failed to mount at " + target +
              ": not a directory: are you trying to mount a directory onto a file (or vice-versa)? "
              "Check if the specified host path exists and is the expected type";
   }

@@ -44,7 +44,7 @@ bool StepRunner::run(std::string_view plan) {
     return false;
   }
   if (!reader.damaged()) return true;
-  error_ = "damaged launch plan";
+  error_ = "corrupt launch plan";
   return false;
 }
 
@@ -319,7 +319,7 @@ int StepRunner::find_program(const std::string& name, const char* search_path, s
 int StepRunner::execute(StepFields& f) {
   if (late_directory_) {
     if (int r = system_.change_directory(late_directory_); r < 0) {
-      error_ = std::string("changing to the working directory ") + late_directory_ + ": " +
+      error_ = std::string("failed to change to the working directory ") + late_directory_ + ": " +
                sys::error_text(r);
       return r;
     }

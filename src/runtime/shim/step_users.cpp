@@ -85,8 +85,8 @@ int StepRunner::map_tree(int tree, unsigned recurse) {
   const int r = system_.mount_setattr(tree, "", AT_EMPTY_PATH | recurse, attr);
   if (r == -EINVAL) {
     error_ =
-        "this file system cannot show its files to users of another namespace (hostUsers: false "
-        "needs Linux 6.3 or later)";
+        "this file system does not support idmapped mounts (hostUsers: false needs Linux 6.3 or "
+        "later)";
   }
   return r;
 }

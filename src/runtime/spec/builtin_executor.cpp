@@ -221,7 +221,7 @@ class Compiler {
     std::uint64_t slot = 0;
     for (const auto& m : config_["mounts"].items()) {
       std::string target = m["destination"].as_string();
-      if (target.empty()) return bad("mounts", "a mount without destination");
+      if (target.empty()) return bad("mounts", "a mount has no destination");
       if (!target.starts_with('/')) target.insert(0, "/");
       auto options = parse_mount_options(m["options"].items());
       if (m["type"].as_string() == "cgroup") {

@@ -234,7 +234,7 @@ struct DeviceSearch {
         continue;
       }
       if (tries == 0) {
-        problem = bad_request("too many combinations of devices: the search was given up");
+        problem = bad_request("device allocation aborted: too many combinations");
         return false;
       }
       --tries;
@@ -357,7 +357,7 @@ std::string Allocator::advice(const NodeInfo& node) const {
       });
       const std::size_t wanted = wish.all ? std::max<std::size_t>(matching.size(), 1) : wish.count;
       if (static_cast<std::size_t>(free) >= wanted) continue;
-      return "request " + wish.name + " of claim " + claim.claim->name() + " wants " +
+      return "request " + wish.name + " of claim " + claim.claim->name() + " needs " +
              std::to_string(wanted) + " of class " + wish.device_class->name() + ": " +
              std::to_string(matching.size()) + " of " + std::to_string(search.candidates.size()) +
              " devices match, " + std::to_string(free) + " of them free";

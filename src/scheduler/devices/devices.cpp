@@ -55,7 +55,7 @@ Readiness readiness(const api::Object& claim, std::string& why) {
     if (device == devices.end()) return Readiness::waiting;
     for (const Value& type : result["bindingFailureConditions"].items()) {
       if (!is_true(*device, type)) continue;
-      why = "device " + result["device"].as_string() + " says " + type.as_string();
+      why = "device " + result["device"].as_string() + " reports " + type.as_string();
       return Readiness::failed;
     }
     for (const Value& type : result["bindingConditions"].items()) {
@@ -166,7 +166,8 @@ std::string Devices::waits_for(const api::Object& pod) const {
   for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
     const auto name = claim_name(pod, entry);
     if (name && name->empty()) {
-      return "waiting for the claim " + entry["name"].as_string() + " to be made from its template";
+      return "waiting for ResourceClaim " + entry["name"].as_string() +
+             " to be created from its template";
     }
     if (name && !claims_.get(pod.ns(), *name)) return "resourceclaim \"" + *name + "\" not found";
   }
@@ -177,7 +178,7 @@ DeviceDemand Devices::demand_of(const PodInfo& pod) const {
   DeviceDemand out;
   out.missing = waits_for(*pod.object);
   for (const ObjectPtr& claim : claims_.by_index(kByPod, pod.uid)) {
-    if (allocated(*claim)) out.missing = "devices of an earlier attempt are given back";
+    if (allocated(*claim)) out.missing = "devices of an earlier attempt are being deallocated";
   }
   if (!out.missing.empty()) return out;
   out.extended = extended_of(pod);
@@ -323,15 +324,16 @@ Task<Result<void>> Devices::bind(PodInfoPtr pod) {
 Task<Result<void>> Devices::store(PodInfoPtr pod, ObjectPtr claim, Value allocation) {
   const client::Ref at = kResourceClaims.at(claim->key());
   const std::string where = "claim " + claim->key().to_string();
-  Result<ObjectPtr> written = Error{Code::conflict, where + " is changed all the time"};
+  Result<ObjectPtr> written =
+      Error{Code::conflict, where + " has too many concurrent modifications"};
   for (int i = 0; i < kMostConflicts; ++i) {
     if (i > 0) {
       SKIFF_CO_TRY(claim, co_await client_.get(at));
     }
-    if (claim->deleting()) co_return Error{Code::conflict, where + " was deleted meanwhile"};
+    if (claim->deleting()) co_return Error{Code::conflict, where + " was deleted concurrently"};
     if (allocated(*claim) != allocation.is_null()) {
-      co_return Error{Code::conflict, where + " was " + (allocated(*claim) ? "" : "de") +
-                                          "allocated by somebody else"};
+      co_return Error{Code::conflict,
+                      where + " was " + (allocated(*claim) ? "" : "de") + "allocated concurrently"};
     }
     Value document = claim->root();
     Value& finalizers = document.member("metadata").member("finalizers");
@@ -385,7 +387,7 @@ Task<Result<void>> Devices::wait_ready(PodInfoPtr pod) {
     }
     if (!waits) co_return Result<void>{};
     if (env_.clock->now() >= end) {
-      co_return Error{Code::timeout, "device binding timeout: the devices did not get ready"};
+      co_return Error{Code::timeout, "device binding timeout: the devices did not become ready"};
     }
     co_await race(claims_changed_.wait(), env_.clock->sleep_until(end));
   }

@@ -37,13 +37,13 @@ std::string find_problem(const Pool& pool) {
   std::set<std::string_view> names;
   for (const Slice* slice : pool.slices) {
     for (const Device& device : slice->devices) {
-      if (!names.insert(device.id).second) return "two devices are called " + device.id;
+      if (!names.insert(device.id).second) return "duplicate device name " + device.id;
     }
   }
   std::map<std::string_view, const Amounts*> sets;
   for (const Slice* slice : pool.all) {
     for (const auto& [name, counters] : slice->counters) {
-      if (!sets.emplace(name, &counters).second) return "two counter sets are called " + name;
+      if (!sets.emplace(name, &counters).second) return "duplicate counter set name " + name;
     }
   }
   for (const Slice* slice : pool.all) {

@@ -9,7 +9,7 @@ Result<Duration> DynamicResources::patience(const api::Value& args) {
   if (text.is_null()) return std::chrono::minutes(10);
   SKIFF_TRY(const Duration out, api::parse_go_duration(text.as_string()));
   if (out >= std::chrono::seconds(1)) return out;
-  return Error{Code::bad_request, "bindingTimeout: want at least 1s"};
+  return Error{Code::bad_request, "bindingTimeout: expected at least 1s"};
 }
 
 std::string DynamicResources::holds(const PodInfo& pod) const {
@@ -69,7 +69,8 @@ std::string DynamicResources::advice(const CycleState& cycle, const PodInfo& pod
   const auto* state = cycle.get<State>(slot_);
   if (state == nullptr || !state->search->demand.missing.empty()) return "";
   for (const DeviceDemand::Held& held : state->search->demand.held) {
-    if (!held.usable_on(node)) return "claim " + held.claim->name() + " has devices elsewhere";
+    if (!held.usable_on(node))
+      return "claim " + held.claim->name() + " is allocated on another node";
   }
   const Result<Allocator>& allocator = allocator_for(*state->search, pod, node);
   return allocator ? allocator->advice(node) : "";

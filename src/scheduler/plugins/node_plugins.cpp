@@ -51,7 +51,7 @@ std::string TaintToleration::advice(const CycleState&, const PodInfo& pod,
   std::string out;
   for (const Taint& taint : node.taints) {
     if (!repels(taint) || pod.tolerates(taint)) continue;
-    out += (out.empty() ? "it would have to tolerate " : ", ") + taint.key +
+    out += (out.empty() ? "the pod must tolerate " : ", ") + taint.key +
            (taint.value.empty() ? "" : "=" + taint.value) + ":" + taint.effect;
   }
   return out;
@@ -88,7 +88,7 @@ std::string NodeAffinity::advice(const CycleState&, const PodInfo& pod,
     labels += " " + wanted.key + "=" + wanted.values.front();
   }
   if (!labels.empty()) return "kubectl label node " + node.name + labels;
-  return "its nodeAffinity wants other labels than the node has";
+  return "the node's labels do not match the pod's nodeAffinity";
 }
 
 std::int64_t NodeAffinity::score(const CycleState&, const PodInfo& pod,
@@ -121,7 +121,7 @@ std::string NodePorts::advice(const CycleState&, const PodInfo& pod, const NodeI
     for (const HostPort& used : other->host_ports) {
       for (const HostPort& wanted : pod.host_ports) {
         if (!wanted.conflicts(used)) continue;
-        return other->key.to_string() + " has port " + std::to_string(used.port);
+        return other->key.to_string() + " uses host port " + std::to_string(used.port);
       }
     }
   }

@@ -73,7 +73,7 @@ Result<PluginPtr> make(const std::string& name, const Value& args, const Storage
   for (const BuiltIn& built_in : kBuiltIn) {
     if (built_in.name == name) return built_in.make(args, storage);
   }
-  return Error{Code::bad_request, "there is no plugin of this name"};
+  return Error{Code::bad_request, "unknown plugin"};
 }
 
 }  // namespace skiff::scheduler::plugins

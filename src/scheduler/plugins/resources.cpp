@@ -103,8 +103,7 @@ Result<PluginPtr> NodeResourcesFit::make(const Value& args) {
     for (const Value& point : strategy["requestedToCapacityRatio"]["shape"].items()) {
       const std::int64_t used = point["utilization"].as_int();
       if (!out->shape_.empty() && used <= out->shape_.back().first) {
-        return Error{Code::bad_request,
-                     "scoringStrategy: utilization must grow from point to point"};
+        return Error{Code::bad_request, "scoringStrategy: utilization values must be increasing"};
       }
       out->shape_.emplace_back(used, point["score"].as_int() * (kMaxNodeScore / kShapeScores));
     }
@@ -178,7 +177,7 @@ std::string NodeResourcesFit::advice(const CycleState&, const PodInfo& pod,
                            std::int64_t used) {
     if (want <= 0 || want <= have - used || ignores(name)) return;
     if (!out.empty()) out += "; ";
-    out += "it asks for " + shown(name, want) + " " + name + ", " +
+    out += "the pod requests " + shown(name, want) + " " + name + ", " +
            shown(name, std::max<std::int64_t>(0, have - used)) + " of " + shown(name, have) +
            " is free";
   };

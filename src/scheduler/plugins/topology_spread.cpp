@@ -222,7 +222,7 @@ std::string PodTopologySpread::advice(const CycleState& state, const PodInfo&,
     const std::int64_t here = counted.pods.at(node);
     if (here + (counted.self_match ? 1 : 0) - counted.minimum() <= c.max_skew) continue;
     return c.topology_key + "=" + *domain + " has " + std::to_string(here) +
-           " such pods, the fewest anywhere are " + std::to_string(counted.minimum()) +
+           " matching pods, the minimum across domains is " + std::to_string(counted.minimum()) +
            ", maxSkew is " + std::to_string(c.max_skew);
   }
   return "";

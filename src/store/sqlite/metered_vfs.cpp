@@ -128,7 +128,7 @@ int write_wal(sqlite3_file* f, const void* from, int n, sqlite3_int64 at) {
   }
   if (file->gathered == nullptr) file->gathered = new (std::nothrow) char[kGathered];
   if (file->gathered == nullptr) return SQLITE_NOMEM;
-  SKIFF_ASSERT(n <= kGathered, "a frame has two pieces of a known size");
+  SKIFF_ASSERT(n <= kGathered, "a WAL frame exceeds the write buffer");
   if (file->gathered_bytes == 0) file->gathered_at = at;
   std::memcpy(file->gathered + file->gathered_bytes, from, static_cast<std::size_t>(n));
   file->gathered_bytes += n;

@@ -65,8 +65,8 @@ Result<void> Connection::sync_wal() {
 }
 
 Error Connection::damaged(std::string_view why) const {
-  return {Code::internal, "the database " + path() + " is damaged (" + std::string(why) +
-                              "): put a snapshot in its place, or move it away to start empty"};
+  return {Code::internal, "the database " + path() + " is corrupt (" + std::string(why) +
+                              "); restore a snapshot, or move the file away to start empty"};
 }
 
 Error Connection::error(int code, std::string_view doing) const {
@@ -77,11 +77,12 @@ Error Connection::error(int code, std::string_view doing) const {
                     ((code & 0xff) == SQLITE_IOERR && (number == ENOSPC || number == EDQUOT));
   if (full) {
     return {Code::unavailable,
-            "cannot " + what + ": the disk is full; make room and writes will work again"};
+            "failed to " + what + ": the disk is full; writes resume when space is available"};
   }
   if (code == SQLITE_IOERR_LOCK || code == SQLITE_IOERR_RDLOCK || code == SQLITE_NOLFS) {
-    return {Code::invalid, "cannot lock " + path() + ": its filesystem does not know how (" +
-                               cause + "); choose a data directory on a local disk"};
+    return {Code::invalid, "failed to lock " + path() +
+                               ": its filesystem does not support locking (" + cause +
+                               "); choose a data directory on a local disk"};
   }
   switch (code & 0xff) {
     case SQLITE_CORRUPT:
@@ -92,14 +93,14 @@ Error Connection::error(int code, std::string_view doing) const {
       return {Code::unavailable, "another skiff uses " + directory_of(path()) +
                                      ": stop it, or choose another data directory"};
     case SQLITE_CANTOPEN:
-      return {Code::unavailable, "cannot open " + path() + ": " + cause +
+      return {Code::unavailable, "failed to open " + path() + ": " + cause +
                                      "; its directory must exist and be writable"};
     case SQLITE_READONLY:
     case SQLITE_PERM:
     case SQLITE_AUTH:
-      return {Code::forbidden, "cannot " + what + ": no permission to write it (" + cause + ")"};
+      return {Code::forbidden, "failed to " + what + ": no permission to write it (" + cause + ")"};
     default:
-      return {Code::unavailable, "cannot " + what + ": " + cause + "; check the disk"};
+      return {Code::unavailable, "failed to " + what + ": " + cause + "; check the disk"};
   }
 }
 
@@ -146,13 +147,14 @@ Result<Record> Connection::decode(const RawRecord& raw) {
   record.author = author_of(raw.author);
   if ((raw.flags & kSealed) != 0) {
     if (options_->sealer == nullptr) {
-      return Error{Code::invalid, "values in " + path() +
-                                      " are encrypted and no key was given: give the key that was "
-                                      "used to write them"};
+      return Error{
+          Code::invalid,
+          "values in " + path() +
+              " are encrypted and no key was given; provide the key that was used to write them"};
     }
     auto opened = options_->sealer->open(item->key, item->value);
     if (!opened) {
-      return annotate(opened.error(), "cannot decrypt " + item->key + " in " + path());
+      return annotate(opened.error(), "failed to decrypt " + item->key + " in " + path());
     }
     item->value = std::move(*opened);
   }

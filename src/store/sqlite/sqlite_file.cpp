@@ -207,9 +207,8 @@ Result<void> SqliteFile::make_sure() {
   if (!vfs_->disk().suspect) return {};
   SKIFF_TRY(const Merged m, checkpoint());
   if (m.merged < m.pages) {
-    return Error{Code::unavailable, "cannot write " + path() +
-                                        ": the disk failed and what it holds is being saved; "
-                                        "try again"};
+    return Error{Code::unavailable,
+                 "failed to write " + path() + ": recovering from a disk error; try again"};
   }
   vfs_->disk().suspect = false;
   return {};

@@ -44,10 +44,12 @@ class SqliteLog final : public Log {
       disk_->bytes_counter = &registry->counter("skiff_store_bytes_written_total",
                                                 "Bytes written to the database and its log.");
       disk_->sync_counter =
-          &registry->counter("skiff_store_fsyncs_total", "Waits for the disk by the database.");
-      size_ = &registry->gauge("skiff_store_db_bytes", "Size of the database file.");
+          &registry->counter("skiff_store_fsyncs_total", "Number of fsync calls on the database.");
+      size_ = &registry->gauge("skiff_store_db_bytes", "Size of the database file in bytes.");
       const auto now = std::chrono::duration<double>(env_.clock->wall().time_since_epoch());
-      registry->gauge("skiff_store_opened_timestamp_seconds", "Since when bytes are counted.")
+      registry
+          ->gauge("skiff_store_opened_timestamp_seconds",
+                  "Unix time at which the database was opened.")
           .set(now.count());
       meter_ = std::make_unique<WriteMeter>(*registry);
     }
@@ -203,7 +205,7 @@ class SqliteLog final : public Log {
 
   Error expired(Revision wanted) const {
     return {Code::expired, "revision " + std::to_string(wanted) +
-                               " is too old: the oldest that is kept is " +
+                               " is too old: the oldest retained revision is " +
                                std::to_string(compacted_.load())};
   }
 
@@ -312,7 +314,7 @@ class SqliteLog final : public Log {
     if (!file_ || stopping_ || compacting_ > 0) return;
     const auto left = step();
     if (!left) {
-      complain("superseded versions could not be put away; will try again", left.error());
+      complain("failed to archive superseded versions; retrying", left.error());
       return;  // until the next append
     }
     const bool behind = merging_ && file_->wal_pages() > kWalBehind;
@@ -383,8 +385,7 @@ class SqliteLog final : public Log {
     if (size_ != nullptr) size_->set(static_cast<double>(file_->size_in_bytes()));
   }
 
-  static constexpr const char* kNotMerged =
-      "the write-ahead log could not be merged; will try again";
+  static constexpr const char* kNotMerged = "failed to checkpoint the write-ahead log; retrying";
 
   Env env_;
   Duration interval_;
@@ -415,8 +416,8 @@ Result<std::unique_ptr<Log>> open_sqlite_log_on(Env env, SqliteOptions options,
                                                 std::shared_ptr<Disk> disk) {
   if (const auto network = network_filesystem_of(options.path); !network.empty()) {
     log::warn("store",
-              "the database is on a network filesystem: two servers may not notice each "
-              "other, and a lost connection stops writes; use a local disk",
+              "the database is on a network filesystem: locking may be unreliable, and a lost "
+              "connection stops writes; use a local disk",
               {{"path", options.path}, {"filesystem", network}});
   }
   auto log = std::make_unique<SqliteLog>(env, options, std::move(disk));

@@ -83,13 +83,12 @@ Result<void> SqliteFile::connect() {
   const std::string wal = path() + "-wal";
   const bool has_wal = vfs_->exists(wal);
   if (has_wal && !vfs_->exists(path())) {
-    return Error{Code::invalid, "there is " + wal + " but not " + path() +
-                                    ", to which it belongs: copy both, or move it away to start "
-                                    "empty"};
+    return Error{Code::invalid, "found " + wal + " without its database " + path() +
+                                    "; copy both, or move it away to start empty"};
   }
   SKIFF_CHECK(Connection::open());
   if (sqlite3_db_readonly(db_, "main") == 1) {
-    return Error{Code::forbidden, "cannot write " + path() +
+    return Error{Code::forbidden, "failed to write " + path() +
                                       ": it, its directory or its filesystem is read-only; make it "
                                       "writable, or choose another data directory"};
   }
@@ -118,11 +117,10 @@ Result<void> SqliteFile::connect() {
   if (format != 0 && format < kFormat) SKIFF_CHECK(upgrade(format));
   const std::int64_t open = ask("SELECT open FROM mark WHERE id=1", code);
   if (code == SQLITE_OK && open != 0 && !has_wal) {
-    return Error{Code::invalid,
-                 path() + " was copied without " + wal +
-                     ", in which the newest writes are: copy both, or restore a snapshot (to go on "
-                     "with what the one file holds: echo > " +
-                     wal + ")"};
+    return Error{Code::invalid, path() + " was copied without " + wal +
+                                    ", which contains the newest writes; copy both, or restore a "
+                                    "snapshot (to continue without those writes: echo > " +
+                                    wal + ")"};
   }
   return {};
 }
@@ -214,7 +212,7 @@ Result<void> SqliteFile::load_mark() {
   code = mark.prepare(
       db_, "SELECT compacted, ceiling, clean, moved, history_bytes, open FROM mark WHERE id=1");
   if (code == SQLITE_OK) code = mark.step();
-  if (code == SQLITE_DONE) return damaged("it does not say where it stands");
+  if (code == SQLITE_DONE) return damaged("its revision marker is missing");
   if (code != SQLITE_ROW) return error(code, "read");
   mark_.compacted = mark.integer(0);
   mark_.ceiling = mark.integer(1);
@@ -242,12 +240,11 @@ Result<void> SqliteFile::check_nothing_lost(Revision newest) {
   const auto durable = durable_.read();
   if (!full()) durable_.remove();  // here the disk may be behind what was acknowledged
   if (!durable || *durable <= newest) return {};
-  return Error{Code::internal,
-               path() + " ends at revision " + std::to_string(newest) + ", but " +
-                   std::to_string(*durable) + " was already on disk: " + path() +
-                   "-wal is damaged, missing or of another time; put both back as they were, or "
-                   "restore a snapshot (to go on without those writes: rm " +
-                   mark_path(path()) + ")"};
+  return Error{Code::internal, path() + " ends at revision " + std::to_string(newest) + ", but " +
+                                   std::to_string(*durable) + " was already on disk: " + path() +
+                                   "-wal is corrupt, missing or mismatched; restore both files, or "
+                                   "restore a snapshot (to continue without those writes: rm " +
+                                   mark_path(path()) + ")"};
 }
 
 }  // namespace skiff::store

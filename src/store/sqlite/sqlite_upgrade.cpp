@@ -18,7 +18,7 @@ constexpr const char* kOldHistory = "history_of_format_2";
 // Tables as the statements of this format want them. Format 1 had no history of its own; its
 // records keep their checksums, and know neither time nor author.
 Result<void> SqliteFile::upgrade(std::int64_t format) {
-  log::info("store", "the database is brought to a new format",
+  log::info("store", "upgrading the database format",
             {{"path", path()}, {"from", format}, {"to", kFormat}});
   if (format == 1) {
     return run_script(

@@ -16,7 +16,7 @@ std::string_view WriteMeter::name_of(std::string_view key) {
 
 metrics::Counter& WriteMeter::counter(std::string name) {
   return registry_.counter("skiff_store_record_bytes_total",
-                           "Bytes of records written, by what they are.", {"resource"},
+                           "Bytes of records written, by resource.", {"resource"},
                            {std::move(name)});
 }
 
