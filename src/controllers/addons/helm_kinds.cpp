@@ -28,7 +28,7 @@ spec:
     - {name: Job, type: string, jsonPath: .status.jobName, priority: 10}
     schema:
       openAPIV3Schema:
-        description: A Helm release that is installed, upgraded and uninstalled with this.
+        description: A Helm release that is installed, upgraded and uninstalled by a Job.
         type: object
         properties:
           spec:
@@ -41,15 +41,15 @@ spec:
                   description: "Version in the repository; the newest when empty."}
               repo: {type: string, description: "URL of the repository."}
               repoCA: {type: string,
-                  description: "Authorities (PEM) that the repository's certificate may be from."}
+                  description: "CA bundle (PEM) that verifies the repository."}
               repoCAConfigMap: &reference {type: object, properties: {name: {type: string}}}
               targetNamespace: {type: string,
-                  description: "Where the release goes; the HelmChart's own namespace when empty."}
+                  description: "Namespace of the release; defaults to the HelmChart's."}
               createNamespace: {type: boolean}
               takeOwnership: {type: boolean}
               set:
                 type: object
-                description: "Single values; they come after all others."
+                description: "Individual values; they override all others."
                 additionalProperties: {x-kubernetes-int-or-string: true, anyOf: [{type: integer},
                     {type: string}]}
               values: {type: object, x-kubernetes-preserve-unknown-fields: true}
@@ -62,11 +62,11 @@ spec:
                     name: {type: string}
                     keys: {type: array, items: {type: string}}
                     ignoreUpdates: {type: boolean}
-              helmVersion: {type: string, description: "Only v3 means anything."}
+              helmVersion: {type: string, description: "Only v3 is supported."}
               bootstrap: {type: boolean, description: "Needed before nodes are ready."}
               driver: {type: string, enum: [secret, configmap]}
               jobImage: {type: string,
-                  description: "What runs helm; else that of the server's flag helm-job-image."}
+                  description: "Image that runs helm; defaults to --helm-job-image."}
               backOffLimit: {type: integer, format: int32}
               timeout: {type: string}
               failurePolicy: {type: string, enum: [abort, reinstall, retry]}
@@ -114,7 +114,7 @@ spec:
     storage: true
     schema:
       openAPIV3Schema:
-        description: Values for the HelmChart of the same name, which somebody else looks after.
+        description: Overrides values of the HelmChart of the same name.
         type: object
         properties:
           spec:
