@@ -43,7 +43,7 @@ constexpr StepWords step_words[] = {
     {Step::exec, "exec"},
     {Step::join_root, "failed to join the container's namespaces"},
     {Step::session, "failed to create a session"},
-    {Step::make_directory, "creating the directory"},
+    {Step::make_directory, "failed to create the directory"},
     {Step::tmpfs_root, "failed to create an empty root file system"},
     {Step::make_users, "failed to create the pod's user namespace"},
     {Step::use_users, "failed to use the pod's user namespace"},

@@ -171,7 +171,7 @@ TEST_CASE("a sub path stays inside its volume") {
     c.mounts = {{"/m", volume, bad}};
     auto r = f.run(f.runtime().create_container(pod, c));
     REQUIRE(!r);
-    CHECK(r.error().message.find("it leads out of the volume") != std::string::npos);
+    CHECK(r.error().message.find("the path escapes the volume") != std::string::npos);
   }
   for (const char* good : {"link", "new/deep", "real"}) {
     c.mounts = {{"/m", volume, good}};

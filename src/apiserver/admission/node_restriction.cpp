@@ -120,7 +120,8 @@ Result<void> permit_storage(const AdmissionRequest& r) {
     return doc;
   };
   if (rest(*r.object) == rest(*r.old)) return {};
-  return refused(r, "a node may only update the size of a PVC or release a PersistentVolume");
+  return refused(r,
+                 "a node may only update the resize status of a PVC or the finalizers of a volume");
 }
 
 // A token that is bound to nothing would outlive the pod, and the node's own rights.

@@ -238,7 +238,7 @@ void print_list(const Value& items) {
   for (const Value& i : items.items()) width = std::max(width, i["file"].as_string().size());
   const int w = static_cast<int>(width);
   std::printf("%-*s %-12s %-21s %-8s %-10s %s\n", w, "FILE", "REVISION", "TIME", "KEYS", "BYTES",
-              "WHOLE");
+              "VERIFIED");
   for (const Value& i : items.items()) {
     const std::string& file = i["file"].as_string();
     if (const Value* problem = i.find("problem")) {
@@ -249,7 +249,7 @@ void print_list(const Value& items) {
     std::printf("%-*s %-12lld %-21s %-8s %-10lld %s\n", w, file.c_str(),
                 static_cast<long long>(i["revision"].as_int()), i["time"].as_string().c_str(),
                 keys.c_str(), static_cast<long long>(i["bytes"].as_int()),
-                i["whole"].as_bool() ? "yes" : "sealed");
+                i["whole"].as_bool() ? "yes" : "encrypted");
   }
 }
 

@@ -158,7 +158,7 @@ Error nothing_found(const Session& s, const Named& named, std::int64_t compacted
   }
   const std::string where = named.resource->namespaced ? " in namespace " + s.ns : "";
   return {Code::not_found, display_name(*named.resource, named.name) + " does not exist" + where +
-                               "and has no history from " + kept +
+                               ", and has no history from " + kept +
                                "(older revisions are compacted)"};
 }
 

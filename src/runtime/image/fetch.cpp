@@ -113,7 +113,7 @@ Task<Result<void>> from_neighbours(std::shared_ptr<Fetch> fetch, Descriptor laye
   auto look = [path] { return size_of(path); };
   const std::uint64_t have = co_await state.env.blocking->run(std::move(look));
   if (layer.size == 0 || have >= layer.size)
-    co_return Error{Code::not_found, "the layer is not available from peers"};
+    co_return Error{Code::not_found, "no layer data to request from peers"};
   auto asking = state.neighbours(fetch->image, std::move(name), have);
   auto stream = co_await std::move(asking);
   if (!stream) co_return stream.error();

@@ -45,7 +45,7 @@ def wrong_flags():
     check("did you mean --data-dir" in refused("--data-dri", "x"), "misspelt flag")
     check("--https-port" in refused("--https-port", "many"), "not a number")
     check("unknown component" in refused("--disable", "everything"), "component")
-    check("no such file" in refused("--config", "/no/such/file"), "config")
+    check("file not found" in refused("--config", "/no/such/file"), "config")
 
 
 def busy_port_and_locked_data():

@@ -149,7 +149,7 @@ def hostile(cluster, page):
     check(headers["X-Content-Type-Options"] == "nosniff" and "sandbox" in headers["Content-Security-Policy"], str(headers))
 
     refused = cluster.skiff_command("open", "--address", "0.0.0.0", "--kubeconfig", str(cluster.kubeconfig), ok=False)
-    check(refused.returncode == 1 and "this machine alone" in refused.stderr, refused.stderr)
+    check(refused.returncode == 1 and "must be a loopback address" in refused.stderr, refused.stderr)
 
 
 def browse(link, *only):

@@ -107,7 +107,7 @@ def operators_day():
         joining.types(block.replace("SERVER", machine.ip).replace("TOKEN", token_in(said["agents"])))
     wait_for("the node", lambda: " Ready" in machine.types("kubectl get node agent --no-headers || true"))
     keys_from_elsewhere(machine)
-    check("started by hand" in machine.types("skiff uninstall 2>&1 || true"), "the data of a server that runs were removed")
+    check("manually started" in machine.types("skiff uninstall 2>&1 || true"), "the data of a server that runs were removed")
     machine.types("systemctl stop skiff; skiff uninstall")
     wait_for("the end of the last shim", lambda: not machine.shims(), 10)
 

@@ -123,7 +123,7 @@ def paused_and_resumed():
 
 def the_tour():
     said = desk.up("tour", seconds=300)
-    check("That was it" in said and "deployment.apps/web created again" in said, said)
+    check("Tour complete" in said and "deployment.apps/web recreated" in said, said)
 
 
 def nothing_is_left(who=None):
@@ -156,7 +156,7 @@ def without_root():
     user = Desk(uid)
     try:
         said = user.up("up", "mine", "--nodes", "2")
-        check("Without root:" in said, said)
+        check("Rootless mode:" in said, said)
         user.kubectl("apply", "-f", readable(user))
         wait_for("pods", lambda: len(user.ready_pods("skiff-mine")) == 3, 60)
         check(answers(user, "mine") in user.ready_pods("skiff-mine"), "no answer")

@@ -72,7 +72,7 @@ def two_agents_join():
     wait_for("three nodes", lambda: sum(map(is_ready, objects("nodes"))) == 3, 40)
     words = b.refused("--server", f"https://{a.ip}:6443", "--token", token[:-1] + ("a" if token[-1] != "a" else "b"),
                       "--data-dir", str(lab.directory / "nobody"))
-    check("the token is not known" in words, words)
+    check("the token is unknown" in words, words)
 
 
 def pods_run_and_tell_their_logs_everywhere():

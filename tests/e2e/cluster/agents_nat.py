@@ -66,7 +66,7 @@ def nodes_join():
     for name in "abc":
         lab.command("image", "import", str(archive), at=name)
     refused = lab.command("image", "import", str(archive), "--kubelet-port", "1", at="b", ok=False)
-    check("another skiff has the images" in refused.stderr, f"imported behind the node's back: {refused.stderr}")
+    check("another skiff process has locked the image store" in refused.stderr, f"imported behind the node's back: {refused.stderr}")
     a.kubectl("apply", "-f", "-", stdin=WEB + "---" + BOX)
     for label in ("app=web", "app=box"):
         wait_for(f"{label} on three nodes", lambda: len(pods(label)) == 3, 60)

@@ -123,9 +123,9 @@ def refuse_joins_of(spare):
     at = f"https://{a.ip}:6443"
     prefix, cluster, secret = token.split("::")
     rows = [
-        ([], "--token"), (["--token", "hello"], "no join token"),
-        (["--token", f"{prefix}::{'0' * 64}::{secret}"], "not of the cluster"),
-        (["--token", f"{prefix}::{cluster}::aaaaaa.bbbbbbbbbbbbbbbb"], "not known here"),
+        ([], "--token"), (["--token", "hello"], "not a valid join token"),
+        (["--token", f"{prefix}::{'0' * 64}::{secret}"], "CA that does not match the token"),
+        (["--token", f"{prefix}::{cluster}::aaaaaa.bbbbbbbbbbbbbbbb"], "unknown or was deleted"),
         (["--token", token, "--service-cidr", "10.96.0.0/16"], "--service-cidr"),
         (["--token", token, "--node-name", "b"], "named b already"),
     ]
@@ -141,7 +141,7 @@ def refuse_joins_of(spare):
     wait_for("another cluster", lambda: "skiff is ready" in spare.tail())  # before, SIGTERM just ends it
     spare.stop()
     line = spare.refused("--server", at, "--token", token)
-    check("holds a cluster already" in line, line)
+    check("already contains a cluster" in line, line)
     spare.wipe()
     body = {"token": secret, "name": "d", "id": "7", "address": "https://10.77.0.4:6443",
             "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600)), "settings": {}}
@@ -318,7 +318,7 @@ def the_survivor_is_made_a_cluster():
     check("in use" in line or "another" in line or "locked" in line, line)
     a.stop()
     done = subprocess.run(a.command("--cluster-reset"), capture_output=True, text=True, timeout=60)
-    check(done.returncode == 0 and "cluster of its own" in done.stdout, done.stdout + done.stderr)
+    check(done.returncode == 0 and "now the only member" in done.stdout, done.stdout + done.stderr)
     a.start()
     write(a, "after-reset")
     check([s["name"] for s in lab.status()["servers"]] == ["a"], "others are still there")

@@ -239,7 +239,7 @@ def endpoints():
 
 def no_etcd_no_start():
     line = a.refused()
-    check("cannot connect to 127.0.0.1:2379" in line, line)
+    check("failed to connect to 127.0.0.1:2379" in line, line)
     line = a.refused("--datastore", "http://127.0.0.1:2379/v3")
     check("has a path" in line, line)
 
@@ -257,13 +257,13 @@ def one_server_with_pods():
 
 def another_joins():
     line = b.refused()
-    check("holds a cluster already" in line and "--token" in line, line)
+    check("already contains a cluster" in line and "--token" in line, line)
     token = a.command("token", "create").strip()
     join = ["--server", f"https://{a.ip}:6443", "--token"]
     line = b.refused(*join, token, "--node-name", "a")
     check("named a already" in line, line)
     line = b.refused(*join, token, "--datastore-prefix", "/elsewhere")
-    check("holds no cluster" in line, line)
+    check("contains no cluster" in line, line)
     b.flags += join + [token]
     b.start()
     check(b.kubectl("get", "secret", "pass", "-o", "go-template={{.data.word|base64decode}}").stdout == "swordfish",
@@ -282,7 +282,7 @@ def another_cluster_is_kept_out():
     check(stranger.kubectl("get", "secret", "pass", ok=False).returncode != 0, "clusters mix")
     stranger.stop()
     line = stranger.refused("--datastore-prefix", "/skiff")
-    check("is another cluster's" in line, line)
+    check("belongs to another cluster" in line, line)
     check(len(ready_pods()) == 3, "pods")
 
 
@@ -467,7 +467,7 @@ def over_tls():
     more.append(d)
     wait_for("etcd asks for a certificate", lambda: "not trusted" in d.refused(), 10)
     line = d.refused("--datastore-cafile", str(WORK / "ca.crt"))
-    check("wants a client certificate" in line, line)
+    check("requires a trusted client certificate" in line, line)
     d.flags += ["--datastore-cafile", str(WORK / "ca.crt"), "--datastore-certfile", str(WORK / "client.crt"),
                 "--datastore-keyfile", str(WORK / "client.key")]
     d.start()

@@ -129,9 +129,9 @@ def undo_of_a_deletion():
 def what_cannot_be_undone():
     rows = [
         (("undo", "configmap", "never", "-n", "shop"), "nothing to undo"),
-        (("undo", "configmap", "settings", "-n", "shop", "--to-revision", "1"), "no longer kept|did not exist"),
+        (("undo", "configmap", "settings", "-n", "shop", "--to-revision", "1"), "has been compacted|did not exist"),
         (("undo", "-n", "shop"), "--to-revision"),
-        (("undo", "configmap", "-n", "shop"), "name one object"),
+        (("undo", "configmap", "-n", "shop"), "specify one object"),
         (("history", "configmap", "never", "-n", "shop"), "does not exist"),
         (("history", "nonsense", "x"), "resource type"),
     ]
@@ -146,7 +146,7 @@ def undo_of_a_namespace():
     cluster.kubectl("-n", "shop", "patch", "configmap", "settings", "-p", '{"data":{"colour":"blue"}}')
     to = str(seen["before"])
     plan = skiff("undo", "-n", "shop", "--to-revision", to, "--dry-run").stdout
-    for line in ("deployment.apps/web created again (dry run)", "configmap/settings restored (dry run)",
+    for line in ("deployment.apps/web recreated (dry run)", "configmap/settings restored (dry run)",
                  "configmap/extra deleted (dry run)"):
         check(line in plan, line + " is missing: " + plan)
     check(cluster.kubectl("-n", "shop", "get", "configmap", "extra", ok=False).returncode == 0, "a dry run deleted")
@@ -165,7 +165,7 @@ def undo_of_a_deleted_namespace():
     to = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
     cluster.kubectl("delete", "namespace", "gone")
     text = skiff("undo", "-n", "gone", "--to-revision", str(to)).stdout
-    check("namespace/gone created again" in text and "0 refused" in text, text)
+    check("namespace/gone recreated" in text and "0 failed" in text, text)
     check(cluster.json("-n", "gone", "get", "configmap", "kept")["data"] == {"a": "b"}, "kept")
 
 
@@ -177,7 +177,7 @@ def races_are_refused():
     both = [subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) for _ in range(8)]
     told = [p.communicate(timeout=30) + (p.returncode,) for p in both]
     for out, err, code in told:
-        check((code == 0) or ("changed meanwhile" in err), err)
+        check((code == 0) or ("modified concurrently" in err), err)
     written = [c for c in json.loads(skiff("history", "configmap", "raced", "-n", "shop", "-o", "json",
                                            "--limit", "0").stdout) if "skiff-undo" in c["author"]]
     restored = sum(1 for out, _, code in told if code == 0 and "restored" in out)
@@ -277,7 +277,7 @@ def sealed_snapshots():
     seen["s3"].refuses = True
     cluster.kubectl("-n", "shop", "create", "configmap", "last", "--from-literal=a=b")
     cluster.kubectl("create", "--raw", "/skiff/v1/snapshots", "-f", "/dev/null")
-    wait_for("a warning", lambda: "snapshots are not copied" in skiff("status").stdout)
+    wait_for("a warning", lambda: "failed to upload snapshot" in skiff("status").stdout)
     check("AccessDenied" in skiff("snapshot", "ls").stdout, "why")
     wait_for("an event", lambda: "SnapshotFailed" in cluster.kubectl("get", "events", "-A").stdout)
     seen["s3"].refuses = False
@@ -331,7 +331,7 @@ def a_new_machine():
     sealed = os.path.join(work, "by-hand.snapshot.age")
     cut = os.path.join(work, "cut.snapshot.age")
     open(cut, "wb").write(open(sealed, "rb").read()[:-1000])
-    for path, passphrase, why in ((sealed, wrong, "passphrase"), (cut, PASSPHRASE, "cut short"),
+    for path, passphrase, why in ((sealed, wrong, "passphrase"), (cut, PASSPHRASE, "truncated"),
                                   ("s3://backups/nowhere", PASSPHRASE, "no snapshot")):
         done = cluster.skiff_command("snapshot", "restore", path, "--passphrase-file", passphrase, "--data-dir", other,
                                      *seen["s3"].flags, ok=False)

@@ -72,7 +72,7 @@ def a_node_without_a_key_is_sent_nothing():
     check(socket.inet_aton(pods["a"][0]) + socket.inet_aton(pods["b"][0]) not in heard, "a packet between pods was on the wire")
     told = subprocess.run(["ip", "netns", "exec", a.space, SKIFF, "check", "network", "--kubeconfig", str(a.data / "kubeconfig")],
                           capture_output=True, text=True).stdout
-    check("node b is cut off" in told, told)
+    check("node b cannot reach nodes that use WireGuard" in told, told)
 
 
 def an_encrypted_one_cannot():

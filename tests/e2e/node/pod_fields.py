@@ -178,7 +178,7 @@ SEEN_IN_STATUS = [
     ("a subPath through a link that leads out", pod(sh("true", volumeMounts=[
         {"name": "v", "mountPath": "/v", "subPath": "out/etc"}]), volumes=[{"name": "v", "emptyDir": {}}],
         initContainers=[sh("ln -s / /v/out", "link", volumeMounts=[{"name": "v", "mountPath": "/v"}])]),
-     lambda p: "leads out of the volume" in state(p).get("waiting", {}).get("message", "")),
+     lambda p: "escapes the volume" in state(p).get("waiting", {}).get("message", "")),
     ("runAsNonRoot with a root image", pod(sh("true"), securityContext={"runAsNonRoot": True}),
      lambda p: state(p).get("waiting", {}).get("reason") == "CreateContainerConfigError"),
     ("an unsafe sysctl", pod(sh("true"), securityContext={"sysctls": [{"name": "kernel.msgmax", "value": "1"}]}),
@@ -466,7 +466,7 @@ def volumes_of_servers():
 
     refused = {"denied": (share("/other"), "access denied by server while mounting files.test:/other"),
                "blocks": ({"iscsi": {"targetPortal": "192.0.2.1", "iqn": "iqn.2001-04.com.example:x", "lun": 0}},
-                          "volumes of the type iscsi are not mounted by the node itself: install a CSI driver")}
+                          "volumes of the type iscsi have no built-in support; install a CSI driver")}
     for name, (volume, why) in refused.items():
         document = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name},
                     "spec": volume_pod("true", volume, {"mountPath": "/v"})}

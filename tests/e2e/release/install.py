@@ -61,7 +61,7 @@ class Lab:
 def it_runs_as_a_service():
     prepare()
     told = skiff(SKIFF, "install", "--", "--data-dir", str(data), "--node-name", "box", "--https-port", "7443")
-    check("skiff runs, by systemd" in told.stdout, told.stdout)
+    check("skiff is running under systemd" in told.stdout, told.stdout)
     check("https-port: 7443" in pathlib.Path("/etc/skiff.yaml").read_text().replace('"', ""), "the settings are kept")
     wait_for("a ready node", lambda: " Ready " in kubectl("get", "nodes", "--no-headers").stdout)
     kubectl("create", "deployment", "web", "--image=skiff/demo")
@@ -84,7 +84,7 @@ def running():
 def an_upgrade_keeps_pods():
     before, pod = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running()
     told = skiff(another_version("newer"), "install")
-    check("skiff runs" in told.stdout, told.stdout)
+    check("skiff is running" in told.stdout, told.stdout)
     check(pathlib.Path("/usr/local/bin/skiff.previous").read_bytes() == before, "the version before is kept")
     check(pod.endswith(" 0 true;") and running() == pod, "the pod went on")
 
@@ -95,7 +95,7 @@ def broken_upgrades_go_back():
     kubectl("create", "configmap", "kept", "--from-literal=a=b")
     for version in ("broken", "silent"):
         told = skiff(another_version(version), "install", ok=False)
-        check(told.returncode == 1 and "the one before runs again" in told.stderr, told.stdout + told.stderr)
+        check(told.returncode == 1 and "rolled back to the previous version" in told.stderr, told.stdout + told.stderr)
         check(pathlib.Path("/usr/local/bin/skiff").read_bytes() == before, "the version before is back")
         check(kubectl("get", "configmap", "kept", "-o", "jsonpath={.data.a}").stdout == "b", "the state")
         wait_for("the same pod", lambda: running() == pod)

@@ -125,7 +125,7 @@ def says_what_would_have_to_change():
     run("big", resources="{requests: {cpu: '1000'}}")
     wait_for("the reason", lambda: "Insufficient cpu" in complaint_of("big"))
     text = why("big")
-    check("Insufficient cpu (it asks for 1k cpu" in text, text)
+    check("Insufficient cpu (the pod requests 1k cpu" in text, text)
 
 
 def an_extender_has_a_say():

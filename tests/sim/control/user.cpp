@@ -93,7 +93,7 @@ void User::apply(const std::string& yaml) {
   if (done || done.error().code == Code::conflict || done.error().code == Code::forbidden) return;
   const std::string& why = done.error().message;
   const bool expected =
-      done.error().code == Code::not_found || why.find("no such kind") != std::string::npos;
+      done.error().code == Code::not_found || why.find("unknown kind") != std::string::npos;
   if (!expected) std::fprintf(stderr, "refused: %s\n%s\n", why.c_str(), yaml.c_str());
 }
 

@@ -116,7 +116,7 @@ TEST_CASE("reads go on without a quorum, and say so") {
   for (const std::string& path : {one, std::string(kMaps)}) {
     const Recorder answer = l.ask("GET", path);
     CHECK(answer.status == 200);
-    CHECK(answer.headers.get("Warning").starts_with("299 - \"this may be stale"));
+    CHECK(answer.headers.get("Warning").starts_with("299 - \"this response may be stale"));
   }
   // Who asked for any state at all gets it without a word, and without being made to wait.
   l.store.barriers = 0;

@@ -13,7 +13,7 @@ stubDomains: '{"Corp.example": ["[fd00::1]:53"], "lab.corp.example.": ["192.0.2.
   REQUIRE(data.has_value());
   std::string problem;
   const Settings s = Settings::parse(*data, &problem);
-  CHECK(problem == "\"x..y\" is no domain");
+  CHECK(problem == "\"x..y\" is not a valid domain");
   REQUIRE(s.servers.size() == 2);
   CHECK(s.servers[1].port == 5353);
   const auto first = [&](const char* name) -> std::string {

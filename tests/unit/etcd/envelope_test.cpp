@@ -90,7 +90,7 @@ TEST_CASE("damaged, newer and foreign envelopes are refused") {
   }
   CHECK(decode("").has_error());
   CHECK(decode("{\"kind\":\"Pod\"}").error().message == "it was not written by skiff");
-  CHECK(decode(whole.substr(0, 12)).error().message == "it is damaged");
+  CHECK(decode(whole.substr(0, 12)).error().message == "it is corrupt");
   std::string newer = whole;
   newer[1] = 9;
   CHECK(decode(newer).error().message.find("newer skiff (format 9") != std::string::npos);

@@ -109,7 +109,8 @@ TEST_CASE("a lost answer and a key that others changed since: not known, and sai
     const auto put_over = co_await a.write(put("/x/a", "mine", *made));
     REQUIRE(put_over.has_error());
     CHECK(put_over.error().code == Code::unavailable);
-    CHECK(put_over.error().message.find("not known whether it happened") != std::string::npos);
+    CHECK(put_over.error().message.find("not known whether the write was applied") !=
+          std::string::npos);
     // It did not happen, and somebody else wrote: told the same, for nothing tells the two apart.
     bench.lose(false, [&] { bench.write_elsewhere("/x/a", "theirs again"); });
     const auto lost = co_await a.write(put("/x/a", "mine", bench.etcd.revision()));
@@ -127,7 +128,8 @@ TEST_CASE("no answer at all: the error says that it may have happened") {
     const auto lost = co_await a.write(put("/x/a", "v", 0));
     REQUIRE(lost.has_error());
     CHECK(lost.error().code == Code::unavailable);
-    CHECK(lost.error().message.find("not known whether it happened") != std::string::npos);
+    CHECK(lost.error().message.find("not known whether the write was applied") !=
+          std::string::npos);
     CHECK(lost.error().message.find('\n') == std::string::npos);
     bench.etcd.faults.clear();
     const auto made = co_await a.write(put("/x/a", "v", 0));
@@ -213,7 +215,7 @@ TEST_CASE("a prefix is one cluster's") {
     const auto refused = co_await c.begin();
     REQUIRE(refused.has_error());
     CHECK(refused.error().code == Code::conflict);
-    CHECK(refused.error().message.find("another cluster's") != std::string::npos);
+    CHECK(refused.error().message.find("belongs to another cluster") != std::string::npos);
     CHECK(bench.etcd.revision() == before);
     bench.etcd.put("/newer/format", "2");
     const auto old = co_await d.begin();

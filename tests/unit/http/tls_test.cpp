@@ -234,7 +234,7 @@ TEST_CASE("a TLS client that finds no TLS says so") {
   auto body = [&]() -> Task<void> {
     auto answer = co_await client.request(get(url_of(server, "/hello", true)));
     REQUIRE(answer.has_error());
-    CHECK(answer.error().message.find("does not speak TLS") != std::string::npos);
+    CHECK(answer.error().message.find("does not use TLS") != std::string::npos);
     co_await server.stop(0s);
   };
   REQUIRE(server.listen().has_value());

@@ -46,8 +46,8 @@ TEST_CASE("a wrong flag is one clear line") {
       {{"--data-dri", "x"}, "unknown flag --data-dri; did you mean --data-dir?"},
       {{"--frobnicate"}, "unknown flag --frobnicate; --help lists the flags"},
       {{"--data-dir"}, "flag --data-dir needs a value"},
-      {{"--https-port", "12x"}, "invalid value \"12x\" for --https-port: want a whole number"},
-      {{"--quiet=maybe"}, "invalid value \"maybe\" for --quiet: want true or false"},
+      {{"--https-port", "12x"}, "invalid value \"12x\" for --https-port: expected an integer"},
+      {{"--quiet=maybe"}, "invalid value \"maybe\" for --quiet: expected true or false"},
       {{"-z"}, "unknown flag -z; --help lists the flags"},
   };
   for (const Row& row : rows) {
@@ -72,4 +72,22 @@ TEST_CASE("the command line wins over the file") {
   const auto wrong = f.flags.load(api::Value::object({{"quite", true}}), "skiff.yaml");
   REQUIRE_FALSE(wrong.has_value());
   CHECK(wrong.error().message == "unknown flag skiff.yaml: quite; did you mean --quiet?");
+}
+
+TEST_CASE("help lists flags under their headings and merges a repeated heading") {
+  bool on = false;
+  Flags flags;
+  flags.group("First");
+  flags.add("a", &on, "", "one");
+  flags.group("Second");
+  flags.add("longer", &on, "", "two");
+  flags.group("First");
+  flags.add("bb", &on, "", "three", 'b');
+  CHECK(flags.help() ==
+        "First:\n"
+        "      --a   one\n"
+        "  -b, --bb  three\n"
+        "\n"
+        "Second:\n"
+        "      --longer  two\n");
 }

@@ -121,7 +121,7 @@ TEST_CASE("kubeconfig: files are replaced whole, or left alone") {
       std::ofstream(file, std::ios::trunc) << text;
       const auto done = change_kubeconfig(file, add);
       REQUIRE_FALSE(done.has_value());
-      CHECK(done.error().message.find("left as it is") != std::string::npos);
+      CHECK(done.error().message.find("was not modified") != std::string::npos);
       CHECK(read(file) == text);
     }
   }

@@ -40,6 +40,6 @@ TEST_CASE("a closed connection says which policies close it") {
   };
   CHECK(why(front, queue, 8080).empty());
   CHECK(why(front, queue, 80).find("shop/nothing, shop/queue") != std::string::npos);
-  CHECK(why(queue, front, 8080).starts_with("what shop/queue sends is limited"));
-  CHECK(why(nullptr, queue, 8080).starts_with("who reaches shop/queue is limited"));
+  CHECK(why(queue, front, 8080).starts_with("egress from shop/queue is limited"));
+  CHECK(why(nullptr, queue, 8080).starts_with("ingress to shop/queue is limited"));
 }

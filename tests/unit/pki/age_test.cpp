@@ -140,7 +140,7 @@ TEST_CASE("nothing cut short passes for whole") {
     CHECK_FALSE(open(std::string_view(sealed).substr(0, left)).has_value());
   }
   const auto at_a_border = open(std::string_view(sealed).substr(0, header + 65'552));
-  CHECK(at_a_border.error().message.find("cut short") != std::string::npos);
+  CHECK(at_a_border.error().message.find("truncated") != std::string::npos);
 }
 
 TEST_CASE("nothing altered, moved or added passes") {
@@ -167,10 +167,10 @@ TEST_CASE("headers that ask for too much, or are of another kind") {
   const std::string salt = "age-encryption.org/v1\n-> scrypt AAAAAAAAAAAAAAAAAAAAAA ";
   CHECK(problem(salt + "30" + rest).find("memory") != std::string::npos);
   CHECK(problem(salt + "99" + rest).find("memory") != std::string::npos);
-  CHECK(problem(salt + "0" + rest).find("damaged") != std::string::npos);
+  CHECK(problem(salt + "0" + rest).find("corrupt") != std::string::npos);
   CHECK(problem("age-encryption.org/v1\n-> X25519 abc" + rest).find("key") != std::string::npos);
-  CHECK(problem("skiffsnp and more").find("no file") != std::string::npos);
-  CHECK(problem("age-encryption.org/v1\n" + std::string(5000, 'a')).find("damaged") !=
+  CHECK(problem("skiffsnp and more").find("not a passphrase-encrypted") != std::string::npos);
+  CHECK(problem("age-encryption.org/v1\n" + std::string(5000, 'a')).find("corrupt") !=
         std::string::npos);
 }
 

@@ -109,10 +109,10 @@ TEST_CASE("a file of keys") {
     const char* message;
   };
   const Row rows[] = {
-      {"", "there is no key in it"},
-      {"# nothing\n", "there is no key in it"},
-      {a + "\nhunter2\n", "line 2 is no key: want 32 bytes in base64"},
-      {"AAECAwQFBgcICQoLDA0ODw==\n", "line 1 is no key"},
+      {"", "no key found"},
+      {"# nothing\n", "no key found"},
+      {a + "\nhunter2\n", "line 2 is not a valid key: expected 32 bytes in base64"},
+      {"AAECAwQFBgcICQoLDA0ODw==\n", "line 1 is not a valid key"},
   };
   for (const Row& row : rows) {
     const auto refused = SealKeys::parse(row.text);

@@ -229,7 +229,7 @@ TEST_CASE("damage in the middle is told", "[raft][entries]") {
   SECTION("a missing file") { fs::remove(files[1]); }
   const auto loaded = dir.open()->load();
   REQUIRE_FALSE(loaded.has_value());
-  CHECK(loaded.error().message.find("let it join again") != std::string::npos);
+  CHECK(loaded.error().message.find("rejoin it") != std::string::npos);
 }
 
 TEST_CASE("a file of a newer skiff is told apart from damage", "[raft][entries]") {

@@ -121,5 +121,5 @@ TEST_CASE("steps survive the journey") {
   while (cut.next(step, payload)) {
   }
   CHECK(cut.damaged());
-  CHECK(describe(static_cast<Step>(999)).starts_with("an unknown step"));
+  CHECK(describe(static_cast<Step>(999)).ends_with("Unknown step"));
 }

@@ -253,7 +253,7 @@ TEST_CASE("a server that is away for a while is asked again, one that refuses is
   CHECK(b.s3.log.size() == 10);
   b.s3.refuse_status = 403;
   b.s3.refuse_body = "<Error><Code>SignatureDoesNotMatch</Code><Message>no</Message></Error>";
-  CHECK(has(b.problem(b.bucket->list("")), "the secret key is not that of the access key"));
+  CHECK(has(b.problem(b.bucket->list("")), "the secret key does not match the access key"));
   b.s3.refuse_status = 400;
   b.s3.refuse_body =
       "<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu-west-3</Region></Error>";

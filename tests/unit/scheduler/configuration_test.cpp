@@ -78,21 +78,21 @@ TEST_CASE("profiles choose their plug-ins") {
 
 TEST_CASE("what a configuration says wrongly is named") {
   CHECK(Configuration::parse(api::parse_yaml("{kind: Pod}").value()).error().message ==
-        "want a KubeSchedulerConfiguration of kubescheduler.config.k8s.io/v1");
+        "expected a KubeSchedulerConfiguration of kubescheduler.config.k8s.io/v1");
   CHECK(refusal("profils: []") == "strict decoding error: unknown field \"profils\"");
   CHECK(refusal("profiles: [{schedulerName: a, plugins: {filters: {}}}]") ==
         "strict decoding error: unknown field \"profiles[0].plugins.filters\"");
   CHECK(refusal("profiles: [{schedulerName: a}, {schedulerName: a}]") ==
-        "profiles[1].schedulerName: want a name of its own");
+        "profiles[1].schedulerName: must be set and unique");
   CHECK(refusal("profiles: [{plugins: {filter: {enabled: [{name: Astrology}]}}}]") ==
-        "default-scheduler: Astrology: there is no plugin of this name");
+        "default-scheduler: Astrology: unknown plugin");
   CHECK(refusal("profiles: [{pluginConfig: [{name: NodeResourcesFit, args: {scoringStrategy: "
                 "{type: Best}}}]}]") ==
         "default-scheduler: NodeResourcesFit: scoringStrategy: unknown type Best");
   CHECK(refusal("extenders: [{urlPrefix: 'ftp://x'}]") ==
-        "extenders.urlPrefix: want http://... or https://..., not \"ftp://x\"");
+        "extenders.urlPrefix: expected http://... or https://..., not \"ftp://x\"");
   CHECK(refusal("profiles: [{plugins: {queueSort: {disabled: [{name: '*'}]}}}]") ==
-        "default-scheduler: queueSort: want one plug-in, not 0");
+        "default-scheduler: queueSort: expected one plugin, not 0");
 }
 
 TEST_CASE("scoring strategies fill nodes or spread over them") {

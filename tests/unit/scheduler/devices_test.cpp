@@ -345,7 +345,7 @@ TEST_CASE("a pod gets a device, and the next waits until it is free") {
   const auto why = f.scheduler.explain({"a", "q"});
   REQUIRE(why.has_value());
   CHECK(why->nodes[1].refusals.front().advice ==
-        "request gpu of claim two wants 1 of class gpu: 1 of 1 devices match, 0 of them free");
+        "request gpu of claim two needs 1 of class gpu: 1 of 1 devices match, 0 of them free");
 
   Value freed = one;
   freed.set("status", Value::object());

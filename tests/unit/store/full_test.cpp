@@ -69,7 +69,7 @@ TEST_CASE("a full filesystem refuses writes with a sentence and loses nothing") 
       }
       REQUIRE(kept < 5000);
     }
-    CHECK(has(refusal, "the disk is full; make room"));
+    CHECK(has(refusal, "the disk is full; writes resume"));
     CHECK(machine.store->failing().has_value());
     CHECK(machine.store->get("/0").has_value());
     disk.make_room();

@@ -118,7 +118,7 @@ TEST_CASE("what is not a whole snapshot is refused with a sentence, at every byt
     INFO("cut at " << size);
     spill(other, whole.substr(0, size));
     CHECK(refused());
-    CHECK(has(message_of_check(other), size == 0 ? "is not a snapshot" : "is cut short"));
+    CHECK(has(message_of_check(other), size == 0 ? "is not a skiff snapshot" : "is truncated"));
   }
   for (std::size_t at = 0; at < whole.size(); ++at) {
     INFO("altered at " << at);
@@ -135,7 +135,7 @@ TEST_CASE("what is not a whole snapshot is refused with a sentence, at every byt
   spill(other, newer);
   CHECK(has(message_of_check(other), "newer skiff (format 7"));
   spill(other, "apiVersion: v1\nkind: List\n");
-  CHECK(has(message_of_check(other), "is not a snapshot"));
+  CHECK(has(message_of_check(other), "is not a skiff snapshot"));
   CHECK(check_snapshot(directory.file("none")).error().code == Code::not_found);
 }
 
@@ -145,7 +145,7 @@ TEST_CASE("a snapshot that cannot be written leaves nothing behind") {
   cluster.put("/pods/a", "1");
   const auto nowhere = cluster.save(directory.file("none/one"));
   REQUIRE_FALSE(nowhere.has_value());
-  CHECK(has(nowhere.error().message, "cannot create the snapshot"));
+  CHECK(has(nowhere.error().message, "failed to create the snapshot"));
   std::filesystem::create_directory(directory.file("taken"));
   REQUIRE_FALSE(cluster.save(directory.file("taken")).has_value());
   CHECK_FALSE(std::filesystem::exists(directory.file("taken.part")));

@@ -146,7 +146,7 @@ const flows = {
 
   async "why a pod is nowhere"() {
     await open("object/core/pods/shop/giant/why");
-    await see("has no node");
+    await see("is unscheduled");
     await see("NodeResourcesFit");
   },
 

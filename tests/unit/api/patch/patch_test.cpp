@@ -135,8 +135,8 @@ TEST_CASE("JSON patch, the rest") {
       {R"([{"op":"add"}])", "!a JSON patch operation \"add\" needs a string \"path\""},
       {R"([{"op":"frob","path":"/x"}])", "!Unexpected kind: frob"},
       {R"([{"path":"/x"}])", "!Unexpected kind: unknown"},
-      {R"({"op":"add"})", "!a JSON patch is an array of operations"},
-      {"[1]", "!a JSON patch operation is an object"},
+      {R"({"op":"add"})", "!a JSON patch must be an array of operations"},
+      {"[1]", "!a JSON patch operation must be an object"},
   };
   for (const Case& c : cases) {
     INFO(c.patch);

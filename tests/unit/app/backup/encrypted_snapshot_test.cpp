@@ -93,7 +93,7 @@ TEST_CASE("what is no whole sealed snapshot is refused with a reason") {
   CHECK(problem("passphrase").empty());
   CHECK(problem("password").find("passphrase") != std::string::npos);
   write(sealed, whole.substr(0, whole.size() - 1));
-  CHECK(problem("passphrase").find("cut short") != std::string::npos);
+  CHECK(problem("passphrase").find("truncated") != std::string::npos);
   std::string other = whole;
   other[other.size() / 2] ^= 1;
   write(sealed, other);

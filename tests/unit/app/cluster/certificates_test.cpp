@@ -64,7 +64,7 @@ TEST_CASE("a key and certificate that do not belong together are made anew") {
   REQUIRE(ok(files::write_private(directory.path + "/pki/ca.key", key)));
   const auto refused = load_or_make_identity(loop.env, options, "10.43.0.1");
   REQUIRE_FALSE(refused.has_value());
-  CHECK(refused.error().message.find("ca.key does not belong to") != std::string::npos);
+  CHECK(refused.error().message.find("ca.key does not match") != std::string::npos);
 }
 
 TEST_CASE("certificates are renewed while the server runs, long before they expire") {

@@ -90,14 +90,14 @@ TEST_CASE("keys that are missing or wrong are told in one line, and nothing is m
   REQUIRE(ok(files::write_private(options.encryption_keys, "swordfish\n")));
   const auto wrong = Encryption::open(loop.env, options);
   REQUIRE_FALSE(wrong.has_value());
-  CHECK(wrong.error().message.find("line 1 is no key") != std::string::npos);
+  CHECK(wrong.error().message.find("line 1 is not a valid key") != std::string::npos);
   CHECK(wrong.error().message.find("swordfish") == std::string::npos);
 }
 
 TEST_CASE("keys come out of a command, which is not waited for for ever") {
   CHECK(output_of("printf 'a\\nb\\n'", 10s).value() == "a\nb\n");
   CHECK(output_of("echo no >&2; exit 3", 10s).error().message.ends_with(" failed"));
-  CHECK(output_of("sleep 60", 50ms).error().message == "\"sleep 60\" takes too long");
+  CHECK(output_of("sleep 60", 50ms).error().message == "\"sleep 60\" timed out");
   // What the shell started ends too: its end of this pipe closes.
   int ends[2];
   REQUIRE(::pipe(ends) == 0);
@@ -107,7 +107,7 @@ TEST_CASE("keys come out of a command, which is not waited for for ever") {
   pollfd closed{ends[0], POLLIN, 0};
   CHECK(::poll(&closed, 1, 10'000) == 1);
   ::close(ends[0]);
-  CHECK(output_of("yes", 10s).error().message == "\"yes\" prints too much to be keys");
+  CHECK(output_of("yes", 10s).error().message == "\"yes\" exceeded the output size limit");
 }
 
 TEST_CASE("touching an object changes nothing but its revision") {
@@ -204,7 +204,7 @@ TEST_CASE("keys of a file are read again, but never lose one that is needed") {
     REQUIRE(ok(files::write_private(options.encryption_keys, b)));
     const auto lost = finish(loop, encryption->reload());
     REQUIRE_FALSE(lost.has_value());
-    CHECK(lost.error().message.find("keep it below the new one") != std::string::npos);
+    CHECK(lost.error().message.find("keep it below the new key") != std::string::npos);
     REQUIRE(ok(files::write_private(options.encryption_keys, b + a)));
     REQUIRE(ok(finish(loop, encryption->reload())));
     loop.run(5s);

@@ -25,7 +25,7 @@ TEST_CASE("a join token says whom to trust and what to show") {
   CHECK(make_join_token(random, hash).secret != token.secret);
 }
 
-TEST_CASE("what is no join token is refused, and its secret shown to nobody") {
+TEST_CASE("what is not a valid join token is refused, and its secret shown to nobody") {
   const std::string hash(64, 'a');
   const std::string rows[] = {
       "",
@@ -44,7 +44,7 @@ TEST_CASE("what is no join token is refused, and its secret shown to nobody") {
   for (const std::string& text : rows) {
     const auto refused = JoinToken::parse(text);
     REQUIRE_FALSE(refused.has_value());
-    CHECK(refused.error().message.starts_with("--token is no join token"));
+    CHECK(refused.error().message.starts_with("--token is not a valid join token"));
     CHECK(refused.error().message.find("0123456789") == std::string::npos);
   }
 }
@@ -59,7 +59,7 @@ TEST_CASE("a token is good until it expires, for who knows its secret") {
   const auto wrong = check_token(secret, "0000000000000000", now);
   REQUIRE_FALSE(wrong.has_value());
   CHECK(wrong.error().code == Code::unauthorized);
-  CHECK(wrong.error().message.starts_with("the token is not known here"));
+  CHECK(wrong.error().message.starts_with("the token is unknown or was deleted"));
   const auto late = check_token(secret, token.secret, now + std::chrono::hours(24));
   REQUIRE_FALSE(late.has_value());
   CHECK(late.error().message.starts_with("the token has expired"));
@@ -89,9 +89,10 @@ TEST_CASE("clocks that are too far apart are told so") {
   CHECK(ok(check_clocks(now + std::chrono::minutes(4), now)));
   const auto ahead = check_clocks(now + std::chrono::minutes(65), now);
   REQUIRE_FALSE(ahead.has_value());
-  CHECK(ahead.error().message ==
-        "cannot join: this machine's clock is 1 h 5 min ahead of the server's: set it right (NTP) "
-        "and try again");
+  CHECK(
+      ahead.error().message ==
+      "cannot join: this machine's clock is 1 h 5 min ahead of the server's; synchronize it (NTP) "
+      "and try again");
   const auto behind = check_clocks(now, now + std::chrono::minutes(6));
   REQUIRE_FALSE(behind.has_value());
   CHECK(behind.error().message.find("is 6 min behind the server's") != std::string::npos);
@@ -106,7 +107,7 @@ TEST_CASE("servers of one cluster agree on its ranges") {
   REQUIRE_FALSE(differs.has_value());
   CHECK(differs.error().message ==
         "cannot join: this cluster was started with --service-cidr 10.96.0.0/16, and this server "
-        "has 10.43.0.0/16: start it with the cluster's");
+        "has 10.43.0.0/16; use the cluster's value");
 }
 
 TEST_CASE("a server knows who it is, and damage to that is told") {
@@ -124,7 +125,7 @@ TEST_CASE("a server knows who it is, and damage to that is told") {
     REQUIRE(ok(files::write_private(directory.path + "/server.json", text)));
     const auto damaged = Membership::read(directory.path);
     REQUIRE_FALSE(damaged.has_value());
-    CHECK(damaged.error().message.find("server.json is damaged") != std::string::npos);
+    CHECK(damaged.error().message.find("server.json is corrupt") != std::string::npos);
   }
 }
 
@@ -139,9 +140,9 @@ TEST_CASE("what a server is told about its cluster is held against its data dire
       {{"n", 7, true, false, true}, false, "", "this server was removed from its cluster"},
       {{"other", 7, false, false, false}, false, "", "this data directory is the server other's"},
       {{"n", 7, true, true, false}, false, "", "this server has not finished joining"},
-      {{"n", 7, true, true, false}, false, "https://127.0.0.1:1", "joining takes --token"},
+      {{"n", 7, true, true, false}, false, "https://127.0.0.1:1", "--token is required to join"},
       {{}, true, "", "/tmp"},
-      {{}, false, "https://127.0.0.1:1", "joining takes --token"},
+      {{}, false, "https://127.0.0.1:1", "--token is required to join"},
   };
   for (const Row& row : rows) {
     Loop loop;
@@ -169,6 +170,6 @@ TEST_CASE("what a server is told about its cluster is held against its data dire
   ServerGroup cluster(loop.env, options);
   const auto refused = finish(loop, cluster.prepare());
   REQUIRE_FALSE(refused.has_value());
-  CHECK(refused.error().message.find("holds a cluster already") != std::string::npos);
+  CHECK(refused.error().message.find("already contains a cluster") != std::string::npos);
   CHECK_FALSE(std::filesystem::exists(directory.path + "/server.json"));
 }

@@ -5,7 +5,7 @@
 using skiff::app::pull_bar;
 
 TEST_CASE("how far a pull is") {
-  CHECK(pull_bar({"web", 0, 0}) == "asking the registry");
+  CHECK(pull_bar({"web", 0, 0}) == "contacting the registry");
   const std::string half(20, '#');
   CHECK(pull_bar({"web", 1'500'000, 3'000'000}) ==
         "[" + half + std::string(20, ' ') + "] 1.5/3.0 MB");

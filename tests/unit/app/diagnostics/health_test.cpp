@@ -44,8 +44,8 @@ items:
   CHECK(h.warnings[0].what == "node a is not ready: silent");
   CHECK(h.warnings[1].advice == "skiff kubectl uncordon b");
   CHECK(h.warnings[2].advice == "skiff kubectl logs -p -n x p");
-  CHECK(h.warnings[3].what == "pod x/q has no image: none");
-  CHECK(h.warnings[4].what == "pod x/r fits on no node: full");
+  CHECK(h.warnings[3].what == "pod x/q failed to pull its image: none");
+  CHECK(h.warnings[4].what == "pod x/r is unschedulable: full");
   CHECK(h.warnings[4].advice == "skiff why -n x r");
 }
 
@@ -57,7 +57,7 @@ TEST_CASE("a server that is too busy to answer is told of") {
   };
   CHECK(turn(40).empty());
   REQUIRE(turn(900).size() == 1);
-  CHECK(turn(900)[0].what.starts_with("server a was busy for 900 ms"));
+  CHECK(turn(900)[0].what.starts_with("server a blocked its event loop for 900 ms"));
 }
 
 TEST_CASE("a screen holds them all") {

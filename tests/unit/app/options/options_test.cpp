@@ -62,7 +62,7 @@ TEST_CASE("an agent is told where its cluster is") {
   CHECK(o->agent);
   CHECK(o->server == "https://a:6443");
   CHECK(o->disabled("proxy"));
-  CHECK(agent({}).error().message.starts_with("skiff agent takes --server https://HOST:6443"));
+  CHECK(agent({}).error().message.starts_with("skiff agent requires --server https://HOST:6443"));
   CHECK_FALSE(agent({"--server", "http://a:6443"}).has_value());
   CHECK_FALSE(agent({"--server", "https://a:6443", "--disable", "scheduler"}).has_value());
   CHECK_FALSE(agent({"--server", "https://a:6443", "--cluster-init"}).has_value());
@@ -83,37 +83,39 @@ TEST_CASE("what a server refuses, in one line") {
   };
   const Row rows[] = {
       {{"extra"}, "unexpected argument \"extra\""},
-      {{"--https-port", "0"}, "ports lie between 1 and 65535"},
-      {{"--https-port", "70000"}, "ports lie between 1 and 65535"},
+      {{"--https-port", "0"}, "--https-port and --kubelet-port must be between 1 and 65535"},
+      {{"--https-port", "70000"}, "--https-port and --kubelet-port must be between 1 and 65535"},
       {{"--datastore", "etcd"},
-       "unknown --datastore \"etcd\": use sqlite, memory or the http(s):// address of an etcd"},
-      {{"--history", "1y"}, "--history: \"1y\" is no span of time: write 90s, 30m, 24h or 7d"},
+       "unknown --datastore \"etcd\": use sqlite, memory or an http(s):// etcd endpoint"},
+      {{"--history", "1y"},
+       "--history: \"1y\" is not a valid duration; use a value such as 90s, 30m, 24h or 7d"},
       {{"--history", "99999999999999999999h"},
-       "--history: \"99999999999999999999h\" is no span of time: write 90s, 30m, 24h or 7d"},
-      {{"--history-bytes", "much"}, "--history-bytes much: want a size such as 256Mi or 1G"},
-      {{"--history-bytes", "-1"}, "--history-bytes -1: want a size such as 256Mi or 1G"},
+       "--history: \"99999999999999999999h\" is not a valid duration; use a value such as 90s, "
+       "30m, 24h or 7d"},
+      {{"--history-bytes", "much"}, "--history-bytes much: expected a size such as 256Mi or 1G"},
+      {{"--history-bytes", "-1"}, "--history-bytes -1: expected a size such as 256Mi or 1G"},
       {{"--encryption-keys", "a", "--encryption-keys-command", "b"},
-       "--encryption-keys and --encryption-keys-command: give one of them"},
+       "--encryption-keys and --encryption-keys-command are mutually exclusive"},
       {{"--cluster-init", "--server", "https://a:6443"},
-       "--cluster-init begins a cluster and --server joins one: give one of them"},
+       "--cluster-init and --server are mutually exclusive"},
       {{"--cluster-init", "--cluster-reset"},
-       "--cluster-reset goes with neither --cluster-init nor --server"},
+       "--cluster-reset cannot be used with --cluster-init or --server"},
       {{"--cluster-init", "--datastore", "memory"},
-       "several servers keep their state on disk: leave out --datastore memory"},
+       "high availability requires a persistent datastore; remove --datastore memory"},
       {{"--datastore", "http://a:2379", "--cluster-init"},
-       "servers over one etcd are a cluster without more ado: leave out --cluster-init and "
-       "--cluster-reset"},
+       "--cluster-init and --cluster-reset cannot be used with etcd: servers that share an etcd "
+       "already form a cluster"},
       {{"--datastore-cafile", "ca.crt"},
-       "--datastore-... flags are for an etcd: give its address with --datastore"},
+       "--datastore-... flags require etcd; set --datastore to an etcd endpoint"},
       {{"--datastore", "http://a:2379", "--datastore-user", "skiff"},
-       "--datastore-user and --datastore-password-file: give both or none"},
+       "--datastore-user and --datastore-password-file must be set together"},
       {{"--datastore", "https://a:2379", "--datastore-keyfile", "k"},
-       "--datastore-certfile and --datastore-keyfile: give both or none"},
-      {{"--server", "10.0.0.1"}, "--server 10.0.0.1: want https://HOST:PORT"},
+       "--datastore-certfile and --datastore-keyfile must be set together"},
+      {{"--server", "10.0.0.1"}, "--server 10.0.0.1: expected https://HOST:PORT"},
       {{"--durability", "some"}, "unknown --durability \"some\": use full or relaxed"},
       {{"--dat-dir", "x"}, "unknown flag --dat-dir; did you mean --data-dir?"},
       {{"--config", "/nowhere/skiff.yaml"},
-       "cannot read --config /nowhere/skiff.yaml: no such file, or no right to read it"},
+       "failed to read --config /nowhere/skiff.yaml: file not found or permission denied"},
   };
   for (const Row& row : rows) {
     const auto o = parse(row.args);

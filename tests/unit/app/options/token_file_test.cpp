@@ -30,6 +30,6 @@ TEST_CASE("a wrong line of a file of tokens is named") {
     const auto read = parse_token_file(text);
     return read ? std::string() : read.error().message;
   };
-  CHECK(message("one,a,1\ntwo,b") == "line 2: want TOKEN,NAME,UID and \"GROUP,...\"");
-  CHECK(message("one,a,1,\"x") == "line 1: a quoted value has no end");
+  CHECK(message("one,a,1\ntwo,b") == "line 2: expected TOKEN,NAME,UID and \"GROUP,...\"");
+  CHECK(message("one,a,1,\"x") == "line 1: unterminated quoted value");
 }

@@ -89,7 +89,7 @@ TEST_CASE("a deployment runs in a cluster inside a test") {
   REQUIRE((applied ? "" : applied.error().message) == "");
   CHECK(cluster.run_until([&] { return available(cluster) == 20; }, 1min));
   CHECK(cluster.apply("apiVersion: v1\nkind: Nonsense\nmetadata: {name: a}").error().message ==
-        "Nonsense a: there is no such kind");
+        "Nonsense a: unknown kind");
 }
 
 TEST_CASE("the same seed gives the same cluster") {

@@ -162,7 +162,7 @@ TEST_CASE("a stream that is not read waits, and holds up no other") {
                 CHECK(co_await c.until_ended(flood));  // it stalled for too long
                 CHECK(c.answer(flood).error == NGHTTP2_CANCEL);
                 CHECK(co_await eventually(loop.clock, [&] { return !handler.flood.empty(); }));
-                CHECK(handler.flood == "the client does not read what it asked for");
+                CHECK(handler.flood == "timed out writing the response to the client");
                 CHECK(server.connections() == 1);
               });
 }

@@ -136,7 +136,7 @@ TEST_CASE("a refusal becomes an error with the kernel's words") {
     const auto result = route.add_bridge("skiff0", {}, 1500);
     REQUIRE_FALSE(result.has_value());
     CHECK(result.error().code == c.code);
-    CHECK(result.error().message.starts_with("creating bridge skiff0: "));
+    CHECK(result.error().message.starts_with("failed to create bridge skiff0: "));
     CHECK(result.error().message.ends_with("(because)"));
   }
   Route route(std::make_unique<FakeSocket>(sent));

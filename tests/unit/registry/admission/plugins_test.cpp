@@ -57,7 +57,8 @@ const client::Ref kDefaultPods = kPods.in("default");
 TEST_CASE("names of plug-ins are checked") {
   CHECK(refusal({"AlwaysPullImages"}, {"ServiceAccount"}) == "");
   CHECK(refusal({}, {"PodGroupProtection"}) == "");
-  CHECK(refusal({"Nonsense"}, {}).starts_with("--enable-admission-plugins: there is no plug-in"));
+  CHECK(refusal({"Nonsense"}, {})
+            .starts_with("--enable-admission-plugins: unknown admission plugin"));
   CHECK(refusal({"LimitRanger"}, {"LimitRanger"}) != "");
   CHECK(refusal({"EventRateLimit"}, {}) != "");
   CHECK(refusal({}, {}, R"({"kind":"Pod"})") != "");

@@ -470,7 +470,7 @@ TEST_CASE("pulling") {
     registry.damaged = true;
     const auto image = world.run(store->pull(ref));
     REQUIRE_FALSE(image.has_value());
-    CHECK(image.error().message.find("is damaged") != std::string::npos);
+    CHECK(image.error().message.find("is corrupt") != std::string::npos);
     CHECK(fs::is_empty(dir.path / "ingest"));
     CHECK(fs::is_empty(dir.path / "layers"));
     registry.damaged = false;

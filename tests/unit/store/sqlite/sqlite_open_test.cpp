@@ -45,7 +45,7 @@ TEST_CASE("half of a database is noticed") {
   }
   SECTION("the write-ahead log alone") {
     fs::remove(path);
-    CHECK(has(message_of(machine.start()), "but not " + path));
+    CHECK(has(message_of(machine.start()), "without its database " + path));
     CHECK(fs::file_size(wal) > 100'000);
     CHECK_FALSE(fs::exists(path));
   }

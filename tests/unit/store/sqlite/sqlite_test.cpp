@@ -308,7 +308,7 @@ TEST_CASE("a file that cannot be used is refused with a sentence that says what 
   }
   SECTION("not a database") {
     std::ofstream(path) << std::string(10'000, 'x');
-    CHECK(has(message_of(machine.start()), path + " is damaged"));
+    CHECK(has(message_of(machine.start()), path + " is corrupt"));
   }
   SECTION("a flipped byte in a value") {
     make();
@@ -318,12 +318,12 @@ TEST_CASE("a file that cannot be used is refused with a sentence that says what 
   SECTION("a page of nonsense") {
     make();
     overwrite(20 * 4096, std::string(4096, '\x7f'));
-    CHECK(has(message_of(machine.start()), path + " is damaged"));
+    CHECK(has(message_of(machine.start()), path + " is corrupt"));
   }
   SECTION("cut short") {
     make();
     fs::resize_file(path, fs::file_size(path) / 2);
-    CHECK(has(message_of(machine.start()), path + " is damaged"));
+    CHECK(has(message_of(machine.start()), path + " is corrupt"));
   }
   SECTION("another program's database") {
     make();
