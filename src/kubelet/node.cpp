@@ -286,7 +286,8 @@ Task<void> NodeReporter::register_node() {
     }
     if (known && !network_ready_) co_return;
     if (known && co_await write_status()) co_return;
-    if (!known) log::warn("kubelet", "node not registered yet", {{"error", known.error()}});
+    if (!known)
+      log::warn("kubelet", "failed to register node; retrying", {{"error", known.error()}});
     co_await env_.clock->sleep_for(1s);
   }
 }
@@ -295,7 +296,7 @@ Task<void> NodeReporter::report() {
   for (;;) {
     const Result<void> written = co_await write_status();
     if (written) co_return;
-    log::warn("kubelet", "node status not written", {{"error", written.error()}});
+    log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
     co_await env_.clock->sleep_for(1s);
   }
 }
@@ -369,7 +370,7 @@ Task<void> NodeReporter::renew_lease() {
     lease_ = (*written)->root();
   } else {
     lease_ = Value();  // conflict or gone: read it anew
-    log::debug("kubelet", "lease not renewed", {{"error", written.error()}});
+    log::debug("kubelet", "failed to renew node lease", {{"error", written.error()}});
   }
 }
 
@@ -382,7 +383,8 @@ Task<void> NodeReporter::run() {
     // A node whose network is late is first reported when that is there, or takes too long.
     if (reported_ && due) {
       const Result<void> written = co_await write_status();
-      if (!written) log::warn("kubelet", "node status not written", {{"error", written.error()}});
+      if (!written)
+        log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
     }
     co_await env_.clock->sleep_for(kLeaseInterval);
   }
