@@ -10,7 +10,7 @@ Task<Result<T>> with_timeout(Clock& clock, Duration limit, std::string what, Tas
   auto outcome = co_await race_for(std::move(task), clock.sleep_for(limit));
   if (outcome) co_return std::move(*outcome);
   const auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(limit).count();
-  co_return Error{Code::timeout, what + ": no answer within " + std::to_string(ms) + " ms"};
+  co_return Error{Code::timeout, what + ": timed out after " + std::to_string(ms) + " ms"};
 }
 
 }  // namespace skiff

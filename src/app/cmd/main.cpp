@@ -1,4 +1,6 @@
 // The one program: which part of it runs is the first argument, or the name it was called by.
+#include <nss.h>
+
 #include <cstdio>
 #include <cstring>
 #include <string>
@@ -141,6 +143,10 @@ int main(int argc, char** argv) {
   if (argc > 1 && std::strcmp(argv[1], "shim") == 0) {
     return skiff::runtime::shim_main(argc - 1, argv + 1);
   }
+  // A static executable crashes in NSS modules that it loads from the host, such as libnss_systemd.
+  // These two are built into the C library.
+  __nss_configure_lookup("passwd", "files");
+  __nss_configure_lookup("hosts", "files dns");
   if (argc > 1 && std::strcmp(argv[1], "ingress-proxy") == 0) return skiff::ingress::proxy_main();
   std::vector<std::string> args(argv + 1, argv + argc);
   const std::string called = argc > 0 ? argv[0] : "skiff";
