@@ -59,12 +59,15 @@ class ClientCall final : public Stream, private StreamEvents {
   ClientCall(Link::Socket socket, std::string request)
       : request_(frame_message(request)), link_(std::move(socket), Link::Side::client, *this) {}
 
-  Result<void> begin(const std::string& method, Duration timeout) {
+  Result<void> begin(const std::string& method, Duration timeout, const CallHeaders& given) {
     const std::string limit = timeout_text(timeout);
-    std::vector<Header> headers = {
-        {":method", "POST"},         {":scheme", "http"}, {":path", method},
-        {":authority", "localhost"}, {"te", "trailers"},  {"content-type", "application/grpc"},
-        {"user-agent", "grpc-skiff"}};
+    std::vector<Header> headers = {{":method", "POST"},
+                                   {":scheme", "http"},
+                                   {":path", method},
+                                   {":authority", given.authority},
+                                   {"te", "trailers"},
+                                   {"content-type", "application/grpc"},
+                                   {"user-agent", given.user_agent}};
     if (timeout > Duration::zero()) headers.push_back({"grpc-timeout", limit});
     const auto stream = link_.request(headers, &request_);
     return stream ? Result<void>() : stream.error();
@@ -126,26 +129,31 @@ Task<Result<std::unique_ptr<ClientCall>>> begin(Env env, std::string path, std::
   if (path.size() > kLongest) {
     co_return Error{Code::bad_request, path + ": the socket path exceeds 107 bytes"};
   }
-  Link::Socket socket(env.executor);
+  asio::local::stream_protocol::socket socket(env.executor);
   boost::system::error_code ec;
   const asio::local::stream_protocol::endpoint there(path);
   co_await socket.async_connect(there, asio::redirect_error(asio::use_awaitable, ec));
   if (ec) co_return error_of(kUnavailable, "connect to " + path + ": " + ec.message());
   auto call = std::make_unique<ClientCall>(std::move(socket), std::move(request));
-  SKIFF_CO_CHECK(call->begin(method, timeout));
+  const CallHeaders headers;
+  SKIFF_CO_CHECK(call->begin(method, timeout, headers));
   co_return call;
 }
 
-Task<Result<std::string>> call_once(Env env, std::string socket, std::string method,
-                                    std::string request, Duration timeout) {
-  auto beginning = begin(env, std::move(socket), std::move(method), std::move(request), timeout);
-  SKIFF_CO_TRY(const auto call, co_await std::move(beginning));
+Task<Result<std::string>> unary_response(ClientCall* call) {
   SKIFF_CO_TRY(auto answer, co_await call->next());
   if (!answer) co_return error_of(13, "no response message received before the status");
   // What the status says comes after the message.
   SKIFF_CO_TRY(const auto more, co_await call->next());
   if (more) co_return error_of(13, "more than one response message received");
   co_return std::move(*answer);
+}
+
+Task<Result<std::string>> call_once(Env env, std::string socket, std::string method,
+                                    std::string request, Duration timeout) {
+  auto beginning = begin(env, std::move(socket), std::move(method), std::move(request), timeout);
+  SKIFF_CO_TRY(const auto call, co_await std::move(beginning));
+  co_return co_await unary_response(call.get());
 }
 
 }  // namespace
@@ -159,6 +167,16 @@ Task<Result<std::string>> call(Env env, std::string socket, std::string method, 
     co_return error_of(4, "context deadline exceeded");
   }
   co_return answer;
+}
+
+Task<Result<std::string>> call_over_tcp(asio::ip::tcp::socket socket, CallHeaders headers,
+                                        std::string method, std::string request) {
+  // Each frame is a separate write, which Nagle's algorithm would delay.
+  boost::system::error_code ignored;
+  socket.set_option(asio::ip::tcp::no_delay(true), ignored);
+  ClientCall call(std::move(socket), std::move(request));
+  SKIFF_CO_CHECK(call.begin(method, Duration::zero(), headers));
+  co_return co_await unary_response(&call);
 }
 
 Task<Result<std::unique_ptr<Stream>>> open_stream(Env env, std::string socket, std::string method,

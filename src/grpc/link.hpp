@@ -1,8 +1,9 @@
-// An HTTP/2 connection over a Unix socket: nghttp2 says what the bytes mean, this moves them.
+// An HTTP/2 connection over a stream socket: nghttp2 says what the bytes mean, this moves them.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
 
+#include <boost/asio/generic/stream_protocol.hpp>
 #include <boost/asio/local/stream_protocol.hpp>
 #include <string>
 #include <string_view>
@@ -29,7 +30,7 @@ struct Header {
 
 class Link {
  public:
-  using Socket = asio::local::stream_protocol::socket;
+  using Socket = asio::generic::stream_protocol::socket;
   enum class Side : std::uint8_t { client, server };
   Link(Socket socket, Side side, StreamEvents& events);
   Link(const Link&) = delete;

@@ -136,7 +136,7 @@ struct Server::Impl {
   Task<void> accept_all() {
     for (;;) {
       boost::system::error_code ec;
-      Link::Socket socket(env.executor);
+      asio::local::stream_protocol::socket socket(env.executor);
       co_await acceptor.async_accept(socket, asio::redirect_error(asio::use_awaitable, ec));
       if (ec) {
         co_await env.clock->sleep_for(100ms);

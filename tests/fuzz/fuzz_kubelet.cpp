@@ -1,10 +1,9 @@
-// What a node reads that others wrote: probes' answers, files in volumes, settings.
+// What a node reads that others wrote: gRPC messages, files in volumes, settings.
 #include "devices/cdi.hpp"
 #include "eviction/pressure.hpp"
 #include "fuzz.hpp"
 #include "pod/environment.hpp"
 #include "pod/static_pods.hpp"
-#include "prober/grpc_health.hpp"
 #include "skiff/grpc/message.hpp"
 #include "stats/node_usage.hpp"
 
@@ -13,13 +12,6 @@ using namespace skiff::kubelet;
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);
-  HealthAnswer whole;
-  whole.take(text);
-  HealthAnswer halves;
-  halves.take(text.substr(0, size / 2));
-  halves.take(text.substr(size / 2));
-  const bool both = whole.verdict().has_value() == halves.verdict().has_value();
-  SKIFF_ASSERT(both, "an answer means the same in one piece and in two");
   if (const auto value = env_file_value(text, "A"); value && *value) {
     SKIFF_ASSERT((*value)->find('\'') == std::string::npos, "a value ends at its quote");
   }
@@ -42,10 +34,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
 }
 
 std::span<const std::string_view> fuzz_seeds() {
-  static constexpr std::string_view kFrames(
-      "\0\0\0\x04\0\0\0\0\0\0\0\x07\0\0\0\0\0\x01\0\0\0\0\x02\x08\x01", 25);
   static constexpr std::string_view kSeeds[] = {
-      kFrames,
       "# comment\nA='one' # more\nB='two\nlines'\n",
       "cpu  1 2 3 4 5 6 7 8\nMemTotal: 24113852 kB\n0.20 0.18 0.12 1/80 11206\n",
       "memory.available<100Mi,nodefs.available<5%",

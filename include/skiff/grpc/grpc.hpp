@@ -1,4 +1,4 @@
-// gRPC over Unix sockets: how the kubelet speaks to storage drivers and plug-ins, and they to it.
+// gRPC without TLS: over Unix sockets for CSI drivers and plugins, and over TCP for probes.
 // Messages are protobuf's bytes (message.hpp); there is no generated code.
 //
 // Each call has a connection of its own: calls are rare, and a plug-in that was started again needs
@@ -7,6 +7,7 @@
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
 #pragma once
 
+#include <boost/asio/ip/tcp.hpp>
 #include <functional>
 #include <map>
 #include <memory>
@@ -26,6 +27,16 @@ inline constexpr std::size_t kMaxMessage = 4 << 20;
 // the status most.
 Task<Result<std::string>> call(Env env, std::string socket, std::string method, std::string request,
                                Duration timeout);
+
+// Request headers of a call over TCP.
+struct CallHeaders {
+  std::string authority = "localhost";
+  std::string user_agent = "grpc-skiff";
+};
+// Like call(), on a connected socket, which is closed afterwards. There is no timeout: the caller
+// cancels the task.
+Task<Result<std::string>> call_over_tcp(asio::ip::tcp::socket socket, CallHeaders headers,
+                                        std::string method, std::string request);
 
 // One call, answered by many messages.
 class Stream {

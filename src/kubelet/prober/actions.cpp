@@ -1,10 +1,10 @@
 #include "prober/actions.hpp"
 
 #include <boost/asio/ip/tcp.hpp>
-#include <boost/asio/write.hpp>
 #include <charconv>
 
-#include "prober/grpc_health.hpp"
+#include "skiff/grpc/grpc.hpp"
+#include "skiff/grpc/message.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -25,6 +25,17 @@ Task<Result<void>> connect(Socket* socket, std::string host, std::uint16_t port)
   if (!ec) co_return Result<void>();
   co_return unavailable("dial tcp " + host_port(host, port) +
                         ": connect: " + lower_first(ec.message()));
+}
+
+// `response` is a grpc.health.v1.HealthCheckResponse.
+Result<void> check_serving(std::string_view response) {
+  constexpr const char* kNames[] = {"UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"};
+  const auto fields = grpc::Fields::read(response);
+  if (!fields) return unavailable("health rpc probe failed: " + fields.error().message);
+  const std::uint64_t status = fields->number(1);
+  if (status == 1) return {};
+  const std::string name = status < std::size(kNames) ? kNames[status] : "an unknown status";
+  return unavailable("service unhealthy (responded with \"" + name + "\")");
 }
 
 }  // namespace
@@ -70,22 +81,15 @@ Task<Result<void>> connect_tcp(std::string host, std::uint16_t port) {
 Task<Result<void>> ask_grpc_health(std::string host, std::uint16_t port, std::string service) {
   Socket socket(co_await asio::this_coro::executor);
   SKIFF_CO_CHECK(co_await connect(&socket, host, port));
-  std::string out = health_request(host_port(host, port), service);
-  HealthAnswer answer;
-  std::array<char, 4096> buffer;
-  boost::system::error_code ec;
-  while (true) {
-    const auto bytes = asio::buffer(out);
-    co_await asio::async_write(socket, bytes, asio::redirect_error(asio::use_awaitable, ec));
-    if (ec) break;
-    const auto room = asio::buffer(buffer);
-    const std::size_t n =
-        co_await socket.async_read_some(room, asio::redirect_error(asio::use_awaitable, ec));
-    if (ec) break;
-    out = answer.take(std::string_view(buffer.data(), n));
-    if (answer.verdict()) co_return *answer.verdict();
-  }
-  co_return unavailable("health rpc probe failed: " + lower_first(ec.message()));
+  grpc::CallHeaders headers;
+  headers.authority = host_port(host, port);
+  headers.user_agent = "kube-probe/1.36";
+  auto calling =
+      grpc::call_over_tcp(std::move(socket), std::move(headers), "/grpc.health.v1.Health/Check",
+                          grpc::Message().text(1, service).take());
+  const auto response = co_await std::move(calling);
+  if (!response) co_return unavailable("health rpc probe failed: " + response.error().message);
+  co_return check_serving(*response);
 }
 
 }  // namespace skiff::kubelet
