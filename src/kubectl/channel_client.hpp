@@ -32,20 +32,8 @@ class ChannelClient {
  private:
   struct State;
   explicit ChannelClient(std::unique_ptr<State> state);
-  Task<Result<void>> send(int opcode, std::string message);
+  Task<Result<void>> send(std::string message);
   std::unique_ptr<State> state_;
 };
-
-// One frame at the beginning of `buffer`, as a server sends it (unmasked).
-struct ServerFrame {
-  int opcode = 0;
-  bool last = false;
-  std::string bytes;
-};
-// Takes it off the buffer; empty while more has to arrive. bad_request: no frame, or one that is
-// larger than 64 MB.
-Result<std::optional<ServerFrame>> take_frame(std::string& buffer);
-// A client's frame: final, and masked with `mask`.
-std::string make_frame(int opcode, std::string_view bytes, std::uint32_t mask);
 
 }  // namespace skiff::kubectl

@@ -1,5 +1,4 @@
-// What `skiff kubectl` reads from pods and users: archives, frames, templates.
-#include "channel_client.hpp"
+// What `skiff kubectl` reads from pods and users: archives, templates.
 #include "fuzz.hpp"
 #include "output.hpp"
 #include "tar.hpp"
@@ -26,9 +25,6 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
         return {};
       });
   (void)reader.feed(text);
-  std::string buffer(text);
-  for (auto frame = take_frame(buffer); frame && *frame; frame = take_frame(buffer)) {
-  }
   if (size < 4096) (void)fill_template(std::string(text), object);
   return 0;
 }
@@ -42,7 +38,6 @@ std::span<const std::string_view> fuzz_seeds() {
   }();
   static const std::string_view kSeeds[] = {
       file,
-      std::string_view("\x82\x03\x01hi\x82\x7e\x00\x02xy", 13),
       "{range .items[*]}{.metadata.name}{\"\\n\"}{end}{$.c}{@}",
   };
   return kSeeds;

@@ -1,6 +1,7 @@
-// WebSocket (RFC 6455), the server's side: messages over an upgraded request.
+// WebSocket (RFC 6455), server and client: messages over an upgraded request.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <span>
 #include <string>
@@ -9,6 +10,8 @@
 #include "skiff/http/server.hpp"
 
 namespace skiff::http {
+
+class ResponseStream;
 
 // The client asks to go on with something else than HTTP.
 bool asks_for_upgrade(const Request& request) noexcept;
@@ -23,6 +26,13 @@ class WebSocket {
   // is unanswered, or the client gone. `exchange` outlives this.
   static Task<Result<std::unique_ptr<WebSocket>>> accept(Env env, Request request,
                                                          Exchange* exchange, std::string protocol);
+  // Sends a GET request with the given handshake headers. Returns a 101 response or an error.
+  using Upgrade = std::function<Task<Result<std::unique_ptr<ResponseStream>>>(Headers)>;
+  // Opens the client side, offering `protocol`. Calls `upgrade` once and returns its error, or
+  // bad_request if the response is not a valid handshake. On a client, read_some() returns
+  // bad_request for an invalid frame.
+  static Task<Result<std::unique_ptr<WebSocket>>> connect(Env env, Upgrade upgrade,
+                                                          std::string protocol);
   ~WebSocket();
 
   struct Piece {
@@ -36,6 +46,8 @@ class WebSocket {
   Task<Result<void>> write(Buffers message, bool text = false);
   // Says goodbye, and waits a moment for the client's.
   Task<void> close();
+  // Closes the connection without a closing handshake; pending reads and writes fail.
+  void abort() noexcept;
 
  private:
   struct Impl;

@@ -12,8 +12,13 @@ namespace ws = boost::beast::websocket;
 
 Task<WebSocketLower::Moved> WebSocketLower::read(std::span<char> into) {
   if (bytes_ == nullptr || into.empty()) co_return Moved{};
-  const auto n = co_await bytes_->read_some(into);
   Moved moved;
+  if (client && !client->response.empty()) {
+    moved.bytes = client->response.copy(into.data(), into.size());
+    client->response.erase(0, moved.bytes);
+    co_return moved;
+  }
+  const auto n = co_await bytes_->read_some(into);
   if (!n) {
     moved.error = asio::error::connection_reset;
   } else if (*n == 0) {
@@ -24,10 +29,31 @@ Task<WebSocketLower::Moved> WebSocketLower::read(std::span<char> into) {
   co_return moved;
 }
 
+Task<Result<void>> WebSocketLower::send_handshake() {
+  auto sending = client->upgrade(std::move(client->request));
+  SKIFF_CO_TRY(const auto response, co_await std::move(sending));
+  client->response = "HTTP/1.1 101 Switching Protocols\r\n";
+  for (const Headers::Field& f : response->headers()) {
+    client->response.append(f.name).append(": ").append(f.value).append("\r\n");
+  }
+  client->response += "\r\n";
+  client->connection = response->upgraded();
+  bytes_ = client->connection.get();
+  co_return Result<void>();
+}
+
 Task<WebSocketLower::Moved> WebSocketLower::write(Buffers bytes) {
   Moved moved;
   moved.bytes = total_size(bytes);
-  if (bytes_ != nullptr) {
+  if (client && bytes_ == nullptr) {
+    client->sent = co_await send_handshake();
+    if (bytes_ != nullptr) co_return moved;
+  } else if (client) {
+    // Beast stops reading after a failed write, which would lose the last output and the exit
+    // status of a command that ends without reading its input. WebSocket::write() reports it.
+    if (client->sent) client->sent = co_await bytes_->write(std::move(bytes));
+    co_return moved;
+  } else if (bytes_ != nullptr) {
     const Result<void> written = co_await bytes_->write(std::move(bytes));
     if (written) co_return moved;
   } else if (!answer_.empty()) {
@@ -103,11 +129,38 @@ Task<Result<std::unique_ptr<WebSocket>>> WebSocket::accept(Env env, Request requ
   co_return std::unique_ptr<WebSocket>(new WebSocket(std::move(impl)));
 }
 
+Task<Result<std::unique_ptr<WebSocket>>> WebSocket::connect(Env env, Upgrade upgrade,
+                                                            std::string protocol) {
+  auto impl = std::make_unique<Impl>(env, nullptr);
+  auto& client = impl->stream.next_layer().client;
+  client = std::make_unique<WebSocketLower::ClientSide>();
+  client->upgrade = std::move(upgrade);
+  client->request.add("Sec-WebSocket-Protocol", std::move(protocol));
+  auto compose = [headers = &client->request](ws::request_type& request) {
+    for (const char* name : {"Upgrade", "Sec-WebSocket-Version", "Sec-WebSocket-Key"}) {
+      headers->add(name, std::string(request[name]));
+    }
+  };
+  impl->stream.set_option(ws::stream_base::decorator(std::move(compose)));
+  impl->stream.write_buffer_bytes(64 << 10);  // a client masks and writes this much at a time
+  beast::error_code error;
+  co_await impl->stream.async_handshake("unused", "/",
+                                        asio::redirect_error(asio::use_awaitable, error));
+  if (!client->sent) co_return client->sent.error();
+  if (error) co_return Error{Code::bad_request, "failed to open a WebSocket: " + error.message()};
+  co_return std::unique_ptr<WebSocket>(new WebSocket(std::move(impl)));
+}
+
+void WebSocket::abort() noexcept { beast_close_socket(impl_->stream.next_layer()); }
+
 Task<Result<WebSocket::Piece>> WebSocket::read_some(std::span<char> into) {
   beast::error_code error;
   Piece piece;
   piece.size = co_await impl_->stream.async_read_some(
       asio::buffer(into.data(), into.size()), asio::redirect_error(asio::use_awaitable, error));
+  if (impl_->stream.next_layer().client && error == ws::condition::protocol_violation) {
+    co_return Error{Code::bad_request, "the server sent an invalid WebSocket frame"};
+  }
   if (error) co_return gone();
   piece.last = impl_->stream.is_message_done();
   co_return piece;
@@ -120,6 +173,7 @@ Task<Result<void>> WebSocket::write(Buffers message, bool text) {
   beast::error_code error;
   co_await impl_->stream.async_write(pieces, asio::redirect_error(asio::use_awaitable, error));
   if (error) co_return gone();
+  if (const auto& client = impl_->stream.next_layer().client) co_return client->sent;
   co_return Result<void>{};
 }
 

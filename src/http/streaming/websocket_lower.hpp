@@ -8,7 +8,8 @@
 #include <boost/beast/websocket/rfc6455.hpp>
 #include <boost/beast/websocket/teardown.hpp>
 
-#include "skiff/http/server.hpp"
+#include "skiff/http/client.hpp"
+#include "skiff/http/websocket.hpp"
 
 namespace skiff::http {
 
@@ -27,6 +28,17 @@ class WebSocketLower {
   void set_answer(Headers headers) { answer_ = std::move(headers); }
   // Null before the answer is sent.
   ByteStream* bytes() const noexcept { return bytes_; }
+
+  // Client side only (no Exchange). The HTTP client sends the handshake in Beast's place, so that
+  // TLS and authentication apply, and its response is replayed for Beast to validate.
+  struct ClientSide {
+    WebSocket::Upgrade upgrade;
+    Headers request;
+    std::string response;  // not yet read by Beast
+    std::unique_ptr<ByteStream> connection;
+    Result<void> sent;  // the first failure of the handshake or of a write
+  };
+  std::unique_ptr<ClientSide> client;
 
   template <class MutableBuffers, class Handler>
   auto async_read_some(const MutableBuffers& buffers, Handler&& handler) {
@@ -59,6 +71,7 @@ class WebSocketLower {
 
   Task<Moved> read(std::span<char> into);
   Task<Moved> write(Buffers bytes);
+  Task<Result<void>> send_handshake();
 
   // Runs `task` as an operation of Asio's, which can be cancelled like one.
   template <class Handler>

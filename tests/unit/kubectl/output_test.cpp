@@ -3,7 +3,6 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "channel_client.hpp"
 #include "tar.hpp"
 
 using namespace skiff;
@@ -84,18 +83,4 @@ TEST_CASE("an archive is read as it was written, however it arrives") {
     }
     CHECK(seen == "|a.txt:hello|" + long_name + ":" + std::string(600, 'x') + "|empty:");
   }
-}
-
-TEST_CASE("frames of a WebSocket") {
-  std::string buffer = {'\x82', '\x03', '\x01', 'h', 'i', '\x82'};
-  auto frame = take_frame(buffer);
-  REQUIRE((frame && *frame));
-  CHECK((*frame)->bytes == "\x01hi");
-  CHECK((*frame)->last);
-  CHECK(buffer.size() == 1);
-  frame = take_frame(buffer);
-  CHECK((frame && !*frame));  // more has to come
-  const std::string sent = make_frame(2, std::string(200, 'a'), 0x01020304);
-  CHECK(sent.size() == 4 + 4 + 200);
-  CHECK(static_cast<char>(sent[8] ^ sent[4]) == 'a');
 }
