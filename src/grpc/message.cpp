@@ -1,58 +1,13 @@
 #include "skiff/grpc/message.hpp"
 
+#include <protozero/pbf_writer.hpp>
+
+#include "skiff/base/protobuf_reader.hpp"
+
 namespace skiff::grpc {
 namespace {
 
 constexpr std::size_t kMostFields = 100'000;
-
-enum WireType : std::uint8_t { kVarint = 0, kFixed64 = 1, kBytes = 2, kFixed32 = 5 };
-
-void put_varint(std::string& out, std::uint64_t value) {
-  for (; value >= 128; value /= 128) out += static_cast<char>(value % 128 + 128);
-  out += static_cast<char>(value);
-}
-
-void put_tag(std::string& out, std::uint32_t field, WireType type) {
-  put_varint(out, std::uint64_t{field} << 3U | type);
-}
-
-// False when `from` ends too soon, or the number is too long.
-bool take_varint(std::string_view& from, std::uint64_t& value) {
-  value = 0;
-  for (unsigned shift = 0; shift < 64 && !from.empty(); shift += 7) {
-    const auto byte = static_cast<unsigned char>(from.front());
-    from.remove_prefix(1);
-    value |= std::uint64_t{byte & 127U} << shift;
-    if (byte < 128) return true;
-  }
-  return false;
-}
-
-bool take_bytes(std::string_view& from, std::uint64_t size, std::string_view& out) {
-  if (size > from.size()) return false;
-  out = from.substr(0, size);
-  from.remove_prefix(size);
-  return true;
-}
-
-bool take_field(std::string_view& from, Field& out) {
-  std::uint64_t tag = 0;
-  if (!take_varint(from, tag) || tag >> 3U == 0 || tag >> 3U > UINT32_MAX) return false;
-  out.number = static_cast<std::uint32_t>(tag >> 3U);
-  std::uint64_t size = 0;
-  switch (tag & 7U) {
-    case kVarint:
-      return take_varint(from, out.value);
-    case kBytes:
-      return take_varint(from, size) && take_bytes(from, size, out.bytes);
-    case kFixed64:
-      return take_bytes(from, 8, out.bytes);
-    case kFixed32:
-      return take_bytes(from, 4, out.bytes);
-    default:
-      return false;
-  }
-}
 
 }  // namespace
 
@@ -62,15 +17,12 @@ Message& Message::text(std::uint32_t field, std::string_view value) {
 
 Message& Message::number(std::uint32_t field, std::uint64_t value) {
   if (value == 0) return *this;
-  put_tag(bytes_, field, kVarint);
-  put_varint(bytes_, value);
+  protozero::pbf_writer(bytes_).add_uint64(field, value);
   return *this;
 }
 
 Message& Message::item(std::uint32_t field, std::string_view value) {
-  put_tag(bytes_, field, kBytes);
-  put_varint(bytes_, value.size());
-  bytes_ += value;
+  protozero::pbf_writer(bytes_).add_bytes(field, value.data(), value.size());
   return *this;
 }
 
@@ -82,12 +34,12 @@ Message& Message::map(std::uint32_t field, const Strings& entries) {
 
 Result<Fields> Fields::read(std::string_view bytes) {
   Fields out;
-  while (!bytes.empty()) {
-    Field field;
-    if (!take_field(bytes, field) || out.fields_.size() == kMostFields) {
+  for (ProtobufReader reader(bytes); !reader.done();) {
+    const auto field = reader.next();
+    if (!field || out.fields_.size() == kMostFields) {
       return Error{Code::invalid, "the response is not a valid protobuf message"};
     }
-    out.fields_.push_back(field);
+    out.fields_.push_back({field->number, field->integer, field->bytes});
   }
   return out;
 }

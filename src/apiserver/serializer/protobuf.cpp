@@ -4,6 +4,7 @@
 
 #include "skiff/api/object.hpp"
 #include "skiff/base/clock.hpp"
+#include "skiff/base/protobuf_reader.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver::protobuf {
@@ -20,67 +21,9 @@ Error malformed(std::string_view what) {
   return {Code::bad_request, "the body is not valid protobuf: " + std::string(what)};
 }
 
-enum class Wire : std::uint8_t { varint = 0, fixed64 = 1, bytes = 2, fixed32 = 5 };
-
-// One field as it stands on the wire.
-struct Token {
-  std::uint32_t number = 0;
-  Wire wire = Wire::varint;
-  std::uint64_t integer = 0;
-  std::string_view bytes;
-};
-
-class Reader {
- public:
-  explicit Reader(std::string_view bytes) : rest_(bytes) {}
-  bool done() const noexcept { return rest_.empty(); }
-
-  Result<std::uint64_t> varint() {
-    std::uint64_t value = 0;
-    for (unsigned shift = 0; shift < 64; shift += 7) {
-      if (rest_.empty()) return malformed("truncated number");
-      const auto byte = static_cast<std::uint8_t>(rest_.front());
-      rest_.remove_prefix(1);
-      value |= static_cast<std::uint64_t>(byte & 0x7FU) << shift;
-      if ((byte & 0x80U) == 0) return value;
-    }
-    return malformed("a number is too long");
-  }
-
-  Result<Token> next() {
-    SKIFF_TRY(const std::uint64_t tag, varint());
-    Token t;
-    t.number = static_cast<std::uint32_t>(tag >> 3U);
-    if (t.number == 0 || tag >> 32U != 0) return malformed("a field has no number");
-    const auto wire = static_cast<std::uint8_t>(tag & 7U);
-    t.wire = static_cast<Wire>(wire);
-    if (wire == 0) {
-      SKIFF_TRY(t.integer, varint());
-    } else if (wire == 1 || wire == 5) {
-      SKIFF_TRY(t.integer, fixed(wire == 1 ? 8 : 4));
-    } else if (wire == 2) {
-      SKIFF_TRY(const std::uint64_t size, varint());
-      if (size > rest_.size()) return malformed("a field is longer than the body");
-      t.bytes = rest_.substr(0, size);
-      rest_.remove_prefix(size);
-    } else {
-      return malformed("a field has an unknown wire type");
-    }
-    return t;
-  }
-
- private:
-  Result<std::uint64_t> fixed(std::size_t size) {
-    if (rest_.size() < size) return malformed("truncated number");
-    std::uint64_t value = 0;
-    for (std::size_t i = size; i-- > 0;) {
-      value = value << 8U | static_cast<std::uint8_t>(rest_[i]);
-    }
-    rest_.remove_prefix(size);
-    return value;
-  }
-  std::string_view rest_;
-};
+using Reader = ProtobufReader;
+using Token = Reader::Token;
+using Wire = Reader::Wire;
 
 // The first field `number` of a small message; an absent one reads as zero.
 Result<Token> member(std::string_view message, std::uint32_t number) {
