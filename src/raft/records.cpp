@@ -4,7 +4,7 @@
 
 #include "skiff/http/message.hpp"
 #include "skiff/store/checksum.hpp"
-#include "storage/old_checksum.hpp"
+#include "skiff/store/format.hpp"
 
 namespace skiff::raft {
 
@@ -12,7 +12,7 @@ using store::Record;
 
 namespace {
 
-constexpr char kRecordsVersion = 2;  // 1 had another checksum
+constexpr char kRecordsVersion = 2;
 constexpr std::size_t kMaxServers = 64;
 
 constexpr std::uint64_t kErase = 1;
@@ -103,13 +103,14 @@ std::string encode_records(std::span<const Record> records, const store::Sealer*
 
 Result<std::vector<Record>> decode_records(std::string_view bytes, const store::Sealer* sealer) {
   if (bytes.empty()) return damaged("an entry of the log");
-  if (bytes.front() < 1 || bytes.front() > kRecordsVersion) {
+  if (bytes.front() == 1) return store::obsolete_format("a Raft log entry");
+  if (bytes.front() != kRecordsVersion) {
     return Error{Code::internal,
                  "an entry of the log was written by a newer skiff: upgrade this server"};
   }
   if (bytes.size() < 9) return damaged("an entry of the log");
   const std::string_view body = bytes.substr(9);
-  const std::uint64_t sum = bytes.front() == 1 ? old_checksum(body) : store::checksum(body);
+  const std::uint64_t sum = store::checksum(body);
   if (get_fixed(bytes.data() + 1, 8) != sum) return damaged("an entry of the log");
   WireReader in(body);
   std::vector<Record> out;

@@ -1,6 +1,5 @@
 #include "snapshot_format.hpp"
 
-#include "old_checksum.hpp"
 #include "record_codec.hpp"
 #include "skiff/store/checksum.hpp"
 
@@ -28,10 +27,9 @@ std::uint64_t get_number(std::string_view in) {
   return n;
 }
 
-std::uint64_t block_checksum(int format, std::uint32_t type, std::uint64_t index,
-                             std::string_view body) {
+std::uint64_t block_checksum(std::uint32_t type, std::uint64_t index, std::string_view body) {
   const std::uint64_t place = index << 8 | type;
-  return format == 1 ? old_checksum(body, place) : checksum(body, place);
+  return checksum(body, place);
 }
 
 std::string encode_block(BlockType type, std::uint64_t index, std::string_view body) {
@@ -40,7 +38,7 @@ std::string encode_block(BlockType type, std::uint64_t index, std::string_view b
   out.reserve(kSnapshotBlockHead + body.size());
   put_number(out, number, 4);
   put_number(out, body.size(), 4);
-  put_number(out, block_checksum(kSnapshotFormat, number, index, body), 8);
+  put_number(out, block_checksum(number, index, body), 8);
   return out.append(body);
 }
 

@@ -10,7 +10,7 @@
 namespace skiff::store {
 
 inline constexpr std::string_view kSnapshotMagic = "skiffsnp";
-inline constexpr std::uint32_t kSnapshotFormat = 2;        // 1 had another checksum
+inline constexpr std::uint32_t kSnapshotFormat = 2;
 inline constexpr std::size_t kSnapshotHead = 12;           // magic and format
 inline constexpr std::size_t kSnapshotBlockHead = 16;      // type, length, checksum
 inline constexpr std::size_t kSnapshotBlock = 64U << 20U;  // no block is larger
@@ -29,8 +29,7 @@ std::uint64_t get_number(std::string_view in);  // all of it, little-endian
 // `body` as block number `index`.
 std::string encode_block(BlockType type, std::uint64_t index, std::string_view body);
 BlockHead decode_block_head(std::string_view bytes);
-std::uint64_t block_checksum(int format, std::uint32_t type, std::uint64_t index,
-                             std::string_view body);
+std::uint64_t block_checksum(std::uint32_t type, std::uint64_t index, std::string_view body);
 
 void put_record(std::string& out, const Item& item, const Sealer* sealer);
 // Fails with a sentence about the record; `in` moves on.

@@ -3,6 +3,7 @@
 #include <cerrno>
 #include <fstream>
 
+#include "skiff/store/format.hpp"
 #include "snapshot_format.hpp"
 
 namespace skiff::store {
@@ -70,7 +71,9 @@ class Reader {
                    "; this one reads up to " + std::to_string(kSnapshotFormat) +
                    "): use that version");
     }
-    return format == 0 ? Result<void>(altered("format 0")) : Result<void>();
+    if (format == 0) return altered("format 0");
+    if (format < kSnapshotFormat) return obsolete_format(info_.path);
+    return {};
   }
 
   Result<BlockHead> next_block(std::uint64_t index) {
@@ -85,7 +88,7 @@ class Reader {
       if (!read(piece, std::min<std::size_t>(block.length - body_.size(), 1U << 20U))) return cut();
       body_ += piece;
     }
-    if (block_checksum(info_.format, block.type, index, body_) != block.checksum) {
+    if (block_checksum(block.type, index, body_) != block.checksum) {
       return altered("a block that does not match its checksum");
     }
     return block;

@@ -25,6 +25,7 @@
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/loop_turns.hpp"
+#include "skiff/store/format.hpp"
 #include "tunnel/server.hpp"
 
 namespace skiff::app {
@@ -101,6 +102,9 @@ class Server {
     choose_node_ip();
     SKIFF_CO_TRY(scheduler_, load_scheduler_options(options_.scheduler_config));
     SKIFF_CO_TRY(simulated_, load_simulated_options(options_));
+    if (options_.datastore == "sqlite") {  // before anything is written to the data directory
+      SKIFF_CO_CHECK(store::reject_obsolete_database(options_.data_dir + "/state.db"));
+    }
     SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
     // One that lives on is refused below, by whoever can say what it is in the way of.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);

@@ -12,7 +12,7 @@
 #include <cstring>
 
 #include "skiff/store/checksum.hpp"
-#include "storage/old_checksum.hpp"
+#include "skiff/store/format.hpp"
 
 namespace skiff::raft {
 namespace {
@@ -27,11 +27,6 @@ constexpr std::string_view kPrefix = "entries-";
 
 std::size_t padded(std::size_t n) { return (n + 7) & ~std::size_t{7}; }
 
-// Format 1 had another one.
-std::uint64_t checksum(std::uint32_t format, std::string_view bytes, std::uint64_t seed = 0) {
-  return format == 1 ? old_checksum(bytes, seed) : store::checksum(bytes, seed);
-}
-
 struct FileHeader {
   std::uint32_t format = kFormat;
   std::uint64_t seq = 0;
@@ -44,7 +39,7 @@ std::string encode_header(const FileHeader& header) {
   put_fixed32(out, 0);
   put_fixed64(out, header.seq);
   put_fixed64(out, header.previous_end);
-  put_fixed64(out, checksum(header.format, out));
+  put_fixed64(out, store::checksum(out));
   return out;
 }
 
@@ -55,7 +50,7 @@ std::optional<FileHeader> decode_header(std::string_view file) {
   out.format = static_cast<std::uint32_t>(get_fixed(file.data() + 8, 4));
   out.seq = get_fixed(file.data() + 16, 8);
   out.previous_end = get_fixed(file.data() + 24, 8);
-  if (out.format < 1 || out.format > kFormat) return std::nullopt;
+  if (out.format != kFormat) return std::nullopt;
   if (!file.starts_with(encode_header(out))) return std::nullopt;
   return out;
 }
@@ -65,7 +60,7 @@ std::string record(std::uint64_t seq, std::string_view payload) {
   out.reserve(kRecordHeader + padded(payload.size()));
   put_fixed64(out, payload.size());
   put_fixed64(out, seq);
-  put_fixed64(out, checksum(kFormat, payload, seq ^ payload.size()));
+  put_fixed64(out, store::checksum(payload, seq ^ payload.size()));
   out.append(payload);
   out.resize(kRecordHeader + padded(payload.size()), '\0');
   return out;
@@ -79,7 +74,7 @@ std::optional<std::string_view> record_at(std::string_view file, std::size_t at,
   if (size == 0 || size > file.size() - at - kRecordHeader) return std::nullopt;
   if (get_fixed(file.data() + at + 8, 8) != header.seq) return std::nullopt;
   const std::string_view payload = file.substr(at + kRecordHeader, size);
-  const std::uint64_t sum = checksum(header.format, payload, header.seq ^ size);
+  const std::uint64_t sum = store::checksum(payload, header.seq ^ size);
   if (get_fixed(file.data() + at + 16, 8) != sum) return std::nullopt;
   return payload;
 }
@@ -193,6 +188,9 @@ Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t& 
                         (file.size() >= kFileHeader && file.starts_with(kMagic) &&
                          get_fixed(file.data() + 16, 8) < segment.seq);
     if (newest && unused) return false;
+    if (file.size() >= 16 && file.starts_with(kMagic) && get_fixed(file.data() + 8, 4) == 1) {
+      return store::obsolete_format(name);
+    }
     return bad;
   }
   std::size_t at = kFileHeader;
@@ -212,7 +210,6 @@ Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t& 
   // Not even its first record is whole: nothing in it was acknowledged.
   if (newest && at == kFileHeader) return false;
   segment.end = at;
-  finished_ = header->format != kFormat;  // of the last one in use, in the end
   return true;
 }
 

@@ -59,7 +59,7 @@ class Segments {
   int lock_ = -1;
   int file_ = -1;  // of segments_.back()
   std::size_t capacity_ = 0;
-  bool finished_ = false;  // `file_` takes no more: a sync failed, or its format is old
+  bool finished_ = false;  // `file_` takes no more: a sync failed
   std::deque<Segment> segments_;
   HardState state_;
   SnapshotMark mark_;

@@ -3,20 +3,12 @@
 #include <cerrno>
 #include <cstring>
 
-#include "old_checksum.hpp"
 #include "record_codec.hpp"
 
 namespace skiff::store {
 namespace {
 
 constexpr std::size_t kAuthors = 1024;
-
-// As the format that wrote the record had it.
-std::uint64_t expected_checksum(const RawRecord& raw, const Item& item) {
-  if ((raw.flags & kXxh3) != 0) return checksum_of(raw);
-  if ((raw.flags & kDated) == 0) return old_checksum(item, raw.previous, raw.flags);
-  return old_checksum(item, raw.value, raw.previous, raw.flags, raw.time, raw.author);
-}
 
 }  // namespace
 
@@ -141,8 +133,10 @@ Result<Record> Connection::decode(const RawRecord& raw) {
   record.erase = (raw.flags & kErase) != 0;
   record.is_volatile = (raw.flags & kVolatile) != 0;
   record.time = WallTime{std::chrono::microseconds(raw.time)};
-  if (!whole || expected_checksum(raw, *item) != raw.checksum) {
-    return damaged("record " + std::to_string(item->modified) + " does not match its checksum");
+  if (!whole || checksum_of(raw) != raw.checksum) {
+    const char* hint = (raw.flags & kXxh3) == 0 ? ", or has an unsupported pre-release format" : "";
+    return damaged("record " + std::to_string(item->modified) + " does not match its checksum" +
+                   hint);
   }
   record.author = author_of(raw.author);
   if ((raw.flags & kSealed) != 0) {

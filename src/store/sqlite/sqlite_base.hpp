@@ -23,8 +23,7 @@ constexpr std::int64_t kPageSize = 4096;
 constexpr unsigned kErase = 1;
 constexpr unsigned kVolatile = 2;
 constexpr unsigned kSealed = 4;  // the value is the Sealer's
-constexpr unsigned kDated = 8;   // old_checksum() over time and author too (formats 2 and 3)
-constexpr unsigned kXxh3 = 16;   // checksum() (from format 4 on)
+constexpr unsigned kXxh3 = 16;   // always set
 
 // The columns of a record in `records`, in the order that raw_record() reads them.
 #define SKIFF_COLUMNS \

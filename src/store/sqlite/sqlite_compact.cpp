@@ -78,7 +78,7 @@ int SqliteFile::retire(Revision revision, std::int64_t ended, std::int64_t until
 }
 
 int SqliteFile::move(const Tail& tail, Revision compacted, WallTime now, BlockWriter& block) {
-  // Records of format 1 do not know their time.
+  // A record without a timestamp is retained as if it had been written now.
   const std::int64_t until = tail.time != 0 ? tail.time : now.time_since_epoch().count();
   int code = SQLITE_OK;
   if (tail.previous != 0) {

@@ -107,10 +107,6 @@ class SqliteFile final : private Connection {
   Result<void> connect();
   Result<void> check_format(std::int64_t& format);
   Result<void> create();
-  Result<void> upgrade(std::int64_t format);
-  Result<bool> has_old_history();
-  Result<void> pack_history();
-  Result<bool> pack_some();
   Result<void> run_script(const std::string& sql, std::string_view doing);
   Result<void> prepare();
   Result<void> load_mark();
@@ -157,7 +153,6 @@ class SqliteFile final : private Connection {
   Revision target_ = 0;             // of forget()
   Revision held_at_ = 0;            // of hold()
   bool waiting_ = true;             // a commit waits for the disk
-  bool packing_ = false;            // history of format 2 is being brought to this one
   bool stepping_ = false;           // a round of steps is under way
   bool trimming_ = false;           // history is over its bound and not yet well below
   std::optional<WallTime> oldest_;  // when the last version in the oldest block was superseded

@@ -2,7 +2,6 @@
 #include <array>
 #include <cstring>
 
-#include "old_checksum.hpp"
 #include "skiff/store/checksum.hpp"
 #include "snapshot_format.hpp"
 #include "sqlite/sqlite_file.hpp"
@@ -55,8 +54,7 @@ std::optional<Revision> DurableMark::read() {
   const std::string right = without_checksum(revision);
   if (!whole.starts_with(right)) return std::nullopt;
   const std::uint64_t sum = get_number(whole.substr(16));
-  const bool old = sum == old_checksum(right, kSize);              // before format 4
-  if (sum != checksum(right, kSize) && !old) return std::nullopt;  // torn
+  if (sum != checksum(right, kSize)) return std::nullopt;  // torn
   return revision;
 }
 

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "skiff/base/log.hpp"
+#include "skiff/store/format.hpp"
 #include "sqlite/sqlite_file.hpp"
 #include "sqlite/sqlite_open.hpp"
 
@@ -67,7 +68,6 @@ Result<std::unique_ptr<SqliteFile>> SqliteFile::open(SqliteOptions options,
   auto file = std::unique_ptr<SqliteFile>(new SqliteFile(std::move(shared), std::move(vfs), meter));
   SKIFF_CHECK(file->connect());
   SKIFF_CHECK(file->prepare());
-  SKIFF_CHECK(file->pack_history());
   SKIFF_CHECK(file->load_mark());
   return file;
 }
@@ -86,6 +86,8 @@ Result<void> SqliteFile::connect() {
     return Error{Code::invalid, "found " + wal + " without its database " + path() +
                                     "; copy both, or move it away to start empty"};
   }
+  // SQLite would create a write-ahead log even to read the format. An open database has one.
+  if (!has_wal) SKIFF_CHECK(reject_obsolete_database(path()));
   SKIFF_CHECK(Connection::open());
   if (sqlite3_db_readonly(db_, "main") == 1) {
     return Error{Code::forbidden, "failed to write " + path() +
@@ -114,7 +116,6 @@ Result<void> SqliteFile::connect() {
       },
       this);
   if (format == 0) SKIFF_CHECK(create());
-  if (format != 0 && format < kFormat) SKIFF_CHECK(upgrade(format));
   const std::int64_t open = ask("SELECT open FROM mark WHERE id=1", code);
   if (code == SQLITE_OK && open != 0 && !has_wal) {
     return Error{Code::invalid, path() + " was copied without " + wal +
@@ -139,6 +140,7 @@ Result<void> SqliteFile::check_format(std::int64_t& format) {
                                     " is not a skiff database: choose another data directory, or "
                                     "move the file away"};
   }
+  if (format < kFormat) return obsolete_format(path());
   if (format > kFormat) {
     return Error{Code::invalid, path() + " was written by a newer skiff (format " +
                                     std::to_string(format) + "; this one reads up to " +

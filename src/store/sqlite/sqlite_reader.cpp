@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "old_checksum.hpp"
 #include "skiff/store/checksum.hpp"
 
 namespace skiff::store {
@@ -127,8 +126,7 @@ Result<SqliteReader::Block> SqliteReader::next_block(std::int64_t ended) {
     block.directory = blocks_.bytes(2);
     const auto place = static_cast<std::uint64_t>(block.ended);
     const auto sum = static_cast<std::uint64_t>(blocks_.integer(1));
-    // Nothing says which format wrote a block: those of format 3 are gone once they are old enough.
-    if (sum != checksum(block.directory, place) && sum != old_checksum(block.directory, place)) {
+    if (sum != checksum(block.directory, place)) {
       return damaged("the directory of a block does not match its checksum");
     }
   } else if (code != SQLITE_DONE) {

@@ -7,7 +7,6 @@
 #include "frames.hpp"
 #include "posts.hpp"
 #include "skiff/base/random.hpp"
-#include "storage/old_checksum.hpp"
 #include "storage/segments.hpp"
 
 using namespace skiff;
@@ -80,54 +79,23 @@ void spit(const fs::path& path, std::string_view bytes) {
   std::ofstream(path, std::ios::binary).write(bytes.data(), static_cast<long>(bytes.size()));
 }
 
-// As format 1 wrote this file: with another checksum, which its records have too.
-std::string of_format_1(const std::string& file) {
-  std::string out = file.substr(0, 8);
-  put_fixed32(out, 1);
-  out += file.substr(12, 20);
-  put_fixed64(out, old_checksum(out));
-  while (get_fixed(file.data() + out.size(), 8) != 0) {
-    const std::string head = file.substr(out.size(), 16);
-    const std::uint64_t size = get_fixed(head.data(), 8);
-    const std::uint64_t seq = get_fixed(head.data() + 8, 8);
-    const std::string payload = file.substr(out.size() + 24, (size + 7) / 8 * 8);
-    out += head;
-    put_fixed64(out, old_checksum(std::string_view(payload).substr(0, size), seq ^ size));
-    out += payload;
-  }
-  return out + file.substr(out.size());
-}
-
 }  // namespace
 
-TEST_CASE("files of format 1 are read, and the next is of this one", "[raft][entries]") {
+TEST_CASE("a segment of a pre-release format is rejected and not modified", "[raft][entries]") {
   Directory dir;
   {
-    auto segments = dir.open(64U << 10U);
+    auto segments = dir.open();
     REQUIRE(segments->load().has_value());
     REQUIRE(segments->write(begin()).has_value());
-    for (Index i = 3; i < 13; ++i) REQUIRE(segments->write(one(i, 1, "x")).has_value());
   }
-  REQUIRE(dir.files().size() == 1);
-  const fs::path old = dir.files().front();
-  spit(old, of_format_1(slurp(old)));
-  {
-    auto segments = dir.open(64U << 10U);
-    const auto loaded = segments->load();
-    REQUIRE(loaded.has_value());
-    CHECK(loaded->entries.size() == 10);
-    REQUIRE(segments->write(one(13, 2, "new")).has_value());
-  }
-  REQUIRE(dir.files().size() == 2);
-  CHECK(slurp(old)[8] == 1);
-  CHECK(slurp(dir.files().back())[8] == 2);
-  const auto both = dir.open(64U << 10U)->load();
-  REQUIRE(both.has_value());
-  CHECK(both->entries.size() == 11);
-  std::string bytes = slurp(old);
-  bytes[100] ^= 1;
-  spit(old, bytes);
-  CHECK_FALSE(dir.open(64U << 10U)->load().has_value());
+  const auto files = dir.files();
+  std::string bytes = slurp(files.front());
+  bytes[8] = 1;
+  spit(files.front(), bytes);
+  const auto loaded = dir.open()->load();
+  REQUIRE_FALSE(loaded.has_value());
+  CHECK(loaded.error().message.find("pre-release format") != std::string::npos);
+  CHECK((dir.files() == files && slurp(files.front()) == bytes));
 }
 
 TEST_CASE("entries come back, also over many files", "[raft][entries]") {
@@ -274,13 +242,9 @@ TEST_CASE("records, servers and frames read back; damage does not", "[raft][code
     bad[i] = static_cast<char>(bad[i] ^ 0x10);
     CHECK_FALSE(decode_records(bad, nullptr).has_value());
   }
-  // Version 1 had another checksum.
-  std::string old(1, '\1');
-  put_fixed64(old, old_checksum(std::string_view(bytes).substr(9)));
-  old += bytes.substr(9);
-  CHECK(decode_records(old, nullptr).value().front().item->value == item->value);
-  old.back() ^= 1;
-  CHECK_FALSE(decode_records(old, nullptr).has_value());
+  const auto old = decode_records('\1' + bytes.substr(1), nullptr);
+  REQUIRE_FALSE(old.has_value());
+  CHECK(old.error().message.find("pre-release format") != std::string::npos);
   const Servers servers{{1, "https://a:1", Role::voter}, {2, "https://b:1", Role::standby}};
   CHECK((*decode_servers(encode_servers(servers)) == servers));
   CHECK_FALSE(
