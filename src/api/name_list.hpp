@@ -79,7 +79,7 @@ constexpr char kNamePool[] =
     "pdName periodSeconds persistentVolumeClaim persistentVolumeClaimRetentionPolicy "
     "persistentVolumeName persistentVolumeReclaimPolicy phase photonPersistentDisk "
     "pod-template-hash podAffinity podAffinityTerm podAntiAffinity podCIDR podCIDRs "
-    "podCertificate podController podFailurePolicy podFixed podGroup podGroupReplicaKey podIP "
+    "podCertificate podController podFailurePolicy podFixed podIP "
     "podIPs podInfoOnMount podManagementPolicy podReplacementPolicy podSelector podSignature "
     "pods policies policyTypes pool port portals ports portworxVolume postStart preStop "
     "preconditions preemptionPolicy preferAvoidPods preference "
@@ -125,7 +125,7 @@ constexpr char kNamePool[] =
     "volumeBindingMode volumeClaimTemplate volumeClaimTemplates volumeDevices volumeHandle "
     "volumeID volumeLifecycleModes volumeMode volumeMounts volumeName volumeNamespace volumePath "
     "volumes volumesAttached volumesInUse vsphereVolume waiting watch weight whenDeleted "
-    "whenScaled whenUnsatisfiable windowsOptions workingDir workloadRef wwids zone ";
+    "whenScaled whenUnsatisfiable windowsOptions workingDir wwids zone ";
 // clang-format on
 
 }  // namespace skiff::api

@@ -344,7 +344,6 @@ bool ResponseParser::header_done() const noexcept { return impl_->message.is_hea
 bool ResponseParser::keep_alive() const noexcept { return impl_->message.keep_alive(); }
 int ResponseParser::status() const noexcept { return impl_->message.code; }
 const Headers& ResponseParser::headers() const noexcept { return impl_->message.headers; }
-Headers ResponseParser::take_headers() { return std::move(impl_->message.headers); }
 std::string& ResponseParser::body() noexcept { return impl_->message.body; }
 const std::string& ResponseParser::problem() const noexcept { return impl_->problem; }
 

@@ -65,7 +65,6 @@ class ResponseParser {
   bool keep_alive() const noexcept;
   int status() const noexcept;
   const Headers& headers() const noexcept;
-  Headers take_headers();
   std::string& body() noexcept;                 // what has been parsed and not been taken away yet
   const std::string& problem() const noexcept;  // once failed
 

@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <thread>
 
 #include "skiff/linux/system.hpp"
 #include "skiff/linux/users.hpp"
@@ -66,22 +65,6 @@ Result<void> pin_namespace(const std::string& source, const std::string& path) {
     return errno_error(-r, "failed to pin the namespace at " + path);
   }
   return {};
-}
-
-Result<void> make_pinned_netns(const std::string& path) {
-  Result<void> result;
-  std::thread([&] {
-    if (int r = real_system().unshare(CLONE_NEWNET); r < 0) {
-      result = errno_error(-r, "failed to create a network namespace");
-      return;
-    }
-    if (int r = real_system().loopback_up(); r < 0) {
-      result = errno_error(-r, "failed to bring up lo in a new network namespace");
-      return;
-    }
-    result = pin_namespace("/proc/thread-self/ns/net", path);
-  }).join();
-  return result;
 }
 
 Result<void> unpin_namespace(const std::string& path) {

@@ -89,7 +89,6 @@ class Writer {
 
   const Bytes& bytes() const noexcept { return out_; }
   Bytes take() noexcept { return std::move(out_); }
-  std::uint32_t next_sequence() const noexcept { return next_sequence_; }
 
  private:
   Bytes out_;

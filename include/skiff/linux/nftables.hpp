@@ -62,11 +62,9 @@ class Rule {
   Rule& payload(Base base, std::uint32_t offset, std::uint32_t length, Reg to);
   Rule& meta(Meta key, Reg to);
   Rule& set_meta(Meta key, Reg from);
-  Rule& ct_state(Reg to);   // bits: kCtInvalid, kCtEstablished, kCtRelated, kCtNew
-  Rule& ct_status(Reg to);  // bits of enum ip_conntrack_status
+  Rule& ct_state(Reg to);  // bits: kCtInvalid, kCtEstablished, kCtRelated, kCtNew
   Rule& compare(Compare op, Reg reg, ByteView value);
   Rule& compare_u32(Compare op, Reg reg, std::uint32_t host_order);
-  Rule& compare_name(Reg reg, std::string_view interface);  // whole interface name, equal
   // to = (from & mask) ^ flip, over mask.size() bytes.
   Rule& bitwise(Reg from, Reg to, ByteView mask, ByteView flip);
   Rule& load(Reg to, ByteView value);

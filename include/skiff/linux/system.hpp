@@ -90,10 +90,7 @@ System& real_system() noexcept;
 // errno's text: "No such file or directory".
 const char* error_text(int number) noexcept;
 
-// A namespace that lives without a process: a bind mount on a file.
-// Makes a network namespace (with lo up) and pins it at `path`, which is created. Works in a
-// short-lived thread: the caller's own namespace is untouched.
-Result<void> make_pinned_netns(const std::string& path);
+// A pin is a bind mount that keeps a namespace alive without a process.
 // Pins the namespace file `source` (/proc/PID/ns/net) at `path`.
 Result<void> pin_namespace(const std::string& source, const std::string& path);
 // Whether a namespace is to be found at `path`.

@@ -89,11 +89,6 @@ Rule& Rule::ct_state(Reg to) {
   return *this;
 }
 
-Rule& Rule::ct_status(Reg to) {
-  Expression("ct").number(NFTA_CT_KEY, NFT_CT_STATUS).reg(NFTA_CT_DREG, to).append_to(expressions_);
-  return *this;
-}
-
 Rule& Rule::compare(Compare op, Reg reg, ByteView value) {
   Expression("cmp")
       .reg(NFTA_CMP_SREG, reg)
@@ -105,12 +100,6 @@ Rule& Rule::compare(Compare op, Reg reg, ByteView value) {
 
 Rule& Rule::compare_u32(Compare op, Reg reg, std::uint32_t host_order) {
   return compare(op, reg, view(host_order));
-}
-
-Rule& Rule::compare_name(Reg reg, std::string_view interface) {
-  Bytes name(IFNAMSIZ, 0);
-  std::memcpy(name.data(), interface.data(), std::min<std::size_t>(interface.size(), IFNAMSIZ - 1));
-  return compare(Compare::eq, reg, name);
 }
 
 Rule& Rule::bitwise(Reg from, Reg to, ByteView mask, ByteView flip) {

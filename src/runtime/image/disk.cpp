@@ -136,15 +136,6 @@ Result<void> ImageDisk::write_blob(const std::string& hex, std::string_view cont
   return replace_file(blob_path(hex), content);
 }
 
-Result<std::string> ImageDisk::read_blob(const std::string& hex) const {
-  return read_file(blob_path(hex));
-}
-
-bool ImageDisk::has_layer(const std::string& diff_id) const {
-  std::error_code error;
-  return fs::is_directory(layer_path(diff_id), error);
-}
-
 Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& diff_id,
                                    const std::string& packed, const UnpackLimits& limits) const {
   static std::atomic<std::uint64_t> counter{0};

@@ -42,8 +42,6 @@ class ImageDisk {
   // Replaces index.json, for good.
   Result<void> write_index(const std::string& json) const;
   Result<void> write_blob(const std::string& hex, std::string_view content) const;
-  Result<std::string> read_blob(const std::string& hex) const;
-  bool has_layer(const std::string& diff_id) const;
 
   // Unpacks into layers/, by way of ingest/. invalid when it turns out not to be `diff_id` or
   // (when not "") not to have the packed digest.
