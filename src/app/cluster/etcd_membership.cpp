@@ -55,7 +55,7 @@ Task<Result<void>> Siblings::prepare() {
   co_return co_await join_cluster(env_, options_, "");
 }
 
-Result<void> Siblings::connect(const Identity& identity) {
+Result<http::Handler*> Siblings::connect(const Identity& identity) {
   SKIFF_TRY(settings_, etcd_options(options_, identity.cluster_id));
   const ServerRecord me{options_.node_name, "", options_.own_url(), kubernetes_version()};
   SKIFF_TRY(election_, etcd::open_election(env_, settings_, me.name, me.to_json()));
@@ -63,12 +63,21 @@ Result<void> Siblings::connect(const Identity& identity) {
     log::warn("app", "ignoring the local database because the datastore is etcd",
               {{"file", options_.data_dir + "/state.db"}});
   }
-  return {};
+  return nullptr;
 }
 
-void Siblings::start() { tasks_.spawn("etcd: endpoints", keep_endpoints()); }
+Result<std::unique_ptr<store::Log>> Siblings::open_log(
+    std::shared_ptr<const store::Sealer> sealer) {
+  etcd::EtcdOptions settings = settings_;
+  settings.sealer = std::move(sealer);
+  return etcd::open_etcd_log(env_, std::move(settings));
+}
 
-Task<void> Siblings::stop() {
+void Siblings::start(TaskGroup& /*group*/, std::function<void()> /*removed*/) {
+  tasks_.spawn("etcd: endpoints", keep_endpoints());
+}
+
+Task<void> Siblings::leave_election() {
   tasks_.cancel();
   co_await tasks_.join();
   if (election_) co_await election_->close();
@@ -99,7 +108,8 @@ Task<bool> Siblings::refresh_endpoints(std::vector<std::string>* written) {
   co_return done.has_value();
 }
 
-Task<Result<void>> Siblings::admit(std::string name) {
+Task<Result<void>> Siblings::admit(ServerRecord newcomer) {
+  const std::string& name = newcomer.name;
   const auto all = co_await election_->candidates();
   if (!all) co_return all.error();
   for (const etcd::Candidate& c : *all) {
@@ -120,6 +130,17 @@ api::Value Siblings::describe(const etcd::Candidate& c) const {
                                        {"healthy", true}});
   out.set("version", record ? record->version : "");
   return out;
+}
+
+Task<Result<void>> Siblings::remove(std::string /*name*/) {
+  co_return Error{Code::conflict,
+                  "servers that use etcd need no removal; stop the server and it leaves the list"};
+}
+
+Task<api::Value> Siblings::report() {
+  api::Value out = co_await status();
+  out.set("datastore", options_.datastore);
+  co_return out;
 }
 
 Task<api::Value> Siblings::status() {

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "cluster/certificates.hpp"
+#include "cluster/membership.hpp"
 #include "options/options.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/env.hpp"
@@ -15,28 +16,31 @@
 
 namespace skiff::app {
 
-class Siblings {
+class Siblings final : public ClusterMembership {
  public:
   Siblings(Env env, ServerOptions options);
 
   // Before the identity is made. A data directory without keys gets those of the cluster from the
   // server at --server; without that flag, it may make its own only where etcd holds no cluster.
-  Task<Result<void>> prepare();
+  Task<Result<void>> prepare() override;
   // Before the store is opened: reads the files that the flags name. Blocking.
-  Result<void> connect(const Identity& identity);
-  etcd::EtcdOptions settings() const { return settings_; }
-  etcd::Election& election() { return *election_; }
+  Result<http::Handler*> connect(const Identity& identity) override;
+  Result<std::unique_ptr<store::Log>> open_log(
+      std::shared_ptr<const store::Sealer> sealer) override;
+  etcd::Election* election() override { return election_.get(); }
 
-  // Before start(), and before anybody can ask for status(). `registry` outlives what stop() ends.
-  void know(registry::Registry& registry) noexcept { registry_ = &registry; }
   // Keeps default/kubernetes leading to the servers that live, while this one leads.
-  void start();
-  Task<void> stop();
+  void start(TaskGroup& group, std::function<void()> removed) override;
+  Task<void> leave_election() override;
 
   // conflict when a server of that name lives.
-  Task<Result<void>> admit(std::string name);
+  Task<Result<void>> admit(ServerRecord newcomer) override;
+  Task<Result<void>> remove(std::string name) override;
   // "quorum" and "servers" as ServerGroup::status() tells them; asks etcd.
   Task<api::Value> status();
+  Task<api::Value> report() override;
+  bool shared() const override { return true; }
+  std::string outage_cause() const override { return "etcd is unavailable"; }
 
  private:
   Task<void> keep_endpoints();
@@ -47,7 +51,6 @@ class Siblings {
   ServerOptions options_;
   etcd::EtcdOptions settings_;
   std::unique_ptr<etcd::Election> election_;
-  registry::Registry* registry_ = nullptr;
   TaskGroup tasks_;
 };
 

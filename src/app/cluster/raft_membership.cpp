@@ -5,6 +5,7 @@
 
 #include "cluster/join.hpp"
 #include "server/server.hpp"
+#include "server/store.hpp"
 #include "skiff/base/files.hpp"
 
 namespace skiff::app {
@@ -142,11 +143,43 @@ Task<Result<void>> ServerGroup::prepare() {
   co_return me_.write(options_.data_dir);
 }
 
-http::Handler& ServerGroup::connect(const Identity& identity) {
+Result<http::Handler*> ServerGroup::connect(const Identity& identity) {
   raft::HttpNetworkOptions o;
   o.tls = peer_tls(identity);
   network_ = raft::make_http_network(env_, std::move(o));
-  return network_->handler();
+  return &network_->handler();
+}
+
+Result<std::unique_ptr<store::Log>> ServerGroup::open_log(
+    std::shared_ptr<const store::Sealer> sealer) {
+  if (options_.datastore != "sqlite") {
+    return Error{Code::conflict, options_.data_dir +
+                                     " belongs to a Raft cluster member; remove --datastore " +
+                                     options_.datastore};
+  }
+  store::SqliteOptions sqlite = sqlite_options(options_, sealer);
+  // Acknowledged writes are already durable in the Raft log.
+  sqlite.durability = store::Durability::relaxed;
+  SKIFF_TRY(auto inner, store::open_sqlite_log(env_, std::move(sqlite)));
+  return make_log(std::move(inner), std::move(sealer));
+}
+
+Task<void> ServerGroup::wait_for_state(store::Store* store) {
+  if (arrived()) co_return;
+  log::info("app", "waiting for the cluster's state");
+  for (;;) {
+    if (arrived()) {
+      const auto current = co_await store->barrier();
+      if (current) co_return;
+    }
+    co_await env_.clock->sleep_for(100ms);
+  }
+}
+
+Task<api::Value> ServerGroup::report() {
+  api::Value out = status();
+  out.set("datastore", "raft");
+  co_return out;
 }
 
 Result<void> ServerGroup::set_identity(const Identity& identity) {

@@ -9,6 +9,7 @@
 #include <string>
 
 #include "cluster/certificates.hpp"
+#include "cluster/membership.hpp"
 #include "options/options.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/raft/http_network.hpp"
@@ -30,16 +31,6 @@ struct Membership {
   Result<void> write(const std::string& data_dir) const;
 };
 
-// Under "/skiff/servers/NAME" in the store.
-struct ServerRecord {
-  std::string name;
-  std::string id;  // decimal
-  std::string address;
-  std::string version;
-
-  static Result<ServerRecord> parse(std::string_view json);
-  std::string to_json() const;
-};
 inline constexpr std::string_view kServerRecords = "/skiff/servers/";
 std::vector<ServerRecord> server_records(const store::Store& store);
 
@@ -51,45 +42,48 @@ std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
 Task<Result<void>> write_endpoints(registry::Registry* registry,
                                    std::vector<std::string> addresses);
 
-class ServerGroup {
+class ServerGroup final : public ClusterMembership {
  public:
   ServerGroup(Env env, ServerOptions options);
-  ~ServerGroup();
+  ~ServerGroup() override;
 
   // Whether `options` or the data directory say that the log is shared.
   static bool shares(const ServerOptions& options);
 
   // Finds out who this server is; asks to be let in where it is new. Before the identity is made:
   // a server that joins gets the cluster's authority here.
-  Task<Result<void>> prepare();
+  Task<Result<void>> prepare() override;
   // Makes the network, whose handler() is mounted at raft::kRaftPath before the log is opened.
-  http::Handler& connect(const Identity& identity);
-  Result<void> set_identity(const Identity& identity);
+  Result<http::Handler*> connect(const Identity& identity) override;
+  Result<void> set_identity(const Identity& identity) override;
+  Result<std::unique_ptr<store::Log>> open_log(
+      std::shared_ptr<const store::Sealer> sealer) override;
+  Task<void> wait_for_state(store::Store* store) override;
   // `inner`: this server's own database.
   Result<std::unique_ptr<store::Log>> make_log(std::unique_ptr<store::Log> inner,
                                                std::shared_ptr<const store::Sealer> sealer);
 
   // --cluster-reset: forgets the others. After the store was opened.
-  Task<Result<void>> forget_others(store::Store* store);
-  // Before start(), and before anybody can ask for status().
-  void know(registry::Registry& registry) noexcept { registry_ = &registry; }
+  Task<Result<void>> forget_others(store::Store* store) override;
   // Writes this server's record, becomes a voter, keeps the kubernetes endpoints. `removed` is
   // called once, when this server was taken out.
-  void start(TaskGroup& group, std::function<void()> removed);
+  void start(TaskGroup& group, std::function<void()> removed) override;
   // Before the port is closed: a leader makes another server lead, so that nobody waits for an
   // election.
-  Task<void> hand_over();
+  Task<void> hand_over() override;
   // After the store was closed.
-  Task<void> stop();
+  Task<void> stop() override;
 
   // A newcomer: writes its record and adds it to the log's servers.
-  Task<Result<void>> admit(ServerRecord newcomer);
-  Task<Result<void>> remove(std::string name);
+  Task<Result<void>> admit(ServerRecord newcomer) override;
+  Task<Result<void>> remove(std::string name) override;
   api::Value status() const;
+  Task<api::Value> report() override;
+  bool shared() const override { return true; }
   // https://... of the leader; "" when it is not known, or is this server.
-  std::string leader_address() const;
+  std::string leader_address() const override;
   // Whether entries written before the first call are no longer kept here.
-  bool settled();
+  bool settled() override;
   // This server was let in and has had the cluster's state, at least once.
   bool arrived() const;
 
@@ -108,7 +102,6 @@ class ServerGroup {
   std::unique_ptr<raft::HttpNetwork> network_;
   std::unique_ptr<raft::Entries> entries_;
   raft::RaftLog* log_ = nullptr;  // the store's
-  registry::Registry* registry_ = nullptr;
   std::optional<raft::Index> settle_mark_;
 };
 

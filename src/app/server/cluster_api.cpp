@@ -24,15 +24,14 @@ Error unknown() { return {Code::not_found, "unknown skiff API path"}; }
 
 ClusterApi::ClusterApi(Env env, const ServerOptions& options, const Identity& identity,
                        registry::Registry& registry, Encryption& encryption,
-                       const ServerSnapshots& snapshots, ServerGroup* cluster, Siblings* siblings)
+                       const ServerSnapshots& snapshots, ClusterMembership& membership)
     : env_(env),
       options_(options),
       identity_(identity),
       registry_(registry),
       encryption_(encryption),
       snapshots_(snapshots),
-      cluster_(cluster),
-      siblings_(siblings) {}
+      membership_(membership) {}
 
 Task<void> ClusterApi::handle(http::Request request, http::Exchange& exchange) {
   const Answer result = co_await answer(&request);
@@ -71,15 +70,8 @@ Task<ClusterApi::Answer> ClusterApi::answer(const http::Request* request) {
   }
   constexpr std::string_view kServers = "servers/";
   if (path.starts_with(kServers) && method == http::Method::delete_) {
-    if (siblings_) {
-      co_return Error{
-          Code::conflict,
-          "servers that use etcd need no removal; stop the server and it leaves the list"};
-    }
-    if (!cluster_) {
-      co_return Error{Code::conflict, "cannot remove a server from a single-server cluster"};
-    }
-    SKIFF_CO_CHECK(co_await cluster_->remove(path.substr(kServers.size())));
+    auto removing = membership_.remove(path.substr(kServers.size()));
+    SKIFF_CO_CHECK(co_await std::move(removing));
     co_return api::Value::object({{"removed", path.substr(kServers.size())}});
   }
   if (path.starts_with("encryption")) co_return co_await encryption(request, path);
@@ -87,7 +79,7 @@ Task<ClusterApi::Answer> ClusterApi::answer(const http::Request* request) {
 }
 
 Task<ClusterApi::Answer> ClusterApi::join(const http::Request* request) {
-  if (!cluster_ && !siblings_) {
+  if (!membership_.shared()) {
     co_return Error{Code::conflict,
                     "the target is a single server; restart it with --cluster-init, which keeps "
                     "its data, then join"};
@@ -118,12 +110,8 @@ Task<ClusterApi::Answer> ClusterApi::join(const http::Request* request) {
   if (bad_name || !url || !url->tls) {
     co_return Error{Code::bad_request, "the request lacks a name or an https address"};
   }
-  if (siblings_) {
-    const std::string name = newcomer.name;
-    SKIFF_CO_CHECK(co_await siblings_->admit(name));
-  } else {
-    SKIFF_CO_CHECK(co_await cluster_->admit(newcomer));
-  }
+  auto admitting = membership_.admit(newcomer);
+  SKIFF_CO_CHECK(co_await std::move(admitting));
   SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
   log::info("app", "server is joining", {{"name", newcomer.name}, {"address", newcomer.address}});
   co_return api::Value::object({{"ca", ca.certificate_pem},
@@ -167,21 +155,6 @@ Task<ClusterApi::Answer> ClusterApi::node_certificate(const http::Request* reque
   co_return api::Value::object({{"certificate", std::move(fresh)}});
 }
 
-api::Value ClusterApi::alone() const {
-  api::Value server = api::Value::object({{"name", options_.node_name},
-                                          {"address", options_.own_url()},
-                                          {"role", "alone"},
-                                          {"self", true},
-                                          {"healthy", !registry_.store().failing().has_value()},
-                                          {"lag", 0},
-                                          {"version", kubernetes_version()}});
-  if (const auto error = registry_.store().failing()) server.set("trouble", error->message);
-  api::Value out = api::Value::object();
-  out.set("quorum", true);
-  out.set("servers", api::Value::array({std::move(server)}));
-  return out;
-}
-
 Task<ClusterApi::Answer> ClusterApi::status(bool local) {
   Answer out = co_await servers(local);
   api::Value troubles = api::Value::array();
@@ -191,20 +164,14 @@ Task<ClusterApi::Answer> ClusterApi::status(bool local) {
 }
 
 Task<ClusterApi::Answer> ClusterApi::servers(bool local) {
-  api::Value out;
-  if (siblings_) {
-    out = co_await siblings_->status();
-  } else {
-    out = cluster_ ? cluster_->status() : alone();
-  }
-  out.set("datastore", cluster_ ? "raft" : options_.datastore);
+  api::Value out = co_await membership_.report();
   out.set("revision", registry_.store().revision());
   out.set("compacted", registry_.store().compacted());
   out.set("answeredBy", options_.node_name);
   const auto turn = std::chrono::duration_cast<std::chrono::milliseconds>(LoopTurns::longest());
   out.set("longestTurnMs", static_cast<std::int64_t>(turn.count()));
   // How far behind the others are only the leader knows.
-  const std::string leader = cluster_ && !local ? cluster_->leader_address() : "";
+  const std::string leader = local ? "" : membership_.leader_address();
   if (leader.empty()) co_return out;
   http::ClientOptions o;
   o.tls.ca_pem = identity_.ca_pem;

@@ -18,8 +18,7 @@
 
 #include "backup/server_snapshots.hpp"
 #include "cluster/encryption.hpp"
-#include "cluster/etcd_membership.hpp"
-#include "cluster/raft_membership.hpp"
+#include "cluster/membership.hpp"
 #include "skiff/http/client.hpp"
 
 namespace skiff::app {
@@ -31,10 +30,10 @@ class ClusterApi final : public http::Handler {
       "/skiff/v1/ca",     "/skiff/v1/join",     "/skiff/v1/node-certificate",
       "/skiff/v1/status", "/skiff/v1/servers/", "/skiff/v1/encryption"};
 
-  // `cluster` is null for a server alone, `siblings` where there is no etcd. All outlive this.
+  // All arguments outlive this.
   ClusterApi(Env env, const ServerOptions& options, const Identity& identity,
              registry::Registry& registry, Encryption& encryption, const ServerSnapshots& snapshots,
-             ServerGroup* cluster, Siblings* siblings);
+             ClusterMembership& membership);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
@@ -47,7 +46,6 @@ class ClusterApi final : public http::Handler {
   Task<Answer> status(bool local);
   Task<Answer> servers(bool local);
   Task<Answer> encryption(const http::Request* request, std::string what);
-  api::Value alone() const;
 
   Env env_;
   const ServerOptions& options_;
@@ -55,8 +53,7 @@ class ClusterApi final : public http::Handler {
   registry::Registry& registry_;
   Encryption& encryption_;
   const ServerSnapshots& snapshots_;
-  ServerGroup* cluster_;
-  Siblings* siblings_;
+  ClusterMembership& membership_;
 };
 
 }  // namespace skiff::app

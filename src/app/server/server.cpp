@@ -5,8 +5,7 @@
 #include "backup/server_snapshots.hpp"
 #include "cluster/certificates.hpp"
 #include "cluster/encryption.hpp"
-#include "cluster/etcd_membership.hpp"
-#include "cluster/raft_membership.hpp"
+#include "cluster/membership.hpp"
 #include "node/worker.hpp"
 #include "options/access_options.hpp"
 #include "options/scheduler_options.hpp"
@@ -21,10 +20,10 @@
 #include "server/leader.hpp"
 #include "server/manifests.hpp"
 #include "server/mux.hpp"
-#include "server/store.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/loop_turns.hpp"
+#include "skiff/raft/http_network.hpp"
 #include "skiff/store/format.hpp"
 #include "tunnel/server.hpp"
 
@@ -108,18 +107,14 @@ class Server {
     SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
     // One that lives on is refused below, by whoever can say what it is in the way of.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
-    if (options_.external_datastore()) {
-      siblings_ = std::make_unique<Siblings>(env_, options_);
-      SKIFF_CO_CHECK(co_await siblings_->prepare());
-    } else if (ServerGroup::shares(options_)) {
-      cluster_ = std::make_unique<ServerGroup>(env_, options_);
-      SKIFF_CO_CHECK(co_await cluster_->prepare());
-    }
+    membership_ = make_membership(env_, options_);
+    SKIFF_CO_CHECK(co_await membership_->prepare());
     service_ip_ = netlink::nth_address(ranges_.service.list.front(), 1).to_string();
     SKIFF_CO_TRY(identity_, load_or_make_identity(env_, options_, service_ip_));
     SKIFF_CO_TRY(encryption_, Encryption::open(env_, options_));
     SKIFF_CO_CHECK(co_await open());
-    if (options_.cluster_reset) co_return co_await cluster_->forget_others(store_.get());
+    if (options_.cluster_reset) co_return co_await membership_->forget_others(store_.get());
+    co_await membership_->wait_for_state(store_.get());
     SKIFF_CO_CHECK(co_await start_api());
     SKIFF_CO_CHECK(write_kubeconfigs());
     co_return co_await start_parts();
@@ -172,28 +167,16 @@ class Server {
 
   // Servers of a cluster must hear each other before a store over their log can answer.
   Task<Result<void>> open() {
-    if (cluster_) {
-      front_.mount(std::string(raft::kRaftPath), &cluster_->connect(identity_));
+    SKIFF_CO_TRY(http::Handler * peers, membership_->connect(identity_));
+    if (peers) {
+      front_.mount(std::string(raft::kRaftPath), peers);
       SKIFF_CO_CHECK(listen());
     }
-    etcd::EtcdOptions etcd;
-    if (siblings_) {
-      SKIFF_CO_CHECK(siblings_->connect(identity_));
-      etcd = siblings_->settings();
-    }
-    SKIFF_CO_TRY(store_, co_await open_store(env_, options_, encryption_->sealer(), cluster_.get(),
-                                             std::move(etcd)));
-    if (!cluster_) SKIFF_CO_CHECK(listen());
-    if (!cluster_ || options_.cluster_reset || cluster_->arrived()) co_return Result<void>();
-    // A newcomer knows nothing yet; what is built on the store begins with the cluster's state.
-    log::info("app", "waiting for the cluster's state");
-    for (;;) {
-      if (cluster_->arrived()) {
-        const auto current = co_await store_->barrier();
-        if (current) co_return Result<void>();
-      }
-      co_await clock_.sleep_for(100ms);
-    }
+    SKIFF_CO_TRY(auto log, membership_->open_log(encryption_->sealer()));
+    const store::StoreOptions store_options;
+    SKIFF_CO_TRY(store_, co_await store::Store::open(env_, std::move(log), store_options));
+    if (!listening_) SKIFF_CO_CHECK(listen());
+    co_return Result<void>();
   }
 
   Result<registry::Options> registry_options() {
@@ -207,7 +190,7 @@ class Server {
       return Error{Code::bad_request, "--service-node-port-range " + options_.node_ports +
                                           ": expected FIRST-LAST, such as 30000-32767"};
     }
-    o.shared = cluster_ || siblings_;
+    o.shared = membership_->shared();
     // Of several servers, the leader lists those that answer.
     // default/kubernetes has the family of the first range, and so must its endpoint.
     const bool v6 = ranges_.service.list.front().address.v6;
@@ -265,10 +248,9 @@ class Server {
     api_options.backups = snapshots_.get();
     api_ = std::make_unique<apiserver::ApiServer>(env_, *registry_, tokens_.get(),
                                                   std::move(api_options));
-    if (cluster_) cluster_->know(*registry_);
-    if (siblings_) siblings_->know(*registry_);
+    membership_->know(*registry_);
     own_api_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_, *encryption_,
-                                            *snapshots_, cluster_.get(), siblings_.get());
+                                            *snapshots_, *membership_);
     for (const std::string_view path : ClusterApi::kPaths) {
       front_.mount(std::string(path), own_api_.get());
     }
@@ -283,8 +265,7 @@ class Server {
     store::Store* store = store_.get();
     apiserver::HealthCheck check;
     check.name = "store";
-    const char* none = siblings_ ? "etcd is unavailable: reads may be stale, writes fail"
-                                 : "no quorum: reads may be stale, writes fail";
+    const std::string none = membership_->outage_cause() + ": reads may be stale, writes fail";
     check.check = [store, none]() -> Result<void> {
       if (const auto error = store->failing()) return *error;
       if (store->decider() != store::Decider::nobody) return {};
@@ -305,23 +286,21 @@ class Server {
 
   Task<Result<void>> start_parts() {
     leader_ = std::make_unique<Leader>(env_, *registry_, *api_, options_, scheduler_, simulated_,
-                                       identity_, siblings_ ? &siblings_->election() : nullptr);
+                                       identity_, membership_->election());
     leader_->start();
     node_client_ = std::make_unique<AggregatedClient>(*registry_, *api_,
                                                       registry::node_user(options_.node_name));
     worker_ = std::make_unique<Worker>(env_, options_, ranges_, *node_client_);
     SKIFF_CO_CHECK(co_await worker_->make(identity_));
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
-    if (cluster_) cluster_->start(core_, [this] { end(); });
-    if (siblings_) siblings_->start();
-    ServerGroup* cluster = cluster_.get();
-    encryption_->start(core_, *store_, [cluster] { return !cluster || cluster->settled(); });
+    membership_->start(core_, [this] { end(); });
+    encryption_->start(core_, *store_, [this] { return membership_->settled(); });
     core_.spawn("certificates",
                 keep_identity_fresh(env_, options_, service_ip_, identity_.renew_at,
                                     [this](const Identity& fresh) { adopt(fresh); }));
     snapshots_->start(core_, *registry_);
     // Servers of a cluster know each other by their addresses.
-    if (chose_address_ && !cluster_ && !siblings_) core_.spawn("own address", follow_address());
+    if (chose_address_ && !membership_->shared()) core_.spawn("own address", follow_address());
     if (options_.fork) {
       fork_client_ =
           std::make_unique<registry::DirectClient>(*registry_, registry::master_user("skiff:fork"));
@@ -356,7 +335,7 @@ class Server {
     told("kubelet client", nodes_->set_tls(node_client_tls(fresh)));
     told("the kubeconfig", write_kubeconfigs());
     api_->set_front_proxy(tls_identity(fresh.front_proxy));
-    if (cluster_) told("Raft transport", cluster_->set_identity(fresh));
+    told("Raft transport", membership_->set_identity(fresh));
     worker_->set_identity(fresh);
   }
 
@@ -407,7 +386,7 @@ class Server {
     stopping_ = "controllers and scheduler";
     if (leader_) co_await leader_->stop();
     stopping_ = "etcd leader election";
-    if (siblings_) co_await siblings_->stop();
+    if (membership_) co_await membership_->leave_election();
     stopping_ = "node components";
     co_await end_all(&parts_, &clock_);
     stopping_ = "the container runtime";
@@ -416,7 +395,7 @@ class Server {
     manifests_.reset();
     leader_.reset();
     stopping_ = "leadership transfer";
-    if (cluster_) co_await cluster_->hand_over();  // while the others can still be heard
+    if (membership_) co_await membership_->hand_over();  // while the others can still be heard
     stopping_ = "open connections";
     if (tunnels_) co_await tunnels_->stop();
     if (listening_) co_await https_->stop(2s);
@@ -436,7 +415,7 @@ class Server {
     }
     store_.reset();
     stopping_ = "connections to other servers";
-    if (cluster_) co_await cluster_->stop();
+    if (membership_) co_await membership_->stop();
   }
 
   ServerOptions options_;
@@ -458,8 +437,7 @@ class Server {
   std::string service_ip_;
   Identity identity_;
   std::unique_ptr<Encryption> encryption_;
-  std::unique_ptr<ServerGroup> cluster_;  // where servers share a log of their own
-  std::unique_ptr<Siblings> siblings_;    // over an etcd
+  std::unique_ptr<ClusterMembership> membership_;
   std::unique_ptr<store::Store> store_;
   std::unique_ptr<apiserver::ServiceAccountTokens> tokens_;
   std::unique_ptr<registry::Registry> registry_;

@@ -7,6 +7,17 @@
 namespace skiff::app {
 namespace {
 
+// The text of a file named by a flag; "" where there is none.
+Result<std::string> text_of(const std::string& path, const char* flag) {
+  if (path.empty()) return std::string();
+  auto text = files::read(path);
+  if (!text) return annotate(text.error(), std::string(flag));
+  if (text->find_first_not_of(" \t\r\n") != std::string::npos) return text;
+  return Error{Code::bad_request, std::string(flag) + " " + path + " is empty"};
+}
+
+}  // namespace
+
 store::SqliteOptions sqlite_options(const ServerOptions& options,
                                     std::shared_ptr<const store::Sealer> sealer) {
   store::SqliteOptions sqlite;
@@ -17,33 +28,6 @@ store::SqliteOptions sqlite_options(const ServerOptions& options,
   sqlite.sealer = std::move(sealer);
   return sqlite;
 }
-
-// The text of a file named by a flag; "" where there is none.
-Result<std::string> text_of(const std::string& path, const char* flag) {
-  if (path.empty()) return std::string();
-  auto text = files::read(path);
-  if (!text) return annotate(text.error(), std::string(flag));
-  if (text->find_first_not_of(" \t\r\n") != std::string::npos) return text;
-  return Error{Code::bad_request, std::string(flag) + " " + path + " is empty"};
-}
-
-Result<std::unique_ptr<store::Log>> make_log(Env env, const ServerOptions& options,
-                                             std::shared_ptr<const store::Sealer> sealer,
-                                             ServerGroup* cluster, etcd::EtcdOptions etcd) {
-  if (options.datastore == "memory") return store::make_memory_log();
-  if (options.external_datastore()) {
-    etcd.sealer = std::move(sealer);
-    return etcd::open_etcd_log(env, std::move(etcd));
-  }
-  store::SqliteOptions sqlite = sqlite_options(options, sealer);
-  // What is acknowledged is in the replicated log first; the database follows.
-  if (cluster) sqlite.durability = store::Durability::relaxed;
-  SKIFF_TRY(auto log, store::open_sqlite_log(env, std::move(sqlite)));
-  if (!cluster) return log;
-  return cluster->make_log(std::move(log), std::move(sealer));
-}
-
-}  // namespace
 
 Result<etcd::EtcdOptions> etcd_options(const ServerOptions& options, std::string cluster) {
   etcd::EtcdOptions o;
@@ -66,15 +50,6 @@ Result<etcd::EtcdOptions> etcd_options(const ServerOptions& options, std::string
   }
   o.history = options.history_age;
   return o;
-}
-
-Task<Result<std::unique_ptr<store::Store>>> open_store(Env env, ServerOptions options,
-                                                       std::shared_ptr<const store::Sealer> sealer,
-                                                       ServerGroup* cluster,
-                                                       etcd::EtcdOptions etcd) {
-  SKIFF_CO_TRY(auto log, make_log(env, options, std::move(sealer), cluster, std::move(etcd)));
-  store::StoreOptions store_options;
-  co_return co_await store::Store::open(env, std::move(log), store_options);
 }
 
 }  // namespace skiff::app

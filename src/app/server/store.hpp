@@ -1,9 +1,8 @@
-// How a server's store is opened: which log, with which settings.
+// Datastore settings derived from the server's flags.
 #pragma once
 
 #include <memory>
 
-#include "cluster/raft_membership.hpp"
 #include "options/options.hpp"
 #include "skiff/etcd/etcd.hpp"
 #include "skiff/store/store.hpp"
@@ -14,11 +13,8 @@ namespace skiff::app {
 // "" where that is not known yet. Blocking. Fails with one line for the user.
 Result<etcd::EtcdOptions> etcd_options(const ServerOptions& options, std::string cluster);
 
-// What --datastore asks for. `cluster` is null for a server alone and over an etcd, `etcd` is for
-// the latter only.
-Task<Result<std::unique_ptr<store::Store>>> open_store(Env env, ServerOptions options,
-                                                       std::shared_ptr<const store::Sealer> sealer,
-                                                       ServerGroup* cluster,
-                                                       etcd::EtcdOptions etcd);
+// The settings of the local database.
+store::SqliteOptions sqlite_options(const ServerOptions& options,
+                                    std::shared_ptr<const store::Sealer> sealer);
 
 }  // namespace skiff::app

@@ -1,0 +1,67 @@
+#include "cluster/membership.hpp"
+
+#include "cluster/etcd_membership.hpp"
+#include "cluster/raft_membership.hpp"
+#include "server/server.hpp"
+#include "server/store.hpp"
+
+namespace skiff::app {
+namespace {
+
+class SingleServer final : public ClusterMembership {
+ public:
+  SingleServer(Env env, ServerOptions options) : env_(env), options_(std::move(options)) {}
+
+  Result<std::unique_ptr<store::Log>> open_log(
+      std::shared_ptr<const store::Sealer> sealer) override {
+    if (options_.datastore == "memory") return store::make_memory_log();
+    return store::open_sqlite_log(env_, sqlite_options(options_, std::move(sealer)));
+  }
+  bool shared() const override { return false; }
+  Task<Result<void>> admit(ServerRecord /*newcomer*/) override {
+    co_return Error{Code::conflict, "cannot add a server to a single-server cluster"};
+  }
+  Task<Result<void>> remove(std::string /*name*/) override {
+    co_return Error{Code::conflict, "cannot remove a server from a single-server cluster"};
+  }
+  Task<api::Value> report() override { co_return status(); }
+
+ private:
+  api::Value status() const {
+    api::Value server = api::Value::object({{"name", options_.node_name},
+                                            {"address", options_.own_url()},
+                                            {"role", "alone"},
+                                            {"self", true},
+                                            {"healthy", !registry_->store().failing().has_value()},
+                                            {"lag", 0},
+                                            {"version", kubernetes_version()}});
+    if (const auto error = registry_->store().failing()) server.set("trouble", error->message);
+    api::Value out = api::Value::object();
+    out.set("quorum", true);
+    out.set("servers", api::Value::array({std::move(server)}));
+    out.set("datastore", options_.datastore);
+    return out;
+  }
+
+  Env env_;
+  ServerOptions options_;
+};
+
+}  // namespace
+
+Task<Result<void>> ClusterMembership::prepare() { co_return Result<void>(); }
+Task<Result<void>> ClusterMembership::forget_others(store::Store* /*store*/) {
+  co_return Error{Code::bad_request, "--cluster-reset requires a Raft cluster"};
+}
+Task<void> ClusterMembership::wait_for_state(store::Store* /*store*/) { co_return; }
+Task<void> ClusterMembership::leave_election() { co_return; }
+Task<void> ClusterMembership::hand_over() { co_return; }
+Task<void> ClusterMembership::stop() { co_return; }
+
+std::unique_ptr<ClusterMembership> make_membership(Env env, const ServerOptions& options) {
+  if (options.external_datastore()) return std::make_unique<Siblings>(env, options);
+  if (ServerGroup::shares(options)) return std::make_unique<ServerGroup>(env, options);
+  return std::make_unique<SingleServer>(env, options);
+}
+
+}  // namespace skiff::app
