@@ -1,6 +1,7 @@
 #include "webhook_client.hpp"
 
 #include "proxy/service_resolver.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver {
@@ -48,7 +49,7 @@ std::shared_ptr<http::Client> WebhookClient::client_for(const std::string& ca_bu
   http::ClientOptions options;
   options.user_agent = "kube-apiserver-admission";
   options.tls.server_name = server_name;
-  if (const auto pem = pki::base64_decode(ca_bundle)) options.tls.ca_pem = *pem;
+  if (const auto pem = base64_decode(ca_bundle)) options.tls.ca_pem = *pem;
   auto client = std::make_shared<http::Client>(env_, std::move(options));
   return clients_.emplace(key, std::move(client)).first->second;
 }

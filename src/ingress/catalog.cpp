@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/ingress/classes.hpp"
 #include "skiff/pki/certificate.hpp"
@@ -29,7 +30,7 @@ NamespacedName service_of(const api::Object& slice) {
 }
 
 std::string text_of(const api::Object& secret, const char* key) {
-  auto text = pki::base64_decode(secret["data"][key].as_string());
+  auto text = base64_decode(secret["data"][key].as_string());
   return text ? std::move(*text) : std::string();
 }
 

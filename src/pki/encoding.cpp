@@ -17,12 +17,6 @@ std::string sha256(std::string_view bytes) {
 std::string sha256_hex(std::string_view bytes) { return to_hex(sha256(bytes)); }
 
 std::string to_hex(std::string_view bytes) { return skiff::to_hex(bytes); }
-std::string base64url_encode(std::string_view bytes) { return skiff::base64url_encode(bytes); }
-Result<std::string> base64url_decode(std::string_view text) {
-  return skiff::base64url_decode(text);
-}
-std::string base64_encode(std::string_view bytes) { return skiff::base64_encode(bytes); }
-Result<std::string> base64_decode(std::string_view text) { return skiff::base64_decode(text); }
 
 bool constant_time_equal(std::string_view a, std::string_view b) noexcept {
   // The lengths of tokens are no secret.

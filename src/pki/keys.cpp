@@ -8,6 +8,7 @@
 #include <openssl/ssl.h>
 
 #include "openssl.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::pki {
 namespace {

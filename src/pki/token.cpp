@@ -2,6 +2,7 @@
 #include <openssl/ec.h>
 
 #include "openssl.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::pki {
 namespace {

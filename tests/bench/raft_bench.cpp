@@ -13,6 +13,7 @@
 #include <filesystem>
 #include <thread>
 
+#include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/raft/http_network.hpp"
 #include "skiff/store/store.hpp"
@@ -267,7 +268,7 @@ void join_under_load(Member* members, std::size_t writers, Put put) {
 
 // --- etcd, through its JSON gateway on the leader
 
-std::string base64(const std::string& text) { return pki::base64_encode(text); }
+std::string base64(const std::string& text) { return base64_encode(text); }
 
 std::vector<pid_t> start_etcd(const fs::path& directory, int base_port) {
   std::string cluster;

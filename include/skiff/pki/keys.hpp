@@ -58,12 +58,6 @@ std::string sha256(std::string_view bytes);      // 32 raw bytes
 std::string sha256_hex(std::string_view bytes);  // 64 lower-case digits
 std::string to_hex(std::string_view bytes);
 
-// RFC 4648: section 5 without padding, and section 4 with padding.
-std::string base64url_encode(std::string_view bytes);
-Result<std::string> base64url_decode(std::string_view text);
-std::string base64_encode(std::string_view bytes);
-Result<std::string> base64_decode(std::string_view text);
-
 // Takes the same time wherever the two differ: for tokens and passwords.
 bool constant_time_equal(std::string_view a, std::string_view b) noexcept;
 

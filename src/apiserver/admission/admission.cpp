@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "authz/resource_claim_status.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::apiserver {
@@ -48,7 +49,7 @@ Result<void> restrict_subject(const AdmissionRequest& request) {
   constexpr const char* kMasters = "system:masters";
   const Value& spec = (*request.object)["spec"];
   if (spec["signerName"].as_string() != kSigner) return {};
-  const auto pem = pki::base64_decode(spec["request"].as_string());
+  const auto pem = base64_decode(spec["request"].as_string());
   const auto asked =
       pem ? pki::SigningRequest::from_pem(*pem) : Result<pki::SigningRequest>(pem.error());
   if (!asked) return refuse(request, "failed to parse CSR: " + asked.error().message);

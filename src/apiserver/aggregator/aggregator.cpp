@@ -2,6 +2,7 @@
 
 #include "proxy/service_resolver.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver {
@@ -23,7 +24,7 @@ std::shared_ptr<http::Client> Aggregator::connect(const Value& spec) const {
   options.tls.insecure_skip_verify = spec["insecureSkipTLSVerify"].as_bool();
   options.tls.server_name =
       service["name"].as_string() + "." + service["namespace"].as_string() + ".svc";
-  if (const auto pem = pki::base64_decode(spec["caBundle"].as_string())) options.tls.ca_pem = *pem;
+  if (const auto pem = base64_decode(spec["caBundle"].as_string())) options.tls.ca_pem = *pem;
   return std::make_shared<http::Client>(env_, std::move(options));
 }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver {
@@ -16,9 +17,7 @@ constexpr std::int64_t kNotBeforeLeeway = 300;  // seconds that a token may be f
 constexpr std::string_view kDiscovery = "/.well-known/openid-configuration";
 
 Result<pki::VerificationKey> key_of(const Value& key) {
-  const auto number = [&](const char* field) {
-    return pki::base64url_decode(key[field].as_string());
-  };
+  const auto number = [&](const char* field) { return base64url_decode(key[field].as_string()); };
   if (key["kty"].as_string() == "RSA") {
     SKIFF_TRY(const std::string n, number("n"));
     SKIFF_TRY(const std::string e, number("e"));
@@ -33,7 +32,7 @@ Result<pki::VerificationKey> key_of(const Value& key) {
 }
 
 Result<Value> part(std::string_view text) {
-  SKIFF_TRY(const std::string json, pki::base64url_decode(text));
+  SKIFF_TRY(const std::string json, base64url_decode(text));
   return api::parse_json(json, {.max_bytes = kMaxToken, .max_depth = 32});
 }
 
@@ -62,7 +61,7 @@ Result<ParsedToken> ParsedToken::parse(std::string_view token) {
   ParsedToken out;
   SKIFF_TRY(out.header, part(token.substr(0, first)));
   SKIFF_TRY(out.claims, part(token.substr(first + 1, last - first - 1)));
-  SKIFF_TRY(out.signature, pki::base64url_decode(token.substr(last + 1)));
+  SKIFF_TRY(out.signature, base64url_decode(token.substr(last + 1)));
   out.message = token.substr(0, last);
   if (!out.header.is_object() || !out.claims.is_object()) return oidc_error("malformed token");
   return out;

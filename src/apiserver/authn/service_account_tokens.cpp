@@ -1,5 +1,6 @@
 // Service account tokens: JSON Web Tokens with the claims kube-apiserver writes (KEP-1205).
 #include "skiff/apiserver/apiserver.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -36,8 +37,7 @@ Result<Value> payload(std::string_view token) {
   const auto first = token.find('.');
   const auto second = first == std::string_view::npos ? first : token.find('.', first + 1);
   if (second == std::string_view::npos) return refused("the token is not a JSON Web Token");
-  SKIFF_TRY(const std::string json,
-            pki::base64url_decode(token.substr(first + 1, second - first - 1)));
+  SKIFF_TRY(const std::string json, base64url_decode(token.substr(first + 1, second - first - 1)));
   return api::parse_json(json);
 }
 

@@ -5,6 +5,7 @@
 #include "skiff/api/crd.hpp"
 #include "skiff/api/group_priority.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver {
@@ -137,7 +138,7 @@ std::string storage_hash(const api::Resource& r) {
                                                : r.version;
   const std::string text =
       std::string(group) + "/" + std::string(version) + "/" + std::string(r.kind);
-  return pki::base64_encode(pki::sha256(text).substr(0, 8));
+  return base64_encode(pki::sha256(text).substr(0, 8));
 }
 
 Value legacy_resource(const api::Resource& r) {

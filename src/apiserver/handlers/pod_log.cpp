@@ -3,6 +3,7 @@
 #include "proxy/bodies.hpp"
 #include "request_handler.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/http/channels.hpp"
 
 namespace skiff::apiserver {
@@ -45,7 +46,7 @@ Task<void> send_messages(http::ResponseStream* log, http::WebSocket* socket, boo
   std::string piece;
   for (;;) {
     http::Buffers message;
-    message.emplace_back(base64 ? pki::base64_encode(piece) : std::move(piece));
+    message.emplace_back(base64 ? base64_encode(piece) : std::move(piece));
     const Result<void> sent = co_await socket->write(std::move(message), base64);
     if (!sent) co_return;
     auto next = co_await log->read();

@@ -5,6 +5,7 @@
 #include "skiff/api/object.hpp"
 #include "skiff/base/clock.hpp"
 #include "skiff/base/protobuf_reader.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver::protobuf {
@@ -150,7 +151,7 @@ Result<Value> read_value(const Field& f, Kind kind, const Token& t, int level) {
     case Kind::string:
       return text_value(t.bytes);
     case Kind::bytes:
-      return Value(pki::base64_encode(t.bytes));
+      return Value(base64_encode(t.bytes));
     case Kind::quantity: {
       SKIFF_TRY(const Token text, member(t.bytes, 1));
       return text_value(text.bytes.empty() ? std::string_view("0") : text.bytes);

@@ -5,6 +5,7 @@
 #include "serializer/protobuf.hpp"
 #include "serializer/protobuf_writer.hpp"
 #include "skiff/base/clock.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver::protobuf {
@@ -97,7 +98,7 @@ class DocumentWriter {
   }
 
   void raw_bytes(std::uint32_t number, std::string_view base64) {
-    if (const auto bytes = pki::base64_decode(base64)) out_.bytes(number, *bytes);
+    if (const auto bytes = base64_decode(base64)) out_.bytes(number, *bytes);
   }
 
   void timestamp(std::string_view text) {

@@ -5,6 +5,7 @@
 
 #include "cluster/join.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::app {
@@ -30,8 +31,7 @@ struct Wish {
 };
 
 Value request_for(const Wish& wish, const std::string& csr_pem) {
-  Value spec =
-      Value::object({{"request", pki::base64_encode(csr_pem)}, {"signerName", wish.signer}});
+  Value spec = Value::object({{"request", base64_encode(csr_pem)}, {"signerName", wish.signer}});
   spec.set("usages", Value::array({"digital signature", wish.purpose}));
   Value doc = Value::object(
       {{"apiVersion", "certificates.k8s.io/v1"}, {"kind", "CertificateSigningRequest"}});
@@ -49,7 +49,7 @@ Result<std::string> certificate_in(const api::Object& request) {
     return Error{Code::forbidden, "the node's CertificateSigningRequest was rejected (" + type +
                                       ", " + request.name() + "): " + c["message"].as_string()};
   }
-  return pki::base64_decode(status["certificate"].as_string());
+  return base64_decode(status["certificate"].as_string());
 }
 
 Task<Result<std::string>> await_certificate(Env env, client::Client* client, std::string name) {

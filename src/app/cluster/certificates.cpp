@@ -4,6 +4,7 @@
 #include <set>
 
 #include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/linux/netlink.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -183,7 +184,7 @@ Task<void> keep_identity_fresh(Env env, ServerOptions options, std::string servi
 
 std::string make_kubeconfig(const std::string& ca_pem, const std::string& user,
                             const pki::KeyPair& pair, const std::string& server) {
-  const auto data = [](const std::string& pem) { return pki::base64_encode(pem); };
+  const auto data = [](const std::string& pem) { return base64_encode(pem); };
   // Every server's certificate says "kubernetes", whatever address it is reached by.
   return "apiVersion: v1\nkind: Config\nclusters:\n- name: skiff\n  cluster:\n    server: " +
          server +

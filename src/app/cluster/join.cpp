@@ -5,6 +5,7 @@
 #include "cluster/encryption.hpp"
 #include "server/server.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/pki/certificate.hpp"
 
@@ -29,7 +30,7 @@ std::string random_word(Random& random, std::size_t length) {
 }
 
 std::string decoded(const api::Value& secret, std::string_view field) {
-  auto text = pki::base64_decode(secret["data"][field].as_string());
+  auto text = base64_decode(secret["data"][field].as_string());
   return text ? std::move(*text) : std::string();
 }
 
@@ -142,7 +143,7 @@ JoinToken make_join_token(Random& random, std::string cluster_id) {
 
 api::Value token_secret(const JoinToken& token, WallTime expires, std::string_view description,
                         Newcomer who) {
-  const auto encoded = [](std::string_view text) { return pki::base64_encode(text); };
+  const auto encoded = [](std::string_view text) { return base64_encode(text); };
   api::Value data = api::Value::object({{"token-id", encoded(token.id)},
                                         {"token-secret", encoded(token.secret)},
                                         {"expiration", encoded(format_time(expires))},

@@ -6,6 +6,7 @@
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "options/options.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -94,7 +95,7 @@ Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, UserArgu
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
   const pki::Subject subject{asked.words[1], asked.groups};
   const std::string csr = pki::make_signing_request(key, subject);
-  Value spec = Value::object({{"request", pki::base64_encode(csr)}});
+  Value spec = Value::object({{"request", base64_encode(csr)}});
   spec.set("signerName", "kubernetes.io/kube-apiserver-client");
   spec.set("usages", Value::array({"client auth"}));
   spec.set("expirationSeconds", std::chrono::duration_cast<std::chrono::seconds>(life).count());
@@ -122,7 +123,7 @@ Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, UserArgu
     }
     const std::string& signed_one = (*made)["status"]["certificate"].as_string();
     if (!signed_one.empty()) {
-      SKIFF_CO_TRY(std::string pem, pki::base64_decode(signed_one));
+      SKIFF_CO_TRY(std::string pem, base64_decode(signed_one));
       co_return pki::KeyPair{std::move(pem), key.to_pem()};
     }
     if (env.clock->now() > end) {

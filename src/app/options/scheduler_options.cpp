@@ -2,6 +2,7 @@
 
 #include "options/yaml_file.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -14,7 +15,7 @@ Result<scheduler::Options> load_scheduler_options(const std::string& file) {
   const auto document = read_yaml_file(file);
   if (!document) return annotate(document.error(), "--scheduler-config");
   const auto read_pem = [](const std::string& base64, const std::string& path) {
-    return path.empty() ? pki::base64_decode(base64) : files::read(path);
+    return path.empty() ? base64_decode(base64) : files::read(path);
   };
   auto configuration = scheduler::Configuration::parse(*document, read_pem);
   if (!configuration) return annotate(configuration.error(), flag);

@@ -5,6 +5,7 @@
 #include "controller.hpp"
 #include "network/endpoint_plan.hpp"
 #include "skiff/api/group_priority.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -206,7 +207,7 @@ Task<Result<void>> ApiServiceAvailability::probe(ObjectPtr api_service,
   options.tls.insecure_skip_verify = spec["insecureSkipTLSVerify"].as_bool();
   options.tls.server_name =
       spec["service"]["name"].as_string() + "." + spec["service"]["namespace"].as_string() + ".svc";
-  SKIFF_CO_TRY(options.tls.ca_pem, pki::base64_decode(spec["caBundle"].as_string()));
+  SKIFF_CO_TRY(options.tls.ca_pem, base64_decode(spec["caBundle"].as_string()));
   http::Client client(context_.env, std::move(options));
   const std::size_t first = context_.env.random->below(endpoints.size());
   Result<void> last;

@@ -2,13 +2,14 @@
 // is approved with the cluster's authority.
 #include "auth/certificate_plan.hpp"
 #include "controller.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 Result<pki::SigningRequest> wanted_by(const api::Object& request) {
-  SKIFF_TRY(const std::string pem, pki::base64_decode(request["spec"]["request"].as_string()));
+  SKIFF_TRY(const std::string pem, base64_decode(request["spec"]["request"].as_string()));
   return pki::SigningRequest::from_pem(pem);
 }
 
@@ -103,7 +104,7 @@ class Signer final : public RequestController {
   const char* decide(const api::Object& request, Value& status) override {
     const auto signed_pem = sign(request);
     if (signed_pem) {
-      status.set("certificate", pki::base64_encode(*signed_pem));
+      status.set("certificate", base64_encode(*signed_pem));
       return "status";
     }
     if (signed_pem.error().code == Code::not_found) return nullptr;  // another signer's

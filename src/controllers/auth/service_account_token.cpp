@@ -1,5 +1,6 @@
 #include "auth/service_account_token.hpp"
 
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::controllers {
@@ -59,11 +60,11 @@ class TokenController final : public LoopController {
     Value next = secret->root();
     next.member("metadata").member("annotations").set(kAccountUid, account->uid());
     Value& data = next.member("data");
-    data.set("ca.crt", pki::base64_encode(ca_pem_));
-    data.set("namespace", pki::base64_encode(key.ns));
+    data.set("ca.crt", base64_encode(ca_pem_));
+    data.set("namespace", base64_encode(key.ns));
     if (data["token"].as_string().empty()) {
       SKIFF_CO_TRY(const std::string token, co_await make_token(account, secret));
-      data.set("token", pki::base64_encode(token));
+      data.set("token", base64_encode(token));
     }
     if (next == secret->root()) co_return outcome;
     Ref at = resources::kSecrets.at(key);

@@ -2,6 +2,7 @@
 // then they are deleted.
 #include "controller.hpp"
 #include "objects.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::controllers {
@@ -28,7 +29,7 @@ class TokenCleaner final : public LoopController {
     if (!token || token->deleting()) co_return outcome;
     const std::string& data = (*token)["data"]["expiration"].as_string();
     if (data.empty()) co_return outcome;  // good for ever
-    const auto text = pki::base64_decode(data);
+    const auto text = base64_decode(data);
     const auto end = text ? parse_time(*text) : text.error();
     // One that cannot be read counts as expired, as it does when somebody uses it.
     if (end && now() < *end) {

@@ -3,6 +3,7 @@
 // is good and serves it.)
 #include "network/load_balancer_plan.hpp"
 #include "network/network.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/ingress/gateway_informers.hpp"
 #include "skiff/pki/keys.hpp"
@@ -121,8 +122,8 @@ Task<void> GatewayController::look_at_certificates() {
           certificates_[key] = "Secret not found";
           continue;
         }
-        const auto crt = pki::base64_decode((**secret)["data"]["tls.crt"].as_string());
-        const auto pem = pki::base64_decode((**secret)["data"]["tls.key"].as_string());
+        const auto crt = base64_decode((**secret)["data"]["tls.crt"].as_string());
+        const auto pem = base64_decode((**secret)["data"]["tls.key"].as_string());
         http::TlsIdentity identity;
         if (crt) identity.certificate_pem = *crt;
         if (pem) identity.key_pem = *pem;

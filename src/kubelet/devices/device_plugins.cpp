@@ -7,6 +7,7 @@
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/grpc/message.hpp"
 #include "skiff/pki/certificate.hpp"
 
@@ -287,7 +288,7 @@ void Devices::read_checkpoint() {
     grant.container = g["containerName"].as_string();
     grant.resource = g["resourceName"].as_string();
     for (const Value& id : g["deviceIDs"].items()) grant.ids.push_back(id.as_string());
-    const auto answer = pki::base64_decode(g["allocResp"].as_string());
+    const auto answer = base64_decode(g["allocResp"].as_string());
     if (!answer) continue;
     grant.answer = *answer;
     grant.settled = true;
@@ -305,7 +306,7 @@ void Devices::write_checkpoint() const {
     Value g = Value::object({{"podUID", grant.uid},
                              {"containerName", grant.container},
                              {"resourceName", grant.resource},
-                             {"allocResp", pki::base64_encode(grant.answer)},
+                             {"allocResp", base64_encode(grant.answer)},
                              {"reusable", grant.reusable}});
     g.set("deviceIDs", std::move(ids));
     all.push_back(std::move(g));

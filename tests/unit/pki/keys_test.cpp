@@ -5,6 +5,7 @@
 #include "skiff/pki/certificate.hpp"
 
 #include "ok.hpp"
+#include "skiff/base/text.hpp"
 
 using namespace skiff;
 using namespace skiff::pki;

@@ -4,6 +4,7 @@
 
 #include "cluster/raft_membership.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 #include "unit/app/fixture.hpp"
 
@@ -69,7 +70,7 @@ TEST_CASE("a token is good until it expires, for who knows its secret") {
   secret.member("data").erase("usage-skiff-join-server");
   CHECK_FALSE(check_token(secret, token.secret, now).has_value());
   secret = token_secret(token, now + std::chrono::hours(24), "test");
-  secret.member("data").set("expiration", pki::base64_encode("never"));
+  secret.member("data").set("expiration", base64_encode("never"));
   CHECK_FALSE(check_token(secret, token.secret, now).has_value());
 }
 
@@ -79,7 +80,7 @@ TEST_CASE("a token for nodes lets no server in") {
   const JoinToken token = make_join_token(random, std::string(64, 'a'));
   const api::Value secret =
       token_secret(token, now + std::chrono::hours(24), "test", Newcomer::agent);
-  CHECK(secret["data"]["usage-bootstrap-authentication"].as_string() == pki::base64_encode("true"));
+  CHECK(secret["data"]["usage-bootstrap-authentication"].as_string() == base64_encode("true"));
   CHECK_FALSE(check_token(secret, token.secret, now).has_value());
 }
 

@@ -3,6 +3,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "addons/helm_kinds.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::controllers {
@@ -52,8 +53,7 @@ TEST_CASE("a HelmChart becomes the Job that its image understands") {
   CHECK(variable(plan, "FAILURE_POLICY") == "reinstall");
   CHECK(variable(plan, "HTTP_PROXY") == "http://proxy");
   const Value& values = needed(plan, "Secret")["data"];
-  CHECK(*pki::base64_decode(values["HelmChartValuesContent"].as_string()) ==
-        "image: {tag: master}\n");
+  CHECK(*base64_decode(values["HelmChartValuesContent"].as_string()) == "image: {tag: master}\n");
   CHECK(needed(plan, "ClusterRoleBinding")["subjects"][std::size_t{0}]["name"].as_string() ==
         "helm-web");
   CHECK(plan.job["metadata"]["name"].as_string() == "helm-install-web");
