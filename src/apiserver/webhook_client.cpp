@@ -1,6 +1,7 @@
 #include "webhook_client.hpp"
 
 #include "proxy/service_resolver.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 #include "webhook_request.hpp"
 
@@ -47,7 +48,7 @@ std::shared_ptr<http::Client> WebhookClient::client_for(const std::string& ca_bu
   http::ClientOptions options;
   options.user_agent = "kube-apiserver-admission";
   options.tls.server_name = server_name;
-  if (const auto pem = pki::base64_decode(ca_bundle)) options.tls.ca_pem = *pem;
+  if (const auto pem = base64_decode(ca_bundle)) options.tls.ca_pem = *pem;
   auto client = std::make_shared<http::Client>(env_, std::move(options));
   return clients_.emplace(key, std::move(client)).first->second;
 }
@@ -81,11 +82,11 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
                                                           : answer.error().message);
   }
   if (answer->status < 200 || answer->status > 206) {
-    co_return Error{Code::internal, "failed to call webhook: the server answered with status " +
+    co_return Error{Code::internal, "failed to call webhook: the server returned status " +
                                         std::to_string(answer->status)};
   }
   auto parsed = api::parse_json(answer->body, {.max_bytes = kMaxAnswer});
-  if (!parsed) co_return failed("the answer is no JSON: " + parsed.error().message);
+  if (!parsed) co_return failed("the response is not valid JSON: " + parsed.error().message);
   co_return std::move(*parsed);
 }
 

@@ -4,6 +4,7 @@
 
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/pki/certificate.hpp"
 
@@ -29,7 +30,7 @@ NamespacedName service_of(const api::Object& slice) {
 }
 
 std::string text_of(const api::Object& secret, const char* key) {
-  auto text = pki::base64_decode(secret["data"][key].as_string());
+  auto text = base64_decode(secret["data"][key].as_string());
   return text ? std::move(*text) : std::string();
 }
 
@@ -165,7 +166,7 @@ std::optional<Identity> Catalog::identity_for(const Certificate& certificate) {
   std::string problem;
   Identity identity;
   if (!secret) {
-    problem = known ? "there is no such Secret" : "";
+    problem = known ? "Secret not found" : "";
   } else {
     identity = {certificate.ports, use.hosts, text_of(*secret, "tls.crt"),
                 text_of(*secret, "tls.key")};
@@ -174,7 +175,7 @@ std::optional<Identity> Catalog::identity_for(const Certificate& certificate) {
   }
   std::string& said = complaints_[use.secret];
   if (problem != said && !problem.empty()) {
-    log::warn("ingress", "a certificate is missing: the default one is shown",
+    log::warn("ingress", "failed to load TLS Secret; using the default certificate",
               {{"secret", use.secret.to_string()}, {"error", problem}});
   }
   said = problem;

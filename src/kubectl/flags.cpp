@@ -60,7 +60,10 @@ void Flags::add(std::string name, Target target, std::string value_name, std::st
                 char short_name) {
   flags_.push_back(
       {std::move(name), target, std::move(value_name), std::move(help), short_name, false});
+  flags_.back().heading = heading_;
 }
+
+void Flags::group(std::string heading) { heading_ = std::move(heading); }
 
 void Flags::imply(std::string_view name, std::string implied) {
   if (Flag* flag = find(name)) flag->implied = std::move(implied);
@@ -101,9 +104,9 @@ Result<void> Flags::set(Flag& flag, std::string_view value, std::string_view sho
   } else if (auto* number = std::get_if<std::int64_t*>(&flag.target)) {
     const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), **number);
     if (error != std::errc() || end != value.data() + value.size())
-      return refuse("want a whole number");
+      return refuse("expected an integer");
   } else if (auto* boolean = std::get_if<bool*>(&flag.target)) {
-    if (value != "true" && value != "false") return refuse("want true or false");
+    if (value != "true" && value != "false") return refuse("expected true or false");
     **boolean = value == "true";
   } else if (auto* repeated = std::get_if<Repeated*>(&flag.target)) {
     if (!flag.given) (*repeated)->values.clear();
@@ -175,7 +178,7 @@ Result<std::vector<std::string>> Flags::parse(std::span<const std::string> args)
 
 Result<void> Flags::load(const api::Value& document, std::string_view file) {
   if (!document.is_object() && !document.is_null()) {
-    return bad_request(std::string(file) + ": want a mapping of flag names to values");
+    return bad_request(std::string(file) + ": expected a mapping of flag names to values");
   }
   for (const auto& [key, value] : document.members()) {
     const std::string shown = std::string(file) + ": " + std::string(key);
@@ -188,18 +191,28 @@ Result<void> Flags::load(const api::Value& document, std::string_view file) {
 }
 
 std::string Flags::help() const {
-  std::vector<std::string> left;
-  std::size_t width = 0;
+  struct Section {
+    std::string heading;
+    std::size_t width = 0;
+    std::vector<std::pair<std::string, std::string>> rows = {};
+  };
+  std::vector<Section> sections;
   for (const Flag& f : flags_) {
     std::string text = f.short_name != '\0' ? std::string("-") + f.short_name + ", " : "    ";
     text += "--" + f.name;
     if (!f.value_name.empty()) text += " " + f.value_name;
-    width = std::max(width, text.size());
-    left.push_back(std::move(text));
+    auto section = std::find_if(sections.begin(), sections.end(),
+                                [&](const Section& s) { return s.heading == f.heading; });
+    if (section == sections.end()) section = sections.insert(section, Section{f.heading});
+    section->width = std::max(section->width, text.size());
+    section->rows.emplace_back(std::move(text), f.help);
   }
   std::string out;
-  for (std::size_t i = 0; i < flags_.size(); ++i) {
-    out += "  " + left[i] + std::string(width - left[i].size() + 2, ' ') + flags_[i].help + "\n";
+  for (const Section& section : sections) {
+    if (!section.heading.empty()) out += (out.empty() ? "" : "\n") + section.heading + ":\n";
+    for (const auto& [name, description] : section.rows) {
+      out += "  " + name + std::string(section.width - name.size() + 2, ' ') + description + "\n";
+    }
   }
   return out;
 }

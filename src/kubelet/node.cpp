@@ -9,6 +9,7 @@
 #include <filesystem>
 #include "eviction/pressure.hpp"
 #include "pod/status_writer.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/linux/cgroup.hpp"
 
@@ -78,9 +79,7 @@ Value taint(const std::string& text) {
 
 // As after a sleep or a cut cable. Its pods are evicted unless it speaks up.
 bool is_thought_silent(const api::Object& node) {
-  return std::ranges::any_of(node["status"]["conditions"].items(), [](const Value& c) {
-    return c["type"].as_string() == "Ready" && c["status"].as_string() == "Unknown";
-  });
+  return api::find_condition(node["status"], "Ready")["status"].as_string() == "Unknown";
 }
 
 }  // namespace
@@ -287,7 +286,8 @@ Task<void> NodeReporter::register_node() {
     }
     if (known && !network_ready_) co_return;
     if (known && co_await write_status()) co_return;
-    if (!known) log::warn("kubelet", "node not registered yet", {{"error", known.error()}});
+    if (!known)
+      log::warn("kubelet", "failed to register node; retrying", {{"error", known.error()}});
     co_await env_.clock->sleep_for(1s);
   }
 }
@@ -296,7 +296,7 @@ Task<void> NodeReporter::report() {
   for (;;) {
     const Result<void> written = co_await write_status();
     if (written) co_return;
-    log::warn("kubelet", "node status not written", {{"error", written.error()}});
+    log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
     co_await env_.clock->sleep_for(1s);
   }
 }
@@ -370,7 +370,7 @@ Task<void> NodeReporter::renew_lease() {
     lease_ = (*written)->root();
   } else {
     lease_ = Value();  // conflict or gone: read it anew
-    log::debug("kubelet", "lease not renewed", {{"error", written.error()}});
+    log::debug("kubelet", "failed to renew node lease", {{"error", written.error()}});
   }
 }
 
@@ -383,7 +383,8 @@ Task<void> NodeReporter::run() {
     // A node whose network is late is first reported when that is there, or takes too long.
     if (reported_ && due) {
       const Result<void> written = co_await write_status();
-      if (!written) log::warn("kubelet", "node status not written", {{"error", written.error()}});
+      if (!written)
+        log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
     }
     co_await env_.clock->sleep_for(kLeaseInterval);
   }

@@ -4,7 +4,7 @@
 
 #include "skiff/http/message.hpp"
 #include "skiff/store/checksum.hpp"
-#include "storage/old_checksum.hpp"
+#include "skiff/store/format.hpp"
 
 namespace skiff::raft {
 
@@ -12,7 +12,7 @@ using store::Record;
 
 namespace {
 
-constexpr char kRecordsVersion = 2;  // 1 had another checksum
+constexpr char kRecordsVersion = 2;
 constexpr std::size_t kMaxServers = 64;
 
 constexpr std::uint64_t kErase = 1;
@@ -20,7 +20,7 @@ constexpr std::uint64_t kVolatile = 2;
 constexpr std::uint64_t kSealed = 4;
 constexpr std::uint64_t kAuthor = 8;
 
-Error damaged(std::string_view what) { return {Code::internal, std::string(what) + " is damaged"}; }
+Error damaged(std::string_view what) { return {Code::internal, std::string(what) + " is corrupt"}; }
 
 void put_attributes(std::string& out, const store::Attributes& attributes) {
   put_number(out, attributes.size());
@@ -103,13 +103,14 @@ std::string encode_records(std::span<const Record> records, const store::Sealer*
 
 Result<std::vector<Record>> decode_records(std::string_view bytes, const store::Sealer* sealer) {
   if (bytes.empty()) return damaged("an entry of the log");
-  if (bytes.front() < 1 || bytes.front() > kRecordsVersion) {
+  if (bytes.front() == 1) return store::obsolete_format("a Raft log entry");
+  if (bytes.front() != kRecordsVersion) {
     return Error{Code::internal,
-                 "an entry of the log was written by a newer skiff: update this server"};
+                 "an entry of the log was written by a newer skiff: upgrade this server"};
   }
   if (bytes.size() < 9) return damaged("an entry of the log");
   const std::string_view body = bytes.substr(9);
-  const std::uint64_t sum = bytes.front() == 1 ? old_checksum(body) : store::checksum(body);
+  const std::uint64_t sum = store::checksum(body);
   if (get_fixed(bytes.data() + 1, 8) != sum) return damaged("an entry of the log");
   WireReader in(body);
   std::vector<Record> out;
@@ -161,7 +162,7 @@ Result<std::vector<store::Op>> get_ops(WireReader& in) {
     if (op.revision_slot != store::kNoSlot && op.revision_slot > op.value.size()) in.fail();
     out.push_back(std::move(op));
   }
-  if (!in.ok()) return Error{Code::bad_request, "forwarded writes are damaged"};
+  if (!in.ok()) return Error{Code::bad_request, "forwarded writes are corrupt"};
   return out;
 }
 

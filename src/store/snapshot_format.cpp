@@ -1,6 +1,5 @@
 #include "snapshot_format.hpp"
 
-#include "old_checksum.hpp"
 #include "record_codec.hpp"
 #include "skiff/store/checksum.hpp"
 
@@ -28,10 +27,9 @@ std::uint64_t get_number(std::string_view in) {
   return n;
 }
 
-std::uint64_t block_checksum(int format, std::uint32_t type, std::uint64_t index,
-                             std::string_view body) {
+std::uint64_t block_checksum(std::uint32_t type, std::uint64_t index, std::string_view body) {
   const std::uint64_t place = index << 8 | type;
-  return format == 1 ? old_checksum(body, place) : checksum(body, place);
+  return checksum(body, place);
 }
 
 std::string encode_block(BlockType type, std::uint64_t index, std::string_view body) {
@@ -40,7 +38,7 @@ std::string encode_block(BlockType type, std::uint64_t index, std::string_view b
   out.reserve(kSnapshotBlockHead + body.size());
   put_number(out, number, 4);
   put_number(out, body.size(), 4);
-  put_number(out, block_checksum(kSnapshotFormat, number, index, body), 8);
+  put_number(out, block_checksum(number, index, body), 8);
   return out.append(body);
 }
 
@@ -61,7 +59,7 @@ void put_record(std::string& out, const Item& item, const Sealer* sealer) {
 }
 
 Result<Record> get_record(std::string_view& in, const Sealer* sealer) {
-  const Error bad{Code::invalid, "a record that cannot be read"};
+  const Error bad{Code::invalid, "an unreadable record"};
   std::uint64_t flags = 0;
   std::uint64_t created = 0;
   std::uint64_t modified = 0;
@@ -80,9 +78,9 @@ Result<Record> get_record(std::string_view& in, const Sealer* sealer) {
   if (flags == 0) {
     item->value = value;
   } else if (sealer == nullptr) {
-    return Error{Code::invalid,
-                 "encrypted values and no key was given: give the key that was "
-                 "used when it was taken"};
+    return Error{
+        Code::invalid,
+        "encrypted values and no key was given; provide the key that was in use when it was taken"};
   } else {
     auto opened = sealer->open(key, value);
     if (!opened) return annotate(opened.error(), item->key);

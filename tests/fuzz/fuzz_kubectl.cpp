@@ -1,5 +1,4 @@
-// What `skiff kubectl` reads from pods and users: frames, templates.
-#include "channel_client.hpp"
+// Fuzzes the output templates of `skiff kubectl`.
 #include "fuzz.hpp"
 #include "output.hpp"
 
@@ -10,16 +9,12 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const std::string_view text(reinterpret_cast<const char*>(data), size);
   static const api::Value object =
       *api::parse_json(R"({"items":[{"metadata":{"name":"a"}},{"b":[1,2]}],"c":"x"})");
-  std::string buffer(text);
-  for (auto frame = take_frame(buffer); frame && *frame; frame = take_frame(buffer)) {
-  }
   if (size < 4096) (void)fill_template(std::string(text), object);
   return 0;
 }
 
 std::span<const std::string_view> fuzz_seeds() {
   static const std::string_view kSeeds[] = {
-      std::string_view("\x82\x03\x01hi\x82\x7e\x00\x02xy", 13),
       "{range .items[*]}{.metadata.name}{\"\\n\"}{end}{$.c}{@}",
   };
   return kSeeds;

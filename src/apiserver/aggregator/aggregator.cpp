@@ -1,6 +1,8 @@
 #include "aggregator/aggregator.hpp"
 
 #include "proxy/service_resolver.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver {
@@ -11,12 +13,7 @@ using api::Value;
 constexpr Duration kAvailabilityTimeout = 5s;
 constexpr std::string_view kOwnGroup = "apiregistration.k8s.io";
 
-bool is_available(const Value& doc) {
-  for (const Value& c : doc["status"]["conditions"].items()) {
-    if (c["type"].as_string() == "Available") return c["status"].as_string() == "True";
-  }
-  return false;
-}
+bool is_available(const Value& doc) { return api::is_condition_true(doc, "Available"); }
 
 }  // namespace
 
@@ -27,7 +24,7 @@ std::shared_ptr<http::Client> Aggregator::connect(const Value& spec) const {
   options.tls.insecure_skip_verify = spec["insecureSkipTLSVerify"].as_bool();
   options.tls.server_name =
       service["name"].as_string() + "." + service["namespace"].as_string() + ".svc";
-  if (const auto pem = pki::base64_decode(spec["caBundle"].as_string())) options.tls.ca_pem = *pem;
+  if (const auto pem = base64_decode(spec["caBundle"].as_string())) options.tls.ca_pem = *pem;
   return std::make_shared<http::Client>(env_, std::move(options));
 }
 

@@ -1,5 +1,6 @@
 // Service account tokens: JSON Web Tokens with the claims kube-apiserver writes (KEP-1205).
 #include "skiff/apiserver/apiserver.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -36,8 +37,7 @@ Result<Value> payload(std::string_view token) {
   const auto first = token.find('.');
   const auto second = first == std::string_view::npos ? first : token.find('.', first + 1);
   if (second == std::string_view::npos) return refused("the token is not a JSON Web Token");
-  SKIFF_TRY(const std::string json,
-            pki::base64url_decode(token.substr(first + 1, second - first - 1)));
+  SKIFF_TRY(const std::string json, base64url_decode(token.substr(first + 1, second - first - 1)));
   return api::parse_json(json);
 }
 
@@ -115,7 +115,7 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
   SKIFF_TRY(const pki::VerifiedToken verified, pki::verify_token(token, state_->keys));
   SKIFF_TRY(const Value claims, api::parse_json(verified.claims_json));
   if (claims["iss"].as_string() != state_->options.issuer) {
-    return refused("the token was issued by somebody else");
+    return refused("the token has an unknown issuer");
   }
   const std::int64_t now = seconds(state_->env.clock->wall());
   if (claims["exp"].as_int() <= now - kLeeway) return refused("service account token has expired");
@@ -127,14 +127,14 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
   for (const std::string& a : audiences_of(claims["aud"])) {
     if (std::find(wanted.begin(), wanted.end(), a) != wanted.end()) out.audiences.push_back(a);
   }
-  if (out.audiences.empty()) return refused("token audiences do not fit this server");
+  if (out.audiences.empty()) return refused("token audiences do not match this server");
   const Value& bound = claims["kubernetes.io"];
   out.ns = bound["namespace"].as_string();
   out.name = bound["serviceaccount"]["name"].as_string();
   out.uid = bound["serviceaccount"]["uid"].as_string();
   if (out.ns.empty() || out.name.empty() ||
       claims["sub"].as_string() != std::string(kSubject) + out.ns + ":" + out.name) {
-    return refused("the token speaks for no service account");
+    return refused("the token does not identify a service account");
   }
   for (const auto& [kind, member] :
        {std::pair("Pod", "pod"), std::pair("Secret", "secret"), std::pair("Node", "node")}) {

@@ -4,6 +4,7 @@
 #include <set>
 
 #include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/linux/netlink.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -170,20 +171,20 @@ Task<void> keep_identity_fresh(Env env, ServerOptions options, std::string servi
     const Result<Identity> fresh = co_await env.blocking->run(make);
     if (!fresh || fresh->renew_at <= now) {
       const std::string why =
-          fresh ? "the certificate authority itself is about to expire" : fresh.error().message;
-      log::error("app", "certificates cannot be renewed; trying again", {{"error", why}});
+          fresh ? "the CA certificate is about to expire" : fresh.error().message;
+      log::error("app", "failed to renew certificates; retrying", {{"error", why}});
       co_await env.clock->sleep_for(kRetry);
       continue;
     }
     renew_at = fresh->renew_at;
     renewed(*fresh);
-    log::info("app", "certificates renewed", {{"next", format_time(renew_at)}});
+    log::info("app", "certificates renewed", {{"next_renewal", format_time(renew_at)}});
   }
 }
 
 std::string make_kubeconfig(const std::string& ca_pem, const std::string& user,
                             const pki::KeyPair& pair, const std::string& server) {
-  const auto data = [](const std::string& pem) { return pki::base64_encode(pem); };
+  const auto data = [](const std::string& pem) { return base64_encode(pem); };
   // Every server's certificate says "kubernetes", whatever address it is reached by.
   return "apiVersion: v1\nkind: Config\nclusters:\n- name: skiff\n  cluster:\n    server: " +
          server +

@@ -7,6 +7,8 @@
 
 #include "cmd/commands.hpp"
 #include "simulation/report.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/app/cluster.hpp"
 #include "skiff/kubectl/flags.hpp"
@@ -21,13 +23,6 @@ using client::resources::kNodes;
 using client::resources::kPods;
 
 constexpr int kSamples = 240;
-
-bool is_ready(const Value& object) {
-  const auto all = object["status"]["conditions"].items();
-  return std::any_of(all.begin(), all.end(), [](const Value& c) {
-    return c["type"].as_string() == "Ready" && c["status"].as_string() == "True";
-  });
-}
 
 struct Amount {
   Quantity cpu;
@@ -57,7 +52,7 @@ void count_pod(const Value& pod, SimSample& out) {
   } else if (pod["spec"]["nodeName"].as_string().empty()) {
     ++out.pending;
   } else {
-    ++(is_ready(pod) ? out.running : out.starting);
+    ++(api::is_ready(pod) ? out.running : out.starting);
   }
 }
 
@@ -68,7 +63,7 @@ SimSample look(Cluster& cluster, Duration at) {
   Amount there;
   std::set<std::string> ready;
   for (const api::ObjectPtr& node : all_of(cluster, kNodes)) {
-    if (!is_ready(node->root())) continue;
+    if (!api::is_ready(node->root())) continue;
     ready.insert(node->name());
     there.add(api::amounts_of((*node)["status"]["allocatable"]));
   }
@@ -76,7 +71,7 @@ SimSample look(Cluster& cluster, Duration at) {
   for (const api::ObjectPtr& pod : all_of(cluster, kPods)) {
     count_pod(pod->root(), out);
     const std::string& phase = (*pod)["status"]["phase"].as_string();
-    const bool over = phase == "Succeeded" || phase == "Failed";
+    const bool over = api::is_terminal_phase(phase);
     if (!over && ready.contains((*pod)["spec"]["nodeName"].as_string())) {
       wanted.add(api::pod_requests(pod->root()));
     }
@@ -176,16 +171,19 @@ int sim_main(std::vector<std::string> args) {
   std::int64_t seed = -1;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("html", &html, "FILE", "also write a page with charts");
-  flags.add("seed", &seed, "N", "instead of the file's: other names, other choices among equals");
-  flags.add("help", &help, "", "show this", 'h');
+  flags.add("html", &html, "FILE", "write an HTML report with charts to this file");
+  flags.add("seed", &seed, "N",
+            "random seed for generated names and tie-breaking (default: the scenario's seed)");
+  flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest || help || rest->size() != 1) {
-    std::fprintf(help ? stdout : stderr,
-                 "usage: skiff sim FILE [FLAGS]\n\n"
-                 "Plays a cluster in virtual time: the real API, scheduler and controllers, with "
-                 "simulated nodes. The same file and seed give the same outcome.\n\nFlags:\n%s",
-                 flags.help().c_str());
+    std::fprintf(
+        help ? stdout : stderr,
+        "usage: skiff sim FILE [FLAGS]\n\n"
+        "Simulates a cluster in virtual time, using the real API server, scheduler and controllers "
+        "with simulated nodes. The same file and seed give the same result.\n\n"
+        "Flags:\n%s",
+        flags.help().c_str());
     return help ? 0 : 1;
   }
   log::set_level(log::Level::error);  // what happens is in the report
@@ -199,7 +197,7 @@ int sim_main(std::vector<std::string> args) {
   std::ofstream out(html);
   out << as_html(*report);
   out.close();
-  if (!out) return fail_sim({Code::unavailable, "cannot write " + html});
+  if (!out) return fail_sim({Code::unavailable, "failed to write " + html});
   std::printf("\nCharts: %s\n", html.c_str());
   return 0;
 }

@@ -18,21 +18,20 @@ http::Response as_json(int status, const api::Value& document) {
   return http::Response::make(status, "application/json", std::move(body));
 }
 
-Error unknown() { return {Code::not_found, "skiff serves nothing there"}; }
+Error unknown() { return {Code::not_found, "unknown skiff API path"}; }
 
 }  // namespace
 
 ClusterApi::ClusterApi(Env env, const ServerOptions& options, const Identity& identity,
                        registry::Registry& registry, Encryption& encryption,
-                       const ServerSnapshots& snapshots, ServerGroup* cluster, Siblings* siblings)
+                       const ServerSnapshots& snapshots, ClusterMembership& membership)
     : env_(env),
       options_(options),
       identity_(identity),
       registry_(registry),
       encryption_(encryption),
       snapshots_(snapshots),
-      cluster_(cluster),
-      siblings_(siblings) {}
+      membership_(membership) {}
 
 Task<void> ClusterApi::handle(http::Request request, http::Exchange& exchange) {
   const Answer result = co_await answer(&request);
@@ -57,14 +56,8 @@ Task<ClusterApi::Answer> ClusterApi::answer(const http::Request* request) {
   }
   constexpr std::string_view kServers = "servers/";
   if (path.starts_with(kServers) && method == http::Method::delete_) {
-    if (siblings_) {
-      co_return Error{Code::conflict,
-                      "servers over one etcd come and go: stop it, and it is gone from the list"};
-    }
-    if (!cluster_) {
-      co_return Error{Code::conflict, "this server runs alone: there is none to remove"};
-    }
-    SKIFF_CO_CHECK(co_await cluster_->remove(path.substr(kServers.size())));
+    auto removing = membership_.remove(path.substr(kServers.size()));
+    SKIFF_CO_CHECK(co_await std::move(removing));
     co_return api::Value::object({{"removed", path.substr(kServers.size())}});
   }
   if (path.starts_with("encryption")) co_return co_await encryption(request, path);
@@ -72,13 +65,13 @@ Task<ClusterApi::Answer> ClusterApi::answer(const http::Request* request) {
 }
 
 Task<ClusterApi::Answer> ClusterApi::join(const http::Request* request) {
-  if (!cluster_ && !siblings_) {
+  if (!membership_.shared()) {
     co_return Error{Code::conflict,
-                    "that server runs alone: start it again with --cluster-init, which keeps all "
-                    "its data, and then join"};
+                    "the target is a single server; restart it with --cluster-init, which keeps "
+                    "its data, then join"};
   }
   const auto body = api::parse_json(request->body);
-  if (!body) co_return Error{Code::bad_request, "the request is no JSON"};
+  if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
   const std::string token = (*body)["token"].as_string();
   const std::size_t dot = token.find('.');
   const std::string id = token.substr(0, dot);
@@ -90,7 +83,7 @@ Task<ClusterApi::Answer> ClusterApi::join(const http::Request* request) {
   SKIFF_CO_CHECK(
       check_token(secret ? registry::object_of(*secret)->root() : none, shown, env_.clock->wall()));
   const auto theirs = parse_time((*body)["time"].as_string());
-  if (!theirs) co_return Error{Code::bad_request, "the request does not say what time it is"};
+  if (!theirs) co_return Error{Code::bad_request, "the request has no valid timestamp"};
   SKIFF_CO_CHECK(check_clocks(*theirs, env_.clock->wall()));
   SKIFF_CO_CHECK(check_settings((*body)["settings"], cluster_settings(options_)));
   ServerRecord newcomer;
@@ -103,14 +96,10 @@ Task<ClusterApi::Answer> ClusterApi::join(const http::Request* request) {
   if (bad_name || !url || !url->tls) {
     co_return Error{Code::bad_request, "the request lacks a name or an https address"};
   }
-  if (siblings_) {
-    const std::string name = newcomer.name;
-    SKIFF_CO_CHECK(co_await siblings_->admit(name));
-  } else {
-    SKIFF_CO_CHECK(co_await cluster_->admit(newcomer));
-  }
+  auto admitting = membership_.admit(newcomer);
+  SKIFF_CO_CHECK(co_await std::move(admitting));
   SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
-  log::info("app", "a server joins", {{"name", newcomer.name}, {"address", newcomer.address}});
+  log::info("app", "server is joining", {{"name", newcomer.name}, {"address", newcomer.address}});
   co_return api::Value::object({{"ca", ca.certificate_pem},
                                 {"caKey", ca.key_pem},
                                 {"serviceAccountKey", identity_.service_account_key_pem},
@@ -132,7 +121,7 @@ Task<ClusterApi::Answer> ClusterApi::node_certificate(const http::Request* reque
   const bool node = subject.organizations == std::vector<std::string>{"system:nodes"} &&
                     subject.common_name.starts_with(kNode);
   if (!node || wanted.public_key_pem != old.public_key().to_pem()) {
-    co_return Error{Code::unauthorized, "that is not the certificate and the key of a node"};
+    co_return Error{Code::unauthorized, "invalid node certificate or key"};
   }
   const std::string name = subject.common_name.substr(kNode.size());
   if (!registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""})) {
@@ -148,23 +137,8 @@ Task<ClusterApi::Answer> ClusterApi::node_certificate(const http::Request* reque
   leaf.lifetime = std::chrono::hours(1);
   SKIFF_CO_TRY(std::string fresh,
                authority.sign(*env_.clock, *env_.random, old.public_key(), leaf));
-  log::info("app", "a node comes back with an expired certificate", {{"node", name}});
+  log::info("app", "renewing an expired node certificate", {{"node", name}});
   co_return api::Value::object({{"certificate", std::move(fresh)}});
-}
-
-api::Value ClusterApi::alone() const {
-  api::Value server = api::Value::object({{"name", options_.node_name},
-                                          {"address", options_.own_url()},
-                                          {"role", "alone"},
-                                          {"self", true},
-                                          {"healthy", !registry_.store().failing().has_value()},
-                                          {"lag", 0},
-                                          {"version", kubernetes_version()}});
-  if (const auto error = registry_.store().failing()) server.set("trouble", error->message);
-  api::Value out = api::Value::object();
-  out.set("quorum", true);
-  out.set("servers", api::Value::array({std::move(server)}));
-  return out;
 }
 
 Task<ClusterApi::Answer> ClusterApi::status(bool local) {
@@ -176,20 +150,14 @@ Task<ClusterApi::Answer> ClusterApi::status(bool local) {
 }
 
 Task<ClusterApi::Answer> ClusterApi::servers(bool local) {
-  api::Value out;
-  if (siblings_) {
-    out = co_await siblings_->status();
-  } else {
-    out = cluster_ ? cluster_->status() : alone();
-  }
-  out.set("datastore", cluster_ ? "raft" : options_.datastore);
+  api::Value out = co_await membership_.report();
   out.set("revision", registry_.store().revision());
   out.set("compacted", registry_.store().compacted());
   out.set("answeredBy", options_.node_name);
   const auto turn = std::chrono::duration_cast<std::chrono::milliseconds>(LoopTurns::longest());
   out.set("longestTurnMs", static_cast<std::int64_t>(turn.count()));
   // How far behind the others are only the leader knows.
-  const std::string leader = cluster_ && !local ? cluster_->leader_address() : "";
+  const std::string leader = local ? "" : membership_.leader_address();
   if (leader.empty()) co_return out;
   http::ClientOptions o;
   o.tls.ca_pem = identity_.ca_pem;
@@ -216,7 +184,7 @@ Task<ClusterApi::Answer> ClusterApi::encryption(const http::Request* request, st
   }
   if (what == "encryption/keys" && post) {
     const auto body = api::parse_json(request->body);
-    if (!body) co_return Error{Code::bad_request, "the request is no JSON"};
+    if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
     std::string key = (*body)["key"].as_string();
     const bool seal = (*body)["seal"].as_bool();
     SKIFF_CO_CHECK(co_await encryption_.add_key(std::move(key), seal));

@@ -5,8 +5,7 @@
 #include "backup/server_snapshots.hpp"
 #include "cluster/certificates.hpp"
 #include "cluster/encryption.hpp"
-#include "cluster/etcd_membership.hpp"
-#include "cluster/raft_membership.hpp"
+#include "cluster/membership.hpp"
 #include "node/worker.hpp"
 #include "options/access_options.hpp"
 #include "options/scheduler_options.hpp"
@@ -21,11 +20,12 @@
 #include "server/leader.hpp"
 #include "server/manifests.hpp"
 #include "server/mux.hpp"
-#include "server/store.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/loop_turns.hpp"
 #include "skiff/kubectl/kubeconfig_file.hpp"
+#include "skiff/raft/http_network.hpp"
+#include "skiff/store/format.hpp"
 #include "tunnel/server.hpp"
 
 namespace skiff::app {
@@ -68,8 +68,8 @@ class Server {
       *exit_code = 1;
     } else if (options_.cluster_reset) {
       std::printf(
-          "This server is a cluster of its own again. Start it without --cluster-reset; the "
-          "others can only come back with empty data directories.\n");
+          "Cluster reset: this server is now the only member. Start it without --cluster-reset, "
+          "then rejoin the other servers with empty data directories.\n");
     } else {
       log::info("app", "skiff is ready",
                 {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
@@ -102,21 +102,20 @@ class Server {
     choose_node_ip();
     SKIFF_CO_TRY(scheduler_, load_scheduler_options(options_.scheduler_config));
     SKIFF_CO_TRY(simulated_, load_simulated_options(options_));
+    if (options_.datastore == "sqlite") {  // before anything is written to the data directory
+      SKIFF_CO_CHECK(store::reject_obsolete_database(options_.data_dir + "/state.db"));
+    }
     SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
     // One that lives on is refused below, by whoever can say what it is in the way of.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
-    if (options_.external_datastore()) {
-      siblings_ = std::make_unique<Siblings>(env_, options_);
-      SKIFF_CO_CHECK(co_await siblings_->prepare());
-    } else if (ServerGroup::shares(options_)) {
-      cluster_ = std::make_unique<ServerGroup>(env_, options_);
-      SKIFF_CO_CHECK(co_await cluster_->prepare());
-    }
+    membership_ = make_membership(env_, options_);
+    SKIFF_CO_CHECK(co_await membership_->prepare());
     service_ip_ = netlink::nth_address(ranges_.service.list.front(), 1).to_string();
     SKIFF_CO_TRY(identity_, load_or_make_identity(env_, options_, service_ip_));
     SKIFF_CO_TRY(encryption_, Encryption::open(env_, options_));
     SKIFF_CO_CHECK(co_await open());
-    if (options_.cluster_reset) co_return co_await cluster_->forget_others(store_.get());
+    if (options_.cluster_reset) co_return co_await membership_->forget_others(store_.get());
+    co_await membership_->wait_for_state(store_.get());
     SKIFF_CO_CHECK(co_await start_api());
     SKIFF_CO_CHECK(write_kubeconfigs());
     co_return co_await start_parts();
@@ -148,7 +147,7 @@ class Server {
       const bool good = range.length >= 8 && range.length <= (v6 ? 126 : 30);
       if (good || !runs_network()) continue;
       return Error{Code::bad_request,
-                   "--cluster-cidr " + range.to_string() + ": want a prefix from /8 to " +
+                   "--cluster-cidr " + range.to_string() + ": expected a prefix from /8 to " +
                        (v6 ? "/126, such as fd00:42::/56" : "/30, such as 10.42.0.0/16")};
     }
     return {};
@@ -169,28 +168,16 @@ class Server {
 
   // Servers of a cluster must hear each other before a store over their log can answer.
   Task<Result<void>> open() {
-    if (cluster_) {
-      front_.mount(std::string(raft::kRaftPath), &cluster_->connect(identity_));
+    SKIFF_CO_TRY(http::Handler * peers, membership_->connect(identity_));
+    if (peers) {
+      front_.mount(std::string(raft::kRaftPath), peers);
       SKIFF_CO_CHECK(listen());
     }
-    etcd::EtcdOptions etcd;
-    if (siblings_) {
-      SKIFF_CO_CHECK(siblings_->connect(identity_));
-      etcd = siblings_->settings();
-    }
-    SKIFF_CO_TRY(store_, co_await open_store(env_, options_, encryption_->sealer(), cluster_.get(),
-                                             std::move(etcd)));
-    if (!cluster_) SKIFF_CO_CHECK(listen());
-    if (!cluster_ || options_.cluster_reset || cluster_->arrived()) co_return Result<void>();
-    // A newcomer knows nothing yet; what is built on the store begins with the cluster's state.
-    log::info("app", "waiting for the cluster's state");
-    for (;;) {
-      if (cluster_->arrived()) {
-        const auto current = co_await store_->barrier();
-        if (current) co_return Result<void>();
-      }
-      co_await clock_.sleep_for(100ms);
-    }
+    SKIFF_CO_TRY(auto log, membership_->open_log(encryption_->sealer()));
+    const store::StoreOptions store_options;
+    SKIFF_CO_TRY(store_, co_await store::Store::open(env_, std::move(log), store_options));
+    if (!listening_) SKIFF_CO_CHECK(listen());
+    co_return Result<void>();
   }
 
   Result<registry::Options> registry_options() {
@@ -202,9 +189,9 @@ class Server {
         dash == std::string::npos ? 0 : std::atoi(options_.node_ports.c_str() + dash + 1);
     if (o.node_port_min < 1 || o.node_port_max > 65535 || o.node_port_max < o.node_port_min) {
       return Error{Code::bad_request, "--service-node-port-range " + options_.node_ports +
-                                          ": want FIRST-LAST, such as 30000-32767"};
+                                          ": expected FIRST-LAST, such as 30000-32767"};
     }
-    o.shared = cluster_ || siblings_;
+    o.shared = membership_->shared();
     // Of several servers, the leader lists those that answer.
     // default/kubernetes has the family of the first range, and so must its endpoint.
     const bool v6 = ranges_.service.list.front().address.v6;
@@ -262,10 +249,9 @@ class Server {
     api_options.backups = snapshots_.get();
     api_ = std::make_unique<apiserver::ApiServer>(env_, *registry_, tokens_.get(),
                                                   std::move(api_options));
-    if (cluster_) cluster_->know(*registry_);
-    if (siblings_) siblings_->know(*registry_);
+    membership_->know(*registry_);
     own_api_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_, *encryption_,
-                                            *snapshots_, cluster_.get(), siblings_.get());
+                                            *snapshots_, *membership_);
     for (const std::string_view path : ClusterApi::kBootstrapPaths) {
       front_.mount(std::string(path), own_api_.get());
     }
@@ -283,8 +269,7 @@ class Server {
     store::Store* store = store_.get();
     apiserver::HealthCheck check;
     check.name = "store";
-    const char* none = siblings_ ? "etcd does not answer: reads may be stale, writes fail"
-                                 : "no quorum: reads may be stale, writes fail";
+    const std::string none = membership_->outage_cause() + ": reads may be stale, writes fail";
     check.check = [store, none]() -> Result<void> {
       if (const auto error = store->failing()) return *error;
       if (store->decider() != store::Decider::nobody) return {};
@@ -305,23 +290,21 @@ class Server {
 
   Task<Result<void>> start_parts() {
     leader_ = std::make_unique<Leader>(env_, *registry_, *api_, options_, scheduler_, simulated_,
-                                       identity_, siblings_ ? &siblings_->election() : nullptr);
+                                       identity_, membership_->election());
     leader_->start();
     node_client_ = std::make_unique<AggregatedClient>(*registry_, *api_,
                                                       registry::node_user(options_.node_name));
     worker_ = std::make_unique<Worker>(env_, options_, ranges_, *node_client_);
     SKIFF_CO_CHECK(co_await worker_->make(identity_));
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
-    if (cluster_) cluster_->start(core_, [this] { end(); });
-    if (siblings_) siblings_->start();
-    ServerGroup* cluster = cluster_.get();
-    encryption_->start(core_, *store_, [cluster] { return !cluster || cluster->settled(); });
+    membership_->start(core_, [this] { end(); });
+    encryption_->start(core_, *store_, [this] { return membership_->settled(); });
     core_.spawn("certificates",
                 keep_identity_fresh(env_, options_, service_ip_, identity_.renew_at,
                                     [this](const Identity& fresh) { adopt(fresh); }));
     snapshots_->start(core_, *registry_);
     // Servers of a cluster know each other by their addresses.
-    if (chose_address_ && !cluster_ && !siblings_) core_.spawn("own address", follow_address());
+    if (chose_address_ && !membership_->shared()) core_.spawn("own address", follow_address());
     if (options_.fork) {
       fork_client_ =
           std::make_unique<registry::DirectClient>(*registry_, registry::master_user("skiff:fork"));
@@ -349,14 +332,14 @@ class Server {
     identity_ = fresh;
     const auto told = [](const char* who, const Result<void>& ok) {
       if (!ok)
-        log::error("app", "a renewed certificate is not used",
-                   {{"by", who}, {"error", ok.error()}});
+        log::error("app", "failed to load the renewed certificate",
+                   {{"component", who}, {"error", ok.error()}});
     };
-    told("the API", https_->set_tls(api_tls(fresh)));
-    told("calls to nodes", nodes_->set_tls(node_client_tls(fresh)));
+    told("API server", https_->set_tls(api_tls(fresh)));
+    told("kubelet client", nodes_->set_tls(node_client_tls(fresh)));
     told("the kubeconfig", write_kubeconfigs());
     api_->set_front_proxy(tls_identity(fresh.front_proxy));
-    if (cluster_) told("the other servers", cluster_->set_identity(fresh));
+    told("Raft transport", membership_->set_identity(fresh));
     worker_->set_identity(fresh);
   }
 
@@ -369,8 +352,7 @@ class Server {
   // of a new start, and it leaves none of them behind.
   Task<void> follow_address() {
     co_await address_lost(&clock_, options_.node_ip, "skiff0", true);
-    log::info("app", "this machine's address has changed: starting anew",
-              {{"lost", options_.node_ip}});
+    log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     address_lost_ = true;
     end();
   }
@@ -386,7 +368,9 @@ class Server {
     for (;;) {
       co_await signals.async_wait(asio::use_awaitable);
       const Result<void> read = co_await encryption_->reload();
-      if (!read) log::error("app", "encryption keys stay as they were", {{"error", read.error()}});
+      if (!read)
+        log::error("app", "failed to reload encryption keys; keeping the current keys",
+                   {{"error", read.error()}});
     }
   }
 
@@ -405,22 +389,22 @@ class Server {
     if (worker_) co_await worker_->stop_kubelet();
     stopping_ = "controllers and scheduler";
     if (leader_) co_await leader_->stop();
-    stopping_ = "the election in etcd";
-    if (siblings_) co_await siblings_->stop();
-    stopping_ = "the node's parts";
+    stopping_ = "etcd leader election";
+    if (membership_) co_await membership_->leave_election();
+    stopping_ = "node components";
     co_await end_all(&parts_, &clock_);
     stopping_ = "the container runtime";
     if (worker_) co_await worker_->stop();
     worker_.reset();
     manifests_.reset();
     leader_.reset();
-    stopping_ = "the leadership's handing over";
-    if (cluster_) co_await cluster_->hand_over();  // while the others can still be heard
+    stopping_ = "leadership transfer";
+    if (membership_) co_await membership_->hand_over();  // while the others can still be heard
     stopping_ = "open connections";
     if (tunnels_) co_await tunnels_->stop();
     if (listening_) co_await https_->stop(2s);
     https_.reset();
-    stopping_ = "the API's parts";
+    stopping_ = "API server components";
     co_await end_all(&core_, &clock_);
     own_api_.reset();
     api_.reset();
@@ -431,11 +415,11 @@ class Server {
     stopping_ = "the store";
     if (store_) {
       const Result<void> closed = co_await store_->close();
-      if (!closed) log::error("app", "store not closed cleanly", {{"error", closed.error()}});
+      if (!closed) log::error("app", "failed to close the datastore", {{"error", closed.error()}});
     }
     store_.reset();
     stopping_ = "connections to other servers";
-    if (cluster_) co_await cluster_->stop();
+    if (membership_) co_await membership_->stop();
   }
 
   ServerOptions options_;
@@ -457,8 +441,7 @@ class Server {
   std::string service_ip_;
   Identity identity_;
   std::unique_ptr<Encryption> encryption_;
-  std::unique_ptr<ServerGroup> cluster_;  // where servers share a log of their own
-  std::unique_ptr<Siblings> siblings_;    // over an etcd
+  std::unique_ptr<ClusterMembership> membership_;
   std::unique_ptr<store::Store> store_;
   std::unique_ptr<apiserver::ServiceAccountTokens> tokens_;
   std::unique_ptr<registry::Registry> registry_;

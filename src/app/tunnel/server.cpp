@@ -100,7 +100,7 @@ Task<bool> Tunnels::reachable(std::string name, std::string peer) {
 }
 
 Task<void> Tunnels::monitor(std::string name, std::shared_ptr<Site> site) {
-  log::info("app", "a node is reached by tunnel", {{"node", name}});
+  log::info("app", "node tunnel connected", {{"node", name}});
   for (Duration interval = kMinProbeInterval;;) {
     co_await env_.clock->sleep_for(interval);
     auto probe = reachable(name, site->peer);
@@ -123,7 +123,7 @@ Task<void> Tunnels::monitor(std::string name, std::shared_ptr<Site> site) {
 Task<void> Tunnels::handle(http::Request request, http::Exchange& exchange) {
   const std::string name = node_of(request);
   if (name.empty()) {
-    const Error refused{Code::forbidden, "this asks for the certificate of one of the nodes"};
+    const Error refused{Code::forbidden, "a node client certificate is required"};
     exchange.respond(apiserver::status_response(refused));
     co_return;
   }

@@ -319,11 +319,11 @@ std::string helm_target_namespace(const Value& chart) {
 std::string helm_not_ours(const Value& chart) {
   const Value& spec = chart["spec"];
   const Value& annotations = chart["metadata"]["annotations"];
-  if (annotations.has(kUnmanaged)) return "its annotation says that nobody is to";
+  if (annotations.has(kUnmanaged)) return "it is annotated as unmanaged";
   const std::string& manager = annotations[kManagedBy].as_string();
-  if (!manager.empty() && manager != kHelmController) return manager + " does";
+  if (!manager.empty() && manager != kHelmController) return manager + " manages it";
   if (text(spec, "chart").empty() && text(spec, "chartContent").empty()) {
-    return "it names no chart";
+    return "it specifies no chart";
   }
   return "";
 }
@@ -393,7 +393,7 @@ Value helm_status(const Value& chart, const Value& job) {
   created.set("reason", "Job created");
   created.set("message", "Applying HelmChart using Job " + ns_of(chart) + "/" + name);
   Value failed = Value::object({{"type", "Failed"}, {"status", "False"}});
-  const Value& end = condition(job["status"], "Failed");
+  const Value& end = api::find_condition(job["status"], "Failed");
   if (end["status"].as_string() == "True") {
     failed.set("status", "True");
     failed.set("reason", "Job failed");

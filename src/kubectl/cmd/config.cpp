@@ -135,7 +135,7 @@ int config_main(const Request& request, bool namespace_given) {
     return 0;
   }
   if (what == "set-context") return set_context(path, *config, request, namespace_given);
-  return fail("want config get-contexts, current-context, use-context, set-context or view");
+  return fail("expected config get-contexts, current-context, use-context, set-context or view");
 }
 
 }  // namespace skiff::kubectl

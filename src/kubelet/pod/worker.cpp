@@ -3,6 +3,7 @@
 
 #include "pod/admission.hpp"
 #include "pod/terminal_state.hpp"
+#include "skiff/api/helpers/pod.hpp"
 
 namespace skiff::kubelet {
 
@@ -91,7 +92,7 @@ Observed PodWorker::observe() const {
 // The API says that the pod has ended: it must not be run again, whatever is here of it.
 bool PodWorker::over_in_api() const {
   const std::string& phase = (*pod_)["status"]["phase"].as_string();
-  return phase == "Succeeded" || phase == "Failed";
+  return api::is_terminal_phase(phase);
 }
 
 Task<void> PodWorker::run() {

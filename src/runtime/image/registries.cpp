@@ -19,7 +19,7 @@ std::string re2_replacement(std::string replacement) {
 
 Result<Mirror> read_mirror(std::string url, const Value& rewrites) {
   if (!url.starts_with("http://") && !url.starts_with("https://")) {
-    return bad("endpoint \"" + url + "\": want http://HOST or https://HOST");
+    return bad("endpoint \"" + url + "\": expected http://HOST or https://HOST");
   }
   while (url.ends_with('/')) url.pop_back();
   if (url.ends_with("/v2")) url.resize(url.size() - 3);
@@ -29,7 +29,7 @@ Result<Mirror> read_mirror(std::string url, const Value& rewrites) {
     const std::string pattern(m.name);
     const RE2 expression(pattern, RE2::Quiet);
     if (!expression.ok()) {
-      return bad("rewrite \"" + pattern + "\" is no regular expression");
+      return bad("rewrite \"" + pattern + "\" is not a valid regular expression");
     }
     const std::string replacement = re2_replacement(m.value.as_string());
     std::string cause = "only $0 to $9 are supported";

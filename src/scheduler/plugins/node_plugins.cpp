@@ -51,7 +51,7 @@ std::string TaintToleration::advice(const CycleState&, const PodInfo& pod,
   std::string out;
   for (const Taint& taint : node.taints) {
     if (!repels(taint) || pod.tolerates(taint)) continue;
-    out += (out.empty() ? "it would have to tolerate " : ", ") + taint.key +
+    out += (out.empty() ? "the pod must tolerate " : ", ") + taint.key +
            (taint.value.empty() ? "" : "=" + taint.value) + ":" + taint.effect;
   }
   return out;
@@ -76,24 +76,24 @@ Verdict NodeAffinity::filter(const CycleState&, const PodInfo& pod, const NodeIn
   if (!added_.allows(node.labels, node.name)) {
     return Verdict::never("node(s) didn't match scheduler-enforced node affinity");
   }
-  if (pod.matches_node_affinity(node.labels, node.name)) return Verdict::yes();
+  if (pod.node_affinity.allows(node.labels, node.name)) return Verdict::yes();
   return Verdict::never("node(s) didn't match Pod's node affinity/selector");
 }
 
 std::string NodeAffinity::advice(const CycleState&, const PodInfo& pod,
                                  const NodeInfo& node) const {
   std::string labels;
-  for (const auto& wanted : pod.node_selector.requirements()) {
+  for (const auto& wanted : pod.node_affinity.node_selector.requirements()) {
     if (api::LabelSelector::matches(wanted, node.labels) || wanted.values.empty()) continue;
     labels += " " + wanted.key + "=" + wanted.values.front();
   }
   if (!labels.empty()) return "kubectl label node " + node.name + labels;
-  return "its nodeAffinity wants other labels than the node has";
+  return "the node's labels do not match the pod's nodeAffinity";
 }
 
 std::int64_t NodeAffinity::score(const CycleState&, const PodInfo& pod,
                                  const NodeInfo& node) const {
-  return pod.node_affinity.weight_of(node.labels, node.name) +
+  return pod.node_affinity.terms.weight_of(node.labels, node.name) +
          added_.weight_of(node.labels, node.name);
 }
 
@@ -121,7 +121,7 @@ std::string NodePorts::advice(const CycleState&, const PodInfo& pod, const NodeI
     for (const HostPort& used : other->host_ports) {
       for (const HostPort& wanted : pod.host_ports) {
         if (!wanted.conflicts(used)) continue;
-        return other->key.to_string() + " has port " + std::to_string(used.port);
+        return other->key.to_string() + " uses host port " + std::to_string(used.port);
       }
     }
   }

@@ -68,7 +68,7 @@ struct SpreadState final : PluginState {
 double weight_of(std::size_t domains) { return std::log(static_cast<double>(domains) + 2); }
 
 bool counts_node(const SpreadConstraint& c, const PodInfo& pod, const NodeInfo& node) {
-  if (c.honor_affinity && !pod.matches_node_affinity(node.labels, node.name)) return false;
+  if (c.honor_affinity && !pod.node_affinity.allows(node.labels, node.name)) return false;
   if (!c.honor_taints) return true;
   return std::none_of(node.taints.begin(), node.taints.end(), [&](const Taint& t) {
     return (t.effect == "NoSchedule" || t.effect == "NoExecute") && !pod.tolerates(t);
@@ -222,7 +222,7 @@ std::string PodTopologySpread::advice(const CycleState& state, const PodInfo&,
     const std::int64_t here = counted.pods.at(node);
     if (here + (counted.self_match ? 1 : 0) - counted.minimum() <= c.max_skew) continue;
     return c.topology_key + "=" + *domain + " has " + std::to_string(here) +
-           " such pods, the fewest anywhere are " + std::to_string(counted.minimum()) +
+           " matching pods, the minimum across domains is " + std::to_string(counted.minimum()) +
            ", maxSkew is " + std::to_string(c.max_skew);
   }
   return "";

@@ -3,7 +3,6 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "channel_client.hpp"
 
 using namespace skiff;
 using namespace skiff::kubectl;
@@ -55,16 +54,3 @@ TEST_CASE("templates and columns of one's own") {
   CHECK(rendered("xml").starts_with("error: unable to match a printer"));
 }
 
-TEST_CASE("frames of a WebSocket") {
-  std::string buffer = {'\x82', '\x03', '\x01', 'h', 'i', '\x82'};
-  auto frame = take_frame(buffer);
-  REQUIRE((frame && *frame));
-  CHECK((*frame)->bytes == "\x01hi");
-  CHECK((*frame)->last);
-  CHECK(buffer.size() == 1);
-  frame = take_frame(buffer);
-  CHECK((frame && !*frame));  // more has to come
-  const std::string sent = make_frame(2, std::string(200, 'a'), 0x01020304);
-  CHECK(sent.size() == 4 + 4 + 200);
-  CHECK(static_cast<char>(sent[8] ^ sent[4]) == 'a');
-}

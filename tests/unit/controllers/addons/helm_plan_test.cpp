@@ -3,6 +3,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "addons/helm_kinds.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::controllers {
@@ -52,8 +53,7 @@ TEST_CASE("a HelmChart becomes the Job that its image understands") {
   CHECK(variable(plan, "FAILURE_POLICY") == "reinstall");
   CHECK(variable(plan, "HTTP_PROXY") == "http://proxy");
   const Value& values = needed(plan, "Secret")["data"];
-  CHECK(*pki::base64_decode(values["HelmChartValuesContent"].as_string()) ==
-        "image: {tag: master}\n");
+  CHECK(*base64_decode(values["HelmChartValuesContent"].as_string()) == "image: {tag: master}\n");
   CHECK(needed(plan, "ClusterRoleBinding")["subjects"][std::size_t{0}]["name"].as_string() ==
         "helm-web");
   CHECK(plan.job["metadata"]["name"].as_string() == "helm-install-web");
@@ -126,12 +126,13 @@ TEST_CASE("some HelmCharts are not ours") {
 
 TEST_CASE("a failed Job shows in the chart's status") {
   const auto c = chart("  chart: x\n");
-  CHECK(condition(helm_status(c->root(), Value()), "Failed")["status"].as_string() == "False");
+  CHECK(api::find_condition(helm_status(c->root(), Value()), "Failed")["status"].as_string() ==
+        "False");
   const Value job = *api::parse_yaml(
       "status: {conditions: [{type: Failed, status: \"True\", message: too often}]}");
   const Value status = helm_status(c->root(), job);
-  CHECK(condition(status, "Failed")["status"].as_string() == "True");
-  CHECK(condition(status, "Failed")["message"].as_string().ends_with("too often"));
+  CHECK(api::find_condition(status, "Failed")["status"].as_string() == "True");
+  CHECK(api::find_condition(status, "Failed")["message"].as_string().ends_with("too often"));
 }
 
 TEST_CASE("the definitions of the Helm kinds can be read") {
