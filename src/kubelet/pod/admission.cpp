@@ -112,4 +112,17 @@ std::string apparmor_of(const Value& pod, const Value& container) {
   return of_pod.is_object() ? name_of(of_pod) : "";
 }
 
+bool has_node_constraints(const Value& pod) {
+  const auto affinity = api::PodNodeAffinity::parse(pod["spec"]);
+  return !affinity.node_selector.empty() || affinity.terms.required.has_value();
+}
+
+std::optional<Rejection> check_node_affinity(const Value& pod, const api::Object& node) {
+  if (api::PodNodeAffinity::parse(pod["spec"]).allows(node.labels(), node.name())) {
+    return std::nullopt;
+  }
+  return Rejection{"NodeAffinity",
+                   "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector"};
+}
+
 }  // namespace skiff::kubelet

@@ -17,6 +17,11 @@ struct Rejection {
 // Pure but for one look at whether this kernel has AppArmor.
 std::optional<Rejection> refuse(const Value& pod);
 
+// Whether the pod has a nodeSelector or a required node affinity.
+bool has_node_constraints(const Value& pod);
+// A pod that sets nodeName bypasses the scheduler, so the kubelet checks these as well.
+std::optional<Rejection> check_node_affinity(const Value& pod, const api::Object& node);
+
 // What a node that runs short keeps out: under memory pressure pods that promise nothing about
 // theirs, else every pod but critical ones.
 std::optional<Rejection> refuse_under_pressure(const Value& pod,

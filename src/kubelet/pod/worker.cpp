@@ -151,11 +151,12 @@ bool PodWorker::runs() const {
   });
 }
 
-bool PodWorker::admit() {
+bool PodWorker::admit(const ObjectPtr& node) {
   if (admitted_) return true;
   // What an earlier kubelet let in stays in, even if the node has become smaller since.
   const bool runs = !sandbox_id_.empty();
   std::optional<Rejection> no = runs ? std::nullopt : refuse(pod_->root());
+  if (!no && node) no = check_node_affinity(pod_->root(), *node);
   if (const auto answer = ctx_.ledger.ask(pod_->uid(), requests_of(pod_->root()));
       !no && !runs && answer.kind != Ledger::Answer::Kind::fits) {
     no = Rejection{"OutOf" + answer.resource, answer.message};
@@ -184,7 +185,20 @@ Task<TimePoint> PodWorker::sync() {
     }
     co_return cleaned_ ? TimePoint::max() : env_.clock->now() + 10s;
   }
-  if (!terminal_ && failed_reason_.empty() && admit() && deadline() <= env_.clock->now()) {
+  ObjectPtr node;
+  if (!admitted_ && !terminal_ && failed_reason_.empty() && sandbox_id_.empty() &&
+      has_node_constraints(pod_->root())) {
+    // A rejection is final, so it must not rest on a cache that is older than the scheduler's.
+    const client::Ref ref = client::resources::kNodes.at("", ctx_.options.node_name);
+    const Result<ObjectPtr> current = co_await ctx_.client.get(ref);
+    if (!current) {
+      log::warn("kubelet", "failed to read the Node to admit a pod",
+                {{"pod", pod_->key().to_string()}, {"error", current.error()}});
+      co_return env_.clock->now() + 5s;
+    }
+    node = *current;
+  }
+  if (!terminal_ && failed_reason_.empty() && admit(node) && deadline() <= env_.clock->now()) {
     fail("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");
     ctx_.events.event(*pod_, "Normal", "DeadlineExceeded", failed_message_);
   }

@@ -75,7 +75,7 @@ class PodWorker {
   Task<void> save_terminal_state();
   Task<void> load_terminal_state();
   // Whether this node takes the pod. False: it has failed, with the reason in failed_reason_.
-  bool admit();
+  bool admit(const ObjectPtr& node);  // `node` is null if its labels do not matter
   void fail(std::string reason, std::string message);
 
   // In-place resize (pod_resize.cpp): what the spec asks for, what the pod was given of it, and
