@@ -204,6 +204,27 @@ std::size_t Value::size() const noexcept {
   return is_object() ? data_.object->size() : 0;
 }
 
+std::size_t Value::footprint() const {
+  constexpr std::size_t kAllocation = 48;
+  std::size_t bytes = 0;
+  std::vector<const Value*> pending;
+  const auto visit = [&](const Value& v) {
+    bytes += sizeof(Value) + (v.type_ >= Type::string ? kAllocation : 0) + v.as_string().size();
+    if (!v.empty()) pending.push_back(&v);
+  };
+  visit(*this);
+  while (!pending.empty()) {
+    const Value* v = pending.back();
+    pending.pop_back();
+    for (const Value& child : v->items()) visit(child);
+    for (const Member& m : v->members()) {
+      bytes += sizeof(Name) + m.name.size();
+      visit(m.value);
+    }
+  }
+  return bytes;
+}
+
 std::size_t Value::depth() const noexcept {
   std::size_t deepest = 0;
   std::vector<std::pair<const Value*, std::size_t>> pending{{this, 0}};

@@ -139,6 +139,8 @@ class Value {
 
   // Levels of arrays and objects: 0 for a scalar.
   std::size_t depth() const noexcept;
+  // Approximate bytes of memory that a copy needs. Visits the whole document.
+  std::size_t footprint() const;
 
   // Deep equality; objects regardless of member order, 1 equals 1.0.
   bool operator==(const Value& other) const noexcept;

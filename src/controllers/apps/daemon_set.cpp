@@ -2,6 +2,7 @@
 #include "apps/daemon_set.hpp"
 
 #include "apps/revisions.hpp"
+#include "burst.hpp"
 #include "pod_control.hpp"
 
 namespace skiff::controllers {
@@ -123,7 +124,8 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
 
 Task<Result<void>> DaemonSetController::carry_out(ObjectPtr set, std::string hash, DaemonPlan plan,
                                                   Outcome* outcome) {
-  if (plan.new_on.size() > kDaemonSetBurst) plan.new_on.resize(kDaemonSetBurst);
+  const std::size_t limit = burst_size(set->root(), kDaemonSetBurst);
+  if (plan.new_on.size() > limit) plan.new_on.resize(limit);
   if (plan.removed.size() > kDaemonSetBurst) plan.removed.resize(kDaemonSetBurst);
   std::vector<Value> fresh;
   for (const std::string& node : plan.new_on) fresh.push_back(daemon_pod(*set, hash, node));

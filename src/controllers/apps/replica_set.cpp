@@ -1,6 +1,7 @@
 // ReplicaSet and ReplicationController: as many pods as asked for.
 #include "apps/replica_set.hpp"
 
+#include "burst.hpp"
 #include "children.hpp"
 #include "pod_control.hpp"
 
@@ -97,16 +98,17 @@ Task<Result<void>> ReplicaSetController::manage(ObjectPtr owner, std::vector<Obj
                                                 Outcome* outcome, ManageFailure* failure) {
   const std::int64_t wanted = (*owner)["spec"]["replicas"].as_int(1);
   const std::int64_t missing = wanted - static_cast<std::int64_t>(active.size());
+  const std::int64_t limit =
+      missing > 0 ? burst_size(owner->root(), kReplicaSetBurst) : kReplicaSetBurst;
   // A large set does several bursts for one look at all of its pods; the next look follows at once.
-  const std::int64_t count =
-      std::min(std::abs(missing), std::max(kReplicaSetBurst, std::ssize(active) / 2));
+  const std::int64_t count = std::min(std::abs(missing), std::max(limit, std::ssize(active) / 2));
   std::vector<ObjectPtr> victims;
   if (missing < 0) {
     const std::map<std::string, int> crowded = crowding(*owner, active);
     victims = choose_victims(std::move(active), static_cast<std::size_t>(count), crowded, now());
   }
-  for (std::int64_t at = 0; at < count; at += kReplicaSetBurst) {
-    const std::int64_t burst = std::min(kReplicaSetBurst, count - at);
+  for (std::int64_t at = 0; at < count; at += limit) {
+    const std::int64_t burst = std::min(limit, count - at);
     Result<void> done;
     if (missing > 0) {
       std::vector<Value> fresh(static_cast<std::size_t>(burst),

@@ -1,11 +1,17 @@
+#include <map>
+#include <set>
 #include "apps/replica_set.hpp"
 #include "apps/revisions.hpp"
 #include "apps/stateful_set.hpp"
+#include "burst.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/base/budget.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 constexpr const char* kPodIndexLabel = "apps.kubernetes.io/pod-index";
+constexpr std::size_t kStatefulSetBurst = 500;  // pods created by one plan
 
 std::string pod_name(const api::Object& set, std::int64_t ordinal) {
   return set.name() + "-" + std::to_string(ordinal);
@@ -112,12 +118,11 @@ class StatefulPlanner {
         min_ready_(std::chrono::seconds(spec_["minReadySeconds"].as_int())),
         start_(spec_["ordinals"]["start"].as_int()),
         ordered_(spec_["podManagementPolicy"].as_string() != "Parallel") {
-    replicas_.resize(static_cast<std::size_t>(std::max<std::int64_t>(0, wanted())));
     for (const ObjectPtr& pod : view.pods) {
       const std::optional<std::int64_t> ordinal = ordinal_of(set_.name(), pod->name());
       if (!ordinal) continue;
       if (in_range(*ordinal)) {
-        replicas_[static_cast<std::size_t>(*ordinal - start_)] = pod;
+        replicas_[*ordinal] = pod;
       } else {
         condemned_.emplace_back(*ordinal, pod);
       }
@@ -130,6 +135,7 @@ class StatefulPlanner {
       update();
     }
     write_status();
+    if (full()) plan_.look_again = Duration{};
     return std::move(plan_);
   }
 
@@ -148,10 +154,12 @@ class StatefulPlanner {
     return spec_["updateStrategy"]["rollingUpdate"]["partition"].as_int();
   }
 
+  bool full() const { return memory_.exceeded() || plan_.new_pods.size() >= kStatefulSetBurst; }
+
   Next keep_replicas();
   Next keep(ObjectPtr& pod, std::int64_t ordinal);
   void make(std::int64_t ordinal);
-  void add_missing_claims(std::int64_t ordinal);
+  bool add_missing_claims(std::int64_t ordinal);
   void correct_claims(const api::Object& pod, std::int64_t ordinal);
   void correct_labels(const api::Object& pod, std::int64_t ordinal);
   Next remove_condemned();
@@ -167,25 +175,32 @@ class StatefulPlanner {
   Duration min_ready_;
   std::int64_t start_;
   bool ordered_;
-  std::vector<ObjectPtr> replicas_;  // by ordinal; null: missing, or removed by this plan
+  Budget memory_{kBurstBytes};
+  std::map<std::int64_t, ObjectPtr> replicas_;  // existing pods by ordinal; null: terminal
   std::vector<std::pair<std::int64_t, ObjectPtr>> condemned_;  // highest ordinal first
   StatefulPlan plan_;
 };
 
 StatefulPlanner::Next StatefulPlanner::keep_replicas() {
-  for (std::size_t i = 0; i < replicas_.size(); ++i) {
-    const Next next = keep(replicas_[i], start_ + static_cast<std::int64_t>(i));
-    if (next == Next::stop && ordered_) return Next::stop;
+  std::int64_t next = start_;
+  const auto make_below = [&](std::int64_t end) {
+    for (; next < end; ++next) {
+      if (!full()) make(next);
+      if (ordered_) return Next::stop;
+      if (full()) break;
+    }
+    return Next::go_on;
+  };
+  for (auto& [ordinal, pod] : replicas_) {
+    if (make_below(ordinal) == Next::stop) return Next::stop;
+    if (keep(pod, ordinal) == Next::stop && ordered_) return Next::stop;
+    next = ordinal + 1;
   }
-  return Next::go_on;
+  return make_below(start_ + wanted());
 }
 
 // `stop`: this replica is not what it should be yet, and in an ordered set the others wait for it.
 StatefulPlanner::Next StatefulPlanner::keep(ObjectPtr& pod, std::int64_t ordinal) {
-  if (!pod) {
-    make(ordinal);
-    return Next::stop;
-  }
   if (api::is_pod_terminal(pod->root())) {
     if (!pod->deleting()) plan_.removed_pods.push_back(std::move(pod));
     pod = nullptr;
@@ -206,18 +221,23 @@ void StatefulPlanner::make(std::int64_t ordinal) {
       return;
     }
   }
-  add_missing_claims(ordinal);
+  if (!add_missing_claims(ordinal)) return;
   const bool old = ordinal < start_ + partition();
   plan_.new_pods.push_back(stateful_pod(set_, old ? view_.current : view_.update, ordinal));
+  memory_.spend(plan_.new_pods.back().footprint());
 }
 
-void StatefulPlanner::add_missing_claims(std::int64_t ordinal) {
+// False if some claims are left for the next plan.
+bool StatefulPlanner::add_missing_claims(std::int64_t ordinal) {
   for (const Value& claim_template : spec_["volumeClaimTemplates"].items()) {
     if (view_.claim(claim_name(set_, claim_template, ordinal))) continue;
+    if (full()) return false;
     Value claim = new_claim(set_, claim_template, ordinal);
     owners_.own_new(claim);
+    memory_.spend(claim.footprint());
     plan_.new_claims.push_back(std::move(claim));
   }
+  return true;
 }
 
 void StatefulPlanner::correct_claims(const api::Object& pod, std::int64_t ordinal) {
@@ -268,8 +288,10 @@ void StatefulPlanner::update() {
   if (!most.is_null()) {
     return update_within(std::max<std::int64_t>(1, int_or_percent(most, wanted(), false, 1)));
   }
-  for (std::int64_t i = std::ssize(replicas_) - 1; i >= partition(); --i) {
-    const ObjectPtr& pod = replicas_[static_cast<std::size_t>(i)];
+  for (std::int64_t i = wanted() - 1; i >= partition(); --i) {
+    const auto found = replicas_.find(start_ + i);
+    if (found == replicas_.end()) return;
+    const ObjectPtr& pod = found->second;
     if (pod && !pod->deleting() && revision_of_pod(*pod) != view_.update.name) {
       plan_.removed_pods.push_back(pod);
       return;
@@ -279,11 +301,13 @@ void StatefulPlanner::update() {
 }
 
 void StatefulPlanner::update_within(std::int64_t unavailable_allowed) {
-  std::int64_t left = unavailable_allowed - std::ranges::count_if(replicas_, [&](const auto& pod) {
-                        return !available(pod);
-                      });
-  for (std::int64_t i = std::ssize(replicas_) - 1; i >= partition() && left > 0; --i) {
-    const ObjectPtr& pod = replicas_[static_cast<std::size_t>(i)];
+  const std::int64_t unavailable = wanted() - std::ranges::count_if(replicas_, [&](const auto& r) {
+                                     return available(r.second);
+                                   });
+  std::int64_t left = unavailable_allowed - unavailable;
+  for (auto it = replicas_.rbegin(); it != replicas_.rend() && left > 0; ++it) {
+    const auto& [ordinal, pod] = *it;
+    if (ordinal < start_ + partition()) break;
     if (!pod || pod->deleting() || revision_of_pod(*pod) == view_.update.name) continue;
     plan_.removed_pods.push_back(pod);
     --left;
@@ -351,17 +375,16 @@ Value stateful_pod(const api::Object& set, const TemplateRevision& revision, std
   const Value& claims = set["spec"]["volumeClaimTemplates"];
   if (claims.empty()) return pod;
   Value volumes = Value::array();
+  std::set<std::string> claimed;
   for (const Value& claim : claims.items()) {
+    claimed.insert(api::corev1::PersistentVolumeClaim(claim).metadata().name());
     Value source = Value::object({{"claimName", claim_name(set, claim, ordinal)}});
     volumes.push_back(Value::object(
         {{"name", claim["metadata"]["name"]}, {"persistentVolumeClaim", std::move(source)}}));
   }
   // A claim takes the place of the template's volume of the same name.
   for (const Value& volume : spec["volumes"].items()) {
-    const bool replaced = std::ranges::any_of(claims.items(), [&](const Value& claim) {
-      return claim["metadata"]["name"] == volume["name"];
-    });
-    if (!replaced) volumes.push_back(volume);
+    if (!claimed.contains(api::corev1::Volume(volume).name())) volumes.push_back(volume);
   }
   spec.set("volumes", std::move(volumes));
   return pod;

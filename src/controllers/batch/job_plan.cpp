@@ -2,6 +2,7 @@
 
 #include "apps/replica_set.hpp"
 #include "batch/job.hpp"
+#include "burst.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -329,7 +330,7 @@ void JobPlanner::manage() {
   }
   const std::int64_t away = replaces_failed_only_ ? terminating_ : 0;
   const std::int64_t missing = wanted - std::ssize(active_) - away;
-  if (missing > 0) make(std::min(missing, kBurst));
+  if (missing > 0) make(std::min(missing, burst_size(spec_, kBurst)));
 }
 
 std::int64_t JobPlanner::wanted_active() const {

@@ -133,14 +133,15 @@ Result<runtime::ContainerConfig> container_config(const Value& pod, const Value&
   c.image_id = image.id;
   c.image_config = image.config;
   c.rootfs.lower_dirs = image.layers;
+  Budget expanded(kMaxExpandedBytes);
   for (const Value& part : container["command"].items()) {
-    c.command.push_back(expand(part.as_string(), environment));
+    SKIFF_TRY(c.command.emplace_back(), expand(part.as_string(), environment, expanded));
   }
   for (const Value& part : container["args"].items()) {
-    c.args.push_back(expand(part.as_string(), environment));
+    SKIFF_TRY(c.args.emplace_back(), expand(part.as_string(), environment, expanded));
   }
   c.working_dir = container["workingDir"].as_string();
-  c.env = environment;
+  c.env.assign(environment.begin(), environment.end());
   c.stdin_open = container["stdin"].as_bool();
   c.stdin_once = container["stdinOnce"].as_bool();
   c.tty = container["tty"].as_bool();

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cctype>
 
+#include <climits>
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
 
@@ -11,16 +12,6 @@ namespace {
 
 using client::resources::kConfigMaps;
 using client::resources::kSecrets;
-
-void put(Environment& env, const std::string& name, std::string value) {
-  for (auto& [n, v] : env) {
-    if (n == name) {
-      v = std::move(value);
-      return;
-    }
-  }
-  env.emplace_back(name, std::move(value));
-}
 
 std::string upper_name(const std::string& service) {
   std::string out = upper(service);
@@ -34,13 +25,13 @@ void add_service(Environment& env, const Value& service) {
   if (ip.empty() || ip == "None") return;
   const std::string prefix = upper_name(service["metadata"]["name"].as_string());
   const auto ports = service["spec"]["ports"].items();
-  put(env, prefix + "_SERVICE_HOST", ip);
+  env.put(prefix + "_SERVICE_HOST", ip);
   if (ports.empty()) return;
   const auto number = [](const Value& p) { return std::to_string(p["port"].as_int()); };
-  put(env, prefix + "_SERVICE_PORT", number(ports[0]));
+  env.put(prefix + "_SERVICE_PORT", number(ports[0]));
   for (const Value& p : ports) {
     if (!p["name"].as_string().empty()) {
-      put(env, prefix + "_SERVICE_PORT_" + upper_name(p["name"].as_string()), number(p));
+      env.put(prefix + "_SERVICE_PORT_" + upper_name(p["name"].as_string()), number(p));
     }
   }
   for (std::size_t i = 0; i < ports.size(); ++i) {
@@ -48,11 +39,11 @@ void add_service(Environment& env, const Value& service) {
     const std::string scheme = lower(protocol);
     const std::string url = scheme + "://" + ip + ":" + number(ports[i]);
     const std::string port_prefix = prefix + "_PORT_" + number(ports[i]) + "_" + protocol;
-    if (i == 0) put(env, prefix + "_PORT", url);
-    put(env, port_prefix, url);
-    put(env, port_prefix + "_PROTO", scheme);
-    put(env, port_prefix + "_PORT", number(ports[i]));
-    put(env, port_prefix + "_ADDR", ip);
+    if (i == 0) env.put(prefix + "_PORT", url);
+    env.put(port_prefix, url);
+    env.put(port_prefix + "_PROTO", scheme);
+    env.put(port_prefix + "_PORT", number(ports[i]));
+    env.put(port_prefix + "_ADDR", ip);
   }
 }
 
@@ -93,7 +84,8 @@ Task<Result<void>> add_from(Environment* env, const Value* source, std::string n
       const std::string full = prefix + std::string(name);
       if (!is_env_name(full)) continue;
       SKIFF_CO_TRY(std::string text, entry_text(kind[0] == 's', value));
-      put(*env, full, std::move(text));
+      env->put(full, std::move(text));
+      SKIFF_CO_CHECK(env->check_size());
     }
   }
   co_return Result<void>();
@@ -160,6 +152,28 @@ std::string map_text(const Value& map) {
 
 }  // namespace
 
+Environment::Environment(std::initializer_list<Variable> variables) {
+  for (const auto& [name, value] : variables) put(name, value);
+}
+
+void Environment::put(const std::string& name, std::string value) {
+  constexpr std::size_t kOverhead = 32;
+  bytes_.spend(name.size() + value.size() + kOverhead);
+  const auto [it, added] = positions_.try_emplace(name, variables_.size());
+  if (added) variables_.emplace_back(name, "");
+  variables_[it->second].second = std::move(value);
+}
+
+const std::string* Environment::find(std::string_view name) const {
+  const auto it = positions_.find(name);
+  return it == positions_.end() ? nullptr : &variables_[it->second].second;
+}
+
+Result<void> Environment::check_size() const {
+  if (!bytes_.exceeded()) return {};
+  return invalid("failed to build the environment: it exceeds 8 MiB; use a volume for large data");
+}
+
 Result<std::string> downward_field(const Value& pod, const std::string& path,
                                    const EnvironmentSources& sources) {
   const Value& m = pod["metadata"];
@@ -222,8 +236,9 @@ Result<std::string> downward_resource(const Value& pod, const std::string& conta
 namespace {
 
 // Collects the names that have no value in `missing`.
-std::string expand_into(std::string_view text, const Environment& environment,
-                        std::vector<std::string>& missing) {
+Result<std::string> expand_into(std::string_view text, const Environment& environment,
+                                Budget& bytes, std::vector<std::string>& missing) {
+  const std::string_view closed = text.substr(0, text.rfind(')') + 1);  // keeps the search linear
   std::string out;
   for (std::size_t i = 0; i < text.size(); ++i) {
     if (text[i] != '$' || i + 1 >= text.size()) {
@@ -235,17 +250,18 @@ std::string expand_into(std::string_view text, const Environment& environment,
       ++i;
       continue;
     }
-    const std::size_t end = text[i + 1] == '(' ? text.find(')', i) : std::string_view::npos;
+    const std::size_t end = text[i + 1] == '(' ? closed.find(')', i) : std::string_view::npos;
     if (end == std::string_view::npos) {
       out += '$';
       continue;
     }
     const std::string_view name = text.substr(i + 2, end - i - 2);
-    const auto it = std::find_if(environment.begin(), environment.end(),
-                                 [&](const auto& e) { return e.first == name; });
-    const bool known = it != environment.end();
-    if (!known || it->second.empty()) missing.emplace_back(name);
-    out += known ? std::string_view(it->second) : text.substr(i, end - i + 1);
+    const std::string* value = environment.find(name);
+    if (!value || value->empty()) missing.emplace_back(name);
+    if (value && !bytes.spend(value->size())) {
+      return invalid("failed to expand $(" + std::string(name) + "): the result is too large");
+    }
+    out += value ? std::string_view(*value) : text.substr(i, end - i + 1);
     i = end;
   }
   return out;
@@ -253,14 +269,15 @@ std::string expand_into(std::string_view text, const Environment& environment,
 
 }  // namespace
 
-std::string expand(std::string_view text, const Environment& environment) {
+Result<std::string> expand(std::string_view text, const Environment& environment, Budget& bytes) {
   std::vector<std::string> missing;
-  return expand_into(text, environment, missing);
+  return expand_into(text, environment, bytes, missing);
 }
 
 Result<std::string> expand_path(std::string_view text, const Environment& environment) {
   std::vector<std::string> missing;
-  std::string out = expand_into(text, environment, missing);
+  Budget bytes(PATH_MAX);
+  SKIFF_TRY(std::string out, expand_into(text, environment, bytes, missing));
   if (missing.empty()) return out;
   std::string names;
   for (const std::string& name : missing) names += (names.empty() ? "" : ", ") + name;
@@ -273,6 +290,7 @@ Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
   const Value* spec = find_container(root, container);
   if (spec == nullptr) co_return invalid("container " + container + " not found");
   Environment env;
+  Budget expanded(kMaxExpandedBytes);
   // What the services give may be used in $(NAME) and overridden by the container's own.
   add_services(env, root, sources);
   for (const Value& source : (*spec)["envFrom"].items()) {
@@ -282,26 +300,28 @@ Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
     const std::string& name = e["name"].as_string();
     const Value& from = e["valueFrom"];
     if (!from.is_object()) {
-      put(env, name, expand(e["value"].as_string(), env));
+      SKIFF_CO_TRY(auto text, expand(e["value"].as_string(), env, expanded));
+      env.put(name, std::move(text));
     } else if (from.has("fieldRef")) {
       SKIFF_CO_TRY(auto text,
                    downward_field(root, from["fieldRef"]["fieldPath"].as_string(), sources));
-      put(env, name, std::move(text));
+      env.put(name, std::move(text));
     } else if (from.has("resourceFieldRef")) {
       SKIFF_CO_TRY(auto text,
                    downward_resource(root, container, from["resourceFieldRef"], sources));
-      put(env, name, std::move(text));
+      env.put(name, std::move(text));
     } else if (from.has("fileKeyRef")) {
       SKIFF_CO_TRY(auto text, co_await file_value(pod, &from["fileKeyRef"], &sources));
-      if (text) put(env, name, std::move(*text));
+      if (text) env.put(name, std::move(*text));
     } else {
       const bool secret = from.has("secretKeyRef");
       const Value* ref = &from[secret ? "secretKeyRef" : "configMapKeyRef"];
       if (!ref->is_object())
         co_return invalid("unsupported source of environment variable " + name);
       SKIFF_CO_TRY(auto text, co_await key_value(ref, secret, pod->ns(), objects));
-      if (text) put(env, name, std::move(*text));
+      if (text) env.put(name, std::move(*text));
     }
+    SKIFF_CO_CHECK(env.check_size());
   }
   co_return env;
 }

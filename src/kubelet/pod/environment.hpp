@@ -11,6 +11,7 @@
 
 #include "object_cache.hpp"
 #include "pod/pod.hpp"
+#include "skiff/base/budget.hpp"
 
 namespace skiff::kubelet {
 
@@ -25,7 +26,29 @@ struct EnvironmentSources {
       read_file;
 };
 
-using Environment = std::vector<std::pair<std::string, std::string>>;
+// Applies to a container's environment, and separately to its command and arguments. execve(2)
+// accepts at most 6 MiB for all of them together.
+inline constexpr std::size_t kMaxExpandedBytes = 8U << 20U;
+
+// Variables in the order of their first definition.
+class Environment {
+ public:
+  using Variable = std::pair<std::string, std::string>;
+  Environment() = default;
+  Environment(std::initializer_list<Variable> variables);
+
+  void put(const std::string& name, std::string value);
+  const std::string* find(std::string_view name) const;  // null if undefined
+  // Code::invalid once all definitions, including overridden ones, exceed kMaxExpandedBytes.
+  Result<void> check_size() const;
+  auto begin() const { return variables_.begin(); }
+  auto end() const { return variables_.end(); }
+
+ private:
+  std::vector<Variable> variables_;
+  std::map<std::string, std::size_t, std::less<>> positions_;
+  Budget bytes_{kMaxExpandedBytes};
+};
 
 // Code::invalid when a reference cannot be resolved: the container waits with
 // CreateContainerConfigError.
@@ -33,7 +56,8 @@ Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
                                            EnvironmentSources sources, ObjectWatches* objects);
 
 // $(NAME) of what is defined; $$ is a dollar; unknown references stay as they are.
-std::string expand(std::string_view text, const Environment& environment);
+// Substituted values are charged to `bytes`; Code::invalid if they exceed it.
+Result<std::string> expand(std::string_view text, const Environment& environment, Budget& bytes);
 // The same for a subPathExpr: invalid when a variable has no value.
 Result<std::string> expand_path(std::string_view text, const Environment& environment);
 // What `name` is set to in the text of an environment file: lines NAME='value', where the value may

@@ -14,6 +14,7 @@
 #include "pod/token.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/overlay.hpp"
 #include "skiff/linux/system.hpp"
@@ -29,6 +30,9 @@ using client::resources::kConfigMaps;
 using client::resources::kSecrets;
 
 constexpr std::size_t kMaxEnvFile = 1 << 20;
+// For all volumes of a pod that come from the API. Most are in memory, outside the pod's cgroup.
+constexpr std::size_t kMaxProjectedBytes = 64U << 20U;
+constexpr std::size_t kFileOverhead = 1024;
 
 std::int64_t fs_group_of(const Value& pod) {
   return pod["spec"]["securityContext"]["fsGroup"].as_int(-1);
@@ -211,6 +215,20 @@ VolumeFile token_file(const Value& pod, const std::string& token, int mode) {
 
 }  // namespace
 
+struct Volumes::Content {
+  explicit Content(Budget* budget) : bytes(budget) {}
+  Result<void> add(const std::string& path, VolumeFile file) {
+    if (!bytes->spend(file.content.size() + kFileOverhead)) {
+      return invalid(
+          "the pod's configMap, secret, downwardAPI and projected volumes exceed 64 MiB");
+    }
+    files[path] = std::move(file);
+    return {};
+  }
+  Budget* bytes;
+  VolumeFiles files;
+};
+
 Volumes::Volumes(Env env, client::Client& client, ObjectWatches& objects, std::string root,
                  std::string memory)
     : env_(env),
@@ -240,8 +258,10 @@ std::string Volumes::path_of(const Value& pod, const Value& volume) const {
 
 Task<Result<void>> Volumes::set_up(ObjectPtr pod, EnvironmentSources sources) {
   Result<void> result;
+  Budget bytes(kMaxProjectedBytes);
   for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
-    Result<void> done = co_await set_up_one(pod, &volume, &sources);
+    if (bytes.exceeded()) break;
+    Result<void> done = co_await set_up_one(pod, &volume, &sources, &bytes);
     if (!done && result) {
       result = annotate(done.error(), "MountVolume.SetUp failed for volume \"" +
                                           volume["name"].as_string() + "\" ");
@@ -269,7 +289,7 @@ Task<Result<void>> Volumes::prepare_mounts(ObjectPtr pod, std::vector<runtime::M
 }
 
 Task<Result<void>> Volumes::set_up_one(ObjectPtr pod, const Value* volume,
-                                       EnvironmentSources* sources) {
+                                       EnvironmentSources* sources, Budget* bytes) {
   const std::string type = type_of(*volume);
   const std::string path = path_of(pod->root(), *volume);
   const std::int64_t group = fs_group_of(pod->root());
@@ -302,41 +322,41 @@ Task<Result<void>> Volumes::set_up_one(ObjectPtr pod, const Value* volume,
     co_return co_await set_up_nfs(pod, name, source, Value());
   }
   if (!is_from_api(type)) co_return not_ours(type);
-  VolumeFiles files;
+  Content content(bytes);
   const int mode = static_cast<int>(source["defaultMode"].as_int(0644));
   if (type == "projected") {
     for (const Value& part : source["sources"].items()) {
       for (const auto& [name, value] : part.members()) {
         std::string part_type(name);
-        SKIFF_CO_CHECK(co_await add_source(pod, part_type, &value, mode, sources, &files));
+        SKIFF_CO_CHECK(co_await add_source(pod, part_type, &value, mode, sources, &content));
       }
     }
   } else {
-    SKIFF_CO_CHECK(co_await add_source(pod, type, &source, mode, sources, &files));
+    SKIFF_CO_CHECK(co_await add_source(pod, type, &source, mode, sources, &content));
   }
   const Lock held = co_await lock(pod->uid());
-  auto write = [path, files = std::move(files), group] {
+  auto write = [path, files = std::move(content.files), group] {
     return write_atomically(path, files, group);
   };
   co_return co_await env_.blocking->run(std::move(write));
 }
 
 Task<Result<void>> Volumes::add_source(ObjectPtr pod, std::string type, const Value* source,
-                                       int mode, EnvironmentSources* sources, VolumeFiles* files) {
+                                       int mode, EnvironmentSources* sources, Content* content) {
   if (type == "configMap" || type == "secret") {
-    co_return co_await add_object(pod, type == "secret", source, mode, files);
+    co_return co_await add_object(pod, type == "secret", source, mode, content);
   }
   if (type == "downwardAPI") {
-    co_return add_downward(pod->root(), *source, mode, *sources, *files);
+    co_return add_downward(pod->root(), *source, mode, *sources, *content);
   }
   if (type == "serviceAccountToken") {
-    co_return co_await add_token(pod, source, mode, files);
+    co_return co_await add_token(pod, source, mode, content);
   }
   co_return invalid("projected source " + type + " is not supported by this node");
 }
 
 Task<Result<void>> Volumes::add_object(ObjectPtr pod, bool secret, const Value* source, int mode,
-                                       VolumeFiles* files) {
+                                       Content* content) {
   const std::string& name =
       (*source)[secret && source->has("secretName") ? "secretName" : "name"].as_string();
   const client::Ref ref = (secret ? kSecrets : kConfigMaps).at(pod->ns(), name);
@@ -347,46 +367,46 @@ Task<Result<void>> Volumes::add_object(ObjectPtr pod, bool secret, const Value* 
     if (optional && object.error().code == Code::not_found) co_return Result<void>();
     co_return object.error();
   }
-  VolumeFiles all;
-  for (const auto& [key, value] : (**object)["data"].members()) {
-    std::string text = value.as_string();
-    if (secret) {
-      SKIFF_CO_TRY(text, base64_decode(text));
+  // Secrets have the same layout, but their `data` is base64.
+  const api::corev1::ConfigMap map((*object)->root());
+  const auto add = [&](std::string_view key, const std::string& path,
+                       int file_mode) -> Result<void> {
+    const bool binary = map.binary_data().contains(key);
+    std::string text = binary ? map.binary_data()[key] : map.data()[key];
+    if (binary || secret) {
+      SKIFF_TRY(text, base64_decode(text));
     }
-    all[std::string(key)] = {std::move(text), mode};
-  }
-  for (const auto& [key, value] : (**object)["binaryData"].members()) {
-    SKIFF_CO_TRY(std::string bytes, base64_decode(value.as_string()));
-    all[std::string(key)] = {std::move(bytes), mode};
-  }
-  const Value& items = (*source)["items"];
+    return content->add(path, {std::move(text), file_mode});
+  };
+  const auto items = api::corev1::ConfigMapVolumeSource(*source).items();
   if (items.empty()) {
-    for (auto& [key, file] : all) (*files)[key] = std::move(file);
-    co_return Result<void>();
+    for (const api::Member& m : map.data().members()) SKIFF_CO_CHECK(add(m.name, m.name, mode));
+    for (const api::Member& m : map.binary_data().members()) {
+      SKIFF_CO_CHECK(add(m.name, m.name, mode));
+    }
   }
-  for (const Value& item : items.items()) {
-    const auto it = all.find(item["key"].as_string());
-    if (it == all.end()) {
+  for (const api::corev1::KeyToPath item : items) {
+    if (!map.data().contains(item.key()) && !map.binary_data().contains(item.key())) {
       if (optional) continue;
       co_return invalid("references non-existent " + std::string(secret ? "secret" : "config") +
-                        " key: " + item["key"].as_string());
+                        " key: " + item.key());
     }
-    (*files)[item["path"].as_string()] = {it->second.content,
-                                          static_cast<int>(item["mode"].as_int(mode))};
+    SKIFF_CO_CHECK(
+        add(item.key(), item.path(), item.has_mode() ? static_cast<int>(item.mode()) : mode));
   }
   co_return Result<void>();
 }
 
 Result<void> Volumes::add_downward(const Value& pod, const Value& source, int mode,
-                                   const EnvironmentSources& sources, VolumeFiles& files) {
+                                   const EnvironmentSources& sources, Content& content) {
   for (const Value& item : source["items"].items()) {
     const Value& field = item["fieldRef"];
     Result<std::string> text = field.is_object()
                                    ? downward_field(pod, field["fieldPath"].as_string(), sources)
                                    : downward_resource(pod, "", item["resourceFieldRef"], sources);
     if (!text) return text.error();
-    files[item["path"].as_string()] = {std::move(*text),
-                                       static_cast<int>(item["mode"].as_int(mode))};
+    SKIFF_CHECK(content.add(item["path"].as_string(),
+                            {std::move(*text), static_cast<int>(item["mode"].as_int(mode))}));
   }
   return {};
 }
@@ -394,7 +414,7 @@ Result<void> Volumes::add_downward(const Value& pod, const Value& source, int mo
 // KEP-1205: a token bound to the pod, renewed when four fifths of its life are over, and at
 // least once a day.
 Task<Result<void>> Volumes::add_token(ObjectPtr pod, const Value* source, int mode,
-                                      VolumeFiles* files) {
+                                      Content* content) {
   const std::string& audience = (*source)["audience"].as_string();
   const std::string& path = (*source)["path"].as_string();
   const std::int64_t seconds = (*source)["expirationSeconds"].as_int(3600);
@@ -419,8 +439,7 @@ Task<Result<void>> Volumes::add_token(ObjectPtr pod, const Value* source, int mo
     }
     tokens_[pod->uid()][key] = token;
   }
-  (*files)[path] = token_file(pod->root(), token.token, mode);
-  co_return Result<void>();
+  co_return content->add(path, token_file(pod->root(), token.token, mode));
 }
 
 // Volumes of other systems than this node's own need a driver.

@@ -89,16 +89,18 @@ class Volumes {
   // Finds the volume that the claim is bound to, and makes it ready (claims.cpp).
   Task<Result<void>> set_up_claim(ObjectPtr pod, std::string volume, std::string claim);
   static std::string claim_name(const api::Object& pod, const Value& volume);
+  struct Content;  // the files of one volume, charged to the budget of the pod
   static Error not_ours(std::string_view type);
   Task<Result<void>> set_up_nfs(ObjectPtr pod, std::string volume, Value source, Value options);
-  Task<Result<void>> set_up_one(ObjectPtr pod, const Value* volume, EnvironmentSources* sources);
+  Task<Result<void>> set_up_one(ObjectPtr pod, const Value* volume, EnvironmentSources* sources,
+                                Budget* bytes);
   Task<Result<void>> add_source(ObjectPtr pod, std::string type, const Value* source, int mode,
-                                EnvironmentSources* sources, VolumeFiles* files);
+                                EnvironmentSources* sources, Content* content);
   Task<Result<void>> add_object(ObjectPtr pod, bool secret, const Value* source, int mode,
-                                VolumeFiles* files);
+                                Content* content);
   Result<void> add_downward(const Value& pod, const Value& source, int mode,
-                            const EnvironmentSources& sources, VolumeFiles& files);
-  Task<Result<void>> add_token(ObjectPtr pod, const Value* source, int mode, VolumeFiles* files);
+                            const EnvironmentSources& sources, Content& content);
+  Task<Result<void>> add_token(ObjectPtr pod, const Value* source, int mode, Content* content);
 
   Env env_;
   client::Client& client_;

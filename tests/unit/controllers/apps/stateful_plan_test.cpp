@@ -198,3 +198,17 @@ TEST_CASE("an undo is a new number for the old revision") {
   CHECK(plan_truncation(all, {two->name()}, 0) == std::vector{one});
   CHECK(plan_truncation(all, {two->name()}, 1).empty());
 }
+
+TEST_CASE("the size of a StatefulSet plan does not depend on the replica count") {
+  World w;
+  w.replicas = w.start = w.unavailable = 2'000'000'000;
+  CHECK(plan_stateful_set(w.view(), kNow).new_pods.size() == 1);
+  w.ordered = false;
+  for (int i = 0; i < 2; ++i) w.apply(plan_stateful_set(w.view(), kNow));
+  REQUIRE(w.pods.size() == 1000);
+  CHECK(w.pods.rbegin()->first == w.start + 999);
+
+  StatefulView large = w.view();
+  large.update.pod_template.member("spec").set("nodeName", std::string(1 << 20, 'x'));
+  CHECK(plan_stateful_set(large, kNow).new_pods.size() == 16);
+}

@@ -55,7 +55,8 @@ TEST_CASE("references in commands and values") {
   };
   for (const Row& row : rows) {
     INFO(row.text);
-    CHECK(expand(row.text, env) == row.expanded);
+    Budget bytes(100);
+    CHECK(expand(row.text, env, bytes).value() == row.expanded);
   }
 }
 
@@ -283,4 +284,17 @@ TEST_CASE("paths with variables need all of them") {
   const Environment env = {{"POD", "web"}, {"EMPTY", ""}};
   CHECK(expand_path("logs/$(POD)", env).value() == "logs/web");
   CHECK(expand_path("$(NONE)/$(EMPTY)", env).error().message == "missing value for NONE, EMPTY");
+}
+
+TEST_CASE("variable expansion is limited") {
+  Fixture f;
+  std::string doubling = "{name: a, env: [{name: X, value: xxx}";
+  for (int i = 0; i < 24; ++i) doubling += ", {name: X, value: $(X)$(X)}";
+  CHECK(f.of(doubling + "]}").substr(0, 21) == "failed to expand $(X)");
+
+  const Environment env = {{"X", std::string(5 << 20, 'x')}};
+  CHECK_FALSE(expand_path("$(X)", env).has_value());
+  const auto config =
+      container_config(made::pod("{}"), yaml("{command: [$(X)], args: [$(X)]}"), {}, env);
+  CHECK(config.error().message.starts_with("failed to expand $(X)"));
 }

@@ -114,3 +114,16 @@ TEST_CASE("a sync loop cannot spin") {
     CHECK(count == (request ? 700 : 60));
   }
 }
+
+TEST_CASE("a volume cannot repeat a large key without limit") {
+  std::string items;
+  for (int i = 0; i < 70; ++i) items += "{key: k, path: p" + std::to_string(i) + "},";
+  Node node("{containers: [{name: a, " + kDemo +
+            "}], volumes: [{name: v, configMap: {name: other, items: [" + items + "]}}]}");
+  Value map = yaml("{metadata: {name: other}}");
+  map.member("data").set("k", std::string(1'000'000, 'x'));
+  REQUIRE(node.api.create_now(kOther, std::move(map)).has_value());
+  node.start();
+  CHECK(node.events_of("FailedMount") > 0);
+  CHECK(node.runtime.containers.empty());
+}
