@@ -240,6 +240,7 @@ Result<Operator> operator_of(std::string_view name) {
 }  // namespace
 
 Result<void> LabelSelector::check(const Requirement& r) {
+  constexpr std::size_t kMaxProblems = 16;
   std::vector<std::string> problems;
   const auto wrong_key = label_key_errors(r.key);
   if (!wrong_key.empty()) problems.push_back(invalid("key", r.key, join(wrong_key, "; ")));
@@ -265,14 +266,14 @@ Result<void> LabelSelector::check(const Requirement& r) {
       if (r.values.size() != 1) {
         wrong_values("for 'Gt', 'Lt' operators, exactly one value is required");
       }
-      for (std::size_t i = 0; i < r.values.size(); ++i) {
+      for (std::size_t i = 0; i < r.values.size() && problems.size() < kMaxProblems; ++i) {
         if (to_int(r.values[i])) continue;
         problems.push_back(invalid(place(i), r.values[i],
                                    "for 'Gt', 'Lt' operators, the value must be an integer"));
       }
       break;
   }
-  for (std::size_t i = 0; i < r.values.size(); ++i) {
+  for (std::size_t i = 0; i < r.values.size() && problems.size() < kMaxProblems; ++i) {
     const auto errors = label_value_errors(r.values[i]);
     if (errors.empty()) continue;
     problems.push_back(invalid(place(i) + "[" + r.key + "]", r.values[i], join(errors, "; ")));

@@ -1,7 +1,9 @@
 #include "skiff/api/value.hpp"
 
 #include <algorithm>
+#include <atomic>
 #include <cmath>
+#include <set>
 
 namespace skiff::api {
 namespace {
@@ -15,6 +17,70 @@ const Value& shared_null() noexcept {
 }
 
 }  // namespace
+
+// Concurrent readers may each build the index; the first to finish publishes it. Only non-const
+// operations, which have exclusive access, change or delete a published index.
+struct Value::Members {
+  // Positions ordered by name. Unlike a hash table, a tree cannot be degraded by chosen keys.
+  struct ByName {
+    using is_transparent = void;
+    std::string_view name(std::size_t position) const { return (*members)[position].name; }
+    std::string_view name(std::string_view key) const { return key; }
+    bool operator()(auto a, auto b) const { return name(a) < name(b); }
+    const std::vector<Member>* members;
+  };
+  using Index = std::set<std::size_t, ByName>;
+  static constexpr std::size_t kMaxUnindexed = 128;
+  static constexpr unsigned kScansBeforeIndex = 64;  // roughly the cost of building it
+
+  explicit Members(std::vector<Member> members) : list(std::move(members)) {}
+  ~Members() { delete index.load(std::memory_order_relaxed); }
+
+  const Value* find(std::string_view key) const {
+    if (const Index* sorted = list.size() > kMaxUnindexed ? usable_index() : nullptr) {
+      const auto it = sorted->find(key);
+      return it == sorted->end() ? nullptr : &list[*it].value;
+    }
+    for (const Member& m : list) {
+      if (m.name == key) return &m.value;
+    }
+    return nullptr;
+  }
+
+  [[gnu::noinline]] const Index* usable_index() const {
+    Index* current = index.load(std::memory_order_acquire);
+    if (current == nullptr) {
+      if (scans.fetch_add(1, std::memory_order_relaxed) < kScansBeforeIndex) return nullptr;
+      auto built = std::make_unique<Index>(ByName{&list});
+      for (std::size_t i = 0; i < list.size(); ++i) built->insert(built->end(), i);
+      if (index.compare_exchange_strong(current, built.get())) current = built.release();
+    }
+    // The sizes differ if a caller kept the reference from mutable_members() for too long.
+    return current->size() == list.size() ? current : nullptr;
+  }
+
+  Value& append(std::string_view key) {
+    list.push_back({Name(key), Value()});
+    if (Index* current = index.load(std::memory_order_relaxed)) {
+      if (current->size() + 1 == list.size()) {
+        current->insert(list.size() - 1);
+      } else {
+        drop_index();
+      }
+    }
+    return list.back().value;
+  }
+
+  void drop_index() {
+    delete index.load(std::memory_order_relaxed);
+    index.store(nullptr, std::memory_order_relaxed);
+    scans.store(0, std::memory_order_relaxed);
+  }
+
+  std::vector<Member> list;
+  mutable std::atomic<Index*> index = nullptr;
+  mutable std::atomic<unsigned> scans = 0;
+};
 
 Value::Value(std::string_view s) : Value() {
   data_.string = new std::string(s);
@@ -35,7 +101,7 @@ Value::Value(const Value& other) : Value() {
       data_.array = new std::vector<Value>(*other.data_.array);
       break;
     case Type::object:
-      data_.object = new std::vector<Member>(*other.data_.object);
+      data_.object = new Members(other.data_.object->list);
       break;
     default:
       data_ = other.data_;
@@ -52,7 +118,7 @@ Value Value::array(std::vector<Value> items) {
 
 Value Value::object(std::vector<Member> members) {
   Value v;
-  v.data_.object = new std::vector<Member>(std::move(members));
+  v.data_.object = new Members(std::move(members));
   v.type_ = Type::object;
   return v;
 }
@@ -89,7 +155,7 @@ void Value::release(unsigned level) noexcept {
       }
       delete data_.array;
     } else {
-      for (Member& m : *data_.object) {
+      for (Member& m : data_.object->list) {
         if (m.value.type_ >= Type::string) m.value.release(level + 1);
       }
       delete data_.object;
@@ -108,7 +174,7 @@ void Value::release_deep() noexcept {
         if (child.type_ > Type::string) pending.push_back(std::move(child));
       }
     } else if (v.type_ == Type::object) {
-      for (Member& m : *v.data_.object) {
+      for (Member& m : v.data_.object->list) {
         if (m.value.type_ > Type::string) pending.push_back(std::move(m.value));
       }
     }
@@ -151,21 +217,19 @@ Value& Value::push_back(Value v) { return mutable_items().emplace_back(std::move
 
 std::span<const Member> Value::members() const noexcept {
   if (!is_object()) return {};
-  return *data_.object;
+  return data_.object->list;
 }
 
 std::vector<Member>& Value::mutable_members() {
   if (is_null()) *this = object();
   SKIFF_ASSERT(is_object(), "members of a value that is not an object");
-  return *data_.object;
+  data_.object->drop_index();
+  return data_.object->list;
 }
 
 const Value* Value::find(std::string_view key) const noexcept {
   if (!is_object()) return nullptr;
-  for (const Member& m : *data_.object) {
-    if (m.name == key) return &m.value;
-  }
-  return nullptr;
+  return data_.object->find(key);
 }
 
 Value* Value::find(std::string_view key) noexcept {
@@ -189,19 +253,19 @@ Value& Value::set(std::string_view key, Value v) {
 }
 
 Value& Value::member(std::string_view key) {
-  std::vector<Member>& all = mutable_members();
   if (Value* found = find(key)) return *found;
-  return all.emplace_back(Member{Name(key), Value()}).value;
+  if (!is_object()) mutable_members();  // converts null and rejects other types
+  return data_.object->append(key);
 }
 
 bool Value::erase(std::string_view key) {
-  if (!is_object()) return false;
-  return std::erase_if(*data_.object, [&](const Member& m) { return m.name == key; }) > 0;
+  if (!has(key)) return false;
+  return std::erase_if(mutable_members(), [&](const Member& m) { return m.name == key; }) > 0;
 }
 
 std::size_t Value::size() const noexcept {
   if (is_array()) return data_.array->size();
-  return is_object() ? data_.object->size() : 0;
+  return is_object() ? data_.object->list.size() : 0;
 }
 
 std::size_t Value::footprint() const {

@@ -14,6 +14,8 @@ namespace skiff::api {
 // it: field `spec.replicas`, message `Invalid value: -1: must be greater than or equal to 0`.
 class FieldErrors {
  public:
+  static constexpr std::size_t kMaxEntries = 256;
+
   void required(std::string field, std::string detail = "");
   void invalid(std::string field, const Value& value, std::string detail);
   void not_supported(std::string field, const Value& value, std::vector<std::string> allowed);
@@ -27,8 +29,12 @@ class FieldErrors {
   // kept once.
   void add(std::string_view reason, std::string field, std::string message);
   // What is accepted all the same: the client is told.
-  void warn(std::string message) { warnings_.push_back(std::move(message)); }
+  void warn(std::string message) {
+    if (warnings_.size() < kMaxEntries) warnings_.push_back(std::move(message));
+  }
   std::span<const std::string> warnings() const noexcept { return warnings_; }
+  // Whether further errors are dropped, in which case causes() may be incomplete.
+  bool full() const noexcept { return causes_.size() >= kMaxEntries || bytes_ >= kMaxBytes; }
   bool empty() const noexcept { return causes_.empty(); }
   std::span<const Cause> causes() const noexcept { return causes_; }
   // `Deployment.apps "web" is invalid: spec.replicas: Invalid value: ...`, several as `[a, b]`;
@@ -36,6 +42,8 @@ class FieldErrors {
   Error to_error(std::string_view group, std::string_view kind, std::string_view name) const;
 
  private:
+  static constexpr std::size_t kMaxBytes = 1U << 20U;
+  std::size_t bytes_ = 0;  // of all errors reported, including repeated ones
   std::vector<std::string> warnings_;
   std::vector<Cause> causes_;
 };

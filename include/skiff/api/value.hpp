@@ -1,5 +1,5 @@
 // Documents: a JSON value that is easy to read and to build. Object members keep their order;
-// lookups in small objects are linear, which beats hashing at the sizes the API has.
+// lookups in small objects are linear, and large objects are indexed when searched repeatedly.
 #pragma once
 
 #include <concepts>
@@ -121,7 +121,9 @@ class Value {
 
   // Objects. members() is empty for another type.
   std::span<const Member> members() const noexcept;
-  std::vector<Member>& mutable_members();                  // turns null into an object
+  // Turns null into an object and discards the lookup index. After a lookup by key, call it again
+  // before adding, removing, renaming or reordering members.
+  std::vector<Member>& mutable_members();
   const Value* find(std::string_view key) const noexcept;  // null when absent or not an object
   Value* find(std::string_view key) noexcept;
   bool has(std::string_view key) const noexcept { return find(key) != nullptr; }
@@ -146,13 +148,14 @@ class Value {
   bool operator==(const Value& other) const noexcept;
 
  private:
+  struct Members;
   union Data {
     bool boolean;
     std::int64_t integer;
     double number;
     std::string* string;
     std::vector<Value>* array;
-    std::vector<Member>* object;
+    Members* object;
   };
   void release(unsigned level = 0) noexcept;
   void release_deep() noexcept;

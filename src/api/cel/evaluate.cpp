@@ -15,12 +15,63 @@ namespace {
 
 constexpr std::size_t kMaxText = 16 * 1024;
 
+// Lists and maps share their elements, so a few steps can build a value of exponential size. Such
+// values are charged for their expanded size before anything traverses them.
+constexpr std::size_t kNodeBytes = 64;
+constexpr std::size_t kMaxValueBytes = 32U << 20U;
+constexpr std::size_t kTraversedBytesPerCost = 1024;
+
+std::size_t text_bytes(const Data& d) {
+  if (const auto* text = d.get<std::string>()) return text->size();
+  return d.is<Bytes>() ? d.get<Bytes>()->value.size() : 0;
+}
+
+// Adds the expanded size of `d` to `bytes`, but stops beyond kMaxValueBytes.
+void add_expanded_size(const Data& d, std::size_t& bytes) {
+  if (bytes > kMaxValueBytes) return;
+  bytes += kNodeBytes + text_bytes(d);
+  if (const auto* json = d.get<Json>()) {
+    bytes += json->value->footprint();
+  } else if (const auto* list = d.get<List>()) {
+    for (const Data& item : *list->items) add_expanded_size(item, bytes);
+  } else if (const auto* map = d.get<Map>()) {
+    for (const Entry& e : *map->entries) {
+      add_expanded_size(e.key, bytes);
+      add_expanded_size(e.value, bytes);
+    }
+  } else if (const auto* optional = d.get<Optional>(); optional && optional->value) {
+    add_expanded_size(*optional->value, bytes);
+  }
+}
+
+bool pay_for_traversal(Scope& scope, const Data& d) {
+  if (const auto* o = d.get<Optional>()) return !o->value || pay_for_traversal(scope, *o->value);
+  if (!d.is<List>() && !d.is<Map>()) return true;
+  std::size_t bytes = 0;
+  add_expanded_size(d, bytes);
+  return scope.pay(bytes > kMaxValueBytes ? scope.budget + 1 : bytes / kTraversedBytesPerCost);
+}
+
 class Evaluator {
  public:
   Evaluator(const Bindings& bindings, std::uint64_t& budget) : scope_{bindings, budget} {}
 
   void define(std::string name, Data value) {
     locals_.emplace_back(std::move(name), std::move(value));
+  }
+
+  // For a result that may be compared or serialized.
+  Result<Data> run_traversed(const Node& n) {
+    Result<Data> result = run(n);
+    if (result && !pay_for_traversal(scope_, *result)) return too_costly();
+    return result;
+  }
+
+  // For a result that is kept in a list or map, which holds its own copy of a string.
+  Result<Data> run_stored(const Node& n) {
+    Result<Data> result = run(n);
+    if (result && !scope_.pay(text_bytes(*result) / kNodeBytes)) return too_costly();
+    return result;
   }
 
   Result<Data> run(const Node& n) {
@@ -160,7 +211,7 @@ class Evaluator {
 
   Result<Data> index(const Node& n) {
     SKIFF_TRY(Data from, run(*n.children[0]));
-    SKIFF_TRY(const Data key, run(*n.children[1]));
+    SKIFF_TRY(const Data key, run_traversed(*n.children[1]));
     const bool optional = n.optional || from.is<Optional>();
     if (const auto* o = from.get<Optional>()) {
       if (!o->value) return from;
@@ -188,7 +239,7 @@ class Evaluator {
   Result<Data> call(const Node& n) {
     std::vector<Data> arguments;
     for (const NodePtr& child : n.children) {
-      SKIFF_TRY(Data a, run(*child));
+      SKIFF_TRY(Data a, n.text == "size" ? run(*child) : run_traversed(*child));
       arguments.push_back(std::move(a));
     }
     const std::size_t count = arguments.size() - (n.method ? 1 : 0);
@@ -200,7 +251,7 @@ class Evaluator {
   Result<Data> list(const Node& n) {
     std::vector<Data> out;
     for (std::size_t i = 0; i < n.children.size(); ++i) {
-      SKIFF_TRY(Data item, run(*n.children[i]));
+      SKIFF_TRY(Data item, run_stored(*n.children[i]));
       if (n.flags[i]) {
         const auto* o = item.get<Optional>();
         if (!o) return no_overload();
@@ -215,8 +266,8 @@ class Evaluator {
   Result<Data> map(const Node& n) {
     std::vector<Entry> out;
     for (std::size_t i = 0; i < n.children.size(); i += 2) {
-      SKIFF_TRY(Data key, run(*n.children[i]));
-      SKIFF_TRY(Data value, run(*n.children[i + 1]));
+      SKIFF_TRY(Data key, run_traversed(*n.children[i]));
+      SKIFF_TRY(Data value, run_stored(*n.children[i + 1]));
       if (n.flags[i / 2]) {
         const auto* o = value.get<Optional>();
         if (!o) return no_overload();
@@ -318,7 +369,7 @@ class Evaluator {
         items.push_back(is_list(range) ? e.value : e.key);
         return true;
       }
-      SKIFF_TRY(Data value, run(*n.children.back()));
+      SKIFF_TRY(Data value, run_stored(*n.children.back()));
       if (n.text == "transformMapEntry") {
         for (Entry& made : entries_of(value)) entries.push_back(std::move(made));
       } else if (to_map) {
@@ -337,7 +388,7 @@ class Evaluator {
     if (!pay_for_pairs(scope_, items)) return too_costly();
     std::vector<Data> keys;
     SKIFF_CHECK(for_each(n, range, [&](const Entry&) -> Result<bool> {
-      SKIFF_TRY(keys.emplace_back(), run(*n.children[1]));
+      SKIFF_TRY(keys.emplace_back(), run_stored(*n.children[1]));
       return true;
     }));
     SKIFF_TRY(std::vector<Data> sorted, sorted_by(std::move(items), keys));
@@ -402,7 +453,7 @@ Result<Program> Program::compile(std::string_view text, const std::set<std::stri
 Result<Value> Program::evaluate(const Bindings& bindings, std::uint64_t& budget) const {
   std::uint64_t share = std::min(budget, kExpressionBudget);
   budget -= share;
-  const Result<Data> result = Evaluator(bindings, share).run(*root_);
+  const Result<Data> result = Evaluator(bindings, share).run_traversed(*root_);
   budget += share;
   if (!result) return result.error();
   return to_json_value(*result);

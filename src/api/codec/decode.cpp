@@ -8,6 +8,7 @@
 #include "crd/custom.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/base/budget.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::api {
@@ -200,6 +201,9 @@ class Decoder {
   }
 
  private:
+  // Decoding and defaulting turn the three bytes of `{},` into hundreds.
+  Budget list_objects_{100'000};
+
   Result<void> object(const Type& type, Value& v, const Place* place) {
     auto& members = v.mutable_members();
     std::array<Member*, kUsualFields> usual{};
@@ -247,6 +251,9 @@ class Decoder {
     Kind element = field && field->kind == Kind::list ? field->element_kind : Kind::string;
     const Type* type = field ? field->type : nullptr;
     if (!v.is_array()) return mismatch(v, Kind::list, field, type, place);
+    if (element == Kind::object && !list_objects_.spend(v.size())) {
+      return Error{Code::too_large, "the document's lists contain more than 100000 objects"};
+    }
     std::size_t index = 0;
     for (Value& item : v.mutable_items()) {
       Place here{place, {}, index++, nullptr};

@@ -11,6 +11,7 @@
 #include "codec/yaml_scalar.hpp"
 #include "member_index.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/base/budget.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::api {
@@ -19,7 +20,9 @@ namespace {
 // What anchors and aliases of one stream may copy, in values and 32-byte pieces of strings: ample
 // for people, and a bomb goes out at some 25 MB.
 constexpr std::size_t kMaxCopied = 250'000;
-constexpr std::size_t kLinearMembers = 16;
+// libyaml visits every open flow collection for each token, so events are charged for their depth.
+constexpr std::size_t kFreeNesting = 24;
+constexpr std::size_t kMaxNestingCost = 16'000'000;
 constexpr std::string_view kTagPrefix = "tag:yaml.org,2002:";
 
 std::size_t weight(const Value& v) {
@@ -65,7 +68,6 @@ class Reader {
     std::string key;
     std::size_t key_line = 0;
     std::vector<Value> merges;
-    std::unordered_map<std::string, std::size_t> index;  // of names, once there are many
   };
   using Event = std::unique_ptr<yaml_event_t, void (*)(yaml_event_t*)>;
 
@@ -92,6 +94,7 @@ class Reader {
   std::vector<Frame> frames_;
   std::unordered_map<std::string, std::optional<Value>> anchors_;  // empty: still open
   std::size_t copied_ = 0;
+  Budget nesting_{kMaxNestingCost};
   std::optional<Value> root_;
 };
 
@@ -139,6 +142,9 @@ Result<bool> Reader::next(Value& document) {
     if (raw.type == YAML_DOCUMENT_END_EVENT) {
       document = root_ ? std::move(*root_) : Value();
       return true;
+    }
+    if (frames_.size() > kFreeNesting && !nesting_.spend(frames_.size() - kFreeNesting)) {
+      return error(raw, "document contains too many deeply nested values; use JSON");
     }
     SKIFF_CHECK(handle(raw));
   }
@@ -315,19 +321,9 @@ Result<void> Reader::take_key(const yaml_event_t& event, const YamlScalar& node)
 }
 
 void Reader::set_member(Frame& frame, Value v) {
-  auto& members = frame.container.mutable_members();
-  Value* existing = nullptr;
-  if (members.size() <= kLinearMembers) {
-    existing = frame.container.find(frame.key);
-  } else {
-    for (std::size_t i = frame.index.size(); i < members.size(); ++i) {
-      frame.index.emplace(members[i].name, i);
-    }
-    const auto found = frame.index.find(frame.key);
-    if (found != frame.index.end()) existing = &members[found->second].value;
-  }
+  Value* existing = frame.container.find(frame.key);
   if (existing == nullptr) {
-    members.push_back({Name(frame.key), std::move(v)});
+    frame.container.set(frame.key, std::move(v));
     return;
   }
   *existing = std::move(v);

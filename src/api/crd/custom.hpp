@@ -6,6 +6,7 @@
 #include <string_view>
 #include <vector>
 
+#include <map>
 #include "skiff/api/codec.hpp"
 
 namespace skiff::api::custom {
@@ -30,8 +31,17 @@ Result<void> decode(const Value& schema, Value& doc, std::vector<std::string>* u
 // Fills in the defaults of the schema.
 void apply_defaults(const Value& schema, Value& doc);
 
-// The element of `old` with the keys of `item`; null where the list has no keys.
-const Value* counterpart(const Value& list_schema, const Value& item, const Value* old);
+// Finds the element of `old` with the keys of `item`; null where the list has no keys.
+class Counterparts {
+ public:
+  Counterparts(const Value& list_schema, const Value* old);  // both must outlive this object
+  const Value* find(const Value& item) const;
+
+ private:
+  std::string key_of(const Value& item) const;
+  std::span<const Value> keys_;
+  std::map<std::string, const Value*> old_items_;
+};
 // Equal, but for the order of a list with keys. `old` may be null.
 bool is_unchanged(const Value& schema, const Value& value, const Value* old);
 

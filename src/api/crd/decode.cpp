@@ -1,6 +1,7 @@
 // What a custom object goes through on its way in, and when it is read back. Semantics: KEP-1693
 // (structural schemas, pruning, defaulting, nullable).
 #include "crd/custom.hpp"
+#include "member_index.hpp"
 
 namespace skiff::api::custom {
 namespace {
@@ -43,27 +44,20 @@ class Pruner {
     const bool resource = root || (schema && is_embedded(*schema));
     const bool keeps = schema && keeps_unknown(*schema);
     const std::size_t length = path_.size();
-    std::vector<Member>& members = value.mutable_members();
-    for (std::size_t i = 0; i < members.size();) {
-      Member& m = members[i];
+    MemberIndex members(value);  // erases in one pass when it is destroyed
+    for (Member& m : value.mutable_members()) {
       const std::string_view name = m.name;
       if (!path_.empty()) path_ += '.';
       path_ += name;
-      bool stays = true;
       if (resource && is_header(name)) {
         SKIFF_CHECK(header(name, m.value));
       } else if (const Value* known = schema ? schema_of_member(*schema, name) : nullptr) {
         SKIFF_CHECK(prune(m.value, known, false));
       } else if (!keeps) {
         report(path_);
-        stays = false;
+        members.erase(name);
       }
       path_.resize(length);
-      if (stays) {
-        ++i;
-      } else {
-        members.erase(members.begin() + static_cast<std::ptrdiff_t>(i));
-      }
     }
     return {};
   }

@@ -56,9 +56,10 @@ class RuleWalk {
     if (const Value* items = schema.find("items")) {
       unchanged = unchanged || (old && *old == value);
       std::size_t index = 0;
+      const Counterparts counterparts(schema, old);
       for (const Value& item : value.items()) {
-        walk(*items, item, counterpart(schema, item, old),
-             path + "[" + std::to_string(index++) + "]", unchanged);
+        walk(*items, item, counterparts.find(item), path + "[" + std::to_string(index++) + "]",
+             unchanged);
       }
     }
   }

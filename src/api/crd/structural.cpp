@@ -356,7 +356,8 @@ void validate_custom_schema(const std::string& path, const Value& schema, FieldE
   const std::size_t before = errors.causes().size();
   Checker(errors).structural(path, schema, Level::root, 0);
   // What rules may look at is only known of a schema that has no faults.
-  if (errors.causes().size() == before) custom::check_rule_types(path, schema, errors);
+  if (!errors.full() && errors.causes().size() == before)
+    custom::check_rule_types(path, schema, errors);
 }
 
 }  // namespace skiff::api

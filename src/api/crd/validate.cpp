@@ -26,6 +26,7 @@ struct Verdict {
   int checks = 0;  // how much was looked at: the alternative that came closest explains a failure
 
   bool good() const { return problems.empty(); }
+  bool full() const { return problems.size() >= FieldErrors::kMaxEntries; }
   void merge(Verdict other) {
     checks += other.checks;
     std::move(other.problems.begin(), other.problems.end(), std::back_inserter(problems));
@@ -290,9 +291,11 @@ class Validator {
              Verdict& out) {
     if (const Value* items = schema.find("items"); items && items->is_object()) {
       std::size_t index = 0;
+      const Counterparts counterparts(schema, old);
       for (const Value& item : value.items()) {
+        if (out.full()) break;
         const std::string here = path + "[" + std::to_string(index++) + "]";
-        out.merge(check(*items, item, counterpart(schema, item, old), here));
+        out.merge(check(*items, item, counterparts.find(item), here));
       }
     }
     size(schema, "Items", value.size(), path, out);
@@ -303,6 +306,7 @@ class Validator {
               Verdict& out) {
     size(schema, "Properties", value.size(), path, out);
     for (const Member& m : value.members()) {
+      if (out.full()) break;
       const Value* known = schema["properties"].find(m.name);
       if (!known) {
         const Value& additional = schema["additionalProperties"];
@@ -390,24 +394,30 @@ void list_types(const Value& schema, const Value& value, const std::string& path
 
 }  // namespace
 
-const Value* counterpart(const Value& schema, const Value& item, const Value* old) {
-  if (!old || schema["x-kubernetes-list-type"].as_string() != "map") return nullptr;
-  const auto keys = schema["x-kubernetes-list-map-keys"].items();
-  for (const Value& candidate : old->items()) {
-    const bool same = std::all_of(keys.begin(), keys.end(), [&](const Value& key) {
-      return candidate[key.as_string()] == item[key.as_string()];
-    });
-    if (same) return &candidate;
-  }
-  return nullptr;
+Counterparts::Counterparts(const Value& schema, const Value* old) {
+  if (!old || schema["x-kubernetes-list-type"].as_string() != "map") return;
+  keys_ = schema["x-kubernetes-list-map-keys"].items();
+  for (const Value& item : old->items()) old_items_.try_emplace(key_of(item), &item);
+}
+
+std::string Counterparts::key_of(const Value& item) const {
+  std::string out;
+  for (const Value& key : keys_) out += to_json(item[key.as_string()]) + ',';
+  return out;
+}
+
+const Value* Counterparts::find(const Value& item) const {
+  const auto it = old_items_.find(key_of(item));
+  return it == old_items_.end() ? nullptr : it->second;
 }
 
 bool is_unchanged(const Value& schema, const Value& value, const Value* old) {
   if (!old || old->size() != value.size()) return false;
   if (*old == value) return true;
+  const Counterparts counterparts(schema, old);
   return value.is_array() && !value.empty() &&
          std::ranges::all_of(value.items(), [&](const Value& item) {
-           const Value* before = counterpart(schema, item, old);
+           const Value* before = counterparts.find(item);
            return before && *before == item;
          });
 }

@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "skiff/api/patch.hpp"
+#include "skiff/base/budget.hpp"
 
 namespace skiff::api {
 namespace {
@@ -11,6 +12,9 @@ namespace {
 constexpr std::size_t kMaxOperations = 10'000;
 constexpr std::size_t kMaxDepth = 1000;             // ParseLimits' default
 constexpr std::size_t kMaxCopiedBytes = 3U << 20U;  // "copy" could double a document every time
+// A short operation can traverse or shift a large value. Traversal costs Value::footprint().
+constexpr std::size_t kMaxPatchCost = 256U << 20U;
+constexpr std::size_t kShiftCost = 4;  // per array element or object member
 
 struct Pointer {
   std::string text;
@@ -30,6 +34,7 @@ class JsonPatch {
  public:
   explicit JsonPatch(Value& doc) : doc_(doc) {}
   Result<void> apply(const Value& operation);
+  bool too_expensive() const { return cost_.exceeded(); }
 
  private:
   static Result<Pointer> parse_pointer(std::string_view text);
@@ -49,6 +54,7 @@ class JsonPatch {
 
   Value& doc_;
   std::size_t copied_ = 0;
+  Budget cost_{kMaxPatchCost};
 };
 
 Error missing(std::string_view kind, std::string_view what, const Pointer& path) {
@@ -142,6 +148,7 @@ Result<void> JsonPatch::add(const Pointer& path, Value value, std::string_view k
   auto& items = parent->mutable_items();
   const auto index = last == "-" ? std::optional(items.size()) : index_of(last);
   if (!index || *index > items.size()) return bad_index(kind, path);
+  cost_.spend((items.size() - *index) * kShiftCost);
   items.insert(items.begin() + static_cast<std::ptrdiff_t>(*index), std::move(value));
   return {};
 }
@@ -157,6 +164,7 @@ Result<Value> JsonPatch::remove(const Pointer& path, std::string_view kind) {
                      "': Unable to remove nonexistent key: " + last + ": missing value");
     }
     Value removed = std::move(*target);
+    cost_.spend(parent->size() * kShiftCost);
     parent->erase(last);
     return removed;
   }
@@ -165,6 +173,7 @@ Result<Value> JsonPatch::remove(const Pointer& path, std::string_view kind) {
   if (!index || *index >= items.size()) return bad_index(kind, path);
   const auto at = items.begin() + static_cast<std::ptrdiff_t>(*index);
   Value removed = std::move(*at);
+  cost_.spend((items.size() - *index) * kShiftCost);
   items.erase(at);
   return removed;
 }
@@ -211,6 +220,7 @@ Result<void> JsonPatch::move(const Pointer& from, const Pointer& path) {
                    "\" cannot be moved into itself");
   }
   SKIFF_TRY(Value value, remove(from, "move"));
+  cost_.spend(value.footprint());
   return add(path, std::move(value), "move");
 }
 
@@ -262,6 +272,11 @@ Result<void> json_patch(Value& doc, const Value& operations) {
   for (const Value& operation : operations.items()) {
     if (!operation.is_object()) return bad_request("a JSON patch operation must be an object");
     SKIFF_CHECK(patch.apply(operation));
+    if (patch.too_expensive()) {
+      return Error{
+          Code::too_large,
+          "failed to apply JSON patch: it moves too much data; split it into smaller patches"};
+    }
   }
   doc = std::move(result);
   return {};

@@ -24,6 +24,8 @@ std::string body(std::string_view what, const Value* value, std::string_view det
 }  // namespace
 
 void FieldErrors::add(std::string_view reason, std::string field, std::string message) {
+  if (full()) return;
+  bytes_ += field.size() + message.size();
   for (const Cause& c : causes_)
     if (c.field == field && c.message == message) return;
   causes_.push_back(Cause{std::string(reason), std::move(message), std::move(field)});
@@ -34,11 +36,13 @@ void FieldErrors::required(std::string field, std::string detail) {
 }
 
 void FieldErrors::invalid(std::string field, const Value& value, std::string detail) {
+  if (full()) return;
   add("FieldValueInvalid", std::move(field), body("Invalid value", &value, detail));
 }
 
 void FieldErrors::not_supported(std::string field, const Value& value,
                                 std::vector<std::string> allowed) {
+  if (full()) return;
   std::string detail;
   for (const std::string& a : allowed) {
     detail += detail.empty() ? "supported values: " : ", ";
@@ -48,6 +52,7 @@ void FieldErrors::not_supported(std::string field, const Value& value,
 }
 
 void FieldErrors::duplicate(std::string field, const Value& value) {
+  if (full()) return;
   add("FieldValueDuplicate", std::move(field), body("Duplicate value", &value, ""));
 }
 
@@ -67,10 +72,12 @@ void FieldErrors::too_many(std::string field, std::size_t actual, std::size_t ma
 }
 
 void FieldErrors::not_found(std::string field, const Value& value) {
+  if (full()) return;
   add("FieldValueNotFound", std::move(field), body("Not found", &value, ""));
 }
 
 void FieldErrors::type_invalid(std::string field, const Value& value, std::string detail) {
+  if (full()) return;
   add("FieldValueTypeInvalid", std::move(field), body("Invalid value", &value, detail));
 }
 
@@ -87,6 +94,7 @@ Error FieldErrors::to_error(std::string_view group, std::string_view kind,
     message += c.field + ": " + c.message;
   }
   if (causes_.size() != 1) message += ']';
+  if (full()) message += " (further errors are omitted)";
   auto details = std::make_shared<ErrorDetails>();
   details->group = group;
   details->kind = kind;

@@ -1,6 +1,7 @@
 // Rules of metadata, for every kind (API conventions, "Metadata").
 #include <algorithm>
 
+#include <set>
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
@@ -118,9 +119,10 @@ void validate_finalizers(const Value& meta, const Value* old, bool built_in, Fie
     errors.invalid(path, finalizers, "finalizer orphan and foregroundDeletion cannot be both set");
   if (!old || (*old)["metadata"]["deletionTimestamp"].is_null()) return;
   std::string added;
-  auto before = (*old)["metadata"]["finalizers"].items();
+  std::set<std::string_view> before;
+  for (const Value& f : (*old)["metadata"]["finalizers"].items()) before.insert(f.as_string());
   for (const Value& f : finalizers.items()) {
-    if (std::find(before.begin(), before.end(), f) != before.end()) continue;
+    if (before.contains(f.as_string())) continue;
     added += (added.empty() ? "" : ", ") + to_json(f);
   }
   if (!added.empty())

@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <set>
 
+#include <set>
 #include "skiff/api/pod_resources.hpp"
 #include "validation/devices.hpp"
 #include "validation/validation.hpp"
@@ -177,10 +178,11 @@ void copy_images(Value& to, const Value& from, const char* list) {
 }
 
 bool removes_gates_only(FieldErrors& errors, const Value& now, const Value& before) {
-  auto old_gates = before["schedulingGates"].items();
+  std::set<std::string> old_gates;
+  for (const Value& gate : before["schedulingGates"].items()) old_gates.insert(to_json(gate));
   bool ok = true;
   for (const Value& gate : now["schedulingGates"].items()) {
-    if (std::find(old_gates.begin(), old_gates.end(), gate) != old_gates.end()) continue;
+    if (old_gates.contains(to_json(gate))) continue;
     errors.forbidden("spec.schedulingGates",
                      "only deletion is allowed, but found new scheduling gate '" +
                          gate["name"].as_string() + "'");

@@ -198,7 +198,7 @@ void validate_custom(const Subject& s) {
   validate_replicas(s, s.resource.custom->spec_replicas);
   validate_replicas(s, s.resource.custom->status_replicas);
   // Rules take for granted that fields are there, of their type and no longer than they may be.
-  const bool sound = std::ranges::all_of(s.errors.causes(), [](const Cause& c) {
+  const bool sound = !s.errors.full() && std::ranges::all_of(s.errors.causes(), [](const Cause& c) {
     return c.reason == "FieldValueInvalid" || c.reason == "FieldValueDuplicate";
   });
   if (sound) custom::validate_rules(schema, s.doc, s.old, s.errors);

@@ -125,8 +125,14 @@ Result<void> Authorizer::check_escalation(AccessChecks& checks, const User& user
     if (doc.has("aggregationRule")) granted = {kEverything, kEveryUrl};
   }
   const auto owned = rbac_.rules_for(user, ns);
+  Budget comparisons(30'000'000);
   for (const PolicyRule& rule : granted) {
-    if (PolicyRule::covered(rule, owned)) continue;
+    if (PolicyRule::covered(rule, owned, comparisons)) continue;
+    if (comparisons.exceeded()) {
+      return Error{Code::forbidden,
+                   "failed to check the role for privilege escalation: too many rules to compare; "
+                   "split the role"};
+    }
     std::string message = std::string(resource.plural) + "." + std::string(resource.group) + " \"" +
                           name + "\" is forbidden: user \"" + user.name +
                           "\" is attempting to grant RBAC permissions not currently held";

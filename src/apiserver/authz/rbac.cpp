@@ -1,4 +1,5 @@
 #include "authz/rbac.hpp"
+#include <set>
 
 namespace skiff::apiserver {
 namespace {
@@ -60,6 +61,30 @@ std::string role_key(bool cluster, const std::string& ns, const std::string& nam
   return cluster ? key + "clusterroles/" + name : key + "roles/" + ns + "/" + name;
 }
 
+using RuleSets = std::set<std::vector<const PolicyRule*>>;
+
+// Replaces each set by its subsets whose `field` matches each of `values`; false if one is empty.
+// Equal subsets are merged, which avoids enumerating the cross product of a rule's fields.
+template <class Matches>
+bool narrow_rules(RuleSets& sets, std::vector<std::string> PolicyRule::*field,
+                  const std::vector<std::string>& values, Matches matches, Budget& comparisons) {
+  constexpr std::size_t kSetCost = 16;  // per stored pointer, to bound memory as well
+  RuleSets narrowed;
+  for (const auto& rules : sets) {
+    for (const std::string& value : values) {
+      std::vector<const PolicyRule*> subset;
+      for (const PolicyRule* rule : rules) {
+        if (!comparisons.spend(1 + (rule->*field).size())) return false;
+        if (matches(rule->*field, value)) subset.push_back(rule);
+      }
+      if (subset.empty()) return false;
+      if (narrowed.insert(subset).second) comparisons.spend(kSetCost * subset.size());
+    }
+  }
+  sets = std::move(narrowed);
+  return true;
+}
+
 }  // namespace
 
 std::vector<PolicyRule> PolicyRule::parse(const Value& rules) {
@@ -78,31 +103,32 @@ bool PolicyRule::allows(const Attributes& a) const {
          (names.empty() || has(names, a.name));
 }
 
-bool PolicyRule::covered(const PolicyRule& other, const std::vector<const PolicyRule*>& owned) {
-  const auto allowed = [&](const Attributes& a) {
-    return std::any_of(owned.begin(), owned.end(), [&](const PolicyRule* mine) {
-      return mine->allows(a) && (mine->names.empty() || !other.names.empty());
-    });
+bool PolicyRule::covered(const PolicyRule& other, const std::vector<const PolicyRule*>& owned,
+                         Budget& comparisons) {
+  if (other.verbs.empty()) return true;
+  const auto resource = [](const std::vector<std::string>& list, std::string_view text) {
+    const auto slash = text.find('/');
+    return resource_matches(list, text.substr(0, slash),
+                            slash == std::string_view::npos ? "" : text.substr(slash + 1));
   };
-  for (const std::string& verb : other.verbs) {
-    for (const std::string& url : other.urls) {
-      if (!allowed({.verb = verb, .is_resource = false, .path = url})) return false;
-    }
-    for (const std::string& group : other.groups) {
-      for (const std::string& resource : other.resources) {
-        const auto slash = resource.find('/');
-        Attributes a{.verb = verb, .group = group, .resource = resource.substr(0, slash)};
-        if (slash != std::string::npos) a.subresource = resource.substr(slash + 1);
-        std::vector<std::string> names = other.names;
-        if (names.empty()) names.emplace_back();
-        for (std::string& name : names) {
-          a.name = std::move(name);
-          if (!allowed(a)) return false;
-        }
-      }
-    }
+  const auto name = [](const std::vector<std::string>& list, std::string_view text) {
+    return list.empty() || has(list, text);
+  };
+  if (!comparisons.spend(owned.size())) return false;
+  std::vector<const PolicyRule*> candidates;
+  for (const PolicyRule* rule : owned) {
+    if (rule->names.empty() || !other.names.empty()) candidates.push_back(rule);
   }
-  return true;
+  RuleSets sets{candidates};
+  const auto narrow = [&](auto field, auto matches) {
+    return narrow_rules(sets, field, other.*field, matches, comparisons);
+  };
+  if (!narrow(&PolicyRule::urls, url_matches) || !narrow(&PolicyRule::verbs, has_or_all))
+    return false;
+  if (other.resources.empty()) return true;
+  sets = RuleSets{candidates};
+  return narrow(&PolicyRule::groups, has_or_all) && narrow(&PolicyRule::resources, resource) &&
+         narrow(&PolicyRule::verbs, has_or_all) && narrow(&PolicyRule::names, name);
 }
 
 void Rbac::apply(const store::Item& item, bool erased) {

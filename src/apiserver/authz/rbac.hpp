@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "authz/attributes.hpp"
+#include "skiff/base/budget.hpp"
 #include "skiff/registry/registry.hpp"
 #include "store_mirror.hpp"
 
@@ -25,7 +26,9 @@ struct PolicyRule {
   static std::vector<PolicyRule> parse(const api::Value& rules);
   bool allows(const Attributes& a) const;
   // Whether every single thing `other` allows is allowed by one of `owned`.
-  static bool covered(const PolicyRule& other, const std::vector<const PolicyRule*>& owned);
+  // Also false if `comparisons` is exceeded.
+  static bool covered(const PolicyRule& other, const std::vector<const PolicyRule*>& owned,
+                      Budget& comparisons);
 };
 
 // Private to Authorizer, so that no check can bypass the other members of the chain.

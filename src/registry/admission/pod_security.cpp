@@ -108,8 +108,8 @@ Result<void> check_namespace(const Call& call, const AdmissionRequest& request) 
     return a.field == b.field && a.message == b.message;
   };
   // Labels that were wrong already do not stand in the way of other changes.
-  if (!std::equal(errors.causes().begin(), errors.causes().end(), known.causes().begin(),
-                  known.causes().end(), same)) {
+  if (errors.full() || !std::equal(errors.causes().begin(), errors.causes().end(),
+                                   known.causes().begin(), known.causes().end(), same)) {
     if (!errors.empty()) return errors.to_error("", "Namespace", name);
   }
   const bool relaxed =
