@@ -209,7 +209,7 @@ std::span<const Value> Value::items() const noexcept {
 
 std::vector<Value>& Value::mutable_items() {
   if (is_null()) *this = array();
-  SKIFF_ASSERT(is_array(), "items of a value that is not an array");
+  SKIFF_ENSURE(is_array(), "items of a value that is not an array");
   return *data_.array;
 }
 
@@ -222,7 +222,7 @@ std::span<const Member> Value::members() const noexcept {
 
 std::vector<Member>& Value::mutable_members() {
   if (is_null()) *this = object();
-  SKIFF_ASSERT(is_object(), "members of a value that is not an object");
+  SKIFF_ENSURE(is_object(), "members of a value that is not an object");
   data_.object->drop_index();
   return data_.object->list;
 }

@@ -86,6 +86,10 @@ Error errno_error(int number, std::string_view what) {
   return {code, std::string(what) + ": " + text};
 }
 
+void ensure_failed(const char* message, const char* file, int line) {
+  throw std::logic_error(std::string(message) + " (" + file + ":" + std::to_string(line) + ")");
+}
+
 void assertion_failed(const char* condition, const char* message, const char* file,
                       int line) noexcept {
   std::fprintf(stderr, "skiff: assertion failed: %s (%s) at %s:%d\n", message, condition, file,

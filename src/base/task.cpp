@@ -12,6 +12,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <boost/system/system_error.hpp>
 
+#include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff {
@@ -159,6 +160,48 @@ Task<void> BlockingPool::on_pool(std::function<void()> work) {
   };
   return asio::async_initiate<const asio::use_awaitable_t<>, void()>(
       std::move(start), asio::use_awaitable, std::move(work));
+}
+
+Error contain_exception(const Env& env, std::string_view component, std::string_view subject) {
+  std::string what;
+  try {
+    std::rethrow_exception(first_of(std::current_exception()));
+  } catch (const boost::system::system_error& e) {
+    if (e.code() == asio::error::operation_aborted) throw;
+    what = e.what();
+  } catch (const std::exception& e) {
+    what = e.what();
+  }
+  log::error(component, "unexpected exception", {{"subject", subject}, {"error", what}});
+  if (env.metrics != nullptr) {
+    env.metrics
+        ->counter("skiff_contained_failures_total",
+                  "Number of exceptions that failed a single key, pod or request.", {"component"},
+                  {std::string(component)})
+        .add();
+  }
+  return {Code::internal, "internal error: " + what};
+}
+
+Task<void> contain(Env env, std::string_view component, std::string subject, Task<void> task) {
+  try {
+    co_await std::move(task);
+  } catch (...) {
+    contain_exception(env, component, subject);
+  }
+}
+
+Task<void> retry_on_exception(Env env, std::string_view component, std::string subject,
+                              std::function<Task<void>()> start) {
+  for (Duration delay = 1s;; delay = std::min<Duration>(2 * delay, 1min)) {
+    try {
+      co_await start();
+      co_return;
+    } catch (...) {
+      contain_exception(env, component, subject);
+    }
+    co_await env.clock->sleep_for(delay);
+  }
 }
 
 Task<bool> stop_requested() {

@@ -3,6 +3,7 @@
 #include <set>
 #include <unordered_map>
 
+#include "skiff/base/contain.hpp"
 #include "skiff/client/reflector.hpp"
 #include "wait.hpp"
 
@@ -55,8 +56,32 @@ struct Informer::State final : WatchSink {
   bool started = false;
   Changes first_sync;
 
+  void call(const Handler& handler, const ObjectPtr& previous, const ObjectPtr& current) const {
+    try {
+      handler(previous, current);
+    } catch (...) {
+      report_exception(current ? *current : *previous);
+    }
+  }
+
+  std::vector<std::string> index_keys(Index& index, const Entry* entry,
+                                      const api::Object& object) const {
+    try {
+      return index.function(object);
+    } catch (...) {
+      report_exception(object);
+      // The entry's keys are unknown, and no pointer to it may outlive it.
+      for (auto& bucket : index.members) bucket.second.erase(entry);
+      return {};
+    }
+  }
+
+  void report_exception(const api::Object& object) const {
+    contain_exception(env, "informer", ref.resource + " " + object.key().to_string());
+  }
+
   void tell(const ObjectPtr& previous, const ObjectPtr& current) {
-    for (std::size_t i = 0; i < handlers.size(); ++i) handlers[i](previous, current);
+    for (std::size_t i = 0; i < handlers.size(); ++i) call(handlers[i], previous, current);
   }
 
   void tell_progress() {
@@ -67,10 +92,10 @@ struct Informer::State final : WatchSink {
     const auto [it, added] = objects.try_emplace(key);
     const ObjectPtr previous = std::exchange(it->second, object);
     for (Index& index : indexes) {
-      const auto now = index.function(*object);
+      const auto now = index_keys(index, &*it, *object);
       if (added) {
         index.insert(&*it, now);
-      } else if (const auto before = index.function(*previous); before != now) {
+      } else if (const auto before = index_keys(index, &*it, *previous); before != now) {
         index.erase(&*it, before);
         index.insert(&*it, now);
       }
@@ -82,7 +107,7 @@ struct Informer::State final : WatchSink {
     const auto it = objects.find(key);
     if (it == objects.end()) return;
     const ObjectPtr previous = it->second;
-    for (Index& index : indexes) index.erase(&*it, index.function(*previous));
+    for (Index& index : indexes) index.erase(&*it, index_keys(index, &*it, *previous));
     objects.erase(it);
     tell(previous, nullptr);
   }
@@ -142,7 +167,7 @@ void Informer::add_index(std::string name, IndexFunction function) {
   for (const Index& index : state_->indexes) {
     if (index.name == name) return;  // components that share an informer share its indexes
   }
-  SKIFF_ASSERT(!state_->started, "an index was added to a running informer");
+  SKIFF_ENSURE(!state_->started, "an index was added to a running informer");
   state_->indexes.push_back({std::move(name), std::move(function), {}});
 }
 
@@ -151,7 +176,7 @@ void Informer::add_handler(Handler handler) {
   if (!synced()) return;
   const Handler added = state_->handlers.back();
   const Objects present = state_->objects;  // a handler may make the cache change
-  for (const auto& [key, object] : present) added(nullptr, object);
+  for (const auto& [key, object] : present) state_->call(added, nullptr, object);
 }
 
 void Informer::on_progress(std::function<void()> callback) {
@@ -200,13 +225,13 @@ std::vector<ObjectPtr> Informer::by_index(const std::string& name, const std::st
     for (const Entry* entry : it->second) out.push_back(entry->second);
     return out;
   }
-  SKIFF_ASSERT(false, "by_index was asked for an index that was never added");
+  SKIFF_ENSURE(false, "by_index was asked for an index that was never added");
   return out;
 }
 
 std::size_t Informer::count_by_index(const std::string& name, const std::string& key) const {
   const auto index = std::ranges::find(state_->indexes, name, &Index::name);
-  SKIFF_ASSERT(index != state_->indexes.end(), "an index was counted that was never added");
+  SKIFF_ENSURE(index != state_->indexes.end(), "an index was counted that was never added");
   const auto it = index->members.find(key);
   return it != index->members.end() ? it->second.size() : 0;
 }

@@ -2,6 +2,7 @@
 
 #include <set>
 
+#include "skiff/base/contain.hpp"
 #include "skiff/client/reflector.hpp"
 
 namespace skiff::client {
@@ -113,8 +114,13 @@ Task<void> worker(std::shared_ptr<Loop> loop) {
     std::optional<api::NamespacedName> key = co_await loop->queue.get();
     if (!key) co_return;
     if (!loop->must_wait(*key)) {
-      Result<Outcome> result = co_await loop->reconciler->reconcile(*key);
-      loop->finish(*key, std::move(result), loop);
+      try {
+        Result<Outcome> result = co_await loop->reconciler->reconcile(*key);
+        loop->finish(*key, std::move(result), loop);
+      } catch (...) {
+        contain_exception(loop->env, loop->reconciler->name(), key->to_string());
+        loop->queue.add_rate_limited(*key);
+      }
     }
     loop->queue.done(*key);
   }

@@ -106,7 +106,7 @@ class Cipher {
 
   std::string seal(const Nonce& nonce, std::string_view text) {
     std::string out(text.size() + kTag, '\0');
-    SKIFF_ASSERT(seals_ && run(nonce, text, out), "encryption failed");
+    SKIFF_ENSURE(seals_ && run(nonce, text, out), "encryption failed");
     must(EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_GET_TAG, kTag, raw(out) + text.size()) ==
              1,
          "seal");

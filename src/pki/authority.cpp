@@ -217,7 +217,7 @@ std::string make_signing_request(const PrivateKey& key, const Subject& subject,
   fill_name(X509_REQ_get_subject_name(request.get()), subject);
   X509_REQ_set_pubkey(request.get(), key.impl().key.get());
   const auto names = alternative_names(dns_names, ip_addresses);
-  SKIFF_ASSERT(names, "invalid IP address in a certificate signing request");
+  SKIFF_ENSURE(names, "invalid IP address in a certificate signing request");
   if (sk_GENERAL_NAME_num(names->get()) > 0) {
     STACK_OF(X509_EXTENSION)* raw = nullptr;
     X509V3_add1_i2d(&raw, NID_subject_alt_name, names->get(), 0, 0);

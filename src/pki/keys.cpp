@@ -62,7 +62,7 @@ void must(bool ok, const char* what) {
   const char* reason = ERR_reason_error_string(code);
   log::error("pki", "OpenSSL failed",
              {{"operation", what}, {"reason", reason != nullptr ? reason : "unknown"}});
-  SKIFF_ASSERT(false, "unexpected OpenSSL failure");
+  SKIFF_ENSURE(false, "unexpected OpenSSL failure");
 }
 
 BioPtr memory_bio(std::string_view text) {

@@ -171,7 +171,7 @@ std::vector<std::string> SealKeys::ids() const {
 }
 
 std::string SealKeys::seal(Random& random, std::string_view name, std::string_view value) const {
-  SKIFF_ASSERT(value.size() < std::numeric_limits<int>::max() / 2,
+  SKIFF_ENSURE(value.size() < std::numeric_limits<int>::max() / 2,
                "the value is too large to encrypt");
   const Key& key = impl_->keys.front();
   std::string out;

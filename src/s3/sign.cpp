@@ -17,7 +17,7 @@ std::string hmac(std::string_view key, std::string_view text) {
   const bool done = HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
                          reinterpret_cast<const unsigned char*>(text.data()), text.size(),
                          reinterpret_cast<unsigned char*>(out.data()), &size) != nullptr;
-  SKIFF_ASSERT(done && size == out.size(), "HMAC failed");
+  SKIFF_ENSURE(done && size == out.size(), "HMAC failed");
   return out;
 }
 

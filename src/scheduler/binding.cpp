@@ -1,6 +1,7 @@
 // From a decision to a bound pod: most of them together in one write, some on their own, because a
 // plug-in or an extender wants a word.
 #include "scheduler_impl.hpp"
+#include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::scheduler {
@@ -84,14 +85,18 @@ Task<void> Scheduler::Impl::bind_alone(Lane* lane, PodInfoPtr pod, std::string n
   const std::vector<BindPlugin*> binders = lane->framework.binders(*pod);
   Verdict verdict;
   Changes helped_by = change::any;
-  for (BindPlugin* binder : binders) {
-    verdict = co_await binder->permit(pod, node);
-    if (verdict.fits) continue;
-    helped_by = binder->helped_by();
-    break;
-  }
   Result<void> bound;
-  if (verdict.fits) bound = co_await bind_by_somebody(binders, pod, node);
+  try {
+    for (BindPlugin* binder : binders) {
+      verdict = co_await binder->permit(pod, node);
+      if (verdict.fits) continue;
+      helped_by = binder->helped_by();
+      break;
+    }
+    if (verdict.fits) bound = co_await bind_by_somebody(binders, pod, node);
+  } catch (...) {
+    bound = contain_exception(env_, "scheduler", pod->key.to_string());
+  }
   const bool done = verdict.fits && bound.has_value();
   for (BindPlugin* binder : binders) binder->finished(*pod, node, done);
   if (verdict.fits) {

@@ -4,6 +4,7 @@
 #include "scheduler_impl.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
+#include "skiff/base/contain.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -241,23 +242,30 @@ Task<void> Scheduler::Impl::run() {
       }
       if (!queue_.holds(pod->uid)) continue;  // deleted, or bound by somebody else, meanwhile
       Lane* lane = lane_of(pod->scheduler_name);
-      if (!asks_extenders(*pod)) {
-        const TimePoint start = env_.clock->now();
-        Placement placement = lane->templates->cycle_for(pod).place(env_.random->next());
-        latency_.observe(std::chrono::duration<double>(env_.clock->now() - start).count());
-        decide(*lane, pod, std::move(placement), batch);
-        continue;
-      }
-      // Those before it need not wait until an extender has answered.
-      Batch ready = std::exchange(batch, Batch());
-      co_await write(std::move(ready));
-      auto placement = co_await place_asking(lane, pod);
-      if (placement) {
-        decide(*lane, pod, std::move(*placement), batch);
-      } else {
-        failed_.add();
-        lane->events->event(*pod->object, "Warning", "FailedScheduling", placement.error().message);
-        queue_.failed(pod->uid, true);
+      try {
+        if (!asks_extenders(*pod)) {
+          const TimePoint start = env_.clock->now();
+          Placement placement = lane->templates->cycle_for(pod).place(env_.random->next());
+          latency_.observe(std::chrono::duration<double>(env_.clock->now() - start).count());
+          decide(*lane, pod, std::move(placement), batch);
+          continue;
+        }
+        // Those before it need not wait until an extender has answered.
+        Batch ready = std::exchange(batch, Batch());
+        co_await write(std::move(ready));
+        auto placement = co_await place_asking(lane, pod);
+        if (placement) {
+          decide(*lane, pod, std::move(*placement), batch);
+        } else {
+          failed_.add();
+          lane->events->event(*pod->object, "Warning", "FailedScheduling",
+                              placement.error().message);
+          queue_.failed(pod->uid, true);
+        }
+      } catch (...) {
+        const Error error = contain_exception(env_, "scheduler", pod->key.to_string());
+        lane->templates->changed();  // a cached cycle may be partly updated
+        settle_binding(pod, "", error);
       }
     }
     co_await write(std::move(batch));

@@ -21,7 +21,7 @@ std::string Addresses::take() {
     used_[at] = true;
     return boost::asio::ip::address_v4(kFirst + static_cast<std::uint32_t>(at)).to_string();
   }
-  SKIFF_ASSERT(false, "the IP range for simulated pods is exhausted");
+  SKIFF_ENSURE(false, "the IP range for simulated pods is exhausted");
   return {};
 }
 

@@ -102,11 +102,17 @@ Error errno_error(int number, std::string_view what);
 #define SKIFF_CO_CHECK(...) \
   if (auto skiff_check = (__VA_ARGS__); !skiff_check) co_return skiff_check.error()
 
-// An invariant that guards data: checked in release builds too; ends the process with a message.
+// An invariant that guards stored data or memory safety: aborts, in release builds too.
 #define SKIFF_ASSERT(condition, message) \
   ((condition) ? void(0) : ::skiff::assertion_failed(#condition, message, __FILE__, __LINE__))
 
+// An invariant whose violation affects only the current operation: throws std::logic_error, which
+// fails one key, pod or request (contain.hpp).
+#define SKIFF_ENSURE(condition, message) \
+  ((condition) ? void(0) : ::skiff::ensure_failed(message, __FILE__, __LINE__))
+
 namespace skiff {
+[[noreturn]] void ensure_failed(const char* message, const char* file, int line);
 [[noreturn]] void assertion_failed(const char* condition, const char* message, const char* file,
                                    int line) noexcept;
-}
+}  // namespace skiff

@@ -89,7 +89,7 @@ bool has_wide_break(std::string_view s) noexcept {
 class Emitter {
  public:
   explicit Emitter(std::string& out) {
-    SKIFF_ASSERT(yaml_emitter_initialize(&emitter_) == 1, "no memory for a YAML emitter");
+    SKIFF_ENSURE(yaml_emitter_initialize(&emitter_) == 1, "no memory for a YAML emitter");
     yaml_emitter_set_output(&emitter_, &Emitter::append, &out);
     yaml_emitter_set_unicode(&emitter_, 1);
   }
@@ -118,7 +118,7 @@ class Emitter {
   }
 
   void emit(yaml_event_t& e) {
-    SKIFF_ASSERT(yaml_emitter_emit(&emitter_, &e) == 1,
+    SKIFF_ENSURE(yaml_emitter_emit(&emitter_, &e) == 1,
                  emitter_.problem != nullptr ? emitter_.problem : "cannot write YAML");
   }
 
@@ -189,7 +189,7 @@ class Emitter {
     const int ok = yaml_scalar_event_initialize(&e, nullptr, nullptr,
                                                 reinterpret_cast<const unsigned char*>(s.data()),
                                                 static_cast<int>(s.size()), 1, 1, style);
-    SKIFF_ASSERT(ok == 1, "a document holds text that is not UTF-8");
+    SKIFF_ENSURE(ok == 1, "a document holds text that is not UTF-8");
     emit(e);
   }
 

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include "admission/admission_review.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/base/contain.hpp"
 #include "skiff/base/text.hpp"
 #include "status.hpp"
 
@@ -202,7 +203,8 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, MutationRou
 }
 
 Task<void> Webhooks::ask_into(Question* question, Result<void>* verdict) {
-  *verdict = co_await ask(question);
+  auto asking = contain(env_, "apiserver", question->hook->name, ask(question));
+  *verdict = co_await std::move(asking);
 }
 
 Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {

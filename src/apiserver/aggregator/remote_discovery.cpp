@@ -2,6 +2,7 @@
 
 #include <set>
 
+#include "skiff/base/contain.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver {
@@ -126,7 +127,8 @@ Task<std::vector<Value>> RemoteDiscovery::openapi_v2() {
   for (const ApiServicePtr& service : aggregator_.remotes()) {
     const bool first = asked.insert(api::to_json(service->spec["service"])).second;
     if (service->available && first) {
-      group.spawn("OpenAPI of " + service->name, fetch_openapi_v2(service, &out));
+      group.spawn("OpenAPI of " + service->name,
+                  contain(env_, "apiserver", service->name, fetch_openapi_v2(service, &out)));
     }
   }
   co_await group.join();
@@ -172,7 +174,9 @@ Task<void> RemoteDiscovery::refresh() {
   for (const ApiServicePtr& service : services) {
     const Known& known = by_name_[service->name];
     const bool good = known.asked_of == aggregator_.generation() && env_.clock->now() < known.until;
-    if (!good) group.spawn("discovery of " + service->name, ask(service));
+    if (!good)
+      group.spawn("discovery of " + service->name,
+                  contain(env_, "apiserver", service->name, ask(service)));
   }
   if (group.size() == 0) co_return;
   asking_ = true;

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/base/contain.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -134,7 +135,8 @@ Task<void> Usage::refresh(std::vector<std::string> names) {
   for (int round = 0; round < 2 && !names.empty(); ++round) {
     if (round > 0) co_await env_.clock->sleep_for(kFirstWindow);
     TaskGroup asking(env_.executor);
-    for (const std::string& name : names) asking.spawn("usage of a node", read(name));
+    for (const std::string& name : names)
+      asking.spawn("usage of a node", contain(env_, "apiserver", name, read(name)));
     co_await asking.join();
     std::erase_if(names, [&](const std::string& n) {
       return !by_name_[n].latest || by_name_[n].before.has_value();

@@ -6,6 +6,7 @@
 #include "pod/terminal_state.hpp"
 #include "pod/worker.hpp"
 #include "server/logs.hpp"
+#include "skiff/base/contain.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -101,7 +102,9 @@ Task<void> PodWorker::restart_all() {
 // Counts down in `left` and wakes stop_all().
 Task<void> PodWorker::stop_and_count(std::string name, std::string id, Duration grace,
                                      std::shared_ptr<int> left) {
-  co_await stop_container(name, id, grace, true);
+  const auto stop = [&](PodWorker* self) { return self->stop_container(name, id, grace, true); };
+  Task<void> stopped = retry(stop);
+  co_await std::move(stopped);
   --*left;
   poke();
 }
@@ -143,7 +146,8 @@ Task<void> PodWorker::stop_all() {
       for (const auto& [name, list] : instances_) {
         const auto status = instance(name, false);
         if (status && status->state == runtime::ContainerState::running) {
-          tasks_.spawn("hurry " + name, stop_container(name, status->id, told, false));
+          tasks_.spawn("hurry " + name, contain(env_, "kubelet", pod_->key().to_string(),
+                                                stop_container(name, status->id, told, false)));
         }
       }
     }

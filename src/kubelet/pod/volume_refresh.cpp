@@ -1,6 +1,7 @@
 // Keeps a pod's volumes up to date. This is a task of its own because the sync loop can be blocked
 // for hours by an image pull, a lifecycle hook or a grace period.
 #include "pod/worker.hpp"
+#include "skiff/base/contain.hpp"
 
 namespace skiff::kubelet {
 
@@ -30,8 +31,9 @@ Task<void> PodWorker::refresh_volumes() {
   TimePoint next = ctx_.volumes.renewal(pod_->uid());
   while (volumes_ready_) {
     co_await refresh_trigger_.wait(next);
-    const Result<void> refreshed =
-        co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
+    auto refresh = contain(env_, "kubelet", pod_->key().to_string(),
+                           ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_)));
+    const Result<void> refreshed = co_await std::move(refresh);
     if (refreshed) {
       if (std::exchange(failures, 0) > 0) sync_trigger_.request();  // a container may be waiting
       next = ctx_.volumes.renewal(pod_->uid());

@@ -4,6 +4,7 @@
 #include "pod/admission.hpp"
 #include "pod/terminal_state.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/base/contain.hpp"
 
 namespace skiff::kubelet {
 
@@ -99,7 +100,7 @@ Task<void> PodWorker::run() {
   std::exception_ptr canceled;
   try {
     co_await live();
-  } catch (const boost::system::system_error&) {
+  } catch (...) {
     canceled = std::current_exception();
   }
   // From here on the coroutine must get to its end: its tasks use what dies with it.
@@ -110,12 +111,27 @@ Task<void> PodWorker::run() {
 }
 
 Task<void> PodWorker::live() {
-  co_await load_terminal_state();
-  while (!stopping()) {
-    const TimePoint next = co_await sync();
+  Task<void> loading = retry(&PodWorker::load_terminal_state);
+  co_await std::move(loading);
+  for (int failures = 0; !stopping();) {
+    TimePoint next;
+    try {
+      next = co_await sync();
+      failures = 0;
+    } catch (...) {
+      const Error error = contain_exception(env_, "kubelet", pod_->key().to_string());
+      ctx_.events.event(*pod_, "Warning", "FailedSync", error.message);
+      next = env_.clock->now() + set_up_retry_delay(failures++);
+    }
     co_await sync_trigger_.wait(next);
   }
-  co_await terminate();
+  Task<void> terminating = retry(&PodWorker::terminate);
+  co_await std::move(terminating);
+}
+
+Task<void> PodWorker::retry(std::function<Task<void>(PodWorker*)> step) {
+  return retry_on_exception(env_, "kubelet", pod_->key().to_string(),
+                            std::bind_front(std::move(step), this));
 }
 
 TimePoint PodWorker::deadline() const {

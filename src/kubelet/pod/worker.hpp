@@ -125,6 +125,8 @@ class PodWorker {
                             std::shared_ptr<int> left);
   Task<void> stop_all();
   Task<void> terminate();
+  // Repeats `step`, with back-off, while it throws.
+  Task<void> retry(std::function<Task<void>(PodWorker*)> step);
   Task<Result<void>> prepare_devices();
   Task<bool> give_devices_back();
   Task<bool> clean_up();

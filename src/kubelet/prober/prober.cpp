@@ -2,6 +2,7 @@
 
 #include "prober/actions.hpp"
 #include "skiff/http/redirect.hpp"
+#include "skiff/base/contain.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -65,9 +66,13 @@ void Prober::watch(TaskGroup& group, ObjectPtr pod, const std::string& container
     slot->health.ready = slot->health.ready || (*known)["ready"].as_bool();
   }
   const std::string name = "probe " + pod->key().to_string() + " " + container;
-  if (spec->has("startupProbe")) group.spawn(name, run(slot, Kind::startup));
-  if (spec->has("livenessProbe")) group.spawn(name, run(slot, Kind::liveness));
-  if (spec->has("readinessProbe")) group.spawn(name, run(slot, Kind::readiness));
+  const auto spawn = [&](Kind kind) {
+    group.spawn(name, retry_on_exception(env_, "kubelet", name,
+                                         [this, w = slot, kind] { return run(w, kind); }));
+  };
+  if (spec->has("startupProbe")) spawn(Kind::startup);
+  if (spec->has("livenessProbe")) spawn(Kind::liveness);
+  if (spec->has("readinessProbe")) spawn(Kind::readiness);
 }
 
 void Prober::forget(const std::string& container) {

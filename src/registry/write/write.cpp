@@ -5,6 +5,7 @@
 #include "errors.hpp"
 #include "keys.hpp"
 #include "read/read.hpp"
+#include "skiff/base/contain.hpp"
 #include "skiff/registry/deletion.hpp"
 #include "write/allocations.hpp"
 #include "write/encode.hpp"
@@ -261,10 +262,14 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
     Plan plan;
     Value original = copy_for_another_try(*core, write);
     Result<void> ready;
-    if (asks) {
-      ready = co_await work_out_asking(core, &write, &context, &plan, &guard, std::move(keys));
-    } else {
-      ready = co_await work_out(core, &write, &context, &plan);
+    try {
+      if (asks) {
+        ready = co_await work_out_asking(core, &write, &context, &plan, &guard, std::move(keys));
+      } else {
+        ready = co_await work_out(core, &write, &context, &plan);
+      }
+    } catch (...) {
+      ready = contain_exception(core->env, "registry", write.target.resource->plural);
     }
     if (!ready) {
       plan.reservations.settle(false);
@@ -375,7 +380,8 @@ Task<std::vector<Result<Written>>> write_asking(Core* core, std::vector<Write> w
   TaskGroup group(core->env.executor);
   for (auto& [key, members] : by_object) {
     group.spawn("write " + key,
-                write_in_order(core, &writes, std::move(members), &context, &results));
+                contain(core->env, "registry", key,
+                        write_in_order(core, &writes, std::move(members), &context, &results)));
   }
   co_await group.join();
   co_return results;
@@ -406,7 +412,12 @@ Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> wri
     for (const std::size_t i : round.members) {
       Plan plan;
       Value original = copy_for_another_try(*core, writes[i]);
-      const Result<void> ok = co_await work_out(core, &writes[i], &context, &plan);
+      Result<void> ok;
+      try {
+        ok = co_await work_out(core, &writes[i], &context, &plan);
+      } catch (...) {
+        ok = contain_exception(core->env, "registry", writes[i].target.resource->plural);
+      }
       if (!ok) {
         plan.reservations.settle(false);
         results[i] = ok.error();

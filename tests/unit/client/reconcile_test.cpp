@@ -36,6 +36,7 @@ class Copier final : public client::Reconciler {
   }
   Task<Result<Outcome>> reconcile(api::NamespacedName) override {
     ++runs;
+    if (runs <= throws) throw boost::system::system_error(asio::error::broken_pipe);
     Outcome outcome;
     if (runs < 1000) outcome.again_after = requeue_after;
     if (fail_first && runs == 1) co_return Error{Code::unavailable, "not yet"};
@@ -52,6 +53,7 @@ class Copier final : public client::Reconciler {
   }
 
   int runs = 0;
+  int throws = 0;
   int conflicts = 0;
   std::optional<Duration> requeue_after;
   bool fail_first = false;
@@ -130,4 +132,16 @@ TEST_CASE("a requeue delay that is not positive or overflows does not spin") {
     f.start();
     CHECK(f.copier.runs < 20);
   }
+}
+
+TEST_CASE("exceptions in a reconciler or an informer handler are contained") {
+  Fixture f;
+  f.copier.throws = 3;
+  f.informers.get(kMaps).add_handler(
+      [](const ObjectPtr&, const ObjectPtr&) { Value("not an object").set("a", 1); });
+  f.start();
+  CHECK(f.api.find(kMaps.at("a", "copy")) != nullptr);
+  const std::string metrics = f.loop.env.metrics->render();
+  CHECK(metrics.find("failures_total{component=\"copier\"} 3") != std::string::npos);
+  CHECK(metrics.find("failures_total{component=\"informer\"} 2") != std::string::npos);
 }

@@ -17,6 +17,7 @@ class FakeRuntime final : public runtime::Runtime {
   // What happened, in order: "run NAME", "stop NAME", "exec NAME".
   std::vector<std::string> history;
   std::map<std::string, runtime::SandboxStatus> sandboxes;
+  bool create_throws = false;
   std::map<std::string, runtime::ContainerStatus> containers;
   int exec_exit_code = 0;
   Duration stop_takes{};
@@ -80,6 +81,7 @@ class FakeRuntime final : public runtime::Runtime {
 
   Task<Result<std::string>> create_container(std::string sandbox,
                                              runtime::ContainerConfig config) override {
+    SKIFF_ENSURE(!create_throws, "injected failure");
     runtime::ContainerStatus s;
     s.id = config.name + "-" + std::to_string(next_++);
     s.sandbox_id = sandbox;

@@ -23,6 +23,7 @@ class Colour final : public scheduler::FilterPlugin, public scheduler::ScorePlug
   }
   scheduler::Verdict filter(const scheduler::CycleState&, const scheduler::PodInfo& pod,
                             const scheduler::NodeInfo& node) const override {
+    SKIFF_ENSURE(pod.key.name != "faulty", "injected failure");
     const std::string* colour = node.label(label_);
     if (colour != nullptr && *colour == pod.labels[label_].as_string()) {
       return scheduler::Verdict::yes();
@@ -171,4 +172,16 @@ TEST_CASE("a plug-in sorts the queue and helps who fits nowhere") {
   w.node("ordered", "red");
   w.loop.run(10s);
   CHECK(w.node_of("a") == "ordered");
+}
+
+TEST_CASE("an exception in a scheduling attempt fails only that pod") {
+  World w;
+  w.node("a", "red");
+  w.pod("faulty", "blue");
+  w.pod("p", "red");
+  w.start(
+      "{schedulerName: own, plugins: {multiPoint: {enabled: [{name: Colour, weight: 50}]}}, "
+      "pluginConfig: [{name: Colour, args: {label: colour}}]}");
+  CHECK(w.node_of("faulty").empty());
+  CHECK(w.node_of("p") == "a");
 }

@@ -404,3 +404,13 @@ TEST_CASE("an ephemeral container joins a running pod") {
   CHECK(state()["terminated"]["exitCode"].as_int() == 1);
   CHECK(node.runtime.history == std::vector<std::string>{"run a", "run e"});
 }
+
+TEST_CASE("a pod sync that throws is reported and retried") {
+  made::Node node("{containers: [{name: a, " + made::kDemo + "}]}");
+  node.runtime.create_throws = true;
+  node.start();
+  CHECK(node.events_of("FailedSync") > 0);
+  node.runtime.create_throws = false;
+  node.loop.run(1min);
+  CHECK(node.container()["state"].has("running"));
+}
