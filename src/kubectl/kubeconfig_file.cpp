@@ -12,6 +12,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/pki/keys.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -66,9 +67,9 @@ bool owns_user(const Value& own, const Value& user) {
   const Value& ours = first_entry(own, "user");
   if (user == ours) return true;
   // The certificate may have been renewed since the entry was written.
-  const auto pem = pki::base64_decode(user["client-certificate-data"].as_string());
+  const auto pem = base64_decode(user["client-certificate-data"].as_string());
   const auto ca =
-      pki::base64_decode(first_entry(own, "cluster")["certificate-authority-data"].as_string());
+      base64_decode(first_entry(own, "cluster")["certificate-authority-data"].as_string());
   if (!pem || !ca || user.size() != ours.size()) return false;
   const auto certificate = pki::Certificate::from_pem(*pem);
   return certificate &&

@@ -54,8 +54,8 @@ Result<registry::Target> history_target(registry::Catalog& catalog, std::string_
     target.resource = version.empty() ? catalog.stored(a.group, a.resource)
                                       : catalog.find(a.group, version, a.resource);
     if (!target.resource) {
-      return Error{Code::not_found, "the server knows no resource \"" + a.resource +
-                                        "\" in API group \"" + a.group + "\""};
+      return Error{Code::not_found,
+                   "unknown resource \"" + a.resource + "\" in API group \"" + a.group + "\""};
     }
     if (!target.resource->namespaced) {
       a.ns.clear();

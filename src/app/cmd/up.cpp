@@ -161,8 +161,7 @@ Result<void> merge_kubeconfig(const Desk& desk, DeskSettings& settings, const Up
     const bool given = ::chown(path.c_str(), user->uid, user->gid) == 0 &&
                        (had_directory || ::chown(directory.c_str(), user->uid, user->gid) == 0);
     if (!given)
-      return errno_error(
-          errno, "failed to change the owner of " + path + " to the invoking user");
+      return errno_error(errno, "failed to change the owner of " + path + " to the invoking user");
   }
   settings.contexts.push_back(added);
   return desk.save(settings);
@@ -539,13 +538,13 @@ int pause_main(std::vector<std::string> args) {
 int resume_main(std::vector<std::string> args) {
   return for_each("resume",
                   "usage: skiff resume [NAME...]      goes on where skiff pause stopped it\n", args,
-                  "goes on", [](const Desk& d) { return signal_inside(d, SIGCONT); });
+                  "resumed", [](const Desk& d) { return signal_inside(d, SIGCONT); });
 }
 
 int down_main(std::vector<std::string> args) {
   return for_each("down",
                   "usage: skiff down [NAME...]      removes a cluster and everything in it\n", args,
-                  "is gone", down);
+                  "deleted", down);
 }
 
 }  // namespace skiff::app

@@ -237,7 +237,7 @@ Task<void> Tunnels::carry(std::unique_ptr<Connection> connection) {
     // A burst of any size is served as long as the node keeps opening connections.
     const TimePoint deadline = std::max(start, site->last_active) + kSpareTimeout;
     if (env_.clock->now() >= deadline) {
-      log::warn("app", "a node has opened no connection to be reached by", {{"node", node}});
+      log::warn("app", "no tunnel connection is available for the node", {{"node", node}});
       co_return;
     }
     auto available = has_spare(site.get());

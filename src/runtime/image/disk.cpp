@@ -96,7 +96,8 @@ Result<std::string> make_staging_directory(const std::string& root) {
   static std::atomic<std::uint64_t> counter{0};
   std::string directory =
       fmt::format("{}/ingest/unpack-{}-{}", root, ::getpid(), counter.fetch_add(1));
-  if (::mkdir(directory.c_str(), 0755) != 0) return errno_error(errno, "making " + directory);
+  if (::mkdir(directory.c_str(), 0755) != 0)
+    return errno_error(errno, "failed to create " + directory);
   return directory;
 }
 
@@ -107,7 +108,8 @@ Result<void> commit_layer(const std::string& staging, const std::string& target)
   if (!exists && ::rename(staging.c_str(), target.c_str()) == 0) return {};
   const int number = exists ? EEXIST : errno;
   remove_tree(staging);
-  if (number != EEXIST && number != ENOTEMPTY) return errno_error(number, "placing a layer");
+  if (number != EEXIST && number != ENOTEMPTY)
+    return errno_error(number, "failed to store a layer");
   return {};
 }
 
