@@ -1,4 +1,4 @@
-// How long ago something was, as kubectl shows it: "45s", "5m30s", "3h", "2d4h".
+// Formats the age of an object as kubectl does: "45s", "5m30s", "3h", "2d4h".
 #pragma once
 
 #include <string>
@@ -9,7 +9,7 @@
 namespace skiff::api {
 
 std::string human_duration(Duration d);
-// Since an RFC 3339 timestamp; "<unknown>" when there is none.
+// Returns the time elapsed since an RFC 3339 timestamp, or "<unknown>" if there is no timestamp.
 std::string age_of(const Value& timestamp, WallTime now);
 
 }  // namespace skiff::api

@@ -1,13 +1,11 @@
-// Who set which field: metadata.managedFields and server-side apply, as pure functions on
-// documents.
+// Server-side apply and field ownership (metadata.managedFields), as pure functions on documents.
 //
-// Every write is made by a field manager. What it changes becomes its own, in
-// metadata.managedFields. Server-side apply sends the fields a manager cares about and no others:
-// they are merged into the live object; what the manager sent last time and leaves out now goes
-// away, unless somebody else has it too; changing what others own is a conflict, unless it is
-// forced.
+// Every write has a field manager, which becomes the owner of the fields it changes. An apply
+// request contains only the fields that its manager wants to own, and is merged into the live
+// object. A field that the manager applied before and now omits is removed, unless another manager
+// also owns it. Changing a field of another manager is a conflict unless the request is forced.
 //
-// Sources: "Server-Side Apply" in the Kubernetes documentation, KEP-555. Messages are upstream's.
+// Sources: "Server-Side Apply" in the Kubernetes documentation, KEP-555. Messages match upstream.
 #pragma once
 
 #include <optional>
@@ -21,35 +19,35 @@ namespace skiff::api {
 
 struct Type;  // schema.hpp
 
-// The versions a kind is served in: managers may have written in others than the one at hand.
+// The served versions of a kind. Other managers may have used a different version than the current
+// request.
 class KindVersions {
  public:
   virtual ~KindVersions() = default;
-  // The kind as it is in `api_version` ("autoscaling/v2"); null when it is not served in it.
+  // Returns the kind's type in `api_version` ("autoscaling/v2"), or null if that is not served.
   virtual const Type* type(std::string_view api_version) const = 0;
-  // `doc`, which is in one of the versions above, in another of them.
+  // Converts `doc` from one served version to another.
   virtual Value convert(const Value& doc, std::string_view api_version) const = 0;
 };
 
-// Who writes, when, and what kind of document. Views must outlive the call.
+// Describes a write: manager, time and document type. The viewed data must outlive the call.
 struct FieldWrite {
-  const Type* type = nullptr;    // of the documents
+  const Type* type = nullptr;    // type of the documents
   std::string_view kind;         // "Deployment"
-  std::string_view api_version;  // "apps/v1": of the documents, and of the request
+  std::string_view api_version;  // version of the documents and the request: "apps/v1"
   std::string_view manager;      // "": unknown
   std::string_view subresource;  // "" or e.g. "status"
   std::string_view now;          // RFC 3339, whole seconds
-  // Fields that a write by this road cannot set, with all that is in them: "status",
-  // "metadata.labels". Nobody comes to own them.
+  // Fields, including their children, that this request cannot set: "status", "metadata.labels".
+  // The manager does not gain ownership of them.
   std::span<const std::string_view> ignored;
-  const KindVersions* versions = nullptr;  // null: there is only the version at hand
+  const KindVersions* versions = nullptr;  // null if the kind has only this version
 };
 
-// metadata.managedFields after a create, an update or a patch that made `doc`, a decoded and
-// defaulted document, of `live` (null on create); nothing when it is as it was.
-// `given`: the list that the client sent along, or null. It replaces the live one first, so that
-// clients can edit it; an empty one stops the bookkeeping until the next apply. By a subresource
-// nobody can do that.
+// Returns metadata.managedFields after a create, update or patch that turned `live` (null on
+// create) into `doc` (decoded and defaulted), or nullopt if unchanged. `given` is the list sent by
+// the client, or null. It first replaces the live list, so that clients can edit it; an empty one
+// disables tracking until the next apply. Requests to a subresource cannot replace the list.
 std::optional<std::string> track_fields(const FieldWrite& write, const Value* live,
                                         std::string_view managed_fields, const Value& given,
                                         const Value& doc);
@@ -58,14 +56,14 @@ struct Applied {
   Value document;  // not yet defaulted
   std::string managed_fields;
 };
-// The live document with `config` applied. `live` is null when the object does not exist. conflict:
-// others own what would change; each field is a cause "FieldManagerConflict". bad_request or
-// internal: the configuration does not fit the kind.
+// Returns the live document with `config` applied. `live` is null if the object does not exist.
+// Fails with conflict if other managers own fields that would change (one "FieldManagerConflict"
+// cause per field), and with bad_request or internal if `config` does not match the kind's schema.
 Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
                                     std::string_view managed_fields, const Value& config,
                                     bool force);
 
-// Whether two lists differ at most in the times of the writes: then an apply has changed nothing.
+// Returns true if two managedFields lists differ at most in timestamps, as after a no-op apply.
 bool same_but_times(std::string_view managed_fields, std::string_view other);
 
 }  // namespace skiff::api

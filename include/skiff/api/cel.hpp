@@ -1,10 +1,10 @@
-// The Common Expression Language as Kubernetes uses it ("Common Expression Language in
-// Kubernetes"): in rules of custom resources, in match conditions and in admission policies. The
-// language is that of cel-spec's definition, with Kubernetes' libraries.
+// The Common Expression Language (CEL), used in CRD validation rules, match conditions and
+// admission policies. Implements cel-spec's language definition and the libraries described in
+// "Common Expression Language in Kubernetes".
 //
-// compile() finds what is wrong with an expression before it is stored; evaluate() runs it over
-// JSON documents, within a budget, so that no expression runs for ever. Programs are immutable and
-// may be evaluated from any thread.
+// compile() reports errors in an expression before it is stored. evaluate() runs it on JSON
+// documents within a cost budget, which guarantees termination. Programs are immutable and may be
+// evaluated from any thread.
 #pragma once
 
 #include <cstdint>
@@ -24,19 +24,18 @@ struct Node;
 struct Variable;
 struct KnownVariables;
 
-// What the `authorizer` variable asks.
+// The attributes of an authorization check made through the `authorizer` variable.
 struct AccessQuestion {
   std::string verb;
-  std::string path;  // of a URL that is no resource; "" otherwise
+  std::string path;  // non-resource URL; "" otherwise
   std::string group;
   std::string resource;
   std::string subresource;
   std::string ns;
   std::string name;
-  std::string field_selector;  // of what a list or watch asks for
+  std::string field_selector;  // for list and watch
   std::string label_selector;
-  // "system:serviceaccount:NS:NAME" when asked on behalf of another; "": of whoever makes the
-  // request.
+  // "system:serviceaccount:NS:NAME" to check a ServiceAccount; "" to check the requesting user.
   std::string user;
 };
 using Authorizer = std::function<bool(const AccessQuestion&)>;
@@ -44,39 +43,39 @@ using Authorizer = std::function<bool(const AccessQuestion&)>;
 // The variables an expression is evaluated with. Documents must outlive the evaluation.
 struct Bindings {
   std::map<std::string, const Value*, std::less<>> documents;  // null pointer: CEL's null
-  std::set<std::string, std::less<>> optional;  // those that are optional values: null is none
-  // The structural schema of all documents, if they have one: by it a string may be a time, a
-  // duration or bytes, and a list a set.
+  std::set<std::string, std::less<>> optional;  // variables of optional type; null means none
+  // The structural schema of the documents, if any. It determines which strings are timestamps,
+  // durations or bytes, and which lists are sets.
   const Value* schema = nullptr;
-  // The fields of `variables`. Each is evaluated when it is first used, and sees those before it.
+  // The fields of `variables`. Each is evaluated lazily and may refer to earlier ones.
   std::span<const Variable> variables;
-  mutable std::shared_ptr<KnownVariables> known;  // their values; reset it when a document changes
-  Authorizer authorizer;  // answers `authorizer`; empty: there is no such variable
+  mutable std::shared_ptr<KnownVariables> known;  // cached values; reset when a document changes
+  Authorizer authorizer;  // implements `authorizer`; if empty, the variable is undefined
   // The request's resource, for `authorizer.requestResource`.
   AccessQuestion request;
 };
 
-// How much an evaluation may do. A unit is about one operation; upstream's limit for one
-// expression.
+// Upstream's cost limit for one expression. One unit is about one operation.
 inline constexpr std::uint64_t kExpressionBudget = 1'000'000;
 
 class Program {
  public:
-  // `variables` are the names the expression may mention. bad_request, worded as upstream words it:
-  // `ERROR: <input>:1:9: undeclared reference to 'x' (in container '')`, with the place marked
-  // below. At most 16 KB of text, nested at most 64 deep.
+  // Compiles an expression that may refer to `variables`. Fails with bad_request in upstream's
+  // wording, `ERROR: <input>:1:9: undeclared reference to 'x' (in container '')`, followed by a
+  // position marker. Limits: 16 KB of text and a nesting depth of 64.
   static Result<Program> compile(std::string_view text, const std::set<std::string>& variables);
 
-  // The result as JSON: times, durations and quantities as the API writes them, optional values as
-  // what they hold or null. bad_request when an operation fails (`no such key: x`), too_large when
-  // `budget`, from which the cost is taken, is used up, or kExpressionBudget of it.
+  // Returns the result as JSON: timestamps, durations and quantities in their API format, optionals
+  // as their value or null. Subtracts the cost from `budget`. Fails with bad_request if an
+  // operation fails (`no such key: x`), and with too_large if the cost exceeds `budget` or
+  // kExpressionBudget.
   Result<Value> evaluate(const Bindings& bindings, std::uint64_t& budget) const;
   Result<Value> evaluate(const Bindings& bindings) const {
     std::uint64_t budget = kExpressionBudget;
     return evaluate(bindings, budget);
   }
 
-  // Whether the expression mentions a variable.
+  // Returns true if the expression refers to `variable`.
   bool uses(std::string_view variable) const;
   const Node& root() const { return *root_; }
   const std::string& text() const { return text_; }
@@ -87,7 +86,7 @@ class Program {
   std::set<std::string, std::less<>> used_;
 };
 
-// What a messageExpression has yielded; "" unless that is one line of at most 5 KB.
+// Returns the result of a messageExpression, or "" unless it is a single line of at most 5 KB.
 std::string as_message(const Result<Value>& said);
 
 struct Variable {

@@ -1,6 +1,5 @@
-// What is known of an expression before it runs: the types of its parts, from the schemas of the
-// documents it looks at, and how much work it can be at most. The estimate is upstream's, number by
-// number, because it decides which rules a definition may have.
+// CEL type checking against document schemas, and static estimation of the worst-case cost. The
+// estimate equals upstream's exactly, because it decides which validation rules a CRD may have.
 //
 //   const TypePtr self = cel::type_of_schema(schema, true);
 //   const auto checked = cel::check("self.replicas > 1", {{"self", self}, {"oldSelf", self}});
@@ -23,7 +22,7 @@ using TypePtr = std::shared_ptr<const Type>;
 
 struct Type {
   enum class Kind : std::uint8_t {
-    dyn,  // anything: found out when it runs
+    dyn,  // determined at run time
     null,
     boolean,
     integer,
@@ -36,17 +35,17 @@ struct Type {
     type,
     list,       // inner: the elements
     map,        // inner: keys and values
-    object,     // `fields`, or a thing of a library that has none
-    optional,   // inner: what it may hold
-    parameter,  // in signatures of functions: whatever the argument is
+    object,     // has `fields`, or is an opaque library type
+    optional,   // inner: the value type
+    parameter,  // type parameter in a function signature
   };
   Kind kind = Kind::dyn;
-  std::string name;  // of objects and parameters
+  std::string name;  // set for objects and parameters
   std::vector<TypePtr> inner;
-  std::map<std::string, TypePtr, std::less<>> fields;  // by the names that expressions use
+  std::map<std::string, TypePtr, std::less<>> fields;  // keyed by CEL field name
 
-  // Of a type from a schema: the most characters or elements a value has, and the fewest bytes of
-  // its JSON.
+  // For types derived from a schema: a value's maximum number of characters or elements, and its
+  // minimum JSON size in bytes.
   bool measured = false;
   std::uint64_t most = 0;
   std::uint64_t least_bytes = 0;
@@ -54,24 +53,24 @@ struct Type {
   std::string text() const;  // "list(string)"
 };
 
-// Of a structural schema; null when expressions cannot see such a value. `root`: it is a whole
-// object, whose kind, apiVersion and name are always there.
+// Returns the type for a structural schema, or null if such values are not accessible from CEL.
+// With `root`, the schema describes a whole object, which always has kind, apiVersion and name.
 TypePtr type_of_schema(const Value& schema, bool root);
-// Of a built-in type, with its fields.
+// Returns the CEL type, including fields, for a built-in API type.
 TypePtr type_of(const api::Type& type);
-// Without inner types and fields.
+// Returns a type without inner types or fields.
 TypePtr plain_type(Type::Kind kind);
 TypePtr optional_type(TypePtr inner);
 
 using Variables = std::map<std::string, TypePtr, std::less<>>;
 
 struct Checked {
-  TypePtr type;            // of the result
-  std::uint64_t most = 0;  // cost at worst, in the units of the budget
+  TypePtr type;            // result type
+  std::uint64_t most = 0;  // worst-case cost, in budget units
 };
-// What an expression comes to that may mention these variables. bad_request for what
-// Program::compile refuses, and for what can never work, worded as upstream words it: `found no
-// matching overload for '_+_' applied to '(int, string)'`, with the place.
+// Type-checks an expression over `variables` and estimates its cost. Fails with bad_request if
+// Program::compile rejects it or on a type error, with the position and in upstream's wording:
+// `found no matching overload for '_+_' applied to '(int, string)'`.
 Result<Checked> check(std::string_view text, const Variables& variables);
 
 }  // namespace skiff::api::cel

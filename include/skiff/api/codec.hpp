@@ -1,4 +1,4 @@
-// What a document goes through on its way in, all driven by the schema.
+// Schema-driven decoding, defaulting and validation of incoming documents.
 #pragma once
 
 #include <string>
@@ -10,8 +10,8 @@
 
 namespace skiff::api {
 
-// Errors gathered while validating: each becomes a cause of a 422 Status, worded as upstream words
-// it: field `spec.replicas`, message `Invalid value: -1: must be greater than or equal to 0`.
+// A list of validation errors. Each becomes a cause of a 422 Status, in upstream's wording: field
+// `spec.replicas`, message `Invalid value: -1: must be greater than or equal to 0`.
 class FieldErrors {
  public:
   void required(std::string field, std::string detail = "");
@@ -23,16 +23,16 @@ class FieldErrors {
   void too_many(std::string field, std::size_t actual, std::size_t max);
   void not_found(std::string field, const Value& value);
   void type_invalid(std::string field, const Value& value, std::string detail);
-  // In words of the caller's own; `reason` is a CauseType. The same message for the same field is
-  // kept once.
+  // Adds an error with a custom message. `reason` is a CauseType. Duplicates (same field and
+  // message) are dropped.
   void add(std::string_view reason, std::string field, std::string message);
-  // What is accepted all the same: the client is told.
+  // Adds a warning for the client. Warnings do not reject the request.
   void warn(std::string message) { warnings_.push_back(std::move(message)); }
   std::span<const std::string> warnings() const noexcept { return warnings_; }
   bool empty() const noexcept { return causes_.empty(); }
   std::span<const Cause> causes() const noexcept { return causes_; }
-  // `Deployment.apps "web" is invalid: spec.replicas: Invalid value: ...`, several as `[a, b]`;
-  // Code::invalid with details. Not for an empty list.
+  // Returns Code::invalid with details: `Deployment.apps "web" is invalid: spec.replicas: Invalid
+  // value: ...`, with multiple errors as `[a, b]`. The list must not be empty.
   Error to_error(std::string_view group, std::string_view kind, std::string_view name) const;
 
  private:
@@ -44,26 +44,26 @@ class FieldErrors {
 // (bad_request, worded as upstream: `json: cannot unmarshal string into Go struct field
 // DeploymentSpec.spec.replicas of type int32`); names match exactly; unknown fields are removed and
 // reported (`unknown field "spec.foo"`) in `unknown`; explicit nulls are dropped; times, quantities
-// and int-or-strings are checked and canonicalised.
-// What remains is in the form Go would encode: members in the schema's order, map keys sorted,
-// empty optional members left out, structs that are not pointers always there (`"resources":{}`).
-// `unknown` may be null; it receives at most 100. `doc` is unspecified after an error.
+// and int-or-strings are checked and canonicalised. The result is in the form Go would encode:
+// members in the schema's order, map keys sorted, empty optional members omitted, non-pointer
+// structs always present (`"resources":{}`). `unknown` may be null; it receives at most 100
+// entries. `doc` is unspecified after an error.
 Result<void> decode(const Type& type, Value& doc, std::vector<std::string>* unknown);
 
-// Fills defaults, as upstream's versioned defaulting does for this kind (schema defaults, then the
-// hand-written ones that depend on other fields). `doc` has been decoded. Doing it twice changes
-// nothing more. What needs the cluster's state (addresses, IP families) is the registry's to fill.
+// Applies upstream's versioned defaults for this kind: schema defaults, then hand-written ones that
+// depend on other fields. `doc` must be decoded. Idempotent. Defaults that depend on cluster state
+// (addresses, IP families) are set by the registry.
 void apply_defaults(const Resource& resource, Value& doc);
 
-// Metadata rules, then required fields, enums, formats and ranges, then the kind's own cross-field
-// rules. `doc` has been decoded and defaulted and has its name. `old` is null on create; on update
-// immutability is checked too. `subresource` is "" or "status" (then only the status is checked),
-// or of pods "ephemeralcontainers" or "resize". Without it, a status that has its own subresource
-// is not looked at.
+// Validates metadata, then required fields, enums, formats and ranges, then the kind's cross-field
+// rules. `doc` must be decoded, defaulted and named. `old` is null on create; on update,
+// immutability is checked too. `subresource` is "", "status" (only the status is checked) or, for
+// pods, "ephemeralcontainers" or "resize". With "", the status is skipped if the kind has a status
+// subresource.
 void validate(const Resource& resource, const Value& doc, const Value* old,
               std::string_view subresource, FieldErrors& errors);
 
-// Metadata rules alone (names, labels, annotations, owner references, finalizers).
+// Validates only the metadata (names, labels, annotations, owner references, finalizers).
 void validate_metadata(const Resource& resource, const Value& doc, const Value* old,
                        FieldErrors& errors);
 

@@ -1,7 +1,6 @@
-// Kinds that CustomResourceDefinitions add to the API while the server runs ("Extend the Kubernetes
-// API with CustomResourceDefinitions"). A definition compiles to the same tables as built-in kinds;
-// what its schema says of fields, defaults and rules is looked up in that schema
-// (api::Type::schema).
+// CustomResourceDefinitions (CRDs): kinds added to the API at run time ("Extend the Kubernetes API
+// with CustomResourceDefinitions"). A CRD compiles to the same tables as built-in kinds. Its
+// fields, defaults and validation rules are looked up in its OpenAPI schema (api::Type::schema).
 #pragma once
 
 #include <string>
@@ -16,15 +15,15 @@
 namespace skiff::api {
 
 struct CustomKind {
-  // The version that objects are stored in: of the same definition, and alive as long as this.
+  // The storage version of the same CRD. Valid as long as this object.
   const Resource* stored = nullptr;
   std::string_view list_kind;
-  // Of the definition. Objects that are older are pruned and defaulted again when they are read.
+  // The CRD's revision. Older objects are pruned and defaulted again on read.
   std::int64_t revision = 0;
-  bool one_schema = true;           // for all versions
-  std::string deprecation_warning;  // for every request; empty: the version is not deprecated
+  bool one_schema = true;           // all versions share one schema
+  std::string deprecation_warning;  // sent for every request; empty if not deprecated
 
-  // Where a Scale finds its numbers; empty paths: there is no such subresource, or no selector.
+  // Field paths for the scale subresource. Empty if there is no such subresource, or no selector.
   std::vector<std::string> spec_replicas;
   std::vector<std::string> status_replicas;
   std::vector<std::string> label_selector;
@@ -35,31 +34,31 @@ struct CustomKind {
   };
   std::vector<Selectable> selectable;
 
-  // The definition as it is stored: schemas are kept without their descriptions, which are most of
-  // a published definition. Null when it is gone again.
+  // The stored CRD, or null if it has been deleted. Compiled schemas omit descriptions, which make
+  // up most of a published CRD.
   ObjectPtr definition;
 
-  std::string spec_version;  // another one whenever the definition's spec is
+  std::string spec_version;  // changes whenever the CRD's spec changes
 
   // spec.conversion, when a webhook converts between versions; else null.
   const Value* conversion = nullptr;
-  // The definition is being deleted: nothing new is made of it.
+  // The CRD is being deleted, so no new objects may be created.
   bool terminating = false;
 };
 
-// The served versions of a definition, the first as it orders them. The definition is valid.
-// `document` is what `definition` says.
+// Returns the served versions of a valid CRD, in the CRD's order. `document` is the parsed content
+// of `definition`.
 std::vector<ResourcePtr> compile_custom_kind(const Value& document, const ObjectPtr& definition);
 
-// The schema of a custom kind with all its descriptions, read anew: for those who print it.
+// Parses a CRD's schema again, including its descriptions, for publishing.
 Value described_schema(const Resource& custom);
 
-// The group's names backwards, the version and the kind: what OpenAPI calls a custom type.
+// Returns the OpenAPI definition name of a custom resource: reversed group, version and kind.
 std::string definition_name(std::string_view group, std::string_view version,
                             std::string_view kind);
 
-// Whether a definition's schema is one that can be served (structural, KEP-1693): complaints under
-// `path`, in upstream's words. Schemas are at most 64 levels deep.
+// Checks that a CRD schema is structural (KEP-1693) and at most 64 levels deep. Errors are reported
+// under `path`, in upstream's wording.
 void validate_custom_schema(const std::string& path, const Value& schema, FieldErrors& errors);
 
 }  // namespace skiff::api

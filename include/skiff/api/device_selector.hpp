@@ -1,6 +1,6 @@
-// Which devices a claim or a device class means: a CEL expression about one device of a
-// ResourceSlice (KEP-4381, "CEL expressions"). It sees `device` with driver, attributes and
-// capacity, the latter two by domain and name:
+// Dynamic Resource Allocation (DRA) device selectors of ResourceClaims and DeviceClasses: a CEL
+// expression evaluated on one device of a ResourceSlice (KEP-4381, "CEL expressions"). It sees
+// `device` with driver, attributes and capacity, the latter two by domain and name:
 //
 //   device.driver == "gpu.example.com" && device.attributes["gpu.example.com"].cores > 8
 //
@@ -21,15 +21,15 @@ struct Node;
 
 class DeviceSelector {
  public:
-  // What is wrong with an expression that somebody wants to store, worded as upstream words it:
-  // bad_request, or forbidden when it could be too much work.
+  // Validates an expression before it is stored. Fails, in upstream's wording, with bad_request, or
+  // with forbidden if the estimated cost is too high.
   static Result<void> check(std::string_view expression);
 
-  // bad_request when it cannot be read.
+  // Fails with bad_request if the expression cannot be parsed.
   static Result<DeviceSelector> compile(std::string_view expression);
 
-  // `device`: an element of spec.devices. bad_request when an operation fails, such as looking at
-  // an attribute that the device lacks.
+  // `device` is an element of spec.devices. Fails with bad_request on an evaluation error, such as
+  // access to a missing attribute.
   Result<bool> matches(const std::string& driver, const Value& device) const;
 
  private:

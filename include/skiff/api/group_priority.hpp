@@ -1,5 +1,5 @@
-// Which of several groups, and which version of a group, is meant by a name that fits them all:
-// what the APIServices of the built-in ones say. Clients get groups and versions in this order.
+// API group and version priorities, as declared by the built-in APIServices. They order discovery,
+// and so decide which group and version an ambiguous resource name resolves to.
 #pragma once
 
 #include <span>
@@ -14,13 +14,13 @@ struct GroupPriority {
   int version_priority = 0;
 };
 
-// Every built-in group-version that has an APIService. metrics.k8s.io has none: it is there for
-// whoever installs a metrics server.
+// Returns every built-in group-version that has an APIService. metrics.k8s.io has none, so that a
+// metrics server can register its own.
 std::span<const GroupPriority> built_in_priorities();
-// Null for other group-versions.
+// Returns null if the group-version is not in built_in_priorities().
 const GroupPriority* built_in_priority(std::string_view group, std::string_view version);
 
-// Of the group-versions that CustomResourceDefinitions add.
+// Priority of the group-versions added by CRDs.
 inline constexpr int kCustomGroupPriority = 1000;
 inline constexpr int kCustomVersionPriority = 100;
 

@@ -1,7 +1,6 @@
-// JSONPath as Kubernetes knows it (documentation, "JSONPath Support"): `.spec.replicas`,
+// The Kubernetes dialect of JSONPath (documentation, "JSONPath Support"): `.spec.replicas`,
 // `.status.conditions[?(@.type=="Ready")].status`, `.spec.containers[*].name`, `[0]`, `[-1]`,
-// `[1:3]`, `..name`, `.metadata.annotations['example\.com/x']`. Braces around the whole are
-// optional.
+// `[1:3]`, `..name`, `.metadata.annotations['example\.com/x']`. Enclosing braces are optional.
 #pragma once
 
 #include <memory>
@@ -16,13 +15,13 @@ namespace skiff::api {
 
 class JsonPath {
  public:
-  // bad_request when it is none. At most 64 steps, filters nested 8 deep.
+  // Fails with bad_request on a syntax error. Limits: 64 steps, filters nested 8 deep.
   static Result<JsonPath> parse(std::string_view text);
 
-  // Everything the path leads to, in order; nothing where a step finds nothing.
+  // Returns all matching values in order. A step without a match yields no values.
   std::vector<const Value*> find(const Value& root) const;
 
-  // The names, for a path of nothing but members (`.spec.replicas`); else empty.
+  // Returns the member names if the path consists only of members (`.spec.replicas`); else empty.
   std::vector<std::string> members() const;
 
  private:
@@ -32,7 +31,7 @@ class JsonPath {
     enum class Type : std::uint8_t { member, index, slice, all, descend, filter };
     Type type = Type::member;
     std::string name;
-    std::optional<std::int64_t> from;  // index: the index
+    std::optional<std::int64_t> from;  // for an index step, the index
     std::optional<std::int64_t> to;
     std::int64_t stride = 1;
     std::shared_ptr<const Filter> filter;

@@ -24,7 +24,7 @@ struct GroupResource {
   auto operator<=>(const GroupResource&) const = default;
 };
 
-// Where an object lives: "default/web", or "node-1" for cluster-scoped ones.
+// The key of an object: "default/web", or "node-1" for cluster-scoped ones.
 struct NamespacedName {
   std::string ns;
   std::string name;
@@ -35,8 +35,8 @@ struct NamespacedName {
 class Object;
 using ObjectPtr = std::shared_ptr<const Object>;
 
-// Holds JSON bytes (kept alive by `owner`) and, once somebody asks, the document parsed from them.
-// The first root() on an object parses; it belongs to the loop like everything else.
+// Holds JSON bytes (kept alive by `owner`) and the document parsed from them by the first call to
+// root(). Use only on the event loop.
 class Object {
  public:
   // `json` must be a valid object document that stays alive with `owner`.
@@ -48,7 +48,7 @@ class Object {
   const Value& root() const;
   const Value& operator[](std::string_view key) const { return root()[key]; }
 
-  // metadata, read through root().
+  // Metadata accessors. They call root().
   const Value& metadata() const { return root()["metadata"]; }
   const std::string& api_version() const { return root()["apiVersion"].as_string(); }
   const std::string& kind() const { return root()["kind"].as_string(); }

@@ -1,6 +1,5 @@
-// What a request asks for besides its object: one set of words for the HTTP API, for callers in the
-// server's process and for clients elsewhere. Source: meta/v1 ListOptions and DeleteOptions, "API
-// Concepts" of the Kubernetes documentation.
+// Request options, shared by the HTTP API, in-process callers and remote clients. Source: meta/v1
+// ListOptions and DeleteOptions, "API Concepts" in the Kubernetes documentation.
 #pragma once
 
 #include <cstdint>
@@ -12,13 +11,13 @@
 
 namespace skiff::api {
 
-// Of get, list and watch. What a verb does not know it ignores.
+// Options for get, list and watch. Each verb ignores those that do not apply to it.
 struct ListOptions {
   std::string label_selector;
   std::string field_selector;
   std::string resource_version;
   std::string resource_version_match;  // "", "Exact", "NotOlderThan"
-  std::int64_t limit = 0;              // 0: everything at once
+  std::int64_t limit = 0;              // 0: no pagination
   std::string continue_token;
   // Watches only.
   bool bookmarks = false;
@@ -33,8 +32,7 @@ struct DeleteOptions {
   bool dry_run = false;
 };
 
-// What is to happen to an object; which one, the caller's own words say (client::Write,
-// registry::Write).
+// A write operation without its target, which client::Write and registry::Write add.
 struct WriteRequest {
   enum class Type : std::uint8_t { create, update, patch, remove };
   Type type = Type::create;
@@ -43,7 +41,7 @@ struct WriteRequest {
   DeleteOptions delete_options;
 };
 
-// What a watch tells of an object.
+// The type of a watch event.
 enum class EventType : std::uint8_t { added, modified, deleted, bookmark };
 
 }  // namespace skiff::api

@@ -1,5 +1,5 @@
-// The three patches (RFC 6902, RFC 7396, strategic merge) as pure functions on documents, and how
-// clients compute patches from documents.
+// Applies JSON Patch (RFC 6902), JSON Merge Patch (RFC 7396) and strategic merge patch, and
+// computes patches for clients. Pure functions on documents.
 #pragma once
 
 #include <cstdint>
@@ -27,22 +27,24 @@ void merge_patch(Value& doc, const Value& patch);
 // strategic merge patch and its design "preserve order in strategic merge patch".
 Result<void> strategic_merge_patch(const Type& type, Value& doc, const Value& patch);
 
-// codec.hpp's decode() for what a strategic merge patch has made: upstream converts such a document
-// instead of reading it, and words wrong types in another way (`cannot restore map from string`).
+// Like decode() in codec.hpp, for the result of a strategic merge patch. Upstream converts such a
+// document instead of parsing it, so type errors read differently (`cannot restore map from
+// string`).
 Result<void> decode_patched(const Type& type, Value& doc, std::vector<std::string>* unknown);
 
 // A document as Go's %v prints it, which is how messages show strategic merge patches:
 // `map[metadata:map[labels:x]]`.
 std::string go_text(const Value& v);
 
-// The strategic patch that makes `modified` of `original`. An empty object: nothing to do.
+// Returns the strategic merge patch from `original` to `modified`; an empty object if equal.
 Result<Value> create_two_way(const Type& type, const Value& original, const Value& modified);
-// What `kubectl apply` sends: deletions from `original` (last applied) to `modified`, additions and
-// changes from `current` (live) to `modified`. Fields that others own stay untouched.
+// Returns the patch that `kubectl apply` sends: deletions from `original` (last applied) to
+// `modified`, additions and changes from `current` (live) to `modified`. Fields that others own
+// stay untouched.
 Result<Value> strategic_three_way(const Type& type, const Value& original, const Value& modified,
                                   const Value& current);
 
-// The same as merge patches, for kinds without a schema.
+// JSON Merge Patch equivalents of the above, for kinds without a schema.
 Value create_merge_patch(const Value& original, const Value& modified);
 Value merge_three_way(const Value& original, const Value& modified, const Value& current);
 

@@ -1,5 +1,6 @@
-// How much a whole pod asks for and may use: containers, init containers, sidecars (KEP-753),
-// pod-level amounts (KEP-2837), overhead, and what a resize under way still holds (KEP-1287). Pure.
+// A pod's total resource requests and limits, covering containers, init containers, sidecars
+// (KEP-753), pod-level resources (KEP-2837), overhead, and resources still held during an in-place
+// resize (KEP-1287). Pure functions.
 #pragma once
 
 #include <map>
@@ -13,14 +14,14 @@ namespace skiff::api {
 // By resource name: "cpu", "memory", "hugepages-2Mi", "example.com/gpu".
 using Amounts = std::map<std::string, Quantity, std::less<>>;
 
-// A ResourceList document; members that are no quantities are left out.
+// Parses a ResourceList, skipping members that are not quantities.
 Amounts amounts_of(const Value& list);
 void add(Amounts& to, const Amounts& more);
-void raise(Amounts& to, const Amounts& other);  // the greater of both, name by name
+void raise(Amounts& to, const Amounts& other);  // per-resource maximum
 
 Amounts pod_requests(const Value& pod);
 Amounts pod_limits(const Value& pod);
-// What the containers of a pod's spec ask for together, whatever the pod itself says.
+// Returns the aggregate requests of a PodSpec's containers, ignoring pod-level resources.
 Amounts container_requests(const Value& spec);
 
 }  // namespace skiff::api

@@ -1,7 +1,6 @@
-// The Pod Security Standards: what a pod may ask of its node, in three levels, as every version of
-// Kubernetes since 1.0 has drawn the lines.
-// Sources: kubernetes.io, "Pod Security Standards" and "Pod Security Admission"; KEP-2579.
-// Pure functions; any thread.
+// The three levels of the Pod Security Standards, for every Kubernetes version since 1.0. Sources:
+// kubernetes.io, "Pod Security Standards" and "Pod Security Admission"; KEP-2579. Pure, thread-safe
+// functions.
 #pragma once
 
 #include <cstdint>
@@ -20,7 +19,7 @@ constexpr int kLatest = 1 << 20;
 
 struct Policy {
   Level level = Level::privileged;
-  int minor = kLatest;  // of Kubernetes 1.x, whose lines are meant
+  int minor = kLatest;  // policy version: the x of Kubernetes 1.x
 
   bool operator==(const Policy&) const = default;
 };
@@ -29,24 +28,24 @@ std::string to_string(const Policy& policy);  // "restricted:latest"
 
 struct Violation {
   std::string reason;
-  std::string detail;  // which containers, which values
+  std::string detail;  // the offending containers and values
 };
 
-// What in a pod (`metadata`, `spec`, both decoded) the policy does not allow, in upstream's order.
+// Returns a pod's policy violations in upstream's order. `metadata` and `spec` must be decoded.
 std::vector<Violation> violations(const Policy& policy, const Value& metadata, const Value& spec);
 
 // "REASON (DETAIL), REASON (DETAIL)", or the reasons alone.
 std::string describe(const std::vector<Violation>& found, bool details = true);
 
-// What a namespace's labels pod-security.kubernetes.io/* ask for.
+// The policies set by a namespace's pod-security.kubernetes.io/* labels.
 struct Policies {
   Policy enforce;
   Policy audit;
-  Policy warn;  // at least as strict as `enforce` where nothing else is said
+  Policy warn;  // by default at least as strict as `enforce`
 };
 
-// Labels nobody can read are added to `errors` (may be null); enforcing is then at its strictest.
-// `defaults` hold for what no label says.
+// Invalid labels are added to `errors` (may be null), and the strictest level is then enforced.
+// `defaults` apply where a label is absent.
 Policies policies_of(const Value& labels, FieldErrors* errors = nullptr,
                      const Policies& defaults = {});
 

@@ -1,7 +1,7 @@
 // Resource quantities (`250m`, `1.5Gi`, `1e3`) with the grammar and canonical form of
-// k8s.io/apimachinery's resource.Quantity: kept to the nano and rounded away from zero below it,
-// never a float. Binary quantities are capped at 2^63-1 as upstream caps them; decimal ones beyond
-// 1.7e29 are refused (upstream keeps any size).
+// k8s.io/apimachinery's resource.Quantity: fixed-point with nano precision, rounded away from zero.
+// Binary quantities are capped at 2^63-1 as upstream caps them; decimal ones beyond 1.7e29 are
+// rejected (upstream keeps any size).
 #pragma once
 
 #include <compare>
@@ -19,8 +19,8 @@ class Quantity {
 
   Quantity() = default;
   static Result<Quantity> parse(std::string_view text);
-  // The text that a document keeps for `text`: canonical, except where upstream's parser leaves
-  // another spelling alone ("1.500", "1E3").
+  // Returns the form in which `text` is stored: canonical, except where upstream's parser preserves
+  // the spelling ("1.500", "1E3").
   static Result<std::string> canonicalize(std::string_view text);
   static Quantity of(std::int64_t value, Format format = Format::decimal_si);
   static Quantity milli(std::int64_t thousandths);

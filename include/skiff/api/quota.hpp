@@ -1,5 +1,5 @@
-// ResourceQuota: what objects take of it ("Resource Quotas" of the Kubernetes documentation). The
-// API server refuses by these rules, and the quota controller reports by them.
+// ResourceQuota usage calculation ("Resource Quotas" in the Kubernetes documentation), shared by
+// quota admission and the quota controller.
 #pragma once
 
 #include <optional>
@@ -13,41 +13,42 @@
 
 namespace skiff::api {
 
-// The kind of objects that `resource`, a name from spec.hard, limits: pods for "requests.cpu",
-// deployments.apps for "count/deployments.apps". Nothing for a name that has no meaning.
+// Returns the kind limited by `resource`, a key of spec.hard: pods for "requests.cpu",
+// deployments.apps for "count/deployments.apps". Returns nullopt for an unknown name.
 std::optional<GroupResource> quota_kind(std::string_view resource);
 
-// Everything that `object` takes of any quota, by the names of spec.hard.
+// Returns the quota usage of `object`, keyed like spec.hard.
 Amounts quota_usage(const GroupResource& kind, const Value& object);
 
-// What the objects of a namespace take of one quota together. It is told of each change and never
-// looks at other objects again.
+// The total usage of one ResourceQuota in a namespace. Updated incrementally on each change,
+// without rescanning other objects.
 class QuotaTally {
  public:
-  // `spec`: of a ResourceQuota.
+  // `spec` is the spec of a ResourceQuota.
   explicit QuotaTally(Value spec);
 
   const Value& spec() const noexcept { return spec_; }
-  // The kinds it limits: objects of others need not be shown.
+  // The kinds that the quota limits. Changes to other kinds need not be reported.
   const std::set<GroupResource>& kinds() const noexcept { return kinds_; }
 
-  // An object was created (`before` is null), changed, or erased (`after` is null). Whether used()
+  // Records a create (`before` is null), update or delete (`after` is null). Returns true if used()
   // changed.
   bool change(const GroupResource& kind, const Value* before, const Value* after);
-  // The same, but only says what a change would add; names without an increase are left out.
+  // Returns the usage that a change would add, without recording it. Omits resources that would not
+  // increase.
   Amounts increase(const GroupResource& kind, const Value* before, const Value* after) const;
 
-  // A quota of CPU or memory admits only pods whose containers all say how much they need. What is
-  // missing, as "limits.cpu for: log,web; requests.memory for: log"; empty when all is said.
+  // A CPU or memory quota requires every container to specify that resource. Returns the missing
+  // entries, as "limits.cpu for: log,web; requests.memory for: log", or "" if there are none.
   std::string unsaid(const Value& pod) const;
 
-  // Pods that are still there long after they should have stopped (their node is gone) keep nobody
-  // from starting others: leaves them out. Whether used() changed.
+  // Stops counting pods that are stuck terminating (their node is gone), so that they do not block
+  // new pods. Returns true if used() changed.
   bool forget_stuck(WallTime now);
-  // When forget_stuck() will have something to do.
+  // Returns the next time at which forget_stuck() should be called.
   std::optional<WallTime> next_stuck() const;
 
-  // One entry for each name of spec.hard that has a meaning.
+  // One entry for each recognized key of spec.hard.
   const Amounts& used() const noexcept { return used_; }
 
  private:
@@ -55,7 +56,7 @@ class QuotaTally {
     WallTime stuck_from;
     Amounts taken;
   };
-  // What `object` takes of this quota: nothing when its scopes leave it out.
+  // Returns the usage of `object` under this quota; empty if the scopes exclude it.
   Amounts share(const GroupResource& kind, const Value& object) const;
   bool apply(const Amounts& less, const Amounts& more);
 

@@ -1,5 +1,5 @@
-// Cron schedules as CronJobs write them (crontab(5), with the names and shorthands of
-// github.com/robfig/cron, whose error texts clients know).
+// CronJob schedules: crontab(5), with the names, macros and error messages of
+// github.com/robfig/cron.
 #pragma once
 
 #include <cstdint>
@@ -11,7 +11,7 @@
 
 namespace skiff::api {
 
-// A minute of the calendar, wherever that is.
+// A calendar date and time, to the minute, without a time zone.
 struct CivilMinute {
   int year = 1970;
   unsigned month = 1;  // 1 to 12
@@ -24,19 +24,20 @@ struct CivilMinute {
 class Schedule {
  public:
   // `minute hour day-of-month month day-of-week`, or @hourly, @daily, ..., or `@every 1h30m`.
-  // Errors are bad_request. The limits are those of the fields: any text is parsed in its length.
+  // Errors are bad_request. Only the fields' ranges are limited; parsing takes linear time.
   static Result<Schedule> parse(std::string_view text);
 
-  // `@every`: this long after the last time, whatever the calendar says. Zero for all others.
+  // The interval of an `@every` schedule; zero for calendar schedules.
   Duration every() const noexcept { return every_; }
 
-  // The first minute from `from` on that matches; none within the next years: 30 February.
+  // Returns the first matching minute at or after `from`, or nullopt if there is none in the next
+  // few years (30 February).
   std::optional<CivilMinute> next(CivilMinute from) const;
 
  private:
   bool day_matches(const CivilMinute& m) const;
 
-  std::uint64_t minutes_ = 0;  // bit n: the value n
+  std::uint64_t minutes_ = 0;  // bit n is set if the value n matches
   std::uint32_t hours_ = 0;
   std::uint32_t days_ = 0;
   std::uint32_t months_ = 0;
@@ -47,7 +48,7 @@ class Schedule {
   Duration every_{};
 };
 
-// A length of time as Go writes them: "1h30m", "1.5s", "300ms". Errors are bad_request.
+// Parses a Go duration: "1h30m", "1.5s", "300ms". Errors are bad_request.
 Result<Duration> parse_go_duration(std::string_view text);
 
 }  // namespace skiff::api

@@ -1,7 +1,6 @@
-// The API as data: every kind's fields and every resource's routes as compact tables. Built-in
-// kinds come from src/api/schema/*.schema, compiled at build time, and live for ever; custom ones
-// are made from their definitions while the server runs (custom_kind.hpp), and ResourcePtr keeps
-// them.
+// The API schema: compact tables of every kind's fields and every resource's routes. Built-in kinds
+// are compiled at build time from the .schema files under src/api and have static lifetime. Custom
+// resources are compiled from their CRDs at run time (crd.hpp) and kept alive by ResourcePtr.
 //
 // Everything reachable from here is immutable and may be read from any thread.
 #pragma once
@@ -15,7 +14,7 @@
 
 namespace skiff::api {
 
-struct CustomKind;  // custom_kind.hpp
+struct CustomKind;  // crd.hpp
 struct Type;
 
 enum class Kind : std::uint8_t {
@@ -43,7 +42,7 @@ enum class ListType : std::uint8_t { atomic, set, map };
 struct Field {
   std::string_view name;             // JSON name
   Kind kind = Kind::string;          // of the field itself
-  Kind element_kind = Kind::string;  // list and map: of the elements
+  Kind element_kind = Kind::string;  // element kind of a list or map
   const Type* type = nullptr;        // kind or element_kind object: the struct
   bool required = false;     // must be present (validation), beyond what Go's decoder demands
   bool immutable = false;    // may not change after creation
@@ -51,8 +50,8 @@ struct Field {
   bool always = false;       // encoded even when empty (Go: no omitempty)
   bool atomic = false;       // map or struct replaced whole by server-side apply
   std::uint16_t number = 0;  // protobuf field number; 0: not in protobuf
-  // Go embeds some structs: their members are plain fields in JSON, but in protobuf sit in messages
-  // of these numbers, outermost first; 0: none.
+  // Members of embedded Go structs are inlined in JSON but nested in protobuf. These are the field
+  // numbers of the enclosing messages, outermost first; 0 for none.
   std::uint8_t embedded_in[2] = {0, 0};
   ListType list_type = ListType::atomic;
   std::span<const std::string_view> list_keys;  // list-map keys (server-side apply)
@@ -74,8 +73,8 @@ struct Type {
   std::span<const Field> fields;  // in the order they are encoded
   std::string_view description;
   bool atomic = false;  // server-side apply replaces values of this type whole
-  // Of a custom kind: the OpenAPI schema that its definition gives. It says what `fields` says for
-  // built-in types; those are then only kind, apiVersion and metadata.
+  // For a custom resource, the CRD's OpenAPI schema. It takes the place of `fields`, which then
+  // holds only kind, apiVersion and metadata.
   const Value* schema = nullptr;
   const Field* field(std::string_view name) const noexcept;
 };
@@ -93,20 +92,20 @@ enum Verb : std::uint16_t {
 
 struct Subresource {
   std::string_view name;   // "status"
-  std::string_view group;  // of the kind it speaks, e.g. autoscaling
+  std::string_view group;  // group of the subresource's kind, e.g. autoscaling
   std::string_view version;
   std::string_view kind;       // "Scale"
   const Type* type = nullptr;  // null where no document is exchanged (exec, proxy, ...)
   std::uint16_t verbs = 0;
 };
 
-struct Column {  // of a Table; values are computed in apiserver
+struct Column {  // a Table column; values are computed in apiserver
   std::string_view name;
   std::string_view type;
   std::string_view format;
   std::string_view description;
   int priority = 0;
-  std::string_view json_path;  // of a custom kind: where the value stands
+  std::string_view json_path;  // for custom resources: the path of the value
 };
 
 struct Resource {
@@ -123,19 +122,19 @@ struct Resource {
   std::span<const Column> columns;
   const Type* type = nullptr;
   bool is_volatile = false;        // Lease, Event: logged lazily
-  std::string_view storage_group;  // where it is kept when served under two groups (Event, HPA)
+  std::string_view storage_group;  // set if served in two groups (Event, HPA)
   std::string_view storage_version;
-  const CustomKind* custom = nullptr;  // what only custom kinds have; null for built-in ones
+  const CustomKind* custom = nullptr;  // CRD data; null for built-in kinds
   const Subresource* subresource(std::string_view name) const noexcept;
-  // A plural alone says nothing: anybody may define "pods" in a group of their own.
+  // Compares the group too, because a CRD may define "pods" in its own group.
   bool is(std::string_view of_group, std::string_view called) const noexcept {
     return plural == called && group == of_group;
   }
   bool allows(Verb verb) const noexcept { return (verbs & verb) != 0; }
 };
 
-// A resource that stays as long as this does: whoever keeps one beyond a turn of the loop keeps it
-// so. Free to copy for built-in kinds.
+// Keeps a Resource alive. Required to hold one across event loop iterations. Copying costs nothing
+// for built-in kinds.
 class ResourcePtr {
  public:
   ResourcePtr() = default;
@@ -148,7 +147,7 @@ class ResourcePtr {
   const Resource& operator*() const noexcept { return *resource_; }
   const Resource* operator->() const noexcept { return resource_; }
   explicit operator bool() const noexcept { return resource_ != nullptr; }
-  // Another resource that lives where this one does.
+  // Returns a pointer to `other`, which must have the same owner as this resource.
   ResourcePtr sibling(const Resource* other) const { return {other, owner_}; }
 
  private:
@@ -156,15 +155,15 @@ class ResourcePtr {
   std::shared_ptr<const void> owner_;
 };
 
-// Every built-in resource, grouped by group-version in discovery order. The functions below know
-// these alone; registry::Catalog knows all.
+// Every built-in resource, grouped by group-version in discovery order. The functions below cover
+// only these; registry::Catalog also covers CRDs.
 std::span<const Resource> resources();
 const Resource* find_resource(std::string_view group, std::string_view version,
                               std::string_view plural);
 const Resource* find_kind(std::string_view group, std::string_view version, std::string_view kind);
-// By GroupResource, in the version objects are stored in.
+// Looks up the storage version of a resource.
 const Resource* storage_resource(std::string_view group, std::string_view plural);
-// The list of a kind: `PodList` of `Pod`. Null for kinds that are never listed.
+// Returns a kind's list type (`PodList` for `Pod`), or null if the kind cannot be listed.
 const Type* list_type(const Resource& resource);
 // Every struct type, for OpenAPI.
 std::span<const Type* const> types();

@@ -30,7 +30,8 @@ class LabelSelector {
   // The requirement of a metav1.LabelSelectorRequirement or NodeSelectorRequirement document
   // ({key, operator: In|NotIn|Exists|DoesNotExist|Gt|Lt, values}), checked.
   static Result<Requirement> requirement(const Value& expression);
-  // The rules both forms share: a qualified name as key, label values, how many values.
+  // Validates a requirement of either form: the key is a qualified name, the values are label
+  // values, and their number suits the operator.
   static Result<void> check(const Requirement& r);
 
   bool matches(const Value& labels) const;  // an object of strings, or null
@@ -38,7 +39,7 @@ class LabelSelector {
   bool empty() const noexcept { return requirements_.empty() && !nothing_; }
   bool selects_nothing() const noexcept { return nothing_; }
   std::span<const Requirement> requirements() const noexcept { return requirements_; }
-  std::string to_string() const;  // parse() reads it back
+  std::string to_string() const;  // round-trips through parse()
   void add(Requirement r) { requirements_.push_back(std::move(r)); }
 
  private:
@@ -59,7 +60,7 @@ class FieldSelector {
       const Value& object) const;  // absent fields read as ""; numbers and booleans as text
   bool empty() const noexcept { return requirements_.empty(); }
   std::span<const Requirement> requirements() const noexcept { return requirements_; }
-  std::string to_string() const;  // parse() reads it back
+  std::string to_string() const;  // round-trips through parse()
   void add(Requirement r) { requirements_.push_back(std::move(r)); }
 
  private:

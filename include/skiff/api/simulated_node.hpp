@@ -1,5 +1,4 @@
-// Nodes behind which there is no machine: somebody in the server says for them what a kubelet
-// would.
+// Simulated nodes have no machine: the server reports their status in place of a kubelet.
 #pragma once
 
 #include "skiff/api/value.hpp"
@@ -8,8 +7,9 @@ namespace skiff::api {
 
 inline constexpr const char* kSimulatedNode = "skiff.io/simulated";
 
-// Whether a Node is played: `skiff.io/simulated: "true"`, or kwok's annotation, so that manifests
-// made for it work. Any other value leaves the node to itself, and it goes silent.
+// Returns true if a Node has `skiff.io/simulated: "true"` or, for compatibility with kwok
+// manifests, kwok's annotation. With any other value the node is not simulated and its heartbeats
+// stop.
 inline bool is_simulated(const Value& node) {
   const Value& annotations = node["metadata"]["annotations"];
   return annotations[kSimulatedNode].as_string() == "true" ||

@@ -17,12 +17,12 @@ class TimeZone {
   using Second = std::chrono::sys_seconds;
 
   TimeZone() = default;  // UTC
-  // The contents of a TZif file. What it refers to outside itself is bad_request.
+  // Parses the contents of a TZif file. Fails with bad_request on an out-of-bounds reference.
   static Result<TimeZone> parse(std::string_view tzif);
-  // One that is built in, from the tzdata of the build; else not_found.
+  // Looks up a zone in the tzdata embedded at build time. Fails with not_found.
   static Result<TimeZone> find(std::string_view name);
 
-  // Local time minus UTC, and until when that holds (Second::max(): for ever).
+  // Local time minus UTC, and when that offset ends (Second::max(): never).
   struct Offset {
     std::chrono::seconds offset{};
     Second until = Second::max();
@@ -34,14 +34,14 @@ class TimeZone {
     Second at;
     std::chrono::seconds offset;
   };
-  // When summer time begins or ends in years to come: "the last Sunday of March at 2:00".
+  // A recurring daylight saving time transition: "the last Sunday of March at 2:00".
   struct Rule {
     enum class Kind : std::uint8_t { month_week_day, day_without_leap, day_of_year };
     Kind kind = Kind::month_week_day;
     int month = 0;
     int week = 0;
     int day = 0;
-    std::chrono::seconds time{};                  // of the local day; may be negative or beyond it
+    std::chrono::seconds time{};  // local time of day; may be negative or exceed 24 h
     std::chrono::sys_seconds in(int year) const;  // as if local time were UTC
   };
   struct Summer {
@@ -56,7 +56,7 @@ class TimeZone {
 
   std::vector<Transition> transitions_;
   std::chrono::seconds first_{};     // before all transitions
-  std::chrono::seconds standard_{};  // after them, outside summer time
+  std::chrono::seconds standard_{};  // standard time after the last transition
   std::optional<Summer> summer_;
 };
 

@@ -19,9 +19,9 @@ namespace skiff::api {
 
 struct Member;
 
-// A member's name. Reads like the std::string_view it is and owns its characters, except that the
-// names Kubernetes documents are full of ("metadata", "name", ...) are interned: they cost no
-// allocation and live for the whole program.
+// An object member's name: a std::string_view that owns its characters. Names that are common in
+// Kubernetes documents ("metadata", "name", ...) are interned, so they need no allocation and have
+// static lifetime.
 class Name : public std::string_view {
  public:
   Name() noexcept = default;
@@ -50,12 +50,12 @@ class Name : public std::string_view {
   static const char* const pool_end_;
 };
 
-// A mutable document, 16 bytes. Copying copies deeply. Not thread-safe; a const Value may be read
-// by many. Destruction and comparison of documents of any depth are safe.
+// A mutable document, 16 bytes. Copies are deep. Not thread-safe; a const Value may be read
+// concurrently. Destruction and comparison of documents of any depth are safe.
 class Value {
  public:
   enum class Type : std::uint8_t { null, boolean, integer, number, string, array, object };
-  struct Element;  // of the lists that array() and object() take; moved from, not copied
+  struct Element;  // initializer list element for array() and object(); moved, not copied
   struct Entry;
 
   Value() noexcept : type_(Type::null), data_{.integer = 0} {}
@@ -95,7 +95,7 @@ class Value {
   static Value array(std::initializer_list<Element> items = {});
   static Value object(std::initializer_list<Entry> members = {});
   static Value array(std::vector<Value> items);
-  static Value object(std::vector<Member> members);  // names must differ
+  static Value object(std::vector<Member> members);  // names must be unique
 
   Type type() const noexcept { return type_; }
   bool is_null() const noexcept { return type() == Type::null; }
@@ -203,8 +203,8 @@ Result<Value> parse_json(std::string_view text, ParseLimits limits = {},
                          std::vector<std::string>* duplicate_fields = nullptr);
 // Whether `text` is well-formed UTF-8 (RFC 3629), as every string of a document must be.
 bool is_utf8(std::string_view text) noexcept;
-// YAML as sigs.k8s.io/yaml reads it (YAML 1.1 scalars, anchors, aliases and merge keys; aliases may
-// not blow a document up). Only the first document of a stream. Errors: `yaml: line 3: ...`.
+// YAML as sigs.k8s.io/yaml reads it (YAML 1.1 scalars, anchors, aliases and merge keys; alias
+// expansion is limited). Parses only the first document of a stream. Errors: `yaml: line 3: ...`.
 // `duplicate_fields` receives lines such as `line 3: key "paused" already set in map`.
 Result<Value> parse_yaml(std::string_view text, ParseLimits limits = {},
                          std::vector<std::string>* duplicate_fields = nullptr);

@@ -1,5 +1,5 @@
-// What a persistent volume must have for a claim to get it ("Persistent Volumes" of the Kubernetes
-// documentation), wherever it is. Pure.
+// Matches PersistentVolumes (PVs) to PersistentVolumeClaims (PVCs), ignoring topology ("Persistent
+// Volumes" in the Kubernetes documentation). Pure functions.
 #pragma once
 
 #include <string>
@@ -9,13 +9,13 @@
 
 namespace skiff::api {
 
-// The storage class of a claim or a volume; "" for none.
+// Returns the StorageClass name of a PVC or PV; "" for none.
 std::string storage_class_of(const Value& object);
 
-// `storage` of a list of resources, such as a volume's capacity or a claim's requests.
+// Returns `storage` from a ResourceList, such as a PV's capacity or a PVC's requests.
 Quantity storage_size(const Value& resources);
 
-// Whether the volume, if it is free, has all that the claim asks for.
+// Returns true if the PV, assuming it is available, satisfies the PVC.
 bool volume_serves(const Value& volume, const Value& claim);
 
 }  // namespace skiff::api

@@ -1,9 +1,8 @@
-// What an administrator says about access beyond the defaults: who else is believed about who
-// people are and what they may do, and what is noted of requests. Made by the application from its
-// flags, asked by the API server about every request.
+// Configurable authentication, authorization and audit logging. The application builds this from
+// its flags, and the API server consults it for every request.
 //
-// Sources: "Auditing", "Authenticating" and "Authorization" in the Kubernetes documentation; the
-// files' formats are upstream's.
+// Sources: "Auditing", "Authenticating" and "Authorization" in the Kubernetes documentation. The
+// file formats are upstream's.
 #pragma once
 
 #include <memory>
@@ -17,30 +16,30 @@ namespace skiff::apiserver {
 
 struct AuditSettings {
   std::string policy_file;  // audit.k8s.io/v1 Policy; "": default_audit_policy()
-  // Where events go, a JSON document a line; "": to no file, "-": to standard output.
+  // The audit log file, with one JSON event per line. "": no file; "-": standard output.
   std::string log_path;
-  // When the file has so many MB it is put aside; of those, none older than so many days and at
-  // most so many are kept. 0 each: no limit.
+  // Log rotation: the size in MB at which to rotate, and the maximum age in days and number of
+  // rotated files. 0 disables a limit.
   std::int64_t max_size = 10;
   std::int64_t max_age = 30;
   std::int64_t max_backups = 10;
-  std::string webhook_config;  // a kubeconfig that says who else is sent the events
+  std::string webhook_config;  // kubeconfig of the audit webhook
 };
 
 struct AuthenticationSettings {
   std::string config_file;  // apiserver.config.k8s.io AuthenticationConfiguration
-  // One more entry of the file's `jwt`, and what its tokens may be signed with; null: none.
+  // An additional entry for the file's `jwt` list (null for none), and its signing algorithms.
   api::Value jwt;
   std::vector<std::string> algorithms = {"RS256"};
-  std::string webhook_config;  // a kubeconfig that says who is asked about tokens
+  std::string webhook_config;  // kubeconfig of the token authentication webhook
   std::string webhook_version = "v1beta1";
   Duration webhook_keep = std::chrono::minutes(2);
 };
 
 struct AuthorizationSettings {
   std::string config_file;  // apiserver.config.k8s.io AuthorizationConfiguration
-  std::vector<std::string> modes = {"Node", "RBAC"};  // where there is no file
-  std::string webhook_config;                         // who is asked in the mode Webhook
+  std::vector<std::string> modes = {"Node", "RBAC"};  // used if there is no config file
+  std::string webhook_config;  // kubeconfig of the authorization webhook (mode Webhook)
   std::string webhook_version = "v1beta1";
   Duration webhook_keep_allowed = std::chrono::minutes(5);
   Duration webhook_keep_refused = std::chrono::seconds(30);
@@ -54,14 +53,14 @@ struct AccessSettings {
 
 class Access {
  public:
-  // Reads the files that the settings name; says what is wrong with them.
+  // Loads and validates the files named in `settings`.
   static Task<Result<std::unique_ptr<Access>>> make(Env env, AccessSettings settings);
   ~Access();
 
-  // Spawns what goes on beside requests. `group` is joined before this dies.
+  // Spawns the background tasks. `group` must be joined before this object is destroyed.
   void start(TaskGroup& group);
 
-  struct State;  // access_state.hpp, for the API server itself
+  struct State;  // internal to the API server
   State& state() noexcept { return *state_; }
 
  private:
@@ -69,8 +68,8 @@ class Access {
   std::unique_ptr<State> state_;
 };
 
-// Notes who changed what, who read secrets and who entered pods; nothing of what the cluster's own
-// parts do all the time. YAML.
+// Returns the default audit policy as YAML. It logs writes, reads of Secrets and interactive access
+// to pods, but not the routine requests of system components.
 std::string_view default_audit_policy() noexcept;
 
 }  // namespace skiff::apiserver

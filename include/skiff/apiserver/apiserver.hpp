@@ -1,8 +1,8 @@
-// The Kubernetes API over HTTP: an http::Handler in front of the registry. It authenticates,
-// authorizes, reads the URL, negotiates the form of the answer, serves discovery and OpenAPI, and
-// turns watches into streams. What an object goes through is the registry's business.
+// The API server (upstream: kube-apiserver): an http::Handler in front of the registry. It
+// authenticates, authorizes, parses the URL, negotiates the content type, serves discovery and
+// OpenAPI, and streams watches. The registry processes the objects.
 //
-// Sources: "API Concepts", "Authenticating", "RBAC" of the Kubernetes documentation; KEP-3352
+// Sources: "API Concepts", "Authenticating", "RBAC" in the Kubernetes documentation; KEP-3352
 // (aggregated discovery), KEP-2896 (OpenAPI v3), KEP-3157 (watch lists), KEP-555 (/livez, /readyz).
 //
 //   apiserver::ServiceAccountTokens tokens(env, {.signing_key = key});
@@ -12,20 +12,20 @@
 //   server_options.format_refusal = apiserver::ApiServer::format_refusal;
 //   http::Server server(env, api, server_options);  server.listen();  api.set_ready();
 //
-// Beside the API of Kubernetes it answers skiff's own paths (docs/operating/backup.md):
+// It also serves skiff-specific endpoints (docs/operating/backup.md):
 //   GET  /skiff/v1/history?group=&version=&resource=&namespace=&name=&limit=&after=&until=
-//   GET  /skiff/v1/store        revisions, what is retained, who decides
-//   GET  /skiff/v1/state        every object at one revision (?revision=N), a JSON document a line
+//   GET  /skiff/v1/store        revisions, retained history, leader
+//   GET  /skiff/v1/state        every object at one revision (?revision=N), as JSON lines
 //   GET  /skiff/v1/snapshot     takes a snapshot and streams its file
-//   GET  /skiff/v1/snapshots    those that are kept, and the schedule; POST takes one more
+//   GET  /skiff/v1/snapshots    retained snapshots and the schedule; POST takes a new one
 //
-// Who may ask, and what:
-// - a client certificate (CN = user, O = groups) or a bearer token (static, or of a service
-//   account); a request with a bad credential is refused with 401;
-// - without any: only /healthz, /livez, /readyz and /version, all else is 401;
-// - history asks for the verb get or list on the subresource "history" of what it is about, the
-//   other paths of skiff's for get or post on the URL (nonResourceURLs);
-// - group system:masters may do everything; everybody else what Roles and ClusterRoles allow.
+// Access control:
+// - Clients present a certificate (CN = user, O = groups) or a bearer token (static or
+//   ServiceAccount). Invalid credentials get 401.
+// - Anonymous requests get 401, except for /healthz, /livez, /readyz and /version.
+// - History requires get or list on the "history" subresource of the queried resource. The other
+//   skiff endpoints require get or post on the URL (nonResourceURLs).
+// - The group system:masters may do everything; other users are subject to RBAC.
 #pragma once
 
 #include <functional>
@@ -44,17 +44,17 @@ namespace skiff::apiserver {
 
 using registry::User;
 
-// How the API says no: a Status with the error's code, reason, message and details.
+// Returns an error response: a Status with the error's code, reason, message and details.
 http::Response status_response(const Error& error);
 
 struct TokenOptions {
   pki::PrivateKey signing_key;
-  std::vector<pki::PublicKey> older_keys;  // tokens signed by these still count
+  std::vector<pki::PublicKey> older_keys;  // still accepted for verification
   std::string issuer = "https://kubernetes.default.svc.cluster.local";
   std::vector<std::string> audiences;  // the API server's own; empty: the issuer
 };
 
-// Signed service account tokens (KEP-1205): makes and checks them.
+// Issues and verifies signed ServiceAccount tokens (KEP-1205).
 class ServiceAccountTokens final : public registry::TokenIssuer {
  public:
   ServiceAccountTokens(Env env, TokenOptions options);
@@ -64,22 +64,22 @@ class ServiceAccountTokens final : public registry::TokenIssuer {
 
   struct Verified {
     User user;
-    std::vector<std::string> audiences;  // those asked for that the token carries
-    std::string ns;                      // what it speaks for and is bound to
+    std::vector<std::string> audiences;  // the requested audiences that the token has
+    std::string ns;                      // the ServiceAccount and the bound object
     std::string name;
     std::string uid;
     std::string bound_kind;
     std::string bound_name;
     std::string bound_uid;
   };
-  // Signature, issuer, times and audience (empty: the server's own); whether the account still
-  // exists is the caller's question. Code::unauthorized.
+  // Verifies signature, issuer, validity period and audience (empty: the server's own). The caller
+  // must check that the ServiceAccount still exists. Fails with Code::unauthorized.
   Result<Verified> verify(std::string_view token, const std::vector<std::string>& audiences) const;
   // True if the token claims to come from this issuer.
   bool concerns(std::string_view token) const;
 
   const std::string& issuer() const noexcept;
-  // JSON Web Key Set of every key that counts (OpenID Connect discovery).
+  // JSON Web Key Set of all verification keys (OpenID Connect discovery).
   std::string key_set_json() const;
 
  private:
@@ -92,7 +92,7 @@ struct StaticToken {
   User user;
 };
 
-// A named condition of /livez and /readyz; an error names what is wrong.
+// A named check for /livez and /readyz. It returns an error that describes the problem.
 struct HealthCheck {
   std::string name;
   std::function<Result<void>()> check;
@@ -103,10 +103,10 @@ struct HealthCheck {
 class Backups {
  public:
   virtual ~Backups() = default;
-  // Takes one now. For whoever asks for the file itself (`aside`): to a place of its own, and the
-  // caller removes it; else among those that are kept.
+  // Takes a snapshot now. With `aside` (for downloads) it goes to a separate file that the caller
+  // must remove; otherwise it joins the retained snapshots.
   virtual Task<Result<store::SnapshotInfo>> take(bool aside) = 0;
-  // What is kept and what is scheduled, as the endpoint answers it.
+  // Returns the retained snapshots and the schedule, as the endpoint's response body.
   virtual Task<Result<api::Value>> report() = 0;
 };
 
@@ -117,31 +117,33 @@ struct Options {
   std::string git_commit;
   std::string build_date;
   std::vector<StaticToken> static_tokens;
-  // Speaks to the nodes' kubelets (logs, exec, proxy); null: that answers 503. Outlives this.
+  // Client for kubelets (logs, exec, proxy); if null, such requests get 503. Must outlive the
+  // server.
   http::Client* nodes = nullptr;
-  // For nodes that cannot be connected to: "127.0.0.1:PORT", where a connection to `target`
-  // ("ADDRESS:PORT" of a pod on that node, "" for its kubelet) begins; "" for all others. Empty:
-  // every node can be connected to.
+  // For a node that is not directly reachable, returns the local tunnel endpoint ("127.0.0.1:PORT")
+  // for `target`: "ADDRESS:PORT" of a pod on that node, or "" for its kubelet. Returns "" for other
+  // nodes. If unset, all nodes are directly reachable.
   std::function<std::string(const std::string& node, const std::string& target)> way;
-  // The node of this very process, and where its kubelet listens when that is not the address that
-  // the node gives to others; "" both: it is.
+  // The node in this process and its kubelet's listen address, if that differs from the node's
+  // advertised address. Otherwise both are "".
   std::string own_node;
   std::string own_node_address;
-  // Other API servers are told who this one is by certificates of `front_proxy_ca_pem`, and whose
-  // users they should believe (client_ca_pem). Empty: there are no others.
+  // The front proxy client identity, signed by `front_proxy_ca_pem`. Aggregated API servers are
+  // given that CA to authenticate this server, and `client_ca_pem` to authenticate users. Empty
+  // disables aggregation.
   http::TlsIdentity front_proxy;
   std::string front_proxy_ca_pem;
   std::string client_ca_pem;
-  // What is configured about who may do what, and what is noted of it; null: roles and the
-  // cluster's own tokens alone count, and nothing is noted. Outlives this.
+  // Authentication, authorization and audit configuration. If null, only RBAC and the cluster's own
+  // tokens apply, and nothing is audited. Must outlive the server.
   Access* access = nullptr;
   std::vector<HealthCheck> checks;
-  Backups* backups = nullptr;  // null: there are no snapshots to be had; outlives this
-  // How long a request may take; watches: between half an hour and an hour unless they say.
+  Backups* backups = nullptr;  // null disables snapshots; must outlive the server
+  // Timeout for requests. Watches that specify none end after 30 to 60 minutes.
   Duration request_timeout = std::chrono::seconds(60);
   Duration watch_timeout = std::chrono::minutes(30);
   Duration bookmark_interval = std::chrono::minutes(1);
-  // Requests other than watches that may be under way: what priority levels have their shares of.
+  // Maximum number of concurrent non-watch requests, divided among the priority levels.
   std::size_t max_in_flight = 2000;
 };
 
@@ -153,15 +155,15 @@ class ApiServer final : public http::Handler {
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
-  // Spawns what goes on beside requests; `group` is cancelled and joined before this dies.
+  // Spawns the background tasks. Cancel and join `group` before destroying this object.
   void start(TaskGroup& group);
-  // The front proxy's certificate was renewed.
+  // Installs a renewed front proxy certificate.
   void set_front_proxy(http::TlsIdentity identity);
 
-  // /readyz says ok from now on, or (false) no longer: call before stopping.
+  // Sets whether /readyz reports ok. Call with false before shutting down.
   void set_ready(bool ready = true) noexcept;
 
-  // The server's own refusals as a Kubernetes Status.
+  // Formats a rejection by the HTTP server as a Kubernetes Status.
   static http::Response format_refusal(const http::Refusal& refusal);
 
  private:

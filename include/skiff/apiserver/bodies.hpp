@@ -1,11 +1,11 @@
-// Which requests' bodies the API server passes on as they come, whatever their size.
+// Selects the requests whose bodies the API server streams without a size limit.
 #pragma once
 
 #include "skiff/http/message.hpp"
 
 namespace skiff::apiserver {
 
-// Those for the programs behind pods/proxy, services/proxy and nodes/proxy. ApiServer::handle()
+// Returns true for requests to pods/proxy, services/proxy and nodes/proxy. ApiServer::handle()
 // expects a BodyReader for them.
 bool passes_body_on(const http::Request& header);
 

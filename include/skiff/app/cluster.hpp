@@ -1,9 +1,8 @@
-// A whole control plane inside a test or program: API, controllers, scheduler and simulated nodes
-// on one loop, in memory, there within milliseconds. No port is opened and nothing touches the
-// disk.
+// An embeddable control plane for tests and programs: API, controllers, scheduler and simulated
+// nodes, in memory on one event loop. It starts in milliseconds and uses no port or disk.
 //
-// Time is virtual unless asked otherwise: it passes only in run_for() and run_until(), as fast as
-// the work allows, and the same seed gives the same history twice. One thread owns a Cluster.
+// Time is virtual by default: it advances only in run_for() and run_until(), as fast as the work
+// allows, and runs with the same seed are identical. Use a Cluster from one thread only.
 //
 //   skiff::app::ClusterOptions options;
 //   options.nodes = 3;
@@ -11,8 +10,8 @@
 //   cluster.apply(manifest).value();
 //   cluster.run_until([&] { return is_ready(cluster); }, 1min);
 //
-// Controllers of your own work through client() and informers of theirs, and are spawned in
-// tasks(); scheduler plug-ins go into ClusterOptions::scheduler.
+// Custom controllers use client() and their own informers, and are spawned in tasks(). Scheduler
+// plugins go into ClusterOptions::scheduler.
 #pragma once
 
 #include <functional>
@@ -31,37 +30,36 @@ namespace skiff::app {
 
 struct ClusterOptions {
   std::int64_t nodes = 1;             // named sim-0, sim-1, ...
-  std::vector<simulated::Rule> pods;  // how those on them go; see simulated/nodes.hpp
-  scheduler::Options scheduler;       // configuration, and plug-ins by name
-  controllers::Options controllers;   // which run, and what they are given
+  std::vector<simulated::Rule> pods;  // simulated pod behavior; see simulated/nodes.hpp
+  scheduler::Options scheduler;       // configuration, and plugins by name
+  controllers::Options controllers;   // enabled controllers and their settings
   std::uint64_t seed = 1;
   bool real_time = false;
-  // Stands between the API and who works on it, to make them meet with failures. `who` is
-  // "scheduler", the account that a controller writes with ("deployment-controller"), or "" for
-  // what all of them read through.
+  // Wraps a component's API client, for fault injection. `who` is "scheduler", a controller's
+  // ServiceAccount ("deployment-controller"), or "" for the client that they share for reads.
   std::function<std::unique_ptr<client::Client>(client::Client& api, const std::string& who)>
       between;
 };
 
 class Cluster {
  public:
-  // Returns when the API has its first objects. Nodes and controllers are under way.
+  // Returns once the bootstrap objects exist. Nodes and controllers have been started.
   explicit Cluster(ClusterOptions options = {});
   ~Cluster();
   Cluster(const Cluster&) = delete;
   Cluster& operator=(const Cluster&) = delete;
 
   const Env& env() const noexcept;
-  // Everything is allowed to it.
+  // Returns a client with full permissions.
   client::Client& client() noexcept;
-  // What is spawned here is stopped before the API is.
+  // Tasks spawned in this group are stopped before the API is.
   TaskGroup& tasks() noexcept;
 
-  // Lets `duration` pass, and everything happen that falls into it.
+  // Advances time by `duration`, running everything that becomes due.
   void run_for(Duration duration);
-  // Until `done`, which is asked whenever something has happened; false after `limit`.
+  // Runs until `done`, checked after each event, is true. Returns false if `limit` elapses first.
   bool run_until(const std::function<bool()>& done, Duration limit);
-  // What `task` comes to. Time passes while it waits.
+  // Runs `task` to completion and returns its result. Time advances while it waits.
   template <class T>
   T run(Task<T> task) {
     std::optional<T> out;
@@ -70,10 +68,10 @@ class Cluster {
   }
   void run(Task<void> task) { finish(std::move(task)); }
 
-  // Applies every document of a YAML stream, as `kubectl apply --server-side` does. Kinds that a
-  // definition in it brings are waited for. The first error ends it, and names the object.
+  // Applies every document of a YAML stream, as `kubectl apply --server-side` does. Waits until
+  // CRDs in the stream are served. Stops at the first error, which names the object.
   Result<void> apply(std::string_view yaml);
-  // Stops controllers and scheduler wherever they are, and starts others, as after a crash.
+  // Simulates a crash: stops the controllers and the scheduler abruptly and starts new instances.
   void restart_controllers();
 
  private:

@@ -1,5 +1,5 @@
-// Time is passed in: nothing outside base reads the system's clocks. VirtualClock lets a whole
-// control plane run under made-up time.
+// The injectable clock: no code outside base reads the system clocks. VirtualClock runs a whole
+// control plane in simulated time.
 #pragma once
 
 #include <boost/asio/io_context.hpp>
@@ -39,8 +39,7 @@ class RealClock final : public Clock {
   Task<void> sleep_until(TimePoint when) override;
 };
 
-// Time that only moves when told to. Sleepers due at one instant wake in the order they went to
-// sleep.
+// A manually advanced clock. Tasks with the same deadline wake in the order they began to sleep.
 class VirtualClock final : public Clock {
  public:
   explicit VirtualClock(WallTime start = WallTime{std::chrono::seconds{1'767'225'600}});
@@ -48,9 +47,9 @@ class VirtualClock final : public Clock {
   WallTime wall() const noexcept override;
   Task<void> sleep_until(TimePoint when) override;
 
-  // Moves to the earliest sleeper and wakes it; false when nobody sleeps.
+  // Advances to the earliest deadline and wakes its task. Returns false if no task is sleeping.
   bool advance_to_next();
-  // Runs `io` until nothing is ready, moving time on whenever it would wait, until `end`.
+  // Runs `io` until `end`, advancing time whenever no handler is ready.
   void run_until(asio::io_context& io, TimePoint end);
   void run_for(asio::io_context& io, Duration d) { run_until(io, now_ + d); }
   // Calendar time jumps by `d`; monotonic time does not.
@@ -64,7 +63,7 @@ class VirtualClock final : public Clock {
   std::map<std::pair<TimePoint, std::uint64_t>, asio::steady_timer*> sleepers_;
 };
 
-// Gives up on `task` after `limit`: Code::timeout with `what` in the message.
+// Cancels `task` after `limit` and returns Code::timeout with `what` in the message.
 template <class T>
 Task<Result<T>> with_timeout(Clock& clock, Duration limit, std::string what, Task<Result<T>> task);
 

@@ -1,5 +1,5 @@
-// What every component is given instead of globals. Copied freely; the pointees outlive all
-// components.
+// The dependencies injected into every component instead of globals. Copied freely; the pointees
+// outlive all components.
 #pragma once
 
 #include "skiff/base/clock.hpp"
@@ -10,7 +10,7 @@
 namespace skiff {
 
 struct Env {
-  Executor executor;  // the loop: one thread runs everything spawned on it
+  Executor executor;  // the single-threaded event loop
   Clock* clock = nullptr;
   Random* random = nullptr;
   metrics::Registry* metrics = nullptr;

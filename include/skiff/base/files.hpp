@@ -1,5 +1,6 @@
-// Small files, read and written whole: keys, settings, records. Blocking: from the loop, call these
-// in env.blocking. Errors name the file, with the codes of errno_error().
+// Reads and writes small files (keys, settings, records) in one piece. These functions block: from
+// the event loop, call them through env.blocking. Errors name the file and use the codes of
+// errno_error().
 #pragma once
 
 #include <string>
@@ -12,7 +13,7 @@ namespace skiff::files {
 // Atomic and durable: a new file, fsync, rename. Missing directories are made with mode 0700.
 Result<void> write_private(const std::string& path, std::string_view bytes);  // mode 0600
 Result<void> write_public(const std::string& path, std::string_view bytes);   // mode 0644
-// too_large beyond 4 MiB.
+// Fails with too_large if the file exceeds 4 MiB.
 Result<std::string> read(const std::string& path);
 
 }  // namespace skiff::files

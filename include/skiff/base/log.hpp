@@ -1,5 +1,5 @@
-// Structured log: one line an entry, `TIME LEVEL room message key=value ...` on standard error.
-// Safe to call from any thread.
+// Structured logging to standard error, one line per entry: `TIME LEVEL module message key=value
+// ...`. Thread-safe.
 #pragma once
 
 #include <functional>
@@ -32,7 +32,7 @@ void set_level(Level level) noexcept;
 Result<Level> parse_level(std::string_view text);
 // Receives whole lines without the newline; null restores standard error.
 void set_sink(std::function<void(std::string_view)> sink);
-// Where time stamps come from; null restores the system's clock. The clock must outlive its use.
+// Sets the clock for timestamps; null restores the system clock. The clock must outlive its use.
 void set_clock(const Clock* clock) noexcept;
 
 bool enabled(Level level) noexcept;

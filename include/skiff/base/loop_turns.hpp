@@ -1,8 +1,8 @@
-// How long the loop works at a stretch. Whatever comes in while it does waits for so long, at
-// least: a request, a timer, a node's sign of life.
+// Measures event loop latency. A request, timer or node heartbeat that arrives during an iteration
+// must wait for it to end.
 //
-// A turn is the time between two looks at the sockets and timers. Measuring it costs a look at the
-// clock where the loop makes a system call anyway, and nothing while it sleeps.
+// An iteration (turn) is the time between two polls of sockets and timers. Measuring costs one
+// clock read where the loop makes a system call anyway, and nothing while idle.
 #pragma once
 
 #include <array>
@@ -14,18 +14,18 @@ namespace skiff {
 
 class LoopTurns {
  public:
-  // Measures the loop that runs on this thread, as long as it lives; one a thread. Makes
+  // Measures this thread's event loop until destroyed; at most one instance per thread. Exports
   // skiff_loop_turn_seconds and skiff_loop_longest_turn_seconds.
   explicit LoopTurns(metrics::Registry& registry);
   ~LoopTurns();
   LoopTurns(const LoopTurns&) = delete;
   LoopTurns& operator=(const LoopTurns&) = delete;
 
-  // The longest one of this thread's loop in the last minute, or up to two. Zero where nobody
-  // measures.
+  // Returns the longest iteration of this thread's loop in the last one to two minutes, or zero if
+  // the loop is not measured.
   static Duration longest();
 
-  // For whoever waits for the system in the loop's name: asio.cpp.
+  // Hooks that asio.cpp calls around the event loop's blocking poll.
   static void ended() noexcept;
   static void began() noexcept;
 
@@ -35,8 +35,8 @@ class LoopTurns {
 
   metrics::Histogram& turns_;
   TimePoint began_;
-  TimePoint minute_;                   // when the present one began
-  std::array<Duration, 2> longest_{};  // of this minute and the one before
+  TimePoint minute_;                   // start of the current minute
+  std::array<Duration, 2> longest_{};  // for the current and the previous minute
 };
 
 }  // namespace skiff

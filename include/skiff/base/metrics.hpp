@@ -57,7 +57,7 @@ class Registry {
                LabelValues values = {});
   Histogram& histogram(std::string name, std::string help, std::vector<double> bounds,
                        std::vector<std::string> label_names = {}, LabelValues values = {});
-  // `refresh` runs before each render, to set gauges that cost something to know.
+  // `refresh` runs before each render, to set gauges that are expensive to compute.
   void on_render(std::function<void()> refresh);
 
   std::string render() const;

@@ -1,5 +1,5 @@
-// The machine's clock, unless somebody who knows better says that it is wrong: boards without a
-// battery start in 1970, and may never hear of the right time otherwise.
+// The system clock, corrected by the time that another machine reports. Boards without a
+// battery-backed clock boot in 1970 and may have no other time source.
 #pragma once
 
 #include <optional>
@@ -14,13 +14,12 @@ class SteeredClock final : public Clock {
   explicit SteeredClock(Clock& clock) : clock_(clock) {}
 
   TimePoint now() const noexcept override { return clock_.now(); }
-  // The machine's time, or what was told plus the time since then.
+  // Returns the system time or, if corrected, the reported time plus the time elapsed since.
   WallTime wall() const noexcept override;
   Task<void> sleep_until(TimePoint when) override { return clock_.sleep_until(when); }
 
-  // It is `told` now, as far as another machine knows. A machine whose own time is within
-  // `tolerance` of that is believed, from now on again, should it have been wrong before. True when
-  // it is not believed.
+  // Records that another machine reports the time `told`. If the system clock is within `tolerance`
+  // of it, any earlier correction is dropped. Returns true if a correction is in effect.
   bool hear(WallTime told, Duration tolerance);
 
  private:

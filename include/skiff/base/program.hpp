@@ -1,4 +1,4 @@
-// Loops that live as long as one task: commands, and the processes of a server.
+// Runs an event loop for the duration of one task, for commands and server processes.
 #pragma once
 
 #include <boost/asio/io_context.hpp>
@@ -8,10 +8,10 @@
 
 namespace skiff {
 
-// Runs `task` and all it spawned until nothing is left to do. Its exceptions come out here.
+// Runs `task` and everything it spawns to completion. Rethrows its exceptions.
 void run_to_end(asio::io_context& loop, Task<void> task);
 
-// The same on a loop of its own, with the machine's clock and randomness.
+// Like run_to_end(), on a new event loop with the system clock and random source.
 void run_alone(const std::function<Task<void>(Env)>& program);
 
 }  // namespace skiff

@@ -1,4 +1,4 @@
-// Randomness is passed in, so that a seed replays a whole run.
+// The injectable random source, which makes a whole run reproducible from a seed.
 #pragma once
 
 #include <cstdint>
@@ -22,8 +22,8 @@ class Random {
   std::string name_suffix(std::size_t length);
 };
 
-// getrandom(2). Any thread. Up to kFromStock bytes (an identifier) come out of a stock that each
-// thread has, since every request takes some and a call costs; keys come from the system directly.
+// Uses getrandom(2). Thread-safe. Reads of up to kFromStock bytes (identifiers) come from a
+// per-thread buffer, to save a system call per request. Keys come directly from the kernel.
 class SystemRandom final : public Random {
  public:
   static constexpr std::size_t kFromStock = 16;  // bytes

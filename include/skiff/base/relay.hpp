@@ -1,4 +1,4 @@
-// TCP from one socket to another, until both sides have said all they had to say.
+// A bidirectional TCP relay that runs until both directions reach EOF.
 #pragma once
 
 #include <boost/asio/ip/tcp.hpp>
@@ -9,8 +9,8 @@ namespace skiff {
 
 using TcpSocket = asio::ip::tcp::socket;
 
-// Copies both ways in tasks of `group`, which outlives the sockets' loop. An end of one stream is
-// passed on and leaves the other open, as programs such as `nc` want.
+// Copies both directions in tasks of `group`, which outlives the sockets' loop. A half-close is
+// propagated and leaves the other direction open, as programs such as `nc` require.
 void relay(TaskGroup& group, TcpSocket one, TcpSocket other);
 
 }  // namespace skiff

@@ -1,8 +1,8 @@
 // Expected failures are values: Result<T> holds a T or an Error.
 //
-// Errors cross every room, so they carry what a Kubernetes Status needs (API conventions, "Response
-// Status Kind"): a code that maps to an HTTP status and reason, one clear sentence, and optional
-// structured details. Exceptions are left for cancellation and broken invariants.
+// Errors cross module boundaries, so they carry what a Kubernetes Status needs (API conventions,
+// "Response Status Kind"): a code that maps to an HTTP status and reason, one clear sentence, and
+// optional structured details. Exceptions are reserved for cancellation and broken invariants.
 #pragma once
 
 #include <boost/system/result.hpp>
@@ -14,7 +14,7 @@
 
 namespace skiff {
 
-// What went wrong, in the vocabulary of the Kubernetes API's reasons.
+// Error codes, corresponding to Kubernetes' StatusReason values.
 enum class Code : std::uint8_t {
   bad_request,         // 400 BadRequest: malformed input
   unauthorized,        // 401 Unauthorized
@@ -27,15 +27,15 @@ enum class Code : std::uint8_t {
   expired,             // 410 Expired: the revision asked for was compacted
   too_large,           // 413 RequestEntityTooLarge
   unsupported_media,   // 415 UnsupportedMediaType
-  invalid,             // 422 Invalid: well-formed, but a rule refuses it
+  invalid,             // 422 Invalid: well-formed, but fails validation
   too_many_requests,   // 429 TooManyRequests
   internal,            // 500 InternalError
   unavailable,         // 503 ServiceUnavailable
   timeout,             // 504 Timeout
-  canceled,            // the caller gave up
+  canceled,            // cancelled by the caller
 };
 
-// One cause of a refusal: `reason` is a CauseType such as "FieldValueRequired", `field` a JSON path
+// One cause of an error: `reason` is a CauseType such as "FieldValueRequired", `field` a JSON path
 // such as "spec.containers[0].name".
 struct Cause {
   std::string reason;

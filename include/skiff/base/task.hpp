@@ -1,5 +1,6 @@
-// Coroutines and what they wait for. Everything here belongs to one executor (the loop's strand):
-// it is not thread-safe, and needs no lock. BlockingPool is the one way to other threads and back.
+// Coroutines and their synchronization primitives. Everything here runs on the single-threaded
+// event loop: it is not thread-safe and needs no locks. BlockingPool is the only way to run work on
+// other threads.
 #pragma once
 
 #include <boost/asio/any_io_executor.hpp>
@@ -34,8 +35,8 @@ using Executor = asio::any_io_executor;
 template <class T = void>
 using Task = asio::awaitable<T>;
 
-// Something that happened: coroutines wait, notify_all() wakes every one that waits now. Waiting
-// throws operation_aborted when the waiting task is cancelled.
+// A condition variable for coroutines: notify_all() wakes all current waiters. Waiting throws
+// operation_aborted when the waiting task is cancelled.
 class Signal {
  public:
   explicit Signal(Executor executor);
@@ -46,28 +47,28 @@ class Signal {
   asio::steady_timer timer_;  // never expires; cancelling it is the wake-up, so no clock is read
 };
 
-// Owns tasks. Nothing is spawned outside a group, and a group is joined before it dies.
+// Owns tasks. Every task is spawned in a group, which must be joined before it is destroyed.
 class TaskGroup {
  public:
   explicit TaskGroup(Executor executor);
   TaskGroup(const TaskGroup&) = delete;
   TaskGroup& operator=(const TaskGroup&) = delete;
-  ~TaskGroup();  // every task must have ended: a live one is a broken invariant
+  ~TaskGroup();  // requires that all tasks have ended
 
-  // Starts `task`; `name` appears in the log should it end with an exception other than
-  // cancellation, which ends the process: expected failures are Results.
+  // Starts `task`. An exception other than cancellation is logged with `name` and terminates the
+  // process; return expected failures as Results.
   void spawn(std::string name, Task<void> task);
 
   // Asks every running task to stop at its next suspension point. Tasks spawned later are not
   // affected.
   void cancel();
 
-  // Returns when no task is left. Not affected by cancel(); the calling coroutine is deaf to
+  // Returns when no task is left. Not affected by cancel(); the calling coroutine ignores
   // cancellation from then on.
   Task<void> join();
 
   std::size_t size() const noexcept { return entries_.size(); }
-  std::vector<std::string> names() const;  // of the tasks that run, oldest first
+  std::vector<std::string> names() const;  // running tasks, oldest first
   const Executor& executor() const noexcept { return executor_; }
 
  private:
@@ -83,11 +84,11 @@ class TaskGroup {
   Signal ended_;
 };
 
-// Runs both until one has ended, cancels the other and waits until that has ended too. When the
-// caller is cancelled both are, and that is plain cancellation.
+// Runs both tasks until one ends, then cancels the other and waits for it. Cancelling the caller
+// cancels both and propagates as an ordinary cancellation.
 Task<void> race(Task<void> one, Task<void> other);
 
-// The same; empty when `other` ended and `task` gave no value.
+// Like race(). Returns nullopt if `other` ended and `task` produced no value.
 template <class T>
 Task<std::optional<T>> race_for(Task<T> task, Task<void> other) {
   std::optional<T> value;
@@ -111,7 +112,7 @@ class Channel {
     changed_.notify_all();
     return true;
   }
-  // Waits for room; false once closed.
+  // Waits for free capacity. Returns false once closed.
   Task<bool> push(T value) {
     while (!closed_ && queue_.size() >= capacity_) co_await changed_.wait();
     co_return try_push(std::move(value));
@@ -142,9 +143,9 @@ class Channel {
   Signal changed_;
 };
 
-// Runs blocking functions (file systems, clone, name lookups) away from the loop, in the order in
-// which they were handed in. With zero threads the function runs at once on the caller's thread:
-// what simulations use. With one it is a thread of its own for whoever needs one.
+// Runs blocking functions (file I/O, clone, name lookups) off the event loop, in submission order.
+// With zero threads, as in simulations, functions run immediately on the caller's thread. With one
+// thread, the pool serves as a dedicated worker thread.
 class BlockingPool {
  public:
   explicit BlockingPool(std::size_t threads);
@@ -152,22 +153,23 @@ class BlockingPool {
   BlockingPool(const BlockingPool&) = delete;
   BlockingPool& operator=(const BlockingPool&) = delete;
 
-  // Waits for what was handed in; what comes later is never run.
+  // Waits for submitted work. Work submitted later never runs.
   void join();
-  // Runs `work` on a pool thread; nobody waits for it. May be called from any thread.
+  // Runs `work` on a pool thread without waiting for it. Thread-safe.
   void post(std::function<void()> work);
-  // The same after a while, during which the pool does other work; join() waits for it too. With
-  // zero threads there is no while.
+  // Like post(), after a delay that does not occupy a thread. join() waits for delayed work too.
+  // With zero threads the delay is skipped.
   void post_after(std::chrono::nanoseconds wait, std::function<void()> work);
 
   // Runs `function()` on a pool thread and resumes the caller on its own executor with the result.
-  // `function` must not touch state of the loop. Once begun it is run to its end and its result
-  // handed over, even when the caller is cancelled meanwhile: that shows at its next wait.
+  // `function` must not touch state of the loop. Once started, it runs to completion and its result
+  // is returned, even when the caller is cancelled meanwhile; the cancellation takes effect at the
+  // next suspension point.
   template <class F>
   Task<std::invoke_result_t<F>> run(F function) {
     using R = std::invoke_result_t<F>;
     if (!pool_) co_return function();
-    // The pool works on what is in this frame; the frame lives until the pool has let go of it.
+    // The pool thread uses this coroutine frame, which must stay alive until it has finished.
     std::conditional_t<std::is_void_v<R>, bool, std::optional<R>> value{};
     std::exception_ptr error;
     std::function<void()> work = [&] {
@@ -191,7 +193,7 @@ class BlockingPool {
   std::unique_ptr<asio::thread_pool> pool_;
 };
 
-// True when the running task was asked to stop: long loops without I/O should look now and then.
+// Returns true if the running task was cancelled. Long loops without I/O should poll this.
 Task<bool> stop_requested();
 
 // Lets other ready handlers run.

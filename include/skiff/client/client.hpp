@@ -1,6 +1,6 @@
-// The one door to the API for everything that is not the API server: controllers, scheduler,
-// kubelet, proxy. In the server process it is the registry's DirectClient (no HTTP, no copies); on
-// a remote worker HttpClient.
+// The API client interface used by the controllers, scheduler, kubelet and proxy. Implemented by
+// the registry's DirectClient in the server process (no HTTP, no copies) and by HttpClient on agent
+// nodes.
 #pragma once
 
 #include <memory>
@@ -39,7 +39,7 @@ struct Ref {
     return r;
   }
   Ref at(const api::NamespacedName& key) const { return at(key.ns, key.name); }
-  // With the name and namespace that `object` has, where this lacks them.
+  // Returns a copy with an empty name or namespace filled in from `object`.
   Ref of(const Value& object) const {
     Ref r = *this;
     const Value& metadata = object["metadata"];
@@ -64,7 +64,7 @@ struct List {
 struct WriteOptions {
   bool dry_run = false;
   std::string field_manager;
-  bool force = false;  // an apply takes over what others own
+  bool force = false;  // server-side apply: take ownership of conflicting fields
 };
 
 struct WatchEvent {
@@ -79,8 +79,8 @@ struct WatchEvent {
 class WatchStream {
  public:
   virtual ~WatchStream() = default;
-  // At least one event, in order. Code::expired: list again. Any other error: the stream is broken,
-  // watch again from the last resourceVersion seen.
+  // Returns at least one event, in order. After Code::expired the caller must relist. After any
+  // other error it must start a new watch from the last resourceVersion seen.
   virtual Task<Result<std::vector<WatchEvent>>> next() = 0;
 };
 
@@ -89,9 +89,9 @@ struct Write : api::WriteRequest {
   Ref ref;  // create, update: the name may be empty (taken from the object)
 };
 
-// Options in calls: GCC 12 destroys a temporary aggregate made with braces inside a co_await
-// expression twice. Name what is not default in a local; the defaults below are written so that
-// they are safe.
+// When passing options, note that GCC 12 destroys a brace-initialized temporary aggregate inside a
+// co_await expression twice. Put non-default options in a local variable. The default arguments
+// below are safe.
 class Client {
  public:
   virtual ~Client() = default;
@@ -108,11 +108,11 @@ class Client {
                                          WriteOptions options = WriteOptions()) = 0;
   virtual Task<Result<ObjectPtr>> patch(Ref ref, api::PatchType type, Value patch,
                                         WriteOptions options = WriteOptions()) = 0;
-  // What the API answers: the object as it is now, or a Status about it when it is gone.
+  // Returns the object if it still exists, or a Status if it is gone.
   virtual Task<Result<ObjectPtr>> remove(Ref ref, DeleteOptions options = DeleteOptions()) = 0;
 
-  // Many writes, each with its own verdict. Those to one object happen in their order; in process
-  // all share one disk write.
+  // Performs several writes, each with its own result. Writes to the same object keep their order.
+  // In process, the batch shares one disk write.
   virtual Task<std::vector<Result<ObjectPtr>>> batch(std::vector<Write> writes) = 0;
 };
 

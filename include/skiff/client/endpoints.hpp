@@ -1,4 +1,4 @@
-// Where the pods behind a Service answer, read from the Service and its EndpointSlices. Pure.
+// Resolves a Service's backend addresses from its EndpointSlices. Pure functions.
 #pragma once
 
 #include <optional>
@@ -9,11 +9,12 @@
 
 namespace skiff::client {
 
-// The name of the Service's port `number` ("" for the only one); empty: it has no such port.
+// Returns the name of the Service's port `number` ("" if unnamed), or nullopt if it has no such
+// port.
 std::optional<std::string> port_name(const api::Value& service, std::int64_t number);
 
-// Appends "10.42.0.7:8443" for every ready address in `slice` that answers on the port called
-// `port`; IPv6 in brackets.
+// Appends "10.42.0.7:8443" for every ready address in `slice` that serves the port called `port`;
+// IPv6 in brackets.
 void append_ready(const api::Value& slice, const std::string& port, std::vector<std::string>& out);
 
 // "10.42.0.7:8443", "[fd00::7]:8443".

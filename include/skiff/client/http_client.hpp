@@ -1,5 +1,4 @@
-// The Client over HTTPS, for whoever is not in the server's process: the command line, remote
-// workers, embedding programs.
+// Implements Client over HTTPS, for the CLI, agent nodes and embedding programs.
 #pragma once
 
 #include <memory>
@@ -11,9 +10,9 @@
 
 namespace skiff::client {
 
-// How to reach a cluster and as whom: one context of a kubeconfig, with every file read.
+// A cluster's address and credentials: one kubeconfig context, with referenced files loaded.
 struct ClusterAccess {
-  std::string server;  // "https://host:6443", perhaps with a path; no slash at the end
+  std::string server;  // "https://host:6443", with an optional path; no trailing slash
   std::string ns = "default";
   http::TlsClientOptions tls;
   std::string token;  // bearer token; "" for none
@@ -22,12 +21,12 @@ struct ClusterAccess {
 
 // Reads the context `context` ("": current-context) of the kubeconfig at `path`. Certificates and
 // keys may be inline or files, relative to the kubeconfig; a token or tokenFile works too. Users
-// that need an exec or auth-provider plug-in, or a password, are refused with a message saying so.
+// that need an exec or auth-provider plugin, or a password, are rejected with an explanatory error.
 Task<Result<ClusterAccess>> load_kubeconfig(Env env, std::string path, std::string context = "");
 
-// The Error a non-2xx answer stands for: from its Status body, else from the HTTP status alone.
+// Converts a non-2xx response to an Error, using its Status body or else the HTTP status code.
 Error error_from_answer(int status, std::string_view body);
-// The same from a Status document.
+// Converts a Status document to an Error.
 Error error_from_status(const Value& status);
 
 // The URL path of a reference: "/apis/apps/v1/namespaces/default/deployments/web/scale".
@@ -49,11 +48,12 @@ class HttpClient final : public Client {
   Task<Result<ObjectPtr>> patch(Ref ref, api::PatchType type, Value patch,
                                 WriteOptions options = WriteOptions()) override;
   Task<Result<ObjectPtr>> remove(Ref ref, DeleteOptions options = DeleteOptions()) override;
-  // Eight requests at a time.
+  // Sends up to eight requests concurrently.
   Task<std::vector<Result<ObjectPtr>>> batch(std::vector<Write> writes) override;
 
-  // For what Client has no word for: discovery, Tables, logs. `url` is a path with query
-  // ("/api/v1/pods?limit=1"); the credentials are added. Any status is an answer.
+  // Sends a raw request, for what Client does not cover: discovery, Tables, logs. `url` is a path
+  // with query ("/api/v1/pods?limit=1"). Adds the credentials. An HTTP error status is returned as
+  // a response, not an Error.
   Task<Result<http::ClientResponse>> request(http::ClientRequest request);
   Task<Result<std::unique_ptr<http::ResponseStream>>> stream(http::ClientRequest request);
 

@@ -1,9 +1,9 @@
-// A local, always fresh copy of one resource: list once, watch for ever.
+// Informer: a local cache of one resource, kept current by list and watch.
 //
-// start() spawns the list-and-watch task; every change calls the handlers in the loop's turn, in
-// order, after the cache shows it. Readers share ObjectPtr with the rest of the process. A broken
-// watch is resumed from the last revision seen; an expired one is replaced by a new list, whose
-// differences to the cache are told to the handlers like any other change.
+// start() spawns the list-and-watch task. Handlers run on the event loop for every change, in
+// order, after the cache is updated. Readers share ObjectPtr with the rest of the process. A broken
+// watch resumes from the last revision seen. An expired one causes a relist, whose differences from
+// the cache reach the handlers as ordinary changes.
 #pragma once
 
 #include <functional>
@@ -26,10 +26,10 @@ class Informer {
   Informer(Env env, Client& client, Ref ref, ListOptions options = {});
   ~Informer();
 
-  // Before start() only.
+  // Must be called before start().
   void add_index(std::string name, IndexFunction function);
-  // Handlers added after the first sync are told of everything present. Handlers must outlive the
-  // informer or the informer's task group's cancellation.
+  // Handlers added after the first sync are called for every cached object. Handlers must outlive
+  // the informer or the informer's task group's cancellation.
   void add_handler(Handler handler);
 
   void start(TaskGroup& group);
@@ -55,8 +55,8 @@ class Informer {
   std::unique_ptr<State> state_;
 };
 
-// Informers shared by all components of a process: one list and watch per resource. get() before
-// start().
+// Informers shared by all components of a process: one list and watch per resource. Call get()
+// before start().
 class InformerFactory {
  public:
   InformerFactory(Env env, Client& client) : env_(env), client_(client) {}

@@ -1,4 +1,5 @@
-// The reconcile loop: keys in, one reconcile at a time per key, retries with back-off.
+// The controller reconcile loop: a work queue, one reconcile at a time per key, retries with
+// backoff.
 #pragma once
 
 #include <functional>
@@ -12,8 +13,8 @@
 namespace skiff::client {
 
 // Deduplicating, delayed, rate-limited queue of keys. A key being processed that is added again is
-// handed out again after done(). Bounded by the number of distinct keys. Whoever waits in get()
-// also keeps the time for delayed keys, so an idle queue owns one timer at most, and none when
+// handed out again after done(). Bounded by the number of distinct keys. A task waiting in get()
+// also runs the timer for delayed keys, so an idle queue owns one timer at most, and none when
 // nothing is delayed.
 class WorkQueue {
  public:
@@ -33,21 +34,21 @@ class WorkQueue {
   std::shared_ptr<State> state_;
 };
 
-// What a reconcile wrote and when it wants to look again. The loop does not hand the key out again
-// before the caches named here show the writes, so a reconcile never plans from a past that lacks
-// its own work. This takes the place of upstream's expectations.
+// The writes that a reconcile made, and when to requeue. The key is not processed again until the
+// named caches reflect those writes, so a reconcile always reads its own writes. This replaces
+// upstream's controller expectations.
 class Outcome {
  public:
   std::optional<Duration> again_after;
-  // What went wrong after some writes had succeeded: the key is tried again with back-off, but not
-  // before those writes are visible (which returning the Error instead of an Outcome would lose).
+  // An error that occurred after some writes succeeded. The key is retried with backoff once those
+  // writes are visible. Returning the Error instead of an Outcome would lose that guarantee.
   std::optional<Error> retry;
 
-  // `written` is what create, update or patch returned; `cache` the informer that will show it (one
-  // whose selectors leave it out would hold the key back for 30 s).
+  // Records `written`, the result of a create, update or patch. `cache` is the informer that will
+  // observe it; if its selectors exclude the object, the key is delayed for 30 s.
   void wrote(const Informer& cache, const api::Object& written);
-  // `removed` as it was before it was deleted: waits until `cache` shows it deleting, gone or
-  // replaced by one of another UID.
+  // Records a deletion; `removed` is the object's prior state. The key is delayed until `cache`
+  // shows the object as terminating, gone, or replaced by one with another UID.
   void removed(const Informer& cache, const api::Object& removed);
   // Whether every cache shows every write.
   bool settled() const;
@@ -69,7 +70,7 @@ class Reconciler {
  public:
   virtual ~Reconciler() = default;
   virtual std::string_view name() const = 0;
-  // Handlers on informers that put keys on the queue; called once before start.
+  // Registers the informer handlers that enqueue keys. Called once before start.
   virtual void watch(WorkQueue& queue) = 0;
   virtual Task<Result<Outcome>> reconcile(api::NamespacedName key) = 0;
 };
@@ -88,8 +89,8 @@ void run_reconciler(Env env, TaskGroup& group, Reconciler& reconciler, InformerF
 std::int64_t revision_of(const api::Object& object);
 
 // Records Kubernetes Events (core/v1 Event) about objects: correlated and counted like upstream's
-// recorder (same event within 10 minutes bumps count), spam-limited, written in batches, lost
-// rather than waited for.
+// recorder (same event within 10 minutes bumps count), spam-limited, written in batches, and
+// dropped rather than blocking the caller.
 class EventRecorder {
  public:
   EventRecorder(Env env, Client& client, std::string component, std::string host = "");

@@ -1,5 +1,5 @@
-// List once, watch for ever: the part of an informer that talks to the API, without the cache. For
-// those who keep something smaller than the objects.
+// Reflector: an informer's list-and-watch loop without the cache, for consumers that store less
+// than whole objects.
 #pragma once
 
 #include <span>
@@ -9,7 +9,7 @@
 
 namespace skiff::client {
 
-// Receives one resource's state and changes, in the loop's turn, in revision order.
+// Receives one resource's state and changes, on the event loop, in revision order.
 class WatchSink {
  public:
   virtual ~WatchSink() = default;
@@ -20,7 +20,7 @@ class WatchSink {
   virtual void list_end(std::int64_t revision) = 0;
   // Changes after the list, without bookmarks.
   virtual void changes(std::span<const WatchEvent> events) = 0;
-  // Everything up to `revision` was told.
+  // All changes up to `revision` have been delivered.
   virtual void reached(std::int64_t revision) = 0;
 };
 

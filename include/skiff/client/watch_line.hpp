@@ -1,4 +1,4 @@
-// A watch as it comes over the wire: JSON objects, one a line.
+// Parses the watch wire format: one JSON object per line.
 #pragma once
 
 #include <string_view>
@@ -7,7 +7,7 @@
 
 namespace skiff::client {
 
-// What one line tells; an ERROR event is the Error that it carries.
+// Parses one line. An ERROR event is returned as the Error that it carries.
 Result<WatchEvent> event_from_line(std::string_view line);
 
 }  // namespace skiff::client

@@ -1,9 +1,8 @@
-// The controllers: each watches some kinds and writes what must follow from them, as
-// kube-controller-manager's loops do. Every one is a pure plan() over what the caches show and a
-// thin reconcile() that reads, plans and writes; nothing polls.
+// The built-in controllers (upstream: kube-controller-manager). Each consists of a pure plan() over
+// cached objects and a thin reconcile() that reads, plans and writes. None polls.
 //
-// They know the API through client::Client only, so the same code runs in the server's process and
-// against a remote server. No leader election: whoever composes the program starts them once.
+// They use only client::Client, so the same code runs in the server process and against a remote
+// server. There is no leader election here: the caller must run only one instance.
 #pragma once
 
 #include <functional>
@@ -21,43 +20,45 @@
 
 namespace skiff::controllers {
 
-// What follows the '?' of a path, unescaped.
+// Unescaped URL query parameters.
 using ApiQuery = std::vector<std::pair<std::string, std::string>>;
-// GETs a path of the cluster's API, unescaped: for what a Client does not have, because it is
-// counted when somebody asks or served by somebody else.
+// GETs an unescaped API path. For data that a Client cannot provide because it is computed on
+// request or served by an aggregated API server.
 using ReadApi = std::function<Task<Result<api::Value>>(std::string path, ApiQuery query)>;
 
 struct Options {
-  // Names of controllers that are not to run; see names().
+  // Names of the disabled controllers; see names().
   std::set<std::string, std::less<>> disabled;
   // PEM bundle published as the ConfigMap kube-root-ca.crt of every namespace; empty: none is
   // published.
   std::string ca_pem;
-  // Signs certificates that are asked for and approved; without it nobody does.
+  // The CA that signs approved CertificateSigningRequests. If unset, none are signed.
   std::optional<pki::CertificateAuthority> authority;
-  // The pods' addresses: a prefix, or one of each family with a comma between, divided among the
-  // nodes into prefixes of `node_cidr_length`, IPv6 into /64 (one for all when that is no longer
-  // than the cluster's own). Anything else: nodes are given none.
+  // The pod CIDR, or one per IP family, comma-separated. Each node gets a subnet of
+  // `node_cidr_length`, or /64 for IPv6; if that prefix is not longer than the cluster's, all nodes
+  // share the range. With any other value, no node CIDRs are allocated.
   std::string cluster_cidr;
   std::uint8_t node_cidr_length = 24;
-  // Of the Service kube-system/kube-dns, one a family with a comma; empty: we have no DNS here.
+  // Cluster IPs of the Service kube-system/kube-dns, one per family, comma-separated. Empty if the
+  // built-in DNS is disabled.
   std::string cluster_dns;
   // "TCP/6443", ...: ports that no load balancer gets, because every node listens there itself.
   std::set<std::string> node_ports_in_use;
-  // Who asks other API servers whether they answer (APIService); empty: nobody does.
+  // The client identity for APIService availability checks. If unset, they are disabled.
   std::function<http::TlsIdentity()> front_proxy;
-  // A node whose Lease and status were not renewed for so long is Unknown.
+  // A node becomes Unknown if neither its Lease nor its status is renewed within this period.
   Duration node_grace = 40s;
   // Finished pods beyond this number are deleted, oldest first. 0: never.
   std::size_t terminated_pods = 12'500;
-  // Where autoscalers read metrics (as kube-system/horizontal-pod-autoscaler, for others check who
-  // asks), and how often. Empty: they know of none, and say so.
+  // How the HPA reads metrics, and how often. It must read as
+  // kube-system/horizontal-pod-autoscaler, because aggregated API servers authorize the caller. If
+  // unset, HPAs report that no metrics are available.
   ReadApi read_api;
   Duration autoscaler_period = std::chrono::seconds(15);
 };
 
-// What a controller writes with, by its service account in kube-system, such as
-// "deployment-controller": each has its own, with no more rights than it needs.
+// Returns the client for a controller's ServiceAccount in kube-system, such as
+// "deployment-controller". Each controller has its own least-privilege account.
 using ClientOf = std::function<client::Client&(const std::string& account)>;
 
 class Controllers {

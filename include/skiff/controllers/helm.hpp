@@ -1,5 +1,6 @@
-// HelmCharts and HelmChartConfigs (helm.cattle.io/v1, k3s' kinds): a Job runs helm for each chart,
-// to install, upgrade and uninstall it. Beside Controllers, since it takes kinds of its own.
+// The Helm controller for k3s' HelmChart and HelmChartConfig (helm.cattle.io/v1). A Job runs helm
+// to install, upgrade or uninstall each chart. Separate from Controllers because it needs its own
+// CRDs.
 #pragma once
 
 #include <memory>
@@ -12,8 +13,8 @@
 namespace skiff::controllers {
 
 struct HelmSettings {
-  std::string job_image;  // for charts that name none
-  // Given to the Jobs: HTTP_PROXY and its like, as this server has them.
+  std::string job_image;  // default for charts that specify no image
+  // Environment of the Jobs: this server's HTTP_PROXY and related variables.
   std::vector<std::pair<std::string, std::string>> environment;
 };
 
@@ -25,7 +26,7 @@ class HelmCharts {
              HelmSettings settings);
   ~HelmCharts();
 
-  // Makes the definitions of its kinds where they are missing, and looks after their objects.
+  // Creates the CRDs if they are missing and starts reconciling.
   void start(TaskGroup& group);
 
  private:

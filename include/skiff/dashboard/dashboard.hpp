@@ -1,12 +1,13 @@
-// The page of `skiff open`: a web server on this machine alone, which shows a cluster to one user.
-// It carries what the page asks to the cluster's API, with that user's own credentials and rights.
+// The dashboard of `skiff open`: a single-user web server on loopback. It proxies the dashboard's
+// requests to the cluster's API with that user's credentials and permissions.
 //
-// A browser also runs pages of pods and of the rest of the world. What keeps them out:
-//   - the page's origin has nothing else on it: paths that lead to pods, services or nodes'
-//     own web servers ("proxy") are refused;
-//   - every question carries a token in a header, which only the page has; there are no cookies;
-//   - Host must be a name of this machine, and Origin the page's own.
-// The token is handed out once, for the key in the link.
+// The browser also runs untrusted pages, from pods and elsewhere. Protections against them:
+//   - The dashboard's origin serves nothing else: the "proxy" subresources of pods, services and
+//     nodes are rejected.
+//   - Every request carries a token in a header, which only the dashboard has. There are no
+//     cookies.
+//   - Host must name this machine, and Origin must be the dashboard's.
+// The token is issued once, in exchange for the key in the link.
 #pragma once
 
 #include <cstdint>
@@ -20,26 +21,27 @@
 namespace skiff::dashboard {
 
 struct PageOptions {
-  std::string address = "127.0.0.1";  // a loopback address: the page speaks plain HTTP
-  std::uint16_t port = 0;             // 0: any free one
-  // The cluster, as the user. Outlives the page.
+  std::string address = "127.0.0.1";  // must be loopback, because there is no TLS
+  std::uint16_t port = 0;             // 0: any free port
+  // An API client with the user's credentials. Must outlive the dashboard.
   client::HttpClient* cluster = nullptr;
-  // Answers what the API cannot: POST /page/NAME with a document. not_found for unknown names.
+  // Handles POST /page/NAME with a JSON body, for queries that the API does not offer. Returns
+  // not_found for unknown names.
   std::function<Task<Result<api::Value>>(std::string name, api::Value question)> answer;
 };
 
-// Whether this program was built with the page in it.
+// Returns true if this binary was built with the dashboard's assets.
 bool has_page() noexcept;
 
-// Belongs to the loop.
+// The dashboard server. Use only on the event loop.
 class Page final : private http::Handler {
  public:
   Page(Env env, PageOptions options);
   ~Page() override;  // after stop(), or if listen() failed
 
-  // bad_request when the address is reached from other machines.
+  // Fails with bad_request if the address is reachable from other machines.
   Result<void> listen();
-  // Good for one session, begun within kLinkLife. Earlier links that nobody used stay good.
+  // Returns a single-use login link, valid for kLinkLife. Earlier unused links remain valid.
   std::string new_link();
   Task<void> stop();
 

@@ -1,20 +1,20 @@
-// The cluster's DNS server, one on every node.
+// The cluster DNS server (in place of CoreDNS), which runs on every node.
 //
-// Names below the cluster's domain are answered from the informers' memory, as "Kubernetes
-// DNS-Based Service Discovery" (version 1.1.0) has them: Services, headless ones with their
-// endpoints' host names, named ports (SRV), ExternalName (CNAME), reverse names. So they resolve as
-// long as the node lives, whether a server can be reached or not. Everything else is asked of the
-// servers in the machine's resolv.conf and remembered for a while.
+// Names in the cluster domain are answered from informer caches, following "Kubernetes DNS-Based
+// Service Discovery" (version 1.1.0): Services, headless Services with endpoint hostnames, named
+// ports (SRV), ExternalName (CNAME) and reverse lookups. They therefore resolve even when no API
+// server is reachable. Other queries are forwarded to the nameservers in the host's resolv.conf and
+// cached.
 //
-// The ConfigMap kube-system/kube-dns, if there is one, names other servers: `upstreamNameservers`
-// (a JSON list of addresses, each perhaps with a port) in place of resolv.conf's, and `stubDomains`
-// (a JSON object of such lists by domain) for names below these domains. Changes count at once.
+// The optional ConfigMap kube-system/kube-dns configures forwarding: `upstreamNameservers` (a JSON
+// list of addresses with optional ports) overrides resolv.conf, and `stubDomains` maps domains to
+// such lists. Changes take effect immediately.
 //
-// Each node holds the addresses of the Service kube-system/kube-dns on its own `lo`: a pod's
-// question is answered on its own node, and no rule of the service proxy is needed for it.
+// Each node assigns the addresses of the Service kube-system/kube-dns to its `lo`, so a pod's
+// queries are answered locally and need no service proxy rule.
 //
-// UDP and TCP (RFC 1035, RFC 7766), EDNS (RFC 6891), negative answers (RFC 2308).
-// Threading: belongs to the loop.
+// Supports UDP and TCP (RFC 1035, RFC 7766), EDNS (RFC 6891) and negative responses (RFC 2308). Use
+// only on the event loop.
 #pragma once
 
 #include <cstdint>
@@ -29,25 +29,25 @@
 namespace skiff::dns {
 
 struct Options {
-  std::vector<netlink::IpAddress> addresses;  // of the Service kube-dns: one, or one of each family
+  std::vector<netlink::IpAddress> addresses;  // kube-dns cluster IPs, one per family
   std::uint16_t port = 53;
   std::string domain = "cluster.local";
-  // Reverse names of addresses in these ranges are never asked of other servers.
+  // Reverse lookups in these ranges are never forwarded.
   netlink::Ranges cluster_cidr;
   netlink::Ranges service_cidr;
-  std::string resolv_conf;  // where the other servers stand; "": the machine's own
+  std::string resolv_conf;  // file that lists upstream nameservers; "": the host's
 };
 
 class Server {
  public:
-  // Takes the services and endpointslices informers from the factory: before the factory's start().
+  // Gets the Service and EndpointSlice informers, so construct before the factory's start().
   Server(Env env, client::InformerFactory& informers, Options options);
   ~Server();
 
-  // Takes the addresses and opens the ports. forbidden without CAP_NET_ADMIN, conflict when another
-  // program has the port.
+  // Assigns the addresses and binds the ports. Fails with forbidden without CAP_NET_ADMIN, and with
+  // conflict if the port is in use.
   Result<void> listen();
-  // Spawns what answers; it ends when the group is cancelled. *this outlives the group.
+  // Spawns the serving tasks, which end when the group is cancelled. *this must outlive the group.
   void start(TaskGroup& group);
 
  private:

@@ -1,8 +1,8 @@
-// gRPC over Unix sockets: how the kubelet speaks to storage drivers and plug-ins, and they to it.
-// Messages are protobuf's bytes (message.hpp); there is no generated code.
+// gRPC over Unix sockets, between the kubelet and CSI drivers or other plugins. Messages are
+// serialized protobuf (message.hpp); there is no generated code.
 //
-// Each call has a connection of its own: calls are rare, and a plug-in that was started again needs
-// no care. Belongs to the loop. The library below is nghttp2.
+// Each call opens its own connection: calls are rare, and plugin restarts then need no special
+// handling. Built on nghttp2. Use only on the event loop.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
 #pragma once
@@ -20,32 +20,32 @@ namespace skiff::grpc {
 // Longer messages are refused, as gRPC's libraries do by default.
 inline constexpr std::size_t kMaxMessage = 4 << 20;
 
-// One call, answered by one message. `method` is "/csi.v1.Node/NodeGetInfo". Errors read as those
-// of Go's library do ("rpc error: code = NotFound desc = no such volume"); their codes: unavailable
-// (nobody there), timeout, not_acceptable (the other side has no such method), and what resembles
-// the status most.
+// Makes a unary call. `method` has the form "/csi.v1.Node/NodeGetInfo". Error messages match
+// grpc-go ("rpc error: code = NotFound desc = no such volume"). The code is unavailable (no
+// listener), timeout, not_acceptable (method not implemented), or else the closest match to the
+// gRPC status.
 Task<Result<std::string>> call(Env env, std::string socket, std::string method, std::string request,
                                Duration timeout);
 
-// One call, answered by many messages.
+// A server-streaming call.
 class Stream {
  public:
   virtual ~Stream() = default;  // ends the call
-  // The next message; empty at the proper end.
+  // Returns the next message, or nullopt when the stream ends normally.
   virtual Task<Result<std::optional<std::string>>> next() = 0;
 };
 Task<Result<std::unique_ptr<Stream>>> open_stream(Env env, std::string socket, std::string method,
                                                   std::string request);
 
-// Answers calls with one message each.
+// A server for unary calls.
 class Server {
  public:
   using Method = std::function<Task<Result<std::string>>(std::string request)>;
-  // By their names, as call() has them.
+  // `methods` is keyed by full method name, as in call().
   Server(Env env, std::map<std::string, Method> methods);
-  ~Server();  // after stop()
+  ~Server();  // call stop() first
 
-  // In place of a socket that a former process left there.
+  // Listens on `path`, replacing a stale socket file.
   Result<void> listen(const std::string& path);
   Task<void> stop();
 

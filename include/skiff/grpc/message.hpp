@@ -1,4 +1,4 @@
-// Protobuf's wire format by field numbers, for the few and small messages of drivers and plug-ins.
+// Protobuf's wire format by field numbers, for the few small messages of drivers and plugins.
 //
 //   Message().text(1, "vol-1").text(4, "/target").take()
 #pragma once
@@ -15,12 +15,12 @@ namespace skiff::grpc {
 
 using Strings = std::map<std::string, std::string>;
 
-// Writes a message. What has its default value is left out, as proto3 does it.
+// Encodes a message. Fields with default values are omitted, as in proto3.
 class Message {
  public:
   Message& text(std::uint32_t field, std::string_view value);
   Message& number(std::uint32_t field, std::uint64_t value);
-  // A message within this one, or one item of a list; written even when it is empty.
+  // Writes a nested message or one element of a repeated field, even if it is empty.
   Message& item(std::uint32_t field, std::string_view value);
   Message& map(std::uint32_t field, const Strings& entries);
   std::string take() { return std::move(bytes_); }
@@ -32,16 +32,16 @@ class Message {
 // One field of a message that was read.
 struct Field {
   std::uint32_t number = 0;
-  std::uint64_t value = 0;  // of numbers and truth values
-  std::string_view bytes;   // of texts and messages: part of what was read
+  std::uint64_t value = 0;  // for integers and booleans
+  std::string_view bytes;   // for strings and messages; points into the input
 };
 
 class Fields {
  public:
-  // invalid: no message, or one with more than 100,000 fields. `bytes` outlives this.
+  // Fails with invalid if malformed or over 100,000 fields. `bytes` must outlive the result.
   static Result<Fields> read(std::string_view bytes);
 
-  // The last of that number wins, as protobuf has it; "" and 0 when there is none.
+  // The last occurrence of a field wins, as in protobuf. Absent fields read as "" or 0.
   std::string text(std::uint32_t field) const;
   std::uint64_t number(std::uint32_t field) const;
   std::vector<std::string_view> items(std::uint32_t field) const;

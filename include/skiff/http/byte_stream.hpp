@@ -1,4 +1,4 @@
-// What is left of HTTP after an upgrade (RFC 9110 section 7.8): bytes both ways.
+// The bidirectional byte stream of an upgraded HTTP connection (RFC 9110 section 7.8).
 #pragma once
 
 #include <span>
@@ -15,18 +15,18 @@ class ByteStream {
   virtual ~ByteStream() = default;
   // At least one byte, or 0 at the end of the stream.
   virtual Task<Result<std::size_t>> read_some(std::span<char> into) = 0;
-  // What has arrived, at least one byte; empty at the end. Waiting for it holds no buffer.
+  // Returns at least one byte, or "" at EOF. Holds no buffer while waiting.
   virtual Task<Result<std::string>> read() = 0;
-  // All of it, in as few system calls as the pieces allow. Waits as long as the peer reads nothing.
+  // Writes all of `data` in as few system calls as possible. Waits while the peer is not reading.
   virtual Task<Result<void>> write(Buffers data) = 0;
-  // "I have said all": the peer reads the end; what it says is still read.
+  // Half-closes the stream: the peer reads EOF, and reading remains possible.
   virtual void finish() noexcept = 0;
   // Ends both directions; pending reads and writes fail.
   virtual void close() noexcept = 0;
 };
 
-// Passes on what each of the two says, until one has ended and the other has had a moment to finish
-// its answer. Holds at most what one read gives, each way. Both outlive this.
+// Copies data in both directions until one stream ends and the other has had a short grace period
+// to finish. Buffers at most one read per direction. Both streams must outlive the call.
 Task<void> join(Clock* clock, ByteStream* one, ByteStream* other);
 
 }  // namespace skiff::http

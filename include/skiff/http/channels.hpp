@@ -1,5 +1,5 @@
-// Several streams of bytes over one upgraded connection, as exec, attach and port-forward need
-// them: SPDY/3.1 streams, or WebSocket messages that begin with the number of a channel.
+// Stream multiplexing over one upgraded connection, for exec, attach and port-forward: SPDY/3.1
+// streams, or WebSocket messages prefixed with a channel number.
 #pragma once
 
 #include <cstdint>
@@ -12,7 +12,7 @@
 
 namespace skiff::http {
 
-// The elements of all fields called `name`, each a comma-separated list: what a client offers.
+// Returns the client's offers: the comma-separated elements of all headers called `name`.
 std::vector<std::string> offers_of(const Headers& headers, std::string_view name);
 
 class Channels {
@@ -23,29 +23,30 @@ class Channels {
     enum class Type : std::uint8_t { opened, data, ended };
     Type type = Type::data;
     std::uint32_t channel = 0;
-    std::string bytes;  // of data: never empty
-    Headers headers;    // of opened: what the client says about the new channel
+    std::string bytes;  // for `data`; never empty
+    Headers headers;    // for `opened`: the headers of the new channel
   };
-  // What the client did next. Not asking for it makes the client wait. An Error: the connection is
-  // over. One reader.
+  // Returns the client's next event; not calling it applies backpressure. An Error means that the
+  // connection has ended. Only one task may read.
   virtual Task<Result<Event>> next() = 0;
 
-  // Both wait while the client takes nothing, and may be called by any number of tasks.
+  // Both wait while the client is not reading, and may be called by any number of tasks.
   virtual Task<Result<void>> write(std::uint32_t channel, std::string bytes) = 0;
   // Nothing more will be written to the channel.
   virtual Task<Result<void>> finish(std::uint32_t channel) = 0;
-  // Says goodbye. Somebody should be in next() meanwhile: the client may have more to say.
+  // Closes the connection gracefully. A task should keep calling next(), because the client may
+  // still send data.
   virtual Task<void> close() = 0;
 };
 
-// How a WebSocket's messages tell their channel.
+// A WebSocket subprotocol, which defines how messages encode their channel.
 struct MessageForm {
   std::string_view protocol;  // as in Sec-WebSocket-Protocol
   bool base64 = false;        // a digit and base64, in text messages; else a byte and the bytes
   bool closes = false;        // the message 255, N ends channel N (v5.channel.k8s.io)
 };
-// The first form that the client offers and the server knows; the first of all when it offers none.
-// Code::forbidden when there is no such.
+// Returns the first subprotocol offered by the client that is in `known`, or the first of `known`
+// if it offers none. Fails with Code::forbidden if none matches.
 Result<MessageForm> choose_form(const Request& request, std::span<const MessageForm> known);
 
 std::unique_ptr<Channels> message_channels(Env env, std::unique_ptr<WebSocket> socket,
