@@ -1,5 +1,5 @@
-// HTTP/1.1 client over TLS or plain text, with a pool of kept connections. Redirects are the
-// caller's business; there are no proxies.
+// HTTP/1.1 client over TLS or plain text, with a keep-alive connection pool. It does not follow
+// redirects or use proxies.
 #pragma once
 
 #include <cstdint>
@@ -17,55 +17,55 @@ struct Pool;
 
 struct ClientRequest {
   Method method = Method::get;
-  std::string method_name;  // of Method::other
+  std::string method_name;  // used with Method::other
   std::string url;          // absolute: "https://10.0.0.1:6443/api/v1/pods"
-  // Host, Content-Length and User-Agent are added. With an Upgrade field it is a request to
-  // upgrade, for stream().
+  // Host, Content-Length and User-Agent are added. Send a request with an Upgrade header through
+  // stream().
   Headers headers;
   std::string body;
-  // request(): until the last byte of the answer. stream(): until the end of its header. 0: none.
+  // Covers the whole response for request(), and the response header for stream(). 0: no timeout.
   Duration timeout = 30s;
-  // Becomes true when part of the request may have reached the server: until then any request can
-  // be tried elsewhere. Outlives the call; may be null.
+  // Set to true once part of the request may have reached the server; until then, any request is
+  // safe to retry elsewhere. Must outlive the call; may be null.
   bool* sent = nullptr;
-  std::size_t max_body = 64 * 1024 * 1024;  // request() only: a longer answer is Code::too_large
+  std::size_t max_body = 64 * 1024 * 1024;  // request() only; Code::too_large if exceeded
 };
 
-// Any status is an answer; only what keeps an answer from coming is an Error: Code::unavailable
-// when the server cannot be reached or the connection broke, Code::timeout, Code::unauthorized when
-// its certificate is not the one expected, Code::bad_request for a URL that cannot be used.
+// Any HTTP status counts as a response. An Error means that none was received: Code::unavailable
+// (server unreachable or connection lost), Code::timeout, Code::unauthorized (server certificate
+// verification failed) or Code::bad_request (invalid URL).
 struct ClientResponse {
   int status = 0;
   Headers headers;
   std::string body;
 };
 
-// An answer whose body is read bit by bit. Not reading stops the server (TCP's flow control).
+// A response with a streamed body. Not reading applies backpressure through TCP flow control.
 // Destroying it before the end closes the connection.
 class ResponseStream {
  public:
   virtual ~ResponseStream() = default;
   virtual int status() const noexcept = 0;
   virtual const Headers& headers() const noexcept = 0;
-  // What has arrived of the body, at least one byte; empty at its proper end. Code::unavailable
-  // when the connection breaks before that.
+  // Returns at least one byte, or "" at the end of the body. Fails with Code::unavailable if the
+  // connection is lost earlier.
   virtual Task<Result<std::string>> read() = 0;
-  // The rest, at most `limit` bytes (beyond: Code::too_large).
+  // Reads the rest of the body. Fails with Code::too_large if it exceeds `limit` bytes.
   virtual Task<Result<std::string>> read_all(std::size_t limit) = 0;
-  // After status 101: the connection itself, once. It may outlive this and the Client.
+  // Takes the connection after status 101. Call once. It may outlive this object and the Client.
   virtual std::unique_ptr<ByteStream> upgraded() = 0;
 };
 
 struct ClientOptions {
   TlsClientOptions tls;
   Duration connect_timeout = 10s;      // name lookup, TCP and TLS together
-  Duration keep = 90s;                 // how long an unused connection is kept
-  std::size_t max_kept_per_host = 32;  // unused ones; those in use are not limited
+  Duration keep = 90s;                 // idle connection timeout
+  std::size_t max_kept_per_host = 32;  // idle connections only
   std::size_t max_header_bytes = 256 * 1024;
-  std::string user_agent = "skiff";  // of requests that name none; "": they have none
+  std::string user_agent = "skiff";  // default User-Agent; "" sends none
 };
 
-// Belongs to the loop. Outlives its requests; streams may outlive it.
+// Use only on the event loop. Must outlive its requests; streams may outlive it.
 class Client {
  public:
   explicit Client(Env env, ClientOptions options = {});
@@ -73,11 +73,11 @@ class Client {
   Client& operator=(const Client&) = delete;
   ~Client();
 
-  // Bad TLS settings show here, with every https request.
+  // Invalid TLS settings are reported here, by every https request.
   Task<Result<ClientResponse>> request(ClientRequest request);
   Task<Result<std::unique_ptr<ResponseStream>>> stream(ClientRequest request);
 
-  // Connections made from now on use these settings; kept ones are closed. Nothing changes on
+  // Connections made from now on use these settings; idle ones are closed. Nothing changes on
   // failure.
   Result<void> set_tls(TlsClientOptions tls);
 

@@ -1,5 +1,5 @@
-// A client of HTTP/2 without TLS (RFC 9113 section 3.3), as gRPC servers behind a proxy speak it.
-// Requests to one server share a connection, as many as it allows. Belongs to the loop.
+// Cleartext HTTP/2 (h2c) client (RFC 9113 section 3.3), for gRPC servers behind a proxy. Requests
+// to one server share a connection, up to its stream limit. Use only on the event loop.
 #pragma once
 
 #include "skiff/http/bodies.hpp"
@@ -8,13 +8,13 @@ namespace skiff::http {
 
 class H2cClient {
  public:
-  // Connections run in `group`, which is joined before this goes. Of `options` count the times and
-  // max_header_bytes.
+  // Connections run in `group`, which must be joined before this object is destroyed. Only the
+  // timeouts and `max_header_bytes` of `options` are used.
   H2cClient(Env env, TaskGroup& group, ClientOptions options);
   ~H2cClient();
 
-  // As begin_request(), for a host that is a number. Destroying the stream takes the request back.
-  // Code::unavailable: none of it was sent.
+  // Like begin_request(), but the host must be an IP address. Destroying the stream cancels the
+  // request. Code::unavailable means that nothing was sent.
   Task<Result<std::unique_ptr<RequestStream>>> begin(ClientRequest request,
                                                      std::optional<std::size_t> length);
 

@@ -1,4 +1,4 @@
-// What HTTP carries (RFC 9110): methods, headers, requests, responses. Plain values, no I/O.
+// HTTP message types (RFC 9110): methods, headers, requests, responses. Plain values, no I/O.
 #pragma once
 
 #include <cstdint>
@@ -23,7 +23,7 @@ Method parse_method(std::string_view text) noexcept;
 // "Not Found" for 404; "" when unknown.
 std::string_view reason_of(int status) noexcept;
 
-// Header fields in the order they came. Names compare without regard to case.
+// Header fields in their original order. Names are case-insensitive.
 class Headers {
  public:
   struct Field {
@@ -36,14 +36,14 @@ class Headers {
   const std::string* find(std::string_view name) const noexcept;  // null when absent
   bool has(std::string_view name) const noexcept { return find(name) != nullptr; }
   std::vector<std::string_view> all(std::string_view name) const;
-  // Whether `token` stands in the comma-separated lists of all fields called `name`.
+  // Returns true if `token` is in the comma-separated list of any field called `name`.
   bool has_token(std::string_view name, std::string_view token) const noexcept;
 
   void reserve(std::size_t fields) { fields_.reserve(fields); }
   void add(std::string name, std::string value) {
     fields_.push_back({std::move(name), std::move(value)});
   }
-  void set(std::string_view name, std::string value);  // replaces every earlier one
+  void set(std::string_view name, std::string value);  // replaces existing values
   void erase(std::string_view name);
 
   auto begin() const noexcept { return fields_.begin(); }
@@ -55,7 +55,7 @@ class Headers {
   std::vector<Field> fields_;
 };
 
-// Bytes and whoever keeps them alive. Copies share.
+// A byte range with shared ownership. Copies share the data.
 class Buffer {
  public:
   Buffer() = default;
@@ -65,7 +65,7 @@ class Buffer {
       : owner_(text), bytes_(*text) {}
   Buffer(std::shared_ptr<const void> owner, std::string_view bytes) noexcept
       : owner_(std::move(owner)), bytes_(bytes) {}
-  // Bytes that live as long as the program.
+  // Wraps bytes that have static lifetime.
   static Buffer literal(std::string_view bytes) noexcept { return {nullptr, bytes}; }
 
   std::string_view bytes() const noexcept { return bytes_; }
@@ -117,17 +117,17 @@ struct ClientCertificate {
   WallTime not_after{};
 };
 
-// What all requests of one connection share.
+// Connection properties, shared by all requests on it.
 struct ConnectionInfo {
-  std::string peer_address;  // numeric
+  std::string peer_address;  // IP address
   std::uint16_t peer_port = 0;
   std::string local_address;
   std::uint16_t local_port = 0;
   std::string tls_version;  // "TLSv1.3"; "" for plain text
   std::string tls_cipher;
   std::optional<ClientCertificate> client_certificate;
-  // Why a certificate that was offered is not in client_certificate; such clients may still
-  // authenticate otherwise.
+  // Why a presented client certificate was rejected. The client may still authenticate by other
+  // means.
   std::string client_certificate_error;
 };
 
@@ -139,22 +139,22 @@ struct Request {
   Query query;
   Headers headers;
   std::string body;
-  int minor_version = 1;  // of HTTP/1
+  int minor_version = 1;  // the x of HTTP/1.x
   std::shared_ptr<const ConnectionInfo> connection;
 };
 
 struct Response {
   int status = 200;
-  // Content-Length, Transfer-Encoding, Connection and Date are the server's business.
+  // The server sets Content-Length, Transfer-Encoding, Connection and Date.
   Headers headers;
   Buffers body;
   // Bodies over 128 KiB are compressed when the client accepts gzip; false for what is already
   // compressed.
   bool compressible = true;
-  // Of an answer that is streamed: the client may pause for as long as it likes.
+  // For streamed responses: disables the write timeout, so the client may pause indefinitely.
   bool patient = false;
-  // Of an answer that is streamed, or that HEAD asked for: how long the whole body is, where that
-  // is known. Exactly so many bytes must follow.
+  // For streamed and HEAD responses: the body length, if known. A streamed body must match it
+  // exactly.
   std::optional<std::size_t> length;
 
   static Response make(int status, std::string_view content_type, Buffers body) {
@@ -172,15 +172,15 @@ struct Response {
   }
 };
 
-// An absolute "http" or "https" URL taken apart.
+// A parsed absolute "http" or "https" URL.
 struct Url {
   bool tls = false;
-  std::string host;  // without the brackets of IPv6
+  std::string host;  // IPv6 addresses have no brackets
   std::uint16_t port = 0;
   std::string target = "/";  // path and query, as they go on the wire
 
   static Result<Url> parse(std::string_view text);
-  std::string authority() const;  // for Host: the port only where it is not the scheme's own
+  std::string authority() const;  // for the Host header; omits the default port
 };
 
 }  // namespace skiff::http

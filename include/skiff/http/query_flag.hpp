@@ -1,4 +1,4 @@
-// Options in queries that are true or false.
+// Boolean query parameters.
 #pragma once
 
 #include <string_view>
@@ -7,8 +7,8 @@
 
 namespace skiff::http {
 
-// Whether a query says yes to `name`. Upstream's rule for every option of the API: it is there, and
-// neither "0" nor "false" in any case; Python's client writes "True" and "False". Source:
+// Returns true if `name` is present and is neither "0" nor "false" (case-insensitive, since the
+// Python client sends "True" and "False"). This is upstream's rule for all API options. Source:
 // apimachinery, runtime.Convert_Slice_string_To_bool.
 bool is_on(const Query& query, std::string_view name) noexcept;
 

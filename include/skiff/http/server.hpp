@@ -1,5 +1,5 @@
 // HTTP server (RFC 9110): HTTP/1.1 over TLS or plain, and HTTP/2 over TLS for clients that offer
-// it. Everything runs on the loop; what is idle holds no buffers.
+// it. Everything runs on the event loop; idle connections hold no buffers.
 //
 //   class Hello : public http::Handler {
 //     Task<void> handle(http::Request request, http::Exchange& exchange) override {
@@ -22,76 +22,75 @@
 
 namespace skiff::http {
 
-// One request being answered. Belongs to the connection and lives until handle() returns. Of
-// respond, start and upgrade exactly one is called, once; a handler that calls none has answered
-// 500. Knows no version of HTTP, but that only HTTP/1.1 has upgrades.
+// The response side of one request. Owned by the connection and valid until handle() returns. Call
+// exactly one of respond(), start() and upgrade(), once; if none is called, the response is 500.
+// Independent of the HTTP version, except that only HTTP/1.1 has upgrades.
 class Exchange {
  public:
   virtual ~Exchange() = default;
 
-  // The whole answer; it is sent when handle() returns. The answer to HEAD loses its body on the
-  // way out.
+  // Sets the complete response, which is sent when handle() returns. For HEAD, the body is dropped.
   virtual void respond(Response response) = 0;
 
-  // Sends the head of an answer whose body follows through write() (`response.body` is its first
-  // part). From now on the handler's task is cancelled as soon as the client goes away.
+  // Sends the response header; the body follows through write(), with `response.body` as its first
+  // part. From now on the handler is cancelled if the client disconnects.
   virtual Task<Result<void>> start(Response response) = 0;
-  // Sends one more part of the body, all pieces with one system call where they fit, and returns
-  // when the connection has taken them. Fails with Code::canceled once the client is gone, and when
-  // it takes nothing for Limits::write_stall.
+  // Sends the next part of the body, in one system call if possible, and returns when the
+  // connection has accepted it. Fails with Code::canceled if the client disconnects or reads
+  // nothing for Limits::write_stall.
   virtual Task<Result<void>> write(Buffers part) = 0;
-  // After start(): the connection (in HTTP/2 the stream) breaks when handle() returns, so that the
-  // client sees that the body is incomplete. Without it, returning ends the body properly.
+  // After start(): aborts the connection (the stream in HTTP/2) when handle() returns, so that the
+  // client sees an incomplete body. Otherwise, returning ends the body normally.
   virtual void abort() noexcept = 0;
 
-  // Answers 101 with these headers (Connection: Upgrade is added; name the protocol in Upgrade) and
-  // hands the connection over. The stream lives until handle() returns; then the connection closes.
-  // Code::bad_request under HTTP/2, and the exchange is unanswered: clients ask for upgrades over
-  // HTTP/1.1.
+  // Responds with 101 and returns the connection. `headers` must name the protocol in Upgrade;
+  // Connection: Upgrade is added. The stream is valid until handle() returns, which closes the
+  // connection. Under HTTP/2, fails with Code::bad_request without responding.
   virtual Task<Result<ByteStream*>> upgrade(Headers headers) = 0;
 
-  // Something was sent or is about to be.
+  // Returns true if a response has been set or started.
   virtual bool answered() const noexcept = 0;
 };
 
 class Handler {
  public:
   virtual ~Handler() = default;
-  // Runs on the loop, many calls at once. Cancelled when the client leaves a started or upgraded
-  // exchange, and when the server stops. A plain answer is not cancelled when the client leaves:
-  // what it does to the cluster is done whole.
+  // Called on the event loop, concurrently for many requests. Cancelled when the client disconnects
+  // from a started or upgraded exchange, and when the server stops. Other requests are not
+  // cancelled on disconnect, so that their changes to the cluster are completed.
   virtual Task<void> handle(Request request, Exchange& exchange) = 0;
 };
 
 struct Limits {
-  std::size_t header_bytes = 256 * 1024;     // request line and fields; beyond: 431
-  std::size_t header_fields = 1000;          // beyond: 431
-  std::size_t body_bytes = 3 * 1024 * 1024;  // beyond: 413 (as kube-apiserver)
-  std::size_t connections = 20'000;          // beyond: not accepted until one closes
-  std::size_t streams = 250;                 // requests at a time on a connection of HTTP/2
+  std::size_t header_bytes = 256 * 1024;     // request line and fields; 431 if exceeded
+  std::size_t header_fields = 1000;          // 431 if exceeded
+  std::size_t body_bytes = 3 * 1024 * 1024;  // 413 if exceeded, as in kube-apiserver
+  std::size_t connections = 20'000;          // at the limit, accepting pauses until one closes
+  std::size_t streams = 250;                 // concurrent streams per HTTP/2 connection
   Duration handshake = 10s;
-  Duration header_read = 15s;  // from a request's first byte to the end of its header; beyond: 408
-  Duration body_stall = 30s;   // without a byte of the body; beyond: 408
+  Duration header_read = 15s;  // from the first byte to the end of the header; then 408
+  Duration body_stall = 30s;   // time without body data; then 408
   Duration idle = 120s;        // between requests
-  Duration write_stall = 60s;  // the client takes nothing of what it asked for
+  Duration write_stall = 60s;  // time the client may go without reading
 };
 
-// Why the server itself refused a request.
+// A rejection by the HTTP server itself rather than by the handler.
 struct Refusal {
   int status = 400;     // 400, 408, 413, 431, 500 or 501
   std::string message;  // one sentence
 };
 
 struct ServerOptions {
-  std::string address = "0.0.0.0";         // numeric; "::" takes IPv4 too
-  std::uint16_t port = 0;                  // 0: any free one
+  std::string address = "0.0.0.0";         // IP address; "::" also accepts IPv4
+  std::uint16_t port = 0;                  // 0: any free port
   std::string port_flag = "--https-port";  // named in the message when the port is busy
-  // A socket that listens already, which the server takes over in place of address and port.
+  // An already listening socket to take ownership of, instead of binding `address` and `port`.
   std::optional<int> socket;
   std::optional<TlsServerOptions> tls;  // empty: plain text
-  bool h2c = false;  // plain text may be HTTP/2 too, from its first byte (RFC 9113 section 3.3)
+  bool h2c = false;  // also accept cleartext HTTP/2 with prior knowledge (RFC 9113 section 3.3)
   Limits limits;
-  // Body of the server's own refusals (a Kubernetes Status, say); empty: plain text.
+  // Formats the server's own rejections, e.g. as a Kubernetes Status. If unset, they are plain
+  // text.
   std::function<Response(const Refusal&)> format_refusal;
   std::string name = "server";  // label of the metrics
 };
@@ -106,16 +105,16 @@ class Server {
 
   // Binds and starts to accept. Connections are served in the server's own task group.
   Result<void> listen();
-  std::uint16_t port() const noexcept;  // the bound one
+  std::uint16_t port() const noexcept;  // the bound port
 
-  // New connections use `tls`; those that stand keep what they have. Nothing changes on failure.
+  // New connections use `tls`; existing ones are unaffected. Nothing changes on failure.
   Result<void> set_tls(TlsServerOptions tls);
 
   std::size_t connections() const noexcept;
 
-  // Stops accepting, closes idle connections, cancels started and upgraded exchanges (a started
-  // body is ended properly), gives plain answers `grace` to finish, then cancels them too. Returns
-  // when nothing is left. Call once.
+  // Shuts down gracefully: stops accepting, closes idle connections, and cancels started and
+  // upgraded exchanges (ending started bodies normally). Other requests are cancelled after
+  // `grace`. Returns when all have ended. Call once.
   Task<void> stop(Duration grace = 5s);
 
  private:

@@ -1,5 +1,5 @@
-// TLS settings of servers and clients. Keys and certificates are PEM text, so that whoever makes
-// them (pki) and whoever uses them (http) need not know each other. TLS 1.3 and 1.2 only.
+// TLS settings of servers and clients. Keys and certificates are PEM text, so that the pki and http
+// modules need not depend on each other. TLS 1.3 and 1.2 only.
 #pragma once
 
 #include <map>
@@ -9,25 +9,24 @@
 
 namespace skiff::http {
 
-// Who one is: the certificate with the chain that leads to (and need not include) its root, and its
-// private key. Both empty: nobody.
+// A certificate chain (the root is optional) and its private key. Both empty: no identity.
 struct TlsIdentity {
   std::string certificate_pem;
   std::string key_pem;
   bool empty() const noexcept { return certificate_pem.empty(); }
 };
 
-// Whether a server could show it: certificate and key can be read and belong together.
+// Checks that the certificate and key can be parsed and match each other.
 Result<void> check_identity(const TlsIdentity& identity);
 
 struct TlsServerOptions {
   TlsIdentity identity;
-  // Others, for clients that ask for a name (SNI, RFC 6066 section 3): "shop.example", or
-  // "*.shop.example" for every name one label below. In lower case.
+  // Additional identities by lower-case SNI name (RFC 6066 section 3): "shop.example", or
+  // "*.shop.example" for names exactly one label below.
   std::map<std::string, TlsIdentity> by_name;
-  // Clients are asked for a certificate, and one that these CAs issued shows up as
-  // ConnectionInfo::client_certificate. A client without one, or with another, is let through
-  // anonymous, as kube-apiserver does: what it may do is the handler's decision. Empty: not asked.
+  // CAs for client certificates; if empty, none is requested. A verified certificate appears as
+  // ConnectionInfo::client_certificate. As in kube-apiserver, clients with a missing or untrusted
+  // one are accepted as anonymous, and the handler decides what they may do.
   std::string client_ca_pem;
 };
 

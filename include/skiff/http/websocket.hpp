@@ -1,4 +1,4 @@
-// WebSocket (RFC 6455), the server's side: messages over an upgraded request.
+// Server-side WebSocket (RFC 6455) over an upgraded request.
 #pragma once
 
 #include <memory>
@@ -10,17 +10,16 @@
 
 namespace skiff::http {
 
-// The client asks to go on with something else than HTTP.
+// Returns true if the client requests a protocol upgrade.
 bool asks_for_upgrade(const Request& request) noexcept;
 bool asks_for_websocket(const Request& request) noexcept;
 
-// One reader and one writer at a time. Pings are answered and a client's goodbye is returned while
-// somebody reads.
+// One reader and one writer at a time. Ping and close frames are answered only during a read.
 class WebSocket {
  public:
-  // Answers the request with 101, `protocol` being the one chosen of those the client offers in
-  // Sec-WebSocket-Protocol ("": none). On failure (bad_request: no proper handshake) the exchange
-  // is unanswered, or the client gone. `exchange` outlives this.
+  // Completes the handshake with 101. `protocol` is the subprotocol chosen from
+  // Sec-WebSocket-Protocol ("": none). On failure (bad_request for an invalid handshake), either no
+  // response was sent or the client has disconnected. `exchange` must outlive the WebSocket.
   static Task<Result<std::unique_ptr<WebSocket>>> accept(Env env, Request request,
                                                          Exchange* exchange, std::string protocol);
   ~WebSocket();
@@ -29,12 +28,12 @@ class WebSocket {
     std::size_t size = 0;
     bool last = false;  // the message ends here
   };
-  // What has come of the current message; may be nothing. Code::canceled when the client has said
-  // goodbye or is gone.
+  // Reads the next part of the current message, which may be empty. Fails with Code::canceled after
+  // a close frame or disconnect.
   Task<Result<Piece>> read_some(std::span<char> into);
-  // One message.
+  // Writes one message.
   Task<Result<void>> write(Buffers message, bool text = false);
-  // Says goodbye, and waits a moment for the client's.
+  // Sends a close frame and waits briefly for the client's.
   Task<void> close();
 
  private:
@@ -43,8 +42,8 @@ class WebSocket {
   std::unique_ptr<Impl> impl_;
 };
 
-// The messages' bytes one after the other, for protocols that only use WebSocket as their carrier.
-// What is written becomes a binary message.
+// Adapts a WebSocket to a byte stream, for tunneled protocols. Reads ignore message boundaries, and
+// each write becomes a binary message.
 std::unique_ptr<ByteStream> bytes_of(std::unique_ptr<WebSocket> socket);
 
 }  // namespace skiff::http

@@ -1,5 +1,6 @@
 // The Gateway API (gateway.networking.k8s.io/v1: GatewayClass, Gateway, HTTPRoute, and v1beta1
-// ReferenceGrant): which routes belong to which listeners, and what their statuses say of it. Pure.
+// ReferenceGrant): attaches routes to listeners and computes their status conditions. Pure
+// functions.
 #pragma once
 
 #include <functional>
@@ -13,23 +14,23 @@
 namespace skiff::ingress {
 
 inline constexpr const char* kGatewayGroup = "gateway.networking.k8s.io";
-// spec.controllerName of the GatewayClasses served here, and the name of the one every cluster has.
+// spec.controllerName of the GatewayClasses that skiff serves, and the name of the built-in class.
 inline constexpr const char* kGatewayController = "skiff.io/gateway";
 inline constexpr const char* kGatewayClass = "skiff";
 
-// All that the verdicts depend on, the oldest objects first.
+// All inputs of the evaluation, with objects ordered oldest first.
 struct GatewayWorld {
   std::vector<api::ObjectPtr> classes, gateways, routes, grants;
   std::function<const api::Value&(const std::string& ns)> namespace_labels;
   std::function<bool(const api::NamespacedName& service)> has_service;
-  // What is wrong with the certificate in a Secret; "": nothing.
+  // Returns the error in a Secret's certificate, or "" if it is valid.
   std::function<std::string(const api::NamespacedName& secret)> certificate_problem;
 };
 
-// A condition without its times.
+// A status condition without timestamps.
 struct Verdict {
   std::string type;
-  bool good = true;  // the condition's status, which for Conflicted is bad news
+  bool good = true;  // the condition's status; for Conflicted, true means a problem
   std::string reason, message;
   bool operator==(const Verdict&) const = default;
 };
@@ -37,8 +38,8 @@ using Verdicts = std::vector<Verdict>;
 
 struct ListenerVerdict {
   std::string name;
-  std::vector<std::string> kinds;  // of routes it takes
-  std::size_t routes = 0;          // attached
+  std::vector<std::string> kinds;  // supported route kinds
+  std::size_t routes = 0;          // number of attached routes
   Verdicts conditions;
 };
 
@@ -57,7 +58,7 @@ struct GatewayVerdicts {
   std::map<api::NamespacedName, std::vector<ParentVerdict>> routes;
 };
 
-// Of all Gateways whose class is skiff's, and of the HTTPRoutes that name them.
+// Evaluates all Gateways of skiff's classes and the HTTPRoutes that refer to them.
 GatewayVerdicts judge_gateways(const GatewayWorld& world);
 
 // The CustomResourceDefinitions of the kinds above.

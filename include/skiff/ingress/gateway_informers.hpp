@@ -1,5 +1,5 @@
-// Who follows the Gateway API's objects: the nodes, which serve them, and the controller, which
-// writes their statuses. Belongs to the loop.
+// Informers for Gateway API objects, used by the nodes that serve them and by the controller that
+// writes their status. Use only on the event loop.
 #pragma once
 
 #include <vector>
@@ -12,7 +12,7 @@ namespace skiff::ingress {
 // A kind of the Gateway API, by its plural.
 client::Ref gateway_kind(const char* plural, const char* version = "v1");
 
-// Where two objects want the same, the older one has it.
+// Returns the objects oldest first, because the older object wins a conflict.
 std::vector<api::ObjectPtr> oldest_first(const client::Informer& informer);
 
 struct GatewayInformers {
@@ -23,10 +23,11 @@ struct GatewayInformers {
   client::Informer& namespaces;
   client::Informer& services;
 
-  // The Gateway API's own kinds from `own`, which may start later than `others`.
+  // Gets the Gateway API informers from `own`, which may start later than the other informers.
   static GatewayInformers get(client::InformerFactory& own, client::Informer& namespaces,
                               client::Informer& services);
-  // As the informers have it now, for as long as they live. Certificates are all good in it.
+  // Returns the current cache contents, valid as long as the informers. Treats all certificates as
+  // valid.
   GatewayWorld world() const;
 };
 

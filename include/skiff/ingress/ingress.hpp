@@ -1,15 +1,15 @@
-// Ingresses on a node: its ports for HTTP and HTTPS, and the proxy behind them.
+// The per-node ingress controller: the HTTP and HTTPS ports and the reverse proxy behind them.
 //
-// (networking.k8s.io/v1 Ingress and IngressClass: hosts, wildcards, Exact, Prefix and
-// ImplementationSpecific paths, default backends, certificates from Secrets.)
+// Supports networking.k8s.io/v1 Ingress and IngressClass: hosts, wildcards, Exact, Prefix and
+// ImplementationSpecific paths, default backends, and certificates from Secrets.
 //
-// The proxy is a process of its own, made of the same executable: a user without rights, few system
-// calls, and of the cluster's secrets only the certificates it shows. It starts with the first
-// Ingress; before that nothing listens. The ports are opened here and handed to it, so that they
-// stay open should it ever end.
+// The proxy is a separate process of the same executable. It runs unprivileged, with few system
+// calls allowed, and receives no Secrets except its serving certificates. It starts with the first
+// Ingress; until then nothing listens. The ports are opened here and passed to it, so they stay
+// open if it exits.
 //
-// Every node answers for every Ingress, and asks the pods themselves, not the Service's address.
-// Threading: belongs to the loop.
+// Every node serves every Ingress and connects directly to pods, not to the Service's address. Use
+// only on the event loop.
 #pragma once
 
 #include <cstdint>
@@ -22,22 +22,21 @@
 namespace skiff::ingress {
 
 struct Options {
-  std::string address = "0.0.0.0";  // numeric
+  std::string address = "0.0.0.0";  // IP address
   std::uint16_t http_port = 80;
   std::uint16_t https_port = 443;
-  // Where requests are noted, a line each; "": nowhere. At 64 MiB it becomes FILE.1, and a new one
-  // begins.
+  // The access log, one line per request; "" disables it. Rotated to FILE.1 at 64 MiB.
   std::string log_file;
 };
 
 class Ingress {
  public:
-  // Takes its informers from the factory: before the factory's start(). `client` reads Secrets.
+  // Gets informers, so construct before the factory's start(). `client` is used to read Secrets.
   Ingress(Env env, client::Client& client, client::InformerFactory& informers, Options options);
-  // The proxy goes on with the requests it has for a few seconds, and takes no new ones.
+  // The proxy stops accepting and drains its requests for a few seconds.
   ~Ingress();
 
-  // Spawns what follows the API; it ends when the group is cancelled. *this outlives the group.
+  // Spawns the sync tasks, which end when the group is cancelled. *this must outlive the group.
   void start(TaskGroup& group);
 
  private:
@@ -45,7 +44,7 @@ class Ingress {
   std::unique_ptr<State> state_;
 };
 
-// `skiff ingress-proxy`: the proxy's process. Its standard input is the node's end of a socket.
+// Entry point of `skiff ingress-proxy`. Standard input is a socket connected to the node process.
 int proxy_main();
 
 }  // namespace skiff::ingress

@@ -13,7 +13,7 @@
 
 namespace skiff::kubectl {
 
-// Of `known` the one that `word` is most likely a misspelling of; "" when none is near.
+// Returns the entry of `known` that `word` most likely misspells, or "" if none is close.
 std::string nearest(std::string_view word, const std::vector<std::string>& known);
 
 // A list whose elements may hold commas: the flag is repeated for each.
@@ -23,7 +23,7 @@ struct Repeated {
 
 // Flags write through to the variables given to add(), which hold the defaults and outlive this.
 // Accepted forms: --name value, --name=value, --bool, --bool=false, -n value, -nvalue, several
-// switches in one (-it), and "--" before arguments only.
+// switches in one (-it), and "--" to end the flags.
 class Flags {
  public:
   using Target =
@@ -33,11 +33,12 @@ class Flags {
   void add(std::string name, Target target, std::string value_name, std::string help,
            char short_name = '\0');
 
-  // `name` without a value means `implied`, and takes none from the next argument.
+  // Makes the flag `name` mean `implied` when given without a value. It then never consumes the
+  // next argument.
   void imply(std::string_view name, std::string implied);
 
-  // The arguments that are no flags, in order. bad_request with one clear line, and the nearest
-  // known flag when one is misspelt.
+  // Returns the positional arguments in order. Fails with bad_request and a one-line message, which
+  // suggests the closest flag for a misspelled one.
   Result<std::vector<std::string>> parse(std::span<const std::string> args);
   // Keys of a configuration document are flag names without the dashes. Flags that were given on
   // the command line win, so call this after parse().

@@ -1,5 +1,5 @@
-// `skiff history` and `skiff undo`: who changed what and when, and back to what it was. They speak
-// to a running server, like `skiff kubectl`.
+// `skiff history` shows who changed what and when; `skiff undo` rolls changes back. Like `skiff
+// kubectl`, both connect to a running server.
 #pragma once
 
 #include <string>
@@ -16,15 +16,15 @@ struct UndoQuestion {
   std::string resource;  // "deployments.apps"; "" for everything in the namespace
   std::string name;
   std::string ns;
-  std::int64_t to_revision = 0;  // 0: before the last change; a namespace needs one
-  bool dry_run = false;          // the server checks what would be written
+  std::int64_t to_revision = 0;  // 0: before the last change; required for a whole namespace
+  bool dry_run = false;          // server-side dry run
 };
 struct UndoReport {
-  std::string text;  // what changed, for people
+  std::string text;  // human-readable summary of the changes
   std::int64_t changes = 0;
-  std::vector<std::string> refusals;  // of objects of a namespace
+  std::vector<std::string> refusals;  // per-object errors when undoing a namespace
 };
-// `skiff undo` for whoever is no terminal. Connects as `access` says.
+// Programmatic form of `skiff undo`. Connects using `access`.
 Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoQuestion question);
 
 }  // namespace skiff::kubectl

@@ -1,5 +1,4 @@
-// `skiff kubectl`: the everyday verbs of kubectl, in the same words. For everything else there is
-// kubectl itself.
+// `skiff kubectl`: a compatible subset of kubectl's common commands.
 #pragma once
 
 #include <string>

@@ -1,13 +1,12 @@
-// The node agent: runs the pods that are bound to this node, reports on them and on the node
-// itself.
+// The kubelet: runs the pods bound to this node and reports pod and node status.
 //
-// One coroutine per pod with a latest-wins slot for its spec: it looks at what the runtime says,
-// plans (a pure function), acts, and sleeps until something changes. Nothing polls. Statuses of all
-// pods that changed in a turn go out as one batch. Containers outlive the kubelet: a new one adopts
-// what it finds.
+// Each pod has a worker coroutine with a latest-wins slot for its spec. The worker reads the
+// runtime's state, plans (a pure function), acts, and sleeps until something changes; nothing
+// polls. Status updates from one event loop iteration are sent as one batch. Containers outlive the
+// kubelet, which adopts them after a restart.
 //
-// Semantics follow the pod life cycle and node documentation of Kubernetes v1.36; KEP-753
-// (sidecars), KEP-1205 (bound tokens).
+// Semantics follow the pod lifecycle and node documentation of Kubernetes v1.36, KEP-753 (sidecars)
+// and KEP-1205 (bound tokens).
 #pragma once
 
 #include <cstdint>
@@ -25,106 +24,104 @@
 
 namespace skiff::kubelet {
 
-// A program that knows how to log in to some registries (KEP-2133), as a CredentialProviderConfig
-// describes it.
+// An image credential provider plugin (KEP-2133) from a CredentialProviderConfig.
 struct CredentialProvider {
   std::string name;
-  std::string program;                    // its path
-  std::string api_version;                // in which it is spoken to
+  std::string program;                    // path of the executable
+  std::string api_version;                // of the request and response
   std::vector<std::string> match_images;  // see runtime::image_matches
   std::vector<std::string> arguments;
   std::vector<std::string> environment;  // "NAME=VALUE"
-  Duration cache{};                      // of answers that do not say how long they are good
-  // "": it does not ask for a token of the pod's account (KEP-4412). The account must have those
-  // annotations whose value here is true; the plug-in sees these and the others.
+  Duration cache{};                      // default cache duration for responses
+  // Audience of the pod's ServiceAccount token (KEP-4412); "" if the plugin needs none. The plugin
+  // receives the listed ServiceAccount annotations, of which those mapped to true are required.
   std::string token_audience;
   bool needs_account = false;
   bool cached_by_token = false;
   std::map<std::string, bool> annotations;
 };
 
-// `path`: a CredentialProviderConfig (kubelet.config.k8s.io/v1), or a directory of them;
-// `programs`: the directory with the plug-ins. Blocks. Fails with what is wrong, for the user.
+// Reads a CredentialProviderConfig (kubelet.config.k8s.io/v1), or a directory of them, from `path`.
+// `programs` is the plugin directory. Blocks. Errors are user-facing.
 Result<std::vector<CredentialProvider>> read_credential_providers(const std::string& path,
                                                                   const std::string& programs);
 
 struct Options {
   std::string node_name;
   std::string node_ip;
-  std::string second_node_ip;  // of the other family; "": it has none
+  std::string second_node_ip;  // dual-stack: the other family's address, or ""
   std::string root_dir;        // DATA_DIR/kubelet: volumes and termination messages
-  // Another name of root_dir, by which storage drivers know it: /var/lib/kubelet, as their
-  // manifests have it; "": there is none.
+  // An alias of `root_dir` for CSI drivers, whose manifests expect /var/lib/kubelet; "" for none.
   std::string root_alias;
   std::string storage_dir;  // DATA_DIR/storage: volumes of the class local-path
   std::string memory_dir;   // on a tmpfs: volumes that may hold secrets; "": in root_dir
-  std::string static_pods;  // a directory with manifests of pods that run here; "": none
+  std::string static_pods;  // static pod manifest directory; "": none
   std::string log_dir;      // containers' logs: NAMESPACE_NAME_UID/CONTAINER/ATTEMPT.log
-  // Address of the DNS service, or two with a comma; "" to hand the host's settings to pods.
+  // One or two comma-separated cluster DNS addresses; "" gives pods the host's DNS settings.
   std::string cluster_dns;
   std::string cluster_domain = "cluster.local";
-  network::Policies* policies = nullptr;  // asked before a pod's first packet; outlives the kubelet
+  // Applied before a pod sends any packet; must outlive the kubelet.
+  network::Policies* policies = nullptr;
   std::string version;                    // NodeInfo.kubeletVersion
   std::string default_registry;
   std::map<std::string, std::string> node_labels;
-  std::map<std::string, std::string> node_annotations;  // "": one that a former run may have left
-  std::vector<std::string> node_taints;  // "KEY=VALUE:EFFECT", of a node that registers anew
+  std::map<std::string, std::string> node_annotations;  // "" removes one left by an earlier run
+  std::vector<std::string> node_taints;  // "KEY=VALUE:EFFECT"; applied at first registration
   std::int64_t max_pods = 110;
   std::int64_t pod_pids_limit = -1;  // -1: none
-  // What pods do not get of the machine: "cpu", "memory", "ephemeral-storage" as quantities.
+  // Resources reserved for the system: quantities for "cpu", "memory" and "ephemeral-storage".
   std::map<std::string, std::string> reserved;
-  std::int64_t log_max_bytes = 10 << 20;  // of a container's log, before it is begun anew
+  std::int64_t log_max_bytes = 10 << 20;  // size at which a container log is rotated
   std::int64_t log_max_files = 5;
-  // Images that nobody uses go when the disk is used more than `high` percent, until it is `low`.
+  // Image garbage collection: above `high` percent disk usage, unused images are removed until
+  // usage falls to `low`.
   std::int64_t image_gc_high = 85;
   std::int64_t image_gc_low = 80;
-  // Below these pods are evicted, as KubeletConfiguration's evictionHard; "": never.
+  // Hard eviction thresholds, as KubeletConfiguration's evictionHard; "" disables them.
   std::string eviction_hard =
       "memory.available<100Mi,nodefs.available<5%,nodefs.inodesFree<5%,pid.available<10%";
-  // The same, when it has been so for as long as `eviction_soft_grace` says of the signal; pods
-  // have `eviction_max_grace` to end then.
+  // Soft eviction thresholds, which must be exceeded for the signal's `eviction_soft_grace`. Pods
+  // then get `eviction_max_grace` to terminate.
   std::string eviction_soft;
   std::map<std::string, Duration> eviction_soft_grace;
   Duration eviction_max_grace{};
-  // When the machine is shut down, pods have so long to end; the last part of it is critical pods'
-  // alone. Zero: they are not ended.
+  // Graceful node shutdown: the time that pods get to terminate, of which the last part is reserved
+  // for critical pods. Zero: pods are not terminated.
   Duration shutdown_grace{};
   Duration shutdown_grace_critical{};
-  // The node's own HTTPS API. Clients show a certificate of `tls.client_ca_pem` whose organization
-  // is system:masters or whose name is in `api_clients`.
+  // The kubelet's HTTPS API. Clients must present a certificate issued by `tls.client_ca_pem` whose
+  // organization is system:masters or whose name is in `api_clients`.
   std::string bind_address = "0.0.0.0";
   std::uint16_t port = 10250;
   http::TlsServerOptions tls;
-  http::TlsIdentity as_client;  // how this node asks other nodes for layers of images; empty: never
+  http::TlsIdentity as_client;  // for fetching image layers from peers; empty disables that
   std::vector<std::string> api_clients = {"kube-apiserver-kubelet-client"};
   std::vector<CredentialProvider> credential_providers;
 };
 
-// Takes over what a KubeletConfiguration (kubelet.config.k8s.io/v1beta1, YAML) says. Gives the
-// names of fields that are set there and mean nothing here. bad_request: a value that makes no
-// sense.
+// Applies a KubeletConfiguration (kubelet.config.k8s.io/v1beta1, YAML) to `options`. Returns the
+// names of fields that are set but unsupported. Fails with bad_request on an invalid value.
 Result<std::vector<std::string>> read_configuration(std::string_view text, Options& options);
 
 class Kubelet {
  public:
-  // `network` may be null: pods then run in the host's network only, others wait. One that is not
-  // ready yet is waited for; the Node says so when that takes long. `informers` gives
-  // Services and Nodes: construct before its start(). All references outlive this.
+  // If `network` is null, only hostNetwork pods run and others wait. If it is not ready, the
+  // kubelet waits, and reports a long wait in the Node's status. Gets Services and Nodes from
+  // `informers`, so construct before its start(). All references must outlive this object.
   Kubelet(Env env, client::Client& client, client::InformerFactory& informers,
           runtime::Runtime& runtime, runtime::ImageStore& images, network::PodNetwork* network,
           Options options);
   ~Kubelet();
 
-  // Opens the port, registers the node, adopts what runs, and spawns everything else in `group`.
+  // Opens the port, registers the node, adopts running pods, and spawns everything else in `group`.
   // Fails with a message for the user (busy port).
   Task<Result<void>> start(TaskGroup& group);
-  // Ends all pods, as Options::shutdown_grace has it: the machine is being shut down. Before
-  // stop().
+  // Terminates all pods for node shutdown, within Options::shutdown_grace. Call before stop().
   Task<void> end_pods();
   // Closes the port and ends all workers; pods keep running. Call before the group is cancelled.
   Task<void> stop();
 
-  // Certificates were renewed: new connections see these.
+  // Installs renewed certificates for new connections.
   Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity as_client);
 
  private:

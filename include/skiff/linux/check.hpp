@@ -1,4 +1,4 @@
-// What this machine can and cannot do for skiff, in plain words: `skiff check`.
+// Host preflight checks for `skiff check`.
 #pragma once
 
 #include <string>
@@ -12,16 +12,16 @@ struct Finding {
   std::string what;  // "overlayfs"
   bool ok = false;
   std::string detail;  // what was found: "mounted and written to", "permission denied"
-  std::string advice;  // when not ok: what is lost, and what to do about it
+  std::string advice;  // if not ok: the consequence and the remedy
 };
 
-// Tries each thing for real in short-lived child processes; leaves nothing behind. Blocking, some
-// tens of milliseconds.
+// Exercises each feature in short-lived child processes; leaves nothing behind. Blocking, some tens
+// of milliseconds.
 std::vector<Finding> check_host();
 
-// Whether rules of others (a host firewall, another container engine) drop forwarded packets unless
-// something accepts them: pods would then reach nothing beyond their node. Reads the chains of the
-// network namespace it is called in.
+// Checks whether other software (a host firewall, another container engine) drops forwarded packets
+// by default, which would confine pods to their node. Reads the chains of the current network
+// namespace.
 Finding check_firewall();
 
 }  // namespace skiff::sys

@@ -1,4 +1,4 @@
-// Tells when something in a set of directories changes (inotify).
+// Watches a set of directories for changes with inotify.
 #pragma once
 
 #include <boost/asio/posix/stream_descriptor.hpp>
@@ -14,8 +14,8 @@ class DirectoryNotices {
  public:
   explicit DirectoryNotices(Env env);
 
-  // From now on also these; those watched already stay. False when the system has no watches left:
-  // then look now and then.
+  // Adds directories to the watched set. Returns false if the system is out of inotify watches; the
+  // caller should then poll.
   bool watch(const std::vector<std::string>& directories);
   // Returns at the first change since the last call (true), or after `limit` (false).
   Task<bool> changed(std::optional<Duration> limit);

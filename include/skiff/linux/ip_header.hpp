@@ -1,5 +1,4 @@
-// Where the addresses stand in the headers of IPv4 (RFC 791) and IPv6 (RFC 8200), for rules of
-// nftables.
+// Address offsets in IPv4 (RFC 791) and IPv6 (RFC 8200) headers, for nftables rules.
 #pragma once
 
 #include "skiff/linux/nftables.hpp"
@@ -12,7 +11,7 @@ struct IpHeader {
   std::uint32_t source = 12, destination = 16, size = 4;  // bytes
   Part part = Part::ipv4;
 
-  // The register behind an address that was loaded to `first`.
+  // Returns the first register after an address loaded into `first`.
   Reg behind(Reg first) const noexcept {
     return {static_cast<std::uint8_t>(first.index + size / 4)};
   }
@@ -22,8 +21,8 @@ inline IpHeader ip_header(bool v6) noexcept {
   return v6 ? IpHeader{true, Family::ipv6, 8, 24, 16, Part::ipv6} : IpHeader{};
 }
 
-// Goes on only when the address at `offset` is in the range (eq) or is not (neq). Uses as many
-// registers as the address takes, from `scratch` on.
+// Matches if the address at `offset` is (eq) or is not (neq) in the range. Loads the address into
+// the registers starting at `scratch`.
 inline Rule& match_range(Rule& rule, std::uint32_t offset, const netlink::Prefix& range, Compare op,
                          Reg scratch) {
   const Bytes mask = range.mask();

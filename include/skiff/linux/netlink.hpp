@@ -1,10 +1,11 @@
-// Netlink without a library: addresses, a message builder, one socket seam, and the three protocols
-// skiff speaks: rtnetlink (links, addresses, routes), nf_tables (nftables.hpp) and conntrack.
+// Netlink without a library: addresses, a message builder, a socket interface, and the three
+// protocols skiff uses: rtnetlink (links, addresses, routes), nf_tables (nftables.hpp) and
+// conntrack.
 //
 // Threading: every call but RouteNotices' is synchronous. The kernel handles a netlink request
 // inside sendmsg(), so most calls cost microseconds, but creating or deleting links waits for RCU
-// grace periods (tens of milliseconds) and big nftables batches take their time: callers on the
-// loop go through env.blocking. A socket is used by one thread at a time.
+// grace periods (tens of milliseconds) and big nftables batches are slow: callers on the event loop
+// must use env.blocking. A socket is used by one thread at a time.
 //
 // Errors: ENOENT/ENODEV/ESRCH -> not_found, EEXIST -> already_exists, EPERM/EACCES -> forbidden,
 // EBUSY -> conflict, EOPNOTSUPP/EPROTONOSUPPORT/EAFNOSUPPORT -> unavailable (the kernel lacks it),
@@ -105,10 +106,10 @@ struct Message {
   std::uint16_t type = 0;
   std::uint16_t flags = 0;
   std::uint32_t sequence = 0;
-  Bytes payload;  // after the netlink header
+  Bytes payload;  // follows the netlink header
 };
 
-// One refusal by the kernel, with the sequence number of the message it refused.
+// An error from the kernel, with the sequence number of the rejected message.
 struct Refusal {
   std::uint32_t sequence = 0;
   int number = 0;       // errno
@@ -120,36 +121,36 @@ struct Reply {
   std::vector<Refusal> refusals;
 };
 
-// What ends a conversation.
+// What ends an exchange.
 enum class Until : std::uint8_t {
   ack,   // the kernel's acknowledgement of the last message (sent with NLM_F_ACK)
   done,  // the end of a dump
-  sent,  // nothing: whatever the kernel had to say is there once the request was sent (batches)
+  sent,  // for batches: all replies are queued once the request is sent
 };
 
-// The seam: tests stand in for the kernel here.
+// The netlink socket interface. Tests replace it with a fake kernel.
 class Socket {
  public:
   virtual ~Socket() = default;
-  // Sends `request` (whole messages, one datagram) and gathers the answers to it. An Error is a
-  // failure of the conversation; refusals are part of the reply.
+  // Sends `request` (whole messages, one datagram) and collects the replies. An Error means that
+  // the exchange itself failed; kernel errors are part of the reply.
   virtual Result<Reply> exchange(ByteView request, Until until) = 0;
 };
 
 enum class Protocol : std::uint8_t { route, netfilter, generic };
 
-// A socket to the kernel. With `netns_path` (such as /proc/123/ns/net) it speaks for that network
-// namespace for as long as it lives; empty: the calling thread's own.
+// Opens a netlink socket in the network namespace at `netns_path` (such as /proc/123/ns/net), or in
+// the calling thread's if empty. The socket stays in that namespace.
 Result<std::unique_ptr<Socket>> open_socket(Protocol protocol, const std::string& netns_path = "");
 
-// An Error for a refusal: "what: text (extended ack)".
+// Converts a kernel error to an Error: "what: text (extended ack)".
 Error refusal_error(const Refusal& refusal, std::string_view what);
 
 // Runs `function` on the calling thread inside the network namespace at `path`, then returns to the
-// thread's own: for /proc/sys/net, which shows the namespace of whoever looks.
+// thread's own: for /proc/sys/net, which shows the namespace of the reader.
 Result<void> in_netns(const std::string& path, const std::function<Result<void>()>& function);
 
-// Writes /proc/sys/<name> ("net/ipv4/ip_forward") unless it already reads so.
+// Writes /proc/sys/<name> ("net/ipv4/ip_forward") unless it already has that value.
 Result<void> write_sysctl(const std::string& name, std::string_view value);
 
 using MacAddress = std::array<std::uint8_t, 6>;
@@ -162,14 +163,14 @@ struct Link {
   MacAddress mac{};
   std::uint32_t mtu = 0;
   bool up = false;
-  bool running = false;  // up, and packets pass: the kernel sees to that a moment later
+  bool running = false;  // operationally up; the kernel sets this shortly after `up`
   int master = 0;        // index of the bridge it is a port of, 0 for none
 };
 
-// What to change on a link; what is not set stays.
+// Changes to a link. Unset fields are left unchanged.
 struct LinkChange {
   std::optional<bool> up;
-  std::optional<int> master;  // 0 takes it out
+  std::optional<int> master;  // 0 detaches it from its bridge
   std::optional<std::uint32_t> mtu;
   std::optional<MacAddress> mac;
   std::optional<std::string> alias;
@@ -189,9 +190,9 @@ struct RouteEntry {
   int interface = 0;
   bool link_scope = false;  // reachable on the link itself, without a gateway
   std::optional<IpAddress> source;
-  std::uint8_t protocol = 0;  // who made it (RTPROT_...); 0: an administrator
-  // Through a tunnel link: the machine whose end of it the packets go to. `gateway` then is any
-  // address that the tunnel link has a neighbour entry for.
+  std::uint8_t protocol = 0;  // origin (RTPROT_...); 0: an administrator
+  // For a route over a tunnel link: the remote tunnel endpoint. `gateway` is then any address that
+  // has a neighbor entry on the link.
   std::optional<IpAddress> tunnel;
   bool operator==(const RouteEntry&) const = default;
 };
@@ -211,25 +212,25 @@ class Route {
   Result<Link> link(std::string_view name);  // not_found when there is none
   Result<void> add_bridge(std::string_view name, const MacAddress& mac, std::uint32_t mtu);
   Result<void> add_veth(const VethPair& pair);
-  // A VXLAN link (RFC 7348) whose routes say where each packet goes (RouteEntry::tunnel).
+  // Creates a VXLAN link (RFC 7348) whose remote endpoints are set per route (RouteEntry::tunnel).
   Result<void> add_vxlan(std::string_view name, const MacAddress& mac, std::uint16_t port,
                          std::uint32_t mtu);
   Result<void> add_wireguard(std::string_view name);  // wireguard.hpp gives it keys and peers
   Result<void> change_link(int index, const LinkChange& change);
-  // One that is gone already is no failure: a namespace that ends takes its veth pairs along, at a
-  // time of the kernel's choosing.
+  // Succeeds if the link is already gone, because the kernel removes a deleted namespace's veth
+  // pairs asynchronously.
   Result<void> delete_link(int index);
   // Lets a bridge port send frames back where they came from (a pod reaching itself).
   Result<void> set_hairpin(int port, bool on);
 
-  // add_address and add_route succeed when the same one is there already.
+  // add_address() and add_route() succeed if an identical entry exists.
   Result<std::vector<LinkAddress>> addresses();     // IPv4 and IPv6
   Result<std::vector<Prefix>> addresses(int link);  // those of one link
   Result<void> add_address(int link, const Prefix& address);
   Result<void> delete_address(int link, const Prefix& address);
   Result<std::vector<RouteEntry>> routes();  // main table, both families
   Result<void> add_route(const RouteEntry& route);
-  Result<void> replace_route(const RouteEntry& route);  // that to the same destination, if any
+  Result<void> replace_route(const RouteEntry& route);  // replaces any to the same destination
   Result<void> delete_route(const RouteEntry& route);
   Result<void> set_neighbour(int link, const IpAddress& address, const MacAddress& mac);
 
@@ -238,8 +239,8 @@ class Route {
   std::unique_ptr<Socket> socket_;
 };
 
-// Tells when addresses or routes of the network namespace it was opened in have changed, by
-// whomever. Belongs to the loop.
+// Reports any address or route change in the network namespace it was opened in. Use only on the
+// event loop.
 class RouteNotices {
  public:
   static Result<std::unique_ptr<RouteNotices>> open(Executor executor);
@@ -261,7 +262,7 @@ struct FlowTuple {
   std::uint16_t source_port = 0, destination_port = 0;
 };
 
-// A tracked flow: what the client sent, and whom the answers come from (differs after DNAT).
+// A conntrack entry: the original tuple and the reply tuple, whose source differs after DNAT.
 struct Flow {
   std::uint8_t protocol = 0;  // IPPROTO_UDP, ...
   FlowTuple original, reply;

@@ -1,4 +1,5 @@
-// What a table of nftables holds, who wants it there, and what must change. Pure.
+// Tracks the desired contents of an nftables table by owner and computes incremental changes. No
+// I/O.
 #pragma once
 
 #include <map>
@@ -11,7 +12,7 @@
 
 namespace skiff::nft {
 
-// An element's place: which set or map, which key.
+// Identifies an element by its set or map and its key.
 struct Slot {
   std::string set;
   Bytes key;
@@ -27,14 +28,14 @@ struct Held {
 
 using RulesPtr = std::shared_ptr<const std::vector<Rule>>;
 
-// What one owner (a service port) wants in the table. Several may want the same.
+// The entries that one owner (a Service port) needs. Owners may share entries.
 struct Items {
   std::map<std::string, RulesPtr> chains;  // owners that share a chain agree on its rules
   std::map<Slot, Held> elements;
 };
 
-// One transaction, in the order that keeps every step valid: chains before what leads to them,
-// nothing deleted while something leads to it.
+// One transaction, ordered so that every step is valid: chains are added before references to them,
+// and nothing is deleted while referenced.
 struct Changes {
   struct ChainChange {
     std::string name;
@@ -53,20 +54,20 @@ struct Changes {
 
 class Ledger {
  public:
-  // Replaces what `owner` wants; empty items take the owner out. Where owners disagree about a
-  // slot, the first by name has it.
+  // Replaces the entries of `owner`; empty `items` removes the owner. If owners disagree about a
+  // slot, the first by name wins.
   void set(const std::string& owner, Items items);
   bool has(const std::string& owner) const { return owners_.contains(owner); }
 
-  // What changed since the last call, net of to and fro.
+  // Returns the net changes since the last call.
   Changes take_changes();
-  // Everything, as for an empty table. Forgets changes not taken.
+  // Returns the whole state as changes to an empty table, and discards pending changes.
   Changes take_everything();
 
  private:
   struct Chain {
     RulesPtr rules;
-    std::size_t wanted = 0;  // by so many owners
+    std::size_t wanted = 0;  // number of owners
   };
   void want(const Slot& slot, const std::string& owner, const std::optional<Held>& held);
   std::optional<Held> effective(const Slot& slot) const;
@@ -75,9 +76,9 @@ class Ledger {
   std::map<std::string, Items> owners_;
   std::map<Slot, std::map<std::string, Held>> slots_;
   std::map<std::string, Chain> chains_;
-  // As it was at the last take, for what was touched since.
+  // Previous values of the entries modified since changes were last taken.
   std::map<Slot, std::optional<Held>> slots_before_;
-  std::map<std::string, RulesPtr> chains_before_;  // null: not there
+  std::map<std::string, RulesPtr> chains_before_;  // null: did not exist
 };
 
 }  // namespace skiff::nft

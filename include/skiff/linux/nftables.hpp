@@ -1,10 +1,11 @@
-// nf_tables messages, written by ourselves: tables, chains, rules, sets, maps and their elements,
-// gathered in a Batch that the kernel applies as one transaction or not at all.
+// Builds nf_tables messages without a library: tables, chains, rules, sets, maps and their
+// elements, gathered in a Batch that the kernel applies as one transaction or not at all.
 //
-// Only what skiff needs of the expression language is here; a Rule is a row of expressions working
-// on sixteen 4-byte registers. Newer kernels refuse to read a register the same rule did not write.
+// Only the expressions that skiff needs are implemented. A Rule is a sequence of expressions
+// working on sixteen 4-byte registers. Newer kernels refuse to read a register the same rule did
+// not write.
 //
-// Threading and errors: as in netlink.hpp. A kernel without nf_tables answers Code::unavailable.
+// Threading and errors: as in netlink.hpp. A kernel without nf_tables yields Code::unavailable.
 // Sources: linux/netfilter/nf_tables.h; the nft(8) manual for what the expressions mean.
 #pragma once
 
@@ -53,7 +54,7 @@ enum class Compare : std::uint8_t { eq, neq, lt, lte, gt, gte };
 struct Verdict {
   enum class Type : std::int8_t { drop, accept, jump, go, ret };
   Type type = Type::accept;
-  std::string chain;  // of jump and go
+  std::string chain;  // target of jump and goto
   auto operator<=>(const Verdict&) const = default;
 };
 
@@ -70,7 +71,7 @@ class Rule {
   // to = (from & mask) ^ flip, over mask.size() bytes.
   Rule& bitwise(Reg from, Reg to, ByteView mask, ByteView flip);
   Rule& load(Reg to, ByteView value);
-  // Goes on only when the key at `key` is in the set (or is not, when inverted).
+  // Matches if the key at `key` is in the set (or is not, when inverted).
   Rule& in_set(std::string_view set, Reg key, bool inverted = false);
   // The map's value goes to `to`; the rule ends here when the key is absent.
   Rule& map(std::string_view map, Reg key, Reg to);
@@ -81,7 +82,7 @@ class Rule {
   Rule& destination_type(Reg to);
   Rule& dnat(Family family, Reg address, std::optional<Reg> port);
   Rule& masquerade(bool random_ports = true);
-  Rule& reject(Family family);  // ICMP port unreachable; the kernel limits how often
+  Rule& reject(Family family);  // ICMP port unreachable; rate-limited by the kernel
   Rule& reject_tcp();           // a reset; for TCP only
   enum class SetOp : std::uint8_t { add, update, remove };
   // Changes a dynamic set or map from the packet path. timeout 0: the set's own.
@@ -111,7 +112,8 @@ struct BaseChain {
   int priority = 0;
 };
 
-// The parts keys and values are made of; each takes whole registers. Lets `nft list` print them.
+// The component types of keys and values, which `nft list` needs to print them. Each occupies whole
+// registers.
 enum class Part : std::uint8_t { ipv4, ipv6, protocol, port, mark };
 
 struct Set {
@@ -143,7 +145,7 @@ class Batch {
  public:
   Batch(Family family, std::string table);
 
-  void add_table();  // no error when it is there
+  void add_table();  // succeeds if the table exists
   void delete_table();
   void add_chain(std::string_view name, const std::optional<BaseChain>& base = std::nullopt,
                  std::string_view comment = "");
@@ -158,7 +160,7 @@ class Batch {
   bool empty() const noexcept { return operations_ == 0; }
   std::size_t operations() const noexcept { return operations_; }
   std::size_t size() const noexcept;  // bytes on the wire
-  // The datagram: batch begin, operations, batch end. The batch is spent.
+  // Returns the datagram (batch begin, operations, batch end) and consumes the batch.
   Bytes finish();
 
  private:
@@ -176,8 +178,8 @@ class Batch {
 // given, receives the size of the datagram.
 Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes = nullptr);
 
-// Whether this kernel has nf_tables with all the expressions above, and we may use it: tries a
-// small transaction that it takes back. The error says what is missing and what to do.
+// Checks that the kernel supports all the expressions above and that this process may use
+// nf_tables, with a small transaction that is undone. The error gives the cause and a remedy.
 Result<void> probe(netlink::Socket& socket);
 
 }  // namespace skiff::nft

@@ -1,4 +1,4 @@
-// Other people's programs that do one thing for us and end: credential plug-ins, mount helpers.
+// Runs short-lived external programs, such as credential plugins and mount helpers.
 #pragma once
 
 #include <cstddef>
@@ -11,21 +11,21 @@
 namespace skiff::sys {
 
 struct Program {
-  std::vector<std::string> words;        // the first is a path, or a name to be found in PATH
-  std::vector<std::string> environment;  // "NAME=VALUE": beside ours, and before it
+  std::vector<std::string> words;        // argv; the first is a path or is looked up in PATH
+  std::vector<std::string> environment;  // "NAME=VALUE"; extends and overrides this process's
   std::string input;                     // its standard input
-  Duration limit = 1min;                 // then it is killed, with all that it has started
-  std::size_t most = 1 << 20;            // bytes it may print; the same happens beyond
+  Duration limit = 1min;                 // timeout; then it is killed with its descendants
+  std::size_t most = 1 << 20;            // output limit in bytes; it is killed if it prints more
 };
 
 struct ProgramEnd {
-  int status = 0;      // its exit code; 128 and the number of the signal that killed it
+  int status = 0;      // exit code, or 128 + signal number
   std::string output;  // standard output
-  std::string errors;  // standard error, without the line's end
+  std::string errors;  // standard error, without the trailing newline
 };
 
-// Runs it and waits for its end: blocks, and may be called from any thread. Code::not_found: there
-// is no such program; Code::timeout and Code::too_large: it was killed for that.
+// Runs the program and waits for it to exit. Blocks; thread-safe. Fails with Code::not_found if it
+// does not exist, and with Code::timeout or Code::too_large if it was killed for exceeding a limit.
 Result<ProgramEnd> run_program(const Program& program);
 
 }  // namespace skiff::sys

@@ -1,4 +1,4 @@
-// Ranges of addresses as clusters have them: one, or one of each family ("dual-stack", KEP-563).
+// Cluster CIDRs: a single one, or one per IP family (dual-stack, KEP-563).
 #pragma once
 
 #include <string>
@@ -10,13 +10,13 @@
 namespace skiff::netlink {
 
 struct Ranges {
-  std::vector<Prefix> list;  // the first is of the family that counts when only one can
+  std::vector<Prefix> list;  // the primary family comes first
 
   Ranges() = default;
   Ranges(const Prefix& only) : list{only} {}  // NOLINT(google-explicit-constructor)
 
-  // "10.42.0.0/16" or "10.42.0.0/16,fd00:42::/56". Code::invalid for anything else, two ranges of
-  // one family too.
+  // Parses "10.42.0.0/16" or "10.42.0.0/16,fd00:42::/56". Fails with Code::invalid otherwise,
+  // including for two CIDRs of one family.
   static Result<Ranges> parse(std::string_view text);
 
   bool empty() const noexcept { return list.empty(); }
@@ -27,9 +27,9 @@ struct Ranges {
   bool operator==(const Ranges&) const = default;
 };
 
-// The prefix with the bits behind its length cleared.
+// Returns the prefix with its host bits cleared.
 Prefix network_of(const Prefix& range) noexcept;
-// The n-th address of a range, counted from its network's own, which is number 0.
+// Returns the n-th address of a range; 0 is the network address.
 IpAddress nth_address(const Prefix& range, std::uint64_t n) noexcept;
 
 }  // namespace skiff::netlink

@@ -9,16 +9,15 @@ namespace skiff::sys {
 
 struct ResolvConf {
   std::vector<std::string> servers;   // numeric addresses
-  std::vector<std::string> searches;  // of the last line that names any
+  std::vector<std::string> searches;  // from the last line that lists any
   std::vector<std::string> options;   // "ndots:5"
 };
 
-// Never fails: lines that make no sense are passed over, as resolvers do.
+// Never fails: invalid lines are skipped, as resolvers do.
 ResolvConf parse_resolv_conf(std::string_view text);
 
-// The machine's own. Where it names nothing but a resolver on the machine itself, which no other
-// machine and no pod can reach, the list behind it that systemd-resolved keeps is read instead.
-// Blocking.
+// Reads the host's configuration. If it lists only a local stub resolver, which pods and other
+// machines cannot reach, reads systemd-resolved's upstream list instead. Blocks.
 ResolvConf read_resolv_conf(const std::string& path = "/etc/resolv.conf");
 
 }  // namespace skiff::sys

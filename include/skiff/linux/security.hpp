@@ -1,4 +1,4 @@
-// What a contained process may do: capabilities, system-call filters, AppArmor.
+// Container confinement: capabilities, seccomp and AppArmor.
 #pragma once
 
 #include <cstdint>
@@ -18,11 +18,11 @@ using CapabilitySet = std::uint64_t;
 // Accepts "NET_ADMIN", "CAP_NET_ADMIN" in any case.
 std::optional<int> capability_number(std::string_view name) noexcept;
 std::string_view capability_name(int number) noexcept;  // "CAP_NET_ADMIN"; "" when unknown
-// What the running kernel knows (/proc/sys/kernel/cap_last_cap).
+// All capabilities of the running kernel (/proc/sys/kernel/cap_last_cap).
 CapabilitySet all_capabilities() noexcept;
-// What this process may hand on: its bounding set.
+// This process's bounding set, which limits what it can grant.
 CapabilitySet bounding_capabilities() noexcept;
-// What container engines grant by default.
+// The capabilities that container engines grant by default.
 CapabilitySet default_capabilities() noexcept;
 // `base` with `drop` removed and `add` added; "ALL" in either, as the CRI's Capability defines:
 // drop ALL first leaves only what is added. Unknown names are Code::invalid.
@@ -45,12 +45,12 @@ struct SeccompRule {
 struct SeccompProfile {
   std::string default_action = "SCMP_ACT_ERRNO";
   std::optional<unsigned> default_errno_ret;
-  std::vector<std::string> architectures;  // beside the native one: SCMP_ARCH_X86 ...
+  std::vector<std::string> architectures;  // besides the native one: SCMP_ARCH_X86 ...
   std::vector<SeccompRule> rules;
 };
 
-// The default profile of container engines: everything programs use in practice, without what
-// reaches around a container's walls. Some calls depend on the capabilities the process has.
+// The default profile of container engines: allows the system calls in common use, except those
+// that bypass container isolation. Some calls depend on the capabilities the process has.
 SeccompProfile default_seccomp_profile(CapabilitySet capabilities);
 
 // The filter as the kernel takes it (struct sock_filter, 8 bytes each). Calls that this kernel's
@@ -60,9 +60,9 @@ Result<SeccompProgram> compile_seccomp(const SeccompProfile& profile);
 
 // Whether the kernel enforces AppArmor profiles. Reads a file.
 bool has_apparmor();
-// The name of the profile for a container's processes; "": none. `wanted` is what the CRI calls it:
-// "runtime/default", "unconfined", "localhost/NAME" (not_found unless the kernel has it), or "":
-// the default one, where it can be had. Blocks: that one is loaded when it is first needed.
+// Returns the AppArmor profile name for a container, or "" for none. `wanted` is the CRI name:
+// "runtime/default", "unconfined", "localhost/NAME" (not_found unless loaded), or "" for the
+// default profile if available. Blocks, because the default profile is loaded on first use.
 Result<std::string> apparmor_profile(const std::string& wanted, bool privileged);
 
 }  // namespace skiff::sys

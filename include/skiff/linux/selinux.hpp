@@ -1,5 +1,5 @@
-// SELinux labels of containers, "user:role:type:level". Any thread; what is not pure blocks.
-// Sources: selinux(8), lxc_contexts as policies ship it, mount(8) on context=.
+// SELinux labels of containers, "user:role:type:level". Thread-safe; functions not marked pure
+// block. Sources: selinux(8), lxc_contexts as policies ship it, mount(8) on context=.
 #pragma once
 
 #include <map>
@@ -16,23 +16,24 @@ using SelinuxOptions = std::map<std::string, std::string>;
 struct SelinuxLabels {
   std::string process;
   std::string files;
-  std::string layers;  // of images, which every container may read
+  std::string layers;  // label of image layers, readable by every container
 };
 
-// `options` over the policy's `defaults` (the text of lxc_contexts). Where they name no level it is
-// two categories, the same for the same `pod`. Pure. invalid: a part has characters that no label
-// has.
+// Applies `options` on top of the policy's `defaults` (the text of lxc_contexts). The default level
+// has two categories derived deterministically from `pod`. Fails with invalid if a component has
+// illegal characters. Pure.
 Result<SelinuxLabels> compose_labels(const SelinuxOptions& options, std::string_view defaults,
                                      std::string_view pod);
 
-// The same on this machine; both empty without options, or where no policy is loaded.
+// Like compose_labels(), with the host's policy. The labels are empty if there are no options or no
+// policy is loaded.
 Result<SelinuxLabels> selinux_labels(const SelinuxOptions& options, std::string_view pod);
 
-// Of `path` and all below it, without following a link there; a directory that has the label is
-// taken to be done. File systems that have no labels or cannot be written are left as they are.
+// Relabels `path` recursively without following symlinks below it. Skips directories that already
+// have the label, and file systems that are read-only or do not support labels.
 Result<void> relabel(const std::string& path, const std::string& label);
 
-// Mount `options`, and one more that gives every file `label`, unless that is empty. Pure.
+// Returns the mount `options` with a context= option for `label`, unless that is empty. Pure.
 std::string with_context(std::string options, const std::string& label);
 
 }  // namespace skiff::sys

@@ -1,10 +1,10 @@
-// Every process-side system call skiff makes goes through this seam, so that tests can stand in
-// for the kernel. Calls return 0 (or a descriptor, pid or count) or a negative errno and do
-// not throw: they run between fork and exec. Names and arguments are the kernel's own
-// (section 2 of the manual). All descriptors are opened close-on-exec.
+// Every process-side system call skiff makes goes through this interface, so that tests can fake
+// the kernel. Calls return 0 (or a descriptor, pid or count) or a negative errno and do not throw:
+// they run between fork and exec. Names and arguments are the kernel's own (section 2 of the
+// manual). All descriptors are opened close-on-exec.
 //
-// Threading: System is stateless; any thread may call it. Namespace calls affect the calling
-// thread only.
+// Threading: System is stateless; any thread may call it. Namespace calls affect the calling thread
+// only.
 #pragma once
 
 #include <sys/types.h>
@@ -84,19 +84,19 @@ class System {
   virtual int load_seccomp(const sock_fprog& program, unsigned flags) = 0;
 };
 
-// The kernel itself.
+// Returns the implementation that makes real system calls.
 System& real_system() noexcept;
 
 // errno's text: "No such file or directory".
 const char* error_text(int number) noexcept;
 
-// A namespace that lives without a process: a bind mount on a file.
-// Makes a network namespace (with lo up) and pins it at `path`, which is created. Works in a
-// short-lived thread: the caller's own namespace is untouched.
+// A pinned namespace is kept alive by a bind mount on a file. Creates a network namespace (with lo
+// up) and pins it at `path`, which is created. Works in a short-lived thread: the caller's own
+// namespace is untouched.
 Result<void> make_pinned_netns(const std::string& path);
 // Pins the namespace file `source` (/proc/PID/ns/net) at `path`.
 Result<void> pin_namespace(const std::string& source, const std::string& path);
-// Whether a namespace is to be found at `path`.
+// Returns true if `path` refers to a namespace.
 bool is_namespace(const std::string& path) noexcept;
 // Unmounts and removes the pin; success when there is none.
 Result<void> unpin_namespace(const std::string& path);
@@ -113,25 +113,25 @@ struct MountEntry {
 };
 std::vector<MountEntry> parse_mountinfo(std::string_view text);
 
-// "SIGTERM", "TERM", "15", "SIGRTMIN+3": 0 when it is none.
+// Parses "SIGTERM", "TERM", "15" or "SIGRTMIN+3". Returns 0 if invalid.
 int parse_signal(std::string_view text) noexcept;
 // "SIGTERM", "SIGRTMIN+3"; "SIG32" for those without a name.
 std::string signal_name(int number);
 
-// Starts the running executable again as a process of its own session with `argv`, descriptors
-// 0-2 from `stdio`, everything else closed; returns its pid, which the caller must wait for. The
-// image is executed from a read-only mount, so that nobody who reaches it through /proc/PID/exe
-// can write to it (CVE-2019-5736). `cgroup` is the v2 group it is born in; "" for ours.
+// Re-executes the running binary with `argv` in a new process and session. Descriptors 0-2 come
+// from `stdio`, and all others are closed. Returns the pid, which the caller must reap. The binary
+// is executed from a read-only mount, so it cannot be overwritten through /proc/PID/exe
+// (CVE-2019-5736). `cgroup` is the v2 cgroup to start in; "" for the caller's.
 Result<pid_t> spawn_self(const std::vector<std::string>& argv, const int (&stdio)[3],
                          const std::string& cgroup = "");
 
-// Forgets the clean pages of the running program, code and constants: what was read once, while
-// starting, counts as resident for as long as the process lives. What is still needed comes back
-// from the page cache by itself, at a microsecond or so a page. Thread-safe.
+// Drops the executable's clean code and constant pages from the resident set; otherwise pages used
+// only at startup would count forever. Pages still needed fault back in from the page cache, at
+// about a microsecond each. Thread-safe.
 void forget_program_pages() noexcept;
 
-// Whether overlayfs takes directories below `directory` as its layers: mounts one for a moment, in
-// a child's own mount namespace.
+// Checks that directories below `directory` work as overlayfs layers, with a test mount in a
+// child's private mount namespace.
 Result<void> probe_overlay(const std::string& directory);
 
 }  // namespace skiff::sys

@@ -1,4 +1,4 @@
-// How fast a link may send: the kernel's token bucket (tc-tbf(8)), over rtnetlink.
+// Egress bandwidth limits with the token bucket filter (tc-tbf(8)), over rtnetlink.
 #pragma once
 
 #include <cstdint>
@@ -7,9 +7,8 @@
 
 namespace skiff::netlink {
 
-// Replaces whatever orders the packets that the link sends. What comes faster than
-// `bits_per_second` waits in a short queue and is lost when that is full. Blocking; unavailable
-// when the kernel lacks CONFIG_NET_SCH_TBF.
+// Replaces the link's root qdisc. Traffic above `bits_per_second` is queued briefly and dropped
+// when the queue is full. Blocks. Fails with unavailable if the kernel lacks CONFIG_NET_SCH_TBF.
 Result<void> limit_rate(Socket& route, int link, std::uint64_t bits_per_second);
 
 }  // namespace skiff::netlink

@@ -1,4 +1,4 @@
-// The users this process can name, see user_namespaces(7).
+// The UIDs mapped in this process's user namespace; see user_namespaces(7).
 #pragma once
 
 #include <cstdint>
@@ -6,8 +6,8 @@
 namespace skiff::sys {
 
 struct UserRange {
-  bool everybody = true;    // no namespace of users, or one that has them all
-  std::uint64_t count = 0;  // how many, where it is not everybody; user 0 is among them
+  bool everybody = true;    // no user namespace, or one that maps all UIDs
+  std::uint64_t count = 0;  // otherwise, the number of mapped UIDs, including 0
 };
 UserRange user_range();
 

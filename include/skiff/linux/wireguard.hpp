@@ -13,10 +13,10 @@ class WireGuard {
   using Key = std::array<std::uint8_t, 32>;
 
   struct Peer {
-    IpAddress address;  // where it is looked for until it is heard from somewhere else
+    IpAddress address;  // initial endpoint; updated if the peer roams
     std::uint16_t port = 0;
-    std::vector<Prefix> ranges;   // what is sent to it, and all that it may send from
-    std::uint16_t keepalive = 0;  // seconds; 0: silent while there is nothing to send
+    std::vector<Prefix> ranges;   // allowed IPs: routed to it and accepted from it
+    std::uint16_t keepalive = 0;  // seconds; 0 disables keepalives
     bool operator==(const Peer&) const = default;
   };
 
@@ -25,13 +25,13 @@ class WireGuard {
     std::set<Key> peers;
   };
 
-  // `link`: the index of one that Route::add_wireguard() has made.
+  // `link` is the index of a link created by Route::add_wireguard().
   static Result<WireGuard> open(int link);
 
   Result<Status> status();
   // Any 32 random bytes are a private key.
   Result<void> listen(const Key& private_key, std::uint16_t port);
-  // Adds or replaces; a session that stands goes on.
+  // Adds or replaces a peer without interrupting an established session.
   Result<void> set_peer(const Key& key, const Peer& peer);
   Result<void> remove_peer(const Key& key);
 

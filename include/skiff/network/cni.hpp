@@ -1,12 +1,12 @@
-// A pod network that somebody else's plug-ins make: Cilium, Calico, flannel, Multus. They are
-// called as the Container Network Interface has it (specification 0.1.0 to 1.1.0, and its
-// conventions), with the arguments that Kubernetes' runtimes add.
+// Pod networking through third-party CNI plugins such as Cilium, Calico, flannel and Multus.
+// Follows the Container Network Interface specification (0.1.0 to 1.1.0) and conventions, with the
+// arguments that Kubernetes runtimes add.
 //
-// A sandbox is written down before the first plug-in hears of it, and forgotten after the last one
-// has let go of it. So no address is lost to a crash, a reboot or a changed configuration.
+// A sandbox is recorded on disk before the first plugin is called, and the record is removed after
+// the last plugin has released it. Addresses therefore do not leak after a crash, reboot or
+// configuration change.
 //
-// Threading: belongs to the loop. Plug-ins may take long, and are waited for on threads of their
-// own.
+// Use only on the event loop. Plugins may be slow and are run from dedicated threads.
 #pragma once
 
 #include <memory>
@@ -20,11 +20,11 @@
 namespace skiff::network {
 
 struct CniOptions {
-  std::string config_dir;                // the first usable file in it, by name, counts
-  std::vector<std::string> plugin_dirs;  // where programs are looked for, in this order
+  std::string config_dir;                // the first valid file by name is used
+  std::vector<std::string> plugin_dirs;  // search path for plugin binaries
   std::string state_dir;                 // a file for each attached sandbox
-  bool host_ports = false;               // plug-ins are told of them: no service proxy of ours runs
-  bool v6_first = false;                 // the family of a pod's first address, where it has both
+  bool host_ports = false;  // pass host ports to the plugins, when the service proxy is off
+  bool v6_first = false;                 // dual-stack: a pod's primary address is IPv6
 };
 
 class CniNetwork final : public PodNetwork {
@@ -32,17 +32,17 @@ class CniNetwork final : public PodNetwork {
   CniNetwork(Env env, CniOptions options);
   ~CniNetwork() override;
 
-  // Looks for a configuration, and for sandboxes that an earlier run attached and that are not
-  // among `live`. Before anything else.
+  // Loads the configuration and finds stale sandboxes: those attached by an earlier run that are
+  // not in `live`. Call first.
   Task<void> open(std::set<std::string> live);
-  // Spawns what detaches those, and all whose detach() has failed, again and again until their
-  // plug-ins agree. *this outlives the group.
+  // Spawns the task that detaches stale sandboxes and retries failed detach() calls until they
+  // succeed. *this must outlive the group.
   void start(TaskGroup& group);
 
   bool ready() const noexcept override;  // a configuration has been seen
   Task<Result<void>> wait_ready() override;
   std::string why_not_ready() const override;
-  // Errors: unavailable, with the plug-in's own words. detach() undoes what a failure has left.
+  // Fails with unavailable and the plugin's message. detach() cleans up after a failure.
   Task<Result<PodAddress>> attach(Sandbox sandbox) override;
   Task<Result<void>> detach(std::string sandbox_id) override;
 

@@ -1,4 +1,4 @@
-// What NetworkPolicies say of one connection, in words. Pure.
+// Explains how NetworkPolicies affect one connection. Pure functions.
 #pragma once
 
 #include <functional>
@@ -10,16 +10,15 @@
 namespace skiff::network {
 
 struct Connection {
-  const api::Object* from = nullptr;  // pods; null: somebody outside of the cluster
+  const api::Object* from = nullptr;  // pods; null for an endpoint outside the cluster
   const api::Object* to = nullptr;
-  std::uint16_t port = 0;  // the pod's own
+  std::uint16_t port = 0;  // destination port on the pod
   std::uint8_t protocol = 6;
 };
 
 using NamespaceLabels = std::function<const api::Value&(const std::string& ns)>;
 
-// Why it is not let through: "NetworkPolicy shop/nothing closes it, and no policy opens ...". ""
-// when nothing is in its way.
+// Returns a message that names the NetworkPolicy blocking the connection, or "" if it is allowed.
 std::string why_closed(const Connection& connection, std::span<const api::ObjectPtr> policies,
                        const NamespaceLabels& labels_of);
 

@@ -1,16 +1,15 @@
-// The pod network of one node: a bridge, one veth pair per pod, addresses from the node's pod
-// CIDRs: one, or one of each family.
+// The built-in pod network of one node: a bridge, a veth pair per pod, and addresses from the
+// node's pod CIDRs (single-stack or dual-stack).
 //
-// A pod holds its address alone (/32, /128) and reaches everything, its neighbours on the node too,
-// through the bridge's address. So every packet crosses the node's IP layer, where connection
-// tracking sees both directions: services work without br_netfilter.
+// A pod has a host prefix (/32, /128) and routes all traffic, even to pods on the same node,
+// through the bridge's address. Every packet therefore crosses the node's IP layer, where conntrack
+// sees both directions, so Services work without br_netfilter.
 //
-// The kernel is the record of who has what: the host's end of a pair carries the pod's id and
-// address as its alias, lives exactly as long as the pod's namespace, and survives a restart or
-// kill -9 of skiff. Nothing is written to disk, and an address can not be given out twice.
+// The kernel holds the IP allocation state: the host end of each veth pair has the pod's id and
+// address as its alias. It lives exactly as long as the pod's namespace and survives a restart or
+// kill -9 of skiff. Nothing is written to disk, and an address cannot be allocated twice.
 //
-// Everything happens in the network namespace skiff runs in. Threading: belongs to the loop;
-// netlink runs in env.blocking.
+// Operates in skiff's network namespace. Use only on the event loop; netlink runs in env.blocking.
 #pragma once
 
 #include <cstdint>
@@ -35,14 +34,13 @@ using netlink::Ranges;
 struct Options {
   std::string bridge = "skiff0";          // at most 15 bytes
   std::string table = "skiff-network";    // nftables table, one in each family
-  Ranges cluster_cidr;                    // not masqueraded within; the pod CIDRs when empty
+  Ranges cluster_cidr;  // traffic within it is not masqueraded; default: the pod CIDRs
   Ranges service_cidr;                    // routed to the bridge, so that the node reaches services
                                           // even without a default route
-  std::vector<IpAddress> node_addresses;  // held by the bridge: of a node that has no other link
+  std::vector<IpAddress> node_addresses;  // assigned to the bridge if the node has no other link
   std::uint32_t mtu = 0;                  // 0: that of the default route's link, else 1500
-  bool wireguard = false;                 // what pods send has to fit into its packets
-  // False where the machine has none: pods then leave the cluster with their own addresses, and
-  // nothing keeps them from sending in another's name.
+  bool wireguard = false;                 // reduces the MTU by the WireGuard overhead
+  // False if the host lacks nftables. There is then no masquerading and no anti-spoofing.
   bool nftables = true;
 };
 
@@ -56,24 +54,22 @@ class Network final : public PodNetwork {
   Network(Env env, Options options);
   ~Network() override;
 
-  // Makes or completes bridge, sysctls, routes and nftables tables; takes stock of pods that are
-  // attached already. `pod_cidrs` is this node's share of the cluster's, e.g. 10.42.0.0/24.
-  // Idempotent; with another range, pods keep what they have and new ones get addresses of that.
-  // Errors: forbidden without CAP_NET_ADMIN, unavailable when the kernel lacks bridges, veth or
-  // nftables, invalid options.
+  // Creates or completes the bridge, sysctls, routes and nftables tables, and discovers attached
+  // pods. `pod_cidrs` is this node's range, e.g. 10.42.0.0/24. Idempotent; if the range changed,
+  // existing pods keep their addresses. Fails with forbidden without CAP_NET_ADMIN, unavailable if
+  // the kernel lacks bridges, veth or nftables, and invalid for bad options.
   Task<Result<void>> start(Ranges pod_cidrs);
   bool ready() const noexcept override;  // start() has succeeded
   Task<Result<void>> wait_ready() override;
   std::string why_not_ready() const override;
 
-  // What is attached now, found by start().
+  // Returns the current attachments, including those discovered by start().
   std::vector<Attachment> attachments() const;
   // Detaches every pod not in `live`. Returns those that stay.
   Task<Result<std::vector<Attachment>>> recover(std::set<std::string> live);
 
-  // Before start() has succeeded it waits for that, up to ten seconds. Errors: unavailable when
-  // that was not enough, or the pod CIDR has no free address ("no IP addresses available in range
-  // set").
+  // Waits up to ten seconds for start() to succeed. Fails with unavailable after that, or if the
+  // pod CIDR is exhausted ("no IP addresses available in range set").
   Task<Result<PodAddress>> attach(Sandbox sandbox) override;
   Task<Result<void>> detach(std::string pod_id) override;
 
@@ -84,7 +80,7 @@ class Network final : public PodNetwork {
   std::shared_ptr<State> state_;
 };
 
-// Whether skiff may change this machine's links; the error says what is missing and what to do.
+// Checks that skiff may modify the host's links. The error gives the cause and a remedy.
 Result<void> check();
 
 }  // namespace skiff::network

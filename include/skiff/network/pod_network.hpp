@@ -1,5 +1,5 @@
-// What a kubelet asks of a pod network. There are two: skiff's own (network.hpp), and a chain of
-// CNI plug-ins (cni.hpp). Threading: belongs to the loop.
+// The pod network interface used by the kubelet, implemented by the built-in network (network.hpp)
+// and by CNI plugins (cni.hpp). Use only on the event loop.
 #pragma once
 
 #include <cstdint>
@@ -16,7 +16,7 @@ using netlink::IpAddress;
 
 struct PodAddress {
   IpAddress address;                // the first of status.podIPs
-  std::optional<IpAddress> second;  // of the other family, where there are two
+  std::optional<IpAddress> second;  // dual-stack: the other family's address
   std::string host_interface;       // "skf..." in skiff's namespace; "" under CNI
 
   std::vector<IpAddress> all() const {
@@ -24,7 +24,7 @@ struct PodAddress {
   }
 };
 
-// How fast a pod may be sent packets, and send them, in bits per second; 0: as fast as it goes.
+// A pod's ingress and egress bandwidth limits, in bits per second; 0: unlimited.
 struct Bandwidth {
   std::uint64_t ingress = 0, egress = 0;
 };
@@ -33,7 +33,7 @@ struct Sandbox {
   std::string id;
   std::string netns_path;
   Bandwidth bandwidth;
-  api::ObjectPtr pod;  // plug-ins are told of it; skiff's own network does without
+  api::ObjectPtr pod;  // used only for CNI plugins
 };
 
 class PodNetwork {
@@ -43,13 +43,14 @@ class PodNetwork {
   // Whether pods can be attached; wait_ready() returns then.
   virtual bool ready() const noexcept = 0;
   virtual Task<Result<void>> wait_ready() = 0;
-  // What is waited for, for the Node's Ready condition.
+  // Returns the reason for not being ready, for the Node's Ready condition.
   virtual std::string why_not_ready() const = 0;
 
-  // Gives the sandbox's namespace an eth0 with addresses and routes, and brings lo up. One that is
-  // attached already keeps its addresses. conflict while another call for it is under way.
+  // Gives the sandbox's namespace an eth0 with addresses and routes, and brings lo up. An already
+  // attached sandbox keeps its addresses. Fails with conflict while another call for it is in
+  // progress.
   virtual Task<Result<PodAddress>> attach(Sandbox sandbox) = 0;
-  // Success when it was not attached.
+  // Succeeds if the sandbox is not attached.
   virtual Task<Result<void>> detach(std::string sandbox_id) = 0;
 };
 

@@ -1,17 +1,16 @@
-// NetworkPolicies in nftables, in a table of their own ("skiff-policy"): what pods of this node may
-// be sent, and may send. (networking.k8s.io/v1: pods, namespaces, blocks with exceptions, ports,
-// ranges and named ports, both directions, both families.)
+// Enforces NetworkPolicies for this node's pods in the nftables table "skiff-policy". Supports
+// networking.k8s.io/v1: pod and namespace selectors, IP blocks with exceptions, ports, port ranges
+// and named ports, ingress and egress, IPv4 and IPv6.
 //
-// A pod's rules are in force before its first packet: protect() returns when they are. Where the
-// kernel refuses them, pods do not start. Connections that stand stay when a policy changes.
-// Without nftables pods that a policy selects do not start, and all others do.
+// A pod's rules are installed before its first packet: protect() waits for them. If the kernel
+// rejects the rules, pods do not start. Established connections survive policy changes. Without
+// nftables, only pods that no policy selects can start.
 //
-// The node itself reaches its pods whatever the policies say, as probes must. The node's DNS server
-// counts as a pod of kube-system with the label k8s-app=kube-dns, so that policies which let pods
-// ask DNS do so here too.
+// Traffic from the node to its pods is always allowed, as probes require. The node's DNS server is
+// treated as a kube-system pod labeled k8s-app=kube-dns, so the usual policies that allow DNS work.
 //
-// A cluster without policies costs nothing: pods of other nodes are looked at from the first
-// policy on. Threading: belongs to the loop; netlink runs in env.blocking.
+// Pods of other nodes are watched only once a policy exists, so clusters without policies pay
+// nothing. Use only on the event loop; netlink runs in env.blocking.
 #pragma once
 
 #include <memory>
@@ -26,24 +25,23 @@ namespace skiff::network {
 
 struct PolicyOptions {
   std::string node_name;
-  std::vector<netlink::IpAddress> cluster_dns;  // where the node's DNS server answers
-  netlink::Ranges cluster_cidr;                 // says which families there are; empty: IPv4
+  std::vector<netlink::IpAddress> cluster_dns;  // addresses of the node's DNS server
+  netlink::Ranges cluster_cidr;                 // determines the IP families; empty: IPv4
   std::string table = "skiff-policy";           // one in each family
-  bool nftables = true;                         // false: the machine has none
+  bool nftables = true;                         // false if the host lacks nftables
 };
 
 class Policies {
  public:
-  // Takes its informers from the factory: before the factory's start().
+  // Gets informers, so construct before the factory's start().
   Policies(Env env, client::InformerFactory& informers, PolicyOptions options);
   ~Policies();
 
-  // Spawns what follows the policies; it ends when the group is cancelled. *this outlives the
-  // group.
+  // Spawns the sync task, which ends when the group is cancelled. *this must outlive the group.
   void start(TaskGroup& group);
 
-  // For a pod that was just given its addresses and has sent nothing yet. unavailable when its
-  // rules are not in force after ten seconds.
+  // Installs the rules for a pod that has just got its addresses and sent nothing yet. Fails with
+  // unavailable if they are not installed within ten seconds.
   Task<Result<void>> protect(client::ObjectPtr pod, std::vector<netlink::IpAddress> addresses);
 
  private:

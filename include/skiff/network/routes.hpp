@@ -1,18 +1,17 @@
-// Routes to the pods of other nodes: for each range of pod addresses that a Node has, one through
-// that node's own address of the same family where that is on a link of this machine. What cannot
-// be reached so goes through a VXLAN tunnel to one of the node's addresses (UDP port 8472), which
-// is made when it is first needed.
+// Routes to the pod CIDRs of other nodes. If a node's address of the same family is on-link, it is
+// the next hop. Otherwise traffic goes through a VXLAN tunnel (UDP port 8472), created on demand,
+// to one of the node's addresses.
 //
-// With WireGuard all of the cluster's range goes into one link (UDP port 51820) instead, whose
-// peers are the nodes that show a public key in an annotation. Packets for any other are dropped,
-// never sent in the clear. The private key is the kernel's alone: each boot has a new one.
+// With WireGuard, the whole cluster CIDR is routed to one link (UDP port 51820) instead. Its peers
+// are the nodes that publish a public key in an annotation. Packets for other nodes are dropped,
+// never sent unencrypted. The private key exists only in the kernel and changes on each boot.
 //
-// The routes carry a protocol number of their own (`ip route` shows "proto 83"): what others made
-// is never touched, and what a former run left is put right. They stay when skiff stops: pods go on
-// talking. One follows when a Node changes and when addresses or routes of the machine do, so one
-// that somebody removed, or that went with its link, comes back.
+// The routes have a dedicated protocol number ("proto 83" in `ip route`), so foreign routes are
+// never touched and those of an earlier run are reconciled. They remain when skiff stops, so pod
+// traffic continues. They are resynced when a Node or the host's addresses or routes change, which
+// restores deleted routes.
 //
-// Threading: belongs to the loop; netlink runs in env.blocking.
+// Use only on the event loop; netlink runs in env.blocking.
 #pragma once
 
 #include <cstdint>
@@ -30,24 +29,23 @@ inline constexpr const char* kKeyAnnotation = "skiff.io/wireguard-key";  // of N
 
 struct RouteOptions {
   std::string node_name;
-  std::string bridge = "skiff0";       // no node is behind it
+  std::string bridge = "skiff0";       // never used to reach a node
   std::string tunnel = "skiff-vxlan";  // at most 15 bytes
-  netlink::Ranges cluster_cidr;        // ranges outside of it are not believed; empty: all are
+  netlink::Ranges cluster_cidr;        // pod CIDRs outside it are ignored; empty: accept all
   bool wireguard = false;              // needs cluster_cidr
 };
 
 class Routes {
  public:
-  // Takes the nodes informer from the factory: before the factory's start(). `client` writes as
-  // this node, and outlives this.
+  // Gets the Node informer, so construct before the factory's start(). `client` has this node's
+  // identity and must outlive this object.
   Routes(Env env, client::Client& client, client::InformerFactory& informers, RouteOptions options);
   ~Routes();
 
-  // Makes the WireGuard link, if one is wanted: before the first pod starts. Errors say what the
-  // machine lacks.
+  // Creates the WireGuard link, if enabled. Call before the first pod starts. Errors name what the
+  // host lacks.
   Task<Result<void>> open();
-  // Spawns what follows Nodes and links; it ends when the group is cancelled. *this outlives the
-  // group.
+  // Spawns the sync tasks, which end when the group is cancelled. *this must outlive the group.
   void start(TaskGroup& group);
 
  private:

@@ -1,8 +1,8 @@
-// X.509 certificates (RFC 5280): skiff's own authority, what it issues, and how it is kept on disk.
+// X.509 certificates (RFC 5280): skiff's certificate authority (CA), issuance and storage on disk.
 //
-// Clocks may be wrong at boot (boards without a battery). So every certificate starts an hour
-// before it was made, a clock that stands before skiff itself was written is not believed when
-// validity is chosen, and checks may be given a time known to have passed (see plausible_time).
+// The clock may be wrong at boot on boards without a battery. Certificates are therefore backdated
+// by an hour, a clock that predates skiff is ignored when choosing the validity period, and checks
+// may use a time known to have passed (see plausible_time).
 #pragma once
 
 #include <memory>
@@ -22,7 +22,7 @@ struct KeyPair {
   std::string key_pem;
 };
 
-// Who a certificate speaks for. Kubernetes reads the common name as user and the organizations as
+// A certificate's subject. Kubernetes reads the common name as user and the organizations as
 // groups.
 struct Subject {
   std::string common_name;
@@ -30,7 +30,7 @@ struct Subject {
   bool operator==(const Subject&) const = default;
 };
 
-// Copies share.
+// A parsed certificate. Copies share the data.
 class Certificate {
  public:
   // The first certificate in `pem`.
@@ -49,7 +49,7 @@ class Certificate {
   std::string fingerprint() const;  // SHA-256 of the DER form, hex
   PublicKey public_key() const;
 
-  // When to replace it: two thirds through its life.
+  // Returns the renewal time: two thirds through the validity period.
   WallTime renew_at() const;
 
   struct Impl;
@@ -60,7 +60,7 @@ class Certificate {
   std::shared_ptr<const Impl> impl_;
 };
 
-// A PKCS#10 certificate signing request (RFC 2986) whose own signature is right.
+// A PKCS#10 certificate signing request (CSR, RFC 2986) with a verified self-signature.
 struct SigningRequest {
   Subject subject;
   std::vector<std::string> dns_names;
@@ -71,7 +71,7 @@ struct SigningRequest {
 
   static Result<SigningRequest> from_pem(std::string_view pem);
 };
-// What a node or user sends to have signed.
+// Creates a CSR for a node or user.
 std::string make_signing_request(const PrivateKey& key, const Subject& subject,
                                  const std::vector<std::string>& dns_names = {},
                                  const std::vector<std::string>& ip_addresses = {});
@@ -88,15 +88,14 @@ struct LeafOptions {
 // Signs certificates. Copies share the key.
 class CertificateAuthority {
  public:
-  // A self-signed authority with a new key.
+  // Creates a self-signed CA with a new key.
   static CertificateAuthority create(const Clock& clock, Random& random,
                                      std::string_view common_name,
                                      Duration lifetime = std::chrono::hours(24 * 3650));
-  // Refuses a certificate that is no authority or does not fit the key.
+  // Fails if the certificate is not a CA or does not match the key.
   static Result<CertificateAuthority> load(const KeyPair& pair);
-  // The authority kept as DIR/NAME.crt and .key; made and saved where there is none. A key whose
-  // certificate is missing is kept and gets a new certificate, with which all it has issued stays
-  // good. Blocking (files).
+  // Loads the CA from DIR/NAME.crt and .key, or creates and saves one. If only the certificate is
+  // missing, a new one is created for the existing key, so issued certificates stay valid. Blocks.
   static Result<CertificateAuthority> load_or_create(const Clock& clock, Random& random,
                                                      const std::string& directory,
                                                      const std::string& name,
@@ -105,10 +104,10 @@ class CertificateAuthority {
   const Certificate& certificate() const noexcept { return certificate_; }
   KeyPair key_pair() const;
 
-  // A certificate with a new key. It never outlives the authority. bad_request: an address that is
-  // none.
+  // Issues a certificate with a new key. It expires no later than the CA. Fails with bad_request on
+  // an invalid IP address.
   Result<KeyPair> issue(const Clock& clock, Random& random, const LeafOptions& options) const;
-  // A certificate for somebody else's key.
+  // Issues a certificate for an existing public key.
   Result<std::string> sign(const Clock& clock, Random& random, const PublicKey& key,
                            const LeafOptions& options) const;
 
@@ -122,13 +121,13 @@ class CertificateAuthority {
 };
 
 enum class Purpose : std::uint8_t { any, server, client };
-// Whether the first certificate in `chain_pem` leads to one of `ca_pem` at `when`.
-// Code::unauthorized and the reason if not.
+// Verifies that the first certificate in `chain_pem` chains to a CA in `ca_pem` at time `when`.
+// Fails with Code::unauthorized and the reason.
 Result<void> verify_chain(std::string_view chain_pem, std::string_view ca_pem, WallTime when,
                           Purpose purpose = Purpose::any);
 
-// The clock, unless it stands before a moment that is known to have passed: the start of a
-// certificate of our own (its not_before is an hour early already).
+// Returns `clock`, unless it is earlier than a time known to have passed: the start of one of our
+// own certificates (whose not_before is already backdated by an hour).
 inline WallTime plausible_time(WallTime clock, WallTime known_past) {
   return clock < known_past ? known_past : clock;
 }
@@ -136,9 +135,9 @@ inline WallTime plausible_time(WallTime clock, WallTime known_past) {
 // DIR/NAME.crt and DIR/NAME.key, each written atomically. Blocking.
 Result<void> save_key_pair(const std::string& directory, const std::string& name,
                            const KeyPair& pair);
-// Code::not_found when neither exists; Code::conflict when they are no pair (one is missing, or a
-// renewal was cut short between the two): have both made anew. Any other trouble says which file
-// and what to do.
+// Fails with Code::not_found if neither file exists. Fails with Code::conflict if they do not match
+// (one is missing, or a renewal was interrupted); the caller should regenerate both. Other errors
+// name the file and a remedy.
 Result<KeyPair> load_key_pair(const std::string& directory, const std::string& name);
 
 }  // namespace skiff::pki

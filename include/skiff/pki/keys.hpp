@@ -12,7 +12,7 @@
 
 namespace skiff::pki {
 
-// The public half of a key. Copies share.
+// A public key. Copies share the data.
 class PublicKey {
  public:
   // "-----BEGIN PUBLIC KEY-----" (SubjectPublicKeyInfo), or the key of a certificate.
@@ -36,7 +36,7 @@ class PublicKey {
   std::shared_ptr<const Impl> impl_;
 };
 
-// A P-256 private key. Copies share.
+// A P-256 private key. Copies share the data.
 class PrivateKey {
  public:
   // From `random`: the same seed gives the same key.
@@ -64,7 +64,7 @@ Result<std::string> base64url_decode(std::string_view text);
 std::string base64_encode(std::string_view bytes);
 Result<std::string> base64_decode(std::string_view text);
 
-// Takes the same time wherever the two differ: for tokens and passwords.
+// Constant-time comparison, for tokens and passwords.
 bool constant_time_equal(std::string_view a, std::string_view b) noexcept;
 
 // `bytes` random bytes as lower-case hex: bootstrap and static tokens.
@@ -77,10 +77,11 @@ std::string sign_token(const PrivateKey& key, std::string_view claims_json);
 struct VerifiedToken {
   std::string header_json;
   std::string claims_json;
-  std::string key_id;  // of the key that fits
+  std::string key_id;  // ID of the key that verified the token
 };
-// Checks the signature against each key, always as ES256 whatever the header says. What the claims
-// say (issuer, audience, times) is the caller's to check. Code::unauthorized when no key fits.
+// Verifies the signature against each key, always as ES256 regardless of the header. The caller
+// must validate the claims (issuer, audience, times). Fails with Code::unauthorized if no key
+// matches.
 Result<VerifiedToken> verify_token(std::string_view token, std::span<const PublicKey> keys);
 
 }  // namespace skiff::pki

@@ -1,7 +1,7 @@
-// Encryption at rest: values sealed with AES-256-GCM (NIST SP 800-38D) under one of several keys,
-// so that a key can be replaced while everything sealed with older ones stays readable.
+// Encryption at rest: values are encrypted with AES-256-GCM (NIST SP 800-38D) under one of several
+// keys, so that a key can be rotated while data encrypted with older keys stays readable.
 //
-// A sealed value is one envelope, version 1:
+// An encrypted value is one envelope, version 1:
 //
 //   byte 0        the version, 1
 //   bytes 1-8     the key's id: the first 8 bytes of SHA-256 over "skiff seal key\0" and the key
@@ -9,9 +9,9 @@
 //   then          the ciphertext, as long as the value
 //   last 16       the authentication tag
 //
-// Version, key id and the name under which the value is kept are authenticated with it, so a sealed
-// value moved to another name does not open. Random nonces of 96 bits are good for 2^32 values a
-// key: rotate before (four thousand million writes of Secrets).
+// Version, key id and the name under which the value is stored are authenticated with it, so a
+// value moved to another name fails to decrypt. Random nonces of 96 bits are safe for 2^32 values
+// per key: rotate before that (four billion writes of Secrets).
 #pragma once
 
 #include <cstdint>
@@ -26,34 +26,35 @@
 
 namespace skiff::pki {
 
-// The keys, newest first: the first seals, all of them open. Immutable, so any thread may use it;
-// copies share, and the keys are wiped from memory with the last copy.
+// The encryption keys, newest first. The first encrypts; all decrypt. Immutable and thread-safe.
+// Copies share the keys, which are wiped from memory when the last copy is destroyed.
 class SealKeys {
  public:
-  // One key a line, 32 bytes in base64 (what `openssl rand -base64 32` prints); blank lines and
-  // lines that begin with # count nothing. bad_request, naming the line but never what it holds.
+  // Parses one base64-encoded 32-byte key per line (as from `openssl rand -base64 32`), skipping
+  // blank lines and # comments. Fails with bad_request, giving the line number but never its
+  // content.
   static Result<SealKeys> parse(std::string_view text);
   // A single new key.
   static SealKeys generate(Random& random);
 
-  // What parse() reads.
+  // The inverse of parse().
   std::string to_text() const;
-  // A new key that seals from now on, before these.
+  // Returns these keys preceded by a new one, which becomes the encryption key.
   SealKeys with_new_key(Random& random) const;
-  // With the keys of `more` beside these: before them (so that their first seals) or after them. A
-  // key in both counts once, where `more` stands.
+  // Returns these keys merged with `more`, which goes in front (and so encrypts) if `first`, else
+  // at the end. A key in both takes its position from `more`.
   SealKeys with(const SealKeys& more, bool first) const;
   // The first `count` keys only; at least one stays.
   SealKeys keep(std::size_t count) const;
 
   std::size_t size() const noexcept;
-  // The keys' ids as 16 hexadecimal digits, in order. They say nothing about the keys.
+  // The keys' ids as 16 hexadecimal digits, in order. They reveal nothing about the keys.
   std::vector<std::string> ids() const;
 
   // `random` must be safe to use on the calling thread.
   std::string seal(Random& random, std::string_view name, std::string_view value) const;
-  // invalid: no envelope, or it was altered, or belongs to another name; not_found: no key here
-  // opens it (the message names the one that would).
+  // Decrypts a value. Fails with invalid if the envelope is malformed, modified or bound to another
+  // name, and with not_found, naming the key ID, if the key is missing.
   Result<std::string> open(std::string_view name, std::string_view sealed) const;
 
  private:
@@ -62,10 +63,10 @@ class SealKeys {
   std::shared_ptr<const Impl> impl_;
 };
 
-// What seal() adds to a value's length.
+// The number of bytes that seal() adds.
 inline constexpr std::size_t kSealOverhead = 1 + 8 + 12 + 16;
 
-// The id of the key that an envelope names; empty when it is none.
+// Returns the key ID of an envelope, or nullopt if the input is not an envelope.
 std::optional<std::string> sealed_with(std::string_view sealed);
 
 }  // namespace skiff::pki

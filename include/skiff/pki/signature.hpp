@@ -1,4 +1,4 @@
-// Signatures of tokens that others have issued (RFC 7518, section 3), checked by OpenSSL.
+// Verifies signatures of externally issued tokens (RFC 7518 section 3) with OpenSSL.
 #pragma once
 
 #include <memory>
@@ -8,10 +8,10 @@
 
 namespace skiff::pki {
 
-// The algorithms that are known: RS256 to RS512, PS256 to PS512, ES256 to ES512.
+// Returns true for the supported algorithms: RS256 to RS512, PS256 to PS512, ES256 to ES512.
 bool is_signing_algorithm(std::string_view name) noexcept;
 
-// A public key out of a JSON Web Key. Copies share.
+// A public key from a JSON Web Key. Copies share the data.
 class VerificationKey {
  public:
   // Numbers are big-endian bytes. RSA keys have 2048 to 16384 bits.
@@ -19,8 +19,8 @@ class VerificationKey {
   // `curve`: P-256, P-384 or P-521. The point has to lie on it.
   static Result<VerificationKey> ec(std::string_view curve, std::string_view x, std::string_view y);
 
-  // Whether `signature`, as tokens carry it, is this key's for `message`. False for an algorithm
-  // that is not for keys of this kind, too.
+  // Returns true if `signature` (in JWS form) is valid for `message`. Returns false if the
+  // algorithm does not match the key type.
   bool verifies(std::string_view algorithm, std::string_view message,
                 std::string_view signature) const;
 

@@ -1,10 +1,11 @@
-// The service proxy: Services and EndpointSlices become nftables maps.
+// The service proxy (upstream: kube-proxy): Services and EndpointSlices become nftables maps.
 //
-// One table in each family ("skiff-proxy"). A map per kind of front (address, node port) leads from
-// protocol and port to a pool of endpoints and its size. One chain per size, shared by all
-// services, draws a number below it and finds address and port in the endpoints map. So services
-// come, go and change by elements alone, and a change costs the same whatever the number of
-// services, on the wire and in the kernel. All changes of one loop turn are one transaction.
+// One table in each family ("skiff-proxy"). A map per kind of frontend (address, node port) leads
+// from protocol and port to a pool of endpoints and its size. One chain per size, shared by all
+// services, picks a random index and finds address and port in the endpoints map. Adding, removing
+// or changing a service therefore only updates map elements, and a change costs the same whatever
+// the number of services, on the wire and in the kernel. All changes of one event loop iteration
+// are one transaction.
 //
 // Semantics per Kubernetes v1.36 services: ClusterIP, NodePort, external IPs, load-balancer
 // addresses with source ranges, session affinity ClientIP, internal and external traffic policy
@@ -12,14 +13,14 @@
 // Connections to a service without endpoints are refused; with none on this node under policy
 // Local, dropped. Flow of the nftables mode: KEP-3866.
 //
-// At start the table is rebuilt whole in one transaction that replaces what a former run left:
-// traffic sees either the old or the new rules. The table stays when skiff stops. A refused
+// At start the table is rebuilt whole in one transaction that replaces the table of an earlier run:
+// traffic sees either the old or the new rules. The table stays when skiff stops. A rejected
 // transaction is followed by a rebuild, with back-off.
 //
-// Where the kernel has no nftables, or skiff no right to them, skiff's own loop leads clients to
-// the same endpoints (Options::userspace; src/proxy/userspace/balancer.hpp says what differs then).
+// If nftables is unavailable or not permitted, a userspace proxy forwards connections to the same
+// endpoints (Options::userspace; src/proxy/userspace/balancer.hpp lists the differences).
 //
-// Threading: belongs to the loop; netlink runs in env.blocking.
+// Use only on the event loop; netlink runs in env.blocking.
 #pragma once
 
 #include <cstdint>
@@ -35,16 +36,16 @@ namespace skiff::proxy {
 
 struct Options {
   std::string node_name;
-  std::string zone;  // of this node, until its Node says so (topology.kubernetes.io/zone)
-  // Traffic to cluster IPs from elsewhere is masqueraded. Says which families there are; empty:
-  // IPv4 alone, and nothing is masqueraded.
+  std::string zone;  // initial value, until read from the Node (topology.kubernetes.io/zone)
+  // Traffic to cluster IPs from outside these CIDRs is masqueraded. Also determines the IP
+  // families. Empty: IPv4 only, without masquerading.
   netlink::Ranges cluster_cidr;
   std::string table = "skiff-proxy";
-  // Node ports answer on 127.0.0.1 too (not on ::1, which no kernel lets out). Sets
-  // net.ipv4.conf.all.route_localnet and drops packets for 127.0.0.0/8 that come in from any other
-  // link, so nothing else gains a way in.
+  // Serves node ports on 127.0.0.1 too (not on ::1, which the kernel never routes out). Sets
+  // net.ipv4.conf.all.route_localnet, and drops packets for 127.0.0.0/8 from other links so that
+  // nothing else is exposed.
   bool localhost_node_ports = true;
-  bool userspace = false;  // without nftables; a table of a former run goes
+  bool userspace = false;  // proxy without nftables; deletes an earlier run's table
 };
 
 struct Statistics {
@@ -59,7 +60,7 @@ struct Statistics {
 
 class Proxy {
  public:
-  // Takes the services and endpointslices informers from the factory: before the factory's start().
+  // Gets the Service and EndpointSlice informers, so construct before the factory's start().
   Proxy(Env env, client::InformerFactory& informers, Options options);
   ~Proxy();
 
@@ -69,7 +70,7 @@ class Proxy {
   Task<void> wait_idle();
 
   const Statistics& statistics() const noexcept;
-  // The last transaction's refusal; empty while all is well.
+  // Returns the last transaction's error, or "" if it succeeded.
   const std::string& trouble() const noexcept;
 
  private:
@@ -77,8 +78,8 @@ class Proxy {
   std::unique_ptr<State> state_;
 };
 
-// Whether this kernel can carry services, which otherwise need Options::userspace; the error says
-// what is missing and what to do.
+// Checks that the kernel supports the nftables mode; otherwise use Options::userspace. The error
+// gives the cause and a remedy.
 Result<void> check();
 
 }  // namespace skiff::proxy

@@ -1,6 +1,6 @@
-// Raft's network over the servers' normal HTTPS ports: POSTs of batched binary frames to
-// /skiff/raft/v1, one at a time to each peer over a kept connection; what arrives meanwhile goes
-// with the next. Both ends show certificates of the cluster's own authority.
+// The Raft transport over the servers' HTTPS ports. Batches of binary frames are POSTed to
+// /skiff/raft/v1 on a persistent connection, one request per peer at a time; frames queued
+// meanwhile form the next batch. Uses mutual TLS with the cluster CA.
 #pragma once
 
 #include <memory>
@@ -16,24 +16,25 @@ namespace skiff::raft {
 inline constexpr std::string_view kRaftPath = "/skiff/raft/v1";
 
 struct HttpNetworkOptions {
-  // The cluster's authority, and this server's certificate with its key.
+  // The cluster CA, and this server's certificate and key.
   http::TlsClientOptions tls;
   // A peer's client certificate must carry this organization.
   std::string organization = "skiff:servers";
-  std::size_t max_queue_bytes = 64U << 20U;    // to one peer; beyond, send() says false
-  std::size_t max_post_bytes = 1U << 20U;      // a larger frame travels in parts
+  std::size_t max_queue_bytes = 64U << 20U;    // per peer; send() returns false when full
+  std::size_t max_post_bytes = 1U << 20U;      // larger frames are split
   std::size_t max_frame_bytes = 16U << 20U;    // larger ones are refused at both ends
   Duration timeout = std::chrono::seconds(5);  // of one POST
 };
 
 class HttpNetwork : public Network {
  public:
-  // For requests below kRaftPath; everything else is refused with 404, strangers with 403, garbage
-  // with 400: each with one sentence, and a line in the log at most every ten seconds a peer.
+  // Returns the handler for paths below kRaftPath. It responds with a one-sentence error to other
+  // paths (404), unauthorized peers (403) and malformed input (400), and logs these at most once
+  // per peer every ten seconds.
   virtual http::Handler& handler() = 0;
   // Renewed certificates, for connections made from now on.
   virtual Result<void> set_tls(http::TlsClientOptions tls) = 0;
-  // Ends what is under way. Before destruction.
+  // Cancels requests in progress. Call before destruction.
   virtual Task<void> stop() = 0;
 };
 

@@ -1,9 +1,8 @@
-// Admission: who else has a say in a write, between what the caller wants and what is committed
-// ("Admission Control in Kubernetes"). The registry asks; the API server answers, from the rules of
-// RBAC and by webhooks and policies.
+// The admission control interface ("Admission Control in Kubernetes"). The registry calls it before
+// committing a write; the API server implements it with RBAC, webhooks and admission policies.
 //
-// Everything runs on the registry's executor, once for every attempt of a write: another writer may
-// have changed what the first answer was about.
+// All calls run on the registry's executor and are repeated for each attempt of a write, because a
+// concurrent writer may have changed the object.
 #pragma once
 
 #include "skiff/registry/registry.hpp"
@@ -15,14 +14,14 @@ enum class Operation : std::uint8_t { create, update, remove, connect };
 // One write, as admission sees it. Everything it points to outlives the call it is passed to.
 struct AdmissionRequest {
   Operation operation = Operation::update;
-  const Target* target = nullptr;           // as asked for; the name of a new object is in `object`
-  const api::Resource* resource = nullptr;  // the kind that `object` and `old` are documents of
+  const Target* target = nullptr;           // as requested; a new object's name is in `object`
+  const api::Resource* resource = nullptr;  // the kind of `object` and `old`
   const WriteContext* context = nullptr;
-  Value* object = nullptr;                        // what is to be there afterwards; null on remove
-  const Value* old = nullptr;                     // what is there now; null on create
-  ObjectPtr before;                               // keeps `old`
-  const DeleteOptions* delete_options = nullptr;  // of a remove
-  // Lets the built-in plug-ins see `object` again, after others have changed it; may be empty.
+  Value* object = nullptr;                        // the new object; null on remove
+  const Value* old = nullptr;                     // the existing object; null on create
+  ObjectPtr before;                               // keeps `old` alive
+  const DeleteOptions* delete_options = nullptr;  // set on remove
+  // Reinvokes the built-in plugins after `object` has been mutated; may be empty.
   std::function<Result<void>()> readmit;
 
   const std::string& name() const {
@@ -36,24 +35,24 @@ class Admission {
  public:
   virtual ~Admission() = default;
 
-  // Whether `user` may do this at all; `verb` is one of the API's ("get", "deletecollection", ...).
-  // Asked for whoever speaks in the server's process (DirectClient); a request that came by HTTP
-  // was asked about when it arrived.
+  // Authorizes `user` for an API verb ("get", "deletecollection", ...). Called for in-process
+  // clients (DirectClient); HTTP requests were already authorized on arrival.
   virtual Result<void> authorize(const User& user, std::string_view verb, const Target& target,
                                  const ListOptions& options) = 0;
 
-  // Whether the caller may make this of the object. Decided from memory, for every write that
-  // changes something, with the document as it will be committed.
+  // Checks that the caller may make this change. Runs in memory for every write that is not a
+  // no-op, on the final document.
   virtual Result<void> permit(const AdmissionRequest& request) = 0;
 
-  // Whether somebody has to be asked about such a write: only then are the two below called.
+  // Returns true if dynamic admission applies to such a write. mutate() and validate() are called
+  // only then.
   virtual bool asks(Operation operation, const Target& target) = 0;
   // May change request.object, and leaves it decoded and defaulted.
   virtual Task<Result<void>> mutate(AdmissionRequest request) = 0;
-  // The same documents in the version `to`, by the webhook that the kind's definition names.
+  // Converts documents to the version `to` with the CRD's conversion webhook.
   virtual Task<Result<std::vector<Value>>> convert(api::ResourcePtr to,
                                                    std::vector<Value> documents) = 0;
-  // Sees the finished document, after every check of the registry's own, and may refuse it.
+  // Runs validating admission on the final document, after the registry's own validation.
   virtual Task<Result<void>> validate(AdmissionRequest request) = 0;
 };
 

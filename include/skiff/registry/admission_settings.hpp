@@ -1,8 +1,7 @@
-// Which admission plug-ins take part in writes, and what an AdmissionConfiguration says of them.
+// The enabled admission plugins and their settings from an AdmissionConfiguration.
 //
-// Names and defaults are those of kube-apiserver v1.36 ("Admission Control in Kubernetes"), but
-// that NodeRestriction is on, as published installations have it. Made at start and then only read:
-// any thread.
+// Names and defaults match kube-apiserver v1.36 ("Admission Control in Kubernetes"), except that
+// NodeRestriction is enabled, as in common installations. Immutable after startup, so thread-safe.
 #pragma once
 
 #include <bitset>
@@ -57,13 +56,14 @@ enum class Plugin : std::uint8_t {
   count_,
 };
 
-// One bucket of tokens for everybody, or one for each namespace, user, or source and object.
+// An EventRateLimit: one token bucket for the server, or one per namespace, user, or source and
+// object.
 struct EventLimit {
   enum class Type : std::uint8_t { server, per_namespace, per_user, per_source_and_object };
   Type type = Type::server;
   double per_second = 0;
   double burst = 0;
-  std::size_t buckets = 4096;  // remembered at most; the longest unused is forgotten
+  std::size_t buckets = 4096;  // LRU cache size
 };
 
 struct AdmissionSettings {
@@ -72,26 +72,27 @@ struct AdmissionSettings {
 
   std::bitset<static_cast<std::size_t>(Plugin::count_)> plugins;
 
-  // PodSecurity: what namespaces without labels ask for, and who is not asked at all.
+  // PodSecurity: the defaults for unlabeled namespaces, and the exemptions.
   api::pod_security::Policies pod_security;
   std::vector<std::string> exempt_users;
   std::vector<std::string> exempt_namespaces;
   std::vector<std::string> exempt_runtime_classes;
 
-  // PodNodeSelector: `a=b,c=d` by namespace. The pods of one may have no other selector; those of
-  // namespaces without an annotation get that of "clusterDefaultNodeSelector".
+  // PodNodeSelector: the allowed selector (`a=b,c=d`) per namespace. Pods in namespaces without an
+  // annotation get the "clusterDefaultNodeSelector" entry.
   std::map<std::string, std::string, std::less<>> node_selectors;
 
   // PodTolerationRestriction, for namespaces without annotations: arrays of Tolerations.
   api::Value default_tolerations;
-  api::Value allowed_tolerations;  // empty: every one
+  api::Value allowed_tolerations;  // empty allows all
 
   std::vector<EventLimit> event_limits;  // EventRateLimit
 };
 
-// What --enable- and --disable-admission-plugins and --admission-control-config-file say.
-// `configuration`: an AdmissionConfiguration (apiserver.config.k8s.io/v1) whose plug-ins have their
-// `configuration` in place, or null. bad_request: what is wrong with it.
+// Builds the settings from --enable-admission-plugins, --disable-admission-plugins and
+// --admission-control-config-file. `configuration` is null or an AdmissionConfiguration
+// (apiserver.config.k8s.io/v1) with each plugin's `configuration` inline. Fails with bad_request if
+// invalid.
 Result<AdmissionSettings> admission_settings(const std::vector<std::string>& enable,
                                              const std::vector<std::string>& disable,
                                              const api::Value& configuration);

@@ -1,8 +1,7 @@
-// Every kind that is served now: the built-in ones, and those that CustomResourceDefinitions add
-// and take away while the server runs. Whoever looks sees all definitions that this server has
-// seen: a definition counts from the write that establishes it.
+// The currently served kinds: built-in ones and those defined by CRDs. Lookups reflect every CRD
+// that this server has seen, starting with the write that establishes it.
 //
-// Belongs to the loop. Entries live as long as somebody holds their ResourcePtr.
+// Use only on the event loop. An entry stays valid while a ResourcePtr refers to it.
 #pragma once
 
 #include <cstdint>
@@ -21,18 +20,18 @@ class Catalog {
  public:
   explicit Catalog(store::Store& store) : store_(store) {}
 
-  // As served; empty when there is none.
+  // Looks up a served version. Returns an empty pointer if there is none.
   api::ResourcePtr find(std::string_view group, std::string_view version, std::string_view plural);
   api::ResourcePtr find_kind(std::string_view group, std::string_view version,
                              std::string_view kind);
-  // By group and plural, in the version objects are stored in.
+  // Looks up the storage version.
   api::ResourcePtr stored(std::string_view group, std::string_view plural);
   // The other versions and groups in which the same objects are served.
   std::vector<api::ResourcePtr> same_objects(const api::Resource& resource);
   // Built-in kinds first, in discovery's order; custom ones by group.
   std::vector<api::ResourcePtr> all();
   std::vector<api::ResourcePtr> custom();
-  // Counts changes: what was made of all() is good as long as this stays.
+  // Increases on every change. Data derived from all() is valid while it stays the same.
   std::uint64_t generation();
 
  private:

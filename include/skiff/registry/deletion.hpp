@@ -1,11 +1,11 @@
-// What a DELETE answers with.
+// The form of a DELETE response.
 #pragma once
 
 #include "skiff/api/schema.hpp"
 
 namespace skiff::registry {
 
-// Whether it is the object that goes; for all other kinds it is a Status.
+// Returns true if DELETE responds with the deleted object rather than a Status.
 bool answers_with_object(const api::Resource& resource);
 
 }  // namespace skiff::registry

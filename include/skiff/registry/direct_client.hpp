@@ -1,6 +1,6 @@
-// client::Client in process: no HTTP, no copies, no encoding. Reads hand out the objects every
-// other reader shares; a batch is one commit. Whoever speaks through it has an identity and the
-// rights of that, as if the request had come from another machine.
+// The in-process client::Client, without HTTP, copying or encoding. Reads return shared objects,
+// and a batch is one commit. Each client has a user identity and is authorized like a remote
+// caller.
 #pragma once
 
 #include "skiff/client/client.hpp"
@@ -10,8 +10,8 @@ namespace skiff::registry {
 
 class DirectClient final : public client::Client {
  public:
-  // `registry` outlives this. Everything is allowed to members of system:masters, and to everybody
-  // as long as the registry has nobody to ask (Registry::set_admission).
+  // `registry` must outlive the client. Members of system:masters may do everything, as may any
+  // user until Registry::set_admission is called.
   DirectClient(Registry& registry, User user);
 
   Task<Result<ObjectPtr>> get(client::Ref ref) override;
@@ -35,10 +35,10 @@ class DirectClient final : public client::Client {
   UserPtr user_;
 };
 
-// Who the parts of the server are.
+// Identities of the server's components.
 User component_user(std::string name);             // "system:kube-scheduler"
 User node_user(const std::string& node_name);      // system:node:NAME
 User controller_user(const std::string& account);  // a service account of kube-system
-User master_user(std::string name);                // of system:masters, who may do everything
+User master_user(std::string name);                // a member of system:masters
 
 }  // namespace skiff::registry

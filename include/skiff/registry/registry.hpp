@@ -1,15 +1,15 @@
-// The one road of every write, and the reads beside it: between the API's callers (the HTTP server,
-// DirectClient) and the store.
+// The registry: the single read and write path between API callers (the HTTP server, DirectClient)
+// and the store.
 //
 // A write is drafted (resolved, patched, decoded, defaulted), admitted, finished (validated,
-// encoded) and committed with compare-and-swap. Unless admission has to ask somebody, all of that
-// but the commit happens in memory in one turn of the loop: writes to one object queue behind each
-// other, so what a write was computed from is what it replaces. A lost race starts from the draft
-// again. Reads hand out the stored bytes; nothing is parsed unless the served version differs from
-// the stored one.
+// encoded) and committed with compare-and-swap. Unless dynamic admission applies, everything before
+// the commit runs in memory in one event loop iteration. Writes to one object are serialized, so
+// each replaces the version it was computed from. A failed compare-and-swap restarts from the
+// draft. Reads return the stored bytes, without parsing unless the served version differs from the
+// storage version.
 //
-// Semantics follow "API Concepts" and "API Conventions" of the Kubernetes documentation; errors are
-// worded as upstream words them. Everything runs on env.executor.
+// Semantics follow "API Concepts" and "API Conventions" in the Kubernetes documentation, and error
+// messages match upstream. Everything runs on env.executor.
 #pragma once
 
 #include <cstdint>
@@ -36,7 +36,7 @@ using api::Value;
 using store::ItemPtr;
 using store::Revision;
 
-// Who asks (authentication.k8s.io UserInfo).
+// The requesting user (authentication.k8s.io UserInfo).
 struct User {
   std::string name;
   std::string uid;
@@ -46,8 +46,8 @@ struct User {
 
 using UserPtr = std::shared_ptr<const User>;
 
-// What is asked for. `resource` is the resource as served: its group and version decide the form of
-// what is returned.
+// The target of a request. `resource` is the served resource, whose group and version determine the
+// form of the result.
 struct Target {
   api::ResourcePtr resource;
   std::string ns;           // "" for cluster-scoped resources, or all namespaces in list and watch
@@ -60,24 +60,25 @@ enum class FieldValidation : std::uint8_t { ignore, warn, strict };
 using AuditAnnotations = std::map<std::string, std::string>;
 
 struct WriteContext {
-  UserPtr user;  // null: nobody
-  // What the user writes with: the field manager, "" if not known. History shows both.
+  UserPtr user;  // may be null
+  // The field manager, or "" if unknown. History records it with the user.
   std::string manager;
   bool dry_run = false;
-  bool force = false;  // an apply takes over what others own
+  bool force = false;  // server-side apply: take ownership of conflicting fields
   FieldValidation field_validation = FieldValidation::ignore;
-  // Complaints of whoever parsed the body (`duplicate field "spec.paused"`): refused or warned of
-  // as unknown fields are.
+  // Duplicates found while parsing the body (`duplicate field "spec.paused"`). They cause an error
+  // or warning, like unknown fields.
   std::vector<std::string> duplicate_fields;
   // Where warnings for the client go (HTTP header Warning); may be null. Must outlive the call.
   std::vector<std::string>* warnings = nullptr;
-  // Likewise, what admission adds to the request's audit event; null where there is none.
+  // Receives audit annotations from admission; null if the request is not audited. Must outlive the
+  // call.
   AuditAnnotations* audit = nullptr;
 
   void warn(std::string message) const {
     if (warnings) warnings->push_back(std::move(message));
   }
-  // The first value of a key stays.
+  // Adds an audit annotation. The first value for a key wins.
   void annotate(std::string key, std::string value) const {
     if (audit) audit->emplace(std::move(key), std::move(value));
   }
@@ -88,10 +89,10 @@ Result<DeleteOptions> parse_delete_options(const Value& document);
 
 // A committed (or, on a dry run, merely computed) write.
 struct Written {
-  ItemPtr item;          // in the served version; of a removed object its last state
-  bool created = false;  // PUT and POST answer 201
-  bool removed = false;  // the object is gone, not merely marked
-  bool brief = false;    // DELETE answers with a Status about the object, not with the object
+  ItemPtr item;          // in the served version; the last state if removed
+  bool created = false;  // PUT and POST respond with 201
+  bool removed = false;  // deleted, not just marked for deletion
+  bool brief = false;    // DELETE responds with a Status instead of the object
 };
 
 struct Listing {
@@ -101,33 +102,33 @@ struct Listing {
   std::optional<std::int64_t> remaining;
 };
 
-// One change of one object, as history tells it.
+// One entry in an object's history.
 struct Change {
   enum class Verb : std::uint8_t {
     created,
     modified,
     deleted,
-    kept,  // it was there before everything that is kept of history, and has not changed since
+    kept,  // unchanged since before the retained history begins
   };
   Verb verb = Verb::modified;
   Revision revision = 0;
   WallTime time{};     // zero when not known
   std::string author;  // "USER/FIELD-MANAGER" or "USER"; "" when not known
   api::ResourcePtr resource;
-  ItemPtr item;      // after the change; of a deleted object its last state
-  ItemPtr previous;  // before it; null for created, and when it is no longer kept
+  ItemPtr item;      // state after the change; the last state if deleted
+  ItemPtr previous;  // state before it; null if created or already compacted
 };
 
 struct HistoryOptions {
-  std::size_t limit = 0;  // only the newest so many; 0: all
-  Revision after = 0;     // changes after this revision; below the oldest that is kept: from there
+  std::size_t limit = 0;  // return only this many of the newest changes; 0: all
+  Revision after = 0;     // exclusive start revision, clamped to the retained history
   Revision until = 0;     // 0: now
 };
 
 struct History {
   std::vector<Change> changes;  // oldest first
-  Revision revision = 0;        // newest of the store
-  Revision compacted = 0;       // changes up to this one are no longer told
+  Revision revision = 0;        // the store's current revision
+  Revision compacted = 0;       // changes up to this revision are compacted
 };
 
 struct WatchEvent {
@@ -136,18 +137,21 @@ struct WatchEvent {
   ItemPtr item;  // in the served version
 };
 
-// A filtered watch: objects that begin or cease to match a selector appear and vanish.
+// A filtered watch. Objects that start or stop matching a selector are reported as added or
+// deleted.
 class Watcher {
  public:
   virtual ~Watcher() = default;
-  // At least one event, oldest first. expired: list again; the watch is over. Throws
-  // operation_aborted when the waiting task is cancelled; the watcher stays usable then.
+  // Returns at least one event, oldest first. The error expired ends the watch, and the caller must
+  // relist. Throws operation_aborted when the waiting task is cancelled; the watcher stays usable
+  // then.
   virtual Task<Result<std::vector<WatchEvent>>> next() = 0;
-  // A bookmark for now, or null when the client knows as much already (or asked for none).
+  // Returns a bookmark for the current revision, or null if the client is up to date or did not
+  // request bookmarks.
   virtual ItemPtr bookmark() = 0;
 };
 
-// What is asked of the token issuer for serviceaccounts/token and the kubelet's projected volumes.
+// The input of the token issuer for serviceaccounts/token and the kubelet's projected volumes.
 struct ServiceAccountClaims {
   std::string ns;
   std::string name;
@@ -155,7 +159,7 @@ struct ServiceAccountClaims {
   std::string bound_kind;  // "Pod", "Secret", "Node" or ""
   std::string bound_name;
   std::string bound_uid;
-  std::string node_name;  // of a bound pod that is scheduled; "" otherwise
+  std::string node_name;  // set if bound to a scheduled pod
   std::string node_uid;
   std::vector<std::string> audiences;  // empty: the issuer's own
   std::int64_t expiration_seconds = 3600;
@@ -177,15 +181,17 @@ struct Options {
   std::string service_cidr = "10.96.0.0/16";  // one, or an IPv4 and an IPv6 range with a comma
   int node_port_min = 30000;
   int node_port_max = 32767;
-  // Where default/kubernetes leads; no Endpoints are written for an empty or loopback address.
+  // The endpoint of the Service default/kubernetes; no Endpoints are written for an empty or
+  // loopback address.
   std::string advertise_address;
   int advertise_port = 6443;
   Duration event_ttl = std::chrono::hours(1);
-  // Other servers write to the same store: what this process remembers (addresses, ports) is only a
-  // hint, and what must be unique is settled in the store.
+  // True if other servers write to the same store. In-memory allocations (addresses, ports) are
+  // then only hints, and the store enforces uniqueness.
   bool shared = false;
-  TokenIssuer* tokens = nullptr;  // serviceaccounts/token answers 404 without one; outlives this
-  std::shared_ptr<const AdmissionSettings> admission;  // null: the plug-ins that upstream has on
+  // If null, serviceaccounts/token returns 404; must outlive the registry.
+  TokenIssuer* tokens = nullptr;
+  std::shared_ptr<const AdmissionSettings> admission;  // null: the default plugins
 };
 
 class Admission;  // admission.hpp
@@ -197,12 +203,12 @@ class Registry {
   Registry(const Registry&) = delete;
   Registry& operator=(const Registry&) = delete;
 
-  // Rebuilds the address and port allocators, writes what every cluster has (namespaces, the
+  // Rebuilds the address and port allocators, writes the bootstrap objects (namespaces, the
   // kubernetes Service, priority classes, RBAC defaults) in one commit, and spawns event expiry in
-  // `group`. Where the store is shared and nobody decides yet, they are written later. Call once,
-  // before anything else; `group` is joined before this dies.
+  // `group`. If the store is shared and has no leader yet, they are written later. Call once,
+  // before anything else; `group` must be joined before this object is destroyed.
   Task<Result<void>> start(TaskGroup& group);
-  // Who is asked about writes from now on; null: nobody. Must outlive the registry's last write.
+  // Sets the admission implementation, or null for none. It must outlive the registry's last write.
   void set_admission(Admission* admission) noexcept;
   Admission* admission() const noexcept;
 
@@ -212,36 +218,38 @@ class Registry {
   Task<Result<Written>> patch(Target target, api::PatchType type, Value patch,
                               WriteContext context);
   Task<Result<Written>> remove(Target target, DeleteOptions options, WriteContext context);
-  // Deletes what the selectors match; returns what was there.
+  // Deletes the objects that match the selectors and returns them.
   Task<Result<Listing>> remove_collection(Target target, ListOptions which, DeleteOptions options,
                                           WriteContext context);
 
-  // Many writes, each with its own verdict, made durable together. An object that is written twice
-  // is written in order.
+  // A batch of writes is committed together, each with its own result. Writes to the same object
+  // keep their order.
   struct Write : api::WriteRequest {
     Target target;
   };
   Task<std::vector<Result<Written>>> batch(std::vector<Write> writes, WriteContext context);
 
-  // Reads. A continue token that has expired is refused with a cause "Continue", whose message is
-  // a token that leads on without consistency.
+  // Reads. An expired continue token fails with a cause "Continue", whose message is a token for
+  // continuing the list inconsistently.
   Result<ItemPtr> get(const Target& target, const ListOptions& options = {}) const;
   Result<Listing> list(const Target& target, const ListOptions& options) const;
   Result<std::unique_ptr<Watcher>> watch(const Target& target, const ListOptions& options);
 
   // The same, but linearizable where the API promises it (catch_up() first), and at any revision
-  // that the log retains, not only at those in memory. GET knows resourceVersionMatch=Exact here.
+  // that the log retains, not only at those in memory. GET supports resourceVersionMatch=Exact
+  // here.
   Task<Result<ItemPtr>> fetch(Target target, ListOptions options,
                               std::vector<std::string>* warnings = nullptr);
   Task<Result<Listing>> fetch_list(Target target, ListOptions options,
                                    std::vector<std::string>* warnings = nullptr);
-  // What comes before a read asked for with `resource_version`: waits until this server shows what
-  // was acknowledged anywhere, unless an older state will do ("0", or one that is here already).
-  // Free on a single server. Without a quorum the read may go on: `warnings` (may be null) is told.
+  // The read barrier: waits until this server reflects every write acknowledged by any server,
+  // unless `resource_version` permits an older state ("0", or a revision already present). Free on
+  // a single server. Without quorum, the read may proceed and a warning is added to `warnings` (may
+  // be null).
   Task<Result<void>> catch_up(std::string resource_version, std::vector<std::string>* warnings);
 
-  // Who changed what and when, of one object (target.name), of a kind, or (no target.resource) of
-  // everything in target.ns but volatile kinds.
+  // Returns the change history of one object (target.name), one kind or, without target.resource,
+  // all non-volatile kinds in target.ns.
   Task<Result<History>> history(Target target, HistoryOptions options);
 
   // Every kind that is served now.
@@ -261,7 +269,7 @@ ObjectPtr object_of(const ItemPtr& item);
 // Turns a document of `from` into one of `to`, another version of the same kind.
 void convert(const api::Resource& from, const api::Resource& to, Value& doc);
 
-// `deployments.apps "web" not found` and its kin.
+// Standard errors, such as `deployments.apps "web" not found`.
 Error not_found_error(const api::Resource& resource, std::string_view name);
 
 }  // namespace skiff::registry

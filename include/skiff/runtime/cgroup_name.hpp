@@ -1,4 +1,4 @@
-// What the control groups of a node's pods are called below their parent.
+// The name of the top-level cgroup of a node's pods.
 #pragma once
 
 #include <string>
@@ -6,7 +6,7 @@
 
 namespace skiff::runtime {
 
-// "skiff"; with another state directory than /run/skiff a suffix keeps several apart.
+// Returns "skiff", with a per-instance suffix if the state directory is not /run/skiff.
 std::string cgroup_name(std::string_view state_dir);
 
 }  // namespace skiff::runtime

@@ -1,5 +1,5 @@
-// Who turns an OCI bundle into a process. The built-in executor needs no other program; the
-// interface is where an OCI runtime on disk could take its place per RuntimeClass.
+// An executor turns an OCI bundle into a process. The built-in executor needs no other program; an
+// external OCI runtime can replace it per RuntimeClass.
 //
 // An OciExecutor starts nothing itself: it compiles a bundle into a LaunchPlan, a list of steps
 // that the pod's shim carries out in the container's first process. So the shim stays small, and
@@ -23,7 +23,7 @@ namespace skiff::runtime {
 // What the shim needs to fork a process and what that process does before it executes its program.
 struct LaunchPlan {
   std::uint64_t clone_flags = 0;  // CLONE_NEW*
-  std::string cgroup_directory;   // v2: where the process is born
+  std::string cgroup_directory;   // the v2 cgroup in which the process starts
   std::string pid_namespace;      // joined before the fork; "" for none
   std::string steps;              // encoded (src/runtime/steps.hpp)
   bool tty = false;
@@ -35,36 +35,39 @@ struct RootSource {
   std::vector<std::string> lower_dirs;  // lowest first; empty: `path` is used as it is
   std::string upper_dir;
   std::string work_dir;
-  std::string label;  // SELinux's, of every file; "": none
+  std::string label;  // SELinux label for all files; "": none
 };
 
-// What the bundle does not say.
+// Launch parameters that are not part of the bundle.
 struct LaunchContext {
   std::string container_id;
   std::string bundle;  // directory with config.json
   RootSource root;
   sys::CgroupEntry cgroup;
   std::vector<std::pair<std::string, std::string>> cgroup_directories;  // for /sys/fs/cgroup
-  // Every hierarchy by the name containers know it by, and where it is mounted.
+  // Each cgroup hierarchy's name inside containers, and its mount point.
   std::vector<std::pair<std::string, std::string>> cgroup_mounts;
-  std::vector<std::string> canonical_sources;  // of binds: no symlink may have come into them
-  bool borrow_devices = false;  // none can be made in this user namespace: the node's are lent
-  bool one_user = false;        // of all users and groups only number 0 exists here
+  // Bind mount sources that must still be free of symlinks.
+  std::vector<std::string> canonical_sources;
+  // bind-mount the node's devices, since this user namespace forbids mknod.
+  bool borrow_devices = false;
+  bool one_user = false;        // only UID and GID 0 are mapped
 };
 
 class OciExecutor {
  public:
   virtual ~OciExecutor() = default;
   // `config` is the bundle's config.json (OCI runtime-spec 1.0). Blocking: file look-ups only.
-  // Errors: invalid when the specification asks for what cannot be done, with the field's name.
+  // Fails with invalid, naming the field, if the spec is not supported.
   virtual Result<LaunchPlan> launch(const api::Value& config, const LaunchContext& context) = 0;
-  // A further process in a running container of that `config`; `process` is an OCI process object.
+  // Plans an additional process in a running container of that `config`; `process` is an OCI
+  // process object.
   virtual Result<LaunchPlan> exec(const api::Value& config, const api::Value& process,
                                   const LaunchContext& context) = 0;
 };
 
 std::unique_ptr<OciExecutor> make_builtin_executor();
-// Hands the bundle to `program`, a path, which understands the command line of runc.
+// Returns an executor that runs bundles with `program`, the path of a runc-compatible runtime.
 std::unique_ptr<OciExecutor> make_external_executor(std::string program);
 
 }  // namespace skiff::runtime

@@ -1,4 +1,4 @@
-// Names of images as registries and those who hold credentials for them understand them.
+// Image name normalization, and pattern matching for registry credentials.
 #pragma once
 
 #include <string>
@@ -8,13 +8,13 @@
 
 namespace skiff::runtime {
 
-// As its registry calls it: "nginx" is docker.io's "library/nginx". Short names stay what they are
-// when `default_registry` is "".
+// Returns the fully qualified name: "nginx" becomes "library/nginx" in the default registry. Short
+// names are unchanged if `default_registry` is "".
 ImageReference at_registry(ImageReference name, const std::string& default_registry);
 
-// Whether a name such as "eu.images.example:5000/team/web" is meant by
-// "*.images.example:5000/team": as many parts of the host, each of which matches; the same port; a
-// path that begins so. Credentials are assigned this way.
+// Matches a name such as "eu.images.example:5000/team/web" against a credential pattern such as
+// "*.images.example:5000/team". The hosts must have the same number of labels, each matching; the
+// ports must be equal; and the pattern's path must be a prefix of the name's.
 bool image_matches(std::string_view pattern, std::string_view name);
 
 }  // namespace skiff::runtime

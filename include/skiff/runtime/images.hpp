@@ -1,21 +1,20 @@
-// Images: a content-addressed store on disk, filled by importing archives and by pulling.
+// The image store: content-addressed, on disk, filled by pulls and archive imports.
 //
 // DATA_DIR/images/
-//   index.json      images, their names and layers; replaced whole by rename(2): the only thing
-//   that
-//                   makes an image visible, so a torn import or pull leaves nothing behind but
-//                   garbage that open() sweeps
-//   blobs/sha256/   manifests and configurations as they came (small; layers are not kept packed)
-//   layers/DIFFID/  unpacked layers, ready to be overlayfs lowerdirs
-//   ingest/         downloads under way (resumed by digest) and layers being unpacked
-//   packed/         DIFFID.DIGEST: layers as they were pulled, for other nodes of the cluster; a
-//                   week long, and only while half of the disk is free
+//   index.json      images with their names and layers, replaced atomically by rename(2). Only
+//                   this makes an image visible, so an interrupted import or pull leaves only
+//                   garbage that open() removes
+//   blobs/sha256/   unmodified manifests and configurations (not layers)
+//   layers/DIFFID/  unpacked layers, usable as overlayfs lowerdirs
+//   ingest/         downloads in progress (resumed by digest) and layers being unpacked
+//   packed/         DIFFID.DIGEST: compressed layers as pulled, served to peer nodes; kept for a
+//                   week, and only while half of the disk is free
 //
-// Threading: everything belongs to the loop; hashing, unpacking and file work run in env.blocking.
+// Use only on the event loop; hashing, unpacking and file I/O run in env.blocking.
 //
-// Errors of pull() carry the causes kubelets report under ErrImagePull, worded as upstream words
-// them: "not found", "unauthorized"/"pull access denied", "connection refused", "no such host".
-// Codes: not_found, unauthorized, unavailable, invalid (bad reference or damaged image).
+// pull() errors use upstream's wording for ErrImagePull: "not found", "unauthorized"/"pull access
+// denied", "connection refused", "no such host". Codes: not_found, unauthorized, unavailable,
+// invalid (bad reference or corrupt image).
 //
 // Sources: OCI image-spec v1.1 (layout, layer whiteouts, config), OCI distribution-spec v1.1, the
 // docker reference grammar (distribution/reference), the docker save archive layout.
@@ -79,14 +78,15 @@ struct Image {
   bool pinned = false;              // built in: cannot be removed
 };
 
-// {"id", "tags", "digests", "size", "pinned"}: what `skiff image ls` and the node API speak.
+// Returns {"id", "tags", "digests", "size", "pinned"}, as used by `skiff image ls` and the node
+// API.
 api::Value to_value(const Image& image);
 
 // Limits against hostile archives (zip bombs and the like).
 struct UnpackLimits {
   std::uint64_t layer_bytes = 16ULL << 30;  // unpacked
   std::uint64_t layer_entries = 2'000'000;
-  std::uint64_t ratio = 1000;               // unpacked to packed, once past 64 MiB
+  std::uint64_t ratio = 1000;               // maximum compression ratio, checked beyond 64 MiB
   std::uint64_t document_bytes = 8U << 20;  // a manifest or configuration
   std::uint64_t path_bytes = 4096;
 };
@@ -95,15 +95,16 @@ struct RegistrySettings {
   bool plain_http = false;  // loopback hosts always try plain HTTP as well
   bool skip_tls_verify = false;
   std::string ca_file;    // PEM; trusted instead of the system's CAs
-  std::string cert_file;  // PEM; what is shown to it, with its key
+  std::string cert_file;  // PEM client certificate, and its key
   std::string key_file;
   std::string endpoint;  // "https://HOST/PATH" to talk to; "": the registry's own host
 };
 
-// Another place with a registry's images.
+// A registry mirror.
 struct Mirror {
   std::string url;  // "https://HOST/PATH"
-  // Regular expressions (ECMAScript) of repositories' names there, and what replaces them ("$1").
+  // Repository name rewrites for this mirror: an ECMAScript regular expression and its replacement
+  // ("$1").
   std::vector<std::pair<std::string, std::string>> rewrites;
   std::string repository(const std::string& original) const;
 };
@@ -123,7 +124,7 @@ class Keyring {
   // .dockercfg, the older form without "auths".
   Result<void> add_docker_cfg(std::string_view json);
   void add(std::string registry, RegistryAuth auth);
-  void add(const Keyring& others);  // tried after those that are there
+  void add(const Keyring& others);  // tried after the existing entries
   // Those that match `registry/repository`, the most specific first.
   std::vector<RegistryAuth> find(const ImageReference& ref) const;
   bool empty() const noexcept { return entries_.empty(); }
@@ -135,37 +136,37 @@ class Keyring {
 
 struct ImageOptions {
   std::string root;  // DATA_DIR/images
-  // For short names; "" (the default): they must be present locally. Names of one component are
-  // looked for under "library/", as the reference grammar has it.
+  // The registry for short names. With "" (the default), such images must be present locally.
+  // Single-component names get the prefix "library/", per the reference grammar.
   std::string default_registry;
   std::map<std::string, RegistrySettings> registries;  // by "host[:port]"
   std::map<std::string, std::vector<Mirror>>
-      mirrors;               // the same, or "*"; asked before it, in order
+      mirrors;               // same keys, or "*"; tried in order before the registry
   Keyring keyring;           // the node's own credentials
   std::string architecture;  // GOARCH; "" is this machine's
   UnpackLimits limits;
   std::size_t parallel_layers = 3;
-  unsigned packed_free_percent = 50;  // of the disk: else no packed layers are kept for others
+  unsigned packed_free_percent = 50;  // free disk space required to keep layers for peers
 };
 
-// Adds what a registries.yaml says, as k3s and RKE2 have it: mirrors, rewrites, auth, tls. invalid
-// with what is wrong.
+// Adds the private registry settings (mirrors, rewrites, auth, tls) of a registries.yaml in the
+// format of k3s and RKE2. Fails with invalid.
 Result<void> read_registries(std::string_view yaml, ImageOptions& options);
 
-// A layer by its digests, unpacked and packed, both as 64 hexadecimal digits.
+// A layer's uncompressed and compressed digests, each as 64 hexadecimal digits.
 struct LayerName {
   std::string diff_id;
   std::string packed;
 };
 
-// Asks others who may have an image's layer, before its registry is asked: the packed bytes from
-// `offset` on, status 200 meaning from the start all the same; or why not. `image` is the image's
-// name without tag. What they send is checked like what a registry sends.
+// Fetches a compressed layer from peer nodes, before the registry is tried. The response starts at
+// `offset`, or at the beginning if its status is 200. `image` is the name without a tag. The data
+// is verified like data from a registry.
 using Neighbours = std::function<Task<Result<std::unique_ptr<http::ResponseStream>>>(
     std::string image, LayerName layer, std::uint64_t offset)>;
 
-// A pull under way: bytes of packed layers that have come, of those that were missing. `total` is 0
-// until the registry has said what there is.
+// Progress of a pull, in compressed bytes of the missing layers. `total` is 0 until the manifest
+// has been fetched.
 struct PullProgress {
   std::string ref;
   std::uint64_t done = 0, total = 0;
@@ -178,14 +179,14 @@ class ImageStore {
   ImageStore(const ImageStore&) = delete;
   ImageStore& operator=(const ImageStore&) = delete;
 
-  // Reads the index and sweeps what a crash left (in the background). Once, before anything else.
+  // Reads the index and removes crash leftovers in the background. Call once, first.
   Task<Result<void>> open();
-  // Cancels pulls under way and waits for them. Before destruction.
+  // Cancels pulls in progress and waits for them. Call before destruction.
   Task<void> stop();
 
-  // A one-file image made of `executable`, present at once and for ever: its layer directory (a
-  // hard link, a reflink or a copy of the file, as /skiff) is made when first asked for. Before or
-  // after open(); touches no disk.
+  // Registers a permanent image that contains only `executable`, as /skiff. Its layer directory (a
+  // hard link, reflink or copy) is created on first use. May be called before or after open(); does
+  // no I/O.
   void register_builtin(std::string ref, std::string executable, ImageConfig config);
 
   // By name, "name@digest", image id or an unambiguous id prefix of at least 6 digits; not_found
@@ -200,28 +201,29 @@ class ImageStore {
   std::vector<PullProgress> pulls() const;
 
   void set_neighbours(Neighbours neighbours);
-  // For a neighbour: an open file with the packed layer, the caller's to close; not_found.
+  // Opens a compressed layer to serve to a peer. The caller must close the descriptor. Fails with
+  // not_found.
   Task<Result<int>> open_packed(LayerName layer);
-  // The disk is nearly full.
+  // Deletes the compressed layers kept for peers. Called when the disk is nearly full.
   Task<void> drop_packed();
 
-  // A docker-archive (docker save) or OCI-layout archive: tar, plain or compressed (gzip, zstd,
-  // xz, bzip2). `path` "-" is standard input. `name`, when given, names the (only) image instead of
-  // what the archive says. The images' tags are those that they got by this.
+  // Imports a docker-archive (docker save) or OCI-layout archive: tar, plain or compressed (gzip,
+  // zstd, xz, bzip2). `path` "-" is standard input. `name`, when given, overrides the name of the
+  // archive's only image. The returned images list only the tags from this import.
   Task<Result<std::vector<Image>>> import_archive(std::string path, std::string name = "");
   // The same from a descriptor, which stays open.
   Task<Result<std::vector<Image>>> import_archive(int fd, std::string name = "");
 
   Task<Result<void>> tag(std::string ref, std::string new_name);
-  // Takes the name away; the last name (or an id) removes the image and layers nobody else has.
-  // Code::conflict while `in_use` says a container uses it.
+  // Untags an image. Removing the last name, or removing by ID, deletes the image and its unshared
+  // layers. Fails with Code::conflict while `in_use` reports that a container uses it.
   Task<Result<void>> remove(std::string ref);
   void set_in_use(std::function<bool(const std::string& image_id)> in_use);
 
   // Bytes used by unpacked layers (the kubelet's image file system figure).
   std::uint64_t used_bytes() const noexcept;
 
-  struct State;  // private to the room
+  struct State;  // private to this module
 
  private:
   std::shared_ptr<State> state_;

@@ -1,22 +1,22 @@
-// Pods' sandboxes and containers on this machine: the kubelet's door to them, shaped like the CRI
-// (k8s.io/cri-api, runtime.v1). Images are images.hpp's business.
+// The container runtime interface used by the kubelet, modeled on the CRI (k8s.io/cri-api,
+// runtime.v1). For images, see images.hpp.
 //
-// A sandbox is a pod's network, IPC and UTS namespaces, held by one shim process (shim.hpp), which
-// is also the parent of the pod's containers: they outlive skiff. A container is an OCI bundle
-// (runtime-spec 1.0 config.json) that an OciExecutor turns into a process.
+// A sandbox is a pod's network, IPC and UTS namespaces. They are held by a shim process (shim.hpp),
+// which is also the parent of the pod's containers, so these outlive skiff. A container is an OCI
+// bundle (runtime-spec 1.0 config.json) that an OciExecutor turns into a process.
 //
-// STATE_DIR/                      volatile: nothing in it means anything after a reboot
+// STATE_DIR/                      volatile: invalid after a reboot
 //   sandboxes/ID/                 sandbox.json, shim.sock, resolv.conf, hostname, hosts, shm/
 //   sandboxes/ID/containers/CID/  container.json, config.json (the bundle), rootfs/, start, exit
 //   netns/ID                      the pod's network namespace, pinned by a bind mount
 // DATA_DIR/containers/CID/        the container's writable layer: upper/ and work/
 //
-// Threading: everything belongs to the loop; file and cgroup work runs in env.blocking. Calls for
-// different sandboxes run side by side; calls for one container are put in order by the Runtime.
-// A cancelled call leaves nothing half-made that recover() or the same call again does not mend.
+// Use only on the event loop; file and cgroup work runs in env.blocking. Calls for different
+// sandboxes run concurrently, and calls for one container are serialized. Partial state left by a
+// cancelled call is repaired by recover() or by repeating the call.
 //
-// Failures: not_found (no such id), already_exists, conflict (wrong state for the call), timeout,
-// forbidden (privilege is missing; the message says which), unavailable (the shim is gone).
+// Errors: not_found (no such id), already_exists, conflict (wrong state for the call), timeout,
+// forbidden (the message names the missing privilege), unavailable (the shim is gone).
 #pragma once
 
 #include <cstdint>
@@ -43,7 +43,7 @@ struct Resources {
   std::int64_t memory_request_bytes = 0;  // v2 memory.min when MemoryQoS asks for it; else 0
   std::int64_t pids_limit = 0;            // -1: unlimited
   std::int64_t oom_score_adj = 0;
-  StringMap huge_pages;  // as the pod says it, "2Mi" -> "100Mi"; none of the other sizes
+  StringMap huge_pages;  // as in the pod, "2Mi" -> "100Mi"; other sizes get zero
 };
 
 struct DnsConfig {
@@ -53,7 +53,7 @@ struct DnsConfig {
 };
 
 struct SandboxConfig {
-  // The pod's.
+  // The pod's metadata.
   std::string name;
   std::string name_space;
   std::string uid;
@@ -65,13 +65,13 @@ struct SandboxConfig {
   std::string log_directory;             // containers' log_path is relative to it
   std::optional<DnsConfig> dns;          // absent: the host's /etc/resolv.conf
   std::string qos_class = "besteffort";  // guaranteed | burstable | besteffort: a cgroup's name
-  Resources resources;                   // of the whole pod: the pod's cgroup
+  Resources resources;                   // limits of the pod's cgroup
   bool host_network = false;
   bool host_pid = false;
   bool host_ipc = false;
   bool share_process_namespace = false;
-  // A user namespace of its own: ids 0 to 65535 inside are those from user_base on outside, which
-  // the Runtime chooses.
+  // Gives the pod a user namespace that maps IDs 0 to 65535 to host IDs starting at `user_base`,
+  // which the Runtime allocates.
   bool own_users = false;
   std::int64_t user_base = 0;
   static constexpr std::int64_t user_count = 65536;
@@ -85,7 +85,7 @@ enum class Propagation : std::uint8_t { none, host_to_container, bidirectional }
 struct Mount {
   std::string container_path;
   std::string host_path;
-  std::string sub_path;  // below host_path, made (0750) when missing; may not lead out of it
+  std::string sub_path;  // below host_path, which it must not escape; created (0750) if missing
   bool read_only = false;
   bool recursive_read_only = false;
   bool no_exec = false;
@@ -133,10 +133,10 @@ struct RootFs {
 struct ContainerConfig {
   std::string name;
   std::uint32_t attempt = 0;
-  std::string image;                       // as the pod wrote it
+  std::string image;                       // as in the pod spec
   std::string image_id;                    // Image::id
   std::vector<std::string> volume_images;  // ids of images that it mounts as volumes
-  ImageConfig image_config;                // what command, args, working_dir and user fall back to
+  ImageConfig image_config;                // defaults for command, args, working_dir and user
   RootFs rootfs;
   StringMap labels;
   StringMap annotations;
@@ -147,8 +147,8 @@ struct ContainerConfig {
   std::vector<std::pair<std::string, std::string>> env;
   std::vector<Mount> mounts;
   std::vector<Device> devices;
-  // Programs of the node that finish the container before it starts, as CDI has them: JSON with
-  // hookName, path, args, env and timeout. Another OCI runtime has to run a container with hooks.
+  // CDI hooks, run on the node before the container starts: JSON with hookName, path, args, env and
+  // timeout. Hooks require an external OCI runtime.
   std::vector<std::string> hooks;
   // Relative to the sandbox's log_directory; "": the container's output is thrown away.
   std::string log_path;
@@ -160,7 +160,7 @@ struct ContainerConfig {
   std::string stop_signal;  // "": the image's, else SIGTERM
   Resources resources;
   SecurityContext security;
-  // The container, of the same sandbox, whose processes this one sees; "": the pod's rule.
+  // The container in the same sandbox whose PID namespace to join; "" uses the pod's setting.
   std::string process_target;
   StringMap rlimits;  // "RLIMIT_NOFILE" -> "1024:4096"
 };
@@ -187,11 +187,11 @@ struct ContainerStatus {
   std::optional<WallTime> finished_at;
   int pid = 0;         // in skiff's PID namespace, while running
   int exit_code = 0;   // 128 + signal when killed by one; 128 when it could not be started
-  int signal = 0;      // that ended it
+  int signal = 0;      // the terminating signal
   std::string reason;  // Completed, Error, OOMKilled, StartError, ContainerStatusUnknown
   std::string message;
   std::string log_path;              // absolute
-  std::int64_t user = 0, group = 0;  // what it runs as
+  std::int64_t user = 0, group = 0;  // UID and GID of the process
   std::vector<std::int64_t> groups;  // supplemental
 };
 
@@ -215,7 +215,8 @@ struct ContainerUsage {
   std::uint64_t writable_layer_bytes = 0;
 };
 
-// A hint that something changed; the truth is in the status calls. Every change is announced.
+// A change notification, sent for every change. It is only a hint: the status calls are
+// authoritative.
 struct RuntimeEvent {
   enum class Type : std::uint8_t {
     container_created,
@@ -225,7 +226,7 @@ struct RuntimeEvent {
     sandbox_started,
     sandbox_stopped,  // also: its shim died
     sandbox_removed,
-    resync,  // events were dropped because nobody read them: list everything
+    resync,  // unread events were dropped; the reader must relist
   };
   Type type = Type::resync;
   std::string sandbox_id;
@@ -250,22 +251,22 @@ struct TerminalSize {
   std::uint16_t height = 0;
 };
 
-// A process started in a container, or a running container's own stdio, at the far end of three
-// non-blocking descriptors; -1 where not asked for. With a tty, stdin and stdout are both its
-// terminal (reading fails with EIO once nobody holds the other end) and there is no stderr.
+// An exec or attach session, as three non-blocking stdio descriptors (-1 if not requested). With a
+// tty, stdin and stdout both refer to the terminal, reads fail with EIO once its other end is
+// closed, and there is no stderr.
 class Stream {
  public:
-  // Closes the descriptors that were not taken. A process that still runs goes on by itself.
+  // Closes the descriptors that were not taken. Does not stop the process.
   virtual ~Stream() = default;
-  // Hands over ownership; -1 the second time.
+  // Transfers ownership of the descriptor. A second call returns -1.
   virtual int take_stdin() = 0;   // write end
   virtual int take_stdout() = 0;  // read end
   virtual int take_stderr() = 0;  // read end
   // Code::invalid without a tty.
   virtual Result<void> resize(TerminalSize size) = 0;
-  // The exit code (128 + signal). unavailable when the shim went away meanwhile. Once.
+  // Returns the exit code (or 128 + signal). Fails with unavailable if the shim exited. Call once.
   virtual Task<Result<int>> wait() = 0;
-  // Ends the process (of exec, never the container) if it still runs.
+  // Kills the exec process, if it is still running. Never kills the container.
   virtual void kill() = 0;
 };
 
@@ -275,9 +276,9 @@ struct RuntimeOptions {
   // argv of the shim up to and excluding its own arguments, e.g. {"skiff", "shim"}. The program is
   // always the running executable.
   std::vector<std::string> shim_command = {"skiff", "shim"};
-  // "/name" from the root of each hierarchy; "name" below the cgroup skiff runs in. "" chooses:
-  // "/skiff" where a service manager owns the current cgroup, "skiff" elsewhere; with another
-  // state_dir than /run/skiff a suffix keeps this skiff's groups apart from others'.
+  // "/name" is relative to each hierarchy's root, and "name" to skiff's cgroup. "" selects "/skiff"
+  // if a service manager owns the current cgroup and "skiff" otherwise, with a per-instance suffix
+  // if `state_dir` is not /run/skiff.
   std::string cgroup_parent;
   std::string seccomp_profile_root;  // localhost profiles are relative to it
   std::size_t max_events = 4096;
@@ -289,27 +290,28 @@ struct RuntimeInfo {
   std::string version;
   std::string cgroup_driver = "cgroupfs";
   bool ready = false;
-  std::string message;                // why not
-  std::vector<std::string> handlers;  // of RuntimeClasses: other OCI runtimes that are installed
+  std::string message;                // the reason, if not ready
+  std::vector<std::string> handlers;  // RuntimeClass handlers: the installed external OCI runtimes
 };
 
 class Runtime {
  public:
   virtual ~Runtime() = default;
 
-  // Once, before anything else: finds every sandbox and container that a former skiff left, takes
-  // hold of those that still run, and removes what was half-made.
+  // Finds the sandboxes and containers of an earlier run, adopts running ones and removes partially
+  // created ones. Call once, first.
   virtual Task<Result<void>> recover() = 0;
-  // Lets go of every shim and joins the Runtime's tasks. Pods keep running.
+  // Disconnects from every shim and joins the Runtime's tasks. Pods keep running.
   virtual Task<void> close() = 0;
   virtual RuntimeInfo info() const = 0;
 
   // Makes namespaces, cgroup and shim. The network namespace holds only `lo` (up): giving it an
   // address is the caller's next step (SandboxStatus::netns_path). Returns the id.
   virtual Task<Result<std::string>> run_sandbox(SandboxConfig config) = 0;
-  // Kills what still runs and ends the shim; statuses stay. Success when stopped or unknown.
+  // Kills remaining containers and stops the shim, keeping the statuses. Succeeds if already
+  // stopped or unknown.
   virtual Task<Result<void>> stop_sandbox(std::string id) = 0;
-  // Stops it, then removes its containers and every trace. Success when unknown.
+  // Stops the sandbox, then removes its containers and all its state. Succeeds if unknown.
   virtual Task<Result<void>> remove_sandbox(std::string id) = 0;
   virtual Result<SandboxStatus> sandbox_status(const std::string& id) const = 0;
   virtual std::vector<SandboxStatus> list_sandboxes() const = 0;
@@ -318,38 +320,38 @@ class Runtime {
 
   virtual Task<Result<std::string>> create_container(std::string sandbox_id,
                                                      ContainerConfig config) = 0;
-  // Returns once the program was executed. What prevents that (`exec: "foo": executable file not
-  // found in $PATH`) is the error, and the container is exited with StartError and code 128.
+  // Returns once the program has been executed. On failure (`exec: "foo": executable file not found
+  // in $PATH`), the container becomes exited with StartError and code 128.
   virtual Task<Result<void>> start_container(std::string id) = 0;
-  // The stop signal, `grace` later SIGKILL; returns when it has ended. A second call may shorten
-  // the grace. Success when it does not run or is unknown.
+  // Sends the stop signal, then SIGKILL after `grace`, and waits for the exit. A second call may
+  // shorten the grace period. Succeeds if not running or unknown.
   virtual Task<Result<void>> stop_container(std::string id, Duration grace) = 0;
-  // Kills it if need be. Success when unknown.
+  // Removes the container, killing it if necessary. Succeeds if unknown.
   virtual Task<Result<void>> remove_container(std::string id) = 0;
   virtual Result<ContainerStatus> container_status(const std::string& id) const = 0;
   virtual std::vector<ContainerStatus> list_containers() const = 0;
   virtual Task<Result<void>> update_container_resources(std::string id, Resources resources) = 0;
 
-  // Runs `command` to its end, as probes and hooks need. Output beyond the limit is cut. At
+  // Runs `command` to completion, for probes and hooks. Output beyond the limit is truncated. At
   // `timeout` (zero: none) the process is killed: Code::timeout.
   virtual Task<Result<ExecResult>> exec_sync(std::string id, std::vector<std::string> command,
                                              Duration timeout) = 0;
   virtual Task<Result<std::unique_ptr<Stream>>> exec(std::string id, ExecRequest request) = 0;
-  // The container's own stdio from now on; its log goes on. wait() ends with the container.
+  // Attaches to the container's stdio; logging continues. wait() returns when the container exits.
   virtual Task<Result<std::unique_ptr<Stream>>> attach(std::string id) = 0;
   // A TCP connection to 127.0.0.1 (else ::1) in the pod's network: a connected, non-blocking
   // socket that the caller owns.
   virtual Task<Result<int>> dial(std::string sandbox_id, std::uint16_t port) = 0;
 
-  // Reopens the container's log file after somebody renamed it.
+  // Reopens the container's log file after it was renamed.
   virtual Task<Result<void>> reopen_log(std::string id) = 0;
 
   // Running containers only; `sandbox_id` "" for all.
   virtual Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id) = 0;
-  // The pod's cgroup.
+  // Returns the usage of the pod's cgroup.
   virtual Task<Result<Usage>> sandbox_stats(std::string id) = 0;
 
-  // The next change, waiting for one. One reader. Empty once closed.
+  // Waits for the next event. Returns nullopt once closed. Only one task may read.
   virtual Task<std::optional<RuntimeEvent>> next_event() = 0;
 };
 

@@ -1,6 +1,5 @@
-// Objects in a bucket: the S3 API as Amazon, MinIO, Ceph and others serve it, with requests signed
-// by AWS Signature Version 4. Files of any size go up in parts and come down as a stream; memory
-// holds a part at a time.
+// An S3 client for Amazon S3, MinIO, Ceph and compatible stores, using AWS Signature Version 4.
+// Uploads are multipart and downloads are streamed, so only one part is in memory at a time.
 #pragma once
 
 #include <cstdint>
@@ -18,22 +17,22 @@ struct Object {
   std::uint64_t size = 0;
 };
 
-// Belongs to the loop; outlives its calls. What a server does not answer, or answers with "later",
-// is tried again with growing pauses, for about a minute. Errors say what to do: unauthorized and
-// forbidden for credentials, not_found for bucket or key, unavailable when it did not answer in the
-// end, invalid when its answer makes no sense.
+// Use only on the event loop; must outlive its calls. Connection failures and retryable responses
+// are retried with backoff for about a minute. Errors include a remedy: unauthorized or forbidden
+// (credentials), not_found (bucket or key), unavailable (retries exhausted), invalid (malformed
+// response).
 class Bucket {
  public:
-  // `settings` as complete() leaves them.
+  // complete() must have been called on `settings`.
   Bucket(Env env, std::string name, Settings settings);
 
   // Every object whose key begins with `prefix`, in the order of their keys.
   Task<Result<std::vector<Object>>> list(std::string prefix);
-  // The file under `key`; nothing shows there before it is whole.
+  // Uploads `file` to `key`. The object becomes visible only when complete.
   Task<Result<void>> put(std::string key, std::string file);
-  // A new file (mode 0600), removed again on failure.
+  // Downloads to a new file (mode 0600), which is removed on failure.
   Task<Result<void>> get(std::string key, std::string file);
-  // Good when there was none.
+  // Succeeds if the object does not exist.
   Task<Result<void>> remove(std::string key);
 
  private:
@@ -42,7 +41,7 @@ class Bucket {
     std::string key;
     http::Query query;
     std::string body;
-    std::string body_hash;  // SHA-256 in hex; "": of `body`
+    std::string body_hash;  // SHA-256 in hex; "": computed from `body`
     http::Headers headers;
   };
   Task<Result<http::ClientRequest>> prepare(Call call);

@@ -1,5 +1,5 @@
-// Where a bucket is served, and who asks. What is not said comes from where AWS's own tools look:
-// environment variables and ~/.aws/credentials.
+// S3 endpoint and credentials. As in AWS's tools, defaults come from environment variables and
+// ~/.aws/credentials.
 #pragma once
 
 #include <functional>
@@ -13,7 +13,7 @@ namespace skiff::s3 {
 struct Credentials {
   std::string key_id;
   std::string secret;
-  std::string session_token;  // of credentials that expire; or ""
+  std::string session_token;  // for temporary credentials; else ""
 };
 
 // The value of an environment variable; "" when there is none.
@@ -29,24 +29,25 @@ enum class Lookup : std::uint8_t {
 struct Settings {
   std::string endpoint;  // "https://minio.example:9000", or without the scheme
   std::string region;
-  std::string ca_file;  // PEM; "": the system's authorities
+  std::string ca_file;  // PEM; "": the system's CAs
   std::string lookup;   // "auto", "dns" or "path"; "": auto
   std::string credentials_file;
-  // Read for each request, so that they can be replaced. Blocks.
+  // Called for each request, so that credentials can be rotated. Blocks.
   std::function<Result<Credentials>()> credentials;
   std::string ca_pem;
 
-  // Fills in what is empty: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, AWS_REGION, AWS_DEFAULT_REGION,
-  // AWS_CA_BUNDLE, else Amazon's us-east-1. Blocks. bad_request for what cannot be meant.
+  // Fills in empty fields from AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, AWS_REGION,
+  // AWS_DEFAULT_REGION, AWS_CA_BUNDLE, else Amazon's us-east-1. Blocks. Fails with bad_request on
+  // invalid settings.
   Result<void> complete(const Environment& environment);
   Lookup lookup_of(std::string_view bucket) const;
 };
 
-// From `file` when it is given, else AWS_ACCESS_KEY_ID and its kin, else the file that
-// AWS_SHARED_CREDENTIALS_FILE names or ~/.aws/credentials. AWS_PROFILE chooses the section, which
-// is else "default".
+// Reads credentials from `file` if given, else from AWS_ACCESS_KEY_ID and related variables, else
+// from AWS_SHARED_CREDENTIALS_FILE or ~/.aws/credentials. AWS_PROFILE selects the section
+// ("default" if unset).
 Result<Credentials> find_credentials(const std::string& file, const Environment& environment);
-// `text` is such a file.
+// Parses the contents of a credentials file.
 Result<Credentials> parse_credentials(std::string_view text, std::string_view profile);
 
 // "s3://BUCKET/KEY"; the key may be empty.

@@ -1,6 +1,6 @@
-// KubeSchedulerConfiguration, kubescheduler.config.k8s.io/v1 ("Scheduler Configuration" of the
-// Kubernetes documentation), as far as it says how pods are placed. What concerns kube-scheduler as
-// a process of its own (leaderElection, clientConnection, profiling) is accepted and means nothing.
+// The scheduling settings of KubeSchedulerConfiguration, kubescheduler.config.k8s.io/v1 ("Scheduler
+// Configuration" in the Kubernetes documentation). Settings of the kube-scheduler process
+// (leaderElection, clientConnection, profiling) are accepted and have no effect.
 #pragma once
 
 #include <functional>
@@ -16,24 +16,24 @@ namespace skiff::scheduler {
 
 struct PluginUse {
   std::string name;
-  std::int64_t weight = 1;  // of its score
+  std::int64_t weight = 1;  // score weight
 };
 
-// How pods are placed that name `scheduler_name` as their scheduler.
+// The scheduling profile for pods whose schedulerName is `scheduler_name`.
 struct Profile {
   std::string scheduler_name = "default-scheduler";
-  // How many of all nodes have to fit before the best is chosen; 0: fewer the more there are.
+  // percentageOfNodesToScore. 0 selects a percentage that decreases with cluster size.
   std::int64_t percentage_of_nodes = 0;
-  // Extension point, as the document calls it ("filter"), to the plug-ins that run there, in order.
+  // Maps an extension point's name in the configuration ("filter") to its plugins, in order.
   std::map<std::string, std::vector<PluginUse>, std::less<>> plugins;
-  std::map<std::string, api::Value, std::less<>> args;  // by plug-in
+  std::map<std::string, api::Value, std::less<>> args;  // by plugin name
 
-  // The default plug-ins with upstream's weights.
+  // The default plugins with upstream's weights.
   Profile();
   bool uses(std::string_view point, std::string_view plugin) const;
 };
 
-// A web service that has a say ("Scheduler Extender").
+// An HTTP scheduler extender ("Scheduler Extender").
 struct ExtenderOptions {
   std::string url;  // urlPrefix, without a slash at the end
   std::string filter_verb;
@@ -42,11 +42,11 @@ struct ExtenderOptions {
   std::string preempt_verb;
   std::int64_t weight = 1;
   Duration timeout = std::chrono::seconds(30);
-  bool knows_nodes = false;  // nodeCacheCapable: names are enough
-  bool ignorable = false;    // when it does not answer, pods are placed without it
-  // Only pods that ask for one of these concern it; empty: all do.
+  bool knows_nodes = false;  // nodeCacheCapable: send only node names
+  bool ignorable = false;    // if it is unreachable, pods are scheduled without it
+  // managedResources: it is called only for pods that request one of these. Empty: for all pods.
   std::vector<std::string> resources;
-  std::vector<std::string> ignored_resources;  // only it knows how many there are
+  std::vector<std::string> ignored_resources;  // accounted for only by the extender
   bool tls = false;
   bool insecure = false;
   std::string server_name;
@@ -61,10 +61,10 @@ struct Configuration {
   Duration first_backoff = std::chrono::seconds(1);
   Duration longest_backoff = std::chrono::seconds(10);
 
-  // PEM text that a document holds in base64, or names a file of; one of both is "".
+  // Returns PEM text given inline as base64 or as a file name; one of the two is "".
   using ReadPem = std::function<Result<std::string>(const std::string& base64, std::string file)>;
-  // bad_request with the field that is wrong. Whether every plug-in that is named exists is checked
-  // by Scheduler::check(). `read` is only asked for extenders with certificates.
+  // Fails with bad_request, naming the invalid field. Plugin names are validated later, by
+  // Scheduler::check(). `read` is called only for extenders with certificates.
   static Result<Configuration> parse(const api::Value& document, const ReadPem& read = {});
 };
 

@@ -1,4 +1,4 @@
-// Plug-ins of the scheduler: the scheduling framework's extension points (KEP-624) as classes.
+// Scheduler plugins: the scheduling framework's extension points (KEP-624) as classes.
 //
 //   upstream's name             here
 //   PreEnqueue                  GatePlugin::holds
@@ -11,16 +11,16 @@
 //   Reserve, PostBind           BindPlugin::reserved, BindPlugin::finished
 //   EnqueueExtensions           Plugin::helped_by
 //
-// A plug-in of your own is a class, and an entry in Options::plugins (scheduler.hpp) that makes it;
-// profiles then name it like any other:
+// A custom plugin is a class plus a factory in Options::plugins (scheduler.hpp); profiles then name
+// it like any other:
 //
 //   class OnlyMondays final : public scheduler::FilterPlugin { ... };
 //   options.plugins["OnlyMondays"] = [](const api::Value& args) -> Result<scheduler::PluginPtr> {
 //     return scheduler::PluginPtr(std::make_unique<OnlyMondays>(args["until"].as_string()));
 //   };
 //
-// Everything runs on the loop. What is not a coroutine must not wait, and is called for many nodes:
-// work that is the same for all of them belongs into prepare().
+// Everything runs on the event loop. Methods that are not coroutines must not block, and are called
+// for many nodes: work that is the same for all of them belongs in prepare().
 #pragma once
 
 #include <functional>
@@ -34,7 +34,7 @@
 
 namespace skiff::scheduler {
 
-// What can happen in a cluster that lets a waiting pod fit: a set of bits.
+// A bit set of cluster events that can make a pending pod schedulable.
 using Changes = std::uint32_t;
 namespace change {
 inline constexpr Changes node_came = 1U << 0U;
@@ -42,23 +42,22 @@ inline constexpr Changes node_left = 1U << 1U;
 inline constexpr Changes node_resources = 1U << 2U;
 inline constexpr Changes node_labels = 1U << 3U;
 inline constexpr Changes node_taints = 1U << 4U;  // and cordons
-inline constexpr Changes pod_left = 1U << 5U;     // ended, was deleted, or asks for less
-inline constexpr Changes pod_came = 1U << 6U;     // was placed, or has other labels
+inline constexpr Changes pod_left = 1U << 5U;     // terminated, deleted, or requests reduced
+inline constexpr Changes pod_came = 1U << 6U;     // scheduled or relabeled
 inline constexpr Changes storage = 1U << 7U;
 inline constexpr Changes namespaces = 1U << 8U;
-inline constexpr Changes devices = 1U << 9U;  // claims for them too
+inline constexpr Changes devices = 1U << 9U;  // including ResourceClaims
 inline constexpr Changes any = ~Changes{0};
 }  // namespace change
 
-// A plug-in's answer for one pod on one node.
+// A plugin's result for one pod on one node.
 struct Verdict {
   bool fits = true;
   // Grouped in the pod's message: "1 Insufficient cpu, 2 node(s) were unschedulable".
   std::vector<std::string> reasons;
-  // It is the node, not the pods on it: none of them going away would help.
+  // Preempting pods on this node would not help (upstream: UnschedulableAndUnresolvable).
   bool lasting = false;
-  // Something is wrong with the pod: it must run nowhere until that is mended, although other nodes
-  // would take it.
+  // The pod itself has a problem and must not be scheduled, even if other nodes would accept it.
   bool for_all = false;
   bool operator==(const Verdict&) const = default;
   static Verdict yes() { return {}; }
@@ -69,12 +68,12 @@ struct Verdict {
 
 inline constexpr std::int64_t kMaxNodeScore = 100;
 
-// What a plug-in worked out once for a pod, before looking at nodes.
+// State that a plugin precomputes for a pod before nodes are evaluated.
 struct PluginState {
   virtual ~PluginState() = default;
 };
 
-// One pod's way through the plug-ins: each has a slot of its own.
+// The state of one pod's scheduling cycle, with one slot per plugin.
 class CycleState {
  public:
   explicit CycleState(std::size_t plugins) : slots_(plugins) {}
@@ -95,56 +94,56 @@ class CycleState {
   std::vector<std::unique_ptr<PluginState>> slots_;
 };
 
-// What pods of one template (PodInfo::same_template) can share of a plug-in's work, until a node, a
-// namespace or a Service changes.
+// Which of a plugin's results can be reused for pods of the same template (PodInfo::same_template),
+// until a node, namespace or Service changes.
 enum class Sharing : std::uint8_t {
   nothing,
-  state,    // prepare() runs for the first of them; moved() tells of every pod since
-  answers,  // also filter() and score(): they depend on nothing but that node and the pods on it
+  state,    // prepare() runs for the first pod only; moved() reports later changes
+  answers,  // also filter() and score(), which depend only on the node and its pods
 };
 
 class Plugin {
  public:
   virtual ~Plugin() = default;
-  // As profiles name it.
+  // The name used in profiles.
   virtual std::string_view name() const = 0;
-  // Pods that it refused are looked at again after one of these.
+  // The events after which pods rejected by this plugin are retried.
   virtual Changes helped_by() const { return change::any; }
-  // Work done once a pod, before any node is looked at.
+  // Runs once per pod, before any node is evaluated.
   virtual void prepare(CycleState&, const PodInfo&, const Snapshot&) const {}
-  // After prepare(): it would take every node and prefer none, and need not be asked.
+  // Called after prepare(). Returns true if the plugin would accept and score all nodes equally,
+  // and so can be skipped.
   virtual bool skips(const CycleState&, const PodInfo&) const { return false; }
   virtual Sharing sharing() const { return Sharing::nothing; }
-  // After prepare(), `other` came to `node` (`change` 1) or left it (-1), if only to see what would
-  // be: for plug-ins whose state counts pods.
+  // Called after prepare() when `other` is added to `node` (`change` 1) or removed (-1), possibly
+  // hypothetically. For plugins whose state counts pods.
   virtual void moved(CycleState&, const PodInfo& /*pod*/, const PodInfo& /*other*/,
                      const NodeInfo& /*node*/, int /*change*/) const {}
-  // After a refusal, for `skiff why`: what would have to change, in a few words. "" when the reason
-  // says it all.
+  // Returns a short remedy for a rejection, for `skiff why`, or "" if the reason is enough.
   virtual std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const {
     return "";
   }
   void set_slot(std::size_t slot) { slot_ = slot; }
 
  protected:
-  std::size_t slot_ = 0;  // of CycleState
+  std::size_t slot_ = 0;  // index into CycleState
 };
 
 using PluginPtr = std::unique_ptr<Plugin>;
-// Makes a plug-in from its args in a profile's pluginConfig (null: there are none).
+// Creates a plugin from its args in a profile's pluginConfig (null if absent).
 using PluginFactory = std::function<Result<PluginPtr>(const api::Value& args)>;
 
-// Whether a pod may be looked at at all.
+// PreEnqueue: decides whether a pod may enter the scheduling queue.
 class GatePlugin : public virtual Plugin {
  public:
-  // Why not yet; "" when it may. Asked when the pod comes and when it changes.
+  // Returns why the pod is gated, or "" if it is not. Called when the pod is added or updated.
   virtual std::string holds(const PodInfo&) const = 0;
 };
 
-// In place of PrioritySort. There is one queue: all profiles name the same.
+// Replaces PrioritySort. All profiles share one queue and must name the same plugin.
 class QueueSortPlugin : public virtual Plugin {
  public:
-  // A strict weak order that depends on nothing but the two. Equals go as they came.
+  // A strict weak order that depends only on its arguments. Equal pods keep their arrival order.
   virtual bool before(const PodInfo& one, const PodInfo& other) const = 0;
 };
 
@@ -153,11 +152,11 @@ class FilterPlugin : public virtual Plugin {
   virtual Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const = 0;
 };
 
-// Hears of pods that fit nowhere, before DefaultPreemption.
+// Called for unschedulable pods, before DefaultPreemption.
 class PostFilterPlugin : public virtual Plugin {
  public:
-  // Nothing: the next one is asked. Else it has set something going, and nobody is preempted: the
-  // node that is to be kept for the pod, or "".
+  // Returns nullopt to defer to the next plugin. Otherwise the plugin has taken action and
+  // preemption is skipped; the result is the nominated node, or "".
   virtual std::optional<std::string> remedy(const PodInfo&, const Snapshot&) = 0;
 };
 
@@ -169,20 +168,20 @@ class ScorePlugin : public virtual Plugin {
                          std::vector<std::int64_t>&) const {}
 };
 
-// Has a say between the choice of a node and the pod's binding. While it does, the room on the node
-// counts as taken.
+// Runs between node selection and binding, while the pod's resources are reserved on the node.
 class BindPlugin : public virtual Plugin {
  public:
-  // Pods that no BindPlugin cares for are bound all together, by one write.
+  // Returns true if the plugin applies to the pod. Pods to which none applies are bound in one
+  // batch.
   virtual bool cares_for(const PodInfo&) const { return true; }
-  // The room was taken: before permit().
+  // Called after the resources are reserved, before permit().
   virtual void reserved(const PodInfo&, const std::string& /*node*/) {}
-  // Returns when the pod may be bound, which may take its time (until all of its group have a node,
-  // until a device is attached), or with a refusal: then it waits for another chance.
+  // Returns when the pod may be bound, which can take long (e.g. until its whole group is scheduled
+  // or a device is attached). A rejection requeues the pod.
   virtual Task<Verdict> permit(PodInfoPtr, std::string /*node*/) { co_return Verdict::yes(); }
-  // Binds the pod itself, and says so with true.
+  // Returns true if the plugin has bound the pod itself.
   virtual Task<Result<bool>> bind(PodInfoPtr, std::string /*node*/) { co_return false; }
-  // The pod is bound, or the room was given back. Always follows reserved().
+  // Called when the pod is bound or its reservation is released. Always follows reserved().
   virtual void finished(const PodInfo&, const std::string& /*node*/, bool /*bound*/) {}
 };
 

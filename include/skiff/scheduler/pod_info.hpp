@@ -1,4 +1,4 @@
-// What scheduling needs to know of a pod, projected once from its document.
+// The pod fields that the scheduler needs, extracted once from the document.
 #pragma once
 
 #include <cstdint>
@@ -102,23 +102,23 @@ struct PodInfo {
   std::string scheduler_name;
   std::string controller_uid;  // "" without a controller
   std::int64_t priority = 0;
-  bool preempts = true;        // preemptionPolicy: may others go for it?
-  std::string nominated_node;  // where room is being made for it, as its status says
-  std::string start_time;      // when its node took it; "" before
+  bool preempts = true;        // preemptionPolicy allows preempting other pods
+  std::string nominated_node;  // status.nominatedNodeName
+  std::string start_time;      // status.startTime; "" if not started
   bool terminal = false;       // Succeeded or Failed: holds no resources
   bool deleting = false;
   bool gated = false;
   api::Value labels;
   Resources requests;
-  // What scoring assumes for containers that ask for nothing: 100m and 200 MB each.
+  // Requests for scoring: containers without requests count as 100m and 200 MB each.
   Resources nonzero_requests;
   std::vector<Toleration> tolerations;
   std::vector<HostPort> host_ports;
   std::vector<std::string> images;  // of all containers, with their tags
-  std::vector<std::string> claims;  // names of the claims that its volumes use
+  std::vector<std::string> claims;  // names of the PVCs that it uses
   api::LabelSelector node_selector;
   NodeAffinityTerms node_affinity;
-  // The only nodes whose names its required terms allow (a DaemonSet's pods name one); none: any.
+  // The node names allowed by required node affinity (DaemonSet pods name one). Empty: any.
   std::vector<std::string> pinned_nodes;
   std::vector<PodAffinityTerm> affinity;
   std::vector<PodAffinityTerm> anti_affinity;
@@ -126,12 +126,12 @@ struct PodInfo {
   std::vector<PodAffinityTerm> preferred_anti_affinity;
   std::vector<SpreadConstraint> spread;
 
-  // Alike in namespace, controller, labels, priority, requests, ports, images, tolerations and all
-  // terms about nodes and other pods. Volumes and devices may differ.
+  // Returns true if namespace, controller, labels, priority, requests, ports, images, tolerations
+  // and all node and pod constraints are equal. Volumes and devices may differ.
   bool same_template(const PodInfo& other) const;
   bool matches_node_affinity(const api::Value& node_labels, const std::string& node_name_) const;
   bool tolerates(const Taint& taint) const;
-  // Any term about other pods, required or preferred.
+  // Returns true if the pod has any required or preferred inter-pod (anti-)affinity.
   bool has_affinity() const {
     return !affinity.empty() || !anti_affinity.empty() || !preferred_affinity.empty() ||
            !preferred_anti_affinity.empty();

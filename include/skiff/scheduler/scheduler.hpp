@@ -1,13 +1,13 @@
-// Assigns pods to nodes: a queue, a view of the cluster, and plug-ins that filter and score.
+// The scheduler (upstream: kube-scheduler): a queue, a cluster snapshot, and filter and score
+// plugins.
 //
-// Decisions are made in batches: all pods that are waiting are placed one after another in one turn
-// of the loop, each seeing those before it, and their bindings go out as one Client::batch, which
-// is one disk write. Semantics follow the scheduling framework (KEP-624) and its default plug-ins.
+// Pods are scheduled in batches: all pending pods are placed in sequence in one event loop
+// iteration, each seeing the earlier placements. Their bindings are sent as one Client::batch,
+// which is one disk write. Semantics follow the scheduling framework (KEP-624) and its default
+// plugins.
 //
-// It can be changed in four ways: by a KubeSchedulerConfiguration, whose profiles choose among
-// plug-ins and give them arguments; by plug-ins of your own (plugin.hpp); by web services that the
-// configuration names as extenders; and by another scheduler beside it, for pods that name that
-// one.
+// It can be customized with KubeSchedulerConfiguration profiles, custom plugins (plugin.hpp), HTTP
+// extenders, or a second scheduler for pods that name it.
 #pragma once
 
 #include <map>
@@ -22,28 +22,28 @@ namespace skiff::scheduler {
 
 struct Options {
   Configuration configuration;
-  std::map<std::string, PluginFactory> plugins;  // beside the built-in ones, by name
-  std::size_t max_batch = 1024;                  // pods placed in one turn
+  std::map<std::string, PluginFactory> plugins;  // additional plugins by name
+  std::size_t max_batch = 1024;                  // pods scheduled per event loop iteration
 };
 
-// What the plug-ins say of one node.
+// The plugins' results for one node.
 struct NodeReport {
   struct Refusal {
     std::string plugin;
     std::vector<std::string> reasons;
-    std::string advice;  // what would have to change; "" when the reasons say it
+    std::string advice;  // a remedy; "" if the reasons are enough
   };
   std::string node;
   std::vector<Refusal> refusals;                             // none: the pod fits
-  std::vector<std::pair<std::string, std::int64_t>> scores;  // by plug-in, with its weight
+  std::vector<std::pair<std::string, std::int64_t>> scores;  // weighted scores by plugin
   std::int64_t total = 0;
 };
 
-// Why a pod is where it is, or nowhere.
+// Explains a pod's placement, or why it is unschedulable.
 struct Explanation {
-  std::string scheduler;  // that places it
-  std::string node;       // where it is; "" for nowhere
-  std::string held_by;    // why it is not looked at yet; "" when it may be
+  std::string scheduler;  // the pod's scheduler name
+  std::string node;       // the assigned node, or ""
+  std::string held_by;    // why the pod is gated, or ""
   std::vector<NodeReport> nodes;
 };
 
@@ -54,15 +54,15 @@ class Scheduler {
   Scheduler(Env env, client::Client& client, client::InformerFactory& informers, Options options);
   ~Scheduler();
 
-  // Whether every profile can be put together; bad_request says what is wrong.
+  // Checks that every profile can be instantiated. Fails with bad_request.
   static Result<void> check(const Options& options);
 
   // Spawns its tasks; they end when the group is cancelled. The scheduler outlives the group's
   // tasks.
   void start(TaskGroup& group);
 
-  // How the pod would be placed now, if it was to be placed. Works without start(), once the
-  // informers have synced. not_found, also for pods of other schedulers.
+  // Dry-runs scheduling for the pod. Works without start() once the informers have synced. Fails
+  // with not_found for unknown pods and for pods of other schedulers.
   Result<Explanation> explain(const api::NamespacedName& pod);
 
  private:

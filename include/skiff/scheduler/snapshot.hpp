@@ -1,7 +1,7 @@
 // The scheduler's view of the cluster: nodes with the pods on them, including pods that were just
 // placed ("assumed") and whose binding is not yet in the caches. It changes only between
-// placements, so within one turn it is a consistent snapshot without being copied. Plug-ins read
-// it.
+// placements, so within one event loop iteration it is a consistent snapshot without being copied.
+// Plugins read it.
 #pragma once
 
 #include <map>
@@ -20,7 +20,8 @@ struct NodeInfo {
   static constexpr std::size_t kNowhere = static_cast<std::size_t>(-1);
 
   std::string name;
-  std::size_t position = kNowhere;  // among the nodes that exist; kNowhere: only its pods are known
+  // Index among existing nodes; kNowhere if only its pods are known.
+  std::size_t position = kNowhere;
   api::Value labels;
   std::vector<Taint> taints;
   bool unschedulable = false;
@@ -30,8 +31,8 @@ struct NodeInfo {
   std::vector<PodInfoPtr> pods;
   Resources requested;
   Resources nonzero_requested;
-  std::size_t affinity_pods = 0;      // pods here with any term about other pods
-  std::vector<PodInfoPtr> nominated;  // pods that others are leaving this node for
+  std::size_t affinity_pods = 0;      // pods with inter-pod (anti-)affinity
+  std::vector<PodInfoPtr> nominated;  // pods nominated to this node by preemption
 
   const std::string* label(const std::string& key) const;
   void set_node(const api::Object& node);
@@ -39,10 +40,10 @@ struct NodeInfo {
   PodInfoPtr remove_pod(const std::string& uid);  // null: not here
 };
 
-// Pods of one controller: how many are on which node, without those that are being deleted.
+// The number of one controller's pods on each node, excluding terminating pods.
 using Siblings = std::unordered_map<const NodeInfo*, std::int64_t>;
 
-// One label of all nodes as an array. Each of its values is a domain, numbered from 0.
+// The values of one topology label for all nodes. Each distinct value is a domain, numbered from 0.
 class Topology {
  public:
   static constexpr std::uint32_t kNone = UINT32_MAX;  // the node lacks the label
@@ -57,48 +58,47 @@ class Topology {
 
 class Snapshot {
  public:
-  // For whoever keeps something that was worked out from the snapshot.
+  // Change notifications for caches derived from the snapshot.
   class Observer {
    public:
     virtual ~Observer() = default;
-    // `pod` came to a node that exists (`change` 1) or left it (-1).
+    // `pod` was added to (`change` 1) or removed from (-1) an existing node.
     virtual void moved(const PodInfo& pod, const NodeInfo& node, int change) = 0;
-    // Others are nominated for such a node now, or leaving it.
+    // The nominated or terminating pods of an existing node changed.
     virtual void touched(const NodeInfo& node) = 0;
-    // Anything else: nodes, namespaces, Services.
+    // A node, namespace or Service changed.
     virtual void changed() = 0;
   };
-  // `observer` must be there whenever the snapshot changes.
+  // `observer` must stay alive as long as the snapshot can change.
   void add_observer(Observer& observer) { observers_.push_back(&observer); }
 
   void set_node(const api::Object& node);
   void remove_node(const std::string& name);
 
-  // The newest known state of a pod; replaces what was assumed of it. Pods that end or have no node
-  // leave.
+  // Updates a pod, replacing its assumed state. Terminal and unassigned pods are removed.
   void set_pod(PodInfoPtr pod);
   void remove_pod(const std::string& uid);
-  // A pod placed on `node`, until set_pod confirms it or forget() takes it back.
+  // Assumes that the pod is on `node`, until set_pod() confirms it or forget() reverts it.
   void assume(const PodInfoPtr& pod, const std::string& node);
   void forget(const std::string& uid);
   bool assumed(const std::string& uid) const { return assumed_.contains(uid); }
 
-  // Room on `node` is promised to a pending pod, until it is withdrawn or the pod is placed.
+  // Nominates a pending pod to `node`, reserving resources until withdrawn or the pod is scheduled.
   void nominate(PodInfoPtr pod, const std::string& node);
   void withdraw(const std::string& uid);
   const NodeInfo* promised_to(const std::string& uid) const;  // null: none
   bool nominates_anti_affinity() const noexcept { return !repelling_.empty(); }
-  // A pod was told to go (preempted) and is counted as leaving before the caches show it; spare()
-  // takes that back.
+  // Marks a preemption victim as terminating before the caches show it. spare() reverts this.
   void doom(const std::string& uid);
   void spare(const std::string& uid);
   bool leaving(const PodInfo& pod) const { return pod.deleting || doomed_.contains(pod.uid); }
-  // Whether any pod that runs has less priority.
+  // Returns true if any scheduled pod has a lower priority.
   bool has_below(std::int64_t priority) const {
     return !priorities_.empty() && priorities_.begin()->first < priority;
   }
 
-  // Extended resources that come by a claim for devices where a node has none of its own.
+  // Sets the extended resources that a ResourceClaim can provide on nodes that do not advertise
+  // them.
   void set_claimable(std::set<std::string, std::less<>> resources) {
     claimable_ = std::move(resources);
     changed();
@@ -109,10 +109,10 @@ class Snapshot {
   void remove_namespace(const std::string& name);
   const api::Value& namespace_labels(const std::string& name) const;
 
-  // What a Service selects: pods without a controller are spread as its pods.
+  // Records a Service's selector, which is used to spread pods without a controller.
   void set_service(const api::NamespacedName& key, const api::Value& selector);
   void remove_service(const api::NamespacedName& key) { set_service(key, {}); }
-  // All that select the pod, together; empty: none does.
+  // Returns the merged selectors of all Services that match the pod; empty if none does.
   api::LabelSelector services_of(const PodInfo& pod) const;
   const Siblings& siblings(const std::string& controller_uid) const;
   std::size_t zones() const noexcept { return zones_.size(); }
@@ -120,9 +120,9 @@ class Snapshot {
   const std::vector<NodeInfo*>& nodes() const noexcept { return order_; }
   NodeInfo* find(const std::string& name) const;
   std::size_t nodes_with_image(const std::string& image) const;
-  // Right until a node changes.
+  // The result is valid until a node changes.
   std::shared_ptr<const Topology> topology(const std::string& label) const;
-  // Placed pods with any term about other pods.
+  // The number of scheduled pods with inter-pod (anti-)affinity.
   std::size_t affinity_pods() const noexcept { return affinity_pods_; }
 
  private:
@@ -138,17 +138,17 @@ class Snapshot {
   std::unordered_map<std::string, std::string> pod_node_;   // pod uid -> node name
   std::unordered_map<std::string, std::string> assumed_;    // pod uid -> node name
   std::unordered_map<std::string, std::string> nominated_;  // pod uid -> node name
-  std::unordered_set<std::string> repelling_;               // those of them with anti-affinity
+  std::unordered_set<std::string> repelling_;               // nominated pods with anti-affinity
   std::unordered_set<std::string> doomed_;                  // pod uids
-  std::map<std::int64_t, std::size_t> priorities_;          // of placed pods -> how many
+  std::map<std::int64_t, std::size_t> priorities_;          // priority -> number of scheduled pods
   std::set<std::string, std::less<>> claimable_;
   std::map<std::string, api::Value> namespaces_;
   std::unordered_map<std::string, std::size_t> image_nodes_;
-  std::unordered_map<std::string, std::size_t> zones_;  // -> nodes
+  std::unordered_map<std::string, std::size_t> zones_;  // zone -> number of nodes
   std::unordered_map<std::string, Siblings> siblings_;  // by the controller's uid
   std::map<api::NamespacedName, api::LabelSelector> services_;
   std::size_t affinity_pods_ = 0;
-  mutable std::map<std::string, std::shared_ptr<Topology>> topologies_;  // made when asked for
+  mutable std::map<std::string, std::shared_ptr<Topology>> topologies_;  // built lazily
   std::vector<Observer*> observers_;
 };
 

@@ -1,8 +1,8 @@
-// Nodes that are objects and nothing else, beside real ones: their pods start, run, end and fail as
-// rules say, without a process. So the control plane is measured with as many nodes as it can bear,
-// and a manifest for a thousand of them is tried on a laptop.
+// Simulated nodes, which exist only as API objects and can coexist with real ones. Their pods
+// start, run, finish and fail according to rules, without processes. Used to load-test the control
+// plane and to try a manifest for a thousand nodes on a laptop.
 //
-// Works through client::Client and informers only. Everything runs on env.executor.
+// Uses only client::Client and informers. Everything runs on env.executor.
 #pragma once
 
 #include <cstdint>
@@ -16,23 +16,24 @@
 
 namespace skiff::simulated {
 
-// A time is somewhere between the two, by pod: the same pod always takes the same.
+// A range of durations. Each pod gets a deterministic value in it.
 struct Between {
   Duration least{};
   Duration most{};
 };
 
-// How the pods go that it selects.
+// The simulated lifecycle of the pods that this rule selects.
 struct Rule {
-  std::string ns;  // "": of every namespace
+  std::string ns;  // "": all namespaces
   api::LabelSelector selector;
   Between starts;               // from being bound to being ready
-  std::optional<Between> runs;  // from there to the end; nothing: Jobs' pods a second, others on
+  // From ready to exit; if unset, one second for Job pods and forever for others.
+  std::optional<Between> runs;
   int exit_code = 0;
-  double fails = 0;  // the share of runs that end with code 1 instead
+  double fails = 0;  // fraction of runs that exit with code 1 instead
 };
 
-// The rules of a file; the first that selects a pod counts for it:
+// Parses a rules file. The first rule that selects a pod applies:
 //
 //   pods:
 //   - selector: app=batch      # also: namespace
@@ -43,8 +44,8 @@ struct Rule {
 Result<std::vector<Rule>> parse_rules(const api::Value& document);
 
 struct Options {
-  // Nodes named sim-0, sim-1, ... that are there from the start. Those that an earlier start made
-  // beyond this number are deleted.
+  // The number of nodes (sim-0, sim-1, ...) to create at startup. Surplus nodes from an earlier run
+  // are deleted.
   std::int64_t nodes = 0;
   std::vector<Rule> rules;
 };

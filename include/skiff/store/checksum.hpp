@@ -1,5 +1,4 @@
-// The checksum of everything that skiff keeps on disk: XXH3 with 64 bits (libxxhash). It finds
-// damage, not malice.
+// The checksum for all on-disk data: 64-bit XXH3 (libxxhash). It detects corruption, not tampering.
 #pragma once
 
 #include <cstdint>
@@ -7,8 +6,8 @@
 
 namespace skiff::store {
 
-// Any thread. `before` is what must come before the bytes for them to be right: the checksum of
-// that, or a number that says which place they have.
+// Thread-safe. `before` is a seed that binds the bytes to their context: the checksum of the
+// preceding data, or their position.
 std::uint64_t checksum(std::string_view bytes, std::uint64_t before = 0) noexcept;
 
 }  // namespace skiff::store

@@ -1,4 +1,4 @@
-// What the store keeps: versions of keys, and what is asked of it.
+// The store's data types: key versions and write operations.
 #pragma once
 
 #include <cstdint>
@@ -16,23 +16,24 @@ namespace skiff::store {
 // first of them failed to reach the disk; so revisions may have gaps.
 using Revision = std::int64_t;
 
-// Small facts about a value that watches are indexed by, e.g. {"spec.nodeName", "node-1"}.
+// Attributes of a value that watches are indexed by, e.g. {"spec.nodeName", "node-1"}.
 using Attributes = std::vector<std::pair<std::string, std::string>>;
 
 // One version of one key. Immutable, shared by every reader; its bytes were encoded once.
 struct Item {
   std::string key;
   std::string value;
-  Revision created = 0;   // revision that made the key
+  Revision created = 0;   // revision that created the key
   Revision modified = 0;  // revision of this version
   Attributes attributes;
-  // What readers of this process made of `value` (the api room's Object), so that they share one
-  // copy. Weak: memory is only held while somebody uses it. Belongs to the loop's thread.
+  // The decoded `value` (an api::Object), cached so that readers share one copy. Weak, so that it
+  // is freed when unused. Use only on the event loop.
   mutable std::weak_ptr<const void> decoded;
 };
 using ItemPtr = std::shared_ptr<const Item>;
 
-// Who wrote something: "USER" or "USER/FIELD-MANAGER". Shared: there are few of them.
+// The author of a write: "USER" or "USER/FIELD-MANAGER". Shared, because there are few distinct
+// values.
 using Author = std::shared_ptr<const std::string>;
 
 inline constexpr std::uint32_t kNoSlot = std::numeric_limits<std::uint32_t>::max();
@@ -49,14 +50,14 @@ struct Op {
   // (metadata.resourceVersion) and still be encoded once.
   std::uint32_t revision_slot = kNoSlot;
   // Compare-and-swap: the modified revision the key must have now; 0: it must not exist; empty:
-  // any. Refusals: already_exists when it should not exist, conflict when it has another revision,
+  // any. Errors: already_exists when it should not exist, conflict when it has another revision,
   // not_found when it should exist and does not (so too for an erase without expectation).
   std::optional<Revision> expect;
   Attributes attributes;
   // Logged lazily and dropped when superseded: may be lost in a crash (Lease, Event). Within a
   // process it behaves as any other.
   bool is_volatile = false;
-  // Who asks, for the history: a user's name, and with what (a field manager). May be null.
+  // The user and field manager, recorded in the history. May be null.
   Author author;
 };
 

@@ -1,5 +1,6 @@
-// The Log: what makes commits durable. The store is the only caller. Bodies: memory and SQLite
-// here; Raft and etcd, where several servers share one log, in rooms above.
+// The Log interface, which makes commits durable. The store is its only caller. This module
+// implements it in memory and on SQLite; the raft and etcd modules provide logs shared by several
+// servers.
 #pragma once
 
 #include <chrono>
@@ -21,7 +22,7 @@ struct Record {
   Revision previous = 0;  // the version this one supersedes; 0: the key did not exist
   bool erase = false;     // the key is gone; `item` is its last state
   bool is_volatile = false;
-  WallTime time{};  // when it was accepted, by the clock of the server that did
+  WallTime time{};  // when it was accepted, by the accepting server's clock
   Author author;    // null: not known
 };
 // Shared so that a log with a thread of its own need not copy. Never empty.
@@ -29,46 +30,46 @@ using Records = std::shared_ptr<const std::vector<Record>>;
 
 // Where Ops are checked and given their revisions.
 enum class Decider : std::uint8_t {
-  here,       // by the store over this log
-  elsewhere,  // by another server, or by the datastore: forward() takes them there
-  nobody,     // there is no quorum or no connection: writes fail at once, reads may be stale
+  here,       // by the local store
+  elsewhere,  // by the leader or an external datastore, through forward()
+  nobody,     // no quorum or no connection: writes fail immediately, reads may be stale
 };
 
-// Where a log stands after replay, or after its state was replaced.
+// A log's position after replay, or after its state was replaced.
 struct Recovered {
-  Revision revision = 0;  // newest that was ever acknowledged, or later; numbering goes on after it
-  Revision compacted = 0;  // oldest state that history() and state() can tell
+  Revision revision = 0;  // at least the newest acknowledged revision; numbering continues from it
+  Revision compacted = 0;  // oldest revision readable by history() and state()
   // Watches may not resume from before this: volatile records that readers saw may have been lost.
   Revision resumable = 0;
 };
 
-// What a log shared by several servers asks of the store above it. Called on the loop.
+// Callbacks from a shared log to its store. Called on the event loop.
 class LogUser {
  public:
   virtual ~LogUser() = default;
   // Durable records that were not appended by this store (or whose append was already given up), in
   // revision order, newer than all before. Published at once.
   virtual void deliver(Records records) = 0;
-  // Everything known so far is replaced by this state: a snapshot came from another server. Watches
-  // end with Code::expired.
+  // Replaces the whole state with a snapshot from another server. Watches end with Code::expired.
   virtual void replace(Recovered at, std::vector<Record> state) = 0;
-  // Ops that another server forwarded here: commit() without the items.
+  // Commits Ops forwarded by another server. Like commit(), but returns only revisions.
   virtual Task<std::vector<Result<Revision>>> decide(std::vector<Op> ops) = 0;
-  // decider() may have another answer now. When it becomes Decider::here, everything decided before
-  // has been delivered.
+  // Called when decider() may have changed. When it becomes Decider::here, all earlier records have
+  // been delivered.
   virtual void decider_changed() = 0;
 };
 
-// The versions that the keys of a range had at one revision, page by page: what was looked up for
-// one page serves the next. Destroyed before its log.
+// Reads a key range at one revision page by page, reusing lookups between pages. Must be destroyed
+// before its log.
 class StateReader {
  public:
   virtual ~StateReader() = default;
-  // The next in key order, `limit` of them (0: all), fewer only at the end. expired as state().
+  // Returns the next `limit` records (0: all) in key order; fewer only at the end. Fails with
+  // expired like state().
   virtual Task<Result<std::vector<Record>>> next(std::size_t limit) = 0;
 };
 
-// Used from the loop only. Destroyed on the loop, after close() or in its place after a failure.
+// Use and destroy only on the event loop. Call close() first, except after a failure.
 class Log {
  public:
   virtual ~Log() = default;
@@ -76,14 +77,14 @@ class Log {
   using Recovered = store::Recovered;
 
   // Calls `each` on the loop for the newest version of every key that exists, in any order, then
-  // reports where the log stands. Its cost does not grow with history. Called once, before append.
+  // returns the log's position. Its cost does not grow with history. Called once, before append.
   virtual Task<Result<Recovered>> replay(std::function<void(Record)> each) = 0;
 
   // Makes the records durable, in order, all or none; resolves when they are. Volatile records may
   // be written later and are dropped when superseded. Appends are not reordered; the caller may
-  // have several under way. After a failure nothing of the batch is readable in this process; the
-  // next append tries anew. Failures are Code::unavailable with a sentence for the user. A shared
-  // log may fail an append and later deliver() it all the same.
+  // have several in flight. After a failure nothing of the batch is readable in this process; the
+  // next append tries again. Failures are Code::unavailable with a user-facing message. A shared
+  // log may fail an append and later deliver() it anyway.
   virtual Task<Result<void>> append(Records records) = 0;
 
   // Retained records of `range` with a revision in (after, until], oldest first, at most `limit`
@@ -93,45 +94,46 @@ class Log {
   // The versions that the keys of `range` had at revision `at`, in key order, at most `limit` (0:
   // all). expired when `at` < compacted. Volatile keys: as they were written last.
   virtual Task<Result<std::vector<Record>>> state(Range range, Revision at, std::size_t limit) = 0;
-  // The same for as many pages as the caller likes to have. While it is being read, retention does
-  // not take that state away until there is four times as much history as is to be kept.
+  // The paginated form of state(). An open reader holds back compaction of its revision until the
+  // history reaches four times the retention limit.
   virtual std::unique_ptr<StateReader> read_state(Range range, Revision at);
-  // The versions that these records superseded, in no order, without those that are kept no more.
+  // Returns the versions that these records superseded, unordered, omitting compacted ones.
   virtual Task<Result<std::vector<Record>>> superseded_by(std::vector<Record> records);
-  // Oldest revision that all these can read. compact(R) moves it to R at once, though what that
-  // gives up goes from disk later. The log's own retention (SqliteOptions) moves it after appends:
-  // once versions superseded up to revision S are over the bound in age or bytes, they are dropped
-  // oldest first and this becomes S. So it never lies between; it does not move while nothing is
-  // written; and a crash may move back what compact() did, never below what is really there. Any
-  // thread.
+  // Returns the oldest revision that the methods above can read. Thread-safe. compact(R) sets it to
+  // R immediately, although disk space is freed later. Automatic retention (SqliteOptions) advances
+  // it after appends: when the versions superseded up to revision S exceed the age or size limit,
+  // they are dropped oldest first and it becomes S, never an intermediate value. It does not
+  // advance without writes. A crash may revert a compact(), but never to a revision whose data is
+  // gone.
   virtual Revision compacted() const = 0;
 
   // Records superseded at or before `revision` may be dropped from disk, in small steps between
-  // appends. A log may put it off until it is worth the writing.
+  // appends. A log may defer this until the savings justify the writes.
   virtual Task<Result<void>> compact(Revision revision) = 0;
 
   // Everything appended so far is on disk when this resolves, volatile and relaxed records too.
   virtual Task<Result<void>> sync() = 0;
 
-  // Writes what is still held back and closes. No call may follow.
+  // Flushes buffered records and closes the log. No call may follow.
   virtual Task<Result<void>> close() = 0;
 
-  // --- Shared logs only. A log of one server decides here, forwards nothing, delivers nothing.
+  // --- Shared logs only. A single-server log is always Decider::here and never forwards or
+  // delivers.
 
   virtual void attach(LogUser& /*user*/) {}  // before replay; the user outlives the log
   virtual Decider decider() const { return Decider::here; }
-  // Ops for whoever decides, in order, each with its verdict. The records arrive by deliver(),
-  // perhaps after this resolves. unavailable: not known whether it happened, unless the message
-  // says that nothing was sent.
+  // Sends Ops, in order, to the leader or external datastore and returns a result for each. The
+  // records arrive through deliver(), possibly later. With unavailable, the outcome is unknown
+  // unless the message says that nothing was sent.
   virtual Task<std::vector<Result<Revision>>> forward(std::vector<Op> ops);
   // A revision at or after everything acknowledged anywhere before the call. The store waits until
   // it was delivered. Code::unavailable without a quorum.
   virtual Task<Result<Revision>> barrier();
-  // Puts `state` in place of everything this log holds.
+  // Replaces the log's entire contents with `state`.
   virtual Task<Result<void>> replace(Recovered at, std::vector<Record> state);
 };
 
-// Nothing survives.
+// Returns a log that persists nothing.
 std::unique_ptr<Log> make_memory_log();
 
 enum class Durability : std::uint8_t {
@@ -145,7 +147,7 @@ class Sealer {
   virtual ~Sealer() = default;
   virtual bool covers(std::string_view key) const = 0;
   virtual std::string seal(std::string_view key, std::string_view value) const = 0;
-  // Fails with a sentence for the user when no known key opens it.
+  // Decrypts a value. Fails with a user-facing message if no known key can.
   virtual Result<std::string> open(std::string_view key, std::string_view sealed) const = 0;
 };
 
@@ -154,35 +156,35 @@ struct SqliteOptions {
   Durability durability = Durability::full;
   // How long a volatile record may wait for the disk: the first append after this writes those that
   // have not been superseded. One that keeps being superseded (a Lease) is written once, when its
-  // key is new, and again at close. By default a little more than an Event lives: most Events never
+  // key is new, and again at close. The default slightly exceeds the Event TTL: most Events never
   // reach the disk, and a crash loses those of the last hour.
   Duration volatile_interval = std::chrono::minutes(61);
   // Retention of superseded versions on disk: dropped once older than `history` (0: age does not
   // matter), and the oldest as soon as all together take more than `history_bytes` (0: no bound).
   Duration history = std::chrono::hours(24);
   std::size_t history_bytes = 256U << 20U;
-  // A state read in pages is looked for by reading all of the newest versions, so for many keys at
-  // once: twice as many at most, some 150 bytes each.
+  // A paginated state read scans all current versions, so each scan collects this many keys (at
+  // most twice as many), at about 150 bytes each.
   std::size_t noted_keys = 256U << 10U;
   std::shared_ptr<const Sealer>
-      sealer;  // null: nothing is sealed, and sealed values cannot be read
+      sealer;  // null: no encryption, and encrypted values cannot be read
 };
 
-// A SQLite database in WAL mode with its own thread. Blocks the caller for some milliseconds:
-// checks that nobody else holds the file, that it is a skiff database and that its format is known;
-// replay() then checks every record it reads against its checksum. Every error says what to do.
-// docs/internals/store.md describes the format.
+// Opens a SQLite database in WAL mode with its own thread. Blocks the caller for some milliseconds:
+// checks that no other process holds the file, that it is a skiff database and that its format is
+// known; replay() then checks every record it reads against its checksum. Every error includes a
+// remedy. docs/internals/store.md describes the format.
 Result<std::unique_ptr<Log>> open_sqlite_log(Env env, SqliteOptions options);
 
-// What a server's SQLite log wrote to its disk since it was opened.
+// Disk write statistics of a server's SQLite log since it was opened.
 struct WriteSummary {
-  std::uint64_t bytes = 0;    // to the database and its log, all told
-  std::uint64_t per_day = 0;  // at that rate
+  std::uint64_t bytes = 0;    // total for the database and its WAL
+  std::uint64_t per_day = 0;  // extrapolated bytes per day
   // Bytes of records by the first two segments of their keys ("core/pods"), most first.
   std::vector<std::pair<std::string, std::uint64_t>> records;
 };
-// Taken from the text of /metrics, so that it works from outside too. All zero where there is
-// nothing of it.
+// Computes the summary from /metrics output, so that it also works remotely. All zero if the
+// metrics are absent.
 WriteSummary summarize_writes(std::string_view metrics, WallTime now);
 
 }  // namespace skiff::store

@@ -1,11 +1,11 @@
 // The watchable store: an ordered map from keys to bytes with multi-version concurrency control. It
-// stands in for etcd, as data store and as message bus, inside the process.
+// replaces etcd, as data store and as message bus, inside the process.
 //
 // One revision per successful Op, counting up; numbers are never used twice. An empty store is at
 // revision 1, so that 0 can mean "none". Reads and watches see exactly what is durable: an Op
-// becomes visible in the same turn of the loop in which the log says it is on disk, and its
-// watchers are told in that same turn. Everything runs on the loop given at open(); nothing here is
-// thread-safe.
+// becomes visible in the same event loop iteration in which the log reports it durable, and
+// watchers are notified in that iteration too. Everything runs on the loop given at open(); nothing
+// here is thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -46,13 +46,14 @@ class Watch {
  public:
   virtual ~Watch() = default;
   // Waits for events and returns all that are pending (at least one), oldest first. Fails with
-  // Code::expired when this reader fell more than its bound behind and must list again, and with
-  // Code::unavailable when the store was closed; the watch is over then. Throws operation_aborted
+  // Code::expired when this reader fell more than `max_pending` events behind and must relist, and
+  // with Code::unavailable when the store was closed; both end the watch. Throws operation_aborted
   // when the waiting task is cancelled.
   virtual Task<Result<std::vector<Event>>> next() = 0;
-  // What is pending now, possibly nothing.
+  // Returns the pending events, if any, without waiting.
   virtual Result<std::vector<Event>> poll() = 0;
-  // Every event up to this revision was delivered: what a bookmark may promise.
+  // Returns the revision up to which all events were delivered, which is safe to send as a
+  // bookmark.
   virtual Revision progress() const = 0;
 };
 
@@ -61,7 +62,7 @@ struct WatchOptions {
   Revision after = 0;  // events with a greater revision; 0 means from now on
   // Only events whose item or previous version has this attribute.
   std::optional<std::pair<std::string, std::string>> attribute;
-  std::size_t max_pending = 10'000;  // beyond: expired
+  std::size_t max_pending = 10'000;  // the watch fails with expired if exceeded
 };
 
 struct StoreOptions {
@@ -69,11 +70,11 @@ struct StoreOptions {
   // Bytes of values that may wait for the log; beyond it commits are refused with
   // too_many_requests.
   std::size_t max_waiting_bytes = 256U << 20U;
-  // The window: how much of the past is kept in memory for watches that resume and reads at older
-  // revisions; what the log retains on disk is the log's affair. Versions leave it once they have
-  // been superseded for `history` (0: age does not matter), and the oldest as soon as all together
-  // take more than `history_bytes` or, if that is more, a quarter of what the newest versions take
-  // (0: no bound). Checked when something is committed.
+  // The window: history kept in memory for resumed watches and reads at older revisions,
+  // independent of the log's retention on disk. A version is dropped once it has been superseded
+  // for `history` (0: no age limit). The oldest are also dropped when the total exceeds the larger
+  // of `history_bytes` (0: no limit) and a quarter of the size of the current versions. Checked on
+  // commit.
   Duration history = std::chrono::minutes(5);
   std::size_t history_bytes = 8U << 20U;
 };
@@ -100,47 +101,49 @@ class Store {
   // expired when `at` is older than compacted().
   virtual Task<Result<ItemPtr>> get_at(std::string key, Revision at) = 0;
   virtual Task<Result<Page>> range_at(Range range, std::size_t limit, Revision at) = 0;
-  // What was committed to `range` after `after` and up to `until`, oldest first: with who and when.
-  // The oldest `limit` of them (0: all); until 0: the newest. expired when `after` is older than
-  // compacted().
+  // Returns the oldest `limit` (0: all) records of `range` in (after, until], with author and time.
+  // `until` 0 means the current revision. Fails with expired if `after` is older than compacted().
   virtual Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
                                                     std::size_t limit) = 0;
 
-  // Several servers: resolves once this store shows everything that was acknowledged anywhere
-  // before the call (a linearizable read follows). Alone: at once. unavailable without a quorum.
+  // Waits until this store reflects every write acknowledged by any server before the call, which
+  // makes a following read linearizable. Returns immediately on a single server. Fails with
+  // unavailable without quorum.
   virtual Task<Result<Revision>> barrier() = 0;
-  // Where Ops are decided now, and waiting for that to change. Alone: Decider::here, for ever.
+  // Gets, or waits for a change of, where Ops are validated. Always Decider::here on a single
+  // server.
   virtual Decider decider() const = 0;
   virtual Task<void> decider_changed() = 0;
 
-  // Each Op is checked against all accepted before it (durable or on their way), gets its own
-  // verdict and revision, and all are made durable by one append. A refused Op (conflict,
-  // not_found, already_exists, too_large) does not stop the others. Resolves after durability and
-  // publication. When the log fails, the Ops of that append and all that were checked against them
-  // fail with Code::unavailable and leave no trace; reads go on. The next commit tries anew, so
-  // the store recovers as soon as the log does. A caller cancelled while it waits does not know.
+  // Checks each Op against all previously accepted Ops (durable or in flight), gives it its own
+  // result and revision, and persists all in one append. A rejected Op (conflict, not_found,
+  // already_exists, too_large) does not affect the others. Returns after they are durable and
+  // published. If the log fails, the Ops of that append and all Ops checked against them fail with
+  // Code::unavailable and have no effect; reads continue. The next commit tries again, so the store
+  // recovers as soon as the log does. If the caller is cancelled while waiting, the outcome is
+  // unknown.
   //
-  // Several servers: the Ops go to whoever decides, and this resolves once their outcome shows in
-  // this store, refusals too: who reads here afterwards reads nothing older than the verdict. When
-  // the decider is lost meanwhile, unavailable: not known whether it happened, unless the message
-  // says that nothing was written. Decider::nobody: unavailable at once.
+  // With a shared log, Ops are forwarded, and this returns once their outcome, even a rejection, is
+  // visible in this store, so later reads are at least as new. If the leader or datastore is lost
+  // meanwhile, the result is unavailable, and the outcome is unknown unless the message says that
+  // nothing was written. With Decider::nobody, fails immediately with unavailable.
   virtual Task<std::vector<Result<ItemPtr>>> commit(std::vector<Op> ops) = 0;
 
-  // Why the last append failed, while no later one has succeeded: what readiness may report.
+  // Returns the last append's error, if it failed. For readiness checks.
   virtual std::optional<Error> failing() const = 0;
 
-  // expired when `after` is older than window(). Events after `after` that have already happened
-  // come first. After a restart the window grows back, from the log, as far as a watch asks for and
-  // `history_bytes` allows: such a watch waits in next(), and may still end with expired there.
+  // Starts a watch, which first replays past events after `after`. Fails with expired if `after` is
+  // older than window(). After a restart, the window is reloaded from the log on demand, up to
+  // `history_bytes`; such a watch waits in next() and may fail with expired there.
   virtual Result<std::unique_ptr<Watch>> watch(WatchOptions options) = 0;
 
-  // Forgets versions superseded at or before `revision`, in memory and in the log, a slice per turn
-  // of the loop. Running watches are not disturbed. bad_request when in the future; nothing to do
-  // when already compacted.
+  // Discards versions superseded at or before `revision`, in memory and in the log, a slice per
+  // event loop iteration. Running watches are not disturbed. bad_request when in the future;
+  // nothing to do when already compacted.
   virtual Task<Result<void>> compact(Revision revision) = 0;
 
-  // Writes what is still pending, ends every watch and closes the log. Must have resolved before
-  // the store is destroyed, unless nothing is under way. No call may follow.
+  // Flushes pending writes, ends all watches and closes the log. Must complete before the store is
+  // destroyed, unless it is idle. No call may follow.
   virtual Task<Result<void>> close() = 0;
 };
 
