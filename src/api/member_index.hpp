@@ -1,5 +1,5 @@
-// Many lookups in one object that is being changed: linear while it is small, hashed once it is
-// not, so that a hostile document cannot make merging quadratic.
+// An index for repeated member lookups in an object that is being modified. It switches from linear
+// search to hashing as the object grows, so that a hostile document cannot make merging quadratic.
 #pragma once
 
 #include <string>

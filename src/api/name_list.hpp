@@ -1,5 +1,5 @@
-// The names that Kubernetes documents use most: fields of the common kinds, well-known labels.
-// Which names stand here changes nothing but speed and memory: see Name in value.hpp.
+// The interned member names: fields of common kinds and well-known labels. The list affects only
+// speed and memory use; see Name in value.hpp.
 #pragma once
 
 namespace skiff::api {

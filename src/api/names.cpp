@@ -1,4 +1,4 @@
-// Interned member names: a table made at compile time, so that it needs no lock and no start.
+// The table of interned member names. Built at compile time, so it needs no lock or initialization.
 #include <algorithm>
 #include <array>
 #include <cstring>

@@ -1,5 +1,5 @@
-// Documents in other versions of their kind: by the registry's own rules, or by the conversion
-// webhook of their definition (apiextensions.k8s.io ConversionReview).
+// API version conversion, by the registry's rules or by a CRD's conversion webhook
+// (apiextensions.k8s.io ConversionReview).
 #pragma once
 
 #include "admission/admission_review.hpp"

@@ -1,4 +1,4 @@
-// Requests about which others have to be asked before they go on, and those that are noted.
+// Request filters for external authentication and authorization, and for audit logging.
 #include "access/state.hpp"
 #include "request_handler.hpp"
 

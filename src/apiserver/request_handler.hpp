@@ -1,4 +1,4 @@
-// What all handlers share, and the handlers by what they answer.
+// The API server's request handlers and their shared state.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// What a URL and a method ask for.
+// Parses a URL and method into verb and resource (upstream: RequestInfo).
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
-// A part of the store that is looked at now and then: roles, webhooks, policies. Whoever asks first
-// gets what has changed since the last time, by polling a watch; nothing runs meanwhile.
+// A lazily refreshed cache of a key range in the store (roles, webhooks, policies). Each access
+// polls a watch for changes; there is no background task.
 #pragma once
 
 #include <memory>

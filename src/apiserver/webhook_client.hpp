@@ -1,6 +1,5 @@
-// Calls to what others run on behalf of this API server: admission webhooks and conversion
-// webhooks. They are named by URL or by Service; the latter is reached at one of its ready
-// endpoints, so that it answers wherever this server stands.
+// The HTTP client for admission and conversion webhooks, addressed by URL or Service. A Service is
+// resolved to a ready endpoint, so that it is reachable wherever this server runs.
 #pragma once
 
 #include <map>

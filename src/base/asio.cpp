@@ -1,5 +1,5 @@
-// Asio, compiled once for the whole program. Between two turns of a loop it waits for the system;
-// that one call goes through here, for whoever measures the turns.
+// Asio, compiled once for the whole program. Its blocking poll is intercepted here to measure event
+// loop iterations.
 #include <sys/epoll.h>
 
 #include "skiff/base/loop_turns.hpp"

@@ -1,4 +1,4 @@
-// Waiting times that double, with jitter, so that many who failed together do not return together.
+// Exponential backoff with jitter, so that clients that failed together do not retry together.
 #pragma once
 
 #include "skiff/base/env.hpp"

@@ -1,4 +1,4 @@
-// Waiting for a change or for a moment, whichever comes first.
+// Waits for a change or a deadline, whichever comes first.
 #pragma once
 
 #include "skiff/base/clock.hpp"

@@ -1,5 +1,5 @@
-// Objects that belong to a controller object: who they are, and taking in or letting go those whose
-// labels say so (garbage collection and controller references, as upstream's ControllerRefManager).
+// Finds a controller's dependents, and adopts or releases objects by their labels (upstream:
+// ControllerRefManager).
 #pragma once
 
 #include <functional>

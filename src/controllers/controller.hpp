@@ -1,4 +1,4 @@
-// What every controller is made of.
+// The common interface and context of all controllers.
 #pragma once
 
 #include <memory>

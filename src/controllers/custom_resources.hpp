@@ -1,4 +1,4 @@
-// Kinds that CustomResourceDefinitions add, as controllers see them.
+// Helpers for controllers that work with the resources defined by CRDs.
 #pragma once
 
 #include <optional>

@@ -1,5 +1,5 @@
-// Which resource serves a kind, built in or custom: for references that name an apiVersion and a
-// kind, such as an autoscaler's scaleTargetRef.
+// Maps a built-in or custom kind to its resource (upstream: RESTMapper), for references that name
+// an apiVersion and a kind, such as an autoscaler's scaleTargetRef.
 #pragma once
 
 #include "controller.hpp"

@@ -1,4 +1,4 @@
-// Small readings of API objects that several controllers share. Pure.
+// Accessors for API objects, shared by several controllers. Pure functions.
 #pragma once
 
 #include <cstdint>

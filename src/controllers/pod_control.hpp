@@ -1,5 +1,4 @@
-// Makes and deletes the pods of a controller's object, each time in one batch, and tells about it
-// in events on that object.
+// Creates and deletes a workload's pods in batches and records Events on it (upstream: PodControl).
 #pragma once
 
 #include <vector>

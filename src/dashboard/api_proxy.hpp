@@ -1,4 +1,4 @@
-// From the page to the cluster's API and back.
+// Proxies the dashboard's requests to the API server.
 #pragma once
 
 #include "skiff/client/http_client.hpp"

@@ -1,4 +1,4 @@
-// The page's files, as web/ was built into the program (room.cmake).
+// The dashboard's static assets, built from web/ and embedded by module.cmake.
 #pragma once
 
 #include <span>

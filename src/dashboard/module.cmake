@@ -1,5 +1,5 @@
-# The page: web/ built by npm, compressed, and put into the program. Without npm, or while its packages
-# cannot be had, the program is built without it, and `skiff open` says so.
+# Builds the dashboard in web/ with npm, compresses it and embeds it. If npm or its packages are
+# unavailable, skiff is built without the dashboard, and `skiff open` reports that.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 file(GLOB_RECURSE page_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/web/src/* ${CMAKE_SOURCE_DIR}/web/public/*)
 set(page_files ${CMAKE_SOURCE_DIR}/web/index.html ${CMAKE_SOURCE_DIR}/web/vite.config.ts

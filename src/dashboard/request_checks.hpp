@@ -1,4 +1,4 @@
-// Which requests are the page's own: pure checks.
+// Checks that a request originates from the dashboard itself. Pure functions.
 #pragma once
 
 #include <string_view>

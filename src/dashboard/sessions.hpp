@@ -1,4 +1,4 @@
-// Keys that open the page once, and the tokens they were exchanged for.
+// Dashboard sessions: single-use login keys and the tokens they are exchanged for.
 #pragma once
 
 #include <string>

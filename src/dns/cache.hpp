@@ -1,4 +1,4 @@
-// What other servers answered, for as long as they allow (RFC 1035, RFC 2308). Pure; belongs to the
+// Caches upstream DNS responses for their TTL (RFC 1035, RFC 2308). No I/O; use only on the event
 // loop.
 #pragma once
 

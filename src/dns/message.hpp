@@ -1,7 +1,7 @@
-// DNS messages (RFC 1035, RFC 6891): packets to structs and back.
+// Parses and encodes DNS messages (RFC 1035, RFC 6891).
 //
-// Names are kept as the wire has them, without compression: labels with their length before them,
-// then a zero; 255 bytes at most. They may hold any byte, and keep the letters' case.
+// Names are stored in uncompressed wire format: length-prefixed labels and a terminating zero, 255
+// bytes at most. They may contain any byte and preserve case.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// Questions in, answers out: the cluster's own names, then what is remembered, then other servers.
+// Resolves DNS queries from the cluster zone, then the cache, then upstream nameservers.
 #pragma once
 
 #include "cache.hpp"

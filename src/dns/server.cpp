@@ -1,4 +1,4 @@
-// Sockets. Datagrams are taken and answered in rows: one system call for up to 32 of them.
+// The DNS server's sockets. Datagrams are received and sent in batches of up to 32 per system call.
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>

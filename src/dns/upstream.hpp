@@ -1,4 +1,5 @@
-// Asks other DNS servers: by UDP, and by TCP when the answer does not fit.
+// Forwards queries to upstream nameservers over UDP, retrying over TCP if the response is
+// truncated.
 #pragma once
 
 #include <map>

@@ -1,12 +1,11 @@
-// The names of the cluster, from Services and EndpointSlices as the informers have them.
-// (Kubernetes DNS-Based Service Discovery, schema 1.1.0; names of pods by their address as the
-// Kubernetes documentation has them.)
+// The cluster DNS zone, served from the Service and EndpointSlice informers. (Kubernetes DNS-Based
+// Service Discovery, schema 1.1.0; pod records as in the Kubernetes documentation.)
 //
 //   web.shop.svc.cluster.local               the cluster IP; headless: every ready endpoint
 //   db-0.db.shop.svc.cluster.local           an endpoint by its host name, or 10-42-0-7 without one
-//   _http._tcp.web.shop.svc.cluster.local    SRV: the port, and who has it
+//   _http._tcp.web.shop.svc.cluster.local    SRV: port and target
 //   10-42-0-7.shop.pod.cluster.local         A: 10.42.0.7
-//   4.3.43.10.in-addr.arpa                   PTR: whose address it is; below ip6.arpa too
+//   4.3.43.10.in-addr.arpa                   PTR: reverse lookup; below ip6.arpa too
 #pragma once
 
 #include <span>

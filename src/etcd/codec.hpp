@@ -1,4 +1,4 @@
-// Between store keys and records on one side, etcd's keys and values on the other.
+// Converts between the store's keys and records and etcd's keys and values.
 #pragma once
 
 #include <memory>

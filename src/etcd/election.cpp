@@ -1,6 +1,6 @@
-// Leadership: one key, put there under a lease by the first who finds it free. etcd deletes it when
-// the lease runs out, and a server that could not renew in time stops believing before that. Who
-// stands has a lease too, and under it a key that tells the others of him.
+// Leader election on etcd. The first server to create the leader key, attached to its lease, is the
+// leader. etcd deletes the key when the lease expires, and a leader that cannot renew steps down
+// before then. Each candidate also announces itself with a leased key.
 #include <algorithm>
 
 #include "codec.hpp"

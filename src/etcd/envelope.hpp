@@ -1,4 +1,4 @@
-// What skiff keeps in one etcd value: the Op's value and what else a Record says.
+// The format of an etcd value: the Op's value plus the Record's metadata.
 #pragma once
 
 #include <cstdint>

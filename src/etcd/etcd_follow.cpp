@@ -1,4 +1,4 @@
-// The watch that delivers everything, own writes too, and what keeps it going.
+// Maintains the etcd watch that delivers all records, including this server's own writes.
 #include <algorithm>
 #include <charconv>
 

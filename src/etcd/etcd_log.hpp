@@ -1,4 +1,4 @@
-// The Log over etcd. Reading, writing and following are told in files of their own.
+// The Log implementation on etcd. Reads, writes and the watch are in separate files.
 #pragma once
 
 #include <deque>

@@ -1,4 +1,4 @@
-// What etcd holds, now and at older revisions.
+// Reads current and historical state from etcd.
 #include <algorithm>
 #include <charconv>
 

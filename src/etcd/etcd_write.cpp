@@ -1,4 +1,4 @@
-// Ops become transactions: what forward() does.
+// Implements forward(), which turns Ops into etcd transactions.
 #include <algorithm>
 #include <unordered_map>
 

@@ -1,4 +1,4 @@
-// Requests to whichever endpoint answers, with authentication and repetition.
+// The client for etcd's JSON gateway, with endpoint failover, authentication and retries.
 #pragma once
 
 #include <map>

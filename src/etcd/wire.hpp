@@ -1,6 +1,6 @@
-// Requests to etcd's v3 JSON gateway and its answers (etcd's api/etcdserverpb/rpc.proto in
-// protobuf's JSON mapping: 64-bit numbers are strings, bytes are base64, defaults are left out).
-// Pure; answers are not trusted.
+// Requests to etcd's v3 JSON gateway and its responses (etcd's api/etcdserverpb/rpc.proto in
+// protobuf's JSON mapping: 64-bit numbers are strings, bytes are base64, defaults are omitted).
+// Pure; responses are not trusted.
 #pragma once
 
 #include <cstdint>

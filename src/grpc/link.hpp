@@ -1,4 +1,4 @@
-// An HTTP/2 connection over a Unix socket: nghttp2 says what the bytes mean, this moves them.
+// An HTTP/2 connection over a Unix socket. nghttp2 implements the protocol; this does the I/O.
 #pragma once
 
 #include <nghttp2/nghttp2.h>

@@ -1,5 +1,5 @@
-// Bytes to messages (RFC 9112). Beast's grammar behind a small face, with what it leaves open
-// closed: total header size, framing overhead, transfer codings, Host, request targets.
+// The HTTP/1.1 parser (RFC 9112). Wraps Beast's parser and adds checks for total header size,
+// framing overhead, transfer codings, Host and request targets.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
-// A non-blocking socket with or without TLS on it. Between calls it holds no buffers but what the
-// peer would not take yet: reads go where the caller says, ciphertext passes through Scratch.
+// A non-blocking socket with optional TLS. Between calls it buffers only unsent output: reads go to
+// the caller's buffer, and ciphertext passes through Scratch.
 #pragma once
 
 #include <boost/asio/posix/stream_descriptor.hpp>

@@ -1,4 +1,4 @@
-// OpenSSL's contexts and sessions behind names of our own; only the .cpp files see OpenSSL.
+// Wrappers for OpenSSL contexts and sessions, so that only .cpp files include OpenSSL.
 #pragma once
 
 #include <functional>

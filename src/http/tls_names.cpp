@@ -1,4 +1,4 @@
-// Several identities behind one port: the client says whom it wants (SNI, RFC 6066 section 3).
+// Selects the server certificate by SNI (RFC 6066 section 3).
 #include <openssl/ssl.h>
 
 #include <algorithm>

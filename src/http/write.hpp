@@ -1,4 +1,4 @@
-// Messages to bytes (RFC 9112).
+// Serializes HTTP/1.1 messages (RFC 9112).
 #pragma once
 
 #include <string>

@@ -1,4 +1,4 @@
-// Writers of one connection, one at a time.
+// A lock that serializes the writers of one connection.
 #pragma once
 
 #include "skiff/base/task.hpp"

@@ -1,5 +1,5 @@
-// All that the proxy is to serve, as the API has it now, and what of that it has not been told yet.
-// Belongs to the loop.
+// The ingress proxy's desired configuration, and the changes not yet sent to it. Use only on the
+// event loop.
 #pragma once
 
 #include <functional>

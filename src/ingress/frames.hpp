@@ -1,5 +1,5 @@
-// How a node's process and its proxy talk: documents over a socket pair, each perhaps with a
-// descriptor. The node says what to serve; the proxy says nothing, its end is noticed.
+// The control protocol from the node process to the ingress proxy: documents over a socket pair,
+// each with an optional file descriptor. The proxy sends nothing; the node only detects its exit.
 //
 //   {"identities": [...]}      all certificates (route.hpp)
 //   {"pools": {NAME: [...]}}   endpoints of the pools named here; null: the pool is gone

@@ -1,5 +1,5 @@
-// The kinds of the Gateway API, as a cluster gets them that has none yet. Written from the API's
-// reference (gateway-api.sigs.k8s.io/reference/spec), standard channel.
+// The Gateway API CRDs, installed if the cluster has none. Written from the API's reference
+// (gateway-api.sigs.k8s.io/reference/spec), standard channel.
 #include "skiff/ingress/gateway.hpp"
 
 namespace skiff::ingress {

@@ -1,4 +1,4 @@
-// Gateways and HTTPRoutes on their way to what the proxy serves. Pure.
+// Translates Gateways and HTTPRoutes into ingress proxy configuration. Pure functions.
 #pragma once
 
 #include "plan.hpp"

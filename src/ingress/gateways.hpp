@@ -1,5 +1,4 @@
-// Follows the Gateway API's objects, which a cluster may have no kinds for, or no use. Belongs to
-// the loop.
+// Watches Gateway API objects, whose CRDs may be absent or unused. Use only on the event loop.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,5 @@
-// The node's ports for the proxy. They are held here, so that connections wait in them while the
-// proxy is started again.
+// The ingress proxy's listening sockets. The node process holds them, so that connections queue
+// while the proxy restarts.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// From Ingresses, Services and EndpointSlices to what the proxy serves. Pure.
+// Translates Ingresses, Services and EndpointSlices into proxy configuration. Pure functions.
 #pragma once
 
 #include <string>

@@ -1,4 +1,4 @@
-// The proxy's process, seen from the node.
+// The node's handle on the ingress proxy process.
 #pragma once
 
 #include <functional>

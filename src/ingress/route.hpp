@@ -1,5 +1,5 @@
-// What the proxy serves, as plain values: a node's own process makes them from the API's objects,
-// the proxy's process reads them (see frames.hpp). Pure.
+// The ingress proxy's configuration as plain values, built by the node process from API objects and
+// sent to the proxy (see frames.hpp).
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// Routes as documents, the form in which they reach the proxy's process.
+// Serializes routes for transfer to the proxy process.
 #include "route.hpp"
 
 namespace skiff::ingress {

@@ -1,4 +1,4 @@
-// Finds the route of a request. Pure; what it reads comes from strangers.
+// Matches a request to a route. No I/O; the input is untrusted.
 #pragma once
 
 #include <functional>

@@ -1,4 +1,4 @@
-// Follows single Secrets by name: a node may read those it has use for, and no others.
+// Watches individual Secrets by name, because a node may read only those it needs.
 #pragma once
 
 #include <functional>

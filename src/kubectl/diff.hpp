@@ -1,4 +1,4 @@
-// What differs between two documents, as field paths with old and new values.
+// The difference between two documents, as field paths with old and new values.
 #pragma once
 
 #include <string>

@@ -1,4 +1,4 @@
-// How kubectl says what went wrong.
+// Formats errors as kubectl does.
 #pragma once
 
 #include <string>

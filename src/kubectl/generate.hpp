@@ -1,4 +1,4 @@
-// Documents made from a command line, as `kubectl create TYPE NAME --flags` makes them.
+// Generates objects from command-line flags, as `kubectl create TYPE NAME --flags` does.
 #pragma once
 
 #include <string>

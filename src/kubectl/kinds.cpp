@@ -1,4 +1,4 @@
-// Kinds that this program has no schema for, such as custom resources: the server is asked.
+// Uses API discovery to resolve kinds without a built-in schema, such as custom resources.
 #include "kinds.hpp"
 #include "session.hpp"
 

@@ -1,4 +1,4 @@
-// Kinds by their names.
+// Resolves resource names on the command line to kinds.
 #pragma once
 
 #include "session.hpp"

@@ -1,4 +1,4 @@
-// What commands print: columns, and the formats of -o.
+// kubectl output: tables and the -o formats.
 #pragma once
 
 #include <string>

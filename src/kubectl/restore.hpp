@@ -1,4 +1,4 @@
-// What has to be written so that objects are again what they were: the pure part of `skiff undo`.
+// The pure part of `skiff undo`: computes the writes that restore objects to an earlier state.
 #pragma once
 
 #include <string>

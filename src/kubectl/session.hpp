@@ -1,5 +1,4 @@
-// What every verb works with: the connection, the flags all verbs share, and how arguments name
-// things.
+// State shared by all kubectl commands: the connection, global flags and resource arguments.
 #pragma once
 
 #include <deque>

@@ -1,4 +1,4 @@
-// What exec, attach, cp and port-forward share.
+// Streaming helpers shared by exec, attach, cp and port-forward.
 #pragma once
 
 #include <boost/asio/posix/stream_descriptor.hpp>

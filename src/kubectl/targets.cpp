@@ -1,4 +1,4 @@
-// What commands that change things have in common: which objects, and what is said in the end.
+// Target selection and result messages, shared by the commands that modify objects.
 #include <cstdio>
 
 #include "output.hpp"

@@ -1,4 +1,4 @@
-// The file that upstream's kubelet is configured with.
+// Parses KubeletConfiguration files.
 #include "configuration.hpp"
 
 #include "eviction/pressure.hpp"

@@ -1,4 +1,4 @@
-// What the files that configure a kubelet have in common.
+// Shared helpers for parsing kubelet configuration files.
 #pragma once
 
 #include <string_view>

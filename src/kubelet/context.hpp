@@ -1,4 +1,4 @@
-// What every pod worker of a node shares.
+// State shared by all pod workers of a node.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// The Node object: registration, status, and the lease that says this node is alive.
+// Node registration, status updates and the heartbeat Lease.
 #pragma once
 
 #include <map>

@@ -1,5 +1,5 @@
-// ConfigMaps and Secrets that this node's pods use: each is watched by name while somebody uses it,
-// so the node sees changes without listing what it has no business with.
+// Caches the ConfigMaps and Secrets that this node's pods use. Each is watched by name while in
+// use, so the node sees changes without listing unrelated objects.
 #pragma once
 
 #include <functional>

@@ -1,6 +1,5 @@
-// Programs that extend the kubelet make themselves known by a socket in ROOT/plugins_registry, on
-// which they say who they are (pluginregistration.Registration). Storage drivers do it through
-// their node-driver-registrar.
+// The kubelet plugin watcher. Plugins register through a socket in ROOT/plugins_registry that
+// serves pluginregistration.Registration. CSI drivers do so through node-driver-registrar.
 #pragma once
 
 #include <functional>

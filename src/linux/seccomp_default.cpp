@@ -1,5 +1,5 @@
-// The default allow-list as data. It grants what container engines grant (their common default
-// profile for OCI runtimes), so that images built for them run unchanged.
+// The RuntimeDefault seccomp allowlist as data. It grants what container engines grant (their
+// common default profile for OCI runtimes), so that images built for them run unchanged.
 #include <seccomp.h>
 
 #include <cerrno>

@@ -1,4 +1,5 @@
-// The filters of any processor, on any processor: what arm64 machines enforce is tested on others.
+// Compiles seccomp filters for any CPU architecture, so that the arm64 filter can be tested on
+// other machines.
 #pragma once
 
 #include "skiff/linux/security.hpp"

@@ -1,4 +1,4 @@
-// Which addresses of a prefix are taken. Pure; no kernel, no loop.
+// The pod IP allocator (IPAM): tracks the used addresses of a prefix. No I/O.
 #pragma once
 
 #include <cstdint>

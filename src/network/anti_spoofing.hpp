@@ -1,7 +1,6 @@
-// Pods send from their own addresses and no others: policies go by addresses, and so would a pod
-// get around them. A table of nftables in the bridge family ("skiff-guard") knows which address
-// belongs behind which port of the bridge; ARP and neighbour discovery must tell the truth as well.
-// Blocking.
+// Anti-spoofing: pods may send only from their own addresses, since NetworkPolicies match by
+// address. A bridge-family nftables table ("skiff-guard") maps bridge ports to addresses and also
+// checks ARP and neighbor discovery. All functions block.
 #pragma once
 
 #include <vector>

@@ -1,4 +1,4 @@
-// One operation at a time on the network of a pod.
+// Prevents concurrent network operations on the same pod.
 #pragma once
 
 #include <fmt/format.h>

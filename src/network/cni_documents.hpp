@@ -1,4 +1,4 @@
-// What CNI plug-ins are configured with, are told, and answer. Pure.
+// CNI network configurations, plugin inputs and results. Pure functions.
 #pragma once
 
 #include <string>

@@ -1,13 +1,12 @@
-// All policies on their way into the kernel: documents in, changes out. Pure; belongs to the loop.
+// Translates NetworkPolicies into incremental nftables changes. No I/O; use only on the event loop.
 //
-// Two maps lead from the address of a pod of this node to a chain: `egress` for what it sends,
-// `ingress` for what it is sent. A pod that no policy selects is in neither. Pods that the same
-// policies select share a chain: the policies' rules, each of which returns what it lets through,
-// and a drop at the end.
+// The maps `egress` and `ingress` map a local pod's address to a chain. A pod that no policy
+// selects is in neither. Pods selected by the same policies share a chain, in which each rule
+// returns for allowed traffic and the last one drops.
 //
-// Rules know pods by group: the set `peers` holds (group, address) for every pod of the cluster
-// that a selector in some policy matches. So pods come, go and change by elements alone. `named`
-// holds (name, address, protocol, port) likewise, for ports that policies call by name.
+// Rules refer to pods by group: the set `peers` holds (group, address) for every pod in the cluster
+// that a policy's selector matches, so pod changes only update set elements. Likewise, `named`
+// holds (name, address, protocol, port) for named ports.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// Which routes there must be to the pods of other nodes. Pure.
+// Computes the desired routes to other nodes' pod CIDRs. Pure functions.
 #pragma once
 
 #include <span>

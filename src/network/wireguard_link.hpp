@@ -1,5 +1,4 @@
-// This node's WireGuard link, through which its pods speak to those of other nodes. Blocking, and
-// for one thread at a time.
+// This node's WireGuard link for pod traffic between nodes. Blocks; not thread-safe.
 #pragma once
 
 #include <string>

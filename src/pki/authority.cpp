@@ -1,4 +1,4 @@
-// Making certificates and signing requests.
+// The certificate authority (CA): issues certificates and creates signing requests.
 #include <openssl/pem.h>
 
 #include "skiff/base/files.hpp"

@@ -1,4 +1,4 @@
-// What certificates and signing requests say, and whether a chain holds.
+// Parses certificates and signing requests, and verifies chains.
 #include "skiff/pki/certificate.hpp"
 
 #include <arpa/inet.h>

@@ -1,4 +1,4 @@
-// Digests, and what tokens are made of.
+// Digests and token encodings.
 #include <openssl/crypto.h>
 #include <openssl/sha.h>
 

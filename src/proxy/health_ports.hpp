@@ -1,7 +1,7 @@
-// Health-check node ports: where an outside load balancer asks whether this node has an endpoint of
-// a Service with externalTrafficPolicy Local (spec.healthCheckNodePort).
+// Health-check node ports: an external load balancer uses them to check whether this node has an
+// endpoint of a Service with externalTrafficPolicy Local (spec.healthCheckNodePort).
 //
-// GET on the port answers 200 while there is one, else 503, with the number in the body and in
+// GET on the port returns 200 while there is one, else 503, with the number in the body and in
 // X-Load-Balancing-Endpoint-Weight.
 #pragma once
 

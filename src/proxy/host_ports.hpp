@@ -1,4 +1,4 @@
-// Ports of this node that lead to one pod (hostPort), with their hostIP and protocol.
+// hostPort mappings from this node to its pods, with hostIP and protocol.
 #pragma once
 
 #include <optional>

@@ -1,5 +1,5 @@
-// Services and EndpointSlices as the proxy sees them: small structs instead of documents, and which
-// endpoints a service port's traffic may go to. Pure.
+// The service proxy's compact model of Services and EndpointSlices, and endpoint selection for a
+// Service port. Pure functions.
 #pragma once
 
 #include <compare>

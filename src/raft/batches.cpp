@@ -1,4 +1,4 @@
-// A batch as bytes, and what it does to what is known.
+// Encodes a batch of Raft log writes and applies it to the in-memory state.
 #include "storage/segments.hpp"
 
 namespace skiff::raft {

@@ -1,4 +1,5 @@
-// The consensus: libraft's steps (engine.h) with a clock, and with servers as values.
+// The Raft consensus core: wraps libraft's step function (engine.h) with a clock and C++ value
+// types.
 #pragma once
 
 #include <memory>

@@ -1,4 +1,4 @@
-// One frame: a message of the core, or of what surrounds it.
+// Raft wire frames, each holding a consensus message or an auxiliary one.
 #pragma once
 
 #include "engine.h"

@@ -1,5 +1,5 @@
-// Does this server still lead? Whoever reads linearizably must know (dissertation, 6.4): a round
-// asks the voters, and once a majority says yes, no other leader had been elected when it began.
+// Leadership confirmation for linearizable reads (ReadIndex; dissertation, 6.4). Once a majority of
+// voters confirms a round, no other leader had been elected when it began.
 #pragma once
 
 #include <set>

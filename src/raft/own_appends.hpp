@@ -1,6 +1,6 @@
-// Appends of the store above that it waits for. One may be several entries of the shared log, which
-// are applied together. The store publishes its records when its append() resumes; nothing later
-// may be applied, and nothing new be decided, before it has.
+// Tracks the local store's pending appends. One append may span several Raft entries, which are
+// applied together. The store publishes the records when its append() resumes; until then, no later
+// entry may be applied and no new write accepted.
 #pragma once
 
 #include <functional>

@@ -1,4 +1,4 @@
-// What this server has noticed of the others.
+// The observed state of the other Raft servers.
 #pragma once
 
 #include <algorithm>

@@ -1,4 +1,5 @@
-// Committed entries: to the store at once, to the inner log in steps; and forgetting entries.
+// Applies committed entries, immediately to the store and in batches to the inner log, and compacts
+// the Raft log.
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
 

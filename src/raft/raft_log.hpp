@@ -1,20 +1,20 @@
-// The log itself. One object, whose parts own their state:
-//   Core              the consensus                    core.hpp
-//   EntryWindow       entries in memory                entry_window.hpp
-//   DiskQueue, Outbox entries and promises to disk, and messages that wait for it   disk_queue.hpp
-//   OwnAppends        writes of the store above        own_appends.hpp
-//   InnerLog          committed records to the database                             inner_log.hpp
-//   Requests          questions to and from others     requests.hpp
-//   LeadershipRounds  linearizable reads               leadership_rounds.hpp
-//   Transfers         snapshots on their way           transfers.hpp
-//   Peers             what was noticed of the others   peers.hpp
-// What happens between them stands in several files:
+// The Raft log implementation. Each component owns its state:
+//   Core              consensus                                    core.hpp
+//   EntryWindow       entries in memory                            storage/entry_window.hpp
+//   DiskQueue, Outbox pending writes, messages that wait for them  storage/disk_queue.hpp
+//   OwnAppends        the local store's pending appends            own_appends.hpp
+//   InnerLog          applies committed records to the database    storage/inner_log.hpp
+//   Requests          requests to and from other servers           requests.hpp
+//   LeadershipRounds  linearizable reads                           leadership_rounds.hpp
+//   Transfers         snapshot transfers                           transfers.hpp
+//   Peers             observed state of other servers              peers.hpp
+// The methods that coordinate them are split across files:
 //   raft_log.cpp       store::Log, start and stop
-//   raft_steps.cpp     the core's steps: entries to disk, messages out and in, time
-//   raft_apply.cpp     committed entries to the store and the inner log; forgetting entries
+//   raft_steps.cpp     driving the core: disk writes, messages, timers
+//   raft_apply.cpp     applying committed entries, log compaction
 //   raft_requests.cpp  forwarded writes, linearizable reads
-//   raft_members.cpp   changes of members, leadership, status
-//   raft_snapshots.cpp snapshots to and from other servers
+//   raft_members.cpp   membership changes, leadership, status
+//   raft_snapshots.cpp sending and receiving snapshots
 #pragma once
 
 #include "core.hpp"

@@ -1,4 +1,4 @@
-// Who is a server of the cluster, who leads, and how they are.
+// Raft membership changes, leadership transfer and status.
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
 

@@ -1,4 +1,4 @@
-// Writes for the leader, and linearizable reads.
+// Forwards writes to the Raft leader and serves linearizable reads.
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
 

@@ -1,5 +1,6 @@
-// Snapshots: the inner log's state, in parts, to a server whose entries were forgotten. The sender
-// has at most a few parts on their way; the receiver puts the state in place once it has all.
+// Sends the inner log's state in chunks to a follower that needs compacted entries
+// (InstallSnapshot). Only a few chunks are in flight at once, and the receiver installs the state
+// when it is complete.
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
 

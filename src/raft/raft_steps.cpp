@@ -1,4 +1,4 @@
-// The core's steps: what they want on disk, what they want sent, what arrives, and time.
+// Drives the Raft core: disk writes, outgoing and incoming messages, and timers.
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
 

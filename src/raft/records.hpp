@@ -1,5 +1,5 @@
-// What an entry holds: records of the store, or the cluster's servers; and Ops on their way to the
-// leader. docs/internals/raft.md describes the formats.
+// Encodes Raft entry payloads (store records or membership) and Ops forwarded to the leader.
+// docs/internals/raft.md describes the formats.
 #pragma once
 
 #include <span>

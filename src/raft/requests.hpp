@@ -1,4 +1,4 @@
-// Questions between servers: those asked of the leader here, and those of others that came here.
+// Tracks pending requests between servers: those sent to the leader and those received from peers.
 #pragma once
 
 #include <deque>

@@ -1,5 +1,5 @@
-// Snapshots on their way: states of the inner log, in parts, to servers whose entries were
-// forgotten here, or from the leader to this one.
+// State of outgoing and incoming snapshot transfers, which send the inner log in chunks to
+// followers that need compacted entries.
 #pragma once
 
 #include <deque>

@@ -1,4 +1,4 @@
-// Something that ends once, with an outcome, and whoever waits for it.
+// A one-shot result that a task can wait for.
 #pragma once
 
 #include <memory>

@@ -1,4 +1,4 @@
-// Bytes between servers and on disk: integers (LEB128) and strings. Reading never trusts.
+// Binary encoding of integers (LEB128) and strings, for the network and disk. Input is untrusted.
 #pragma once
 
 #include <cstdint>

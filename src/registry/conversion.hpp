@@ -1,5 +1,5 @@
-// Kinds that are served under two group-versions but kept under one: Events (core and
-// events.k8s.io) and HorizontalPodAutoscalers (autoscaling/v1 and v2).
+// Version conversion for kinds that are served under two group-versions but stored under one:
+// Events (core and events.k8s.io) and HorizontalPodAutoscalers (autoscaling/v1 and v2).
 #pragma once
 
 #include "skiff/api/schema.hpp"

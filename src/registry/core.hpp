@@ -1,4 +1,4 @@
-// What every part of the registry works with.
+// State shared by all parts of the registry.
 #pragma once
 
 #include <functional>

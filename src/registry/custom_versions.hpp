@@ -1,6 +1,5 @@
-// Custom kinds whose definition names a webhook that converts between versions. Only that webhook
-// knows how, and asking it takes time: so an object is stored in the version it was written in, and
-// converted when it is read, or changed, in another one.
+// Versions of CRDs with a conversion webhook. Webhook calls are slow, so an object is stored in the
+// version it was written in, and converted when it is read or updated in another.
 #pragma once
 
 #include "core.hpp"

@@ -1,4 +1,4 @@
-// Refusals in upstream's words. `resource` in a message is plural.group.
+// API errors in upstream's wording. `resource` in a message is plural.group.
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
-// Events live for an hour. Every Event write is noted with its deadline; one timer, set to the
-// oldest, removes what was not written again since. Nothing runs while there are no Events.
+// Deletes Events after a TTL of one hour. Each write records a deadline, and one timer, set to the
+// earliest, removes Events that were not updated since. Idle when there are no Events.
 #pragma once
 
 #include <deque>

@@ -1,6 +1,6 @@
-// Where objects are kept: /<group>/<resource>/<namespace>/<name>, with "core" for the empty group
-// and no namespace for cluster-scoped kinds. The group is the one a kind is stored under, so Events
-// and HorizontalPodAutoscalers exist once however they are served.
+// Storage keys: /<group>/<resource>/<namespace>/<name>, with "core" for the empty group and no
+// namespace for cluster-scoped kinds. The group is the one a kind is stored under, so Events and
+// HorizontalPodAutoscalers exist once however they are served.
 #pragma once
 
 #include <string>

@@ -1,12 +1,12 @@
-// What skiff and a shim say to each other over DIR/shim.sock.
+// The protocol between skiff and a shim over DIR/shim.sock.
 //
 //   frame := length:u32 (of what follows) type:u16 descriptors:u16 request:u64 field*
 //   field := tag:u16 length:u32 bytes
 //
-// Machine byte order: both ends run here. skiff asks (its requests are numbered, answers carry the
-// number); the shim also speaks unasked (events, number 0). Descriptors travel beside the frame's
-// first byte (SCM_RIGHTS). Unknown fields are skipped, so a newer skiff understands an older shim
-// and the other way round; `hello` tells the version should that ever not be enough.
+// Integers are in host byte order. skiff numbers its requests, and responses repeat the number; the
+// shim also sends events, with number 0. Descriptors accompany the frame's first byte (SCM_RIGHTS).
+// Unknown fields are skipped, for compatibility in both directions; `hello` carries a version in
+// case that is ever insufficient.
 #pragma once
 
 #include <cstdint>

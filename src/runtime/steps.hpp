@@ -4,8 +4,8 @@
 //   step  := kind:u16 length:u32 payload
 //   payload := fields in the kind's order; number := u64, text := length:u32 bytes NUL
 //
-// All integers are in the machine's order: both ends run on it. A new kind gets a new number; a
-// shim that does not know a kind says so instead of guessing (it may be older than skiff).
+// All integers are in host byte order. A new kind gets a new number; a shim that does not know a
+// kind reports an error (it may be older than skiff).
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// A file that is read in parts or written from its beginning. Everything blocks.
+// A file that is read in parts or written sequentially. All calls block.
 #pragma once
 
 #include <cstdint>

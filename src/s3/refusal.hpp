@@ -1,4 +1,4 @@
-// What a server's refusal means for who asked.
+// Converts S3 error responses to Errors.
 #pragma once
 
 #include <string>

@@ -1,4 +1,4 @@
-// AWS Signature Version 4 for S3, header form: what a request must carry besides its own fields.
+// AWS Signature Version 4 for S3: computes a request's authentication headers.
 #pragma once
 
 #include <string>

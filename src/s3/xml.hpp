@@ -1,5 +1,5 @@
-// As much of XML as S3's answers are made of: elements and text. Attributes are skipped and
-// document types refused, and nothing is kept, so no answer can cost more than its own length.
+// A minimal XML reader for S3 responses: elements and text only. Attributes are skipped, DTDs are
+// rejected and no tree is built, so the cost is bounded by the input length.
 #pragma once
 
 #include <functional>

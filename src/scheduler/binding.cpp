@@ -1,5 +1,5 @@
-// From a decision to a bound pod: most of them together in one write, some on their own, because a
-// plug-in or an extender wants a word.
+// The binding cycle. Most pods are bound in one batch; those that involve a bind plugin or an
+// extender are bound individually.
 #include "scheduler_impl.hpp"
 #include "skiff/base/log.hpp"
 

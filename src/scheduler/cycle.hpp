@@ -1,5 +1,5 @@
-// One pod's way through the filters and scores of a profile, and that of further pods of its
-// template, which find most of the work done (docs/decisions/0022-scheduler-templates.md).
+// The scheduling cycle: runs a profile's filter and score plugins for a pod, and reuses the results
+// for later pods of the same template (docs/decisions/0022-scheduler-templates.md).
 #pragma once
 
 #include <list>

@@ -1,5 +1,5 @@
-// Web services that have a say in where pods go ("Scheduler Extender", extender/v1). They are asked
-// after the plug-ins, about the nodes that these leave.
+// HTTP scheduler extenders ("Scheduler Extender", extender/v1). They are called after the plugins,
+// with the remaining feasible nodes.
 #pragma once
 
 #include <memory>

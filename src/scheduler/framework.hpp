@@ -1,4 +1,4 @@
-// A profile at work: what a placement goes through (KEP-624).
+// The scheduling framework (KEP-624): the instantiated plugins of one profile.
 #pragma once
 
 #include <map>

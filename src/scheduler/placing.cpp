@@ -1,4 +1,4 @@
-// Where a pod goes, and what is written about it.
+// Selects a node for a pod and records the result.
 #include "scheduler_impl.hpp"
 
 namespace skiff::scheduler {

@@ -1,5 +1,5 @@
-// Making room: which pods of less priority would have to go for a pod to fit ("Pod Priority and
-// Preemption" of the Kubernetes documentation).
+// Preemption: selects lower-priority victims so that a pod fits ("Pod Priority and Preemption" in
+// the Kubernetes documentation).
 #pragma once
 
 #include <map>

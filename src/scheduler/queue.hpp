@@ -1,5 +1,5 @@
-// Pods that wait for a node: active ones by priority and arrival, those that failed for a while,
-// and those that nothing but a change in the cluster can help.
+// The scheduling queue: active pods by priority and arrival, pods in backoff, and unschedulable
+// pods that wait for a cluster event.
 #pragma once
 
 #include <array>

@@ -1,5 +1,5 @@
-// The scheduler's parts and how they hang together: events fill the snapshot and wake the queue
-// (scheduler.cpp); pods are placed (placing.cpp) and bound (binding.cpp).
+// The scheduler's internal state. Events update the snapshot and wake the queue (scheduler.cpp);
+// pods are placed (placing.cpp) and bound (binding.cpp).
 #pragma once
 
 #include "cycle.hpp"

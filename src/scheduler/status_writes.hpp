@@ -1,4 +1,4 @@
-// What the scheduler writes about pods. Pure.
+// Builds the scheduler's writes to pods. Pure functions.
 #pragma once
 
 #include "skiff/base/clock.hpp"

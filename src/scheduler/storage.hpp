@@ -1,6 +1,6 @@
-// What pods' claims have to say about where they can run ("Volume Binding Mode" of the Kubernetes
-// documentation). A claim that waits for its first pod is told the node that was chosen; the pod is
-// placed when its volume is there.
+// Scheduling constraints from PVCs ("Volume Binding Mode" in the Kubernetes documentation). A
+// WaitForFirstConsumer PVC is given the selected node, and the pod is scheduled once its volume
+// exists.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,5 @@
-// Addresses of pods that nothing can reach: 240.0.0.0/4 is reserved and never routed (RFC 1112), so
-// that no real pod, service or machine has one of them.
+// IP addresses of simulated pods: 240.0.0.0/4 is reserved and never routed (RFC 1112), so that no
+// real pod, service or machine has one of them.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// What happens next to a pod on a simulated node. Pure.
+// Computes the next state of a pod on a simulated node. Pure functions.
 #pragma once
 
 #include <optional>

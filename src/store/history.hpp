@@ -1,5 +1,5 @@
-// What happened within the window, in revision order: serves reads at older revisions and watches
-// that resume.
+// The in-memory window of recent changes (the watch cache), in revision order: serves reads at
+// older revisions and watches that resume.
 #pragma once
 
 #include <deque>

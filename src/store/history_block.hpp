@@ -1,5 +1,5 @@
-// How the table `history` keeps superseded versions: some dozen to some thousand of them packed
-// into one row, in the order in which they were superseded. docs/internals/store.md says why.
+// The row format of the table `history`: dozens to thousands of superseded versions per row, in the
+// order they were superseded. See docs/internals/store.md for the rationale.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// The Store over any Log.
+// The MVCC implementation of Store, on top of any Log.
 #pragma once
 
 #include <deque>

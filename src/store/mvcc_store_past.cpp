@@ -1,5 +1,4 @@
-// What has passed: the window of changes kept in memory, the log's history behind it, and how both
-// are forgotten.
+// The store's history: the in-memory window, older history in the log, and compaction of both.
 #include <algorithm>
 
 #include "mvcc_store.hpp"

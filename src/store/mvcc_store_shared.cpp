@@ -1,5 +1,5 @@
-// What the store does when several servers share its log: others decide, and their records, or a
-// whole state, come from below.
+// Store operation on a shared log: forwards writes, and applies the records or snapshots that the
+// log delivers.
 #include <algorithm>
 
 #include "mvcc_store.hpp"

@@ -1,5 +1,5 @@
-// What stood in place of checksum() in databases before format 4 and snapshots of format 1: those
-// are still read, and nothing is written with it.
+// The legacy checksum of databases before format 4 and of format 1 snapshots. Used only for
+// reading.
 #pragma once
 
 #include <cstdint>

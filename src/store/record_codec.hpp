@@ -1,4 +1,4 @@
-// How a record's parts look on disk; the same for every log that writes files.
+// The on-disk encoding of record fields, shared by all file-based logs.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// The bytes of a snapshot. docs/internals/store.md describes them.
+// The snapshot file format, described in docs/internals/store.md.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
-// Taking a snapshot: the items are gathered on the loop, a slice a turn; a pool thread encodes and
-// writes them.
+// Saves a snapshot. Items are collected on the event loop, one slice per iteration, and a pool
+// thread encodes and writes them.
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>

@@ -1,5 +1,5 @@
-// Who is told of a change. Watches are found by attribute, by exact key or by range, so that a
-// change costs what the watches it concerns cost.
+// Dispatches changes to watches. Watches are indexed by attribute, exact key or range, so the cost
+// of a change depends only on the watches it matches.
 #pragma once
 
 #include <map>

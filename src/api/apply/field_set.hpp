@@ -1,9 +1,9 @@
-// A set of places in a document: what server-side apply remembers for each field manager.
+// The set of field paths that a field manager owns in server-side apply.
 //
-// It is a tree. Each step of a path is kept as fieldsV1 spells it: "f:spec" is a field,
-// `k:{"name":"web"}` the list item that has these keys, `v:"x"` an item of a set, "i:3" an item by
-// its position. A place can be in the set without what lies below it, and the other way round.
-// Source: FieldsV1 in the API reference; KEP-555.
+// The set is a tree whose path elements use the fieldsV1 notation: "f:spec" is a field,
+// `k:{"name":"web"}` the list item with these keys, `v:"x"` a set element, and "i:3" an item by
+// index. A path can be in the set without its children, and vice versa. Source: FieldsV1 in the API
+// reference; KEP-555.
 #pragma once
 
 #include <string>

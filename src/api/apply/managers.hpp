@@ -1,4 +1,4 @@
-// metadata.managedFields: who owns which fields of an object.
+// Parses and encodes metadata.managedFields, which records the fields that each manager owns.
 #pragma once
 
 #include <string>

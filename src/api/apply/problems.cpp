@@ -1,4 +1,4 @@
-// What upstream's typed values complain of, worded as they word it.
+// Schema validation errors of server-side apply, in the wording of upstream's typed values.
 #include <set>
 
 #include "apply/typed.hpp"

@@ -1,7 +1,7 @@
-// How server-side apply looks at a value of the schema: as one thing that is owned and replaced
-// whole, or as a container whose parts have owners of their own. Built-in kinds say so in their
-// tables, custom ones in their OpenAPI schema.
-// Source: "Merge strategy" in the documentation of server-side apply.
+// The merge strategy of a value in server-side apply: atomic (owned and replaced as a whole) or
+// granular (its parts have their own owners). It comes from the schema tables for built-in kinds
+// and from the OpenAPI schema for CRDs. Source: "Merge strategy" in the server-side apply
+// documentation.
 #pragma once
 
 #include <string>

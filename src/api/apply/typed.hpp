@@ -1,5 +1,5 @@
-// What server-side apply does with documents of a known shape. All recursion here follows documents
-// that were parsed, whose depth is bounded.
+// Schema-aware document operations for server-side apply. Recursion is bounded by the parser's
+// depth limit.
 #pragma once
 
 #include <string>

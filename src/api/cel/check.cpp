@@ -1,4 +1,4 @@
-// Types and costs of expressions, found out together in one walk.
+// CEL type checking and cost estimation, done in a single traversal.
 #include "cel/estimate.hpp"
 #include "cel/lexer.hpp"
 #include "cel/signatures.hpp"

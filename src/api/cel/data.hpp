@@ -1,4 +1,4 @@
-// Values while an expression runs.
+// CEL run-time values.
 #pragma once
 
 #include <chrono>

@@ -1,5 +1,6 @@
-// Costs and sizes as ranges, and what functions cost (cel-go's checker/cost.go with Kubernetes'
-// library costs: the numbers are part of the API, since they decide which rules are taken).
+// CEL cost estimation: cost and size ranges, and function costs. Follows cel-go's checker/cost.go
+// and Kubernetes' library costs. The numbers are part of the API because they decide which rules
+// are accepted.
 #pragma once
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-// The functions and methods that expressions may call.
+// The CEL function library.
 #pragma once
 
 #include <span>

@@ -1,3 +1,4 @@
+// The CEL authorizer library:
 // authorizer.group('apps').resource('deployments').check('create').allowed()
 #include "cel/functions.hpp"
 

@@ -1,4 +1,4 @@
-// Lists, sets, optional values and mathematics: cel-go's and Kubernetes' libraries.
+// CEL list, set, optional and math functions from cel-go's and Kubernetes' libraries.
 #include <cmath>
 
 #include "cel/functions.hpp"

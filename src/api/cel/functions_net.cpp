@@ -1,4 +1,4 @@
-// Quantities, URLs, addresses and versions: Kubernetes' libraries.
+// Kubernetes' CEL libraries for quantities, URLs, IP addresses and versions.
 #include <arpa/inet.h>
 
 #include <charconv>

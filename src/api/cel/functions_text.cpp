@@ -1,4 +1,5 @@
-// Strings: cel-go's strings extension, Kubernetes' regular expressions and named formats.
+// CEL string functions: cel-go's strings extension, Kubernetes' regular expressions and named
+// formats.
 #include <re2/re2.h>
 
 #include "cel/functions.hpp"

@@ -1,4 +1,4 @@
-// Expressions as words.
+// The CEL lexer.
 #pragma once
 
 #include <string>

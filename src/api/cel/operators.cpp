@@ -1,4 +1,4 @@
-// Operators, conversions between types, and time.
+// CEL operators, type conversions and time functions.
 #include <charconv>
 #include <cmath>
 #include <limits>

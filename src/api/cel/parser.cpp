@@ -1,4 +1,4 @@
-// The grammar of cel-spec's language definition, with macros made into nodes of their own.
+// The CEL parser, following cel-spec's grammar. Macros become dedicated AST nodes.
 #include <algorithm>
 
 #include "cel/lexer.hpp"

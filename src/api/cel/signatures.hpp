@@ -1,4 +1,4 @@
-// What functions take and return, for checking expressions before they run.
+// CEL function signatures for the type checker.
 #pragma once
 
 #include <map>

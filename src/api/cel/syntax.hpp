@@ -1,4 +1,4 @@
-// Expressions as trees.
+// The CEL abstract syntax tree.
 #pragma once
 
 #include <memory>

@@ -1,6 +1,5 @@
-// JSON text to Value (RFC 8259). RapidJSON reads; what stands here builds the document from its
-// events and turns its errors into those of Go's encoding/json, which clients see: they name the
-// character and where it stood.
+// Parses JSON (RFC 8259) into a Value. Builds the document from RapidJSON's events and translates
+// its errors to those of Go's encoding/json, which name the character and its position.
 #include <rapidjson/reader.h>
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-// Characters as JSON sees them: shared by the reader and the writer.
+// JSON character classes, shared by the reader and the writer.
 #pragma once
 
 #include <bit>

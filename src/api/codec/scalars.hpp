@@ -1,5 +1,4 @@
-// The scalar kinds that are more than JSON scalars: what Go's decoders accept for them, in
-// canonical form.
+// Parses and canonicalizes API scalar types that have their own format, as Go's decoders do.
 #pragma once
 
 #include <optional>

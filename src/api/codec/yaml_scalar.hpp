@@ -1,5 +1,5 @@
-// What a plain YAML scalar means, by the rules of go-yaml v2, which sigs.k8s.io/yaml reads with:
-// YAML 1.1 booleans, 0x/0o/0b and leading-zero octal integers, `_` in numbers.
+// Resolves plain YAML scalars by the rules of go-yaml v2, which sigs.k8s.io/yaml uses: YAML 1.1
+// booleans, 0x/0o/0b and leading-zero octal integers, `_` in numbers.
 #pragma once
 
 #include <string>

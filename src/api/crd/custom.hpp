@@ -1,5 +1,5 @@
-// What the files about custom kinds share: documents seen through the OpenAPI schema of their
-// definition. A schema here is the structural one that a definition gives, as a document.
+// Shared helpers for processing custom resources with their CRD's structural OpenAPI schema.
+// Schemas are represented as documents.
 #pragma once
 
 #include <string>

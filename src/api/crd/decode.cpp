@@ -1,5 +1,5 @@
-// What a custom object goes through on its way in, and when it is read back. Semantics: KEP-1693
-// (structural schemas, pruning, defaulting, nullable).
+// Prunes and defaults custom resources on write and on read. Semantics: KEP-1693 (structural
+// schemas, pruning, defaulting, nullable).
 #include "crd/custom.hpp"
 
 namespace skiff::api::custom {

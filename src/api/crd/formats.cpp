@@ -1,5 +1,4 @@
-// The formats that schemas of custom kinds may name, and regular expressions. Which there are, and
-// what they accept: kube-openapi's strfmt.
+// String formats and patterns in CRD schemas. The formats follow kube-openapi's strfmt.
 #include <re2/re2.h>
 
 #include <unordered_map>

@@ -1,5 +1,5 @@
-// The rules of a definition, checked against its schema before any object is: whether their types
-// fit, and whether they could cost too much (KEP-2876, "Resource constraints").
+// Type-checks a CRD's CEL validation rules against its schema and estimates their cost (KEP-2876,
+// "Resource constraints").
 #pragma once
 
 #include <string>

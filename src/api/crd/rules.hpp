@@ -1,4 +1,4 @@
-// x-kubernetes-validations: rules of custom kinds in the expression language (KEP-2876).
+// Evaluates x-kubernetes-validations, the CEL validation rules of CRDs (KEP-2876).
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
-// Which schemas a definition may have: structural ones (KEP-1693), so that for every field it is
-// known what it is before any rule is asked. The complaints are worded as upstream words them.
+// Checks that a CRD schema is structural (KEP-1693), so that every field has a known type before
+// any rule runs. Error messages match upstream.
 #include <set>
 
 #include "crd/custom.hpp"

@@ -1,5 +1,4 @@
-// Values against the rules of a custom kind's schema. What is said of them is what kube-openapi's
-// validation says.
+// Validates custom resources against their CRD's OpenAPI schema, with kube-openapi's messages.
 #include <cmath>
 #include <set>
 

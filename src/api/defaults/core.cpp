@@ -1,4 +1,4 @@
-// Defaults of the core group beside pods.
+// Defaulting for the core API group, except pods.
 #include <algorithm>
 
 #include "defaults/defaults.hpp"

@@ -1,4 +1,4 @@
-// Defaulting by type: the schema's defaults, then what depends on other fields.
+// Defaulting by type: schema defaults first, then defaults that depend on other fields.
 #pragma once
 
 #include <span>

@@ -1,4 +1,4 @@
-// Defaults of pods and of what stands in pod templates (upstream's core/v1 defaulting).
+// Defaulting for pods and pod templates (upstream's core/v1 defaulting).
 #include <map>
 
 #include "defaults/defaults.hpp"

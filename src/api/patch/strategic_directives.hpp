@@ -1,4 +1,4 @@
-// What applying and computing strategic merge patches share.
+// Strategic merge patch directives, shared by the code that applies and computes patches.
 #pragma once
 
 #include <span>

@@ -1,4 +1,4 @@
-// What the schema compiler makes; the definitions are in the build directory.
+// Declares the tables that the schema compiler generates in the build directory.
 #pragma once
 
 #include "skiff/api/schema.hpp"

@@ -1,4 +1,4 @@
-// The schema notation (src/api/schema/README.md) as the compiler holds it.
+// The schema compiler's representation of schema files (src/api/schema/README.md).
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Makes a C++ table of the machine's time zones (Debian's package tzdata), each as a small TZif file (RFC 9636): what
-has been true since 2024, and the rule for all years to come.
+"""Generates a C++ table of the machine's time zones (Debian's package tzdata), each as a small TZif
+file (RFC 9636): the transitions since 2024 and the rule for future years.
 
     time_zones.py OUTPUT.cpp [/usr/share/zoneinfo]"""
 import pathlib

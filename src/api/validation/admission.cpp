@@ -1,4 +1,4 @@
-// Webhooks, admission policies and their bindings.
+// Validates admission webhook configurations, admission policies and their bindings.
 #include <set>
 
 #include "skiff/api/cel.hpp"

@@ -1,4 +1,4 @@
-// Certificate signing requests. What is inside their PEM blocks is the signer's to read.
+// Validates CertificateSigningRequests. The PEM contents are left to the signer.
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 

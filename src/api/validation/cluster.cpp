@@ -1,5 +1,5 @@
-// What the cluster runs on and how it is ruled: Node, Namespace, Event, Lease, priorities, RBAC,
-// disruption budgets, runtime classes, autoscalers.
+// Validates Node, Namespace, Event, Lease, PriorityClass, RBAC kinds, PodDisruptionBudget,
+// RuntimeClass and HorizontalPodAutoscaler.
 #include <algorithm>
 #include <set>
 

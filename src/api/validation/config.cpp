@@ -1,4 +1,4 @@
-// Small core kinds: ConfigMap, Secret, ServiceAccount, LimitRange, ResourceQuota.
+// Validates ConfigMap, Secret, ServiceAccount, LimitRange, ResourceQuota.
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"

@@ -1,4 +1,4 @@
-// Containers of every sort: regular, init, sidecar, ephemeral.
+// Validates regular, init, sidecar and ephemeral containers.
 #include <algorithm>
 #include <set>
 

@@ -1,4 +1,4 @@
-// Device classes and claims for devices (resource.k8s.io).
+// Validates DeviceClasses and ResourceClaims (resource.k8s.io).
 #include "validation/devices.hpp"
 
 #include <algorithm>

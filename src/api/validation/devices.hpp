@@ -1,4 +1,4 @@
-// What the rules for claims and for the devices that drivers offer share.
+// Validation helpers shared by ResourceClaims and ResourceSlices.
 #pragma once
 
 #include <cstdint>

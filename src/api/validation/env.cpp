@@ -1,4 +1,4 @@
-// Environment variables and the references that downward-API values are made of.
+// Validates environment variables and downward API references.
 #include <array>
 
 #include "skiff/base/text.hpp"

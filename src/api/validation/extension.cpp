@@ -1,4 +1,4 @@
-// Kinds that extend the API: custom resources and aggregated APIs; and its priority levels.
+// Validates CustomResourceDefinitions, APIServices and API Priority and Fairness kinds.
 #include <set>
 
 #include "crd/custom.hpp"

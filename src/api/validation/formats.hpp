@@ -1,5 +1,5 @@
-// The string formats that validation knows, worded as upstream words them (apimachinery's
-// util/validation). Each returns what is wrong with the text; nothing when it is well formed.
+// String format validation with upstream's messages (apimachinery's util/validation). Each function
+// returns the errors found, or none if the text is valid.
 #pragma once
 
 #include <cstdint>

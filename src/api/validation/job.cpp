@@ -1,4 +1,4 @@
-// Jobs and CronJobs.
+// Validates Jobs and CronJobs.
 #include "validation/job.hpp"
 
 #include <algorithm>

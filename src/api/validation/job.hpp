@@ -1,4 +1,4 @@
-// The rules of the batch group, which the table of workload kinds refers to.
+// Validation of the batch group, referenced by the table of workload kinds.
 #pragma once
 
 #include "validation/validation.hpp"

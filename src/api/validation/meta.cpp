@@ -1,4 +1,4 @@
-// Rules of metadata, for every kind (API conventions, "Metadata").
+// Validates ObjectMeta for every kind (API conventions, "Metadata").
 #include <algorithm>
 
 #include "skiff/base/text.hpp"

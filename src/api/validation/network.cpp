@@ -1,4 +1,4 @@
-// networking.k8s.io.
+// Validates the kinds of networking.k8s.io.
 #include "validation/validation.hpp"
 
 namespace skiff::api {

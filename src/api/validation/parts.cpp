@@ -1,4 +1,4 @@
-// Small structs whose fields depend on each other, wherever they stand.
+// Cross-field validation of small structs that appear in several kinds.
 #include "validation/validation.hpp"
 
 namespace skiff::api {

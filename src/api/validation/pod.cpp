@@ -1,4 +1,4 @@
-// Pods and pod templates.
+// Validates pods and pod templates.
 #include <algorithm>
 #include <set>
 

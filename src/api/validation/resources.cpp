@@ -1,4 +1,4 @@
-// What containers and pods ask for.
+// Validates resource requests and limits of containers and pods.
 #include <array>
 
 #include "skiff/api/quantity.hpp"

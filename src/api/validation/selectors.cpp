@@ -1,4 +1,4 @@
-// Selectors of labels and nodes, affinity, tolerations, topology spreading.
+// Validates label and node selectors, affinity, tolerations and topology spread constraints.
 #include <set>
 
 #include "validation/validation.hpp"

@@ -1,4 +1,4 @@
-// Services, and the endpoints behind them.
+// Validates Services and their endpoints.
 #include <algorithm>
 #include <set>
 

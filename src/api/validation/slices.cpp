@@ -1,4 +1,4 @@
-// What drivers offer: ResourceSlices.
+// Validates ResourceSlices.
 #include <re2/re2.h>
 
 #include <algorithm>

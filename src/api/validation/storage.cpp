@@ -1,4 +1,4 @@
-// Claims, volumes and storage classes.
+// Validates PersistentVolumeClaims, PersistentVolumes and StorageClasses.
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"

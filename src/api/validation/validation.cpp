@@ -1,4 +1,4 @@
-// Validation driven by the schema, and the way to each kind's own rules.
+// Schema-driven validation, and dispatch to each kind's own rules.
 #include "validation/validation.hpp"
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-// What the validation files share. Paths are the ones users read: `spec.containers[0].name`.
+// Shared validation helpers. Field paths are user-facing: `spec.containers[0].name`.
 #pragma once
 
 #include <span>

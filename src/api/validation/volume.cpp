@@ -1,4 +1,4 @@
-// Volumes of pods.
+// Validates pod volumes.
 #include <set>
 
 #include "skiff/api/quantity.hpp"

@@ -1,4 +1,4 @@
-// What is accepted, but probably not what its author meant (KEP-1693). kubectl prints it.
+// API warnings (KEP-1693) for input that is valid but probably a mistake. kubectl prints them.
 #include <fmt/format.h>
 
 #include <set>

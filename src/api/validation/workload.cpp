@@ -1,4 +1,4 @@
-// The kinds that make pods: ReplicationController and apps; batch is next door.
+// Validates ReplicationController and the apps group. For the batch group, see job.cpp.
 #include <algorithm>
 #include <optional>
 

@@ -1,4 +1,4 @@
-// AuthenticationConfiguration and AuthorizationConfiguration, and the flags that say the same.
+// Loads AuthenticationConfiguration, AuthorizationConfiguration and the equivalent flags.
 #include <charconv>
 
 #include "access/state.hpp"

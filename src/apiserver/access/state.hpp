@@ -1,4 +1,4 @@
-// What Access holds, for the API server's own use.
+// The state of Access, internal to the API server.
 #pragma once
 
 #include "access/webhooks.hpp"

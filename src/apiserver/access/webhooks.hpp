@@ -1,5 +1,5 @@
-// Servers that are asked who a token speaks for ("Webhook Token Authentication") and what somebody
-// may do ("Webhook Mode"). A kubeconfig says where they are; answers are remembered for a while.
+// The token authentication webhook ("Webhook Token Authentication") and the authorization webhook
+// ("Webhook Mode"). Each is configured by a kubeconfig, and responses are cached.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// What the API server has to say about a write before it is committed.
+// The API server's admission control, which runs before a write is committed.
 #pragma once
 
 #include "admission/policies.hpp"

@@ -1,5 +1,5 @@
-// A write as admission.k8s.io/v1 describes it: to webhooks in a review, to expressions as
-// `request`.
+// Builds the admission.k8s.io/v1 AdmissionRequest for a write, for webhooks (AdmissionReview) and
+// for CEL (`request`).
 #pragma once
 
 #include "authz/rbac.hpp"

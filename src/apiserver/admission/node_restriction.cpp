@@ -1,4 +1,4 @@
-// The part of a node's rights that depends on the document: NodeRestriction.
+// NodeRestriction admission: the limits on a node's writes that depend on the object's content.
 #include <algorithm>
 
 #include "admission/admission_review.hpp"

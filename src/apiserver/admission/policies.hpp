@@ -1,6 +1,5 @@
-// Admission policies: expressions that change or refuse writes, bound to where they apply
-// ("Validating Admission Policy", "Mutating Admission Policy"). Evaluated in this process, from
-// memory; kept up to date from the store's own changes.
+// ValidatingAdmissionPolicy, MutatingAdmissionPolicy and their bindings. The CEL expressions are
+// evaluated in process, from a cache that follows the store.
 #pragma once
 
 #include <map>

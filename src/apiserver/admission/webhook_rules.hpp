@@ -1,6 +1,6 @@
-// Which writes the configured admission webhooks want to hear of ("Dynamic Admission Control").
-// Compiled from the MutatingWebhookConfigurations and ValidatingWebhookConfigurations of the store,
-// kept up to date from the store's own changes.
+// Matches writes to admission webhooks ("Dynamic Admission Control"). The rules are compiled from
+// MutatingWebhookConfigurations and ValidatingWebhookConfigurations and follow changes in the
+// store.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// Admission webhooks: AdmissionReview requests and what is made of the answers ("Dynamic Admission
+// Admission webhooks: sends AdmissionReview requests and applies the responses ("Dynamic Admission
 // Control", admission.k8s.io/v1).
 #pragma once
 

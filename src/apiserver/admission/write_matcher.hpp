@@ -1,5 +1,5 @@
-// Which writes a webhook or a policy is about: rules of operations and resources, and selectors of
-// objects and namespaces (admissionregistration.k8s.io/v1 MatchResources).
+// Matches a write against a webhook's or policy's resource rules, object selector and namespace
+// selector (admissionregistration.k8s.io/v1 MatchResources).
 #pragma once
 
 #include <string>

@@ -1,6 +1,5 @@
-// The cluster's other API servers: which groups and versions they answer for, and how they are
-// reached ("Kubernetes API Aggregation Layer"). Read from the APIServices of the store, kept up to
-// date from its changes, looked at when somebody asks.
+// The API aggregation layer: maps group-versions to aggregated API servers ("Kubernetes API
+// Aggregation Layer"). Refreshed on demand from the APIServices in the store.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// Tells the cluster's other API servers whom to believe: the ConfigMap
+// Publishes the CAs that aggregated API servers should trust, in the ConfigMap
 // kube-system/extension-apiserver-authentication ("Configure the Aggregation Layer").
 #pragma once
 

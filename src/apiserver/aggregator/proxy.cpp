@@ -1,6 +1,5 @@
-// Requests that another API server of the cluster answers: passed on in the name of whoever asks,
-// which that server believes because this one shows the front proxy's certificate ("Configure the
-// Aggregation Layer").
+// Proxies requests to aggregated API servers with the caller's identity, which they trust because
+// of the front proxy client certificate ("Configure the Aggregation Layer").
 #include "proxy/headers.hpp"
 #include "request_handler.hpp"
 #include "skiff/http/websocket.hpp"

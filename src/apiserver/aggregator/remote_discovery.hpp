@@ -1,5 +1,4 @@
-// What the cluster's other API servers say they serve, for the discovery documents of this one.
-// Asked when somebody wants to know, and remembered for a while.
+// Fetches and caches, on demand, the discovery documents of aggregated API servers.
 #pragma once
 
 #include "aggregator/aggregator.hpp"

@@ -1,4 +1,4 @@
-// Audit events (audit.k8s.io/v1 Event): what was asked, by whom, and how it was answered.
+// Audit logging: builds the audit.k8s.io/v1 Event for a request and its response.
 #pragma once
 
 #include <memory>

@@ -1,8 +1,8 @@
-// Where audit events go: a file that is put aside when it is full, or standard output.
+// The audit log backend: a file with size-based rotation, or standard output.
 //
-// Written by a thread of its own, in order, a turn's events at once; what a process that is killed
-// had not written yet is the last turn's. A disk that takes nothing costs events, which are
-// counted, and never requests.
+// A dedicated thread writes events in order, one batch per event loop iteration, so a killed
+// process loses the last batch. If the disk stalls, events are dropped and counted; requests are
+// not affected.
 #pragma once
 
 #include <atomic>

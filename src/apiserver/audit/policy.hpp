@@ -1,4 +1,4 @@
-// Which requests are noted, and how much of them (audit.k8s.io/v1 Policy).
+// The audit policy (audit.k8s.io/v1 Policy): which requests are logged, and at which level.
 #pragma once
 
 #include <string>

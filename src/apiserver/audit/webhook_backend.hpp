@@ -1,4 +1,4 @@
-// Sends audit events to somebody else's server, in batches ("Webhook backend").
+// The audit webhook backend, which sends events in batches ("Webhook backend").
 #pragma once
 
 #include <memory>

@@ -1,4 +1,4 @@
-// Who sends a request: client certificates, and tokens: static, of service accounts, for joining.
+// Authentication by client certificate, static token, ServiceAccount token or bootstrap token.
 #pragma once
 
 #include <memory>

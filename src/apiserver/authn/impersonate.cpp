@@ -1,5 +1,4 @@
-// kubectl --as: whoever may impersonate is taken for somebody else from here on ("User
-// impersonation" in the Kubernetes documentation).
+// User impersonation (kubectl --as); see "User impersonation" in the Kubernetes documentation.
 #include "request_handler.hpp"
 
 #include "skiff/base/text.hpp"

@@ -1,4 +1,4 @@
-// Users made of claims, by the rules of an AuthenticationConfiguration.
+// Maps JWT claims to a user, by the rules of an AuthenticationConfiguration.
 #include "authn/jwt_issuer.hpp"
 
 namespace skiff::apiserver {

@@ -1,8 +1,8 @@
-// Somebody else who says who people are: an OpenID Connect provider whose tokens count here
-// (KEP-3331, structured authentication configuration; "OpenID Connect Tokens").
+// JWT authentication against an OpenID Connect (OIDC) provider (KEP-3331, structured authentication
+// configuration; "OpenID Connect Tokens").
 //
-// Its keys come from its discovery document, when they are first needed and whenever a token is
-// signed by one that is not known, at most every kRefetch.
+// Signing keys are fetched through the provider's discovery document on first use, and again when a
+// token uses an unknown key, at most once per kRefetch.
 #pragma once
 
 #include <memory>

@@ -1,9 +1,9 @@
-// What a node may see and change: itself, its pods, and what these use. The certificate of a stolen
-// node opens nothing else.
+// The Node authorizer limits a node to its own Node, its pods and the objects they use, so that a
+// stolen node certificate grants nothing more.
 //
-// Roles say which kinds nodes have to do with (system:node); here it is decided which objects.
-// Source: "Using Node Authorization" and the admission plug-in NodeRestriction of the Kubernetes
-// documentation; KEP-4601 for reading pods.
+// The system:node role determines the kinds, and this determines the objects. Source: "Using Node
+// Authorization" and the NodeRestriction admission plugin in the Kubernetes documentation; KEP-4601
+// for reading pods.
 #pragma once
 
 #include <memory>

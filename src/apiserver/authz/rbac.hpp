@@ -1,6 +1,6 @@
-// Role-based access control ("Using RBAC Authorization"): rules compiled from Roles and bindings,
-// kept up to date from the store's own changes, looked at when somebody asks. Nodes may do what the
-// role system:node says, with the objects that concern them.
+// The RBAC authorizer ("Using RBAC Authorization"). Rules are compiled from roles and bindings, and
+// refreshed from the store on demand. Nodes have the system:node role, limited to objects related
+// to them.
 #pragma once
 
 #include <map>

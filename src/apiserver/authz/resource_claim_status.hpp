@@ -1,5 +1,5 @@
-// Who may write what into the status of a claim for devices: its scheduler says which devices it
-// has, each driver speaks of its own (KEP-5018, "resourceclaims/binding" and "/driver").
+// Authorizes writes to a ResourceClaim's status: the scheduler sets the allocation, and each driver
+// the status of its own devices (KEP-5018, "resourceclaims/binding" and "/driver").
 #pragma once
 
 #include "authz/rbac.hpp"

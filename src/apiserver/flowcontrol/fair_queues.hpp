@@ -1,6 +1,6 @@
-// Who of those that wait is next: start-time fair queueing over queues that flows are dealt to by
-// shuffle sharding (KEP-1040, "API Priority and Fairness"). A flow that sends a thousand requests
-// fills its own few queues and has its turns like everybody else. Pure: no clock, no I/O.
+// Start-time fair queuing with shuffle sharding (KEP-1040, "API Priority and Fairness"). A flow
+// that sends a thousand requests fills only its own few queues and gets the same share as other
+// flows. Uses no clock or I/O.
 #pragma once
 
 #include <cstdint>

@@ -1,13 +1,13 @@
-// API priority and fairness (KEP-1040): FlowSchemas sort requests into priority levels; each level
-// has its share of the server's seats, and those that find none wait in queues where every flow has
-// its turns. So one client that runs wild starves nobody.
+// API Priority and Fairness (APF, KEP-1040). FlowSchemas classify requests into priority levels,
+// each with a share of the server's seats. Requests without a seat are queued fairly by flow, so
+// one client cannot starve others.
 //
-// Two things are shared out. Seats: how many requests may be under way, waiting for the disk or for
-// webhooks. And the loop's time: when its turns grow long because more comes in than it can
-// compute, only so many requests begin in a turn, and the queues decide which.
+// Two resources are shared. Seats limit the requests in flight, which wait for the disk or
+// webhooks. Event loop time is limited too: when overload makes iterations long, only a limited
+// number of requests start per iteration, chosen by the queues.
 //
-// As long as neither is short nobody waits, and a request costs a look at the FlowSchemas. Levels
-// lend what they do not use (lendablePercent, borrowingLimitPercent), from one request to the next.
+// Without contention nothing waits, and a request costs only the FlowSchema match. Levels lend
+// unused seats (lendablePercent, borrowingLimitPercent) on a per-request basis.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// FlowSchemas: which requests belong together, and which priority level they have. Pure.
+// FlowSchema matching: determines a request's flow and priority level. Pure functions.
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
-// pods/exec, pods/attach and pods/portforward: the client's upgrade is handed to the pod's kubelet,
-// and the two connections are joined. What is said on them is between client and node.
+// pods/exec, pods/attach and pods/portforward. Forwards the client's upgrade to the pod's kubelet,
+// then relays the two connections without interpreting them.
 #include "handlers/kubelet_client.hpp"
 #include "request_handler.hpp"
 #include "skiff/base/text.hpp"

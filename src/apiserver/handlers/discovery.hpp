@@ -1,6 +1,5 @@
-// Which groups, versions and resources there are: the legacy documents and the aggregated one
-// (KEP-3352). Made from the catalog and from what other API servers serve, anew whenever either has
-// changed.
+// API discovery: the legacy documents and aggregated discovery (KEP-3352). Rebuilt when the catalog
+// or an aggregated API server's resources change.
 #pragma once
 
 #include <map>

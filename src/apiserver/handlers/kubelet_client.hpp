@@ -1,4 +1,4 @@
-// What requests that end at a node or a pod have in common: logs, exec, attach, port-forward,
+// The API server's connection to kubelets and pods, shared by logs, exec, attach, port-forward and
 // proxy.
 #pragma once
 

@@ -1,4 +1,4 @@
-// GET of metrics.k8s.io: `kubectl top` and autoscalers read it.
+// Serves the Metrics API (metrics.k8s.io) for `kubectl top` and HorizontalPodAutoscalers.
 #include "request_handler.hpp"
 #include "skiff/api/selector.hpp"
 

@@ -1,4 +1,4 @@
-// Paths that are no resources: health, version, metrics, discovery, OpenAPI, OpenID.
+// Non-resource URLs: health, version, metrics, discovery, OpenAPI, OpenID.
 #include "request_handler.hpp"
 
 namespace skiff::apiserver {

@@ -1,4 +1,4 @@
-// pods/log: found here, read by the pod's node, passed through.
+// pods/log: looks up the pod and streams the log from its kubelet.
 #include "handlers/kubelet_client.hpp"
 #include "proxy/bodies.hpp"
 #include "request_handler.hpp"

@@ -1,7 +1,8 @@
-// metrics.k8s.io: how much CPU and memory nodes and pods use, from what the nodes' kubelets count.
+// Collects node and pod CPU and memory usage from kubelets for metrics.k8s.io (in place of
+// metrics-server).
 //
-// Nothing is collected until somebody asks. CPU time is counted up, so a rate takes two readings:
-// the first question waits a moment for the second one, later ones use what was read before.
+// Collection is on demand. CPU time is cumulative, so a rate needs two samples: the first request
+// waits briefly for a second one, and later requests use earlier samples.
 #pragma once
 
 #include <map>

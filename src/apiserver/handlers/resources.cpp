@@ -1,4 +1,4 @@
-// Requests for resources that are answered in one piece.
+// Handlers for non-streaming resource requests.
 #include "printers/printers.hpp"
 #include "request_handler.hpp"
 #include "serializer/protobuf.hpp"

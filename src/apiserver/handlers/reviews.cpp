@@ -1,4 +1,4 @@
-// Questions about who one is and what one may do: nothing is stored.
+// Identity and access reviews, such as TokenReview and SubjectAccessReview. They are not stored.
 #include "access/state.hpp"
 #include "request_handler.hpp"
 #include "skiff/api/codec.hpp"

@@ -1,4 +1,4 @@
-// skiff's own paths below /skiff/v1: history, snapshots and what the store says of itself.
+// skiff-specific endpoints below /skiff/v1: history, snapshots and store status.
 #include <fstream>
 
 #include "request_handler.hpp"

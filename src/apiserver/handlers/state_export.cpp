@@ -1,7 +1,7 @@
-// GET /skiff/v1/state: everything the store had at one revision, for `skiff fork`.
+// GET /skiff/v1/state: exports the store at one revision, for `skiff fork`.
 //
-// A line of JSON about the whole, one a key, and one that says how many there were, so that a
-// stream that broke off is not taken for whole.
+// The response is JSON lines: a header, one line per key, and a trailer with the count, so that
+// truncation is detected.
 #include "request_handler.hpp"
 
 namespace skiff::apiserver {

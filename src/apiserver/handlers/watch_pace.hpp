@@ -1,7 +1,7 @@
-// When a thousand watches all get every event, each costs a system call a watch, and requests wait
-// for their turn among those. So together they are given a part of the loop: who has just sent
-// gathers events for a while before it sends again, the longer the more watches are being sent to.
-// A first event after some quiet goes out at once.
+// Paces watch responses. Each event costs one system call per watch, so a large fan-out would delay
+// other requests. Watches therefore share a fraction of the event loop: after sending, a watch
+// batches events for a delay that grows with the number of active watches. The first event after an
+// idle period is sent immediately.
 #pragma once
 
 #include <algorithm>

@@ -1,5 +1,4 @@
-// OpenAPI definitions of custom kinds: the schema as its definition gives it, with what every
-// object has.
+// OpenAPI definitions for CRDs: the CRD's schema plus the fields common to all objects.
 #include "openapi/schema.hpp"
 #include "skiff/api/crd.hpp"
 

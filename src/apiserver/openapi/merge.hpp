@@ -1,4 +1,4 @@
-// Two OpenAPI v2 documents as one: what other API servers serve becomes part of this one's.
+// Merges an aggregated API server's OpenAPI v2 document into this server's.
 #pragma once
 
 #include "skiff/api/value.hpp"

@@ -1,5 +1,6 @@
-// OpenAPI v2 (one document) and v3 (one a group-version, KEP-2896), generated from the catalog when
-// asked for. Nothing is kept: clients cache by hash, and making a document takes milliseconds.
+// OpenAPI v2 (one document) and v3 (one per group-version, KEP-2896), generated from the catalog on
+// request. Nothing is cached here: clients cache by hash, and generating a document takes
+// milliseconds.
 #pragma once
 
 #include <optional>

@@ -1,5 +1,5 @@
-// The operations of every resource. Clients look here for kinds (`kubectl explain`) and for the
-// query parameters a server understands (`kubectl --dry-run=server`).
+// OpenAPI paths: the operations of every resource. Clients look here for kinds (`kubectl explain`)
+// and for the query parameters a server understands (`kubectl --dry-run=server`).
 #include "openapi/schema.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/registry/deletion.hpp"

@@ -1,4 +1,4 @@
-// Cells of custom kinds: where their definition's columns point.
+// Table cells for custom resources, from the CRD's additionalPrinterColumns.
 #include "printers/printers.hpp"
 #include "skiff/api/age.hpp"
 #include "skiff/api/json_path.hpp"

@@ -1,4 +1,4 @@
-// Pods: one line that says what is the matter.
+// Table cells for pods, including the status summary.
 #include "printers/printers.hpp"
 
 #include "skiff/api/age.hpp"

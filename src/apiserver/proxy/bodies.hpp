@@ -1,5 +1,4 @@
-// Bodies on their way to and from pods, nodes and other API servers: what one side sends is read as
-// the other takes it.
+// Streams proxied bodies to and from pods, nodes and aggregated API servers, with backpressure.
 #pragma once
 
 #include <functional>

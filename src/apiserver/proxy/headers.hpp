@@ -1,4 +1,4 @@
-// Headers of requests and answers that this server passes on: to pods, and to other API servers.
+// Filters the request and response headers proxied to pods and aggregated API servers.
 #pragma once
 
 #include "skiff/http/client.hpp"

@@ -1,5 +1,5 @@
-// Links of pages that are seen through a proxy subresource: what a program in a pod takes for its
-// root is somewhere below /api for its visitor. Plain functions, no I/O.
+// Rewrites links in pages served through a proxy subresource, where the backend's root appears
+// below /api. No I/O.
 #pragma once
 
 #include <string>

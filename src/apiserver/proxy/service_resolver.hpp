@@ -1,5 +1,5 @@
-// The way from this server to the pods of a Service: straight to one of its ready endpoints, so
-// that it works wherever the server stands.
+// Resolves a Service to one of its ready endpoints, which the API server connects to directly so
+// that it works wherever the server runs.
 #pragma once
 
 #include <string>

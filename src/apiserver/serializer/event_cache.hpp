@@ -1,5 +1,5 @@
-// JSON events are made of stored bytes, protobuf ones anew, and the watches of a cluster's clients
-// mostly see the same objects: what one was sent is kept for the next.
+// Caches protobuf-encoded watch events. JSON events reuse the stored bytes, but protobuf must be
+// encoded, and most watches see the same objects.
 #pragma once
 
 #include <array>

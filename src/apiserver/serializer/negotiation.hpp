@@ -1,4 +1,4 @@
-// Which form a client wants its answer in (HTTP Accept), and which form its body has.
+// Content negotiation: the response's media type (Accept) and the request body's.
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
-// Documents to Kubernetes' protobuf form. What JSON leaves out is zero in Go, and so is what is
-// absent here: only members that a document has are written.
+// Encodes documents as Kubernetes protobuf. Only members that are present are written: as in JSON,
+// Go decodes absent fields as zero.
 #include <algorithm>
 
 #include "serializer/protobuf.hpp"

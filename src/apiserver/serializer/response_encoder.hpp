@@ -1,5 +1,5 @@
-// Objects and lists in the form a client asked for. The plain JSON form is made of the stored bytes
-// themselves; only Tables and YAML look inside.
+// Encodes objects and lists in the negotiated format. Plain JSON reuses the stored bytes; Tables
+// and YAML require parsing.
 #pragma once
 
 #include "serializer/negotiation.hpp"

@@ -1,5 +1,5 @@
-// `skiff agent`: a further node of a cluster whose servers are elsewhere. The same kubelet, network
-// and proxy as in a server, over HTTPS.
+// `skiff agent`: a worker node without a control plane. It runs the same kubelet, network and proxy
+// as a server, and reaches the API over HTTPS.
 #pragma once
 
 #include "options/options.hpp"

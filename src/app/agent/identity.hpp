@@ -1,7 +1,7 @@
-// Who a node without a server is: certificates that it asked the cluster for, under DATA_DIR/pki.
+// An agent node's certificates in DATA_DIR/pki: TLS bootstrapping and certificate rotation.
 //
-// The first is asked for with a join token, every later one with the certificate that is there. All
-// of them are CertificateSigningRequests like anybody's: kubectl get csr shows them.
+// The first is requested with a join token, and later ones with the current certificate. All are
+// ordinary CertificateSigningRequests, visible with kubectl get csr.
 #pragma once
 
 #include <string>

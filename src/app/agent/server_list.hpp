@@ -1,12 +1,12 @@
-// Which of the cluster's servers an agent speaks to, and what time it is there.
+// Server failover and clock synchronization for an agent.
 //
-// The servers are those named by --server, and those that the cluster itself lists (the endpoints
-// of the Service `kubernetes`), remembered in DATA_DIR/servers. When the one in use does not
-// answer, the next that does takes its place.
+// The server list consists of --server and the endpoints of the Service `kubernetes`, cached in
+// DATA_DIR/servers. If the current server does not respond, the agent switches to the next one that
+// does.
 //
-// A board without a battery starts in 1970. Certificates could not be checked then, and what the
-// node reports would be said to have happened before the cluster was made. So the cluster's clock
-// counts as long as the machine's own is more than kMaxClockSkew off.
+// A board without a battery boots in 1970, which would break certificate validation and the node's
+// timestamps. The cluster's time is therefore used while the local clock is off by more than
+// kMaxClockSkew.
 #pragma once
 
 #include <functional>

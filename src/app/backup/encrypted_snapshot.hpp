@@ -1,9 +1,10 @@
-// A cluster in one file: its state and its keys, sealed by a passphrase. Within the seal
-// (pki/age.hpp) lies a tar archive, so that `age -d FILE | tar x` gets at everything without skiff:
+// Encrypted backups: a cluster's state and keys in one passphrase-protected file. It is a tar
+// archive encrypted with age (pki/age.hpp), so that `age -d FILE | tar x` extracts it without
+// skiff:
 //
 //   about.json       {"format": 1, "cluster", "revision", "time", "keys", "settings"}
 //   pki/NAME         the files of DATA_DIR/pki
-//   state.snapshot   as skiff/store/snapshot.hpp has it
+//   state.snapshot   see skiff/store/snapshot.hpp
 #pragma once
 
 #include <string>

@@ -1,4 +1,5 @@
-// A file that appears under its name only once it is whole and on the disk. Everything blocks.
+// Atomic file creation: the file gets its name only once it is complete and durable. All calls
+// block.
 #pragma once
 
 #include <string>

@@ -1,4 +1,4 @@
-// `skiff snapshot restore`: a data directory made of a snapshot.
+// `skiff snapshot restore`: disaster recovery of a data directory from a snapshot.
 #pragma once
 
 #include <string>

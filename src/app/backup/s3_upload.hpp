@@ -1,5 +1,5 @@
-// Copies of a server's sealed snapshots in a bucket. What is there is compared with what is kept
-// here, so whatever kept a copy from being made, the next attempt makes up for it.
+// Uploads encrypted snapshots to S3. Each attempt compares the bucket with the local snapshots, and
+// so makes up for earlier failures.
 #pragma once
 
 #include <functional>

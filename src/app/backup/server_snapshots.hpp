@@ -1,5 +1,5 @@
-// What a server does about its snapshots: takes them on schedule, seals them, copies them to a
-// bucket, and says where people look when one of these fails.
+// A server's backups: takes scheduled snapshots, encrypts them, uploads them to S3 and reports
+// failures.
 #pragma once
 
 #include <memory>

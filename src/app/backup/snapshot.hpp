@@ -1,4 +1,4 @@
-// Snapshots of a server's store: taken on a schedule or when asked for, and made a database again.
+// Scheduled and on-demand snapshots of a server's store, and restoring a database from one.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,5 @@
-// What scheduled snapshots are called, in a directory and in a bucket. The time comes first, so
-// that names in order are snapshots in order.
+// Names of scheduled snapshots, on disk and in S3. The timestamp comes first, so that names sort
+// chronologically.
 #pragma once
 
 #include <optional>

@@ -1,4 +1,4 @@
-// A database made of records: what a restore and a fork begin with.
+// Builds a database from records, for restore and fork.
 #include <algorithm>
 #include <filesystem>
 

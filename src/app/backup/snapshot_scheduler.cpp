@@ -1,4 +1,4 @@
-// Scheduled snapshots, and those that are asked for.
+// Takes scheduled and on-demand snapshots.
 #include <algorithm>
 #include <filesystem>
 

@@ -1,4 +1,5 @@
-// Where default/kubernetes leads when there are several servers: to those the leader hears.
+// In a high-availability cluster, sets the endpoints of the Service default/kubernetes to the
+// servers that the leader is in contact with.
 #include <algorithm>
 
 #include "cluster/raft_membership.hpp"

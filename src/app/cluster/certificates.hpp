@@ -1,5 +1,5 @@
-// Who the cluster's parts are: keys and certificates under DATA_DIR/pki, made at first start, and
-// renewed at later ones and while the server runs.
+// The cluster's PKI in DATA_DIR/pki. Keys and certificates are created on first start, and renewed
+// at startup and while the server runs (certificate rotation).
 #pragma once
 
 #include <functional>

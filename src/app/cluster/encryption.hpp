@@ -1,11 +1,10 @@
-// Encryption at rest: where the keys come from, what they cover, and how they are replaced while
-// the server runs.
+// Encryption at rest: key sources, covered resources and online key rotation.
 //
-// A new key first stands beside the others, then seals. From then on every covered object is
-// written once more, unchanged, by the normal road, which seals it anew on every server's disk.
-// What was overwritten stays readable with the older key for as long as history keeps it; after
-// that the older key can go (keys made here go by themselves). How far that has come is kept in
-// DATA_DIR/pki/encryption.json, so that a restart resumes it.
+// A new key is first added for decryption only, then becomes the encryption key. Every covered
+// object is then rewritten unchanged through the normal write path, which re-encrypts it on every
+// server. The old key is needed as long as history retains older versions; after that it can be
+// removed (automatically, for generated keys). Progress is saved in DATA_DIR/pki/encryption.json,
+// so rotation resumes after a restart.
 #pragma once
 
 #include <atomic>

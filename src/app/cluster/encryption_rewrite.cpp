@@ -1,4 +1,4 @@
-// Objects are written once more when the key that seals them, or what is covered, has changed.
+// Re-encrypts objects after the encryption key or the set of covered resources has changed.
 #include <set>
 
 #include "cluster/encryption.hpp"

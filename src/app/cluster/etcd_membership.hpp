@@ -1,5 +1,5 @@
-// The servers over one external etcd: how a new one comes by the cluster's keys, who they are, and
-// what the one that leads does for all of them.
+// High availability with an external etcd: how a new server obtains the cluster's keys, the member
+// list, and the leader's duties.
 #pragma once
 
 #include <memory>

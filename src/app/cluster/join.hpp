@@ -1,11 +1,11 @@
-// How a server comes into a cluster: the token, and what both sides say.
+// The join protocol for servers, and its token.
 //
-// A token is "skiff10::HASH::ID.SECRET". HASH is the SHA-256 of the authority's certificate, so the
-// newcomer knows whom it speaks to before it says anything secret: it fetches the certificate
-// without trust, compares, and only then trusts it. ID.SECRET is a bootstrap token as kubeadm's
-// are: a Secret in kube-system that expires, seen and removed with kubectl.
+// A token is "skiff10::HASH::ID.SECRET". HASH is the SHA-256 of the CA certificate, which lets the
+// joining server authenticate the cluster before sending secrets: it fetches the certificate
+// unverified and trusts it only if the hash matches. ID.SECRET is a kubeadm-style bootstrap token:
+// an expiring Secret in kube-system, managed with kubectl.
 //
-//   GET  /skiff/v1/ca    -> {"ca": PEM, "time": ..., "settings": ...}  to anybody
+//   GET  /skiff/v1/ca    -> {"ca": PEM, "time": ..., "settings": ...}  unauthenticated
 //   POST /skiff/v1/join  {"token","name","id","address","time",...} -> keys and settings
 #pragma once
 

@@ -1,6 +1,5 @@
-// One server's part in a cluster of several: who it is (DATA_DIR/server.json), its end of the
-// replicated log, who the others are (a record each in the store), and what is done to keep that
-// so.
+// High availability with Raft: this server's identity (DATA_DIR/server.json), its replica of the
+// log, and the member list (one store record per server) with its maintenance.
 #pragma once
 
 #include <functional>

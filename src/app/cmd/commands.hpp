@@ -1,4 +1,4 @@
-// skiff's own small commands.
+// Entry points of skiff's subcommands.
 #pragma once
 
 #include <string>

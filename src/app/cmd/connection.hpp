@@ -1,4 +1,4 @@
-// What the commands that speak to a running server share.
+// Connection setup shared by the commands that talk to a running server.
 #pragma once
 
 #include <functional>

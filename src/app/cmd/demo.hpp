@@ -1,4 +1,4 @@
-// `skiff demo`: what the image skiff/demo runs. Needs nothing but the binary.
+// `skiff demo`: the self-contained program in the image skiff/demo.
 #pragma once
 
 #include <string>

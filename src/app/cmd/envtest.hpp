@@ -1,9 +1,9 @@
-// skiff in place of the programs that controller-runtime's envtest starts for each test suite:
-// `etcd`, `kube-apiserver` and `kubectl` are links to it, and it knows what it is called.
+// A drop-in replacement for the binaries that controller-runtime's envtest starts. `etcd`,
+// `kube-apiserver` and `kubectl` are links to skiff, which dispatches on its name.
 //
-// The etcd only says that it is healthy, and where its directory is: the API server keeps its state
-// there, so that it outlives the API server as upstream's does. An API server that is given a real
-// etcd uses that.
+// The fake etcd only reports its health and its data directory. The API server stores its state
+// there, so that it survives an API server restart, as upstream's does. Given a real etcd, the API
+// server uses that.
 //
 // Source: controller-runtime, pkg/internal/testing/controlplane; the flags are kube-apiserver's.
 #pragma once

@@ -1,4 +1,4 @@
-// skiff fork: a copy of a cluster's state under a control plane of its own, thrown away at the end.
+// `skiff fork`: runs a temporary control plane on a copy of a cluster's state.
 #include <unistd.h>
 
 #include <cstdio>

@@ -1,4 +1,4 @@
-// `skiff install` and `skiff uninstall`: a service of this machine.
+// `skiff install` and `skiff uninstall`: manage skiff as a system service.
 #include <unistd.h>
 
 #include <cstdio>

@@ -1,4 +1,4 @@
-// `skiff open`: the cluster in a browser, as the user of a kubeconfig.
+// `skiff open`: opens the dashboard in a browser, with the kubeconfig user's credentials.
 #include <spawn.h>
 #include <sys/wait.h>
 #include <unistd.h>

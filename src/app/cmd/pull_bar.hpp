@@ -1,4 +1,4 @@
-// How far `skiff image pull` is, as one line on the terminal that is drawn again and again.
+// The terminal progress bar of `skiff image pull`.
 #pragma once
 
 #include <string>

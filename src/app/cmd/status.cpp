@@ -1,5 +1,5 @@
-// `skiff status`, `skiff server remove`, `skiff token`, `skiff encryption`: what is asked of a
-// running server from outside.
+// `skiff status`, `skiff server remove`, `skiff token`, `skiff encryption`: administration of a
+// running server.
 #include <fmt/format.h>
 
 #include <cstdio>

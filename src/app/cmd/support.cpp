@@ -1,4 +1,4 @@
-// `skiff support`: one file with what somebody who helps wants to see.
+// `skiff support`: writes a support bundle.
 #include <archive.h>
 #include <archive_entry.h>
 

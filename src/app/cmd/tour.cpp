@@ -1,5 +1,4 @@
-// skiff tour: what a cluster does, shown on one. Everything it shows is a command to be typed
-// again.
+// `skiff tour`: a guided demonstration on a cluster, using commands that the user can repeat.
 #include <spawn.h>
 #include <sys/wait.h>
 #include <unistd.h>

@@ -1,4 +1,4 @@
-// skiff up, ls, pause, resume, down: clusters for this desk.
+// skiff up, ls, pause, resume, down: local development clusters.
 #include <fcntl.h>
 #include <spawn.h>
 #include <sys/wait.h>

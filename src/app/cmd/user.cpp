@@ -1,4 +1,4 @@
-// `skiff user add|rm|ls`: people with a certificate and a role.
+// `skiff user add|rm|ls`: manages users, each with a client certificate and a role.
 #include <algorithm>
 #include <cstdio>
 

@@ -1,5 +1,5 @@
-// `skiff why POD`: the scheduler's own plug-ins, asked about every node. It needs no help from the
-// server but the right to list: it works against any cluster.
+// `skiff why POD`: runs the scheduler's plugins against every node. It needs only list permissions,
+// so it works with any cluster.
 #include <fmt/format.h>
 
 #include <cstdio>

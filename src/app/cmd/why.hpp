@@ -1,4 +1,4 @@
-// What the scheduler thinks of each node for a pod: for `skiff why` and the page.
+// Per-node scheduling results for a pod, for `skiff why` and the dashboard.
 #pragma once
 
 #include <string>

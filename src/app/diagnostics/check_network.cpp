@@ -1,4 +1,4 @@
-// `skiff check network`: what reaches what in a cluster, and why not, in plain words.
+// `skiff check network`: tests connectivity in a cluster and explains failures.
 #include <cstdio>
 
 #include "cmd/commands.hpp"

@@ -1,7 +1,7 @@
-// `skiff check security`: the rows of the CIS Kubernetes Benchmark, and what holds on this server.
+// `skiff check security`: checks this server against the CIS Kubernetes Benchmark.
 //
-// What can be tried is tried: requests without credentials, files' modes, questions to the API as
-// somebody else. Rows about files or processes that skiff does not have say so.
+// Where possible it tests actual behavior: anonymous requests, file modes, and API requests as
+// other users. Controls about files or processes that skiff does not have are reported as such.
 #include "diagnostics/check_security.hpp"
 
 #include <sys/stat.h>

@@ -1,4 +1,4 @@
-// How a cluster does, in a few lines: what `skiff status` says beside its table of servers.
+// The cluster health summary that `skiff status` prints with its server table.
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
-// What `skiff support` may show of an object: its state, and nothing that its owner keeps to
-// himself. Pure.
+// Redacts objects for `skiff support`, keeping their state and removing sensitive data. Pure
+// functions.
 #pragma once
 
 #include "skiff/api/value.hpp"

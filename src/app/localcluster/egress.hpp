@@ -1,5 +1,5 @@
-// What machines and pods of a cluster on this desk want from the rest of the world, done for them
-// from outside: TCP connections and DNS questions. Nothing else leaves.
+// Egress for a local cluster: proxies TCP connections and DNS queries of its nodes and pods from
+// outside its namespaces. No other traffic leaves.
 #pragma once
 
 #include <boost/asio/ip/udp.hpp>

@@ -1,4 +1,4 @@
-// The keeper's side of the hub: what it can ask of the inside of its cluster.
+// The supervisor's client for the namespace init process of its local cluster.
 #pragma once
 
 #include <boost/asio/ip/tcp.hpp>

@@ -1,10 +1,10 @@
-// Clusters for this desk, as `skiff up` makes them: each has a name and a directory, and that is
-// all that is left of it when it does not run.
+// Local clusters created by `skiff up`. Each has a name and a directory, which holds all of its
+// state while it is stopped.
 //
-//   CLUSTERS/NAME/cluster.yaml   what it was made with (DeskSettings)
-//                 lock           held by its keeper, the process that looks after it
-//                 log            what the keeper and the nodes say
-//                 ports          which ports of this machine lead into it, written by the keeper
+//   CLUSTERS/NAME/cluster.yaml   its settings (`DeskSettings`)
+//                 lock           held by its supervisor process
+//                 log            output of the supervisor and the nodes
+//                 ports          forwarded host ports, written by the supervisor
 //                 node-1/ ...    the data directory of each node; node-1 is the server
 #pragma once
 

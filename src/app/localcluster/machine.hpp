@@ -1,5 +1,5 @@
-// One node of a cluster that `skiff up` made: a process that plays the machine, as process 1 of its
-// own namespaces, and starts skiff in it.
+// One node of a local cluster: a process that emulates a machine as PID 1 of its own namespaces and
+// runs skiff in them.
 #pragma once
 
 #include <string>

@@ -1,16 +1,16 @@
-// The inside of a cluster that `skiff up` made. The hub is the first process of a set of namespaces
-// (users, when not started by root; processes, mounts, network): when it ends, all that is inside
-// ends with it, and no mount, link or rule is left. Around its bridge stand the machines, each with
-// namespaces of its own and one node of the cluster in it.
+// The namespace init process of a local cluster (`skiff up`): PID 1 of new PID, mount and network
+// namespaces, and of a user namespace when rootless. When it exits, everything inside ends and no
+// mount, link or rule remains. Its bridge connects the machines, each of which runs one node in its
+// own namespaces.
 //
-// Nothing inside has a way out but through the keeper, which stays outside: a socket belongs to the
-// network namespace it was made in, whoever uses it, so the two hand sockets to each other.
+// All external traffic passes through the supervisor, which stays outside. A socket remains in the
+// network namespace where it was created, so the two processes pass sockets to each other.
 //
-//   outside                     | inside
-//   127.0.0.1:6443  --> keeper ---socket--> machine 1, the API and the node ports
-//   the network     <-- keeper <--socket--- TCP of every machine and pod; their DNS questions
+//   outside                         | inside
+//   127.0.0.1:6443  --> supervisor ---socket--> machine 1, the API and the node ports
+//   the network     <-- supervisor <--socket--- TCP and DNS queries of all machines and pods
 //
-// The hub is a plain loop over blocking calls, without threads: it forks.
+// Because it forks, the process is a single-threaded loop of blocking calls.
 #pragma once
 
 #include <sys/types.h>

@@ -1,5 +1,5 @@
-// Ports of this machine that lead into a cluster: the API's, and one for every TCP port that a
-// Service of type NodePort or LoadBalancer opens on the nodes.
+// Forwards host ports into a local cluster: the API's, and one for every TCP port that a Service of
+// type NodePort or LoadBalancer opens on the nodes.
 #pragma once
 
 #include <map>

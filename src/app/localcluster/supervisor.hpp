@@ -1,6 +1,6 @@
-// The keeper of a cluster that `skiff up` made: the one process of it that stays outside. It starts
-// the inside (desk_hub.hpp), leads ports of this machine into it and its traffic out, and cleans up
-// when it is told to end. `skiff up` starts it in the background as `skiff keep DIRECTORY`.
+// The supervisor of a local cluster, its only process outside the namespaces. It starts the
+// namespace init (namespace_init.hpp), forwards host ports and egress traffic, and cleans up on
+// termination. `skiff up` runs it in the background as `skiff keep DIRECTORY`.
 #pragma once
 
 #include <string>

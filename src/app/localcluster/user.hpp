@@ -1,4 +1,5 @@
-// Whose desk it is: who stands behind sudo, and what keeps a user from having a cluster.
+// The owner of local clusters: finds the user who invoked sudo, and checks whether a user can run a
+// cluster.
 #pragma once
 
 #include <sys/types.h>

@@ -1,5 +1,4 @@
-// Everything a node leaves on its machine while no server runs: pods, mounts, links, rules,
-// cgroups.
+// Node cleanup: removes the pods, mounts, links, rules and cgroups that remain after skiff stops.
 #pragma once
 
 #include <string>

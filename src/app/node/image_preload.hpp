@@ -1,4 +1,4 @@
-// Images for machines without a network: every archive in a directory is imported, once.
+// Image preloading for air-gapped nodes: imports each archive in a directory once.
 #pragma once
 
 #include "skiff/runtime/images.hpp"

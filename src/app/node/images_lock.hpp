@@ -1,5 +1,5 @@
-// One process at a time has the images of a data directory: the node, or `skiff image` without one.
-// Each keeps the index in memory, and would not see what the other adds.
+// An exclusive lock on a data directory's image store, held by the node or by an offline `skiff
+// image`. Each caches the index in memory and would miss the other's changes.
 #pragma once
 
 #include <fcntl.h>

@@ -1,6 +1,5 @@
-// Which addresses the pods of this node get. Its Node object says so (spec.podCIDRs, given by the
-// nodeipam controller); a file beside the data remembers it, so that a server that starts without
-// its cluster has it too.
+// This node's pod CIDRs, from its Node's spec.podCIDRs (set by the nodeipam controller). They are
+// cached in a file, so that a server can start while the cluster is unreachable.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,4 @@
-// The part of a server or an agent that is a node: images, sandboxes, pod network, kubelet, service
-// proxy.
+// The node components of a server or agent: images, sandboxes, pod network, kubelet, service proxy.
 #pragma once
 
 #include <memory>

@@ -1,5 +1,5 @@
-// Flags of `skiff server` about who may do what, and what is noted of it. Those that upstream's API
-// server has are called as they are there.
+// Authentication, authorization and audit flags of `skiff server`, named as in kube-apiserver where
+// it has them.
 #pragma once
 
 #include <string>

@@ -1,4 +1,4 @@
-// The scheduler's configuration as the command line names it.
+// Loads the scheduler configuration given on the command line.
 #pragma once
 
 #include <string>

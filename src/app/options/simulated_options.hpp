@@ -1,4 +1,4 @@
-// The simulated nodes that the command line asks for.
+// Command-line options for simulated nodes.
 #pragma once
 
 #include "options/options.hpp"

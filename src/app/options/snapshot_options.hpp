@@ -1,5 +1,4 @@
-// Flags of `skiff server` and `skiff snapshot` about what seals snapshots, and where they go
-// besides this machine.
+// Snapshot encryption and S3 upload flags of `skiff server` and `skiff snapshot`.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
-// People who come with a token out of a file: --token-auth-file, as upstream's API server has it.
-// Source: "Static token file" in the Kubernetes documentation; quoting is RFC 4180's.
+// Parses --token-auth-file, as kube-apiserver does. Source: "Static token file" in the Kubernetes
+// documentation; quoting is RFC 4180's.
 #pragma once
 
 #include <string>

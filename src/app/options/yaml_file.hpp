@@ -1,4 +1,4 @@
-// Files that flags name. Blocking.
+// Reads YAML files named by flags. Blocks.
 #pragma once
 
 #include <string>

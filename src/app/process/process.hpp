@@ -1,4 +1,4 @@
-// What `skiff server` and `skiff agent` do with their process.
+// Process setup shared by `skiff server` and `skiff agent`.
 #pragma once
 
 #include <functional>

@@ -1,4 +1,4 @@
-// What every Prometheus client library says of its process, and which version it is.
+// The standard Prometheus process metrics, and the build version.
 #pragma once
 
 #include "skiff/base/metrics.hpp"

@@ -1,4 +1,4 @@
-// skiff as a service of this machine, with systemd or OpenRC. Blocking; only for root.
+// Installs skiff as a systemd or OpenRC service. Blocks and requires root.
 #pragma once
 
 #include <memory>

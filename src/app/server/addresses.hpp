@@ -1,4 +1,4 @@
-// Which addresses a server has and gives out.
+// Determines a server's own and advertised addresses.
 #pragma once
 
 #include <string>

@@ -1,6 +1,6 @@
-// The client of a controller or kubelet in the server's process, which also reaches through the API
-// server itself what the registry does not have: the kinds of other API servers (APIService), and
-// reviews of tokens and access, which are answered but not stored.
+// The client for in-process controllers and the kubelet. Requests that the registry cannot serve go
+// through the API server: aggregated APIs (APIService), and token and access reviews, which are not
+// stored.
 #pragma once
 
 #include "server/loopback_client.hpp"

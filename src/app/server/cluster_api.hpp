@@ -1,19 +1,17 @@
-// skiff's own paths beside the Kubernetes API, below /skiff/v1/:
+// skiff's cluster management endpoints below /skiff/v1/:
 //
-//   GET    ca                  the authority's certificate, the time, the cluster's ranges: to
-//                              anybody
-//   POST   join                lets a server in: to who shows a good token (join.hpp)
-//   POST   node-certificate    {"certificate": PEM, "request": PEM}: for a node whose certificate
-//   has
-//                              expired, to who has its key
-//   GET    status              servers, roles, lag, health; ?local=true: as this server sees them
-//   DELETE servers/NAME        takes a server out
-//   GET    encryption          keys by id, and how far a change of keys has come
+//   GET    ca                  the CA certificate, time and cluster CIDRs; unauthenticated
+//   POST   join                adds a server; requires a valid token (join.hpp)
+//   POST   node-certificate    {"certificate": PEM, "request": PEM}: renews an expired node
+//                              certificate; requires its private key
+//   GET    status              servers, roles, lag, health; ?local=true: this server's view
+//   DELETE servers/NAME        removes a server
+//   GET    encryption          key IDs and the progress of key rotation
 //   POST   encryption/keys     {"key": TEXT, "seal": BOOL}
-//   POST   encryption/reload   reads the keys' file or command again
+//   POST   encryption/reload   reloads the keys from their file or command
 //
-// All but the first three ask for a client certificate of the cluster whose organization is
-// system:masters (the kubeconfig's) or skiff:servers (another server's).
+// All but the first three require a cluster client certificate whose organization is system:masters
+// (the kubeconfig's) or skiff:servers (another server's).
 #pragma once
 
 #include "backup/server_snapshots.hpp"

@@ -1,4 +1,4 @@
-// The kubelets of a fork: nobody runs its pods, so they are said to run.
+// Fake kubelets for `skiff fork`, which report pods as running without running them.
 #pragma once
 
 #include "skiff/client/client.hpp"

@@ -1,7 +1,7 @@
-// What must run once in a cluster, however many servers it has: the controllers and the scheduler.
-// They run where Ops are decided, or over an external datastore on the server that wins an
-// election; they start when that comes to be here and stop when it ceases to be. Two servers may
-// both believe to lead for a moment; compare-and-swap keeps that harmless.
+// Runs the controllers and the scheduler on the leader only: the server that commits writes or,
+// with an external datastore, the winner of the leader election. They start and stop as leadership
+// is gained and lost. Two servers may briefly both act as leader; compare-and-swap makes that
+// harmless.
 #pragma once
 
 #include <memory>

@@ -1,6 +1,5 @@
-// The cluster's own API, asked from within its process: a request that never was on a wire, so that
-// it costs no connection, no encryption and no credentials on disk. It is authorized like any
-// other.
+// The loopback client: calls the API server in process, without a connection, TLS or credentials on
+// disk. Requests are authorized as usual.
 #pragma once
 
 #include <string>

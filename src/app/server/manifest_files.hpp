@@ -1,5 +1,5 @@
-// Files of a manifests directory and the objects they hold: the part of Manifests (manifests.hpp)
-// that knows no cluster.
+// Reads and parses a manifests directory: the part of Manifests (manifests.hpp) that needs no
+// cluster.
 #pragma once
 
 #include <map>

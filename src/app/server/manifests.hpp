@@ -1,12 +1,12 @@
-// The manifests directory: what stands in its files is in the cluster.
+// Auto-deploying manifests: keeps the cluster in sync with the manifests directory.
 //
-// Files are applied at the start and whenever they change, server-side, by the field manager
-// "skiff-manifests", which takes over the fields that they name. What a file no longer holds, or a
-// file that is removed, is deleted, unless another file holds it or somebody made it anew. Every
-// file has an Addon (k3s.cattle.io/v1) in kube-system, as in k3s: its status says what was applied
-// and what went wrong, and its Events when. docs/operating/manifests.md is the user's side.
+// Files are applied at startup and on change, with forced server-side apply as the field manager
+// "skiff-manifests". Objects removed from a file, or whose file is removed, are deleted unless
+// another file contains them or they were recreated by another client. As in k3s, each file has an
+// Addon (k3s.cattle.io/v1) in kube-system, whose status and Events report results and errors. See
+// docs/operating/manifests.md.
 //
-// Each server looks after the files of its own directories.
+// Each server handles its own directories.
 #pragma once
 
 #include <set>

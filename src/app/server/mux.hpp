@@ -1,6 +1,5 @@
-// What listens on a server's port: hands each request to the part its path belongs to. Parts come
-// and go while it listens; servers must hear each other before the store, and with it the API, can
-// open.
+// Routes requests on a server's port to handlers by path. Handlers are added and removed while it
+// listens, because servers must exchange Raft messages before the store and the API can open.
 #pragma once
 
 #include <string>

@@ -1,4 +1,5 @@
-// The composition root: makes every part of a server, starts them in order, stops them in reverse.
+// The composition root: creates a server's components, starts them in order and stops them in
+// reverse.
 #pragma once
 
 #include "options/options.hpp"

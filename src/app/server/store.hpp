@@ -1,4 +1,4 @@
-// How a server's store is opened: which log, with which settings.
+// Opens a server's store with the configured log backend.
 #pragma once
 
 #include <memory>

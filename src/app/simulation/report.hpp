@@ -1,4 +1,4 @@
-// What came of a simulation, as text and as a page with charts. Pure.
+// Renders simulation results as text and as HTML with charts. Pure functions.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// What `skiff sim` is to play: a file (docs/operating/simulated.md). Blocking.
+// Loads a scenario file for `skiff sim` (docs/operating/simulated.md). Blocks.
 #pragma once
 
 #include <string>

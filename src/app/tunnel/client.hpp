@@ -1,5 +1,5 @@
-// The node's side of app/tunnel/server.hpp: keeps connections open by which a server reaches what
-// it cannot connect to.
+// The node's side of the reverse tunnel (app/tunnel/server.hpp): keeps idle connections open for a
+// server that cannot connect to the node.
 #pragma once
 
 #include <string>

@@ -1,17 +1,16 @@
-// How a server reaches nodes that it cannot connect to: behind NAT, or behind a firewall.
+// The reverse tunnel by which a server reaches nodes behind NAT or a firewall.
 //
-// Such a node keeps a few connections to the server open and says nothing on them. When the server
-// wants to speak to its kubelet or to one of its pods, it takes one, says where it shall lead
-// ("10.42.3.7:8080\n", or "\n" for the kubelet), and from then on it is a connection to there. The
-// node opens another in its place. So no protocol lies between: bytes and flow control are TCP's,
-// and the kubelet's own TLS runs through from end to end.
+// Such a node keeps a few idle connections open to the server. To reach the kubelet or a pod, the
+// server takes one and sends the destination ("10.42.3.7:8080\n", or "\n" for the kubelet). The
+// node relays that connection and opens a replacement. There is no further framing: flow control is
+// TCP's, and the kubelet's TLS is end to end.
 //
-//   GET /skiff/v1/tunnel    Upgrade: skiff-tunnel, with the certificate of a node
+//   GET /skiff/v1/tunnel    Upgrade: skiff-tunnel, with a node's client certificate
 //                           204: not needed, the server can connect to the node
 //
-// Within the server a tunnel begins at a port of 127.0.0.1, for whoever can connect to an address.
+// On the server, each tunnel is exposed as a port on 127.0.0.1, so ordinary clients can use it.
 //
-// Belongs to the loop.
+// Use only on the event loop.
 #pragma once
 
 #include <boost/asio/ip/tcp.hpp>

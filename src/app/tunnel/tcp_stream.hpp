@@ -1,4 +1,4 @@
-// TCP as it is, as a ByteStream: what http::join takes.
+// Adapts a TCP socket to ByteStream, for http::join.
 #pragma once
 
 #include <boost/asio/ip/tcp.hpp>

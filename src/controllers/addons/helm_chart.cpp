@@ -1,8 +1,9 @@
-// HelmCharts: a Job installs, upgrades and uninstalls the release, with the image and the values
-// that the chart and its HelmChartConfig say (k3s' documentation, "Using the Helm Controller").
+// The HelmChart controller. A Job installs, upgrades or uninstalls the release, with the image and
+// values from the HelmChart and its HelmChartConfig (k3s' documentation, "Using the Helm
+// Controller").
 //
-// The Job carries a hash of all that decides what helm does. When that changes the Job goes, its
-// pod first, and a new one is made, so that no two helms ever work on one release.
+// The Job carries a hash of all its inputs. When the hash changes, the Job is deleted, pod first,
+// and recreated, so that two helm processes never work on one release.
 #include "addons/helm_kinds.hpp"
 #include "addons/helm_plan.hpp"
 #include "controller.hpp"

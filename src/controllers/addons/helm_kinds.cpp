@@ -1,4 +1,4 @@
-// The definitions of HelmChart and HelmChartConfig, with k3s' names and fields.
+// The CRDs of HelmChart and HelmChartConfig, with k3s' names and fields.
 #include "addons/helm_kinds.hpp"
 
 namespace skiff::controllers {

@@ -1,7 +1,7 @@
-// What a HelmChart asks for, as objects: the pure part of the Helm controller.
+// The pure part of the Helm controller: builds the objects that a HelmChart needs.
 //
-// The kinds are k3s' (helm.cattle.io/v1), and so is what the Job's image is told by its arguments,
-// environment and files, so that files and images written for k3s serve here.
+// The kinds (helm.cattle.io/v1) and the Job's arguments, environment and files are compatible with
+// k3s, so its manifests and images work unchanged.
 #pragma once
 
 #include <string>

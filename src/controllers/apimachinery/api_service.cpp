@@ -1,6 +1,6 @@
-// APIServices ("Kubernetes API Aggregation Layer"): those of custom kinds follow their definitions,
-// and the servers behind the others are asked, now and then and whenever their pods change, whether
-// they answer. Those of built-in kinds are written when a server starts.
+// The APIService controllers ("Kubernetes API Aggregation Layer"). They register APIServices for
+// CRDs, and check the availability of aggregated API servers periodically and when their pods
+// change. APIServices of built-in kinds are written at server startup.
 #include "apimachinery/api_service_plan.hpp"
 #include "controller.hpp"
 #include "network/endpoint_plan.hpp"

@@ -1,5 +1,6 @@
-// CustomResourceDefinitions: accepts their names, establishes them, and removes every object of a
-// kind before its definition goes ("Extend the Kubernetes API with CustomResourceDefinitions").
+// The CustomResourceDefinition (CRD) controller: accepts names, establishes CRDs, and deletes all
+// custom resources before their CRD is removed ("Extend the Kubernetes API with
+// CustomResourceDefinitions").
 #include "controller.hpp"
 #include "custom_resources.hpp"
 

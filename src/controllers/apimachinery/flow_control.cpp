@@ -1,5 +1,5 @@
-// API priority and fairness: keeps the default FlowSchemas and PriorityLevelConfigurations, and
-// says of each FlowSchema whether its priority level exists. The API server sorts requests by them.
+// The API Priority and Fairness controller: maintains the default FlowSchemas and
+// PriorityLevelConfigurations, and reports whether each FlowSchema's priority level exists.
 #include "apimachinery/flow_defaults.hpp"
 #include "controller.hpp"
 

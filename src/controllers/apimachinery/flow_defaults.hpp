@@ -1,5 +1,5 @@
-// The FlowSchemas and PriorityLevelConfigurations that every cluster has ("API Priority and
-// Fairness", defaults), and what becomes of those that users have changed.
+// The default FlowSchemas and PriorityLevelConfigurations ("API Priority and Fairness", defaults),
+// and how user changes to them are reconciled.
 #pragma once
 
 #include <vector>

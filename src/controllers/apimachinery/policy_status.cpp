@@ -1,4 +1,4 @@
-// Says in the status of a ValidatingAdmissionPolicy which of its expressions cannot work.
+// Writes type checking results to the status of ValidatingAdmissionPolicies.
 #include "apimachinery/policy_types.hpp"
 #include "controller.hpp"
 #include "skiff/api/schema.hpp"

@@ -1,5 +1,5 @@
-// Type checking of ValidatingAdmissionPolicies: which of their expressions cannot work for the
-// kinds that the policy is about ("Validating Admission Policy", type checking). Pure.
+// Type-checks a ValidatingAdmissionPolicy's expressions against the kinds that it matches
+// ("Validating Admission Policy", type checking). Pure functions.
 #pragma once
 
 #include <functional>

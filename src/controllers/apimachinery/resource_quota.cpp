@@ -1,8 +1,7 @@
-// ResourceQuota: reports in every quota's status how much of it is taken. The API server refuses
-// what exceeds a quota by its own counts; this is for people and programs that look.
+// The ResourceQuota controller reports usage in each quota's status. The status is informational:
+// admission enforces quotas with its own counts.
 //
-// Each quota has a running total that follows the changes of the kinds it limits, so a change costs
-// the same however many objects there are.
+// Usage is updated incrementally, so the cost of a change does not depend on the number of objects.
 #include "controller.hpp"
 #include "custom_resources.hpp"
 #include "objects.hpp"

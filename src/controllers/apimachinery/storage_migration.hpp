@@ -1,5 +1,5 @@
-// StorageVersionMigrations (KEP-4192): every object of a resource is written once more, in the
-// version that is stored now. As upstream, the kind is not served unless somebody asks:
+// The StorageVersionMigration controller (KEP-4192): rewrites every object of a resource in the
+// current storage version. As upstream, the kind is not served by default;
 // configs/storage-migration.yaml defines it.
 #pragma once
 

@@ -1,4 +1,4 @@
-// Which nodes a DaemonSet's pods are for.
+// Decides which nodes should run a DaemonSet's pod.
 #include "apps/daemon_set.hpp"
 #include "apps/replica_set.hpp"
 #include "apps/revisions.hpp"

@@ -1,4 +1,4 @@
-// DaemonSet: a pod on every node that fits.
+// The DaemonSet controller: runs a pod on every eligible node.
 #include "apps/daemon_set.hpp"
 
 #include "apps/revisions.hpp"

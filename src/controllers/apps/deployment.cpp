@@ -1,4 +1,4 @@
-// Deployment: rolls from one ReplicaSet to the next.
+// The Deployment controller: rolls out changes by scaling ReplicaSets.
 #include "apps/deployment_plan.hpp"
 
 #include "children.hpp"

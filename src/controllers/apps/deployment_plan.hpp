@@ -1,5 +1,5 @@
-// The pure part of the Deployment controller: which ReplicaSet gets how many replicas, and what the
-// status says. Semantics as upstream's (KEP-3973 for terminatingReplicas).
+// The pure part of the Deployment controller: computes each ReplicaSet's replicas and the status.
+// Semantics as upstream's (KEP-3973 for terminatingReplicas).
 #pragma once
 
 #include <optional>

@@ -1,4 +1,4 @@
-// ReplicaSet and ReplicationController: as many pods as asked for.
+// The ReplicaSet and ReplicationController controllers: maintain the desired number of pods.
 #include "apps/replica_set.hpp"
 
 #include "children.hpp"

@@ -1,4 +1,5 @@
-// The pure part of ReplicaSet and ReplicationController: which pods go, what the status says.
+// The pure part of the ReplicaSet and ReplicationController controllers: scale-down order and
+// status.
 #pragma once
 
 #include <map>

@@ -1,5 +1,5 @@
-// ControllerRevisions: the pod templates that a StatefulSet or a DaemonSet has had, numbered.
-// `kubectl rollout history` shows them, `kubectl rollout undo` writes one of them back.
+// ControllerRevisions: the numbered pod template history of a StatefulSet or DaemonSet, used by
+// `kubectl rollout history` and for rollback by `kubectl rollout undo`.
 #pragma once
 
 #include <set>

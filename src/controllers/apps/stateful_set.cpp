@@ -1,4 +1,4 @@
-// StatefulSet: pods that keep their names and their storage.
+// The StatefulSet controller: pods with stable names and storage.
 #include "apps/stateful_set.hpp"
 
 #include "apps/revisions.hpp"

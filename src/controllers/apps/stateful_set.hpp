@@ -1,6 +1,6 @@
-// The pure part of the StatefulSet controller: pods with names and claims of their own, made and
-// removed in order. Semantics as upstream's (KEP-961 maxUnavailable, KEP-1847 claim retention,
-// KEP-2599 minReadySeconds, KEP-3335 start ordinal).
+// The pure part of the StatefulSet controller: pods with stable names and PVCs, created and deleted
+// in order. Semantics as upstream's (KEP-961 maxUnavailable, KEP-1847 PVC retention, KEP-2599
+// minReadySeconds, KEP-3335 start ordinal).
 #pragma once
 
 #include <functional>

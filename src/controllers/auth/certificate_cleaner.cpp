@@ -1,5 +1,5 @@
-// Certificate signing requests are deleted once they have served their purpose: an hour after they
-// were decided on, a day if nobody did or nobody signed.
+// The CertificateSigningRequest (CSR) cleaner: deletes CSRs an hour after a decision, or after a
+// day if still pending or unsigned.
 #include "controller.hpp"
 #include "objects.hpp"
 

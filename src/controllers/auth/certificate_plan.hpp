@@ -1,4 +1,4 @@
-// What the controllers of CertificateSigningRequests decide. Pure.
+// The pure part of the CertificateSigningRequest (CSR) controllers.
 //
 // Signers and their rules: "Certificates and Certificate Signing Requests" of the Kubernetes
 // documentation, Kubernetes signers.

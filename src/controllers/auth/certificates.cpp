@@ -1,5 +1,5 @@
-// Certificate signing requests: approves those that nodes need to join and to go on, and signs what
-// is approved with the cluster's authority.
+// The CertificateSigningRequest (CSR) approver and signer: approves node bootstrap and renewal
+// requests, and signs approved requests with the cluster CA.
 #include "auth/certificate_plan.hpp"
 #include "controller.hpp"
 #include "skiff/pki/keys.hpp"

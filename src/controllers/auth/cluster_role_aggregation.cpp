@@ -1,5 +1,6 @@
-// Cluster role aggregation: a ClusterRole with an aggregationRule has the rules of all roles that
-// its selectors match. This is how a custom resource becomes part of "admin", "edit" and "view".
+// The ClusterRole aggregation controller: a ClusterRole with an aggregationRule has the rules of
+// all roles that its selectors match. This is how a custom resource becomes part of "admin", "edit"
+// and "view".
 #include "controller.hpp"
 #include "objects.hpp"
 #include "skiff/api/selector.hpp"

@@ -1,5 +1,6 @@
-// What every namespace is given: the ServiceAccount "default", and the ConfigMap kube-root-ca.crt
-// with the CA bundle that pods verify the API server with.
+// The ServiceAccount controller and root CA publisher. Every namespace gets the ServiceAccount
+// "default", and the ConfigMap kube-root-ca.crt with the CA bundle that pods verify the API server
+// with.
 #include "controller.hpp"
 #include "objects.hpp"
 

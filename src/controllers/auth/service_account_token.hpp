@@ -1,5 +1,5 @@
-// Secrets of type kubernetes.io/service-account-token get a token for the account that they name,
-// for those who need one that lasts ("Manually create an API token for a ServiceAccount").
+// The ServiceAccount token controller: fills Secrets of type kubernetes.io/service-account-token
+// with a long-lived token ("Manually create an API token for a ServiceAccount").
 #pragma once
 
 #include "controller.hpp"

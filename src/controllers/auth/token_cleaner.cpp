@@ -1,5 +1,5 @@
-// Bootstrap tokens ("Authenticating with Bootstrap Tokens") are Secrets that say when they expire;
-// then they are deleted.
+// The token cleaner: deletes expired bootstrap token Secrets ("Authenticating with Bootstrap
+// Tokens").
 #include "controller.hpp"
 #include "objects.hpp"
 #include "skiff/pki/keys.hpp"

@@ -1,4 +1,4 @@
-// HorizontalPodAutoscaler: as many replicas as the metrics ask for, looked at again and again.
+// The HorizontalPodAutoscaler (HPA) controller: periodically scales workloads based on metrics.
 #include <set>
 
 #include "autoscaling/hpa_replica_calculator.hpp"

@@ -1,8 +1,8 @@
-// What autoscalers measure by: the APIs metrics.k8s.io, custom.metrics.k8s.io and
-// external.metrics.k8s.io ("Horizontal Pod Autoscaling", support for metrics APIs). The first is
-// answered by this cluster's own servers, the others by an adapter that somebody has installed.
+// The HorizontalPodAutoscaler (HPA) metrics client for metrics.k8s.io, custom.metrics.k8s.io and
+// external.metrics.k8s.io ("Horizontal Pod Autoscaling", support for metrics APIs). skiff serves
+// the first; the others need an installed adapter.
 //
-// Amounts are in thousandths of their unit. Errors say what could not be had, in one sentence.
+// Values are in milli-units. Errors name the unavailable metric in one sentence.
 #pragma once
 
 #include "autoscaling/hpa_plan.hpp"

@@ -1,5 +1,5 @@
-// The arithmetic of the HorizontalPodAutoscaler ("Horizontal Pod Autoscaling", algorithm details).
-// Pure. Amounts are in thousandths of their unit.
+// The HorizontalPodAutoscaler (HPA) scaling algorithm ("Horizontal Pod Autoscaling", algorithm
+// details). Pure functions. Values are in milli-units.
 #pragma once
 
 #include <map>

@@ -1,4 +1,5 @@
-// One metric of a HorizontalPodAutoscaler: read, and turned into a number of replicas.
+// The HorizontalPodAutoscaler (HPA) replica calculator: reads one metric and computes the desired
+// replicas.
 #pragma once
 
 #include "autoscaling/hpa_metrics.hpp"

@@ -1,4 +1,4 @@
-// CronJob: Jobs on a schedule.
+// The CronJob controller: creates Jobs on a schedule.
 #include "batch/cron_job.hpp"
 
 #include "children.hpp"

@@ -1,5 +1,5 @@
-// The pure part of the CronJob controller: which run is due, which Jobs of earlier ones go.
-// Semantics as upstream's (KEP-19, KEP-3140 time zones).
+// The pure part of the CronJob controller: which run is due and which old Jobs to delete. Semantics
+// as upstream's (KEP-19, KEP-3140 time zones).
 #pragma once
 
 #include <optional>

@@ -1,4 +1,4 @@
-// The indexes of a Job as intervals: status.completedIndexes and its like, "1,3-5,7".
+// A set of Job completion indexes as intervals, as in status.completedIndexes: "1,3-5,7".
 #pragma once
 
 #include <cstdint>

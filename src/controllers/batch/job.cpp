@@ -1,4 +1,4 @@
-// Job: pods that run to their end.
+// The Job controller: runs pods to completion.
 #include "batch/job.hpp"
 
 #include "children.hpp"

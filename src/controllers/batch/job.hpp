@@ -1,8 +1,9 @@
-// The pure part of the Job controller: pods until enough of them have succeeded. Semantics as
-// upstream's (KEP-2307 counting by finalizers, KEP-2214 indexed, KEP-2232 suspend, KEP-3329 failure
-// policy, KEP-3850 back-off per index, KEP-3939 replacement policy, KEP-3998 success policy).
+// The pure part of the Job controller, which creates pods until enough of them have succeeded.
+// Semantics as upstream's (KEP-2307 counting by finalizers, KEP-2214 indexed, KEP-2232 suspend,
+// KEP-3329 failure policy, KEP-3850 back-off per index, KEP-3939 replacement policy, KEP-3998
+// success policy).
 //
-// No finished pod is lost or counted twice, wherever the controller stops: a pod keeps a finalizer
+// No finished pod is lost or counted twice, even if the controller crashes: a pod keeps a finalizer
 // until status.uncountedTerminatedPods (or completedIndexes) names it, and moves from there to the
 // counters once the finalizer is gone.
 #pragma once

@@ -1,4 +1,4 @@
-// What the policies of a Job say of pods and indexes.
+// Evaluates a Job's failure and success policies for its pods and indexes.
 #include "batch/job.hpp"
 
 namespace skiff::controllers {

@@ -1,5 +1,5 @@
-// Disruption: how many pods of a PodDisruptionBudget may be evicted right now, which the eviction
-// subresource goes by.
+// The PodDisruptionBudget (PDB) controller: computes the allowed disruptions, which the eviction
+// subresource enforces.
 #include "controller.hpp"
 #include "disruption/disruption_plan.hpp"
 #include "kinds.hpp"

@@ -1,4 +1,4 @@
-// The pure part of the disruption controller.
+// The pure part of the PodDisruptionBudget (PDB) controller.
 #pragma once
 
 #include <optional>

@@ -1,5 +1,6 @@
-// Takes back the condition DisruptionTarget of a pod that was marked and then not deleted, as when
-// a scheduler stops between its two writes. A Job would put the pod's own failure down to it.
+// Clears a stale DisruptionTarget condition from a pod that was marked but not deleted, e.g.
+// because a scheduler stopped between its two writes. Otherwise a Job would attribute the pod's own
+// failure to a disruption.
 #include "controller.hpp"
 #include "objects.hpp"
 

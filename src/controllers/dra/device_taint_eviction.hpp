@@ -1,4 +1,5 @@
-// When pods have to leave devices whose taints say NoExecute (KEP-5055). Pure.
+// Device taint eviction (KEP-5055): when to evict pods that use devices with NoExecute taints. Pure
+// functions.
 #pragma once
 
 #include <functional>

@@ -1,4 +1,5 @@
-// Makes pods' claims from templates, and takes back what no pod uses any more.
+// The ResourceClaim controller for Dynamic Resource Allocation (DRA): creates pods' claims from
+// ResourceClaimTemplates and releases unused claims.
 #include "dra/resource_claim.hpp"
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-// Claims for devices (KEP-4381), as far as no node and no scheduler is asked: the pure part.
+// The pure part of the ResourceClaim controller (KEP-4381).
 #pragma once
 
 #include <functional>

@@ -1,4 +1,4 @@
-// Namespace: empties a namespace that is being deleted, then lets go of it.
+// The namespace controller: deletes the contents of a terminating namespace, then finalizes it.
 #include "gc/namespace_plan.hpp"
 
 #include "controller.hpp"

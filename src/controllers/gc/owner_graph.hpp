@@ -1,4 +1,5 @@
-// Who owns whom, for the garbage collector: a graph of the few facts it needs, not of objects.
+// The garbage collector's ownerReferences graph. It stores only the necessary metadata, not whole
+// objects.
 //
 // Only objects that have owners, or that wait for their dependents, have a node. Every UID that is
 // named as an owner has an entry with its dependents, whether or not the owner was ever seen: an

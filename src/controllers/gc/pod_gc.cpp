@@ -1,6 +1,5 @@
-// Pod cleanup: removes pods that nobody else will. Finished ones beyond a limit, those of nodes
-// that are gone, those deleted before they had a node, and those stuck on a node declared out of
-// service.
+// The pod garbage collector (PodGC). Deletes terminated pods above a threshold, pods of deleted
+// nodes, unscheduled terminating pods, and pods stuck on an out-of-service node.
 #include "controller.hpp"
 #include "node/node_plan.hpp"
 

@@ -1,8 +1,8 @@
-// The Service kube-system/kube-dns, by which pods reach the DNS server of their own node. All nodes
-// hold its addresses themselves, so its one endpoint of each family is that same address: it is the
-// same on every node and needs no upkeep when nodes come and go.
+// Maintains the Service kube-system/kube-dns, through which pods reach their node's DNS server.
+// Every node holds the Service's addresses locally, so the single endpoint per family is that same
+// address and does not change with the set of nodes.
 //
-// A Service of that name with a selector is somebody's own DNS server, and is left alone.
+// If the Service has a selector, it belongs to a user's own DNS server and is left alone.
 #include <sstream>
 
 #include "controller.hpp"

@@ -1,5 +1,5 @@
-// The pure part of the endpoint controllers: endpoints of a Service from its pods, and the fewest
-// changes to EndpointSlices that make them say so (KEP-752).
+// The pure part of the endpoint controllers: computes a Service's endpoints from its pods, and the
+// minimal EndpointSlice changes (KEP-752).
 #pragma once
 
 #include <functional>

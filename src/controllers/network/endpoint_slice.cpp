@@ -1,4 +1,5 @@
-// EndpointSlices: of Services with a selector, and mirrors of custom Endpoints.
+// The EndpointSlice controller for Services with a selector, and EndpointSlice mirroring for custom
+// Endpoints.
 #include "network/endpoint_plan.hpp"
 
 #include "network/service_pods.hpp"

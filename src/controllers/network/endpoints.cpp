@@ -1,4 +1,4 @@
-// Endpoints: the older form of EndpointSlices, kept for those who still read it.
+// The Endpoints controller, for clients that do not use EndpointSlices yet.
 #include "network/endpoint_plan.hpp"
 
 #include "network/service_pods.hpp"

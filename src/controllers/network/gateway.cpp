@@ -1,6 +1,5 @@
-// The Gateway API's kinds, and what their statuses say. The definitions are made where a cluster
-// has none; those that somebody else installed are left as they are. (The ingress room decides what
-// is good and serves it.)
+// The Gateway API controller: installs missing CRDs, leaving existing ones alone, and writes
+// statuses. The ingress module evaluates and serves the routes.
 #include "network/load_balancer_plan.hpp"
 #include "network/network.hpp"
 #include "skiff/http/tls.hpp"

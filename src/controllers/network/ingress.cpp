@@ -1,5 +1,5 @@
-// The IngressClass that every cluster has, and the addresses of Ingresses: those of the nodes, each
-// of which answers for all of them (the ingress room does).
+// Maintains the built-in IngressClass and publishes the node addresses in Ingress status. Every
+// node serves every Ingress (see the ingress module).
 #include "network/load_balancer_plan.hpp"
 #include "network/network.hpp"
 #include "skiff/ingress/classes.hpp"

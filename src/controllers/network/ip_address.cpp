@@ -1,5 +1,5 @@
-// IPAddresses: one for each address that a Service holds, and none besides. (The registry takes the
-// addresses themselves, when the Service is written.)
+// The IPAddress controller: keeps exactly one IPAddress object per Service IP. The registry
+// allocates the addresses when the Service is written.
 #include "controller.hpp"
 #include "network/ip_address_plan.hpp"
 #include "network/network.hpp"

@@ -1,4 +1,4 @@
-// The pure part of what keeps ServiceCIDRs and IPAddresses (KEP-1880).
+// The pure part of the ServiceCIDR and IPAddress controllers (KEP-1880).
 #pragma once
 
 #include <span>

@@ -1,5 +1,5 @@
-// Services of type LoadBalancer get the nodes' own addresses, on any machine and without a cloud.
-// One that names a loadBalancerClass waits for whoever serves that class.
+// The built-in load balancer controller: assigns node addresses to Services of type LoadBalancer,
+// without a cloud provider. Services with a loadBalancerClass are left to that class's controller.
 #include "controller.hpp"
 #include "network/endpoint_plan.hpp"
 #include "network/load_balancer_plan.hpp"

@@ -1,5 +1,5 @@
-// The pure part of the load-balancer controller: which addresses a Service of type LoadBalancer is
-// given where no cloud gives any. They are those of the nodes, on which the service proxy answers.
+// The pure part of the load balancer controller: selects the node addresses for a Service of type
+// LoadBalancer. The service proxy handles their traffic.
 #pragma once
 
 #include <set>

@@ -1,4 +1,4 @@
-// The controllers of the network's kinds: Ingresses, Gateways, and Services' addresses.
+// The networking controllers: Ingress, Gateway API and Service addresses.
 #pragma once
 
 #include "controller.hpp"

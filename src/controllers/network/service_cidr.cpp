@@ -1,5 +1,5 @@
-// ServiceCIDRs: ready as soon as they are there, and gone only when no address would be left
-// without a range.
+// The ServiceCIDR controller: marks ServiceCIDRs ready, and blocks a deletion that would leave an
+// address outside all ranges.
 #include "controller.hpp"
 #include "network/ip_address_plan.hpp"
 #include "network/network.hpp"

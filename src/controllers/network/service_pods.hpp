@@ -1,4 +1,4 @@
-// Which services a pod belongs to, and which pods a service has.
+// Maps pods to the Services that select them, and Services to their pods.
 #pragma once
 
 #include <map>

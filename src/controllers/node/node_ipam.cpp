@@ -1,5 +1,4 @@
-// Node IPAM: every node gets a range of the cluster's pod addresses, once; where the cluster has
-// addresses of both families, one of each.
+// The node IPAM controller: allocates each node's pod CIDR once; one per family with dual-stack.
 #include <sstream>
 
 #include "controller.hpp"

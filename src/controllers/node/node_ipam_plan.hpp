@@ -1,4 +1,4 @@
-// Which range of pod addresses each node gets. Pure.
+// The pod CIDR allocator for nodes. No I/O.
 #pragma once
 
 #include <cstdint>

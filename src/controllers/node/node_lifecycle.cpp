@@ -1,5 +1,5 @@
-// Node lifecycle: nodes whose kubelet has gone silent become Unknown, conditions become taints, and
-// pods on nodes that are not ready stop being ready.
+// The node lifecycle controller: marks nodes without heartbeats as Unknown, maps conditions to
+// taints, and marks pods on NotReady nodes as not ready.
 #include "controller.hpp"
 #include "node/node_plan.hpp"
 #include "skiff/api/simulated_node.hpp"

@@ -1,6 +1,5 @@
-// A node on which NVIDIA's container runtime is installed says so in its status; this gives the
-// cluster the RuntimeClass by which pods ask for it. One that was deleted comes back with the next
-// such node only.
+// Creates the RuntimeClass for NVIDIA's container runtime when a node's status reports that
+// runtime. If deleted, it is recreated only when another such node appears.
 #include "node/runtime_class.hpp"
 
 namespace skiff::controllers {

@@ -1,4 +1,4 @@
-// RuntimeClasses that exist because nodes have their runtimes.
+// Creates RuntimeClasses for runtimes installed on nodes.
 #pragma once
 
 #include "controller.hpp"

@@ -1,6 +1,6 @@
-// The attach/detach controller: asks storage drivers to attach volumes to the nodes whose pods use
-// them, and to detach them once the node has let go. The asking is a VolumeAttachment; the driver's
-// external-attacher does the rest.
+// The attach/detach controller: creates a VolumeAttachment for each CSI volume that a node's pods
+// use, and deletes it once the node has released the volume. The driver's external-attacher does
+// the rest.
 #include "node/node_plan.hpp"
 #include "objects.hpp"
 #include "storage/attachment_plan.hpp"

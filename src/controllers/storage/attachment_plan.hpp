@@ -1,4 +1,4 @@
-// Which volumes of storage drivers are to be attached to a node (VolumeAttachment). Pure.
+// Computes the CSI VolumeAttachments that a node needs. Pure functions.
 #pragma once
 
 #include <set>

@@ -1,5 +1,5 @@
-// Volumes that live as long as their pod, from any storage class (KEP-1698): each has a claim of
-// its own, which belongs to the pod.
+// Generic ephemeral volumes (KEP-1698): each gets a PersistentVolumeClaim (PVC) owned by its pod,
+// from any StorageClass.
 #pragma once
 
 #include "controller.hpp"

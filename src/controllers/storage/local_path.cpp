@@ -1,6 +1,6 @@
-// The built-in provisioner: makes, grows and deletes volumes that are directories on nodes. It
-// speaks to the binder as any provisioner does, so that of a kube-controller-manager serves as
-// well.
+// The local-path provisioner: creates, expands and deletes PersistentVolumes backed by directories
+// on nodes. It uses the standard provisioner protocol, so it also works with
+// kube-controller-manager's binder.
 #include "controller.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "storage/volume_plan.hpp"

@@ -1,6 +1,6 @@
-// Storage protection: a claim that a pod uses, a volume that is bound to a claim, and a class of
-// attributes that either of them has outlive their deletion until that ends. The API gives new ones
-// a finalizer; these controllers take it away.
+// Storage object in use protection: a PVC used by a pod, a bound PV, and a VolumeAttributesClass
+// used by either are not removed while in use. The API adds a finalizer on creation, and these
+// controllers remove it.
 #include "storage/ephemeral_volume.hpp"
 
 namespace skiff::controllers {

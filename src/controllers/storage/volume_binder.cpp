@@ -1,5 +1,5 @@
-// Persistent volumes: finds a volume for each claim or has one made, and says what became of
-// volumes whose claim is gone.
+// The PersistentVolume controller: binds each PersistentVolumeClaim (PVC) to a volume or requests
+// dynamic provisioning, and updates volumes whose PVC was deleted.
 #include "controller.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "storage/volume_plan.hpp"

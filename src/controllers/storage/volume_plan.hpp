@@ -1,5 +1,5 @@
-// Which volume a claim gets, and what both say about it ("Persistent Volumes" of the Kubernetes
-// documentation). Pure.
+// Selects the PersistentVolume for a PVC and computes the updates to both ("Persistent Volumes" in
+// the Kubernetes documentation). Pure functions.
 #pragma once
 
 #include <optional>

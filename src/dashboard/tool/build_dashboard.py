@@ -1,7 +1,7 @@
-"""Builds web/ with npm and writes its files, compressed, as C++: build_page.py WEB OUTPUT.
+"""Builds web/ with npm and embeds the compressed files in C++: build_dashboard.py WEB OUTPUT.
 
-When the packages cannot be had (no npm, no network) the output holds no page and says why once; it is made older than
-its sources, so that the next build tries again."""
+If the packages are unavailable (no npm, no network), the output contains no dashboard and the
+reason is printed once. The output is then backdated, so that the next build tries again."""
 import fcntl
 import gzip
 import hashlib

@@ -1,4 +1,4 @@
-// The client's connections: those that are kept for the next request, and one that is in use.
+// The HTTP client's connections: the idle pool, and the reader for a connection in use.
 #pragma once
 
 #include <map>

@@ -1,5 +1,5 @@
-// One client of the server: its socket, what TLS told of it, and the deadline that holds just now.
-// What is spoken on it is its Protocol's business.
+// One client connection: its socket, TLS information and current deadline. A Protocol implements
+// the HTTP version on it.
 #pragma once
 
 #include <exception>

@@ -1,6 +1,5 @@
-// HTTP/1.1 (RFC 9112) on one connection: reads requests one after the other, has each answered,
-// writes the answers. Its coroutine is the only reader, but for the monitor that waits for a client
-// to leave a streamed answer.
+// Serves HTTP/1.1 (RFC 9112) on one connection, one request at a time. Its coroutine is the only
+// reader, except for the monitor that detects a disconnect during a streamed response.
 #pragma once
 
 #include <memory>

@@ -1,6 +1,6 @@
-// HTTP/2 (RFC 9113) on one connection. nghttp2 speaks it; this joins it to the socket, to the
-// handlers and to the limits. One task reads, each request is handled by a task of its own, and
-// whoever has something to say sends it at once; what the socket does not take, a writer sends on.
+// Serves HTTP/2 (RFC 9113) on one connection, connecting nghttp2 to the socket, the handlers and
+// the limits. One task reads, and each request has its own task. Tasks write directly to the
+// socket; a writer task sends what would block.
 #pragma once
 
 #include <nghttp2/nghttp2.h>

@@ -1,5 +1,5 @@
-// One stream of an HTTP/2 connection: a request that arrives, its handler, the answer on its way.
-// Lives until the handler has returned and the stream is closed.
+// One stream of an HTTP/2 connection: its request, handler and response. Lives until the handler
+// has returned and the stream is closed.
 #pragma once
 
 #include <memory>

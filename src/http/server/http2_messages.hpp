@@ -1,6 +1,5 @@
-// HTTP/2's messages (RFC 9113 section 8): fields to requests, responses to fields. What is
-// malformed in HTTP/2's own terms (order, upper case, missing pseudo-header fields) nghttp2 has
-// refused before.
+// Converts HTTP/2 fields to requests, and responses to fields (RFC 9113 section 8). nghttp2 has
+// already rejected malformed HTTP/2 (field order, upper case, missing pseudo-headers).
 #pragma once
 
 #include <nghttp2/nghttp2.h>

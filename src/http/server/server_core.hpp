@@ -1,4 +1,4 @@
-// What the connections of one server share.
+// State shared by all connections of one HTTP server.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// Channels that are SPDY streams, told apart by their numbers.
+// Channels over SPDY, identified by stream ID.
 #include "skiff/http/channels.hpp"
 #include "streaming/spdy_frames.hpp"
 #include "write_lock.hpp"

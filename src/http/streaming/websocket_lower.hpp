@@ -1,4 +1,4 @@
-// What Boost.Beast's WebSocket takes for its socket: an Exchange and the connection it hands over.
+// Adapts an Exchange and its upgraded connection to the next layer of Boost.Beast's WebSocket.
 #pragma once
 
 #include <boost/asio/async_result.hpp>

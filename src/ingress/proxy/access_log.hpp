@@ -1,5 +1,5 @@
-// One line for every request, in the "combined" format that tools for web logs read, with what a
-// proxy knows beside it: seconds, route, endpoint.
+// The ingress access log, in the "combined" format extended with duration in seconds, route and
+// endpoint.
 #pragma once
 
 #include <string>

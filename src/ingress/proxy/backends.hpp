@@ -1,4 +1,4 @@
-// The endpoints that the proxy knows, and which of a pool's is asked next. Belongs to the loop.
+// The ingress proxy's backend pools and load balancing. Use only on the event loop.
 #pragma once
 
 #include <map>

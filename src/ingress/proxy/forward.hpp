@@ -1,5 +1,5 @@
-// Answers requests by asking an endpoint. What was not sent yet can be asked of another one, so an
-// endpoint that goes away costs no request.
+// Forwards requests to endpoints. A request that was not yet sent is retried on another endpoint,
+// so removing an endpoint loses none.
 #pragma once
 
 #include <memory>

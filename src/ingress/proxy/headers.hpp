@@ -1,4 +1,4 @@
-// What a proxy passes on of a message's header (RFC 9110 section 7.6). Pure.
+// Header forwarding rules of the ingress proxy (RFC 9110 section 7.6). Pure functions.
 #pragma once
 
 #include "route.hpp"

@@ -1,5 +1,5 @@
-// What the proxy gives up before it hears from anybody: it reads what strangers send, so a fault in
-// it must open nothing else.
+// Sandboxes the ingress proxy before it accepts traffic. It parses untrusted input, so a compromise
+// must not grant further access.
 #pragma once
 
 #include "skiff/base/result.hpp"

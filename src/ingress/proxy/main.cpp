@@ -1,5 +1,5 @@
-// The proxy's process: started by a node, told by it what to serve (frames.hpp), and gone when the
-// node's process is.
+// The ingress proxy process. The node process starts and configures it (frames.hpp), and it exits
+// with that process.
 #include <unistd.h>
 
 #include <boost/asio/io_context.hpp>

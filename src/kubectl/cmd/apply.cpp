@@ -1,4 +1,4 @@
-// apply and delete.
+// kubectl apply and delete.
 #include <cstdio>
 
 #include "errors.hpp"

@@ -1,4 +1,4 @@
-// config: what the kubeconfig says, and which of its contexts is current.
+// kubectl config: shows the kubeconfig and selects the current context.
 #include "cmd/config.hpp"
 
 #include <cstdio>

@@ -1,4 +1,4 @@
-// `kubectl config`: speaks to no server.
+// `kubectl config`, which needs no server.
 #pragma once
 
 #include "session.hpp"

@@ -1,4 +1,4 @@
-// create, run, expose, autoscale: something new.
+// kubectl create, run, expose and autoscale.
 #include <cstdio>
 
 #include "errors.hpp"

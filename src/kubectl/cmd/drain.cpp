@@ -1,4 +1,4 @@
-// drain: a node is closed for new pods, and those it has are evicted.
+// kubectl drain: cordons a node and evicts its pods.
 #include <cstdio>
 
 #include "session.hpp"

@@ -1,4 +1,4 @@
-// patch, replace, edit, diff: documents as they are to be.
+// kubectl patch, replace, edit and diff.
 #include <sys/wait.h>
 #include <unistd.h>
 

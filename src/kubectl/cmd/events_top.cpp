@@ -1,4 +1,4 @@
-// events and top: what happens, and what it costs.
+// kubectl events and top.
 #include <algorithm>
 #include <cstdio>
 

@@ -1,4 +1,4 @@
-// exec and attach: a process in a container, with this terminal or these pipes.
+// kubectl exec and attach: connects the terminal or pipes to a process in a container.
 #include <fcntl.h>
 #include <sys/ioctl.h>
 #include <termios.h>

@@ -1,4 +1,4 @@
-// explain: the fields of a kind, as the server's OpenAPI document describes them.
+// kubectl explain: the fields of a kind, as the server's OpenAPI document describes them.
 #include <cstdio>
 #include <sstream>
 

@@ -1,4 +1,4 @@
-// get: the Tables that the server computes, or documents in any format of -o.
+// kubectl get: prints server-side Tables, or objects in an -o format.
 #include <cstdio>
 
 #include "output.hpp"

@@ -1,4 +1,4 @@
-// logs.
+// kubectl logs.
 #include <cstdio>
 
 #include "kinds.hpp"

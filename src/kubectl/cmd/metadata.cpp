@@ -1,4 +1,4 @@
-// label, annotate, taint, cordon, uncordon: small changes of what is there.
+// kubectl label, annotate, taint, cordon and uncordon.
 #include <cstdio>
 
 #include "session.hpp"

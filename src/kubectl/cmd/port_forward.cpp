@@ -1,4 +1,4 @@
-// port-forward: ports of this machine that lead into a pod, one WebSocket a connection.
+// kubectl port-forward: forwards local ports to a pod, with one WebSocket per connection.
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/write.hpp>
 #include <cstdio>

@@ -1,4 +1,4 @@
-// scale and rollout.
+// kubectl scale and rollout.
 #include <cstdio>
 #include <set>
 

@@ -1,4 +1,4 @@
-// api-resources, api-versions, version, cluster-info, auth: what the server is, and who we are.
+// kubectl api-resources, api-versions, version, cluster-info and auth.
 #include <cstdio>
 
 #include "kinds.hpp"

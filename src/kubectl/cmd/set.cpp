@@ -1,4 +1,4 @@
-// set image, env, resources and serviceaccount: fields of a pod template.
+// kubectl set image, env, resources and serviceaccount: fields of a pod template.
 #include <cstdio>
 
 #include "generate.hpp"

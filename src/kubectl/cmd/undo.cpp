@@ -1,4 +1,4 @@
-// skiff undo: a new write that makes an object, or a namespace, what it was.
+// skiff undo: rolls an object or namespace back to an earlier state with new writes.
 #include <cstdio>
 
 #include "diff.hpp"

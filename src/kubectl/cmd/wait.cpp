@@ -1,4 +1,4 @@
-// wait: until objects are as they should be, or gone.
+// kubectl wait: waits for a condition or for deletion.
 #include <cstdio>
 
 #include "output.hpp"

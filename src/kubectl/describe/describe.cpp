@@ -1,4 +1,4 @@
-// describe: an object in words, with what belongs to it and its events.
+// kubectl describe: prints an object with related objects and Events.
 #include <fmt/format.h>
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-// What `describe` prints: labels and values in aligned columns, section by section.
+// Formats `describe` output as sections of aligned labels and values.
 #pragma once
 
 #include <string>

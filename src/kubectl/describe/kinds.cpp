@@ -1,4 +1,4 @@
-// Deployments, ReplicaSets, Services, ConfigMaps and Secrets.
+// kubectl describe for Deployments, ReplicaSets, Services, ConfigMaps and Secrets.
 #include <fmt/format.h>
 
 #include <algorithm>

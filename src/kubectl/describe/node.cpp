@@ -1,4 +1,4 @@
-// Nodes: what they have, and who takes it.
+// kubectl describe for Nodes, including capacity and allocated resources.
 #include <fmt/format.h>
 
 #include "describe/description.hpp"

@@ -1,4 +1,4 @@
-// Pods, and the pods that templates make.
+// kubectl describe for pods and pod templates.
 #include <fmt/format.h>
 
 #include <algorithm>

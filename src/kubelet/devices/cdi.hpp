@@ -1,6 +1,6 @@
-// The Container Device Interface: files in /etc/cdi and /var/run/cdi say what a container needs to
-// use a device, named "vendor.com/class=name". Source: cncf-tags/container-device-interface,
-// SPEC.md.
+// The Container Device Interface (CDI): files in /etc/cdi and /var/run/cdi specify what a container
+// needs to use a device, named "vendor.com/class=name". Source:
+// cncf-tags/container-device-interface, SPEC.md.
 #pragma once
 
 #include <map>

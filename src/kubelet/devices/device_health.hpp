@@ -1,5 +1,5 @@
-// Whether devices still work, as their drivers say (v1alpha1.DRAResourceHealth, KEP-4680).
-// Containers' statuses show it.
+// Device health reported by DRA drivers (v1alpha1.DRAResourceHealth, KEP-4680), shown in container
+// statuses.
 #pragma once
 
 #include <functional>

@@ -1,11 +1,11 @@
-// Devices that plug-ins offer to pods: GPUs, NICs and the like ("Device Plugins" of the Kubernetes
-// documentation; v1beta1 of the device plug-in API).
+// The device plugin manager, for GPUs, NICs and similar devices ("Device Plugins" in the Kubernetes
+// documentation; device plugin API v1beta1).
 //
-// A plug-in registers at ROOT/device-plugins/kubelet.sock and tells from then on which devices
-// there are. They are the node's extended resources; a container that asks for some is given
-// particular ones, and what the plug-in says belongs to them.
+// A plugin registers at ROOT/device-plugins/kubelet.sock and then streams its device list. The
+// devices become extended resources of the node. A container that requests some is allocated
+// specific devices, with the settings that the plugin returns for them.
 //
-//   ROOT/device-plugins/kubelet_internal_checkpoint    who has which, for the next start
+//   ROOT/device-plugins/kubelet_internal_checkpoint    allocations, kept across restarts
 #pragma once
 
 #include <functional>

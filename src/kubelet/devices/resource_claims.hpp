@@ -1,10 +1,10 @@
-// Devices that the scheduler chose for pods' claims (dynamic resource allocation, KEP-4381):
-// drivers prepare them before the pod starts, and take them back when its last user has ended.
+// The kubelet's Dynamic Resource Allocation (DRA) manager (KEP-4381). Drivers prepare a
+// ResourceClaim before the pod starts, and unprepare it after its last pod has ended.
 //
-// A driver registers like a storage driver does (plugins.hpp) and speaks v1.DRAPlugin or
-// v1beta1.DRAPlugin. What it prepares are names of CDI devices.
+// A driver registers like a CSI driver (plugin_watcher.hpp) and implements v1.DRAPlugin or
+// v1beta1.DRAPlugin. Preparing yields CDI device names.
 //
-//   ROOT/dra_manager_state    which claims are prepared for whom, for the next start
+//   ROOT/dra_manager_state    prepared claims and their pods, kept across restarts
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// Which claims are prepared, for the next start.
+// The checkpoint of prepared ResourceClaims.
 #include "devices/resource_claims.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"

@@ -1,5 +1,5 @@
-// Keeps the node alive when it runs short: says so in the Node's conditions, removes images that
-// nobody uses, and ends pods, one at a time.
+// The eviction manager. Under resource pressure it sets Node conditions, garbage-collects unused
+// images and evicts pods one at a time.
 #pragma once
 
 #include <functional>

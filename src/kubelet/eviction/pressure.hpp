@@ -1,5 +1,4 @@
-// When a node runs short of something, and which pod has to go (Kubernetes, "Node-pressure
-// Eviction"). Pure.
+// Eviction thresholds and pod ranking (Kubernetes, "Node-pressure Eviction"). Pure functions.
 #pragma once
 
 #include <cstdint>

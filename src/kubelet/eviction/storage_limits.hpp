@@ -1,5 +1,5 @@
-// How much a pod may write to the node's disk: ephemeral-storage limits of its containers, and
-// sizeLimit of its emptyDirs.
+// A pod's local storage limits: ephemeral-storage limits of its containers, and sizeLimit of its
+// emptyDirs.
 #pragma once
 
 #include <map>

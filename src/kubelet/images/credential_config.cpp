@@ -1,4 +1,4 @@
-// The file that says which credential plug-ins there are, and what for.
+// Parses CredentialProviderConfig files.
 #include <unistd.h>
 
 #include <algorithm>

@@ -1,5 +1,5 @@
-// Credentials for registries from outside programs: a plug-in is given an image's name, and prints
-// what to log in with (KEP-2133, KEP-4412; credentialprovider.kubelet.k8s.io/v1).
+// Image credential provider plugins: external programs that return private registry credentials for
+// an image (KEP-2133, KEP-4412; credentialprovider.kubelet.k8s.io/v1).
 #pragma once
 
 #include <map>

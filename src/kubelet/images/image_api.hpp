@@ -1,4 +1,4 @@
-// The node API's images: what `skiff image` asks of a running server.
+// The kubelet API's image endpoints, used by `skiff image`.
 #pragma once
 
 #include "skiff/http/server.hpp"

@@ -1,5 +1,4 @@
-// Brings a container's image to the node according to its pull policy, with back-off after
-// failures.
+// Pulls a container's image according to its imagePullPolicy, with backoff after failures.
 #pragma once
 
 #include <map>

@@ -1,6 +1,5 @@
-// Layers of images from other nodes of the cluster, so that a registry sends them once and not to
-// every node. What a node may have is guessed from its status and then asked for; that it is the
-// right thing the digests say.
+// Peer-to-peer image mirror: fetches layers from other nodes, so that a registry serves each layer
+// only once. Candidate peers are chosen from Node status, and layers are verified by digest.
 #pragma once
 
 #include <map>

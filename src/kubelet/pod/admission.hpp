@@ -1,4 +1,5 @@
-// What this node cannot run, whoever sent it here: such a pod fails at once, with a reason.
+// Kubelet pod admission: a pod that this node cannot run fails immediately with a reason, however
+// it was scheduled.
 #pragma once
 
 #include <optional>

@@ -1,4 +1,5 @@
-// What this node's pods were promised of its cpu and memory, and whether more fits.
+// The allocation manager: tracks the CPU and memory allocated to this node's pods and checks
+// whether more fits.
 #pragma once
 
 #include <functional>

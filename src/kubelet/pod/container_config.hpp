@@ -1,4 +1,4 @@
-// From a pod's spec to what the runtime is asked for.
+// Translates a pod spec into runtime configuration.
 #pragma once
 
 #include <string>

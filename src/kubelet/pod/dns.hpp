@@ -1,4 +1,4 @@
-// What a pod's /etc/resolv.conf says: its dnsPolicy, and what its dnsConfig adds.
+// Builds a pod's /etc/resolv.conf from its dnsPolicy and dnsConfig.
 #pragma once
 
 #include "pod/pod.hpp"

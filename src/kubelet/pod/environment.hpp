@@ -1,5 +1,5 @@
-// A container's environment variables (KEP-less core behaviour: "Define Environment Variables",
-// service links).
+// Builds a container's environment variables, including service links ("Define Environment
+// Variables").
 #pragma once
 
 #include <functional>

@@ -1,4 +1,4 @@
-// How a pod calls itself.
+// Determines a pod's hostname.
 #pragma once
 
 #include <string>

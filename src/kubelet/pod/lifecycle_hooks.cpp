@@ -1,4 +1,4 @@
-// Lifecycle hooks.
+// Container lifecycle hooks (postStart, preStop).
 #include "pod/worker.hpp"
 #include "prober/actions.hpp"
 

@@ -1,4 +1,4 @@
-// What to do about a pod next: pure, from its spec and what the runtime says.
+// Computes a pod's next actions from its spec and runtime state. Pure functions.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// Small readings of a pod's document that several files need.
+// Shared accessors for pod documents.
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
-// In-place resize of a running pod (KEP-1287): the spec asks, the node's ledger gives, the control
-// groups follow.
+// In-place pod resize (KEP-1287): allocates the resources that the spec requests, then updates the
+// cgroups.
 #include <fmt/format.h>
 
 #include "pod/resources.hpp"

@@ -1,5 +1,4 @@
-// From the quantities of a pod's spec to what control groups are told, and to what the node
-// promised.
+// Converts a pod's requests and limits to cgroup settings and node allocations.
 #pragma once
 
 #include "pod/pod.hpp"

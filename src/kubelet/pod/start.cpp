@@ -1,4 +1,4 @@
-// How a pod's sandbox and containers come up.
+// Starts a pod's sandbox and containers.
 #include <filesystem>
 #include <fstream>
 

@@ -1,6 +1,6 @@
-// Pods from files: every manifest in a directory of this node runs here, whoever schedules. Each is
-// a Pod in the API, marked as the node's own (kubernetes.io/config.mirror), so that everybody sees
-// it; it is made again when somebody deletes it, and deleted with its file.
+// Static pods: every manifest in a directory runs on this node, without scheduling. Each has a
+// mirror pod in the API (kubernetes.io/config.mirror), which is recreated if deleted and removed
+// with its file.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// The status of a pod as the API shows it: pure.
+// Computes a pod's API status. Pure functions.
 #pragma once
 
 #include <map>

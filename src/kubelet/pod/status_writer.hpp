@@ -1,4 +1,4 @@
-// Writes pod statuses: what changed in one turn of the loop goes out as one batch.
+// Writes pod statuses, batching the changes of one event loop iteration.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// How a pod's containers, sandbox and files go away.
+// Pod termination: stops containers and removes the sandbox and files.
 #include <filesystem>
 #include <fstream>
 

@@ -1,4 +1,4 @@
-// Tokens in the name of a pod's account, for the pod itself or for those who do something for it
+// Requests pod-bound ServiceAccount tokens, for the pod or for plugins acting on its behalf
 // (KEP-1205).
 #pragma once
 

@@ -1,4 +1,4 @@
-// The worker's loop and its view of the pod; starting is in pod_start.cpp, ending in pod_stop.cpp.
+// The pod worker's main loop and pod state. See start.cpp and stop.cpp for startup and termination.
 #include "pod/worker.hpp"
 
 #include "pod/admission.hpp"

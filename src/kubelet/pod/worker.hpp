@@ -1,4 +1,4 @@
-// One pod's life on this node, as one coroutine.
+// The pod worker: one coroutine that manages a pod's lifecycle on this node.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// What probes and lifecycle hooks do over the network.
+// The network actions of probes and lifecycle hooks.
 #pragma once
 
 #include <string>

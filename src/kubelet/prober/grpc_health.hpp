@@ -1,6 +1,6 @@
-// One call of grpc.health.v1.Health/Check, as little of HTTP/2 (RFC 9113) and gRPC as that takes:
-// no TLS, one stream, and the answer's headers are never decoded, because the message alone says
-// whether a service is up. Pure: bytes in, bytes out.
+// The gRPC probe: one grpc.health.v1.Health/Check call over minimal HTTP/2 (RFC 9113), with no TLS
+// and one stream. Response headers are not decoded, because the message alone gives the serving
+// status. No I/O.
 #pragma once
 
 #include <optional>

@@ -1,9 +1,9 @@
-// Who may ask the node's own API. The API server and administrators show a certificate; about
-// everybody else the API is asked: Prometheus, for instance, comes with the token of a service
-// account whose role allows `get` on `nodes/metrics`.
+// Authentication and authorization for the kubelet API. The API server and administrators present a
+// client certificate. Other callers are checked with the API server; for example, Prometheus uses a
+// ServiceAccount token whose role allows `get` on `nodes/metrics`.
 //
-// Sources: kubelet-authn-authz in Kubernetes' reference, KEP-2862 (which subresource stands for
-// which path).
+// Sources: kubelet-authn-authz in the Kubernetes reference; KEP-2862 (mapping of paths to
+// subresources).
 #pragma once
 
 #include <map>

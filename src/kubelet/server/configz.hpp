@@ -1,5 +1,5 @@
-// What /configz of the node's API shows: the settings this node runs with, under the names that
-// upstream's KubeletConfiguration (kubelet.config.k8s.io/v1beta1) has for them.
+// The kubelet's /configz endpoint: the effective settings as a KubeletConfiguration
+// (kubelet.config.k8s.io/v1beta1).
 #pragma once
 
 #include "skiff/api/value.hpp"

@@ -1,4 +1,4 @@
-// The node's own HTTPS API: what the API server asks for (logs), and what monitoring reads.
+// The kubelet's HTTPS API, used by the API server (logs) and by monitoring.
 #pragma once
 
 #include <functional>

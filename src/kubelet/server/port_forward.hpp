@@ -1,8 +1,8 @@
-// Connections from a client's machine to ports of a pod.
+// The kubelet's side of port-forward.
 //
-// A client that speaks SPDY opens two streams for each of its connections, one for the bytes and
-// one on which it hears what went wrong. Over bare WebSocket every port that was asked for is one
-// connection with two channels, each of which begins with the port's number.
+// With SPDY, the client opens a data stream and an error stream per connection. With plain
+// WebSocket, each requested port is one connection with two channels, each starting with the port
+// number.
 #pragma once
 
 #include <map>

@@ -1,8 +1,7 @@
-// A process in a container and the client who asked for it (exec), or a container and a client who
-// looks on (attach): their streams joined.
+// The kubelet's side of exec and attach: relays streams between a client and a container process.
 //
-// Source: the remote command protocols v1 to v5 of Kubernetes (KEP-4006). Channels are numbered 0
-// stdin, 1 stdout, 2 stderr, 3 how it ended, 4 sizes of the client's terminal.
+// Source: Kubernetes' remote command protocols v1 to v5 (KEP-4006). Channels: 0 stdin, 1 stdout, 2
+// stderr, 3 exit status, 4 terminal resize.
 #pragma once
 
 #include <array>

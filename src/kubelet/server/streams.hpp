@@ -1,5 +1,4 @@
-// The part of the node's API that upgrades: exec, attach and port-forward over WebSocket or
-// SPDY/3.1.
+// The kubelet's streaming endpoints: exec, attach and port-forward over WebSocket or SPDY/3.1.
 //
 //   /exec/NAMESPACE/POD/CONTAINER?command=C&command=ARG&input=1&output=1&error=1&tty=1
 //   /attach/NAMESPACE/POD/CONTAINER?input=1&output=1&error=1&tty=1

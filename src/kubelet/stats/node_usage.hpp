@@ -1,4 +1,4 @@
-// How much of this machine is in use, from what the kernel says.
+// Reads the node's resource usage from the kernel.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
-// What monitoring reads: the Summary API (k8s.io/kubelet/pkg/apis/stats/v1alpha1) and the metrics
-// of /metrics/resource, from which `kubectl top` and autoscalers live.
+// The Summary API (k8s.io/kubelet/pkg/apis/stats/v1alpha1) and /metrics/resource, used by
+// monitoring, `kubectl top` and autoscalers.
 #pragma once
 
 #include <functional>

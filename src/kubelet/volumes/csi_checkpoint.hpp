@@ -1,5 +1,5 @@
-// What this node has mounted by storage drivers, written down before it is done: it has to be
-// undone by a kubelet that was started since. All functions block.
+// Checkpoints CSI mounts before they are made, so that a restarted kubelet can undo them. All
+// functions block.
 #pragma once
 
 #include <string>

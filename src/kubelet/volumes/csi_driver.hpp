@@ -1,4 +1,4 @@
-// The node side of a storage driver over its socket: the calls of csi.v1.Node that a kubelet makes.
+// The client for a CSI driver's node service: the calls of csi.v1.Node that a kubelet makes.
 //
 // Source: container-storage-interface/spec v1.11, csi.proto and "RPC".
 #pragma once

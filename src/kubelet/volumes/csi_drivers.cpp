@@ -1,5 +1,5 @@
-// Which storage drivers this node has, and how the cluster hears of them: CSINode, and topology
-// labels and an annotation of the Node.
+// Registers this node's CSI drivers and publishes them in CSINode and in the Node's topology labels
+// and annotation.
 #include "skiff/base/log.hpp"
 #include "volumes/csi_volumes.hpp"
 

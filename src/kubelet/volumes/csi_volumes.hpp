@@ -1,13 +1,12 @@
-// Volumes of storage drivers (CSI) on this node: mounted for each pod that uses them, and unmounted
-// before anything of the pod is removed.
+// CSI volumes on this node. They are mounted for each pod that uses them, and unmounted before any
+// of the pod's files are removed.
 //
-//   ROOT/pods/UID/volumes/kubernetes.io~csi/NAME/vol_data.json   what has to be undone, written
-//   first ROOT/pods/UID/volumes/kubernetes.io~csi/NAME/mount           the volume, as the pod sees
-//   it ROOT/plugins/kubernetes.io/csi/DRIVER/HASH/globalmount       staged: once for all pods of
-//   the node ROOT/plugins/kubernetes.io/csi/volumeDevices/publish/NAME/UID   the same for block
-//   devices
+//   ROOT/pods/UID/volumes/kubernetes.io~csi/NAME/vol_data.json     checkpoint, written first
+//   ROOT/pods/UID/volumes/kubernetes.io~csi/NAME/mount             the pod's mount
+//   ROOT/plugins/kubernetes.io/csi/DRIVER/HASH/globalmount         staging mount, once per node
+//   ROOT/plugins/kubernetes.io/csi/volumeDevices/publish/NAME/UID  for block devices
 //
-// The places are upstream's: drivers' manifests mount them by name. Sources: KEP-178, KEP-596
+// The paths match upstream, because driver manifests mount them by name. Sources: KEP-178, KEP-596
 // (inline volumes), "CSI Volume Plugins in Kubernetes Design Doc".
 #pragma once
 

@@ -1,5 +1,5 @@
-// The directories of the built-in provisioner on this node: removes those whose volume is deleted.
-// They are made when a pod first wants them (claims.cpp).
+// Removes this node's local-path directories when their PersistentVolume is deleted. They are
+// created on first use by a pod (persistent_volumes.cpp).
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
-// What is mounted where, by the kernel's list: looking at a mount itself would wait for its server.
-// All functions block.
+// Finds mount points in the kernel's mount table, because accessing a network mount could hang on
+// its server. All functions block.
 #pragma once
 
 #include <string>

@@ -1,4 +1,4 @@
-// Volumes of NFS servers. All functions block, for minutes when a server does not answer.
+// NFS volumes. All functions block, for minutes if the server does not respond.
 #pragma once
 
 #include <string>

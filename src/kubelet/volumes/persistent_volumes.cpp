@@ -1,4 +1,4 @@
-// Volumes that pods have by a claim: where the claim's volume is on this node.
+// Resolves a pod's PersistentVolumeClaim (PVC) to the volume's path on this node.
 #include <sys/stat.h>
 
 #include <filesystem>

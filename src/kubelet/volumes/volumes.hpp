@@ -1,7 +1,7 @@
-// A pod's volumes: directories under ROOT/pods/UID/volumes, filled from the API where need be. What
-// may hold secrets and tokens is kept in memory, as upstream does: under MEMORY/pods/UID/volumes, a
-// directory on a tmpfs. (Not a tmpfs of its own per volume: a mount would not be seen by a server
-// that is started again in another mount namespace.)
+// The volume manager for a pod: directories under ROOT/pods/UID/volumes, filled from the API as
+// needed. Volumes that may hold Secrets or tokens are kept in memory, as upstream does: under
+// MEMORY/pods/UID/volumes, a directory on a tmpfs. (Not a tmpfs of its own per volume: a mount
+// would not be seen by a server that is restarted in another mount namespace.)
 //
 // configMap, secret, downwardAPI and projected volumes are written atomically (a new timestamped
 // directory, then one rename of the ..data link), so that a container sees all of a change or

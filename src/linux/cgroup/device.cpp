@@ -1,4 +1,4 @@
-// cgroup v2 has no devices controller: a small eBPF program says yes or no instead.
+// The eBPF device filter, which replaces the devices controller in cgroup v2.
 #include <linux/bpf.h>
 
 #include "skiff/linux/cgroup.hpp"

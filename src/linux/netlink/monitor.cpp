@@ -1,4 +1,4 @@
-// rtnetlink's multicast groups: what somebody else did to addresses and routes.
+// Monitors address and route changes through rtnetlink multicast groups.
 #include <linux/netlink.h>
 #include <linux/rtnetlink.h>
 #include <sys/socket.h>

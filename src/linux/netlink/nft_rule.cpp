@@ -1,4 +1,4 @@
-// Rules: each method appends one expression, as the attribute the kernel reads it from.
+// nftables rules: each method appends one expression as a netlink attribute.
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_nat.h>
 #include <linux/netfilter/nf_tables.h>

@@ -1,6 +1,5 @@
-// UDP flows that outlive the endpoint they were led to: without a connection to break, a client
-// that keeps sending would be led into the void for as long as it does. Deleting the tracked flow
-// makes the next datagram a new one.
+// Deletes stale UDP conntrack entries. Otherwise a client that keeps sending would stay pinned to a
+// removed endpoint. After the deletion, its next datagram starts a new flow.
 #pragma once
 
 #include <set>

@@ -1,4 +1,4 @@
-// Pieces that several rules are made of.
+// Expression sequences shared by several nftables rules.
 #pragma once
 
 #include <cstdint>

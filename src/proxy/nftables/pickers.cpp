@@ -1,6 +1,6 @@
-// Pickers: chains that spread over a pool of a given size. Services share them, so that a service
-// comes, goes and changes by elements alone. (The kernel walks all chains that verdicts lead to
-// whenever a rule or a verdict is added: chains per service would make every change dearer.)
+// Picker chains, which load-balance over a pool of a given size. Services share them, so Service
+// changes only update map elements. Per-Service chains would make every change slower, because the
+// kernel walks all reachable chains whenever a rule or verdict is added.
 #include <fmt/format.h>
 
 #include "nftables/fragments.hpp"

@@ -1,9 +1,9 @@
-// The table's shape, and what one service port puts into it. Pure.
+// The service proxy's nftables layout, and the entries for one Service port. Pure functions.
 //
-//   prerouting, output (nat) -> services: masquerade marks, then a front's map says which pool, of
-//                               which size; the picker for pools of that size takes over
+//   prerouting, output (nat) -> services: masquerade marks, then a frontend map gives the pool and
+//                               its size; the picker for pools of that size takes over
 //   pickers, one chain per size -> draw a number, find the endpoint in `endpoints`, dnat
-//   postrouting (nat)        -> masquerade what is marked, and pods that reached themselves
+//   postrouting (nat)        -> masquerade marked and hairpin traffic
 //   forward, input, output   -> refuse or drop new connections to services without endpoints
 #pragma once
 

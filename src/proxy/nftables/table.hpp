@@ -1,5 +1,5 @@
-// All services on their way into the table of a family: documents in, changes out. Pure; belongs to
-// the loop.
+// Translates Services into incremental changes to one IP family's nftables table. No I/O; use only
+// on the event loop.
 #pragma once
 
 #include <map>

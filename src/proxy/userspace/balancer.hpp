@@ -1,11 +1,11 @@
-// The balancer without nftables: skiff's own loop listens at every service's address and port, and
-// copies bytes between clients and the endpoint it chose, as the doors say (doors.hpp).
+// The userspace service proxy, for hosts without nftables. It listens on every Service frontend
+// (frontends.hpp) and relays traffic to a selected endpoint.
 //
-// What differs from the table in the kernel: endpoints see the node's address as their client's,
-// connections end with skiff, SCTP is not served, and a node port that another program of the node
-// listens on stays that program's.
+// Differences from nftables mode: endpoints see the node's address as the source, connections end
+// when skiff exits, SCTP is unsupported, and a node port already bound by another program is not
+// served.
 //
-// Threading: belongs to the loop; what opens sockets and changes links runs in env.blocking.
+// Use only on the event loop; opening sockets and changing links runs in env.blocking.
 #pragma once
 
 #include <memory>

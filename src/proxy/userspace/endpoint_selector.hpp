@@ -1,4 +1,4 @@
-// Which endpoint a client is led to.
+// Selects the endpoint for a client of the userspace proxy.
 #pragma once
 
 #include <map>

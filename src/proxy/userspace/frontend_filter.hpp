@@ -1,5 +1,5 @@
-// Who may knock at a door: a packet filter for its socket (linux/filter.h), so that others' packets
-// vanish as they would in the nftables table, and their clients wait instead of being refused.
+// Restricts a frontend's clients with a socket filter (linux/filter.h). As in nftables mode, other
+// packets are dropped rather than rejected.
 #pragma once
 
 #include <linux/filter.h>

@@ -1,4 +1,4 @@
-// Sockets of doors, and addresses as the kernel has them.
+// Frontend sockets, and conversion to and from socket addresses.
 #pragma once
 
 #include <boost/asio/ip/udp.hpp>

@@ -1,5 +1,5 @@
-// Where clients come in when skiff itself leads them to endpoints: what the nftables table says,
-// for a balancer of sockets (balancer.hpp). Pure.
+// The frontends of the userspace proxy (balancer.hpp), equivalent to the nftables table's entries.
+// Pure functions.
 #pragma once
 
 #include <compare>

@@ -1,8 +1,8 @@
-// The services' addresses, for a balancer of sockets: a network namespace holds them, behind a link
-// of the node ("skiff-services"). So a service's port is never one of the node's: what other
-// programs listen on stays theirs, and does not answer at a service's address.
+// A network namespace that holds the Service IPs for the userspace proxy, reached through the link
+// "skiff-services". It keeps Service ports apart from the node's, so host programs neither conflict
+// with Services nor answer on their addresses.
 //
-// The kernel removes all of it with the last descriptor, whichever way skiff ends.
+// The kernel removes it when the last descriptor is closed, however skiff exits.
 #pragma once
 
 #include <memory>

@@ -1,5 +1,5 @@
-// UDP through a balancer of sockets: each client has a socket of its own towards the endpoint that
-// was chosen for it, for as long as datagrams pass.
+// UDP in the userspace proxy: each client gets its own socket to the selected endpoint, until it is
+// idle.
 #pragma once
 
 #include <boost/asio/posix/stream_descriptor.hpp>

@@ -1,4 +1,4 @@
-// What the disk of entries is to hold next, and the messages that may not leave before it does.
+// Pending Raft log writes, and the messages that must not be sent until they are durable.
 #pragma once
 
 #include <deque>

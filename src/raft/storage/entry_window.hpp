@@ -1,5 +1,5 @@
-// The newest entries of the shared log, in memory: those that are not applied here yet, and those
-// that other servers may still ask for.
+// The in-memory tail of the Raft log: entries not yet applied, and those that followers may still
+// need.
 #pragma once
 
 #include <deque>

@@ -1,5 +1,5 @@
-// This server's own database under the shared log: it has the state, history and compaction. It
-// gets each committed record once, in order, in larger steps; entries make them durable until then.
+// The Raft state machine's local database, with state, history and compaction. Committed records
+// are applied once, in order and in batches; until then the Raft log makes them durable.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,4 @@
-// What stood in place of store::checksum() in entries of version 1 and files of format 1: those are
-// still read, and nothing is written with it.
+// The legacy checksum of version 1 entries and format 1 files. Used only for reading.
 #pragma once
 
 #include <cstdint>

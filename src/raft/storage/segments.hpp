@@ -1,9 +1,9 @@
-// Entries on disk: files ("segments") of records, each written with one pwrite and one fdatasync at
-// the end of the newest. Blocking; one thread. docs/internals/raft.md describes the format.
+// The Raft write-ahead log: segment files of records, each appended with one pwrite and one
+// fdatasync. Blocks; use from one thread. docs/internals/raft.md describes the format.
 //
-// A record that is cut short can only be the last one, and was never acknowledged: it is dropped.
-// Everything else that is damaged is told. Segments keep their size and are used again, so that
-// a write changes no metadata of the file system and costs the disk little more than itself.
+// Only the last record can be torn. It was never acknowledged and is dropped; any other corruption
+// is reported. Segments have a fixed size and are recycled, so writes change no file system
+// metadata and cause little write amplification.
 #pragma once
 
 #include <algorithm>

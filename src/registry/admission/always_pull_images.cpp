@@ -1,4 +1,5 @@
-// AlwaysPullImages: a node's copy of a private image serves nobody who may not pull it.
+// The AlwaysPullImages admission plugin: prevents pods from using a node's cached private image
+// without credentials to pull it.
 #include <set>
 
 #include "errors.hpp"

@@ -1,4 +1,4 @@
-// Admission plug-ins that only refuse, with the finished document: AlwaysDeny, AlwaysPullImages,
+// Validating admission plugins, which run on the final document: AlwaysDeny, AlwaysPullImages,
 // DenyServiceExternalIPs, EventRateLimit, PersistentVolumeClaimResize, PodResizeValidator.
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-// EventRateLimit: how many Events may be written, in all or by whoever writes them.
+// The EventRateLimit admission plugin: limits Event writes globally or per writer.
 #pragma once
 
 #include <list>

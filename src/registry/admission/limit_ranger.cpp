@@ -1,5 +1,5 @@
-// LimitRanger: defaults for containers, then the minima, maxima and ratios of every LimitRange of
-// the namespace.
+// The LimitRanger admission plugin: defaults for containers, then the minima, maxima and ratios of
+// every LimitRange of the namespace.
 #include "errors.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/text.hpp"

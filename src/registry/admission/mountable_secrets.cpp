@@ -1,6 +1,6 @@
-// ServiceAccount's second half: accounts marked `kubernetes.io/enforce-mountable-secrets` lend
-// their pods only the secrets that they name, whatever way leads to one (CVE-2023-2728,
-// CVE-2024-3177).
+// The validating part of ServiceAccount admission. With `kubernetes.io/enforce-mountable-secrets`,
+// pods may reference, by any means, only the Secrets that their ServiceAccount lists
+// (CVE-2023-2728, CVE-2024-3177).
 #include <algorithm>
 
 #include "errors.hpp"

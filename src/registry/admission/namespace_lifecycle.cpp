@@ -1,4 +1,4 @@
-// NamespaceLifecycle: nothing is made in a namespace that is absent or going away.
+// The NamespaceLifecycle admission plugin: rejects creates in a missing or terminating namespace.
 #include "errors.hpp"
 #include "keys.hpp"
 #include "skiff/registry/scan.hpp"

@@ -1,4 +1,4 @@
-// Admission plug-ins that decide where pods may go: PodNodeSelector, PodTolerationRestriction,
+// Admission plugins for pod placement: PodNodeSelector, PodTolerationRestriction,
 // ExtendedResourceToleration, LimitPodHardAntiAffinityTopology, PodTopologyLabels.
 #include <algorithm>
 #include <map>

@@ -1,4 +1,4 @@
-// What admission does to new Pods: ServiceAccount, Priority, DefaultTolerationSeconds.
+// Admission plugins for new pods: ServiceAccount, Priority, DefaultTolerationSeconds.
 #include "errors.hpp"
 #include "keys.hpp"
 #include "skiff/registry/scan.hpp"

@@ -1,9 +1,9 @@
-// What the objects of each namespace take of its ResourceQuotas, counted while they are written.
+// Tracks ResourceQuota usage per namespace on the write path.
 //
-// A quota's status says the same, but later: the controller writes it. Going by exact counts, many
-// writes can be admitted side by side (one commit for all pods of a ReplicaSet) and still never
-// take more than there is. Only the writes of this process are seen before they are durable:
-// several servers that write at the same moment can together exceed a quota by what is under way.
+// The quota's status, written by the controller, lags behind. Exact counts allow concurrent writes
+// (one commit for all pods of a ReplicaSet) without exceeding the quota. Only this process's
+// in-flight writes are counted, so several servers can together exceed a quota by their in-flight
+// writes.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// RuntimeClass admission: what a class says about overhead and placement becomes part of its Pods
+// RuntimeClass admission: copies a class's overhead and scheduling constraints to its pods
 // (KEP-585, KEP-688).
 #include "errors.hpp"
 #include "strategy/strategy.hpp"

@@ -1,4 +1,4 @@
-// What API aggregation finds in every cluster ("Configure the Aggregation Layer").
+// Bootstrap objects for API aggregation ("Configure the Aggregation Layer").
 #include "bootstrap/bootstrap.hpp"
 #include "skiff/api/group_priority.hpp"
 

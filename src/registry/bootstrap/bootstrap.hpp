@@ -1,4 +1,4 @@
-// What every cluster has from its first moment.
+// The bootstrap objects that are created in every cluster.
 #pragma once
 
 #include <vector>

@@ -1,10 +1,10 @@
-// RBAC's default roles as a text: what Kubernetes v1.36 gives to users, to its components and to
-// each controller, and below that what skiff's own parts need besides.
+// The RBAC bootstrap policy as a text table: Kubernetes v1.36's default roles for users, components
+// and controllers, followed by skiff's additions.
 //
 // A line that starts a role has its name, and "in NAMESPACE" for a Role. Each rule below it is
 // indented: VERBS GROUPS RESOURCES [NAMES], or VERBS URLS. Lists are separated by commas; "core" is
-// the group without a name. A list that ends with a comma goes on in the next line.
-// Source: "Using RBAC Authorization" and the roles of a v1.36 cluster.
+// the group without a name. A list that ends with a comma continues on the next line. Source:
+// "Using RBAC Authorization" and the roles of a v1.36 cluster.
 #pragma once
 
 #include <string_view>

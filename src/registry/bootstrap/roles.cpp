@@ -1,4 +1,4 @@
-// RBAC defaults as documents.
+// Builds the default RBAC roles and bindings.
 #include <map>
 
 #include "bootstrap/bootstrap.hpp"

@@ -1,5 +1,5 @@
-// Where a paged LIST goes on: opaque to clients, URL-safe, good for five minutes after the first
-// page: clients are written for servers that forget old states then.
+// The continue token of a paginated LIST: opaque, URL-safe, and valid for five minutes after the
+// first page, which is the compaction interval that clients expect.
 #pragma once
 
 #include <optional>

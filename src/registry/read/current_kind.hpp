@@ -1,4 +1,4 @@
-// A kind as its definition has it now, for watches: they outlive changes of schemas and webhooks.
+// Tracks a CRD's current definition for watches, which outlive schema and webhook changes.
 #pragma once
 
 #include "skiff/registry/catalog.hpp"

@@ -1,4 +1,4 @@
-// Who changed what and when: the store's records as changes of objects.
+// Converts the store's records into object change history.
 #include <deque>
 #include <map>
 

@@ -1,4 +1,4 @@
-// LIST and GET, history, and the Scale an object is seen through.
+// The read path: LIST, GET, history and the scale subresource.
 #pragma once
 
 #include "core.hpp"

@@ -1,4 +1,4 @@
-// Label and field selectors, decided on stored bytes.
+// Evaluates label and field selectors directly on stored bytes.
 #pragma once
 
 #include <optional>

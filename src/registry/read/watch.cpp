@@ -1,4 +1,4 @@
-// Watches: what the store tells of a range becomes what one client sees of a selection.
+// Filters the store's range watches into per-client API watches.
 #include "conversion.hpp"
 #include "errors.hpp"
 #include "keys.hpp"

@@ -1,4 +1,4 @@
-// CustomResourceDefinitions: the versions objects were stored in, and how a definition goes.
+// The CustomResourceDefinition strategy: storedVersions and deletion.
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::kinds {

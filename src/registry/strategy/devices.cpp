@@ -1,4 +1,4 @@
-// Claims for devices and what drivers offer (resource.k8s.io).
+// Strategies for ResourceClaims and ResourceSlices (resource.k8s.io).
 #include "strategy/devices.hpp"
 
 #include <set>

@@ -1,4 +1,4 @@
-// Hooks of resource.k8s.io.
+// Strategy hooks for resource.k8s.io.
 #pragma once
 
 #include "strategy/strategy.hpp"

@@ -1,4 +1,4 @@
-// Kinds with a little of their own.
+// Strategies for kinds that need only a few hooks.
 #include "errors.hpp"
 #include "keys.hpp"
 #include "skiff/base/text.hpp"

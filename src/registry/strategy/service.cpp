@@ -1,4 +1,4 @@
-// Services: families, cluster addresses and node ports (KEP-563, "dual-stack").
+// The Service strategy: IP families, cluster IPs and node ports (KEP-563, dual-stack).
 #include "errors.hpp"
 #include "strategy/strategy.hpp"
 

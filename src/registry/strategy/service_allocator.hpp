@@ -1,6 +1,6 @@
-// Which cluster addresses and node ports are taken. Kept in memory and rebuilt from the Services at
-// start: the store is the truth. As upstream, automatic choices come from the upper part of a range
-// first, so that the lower part stays free for addresses chosen by hand (KEP-3070, KEP-3668).
+// The cluster IP and node port allocator. It is in memory and rebuilt at startup from the stored
+// Services. As upstream, dynamic allocation prefers the upper part of a range, leaving the lower
+// part for static assignments (KEP-3070, KEP-3668).
 #pragma once
 
 #include <optional>

@@ -1,4 +1,5 @@
-// What sets one kind apart on the write road. Kinds without a row follow the defaults.
+// Per-kind hooks on the write path (upstream: REST strategies). Kinds without an entry use the
+// defaults.
 #pragma once
 
 #include <optional>

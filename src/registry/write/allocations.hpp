@@ -1,10 +1,9 @@
-// What must be unique among the writers of several servers and is part of no key: cluster addresses
-// and node ports. The memory of one server cannot settle that. So before a Service is written, each
-// address and port it takes is written as a key of its own, which only one writer can create; the
-// key goes when the Service gives it up. Only in stores that are shared.
+// Keeps cluster IPs and node ports unique across servers that share a store. Before a Service is
+// written, each of its addresses and ports is reserved by creating a key, which only one writer can
+// do. The key is deleted when the Service releases it.
 //
-// A server that dies between the two leaves a key nobody uses: each server looks for such, old ones
-// only, soon after its start and every hour.
+// A crash between the two writes leaks a key. Each server removes old leaked keys shortly after
+// startup and every hour.
 #pragma once
 
 #include "core.hpp"

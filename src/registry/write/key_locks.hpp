@@ -1,4 +1,4 @@
-// Writes to one key take turns, so that each is computed from the version it replaces.
+// Per-key write locks, so that each write is computed from the version it replaces.
 #pragma once
 
 #include <memory>

@@ -1,6 +1,6 @@
-// metadata.managedFields on the write road: who owns what, and server-side apply. The rules are in
-// skiff/api/apply.hpp. Documents on the road do not hold the list; it goes beside them as JSON and
-// joins them when they are encoded.
+// metadata.managedFields and server-side apply on the write path; the rules are in
+// skiff/api/apply.hpp. The list is carried separately from the document, as JSON, and inserted
+// during encoding.
 #pragma once
 
 #include "write/plan.hpp"

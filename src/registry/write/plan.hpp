@@ -1,5 +1,5 @@
-// A write on its way. draft() works out what the caller wants of the object, admission may change
-// that, and finish() makes of it what is committed.
+// The plan of one write. draft() computes the requested object, admission may mutate it, and
+// finish() produces what is committed.
 #pragma once
 
 #include <optional>

@@ -1,4 +1,4 @@
-// Subresources that are requests rather than parts: binding and eviction.
+// The pod subresources binding and eviction.
 #include "errors.hpp"
 #include "keys.hpp"
 #include "skiff/api/selector.hpp"

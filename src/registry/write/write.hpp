@@ -1,4 +1,4 @@
-// The write road from end to end: lock, plan, commit, settle, try again.
+// The write path: lock, plan, commit, settle and retry.
 #pragma once
 
 #include "write/plan.hpp"

@@ -1,5 +1,5 @@
-// What sandbox.json and container.json hold: the configurations as the kubelet gave them, so that a
-// restarted skiff knows what runs.
+// Encodes sandbox.json and container.json, which checkpoint the kubelet's configurations for
+// recovery after a restart.
 #pragma once
 
 #include "skiff/api/value.hpp"

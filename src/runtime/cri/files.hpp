@@ -1,5 +1,5 @@
-// What sandboxes and containers have on disk. Everything here blocks; it runs in env.blocking and
-// touches no state of the loop.
+// On-disk state of sandboxes and containers. All functions block; they run in env.blocking and
+// touch no event loop state.
 #pragma once
 
 #include <string>

@@ -1,4 +1,4 @@
-// Where volumes come from on the host.
+// Resolves the host paths of volume mounts.
 #include <fcntl.h>
 #include <linux/openat2.h>
 #include <sys/stat.h>

@@ -1,4 +1,4 @@
-// What a former skiff left, found and taken over.
+// Finds and adopts the sandboxes and containers of an earlier run.
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>

@@ -1,5 +1,5 @@
-// The Runtime on the loop: records of what exists, and the order of what is done to it. Blocking
-// work is in files.hpp, processes are the shims'.
+// The Runtime implementation: tracks sandboxes and containers and orders operations on the event
+// loop. Blocking work is in files.hpp; the shims manage processes.
 #pragma once
 
 #include <map>

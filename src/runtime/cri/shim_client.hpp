@@ -1,4 +1,4 @@
-// skiff's end of a shim's socket. Belongs to the loop.
+// The client for a shim's socket. Use only on the event loop.
 #pragma once
 
 #include <functional>

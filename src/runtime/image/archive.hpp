@@ -1,4 +1,4 @@
-// Reading archives with libarchive: what layers and whole images have in common. Blocking.
+// libarchive helpers shared by layer unpacking and image import. All functions block.
 #pragma once
 
 #include <clocale>

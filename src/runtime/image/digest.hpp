@@ -1,4 +1,4 @@
-// SHA-256 as images are named by it.
+// SHA-256 image digests.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// The image store's directories (images.hpp says what is where). Blocking; values in, values out.
+// File operations of the image store (see images.hpp for the layout). They block and share no
+// state.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// Writing a stranger's file tree into a directory without ever leaving it. Blocking.
+// Extracts an untrusted file tree without escaping the target directory. Blocks.
 #pragma once
 
 #include <sys/types.h>

@@ -1,4 +1,4 @@
-// The layers of one pull: several at a time, from other nodes of the cluster or from the registry.
+// Downloads the layers of one pull concurrently, from peer nodes or the registry.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// What images.hpp's index.json says: the images that exist and the layers they are made of. Pure.
+// The image store's index.json (see images.hpp): images and their layers. No I/O.
 #pragma once
 
 #include <cstdint>

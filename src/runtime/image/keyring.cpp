@@ -1,4 +1,4 @@
-// Pull secrets: registry credentials as docker's configuration files hold them.
+// Parses imagePullSecrets: private registry credentials in Docker's configuration formats.
 #include <fmt/format.h>
 #include <fnmatch.h>
 

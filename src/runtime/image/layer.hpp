@@ -1,10 +1,10 @@
 // Unpacking one layer into a directory that can be an overlayfs lowerdir.
 //
-// A layer comes from strangers: names can not leave the directory (parents are resolved beneath it,
-// links in them too), device nodes are not made (a container's /dev is the runtime's business),
-// extended attributes are limited to user.* and file capabilities, sizes and counts are bounded.
-// Whiteouts (OCI image-spec, layer.md) take the form overlayfs knows: a 0/0 character device for
-// a removed name, the xattr overlay.opaque for a replaced directory.
+// Layers are untrusted: paths cannot escape the directory (parents are resolved beneath it, links
+// in them too), device nodes are not created (the runtime populates /dev), extended attributes are
+// limited to user.* and file capabilities, sizes and counts are bounded. Whiteouts (OCI image-spec,
+// layer.md) are converted to overlayfs format: a 0/0 character device for a removed name, the xattr
+// overlay.opaque for a replaced directory.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,5 @@
-// Pulling: manifest, configuration, layers side by side; visible only when all is there.
+// Pulls an image: manifest, configuration, then layers concurrently. It becomes visible only when
+// complete.
 #include <fmt/format.h>
 
 #include <fstream>

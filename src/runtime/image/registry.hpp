@@ -1,5 +1,5 @@
-// One repository of one registry, over the OCI distribution protocol (distribution-spec v1.1) with
-// the token and basic authentication registries use.
+// The client for one repository of an image registry, over the OCI distribution protocol
+// (distribution-spec v1.1) with the token and basic authentication registries use.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// What the parts of ImageStore share. Belongs to the loop.
+// The internal state of ImageStore. Use only on the event loop.
 #pragma once
 
 #include <map>

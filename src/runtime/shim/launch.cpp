@@ -1,4 +1,4 @@
-// From a request to a running process, and from its end to a record.
+// Launches container processes and records their exit.
 #include <fcntl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>

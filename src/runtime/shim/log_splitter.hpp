@@ -1,5 +1,5 @@
-// Turns a container's output into lines of the CRI log format:
-//   TIMESTAMP STREAM TAG CONTENT NEWLINE, with TAG F for whole lines and P for parts of one.
+// Converts a container's output to the CRI log format:
+//   TIMESTAMP STREAM TAG CONTENT NEWLINE, with TAG F for full lines and P for partial ones.
 // Source: kubernetes/design-proposals "CRI: log management"; the 16 KiB limit is containerd's.
 #pragma once
 

@@ -1,4 +1,4 @@
-// User namespaces (user_namespaces(7)): a pod's own users are a range of the host's.
+// User namespace steps (user_namespaces(7)): maps a pod's IDs to a range of host IDs.
 #include <fcntl.h>
 #include <linux/mount.h>
 #include <linux/securebits.h>

@@ -1,4 +1,4 @@
-// A container's output on its way to the log, and what new processes report before their exec.
+// Copies container output to the log, and reads what new processes report before exec.
 #include <sys/socket.h>
 #include <unistd.h>
 

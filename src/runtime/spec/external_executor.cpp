@@ -1,6 +1,6 @@
-// Containers by an OCI runtime on disk (crun, runc, or one of another kind), for RuntimeClasses
-// that ask for it. The shim runs it in the foreground, so that its end is the container's; it
-// passes signals on, and what it may leave behind goes with the container's control group.
+// Runs containers with an external OCI runtime (such as crun or runc) selected by a RuntimeClass.
+// The shim runs it in the foreground, so its exit is the container's, and it forwards signals.
+// Leftover processes are killed with the container's cgroup.
 #include <sched.h>
 #include <sys/mount.h>
 

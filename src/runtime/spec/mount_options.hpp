@@ -1,4 +1,4 @@
-// mount(8)'s words in an OCI mount's "options".
+// Parses the mount(8) options of an OCI mount.
 #pragma once
 
 #include <cstdint>

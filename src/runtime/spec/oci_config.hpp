@@ -1,4 +1,4 @@
-// From what the CRI says about a container to an OCI runtime configuration (runtime-spec 1.0,
+// Translates a CRI container configuration to an OCI runtime configuration (runtime-spec 1.0,
 // config.md and config-linux.md).
 #pragma once
 

@@ -1,5 +1,4 @@
-// Who a container runs as: numbers from names, looked up in the image's own /etc/passwd and
-// /etc/group.
+// Resolves a container's user and groups to IDs, using the image's /etc/passwd and /etc/group.
 #pragma once
 
 #include <cstdint>

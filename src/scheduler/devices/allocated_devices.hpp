@@ -1,4 +1,4 @@
-// Which devices are taken, and what of those that several may share: the sum of all allocations.
+// Tracks allocated devices and the consumed capacity of shared ones, over all ResourceClaims.
 #pragma once
 
 #include <string>

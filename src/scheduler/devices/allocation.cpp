@@ -1,4 +1,4 @@
-// A choice of devices as the API writes it down.
+// Encodes the selected devices as a ResourceClaim's allocation result.
 #include <algorithm>
 
 #include "devices/allocator.hpp"

@@ -1,6 +1,6 @@
-// Finds devices for a pod's claims on one node (KEP-4381, "structured parameters"): the first
-// combination that serves every request and constraint, in the order in which drivers list their
-// pools, slices and devices.
+// The DRA allocator finds devices for a pod's ResourceClaims on one node (KEP-4381, "structured
+// parameters"): the first combination that satisfies every request and constraint, in the order in
+// which drivers list their pools, slices and devices.
 #pragma once
 
 #include <functional>

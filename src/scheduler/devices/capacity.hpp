@@ -1,4 +1,5 @@
-// What a request takes of a device's capacity (KEP-5075, "Consumable Capacity"). Pure.
+// Computes the device capacity that a request consumes (KEP-5075, "Consumable Capacity"). Pure
+// functions.
 #pragma once
 
 #include <optional>

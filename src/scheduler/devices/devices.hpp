@@ -1,5 +1,5 @@
-// Pods' claims for devices while they are scheduled (KEP-4381): which there are, what is free, and
-// what was promised but is not written yet.
+// The scheduler's Dynamic Resource Allocation (DRA) state (KEP-4381): ResourceClaims, free devices,
+// and assumed allocations that are not yet written.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,5 @@
-// Extended resources that a device class stands for (KEP-5004): a container asks for
-// `example.com/gpu: 1`, and gets a device by a claim that the scheduler makes. Pure.
+// Extended resources backed by a DeviceClass (KEP-5004): for a request such as `example.com/gpu:
+// 1`, the scheduler creates a ResourceClaim. Pure functions.
 #pragma once
 
 #include <map>

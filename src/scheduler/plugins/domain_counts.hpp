@@ -1,4 +1,4 @@
-// A number for each domain of one topology key: of pods, or of their weights.
+// A pod count or weight for each domain of one topology key.
 #pragma once
 
 #include "skiff/scheduler/snapshot.hpp"

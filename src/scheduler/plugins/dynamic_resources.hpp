@@ -1,4 +1,5 @@
-// DynamicResources: pods run where their claims get devices, or have them already (KEP-4381).
+// The DynamicResources plugin: schedules pods where their ResourceClaims are, or can be, allocated
+// (KEP-4381).
 #pragma once
 
 #include "devices/devices.hpp"

@@ -1,4 +1,4 @@
-// Plug-ins that look at a node's own properties.
+// Scheduler plugins that evaluate a node's own properties.
 #include "plugins/plugins.hpp"
 
 namespace skiff::scheduler::plugins {

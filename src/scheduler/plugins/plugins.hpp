@@ -1,4 +1,4 @@
-// The default plug-ins. Semantics, arguments and messages follow the upstream plug-in of that name.
+// The default plugins. Semantics, arguments and messages follow the upstream plugin of that name.
 #pragma once
 
 #include "skiff/scheduler/plugin.hpp"

@@ -1,4 +1,4 @@
-// The built-in plug-ins by name.
+// The built-in scheduler plugins by name.
 #include "plugins/dynamic_resources.hpp"
 #include "plugins/plugins.hpp"
 #include "plugins/volumes.hpp"

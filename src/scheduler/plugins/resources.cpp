@@ -1,4 +1,4 @@
-// Plug-ins about CPU, memory and other countable resources.
+// Scheduler plugins for CPU, memory and other countable resources.
 #include <cmath>
 #include <set>
 

@@ -1,4 +1,4 @@
-// Plug-ins about what pods' claims and volumes allow.
+// Scheduler plugins for the constraints of PVCs and volumes.
 #pragma once
 
 #include "storage.hpp"

@@ -1,5 +1,5 @@
-// SQLite's way to the disk: with a meter on it, a lock that keeps everybody else out, and a WAL
-// index in memory that the connections of this process share.
+// A SQLite VFS that meters disk I/O, locks out other processes, and keeps the WAL index in memory
+// shared by this process's connections.
 #pragma once
 
 #include <sqlite3.h>

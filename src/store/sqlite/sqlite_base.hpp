@@ -1,4 +1,4 @@
-// What the two connections to one database file have in common.
+// Code shared by the reader and writer connections to the database.
 #pragma once
 
 #include <sqlite3.h>

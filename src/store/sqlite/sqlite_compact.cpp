@@ -1,4 +1,5 @@
-// What happens to superseded versions: out of what a start must read, and in the end away.
+// Compaction: moves superseded versions out of the data read at startup, and eventually deletes
+// them.
 #include <algorithm>
 
 #include "skiff/store/checksum.hpp"

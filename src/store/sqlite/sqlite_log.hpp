@@ -1,4 +1,4 @@
-// The SQLite log with a disk of the caller's choice, for tests.
+// Opens the SQLite log on a caller-provided VFS, for tests.
 #pragma once
 
 #include <memory>

@@ -1,4 +1,4 @@
-// Opening, creating and upgrading the database file, and what is looked at before that.
+// Checks, opens, creates and upgrades the database file.
 #include <fcntl.h>
 #include <sys/vfs.h>
 #include <unistd.h>

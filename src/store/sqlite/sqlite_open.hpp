@@ -1,4 +1,4 @@
-// What is looked at before a database is opened, and what a new one begins with.
+// Checks before opening a database, and the initial contents of a new one.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
-// A second connection to the database, for a thread of its own: reads and merges the write-ahead
-// log while the writer writes. Each call reads one state; what is written between two calls shows.
+// A second database connection on its own thread, which reads and checkpoints the WAL concurrently
+// with the writer. Each call sees a consistent state, including writes since the previous call.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// Another server's state takes the place of everything in the file, in one transaction.
+// Replaces the database contents with another server's snapshot, in one transaction.
 #include "sqlite/sqlite_file.hpp"
 
 namespace skiff::store {

@@ -1,4 +1,4 @@
-// Databases of older formats, brought to the present one where they lie.
+// Upgrades older database formats in place.
 #include <algorithm>
 
 #include "skiff/base/log.hpp"

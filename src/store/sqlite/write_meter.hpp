@@ -1,4 +1,4 @@
-// How many bytes of records were written, by what they are: the first two segments of their keys.
+// Counts the record bytes written, by the first two segments of the key.
 #pragma once
 
 #include <map>
