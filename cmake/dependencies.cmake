@@ -1,4 +1,4 @@
-# Where each outside library comes from: Debian packages only (third_party/README.md says what for).
+# Third-party libraries, all from Debian packages. third_party/README.md gives the purpose of each.
 find_package(Threads REQUIRED)
 
 if(SKIFF_STATIC)

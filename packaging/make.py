@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
-"""Makes of build/skiff what people install: a Debian package, a tarball, and a list of what is linked in (SPDX 2.3).
+"""Packages build/skiff as a Debian package and a tarball, with a bill of materials (SPDX 2.3).
 
 usage: make.py BINARY DIRECTORY [PACKAGES]
 
-PACKAGES lists the libraries that a cross build linked (packaging/sysroot.py); without it, they are this machine's.
+PACKAGES lists the libraries that a cross build linked (packaging/sysroot.py); the default is the
+host's.
 
-The same binary gives the same bytes, on any day and by anybody: files are sorted, belong to root, and have the time of
-the last commit (or SOURCE_DATE_EPOCH)."""
+The output is reproducible: files are sorted, owned by root, and have the time of the last commit
+(or SOURCE_DATE_EPOCH)."""
 import gzip
 import hashlib
 import io

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""The libraries that skiff is linked with, for another processor: sysroot.py ARCHITECTURE DIRECTORY
+"""Fetches the libraries for a cross build: sysroot.py ARCHITECTURE DIRECTORY
 
-Debian's packages of ARCHITECTURE are unpacked into DIRECTORY, from the sources this machine's apt has. apt keeps its
-lists in a folder of its own and dpkg is told nothing: the machine stays as it is, and no rights are needed.
-DIRECTORY/packages names what was taken, one "NAME VERSION" a line, for the bill of materials."""
+Unpacks Debian's packages for ARCHITECTURE into DIRECTORY, using the host's apt sources. apt uses a
+private list directory and dpkg's database is not touched, so the host is unchanged and root is not
+needed. DIRECTORY/packages lists them, one "NAME VERSION" per line, for the bill of materials."""
 import pathlib
 import shutil
 import subprocess

@@ -10,7 +10,7 @@ set(schema_compiler_sources src/api/tool/schema_compiler.cpp src/api/tool/schema
 set(schema_tables ${CMAKE_BINARY_DIR}/generated/api/schema_tables.cpp)
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api)
 if(CMAKE_CROSSCOMPILING)
-  # It runs here, while the program is for another processor.
+  # When cross-compiling, the schema compiler must be built for the host.
   find_program(SKIFF_HOST_CXX NAMES c++ g++ REQUIRED)
   set(schema_compiler ${CMAKE_BINARY_DIR}/schema_compiler)
   list(TRANSFORM schema_compiler_sources PREPEND ${CMAKE_SOURCE_DIR}/)

@@ -15,9 +15,9 @@ class Converter {
   Task<Result<std::vector<api::Value>>> by_webhook(api::ResourcePtr to,
                                                    std::vector<api::Value> documents);
 
-  // The write as somebody sees it who asked for the version `asked`.
+  // Converts the request's objects to the version `asked`.
   Task<Result<ShownWrite>> show(api::ResourcePtr asked, const registry::AdmissionRequest* request);
-  // Makes what that somebody has made of the object the object of the request.
+  // Converts the mutated object back and stores it in the request.
   Task<Result<void>> take_back(ShownWrite shown, const registry::AdmissionRequest* request);
 
  private:

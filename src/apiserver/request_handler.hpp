@@ -29,7 +29,7 @@ struct Context {
   RequestInfo info;
   UserPtr user;        // on whose behalf
   UserPtr real_user;   // who asks: another one only with Impersonate-User
-  std::string reason;  // why it is allowed, where somebody said so
+  std::string reason;  // the authorizer's reason for allowing it, if any
   api::ResourcePtr resource;
   FlowControl::SchemaPtr flow;  // null: it is not classified
   std::vector<std::string> warnings;

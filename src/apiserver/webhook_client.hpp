@@ -33,7 +33,7 @@ class WebhookClient {
 
   Env env_;
   registry::Registry& registry_;
-  // One for each authority and name; connections are kept. Configurations are few.
+  // One client per CA and server name, to reuse connections. There are few configurations.
   std::map<std::pair<std::string, std::string>, std::shared_ptr<http::Client>> clients_;
 };
 

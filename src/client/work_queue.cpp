@@ -55,7 +55,7 @@ struct WorkQueue::State {
   std::map<Key, TimePoint> delayed;         // earliest wish per key
   std::set<std::pair<TimePoint, Key>> due;  // the same by time
   std::map<Key, unsigned> failures;
-  bool timekeeper = false;  // somebody in get() sleeps until the first of `due`
+  bool timekeeper = false;  // a task in get() sleeps until the first of `due`
   bool shut_down = false;
 
   void add(Key key) {
@@ -123,7 +123,7 @@ void WorkQueue::add_rate_limited(api::NamespacedName key) {
 void WorkQueue::forget(const api::NamespacedName& key) { state_->failures.erase(key); }
 
 Task<std::optional<api::NamespacedName>> WorkQueue::get() {
-  const std::shared_ptr<State> state = state_;  // the queue may die while somebody waits
+  const std::shared_ptr<State> state = state_;  // the queue may be destroyed while a task waits
   for (;;) {
     state->promote_due();
     if (!state->ready.empty()) {

@@ -16,7 +16,7 @@ using Factory = std::unique_ptr<Controller> (*)(Context, const Options&);
 
 struct Known {
   std::string_view name;
-  std::string_view account;  // of kube-system; its rights: the role system:controller:ACCOUNT
+  std::string_view account;  // in kube-system; has the role system:controller:ACCOUNT
   Factory make;
 };
 

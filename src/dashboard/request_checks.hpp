@@ -7,9 +7,8 @@
 
 namespace skiff::dashboard {
 
-// Refuses requests that a page from elsewhere makes: `forbidden` with the reason. A name that
-// somebody else's DNS points at this machine shows in Host; another origin in Origin or, where a
-// browser sends none, in Sec-Fetch-Site.
+// Rejects cross-origin requests with `forbidden`. DNS rebinding is detected from Host, and other
+// origins from Origin or, if that is absent, Sec-Fetch-Site.
 Result<void> check_origin(const http::Request& request);
 
 // Whether `path` (decoded) is one of the cluster's API that the page may use: no web pages of pods,

@@ -96,7 +96,7 @@ struct Row {
   std::array<mmsghdr, kRow> heads{};
 };
 
-// Answers on their way out. What the socket has no room for is lost, as datagrams are.
+// A batch of outgoing responses. Datagrams are dropped if the socket buffer is full.
 struct Replies {
   void add(const Endpoint& to, std::string packet) {
     packets[count] = std::move(packet);

@@ -11,7 +11,7 @@
 
 namespace skiff::etcd {
 
-// The keys under the prefix. `newest` and `objects` are neighbours in etcd's order with nothing of
+// The keys under the prefix. `newest` and `objects` are adjacent in etcd's order with nothing of
 // skiff's between them, so that one watch sees those two and not the others.
 class Keys {
  public:
@@ -51,7 +51,7 @@ class Codec {
   Codec(std::string prefix, std::shared_ptr<const store::Sealer> sealer)
       : keys(prefix), sealer_(std::move(sealer)) {}
 
-  // The envelope of an Op without its history: value, slot, attributes, author; sealed.
+  // The envelope of an Op without its history: value, slot, attributes, author; encrypted.
   Envelope envelope(const store::Op& op) const;
   // The record of an object's key. Errors name the key.
   Result<store::Record> record(const KeyValue& kv);
@@ -78,7 +78,7 @@ class Folder {
   explicit Folder(Codec& codec) : codec_(codec) {}
   struct Folded {
     std::vector<store::Record> records;
-    Revision foreign = 0;  // somebody else changed objects at this revision; the rest is not told
+    Revision foreign = 0;  // revision of a foreign write to objects; later events are omitted
   };
   // All whole revisions up to the end of `answer`.
   Result<Folded> feed(const WatchAnswer& answer);

@@ -100,7 +100,7 @@ bool says_full(const Error& error);
 // A member that holds a 64-bit number, as string or number; absent: 0. invalid otherwise.
 Result<std::int64_t> read_int(const api::Value& object, std::string_view name);
 
-// parse_json with this room's limits.
+// parse_json with this module's limits.
 Result<api::Value> parse_answer(std::string_view text);
 
 }  // namespace skiff::etcd

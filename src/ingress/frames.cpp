@@ -14,7 +14,7 @@ constexpr std::size_t kPart = 64 * 1024;
 
 Error gone() { return {Code::unavailable, "the other process is gone"}; }
 
-// Room for one descriptor beside the bytes.
+// Control message space for one file descriptor.
 union Control {
   cmsghdr header;
   char bytes[CMSG_SPACE(sizeof(int))];

@@ -19,7 +19,7 @@ constexpr Duration kRetry = 1s;
 constexpr Duration kLogLook = 60s;
 constexpr off_t kLogSize = 64 * 1024 * 1024;
 
-// The file for the access log, an old one having made room where it was full; -1 without one.
+// Opens the access log, rotating it first if it is full. Returns -1 if there is none.
 int open_log(const std::string& path) {
   std::error_code ignored;
   std::filesystem::create_directories(std::filesystem::path(path).parent_path(), ignored);
@@ -143,7 +143,7 @@ struct Ingress::State {
     for (;;) {
       co_await env.clock->sleep_for(kLogLook);
       struct stat state {};
-      // One that somebody moved away begins anew, too.
+      // Also reopen the log if it was moved away.
       const bool there = ::stat(options.log_file.c_str(), &state) == 0;
       if (!process || (there && state.st_size <= kLogSize)) continue;
       log_old = true;

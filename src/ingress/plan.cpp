@@ -28,7 +28,7 @@ const std::string* port_name(const Value& service, const std::string& wanted) {
 
 std::vector<Share> shares_of(const Value& backend, const std::string& ns) {
   const Value& service = backend["service"];
-  if (service.is_null()) return {};  // a resource of somebody's own: nothing here can serve it
+  if (service.is_null()) return {};  // resource backends are not supported
   const Value& port = service["port"];
   const std::int64_t number = port["number"].as_int();
   const PoolSource pool{{ns, service["name"].as_string()},

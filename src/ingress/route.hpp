@@ -32,7 +32,7 @@ struct Share {
   bool operator==(const Share&) const = default;
 };
 
-// Somebody who is sent a copy of `part` in `whole` requests; the answers are of no interest.
+// A backend that gets a copy of `part` out of every `whole` requests. Its responses are ignored.
 struct Mirror {
   std::string pool;
   std::uint32_t part = 1, whole = 1;

@@ -21,7 +21,7 @@ class ChannelClient {
     int channel = 0;
     std::string bytes;
   };
-  // What came next; empty when the server has said goodbye. One reader.
+  // Returns the next data, or nullopt after the server's close frame. Only one task may read.
   Task<Result<std::optional<Piece>>> next();
   // By any number of tasks.
   Task<Result<void>> write(int channel, std::string bytes);

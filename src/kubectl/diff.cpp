@@ -13,7 +13,7 @@ constexpr std::array<std::string_view, 10> kIdentifying = {
     "type", "topologyKey", "uid",           "ip",   "host"};
 constexpr std::size_t kMostText = 120;
 
-// The text that tells `element` from its neighbours by `field`; "" when it has none.
+// Returns the value of `field` that identifies `element` in its list, or "" if it has none.
 std::string identity(const Value& element, std::string_view field) {
   const Value* v = element.find(field);
   if (v == nullptr) return "";

@@ -37,7 +37,7 @@ struct Context {
   const std::map<std::string, std::string>& allocatable;
   Ledger& ledger;
   const PressureSet& pressures;
-  Devices* devices = nullptr;  // null: no plug-ins
+  Devices* devices = nullptr;  // null: no device plugins
   ResourceClaims* claims = nullptr;
 
   EnvironmentSources sources(const std::string& pod_ip, const std::string& second_pod_ip) const {

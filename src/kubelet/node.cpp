@@ -176,7 +176,7 @@ Value NodeReporter::conditions(const Value& before) const {
 
 void NodeReporter::add_extras(const Value& before, Value& status) {
   const Extras extras = read_extras_ ? read_extras_() : Extras();
-  // Devices of a former life are nobody's until their plug-in is back.
+  // Devices from an earlier run are unavailable until their plugin registers again.
   for (const auto& [key, amount] : before["capacity"].members()) {
     const std::string name(key);
     const bool extended = name.find('/') != std::string::npos;

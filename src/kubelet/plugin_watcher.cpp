@@ -100,7 +100,7 @@ Task<void> Plugins::run() {
   const bool watched = notices.watch({directory_});
   for (;;) {
     const TimePoint next = co_await reconcile();
-    // Directories below are not watched: somebody looks there now and then.
+    // Subdirectories are not watched, so poll periodically.
     const Duration most = watched ? Duration(1min) : kRetry;
     const Duration limit = std::clamp<Duration>(next - env_.clock->now(), Duration::zero(), most);
     co_await notices.changed(limit);

@@ -20,7 +20,7 @@ struct Plugin {
 class Plugins {
  public:
   struct Handler {
-    std::function<Task<Result<void>>(Plugin plugin)> added;  // an Error is told to the plug-in
+    std::function<Task<Result<void>>(Plugin plugin)> added;  // errors go to the plugin
     std::function<Task<void>(Plugin plugin)> removed;
   };
   // `handlers` by Plugin::type.
@@ -32,7 +32,7 @@ class Plugins {
 
  private:
   struct Known {
-    std::string identity;  // of the socket: a plug-in that starts again makes another
+    std::string identity;  // identifies the socket, which a restarted plugin recreates
     Plugin plugin;
     bool registered = false;
     TimePoint again{};  // when to try once more, if it is not registered

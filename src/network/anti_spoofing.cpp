@@ -92,7 +92,8 @@ void write_skeleton(nft::Batch& batch) {
   write_check(batch, ip);
   write_check(batch, arp);
   write_neighbours(batch, ip6);
-  // Neighbours also speak from link-local addresses, which lead nowhere else, and from none.
+  // Neighbor discovery also uses link-local addresses, which are not routed, and the unspecified
+  // address.
   for (const auto& [first, mask] :
        {std::pair{Bytes{0xfe, 0x80}, Bytes{0xff, 0xc0}}, std::pair{Bytes(16), Bytes(16, 0xff)}}) {
     Rule local;

@@ -16,7 +16,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::size_t kAtOnce = 4;  // plug-ins that run
+constexpr std::size_t kAtOnce = 4;  // concurrent plugin processes
 constexpr Duration kLookAgain = 250ms, kCniRetryDelay = 5s;
 
 // Sorted; none when there is no such directory.
@@ -42,7 +42,7 @@ Result<Value> load_config(const std::string& directory) {
   return none;
 }
 
-// The plug-ins of one sandbox. Blocking.
+// The plugin chain of one sandbox. Blocks.
 class Chain {
  public:
   Chain(const CniOptions& options, std::string id)
@@ -82,7 +82,7 @@ class Chain {
     Result<void> outcome;
     for (auto plugin = plugins.rbegin(); plugin != plugins.rend(); ++plugin) {
       const auto done = call("DEL", *plugin, previous);
-      // A plug-in that was uninstalled would otherwise keep its pods from ever ending.
+      // Otherwise an uninstalled plugin would block pod termination forever.
       if (!done && done.error().code != Code::not_found) outcome = done.error();
     }
     if (outcome && ::unlink(file_.c_str()) != 0) return errno_error(errno, file_);
@@ -208,7 +208,7 @@ bool CniNetwork::ready() const noexcept { return state_->trouble.empty(); }
 
 std::string CniNetwork::why_not_ready() const { return state_->trouble; }
 
-// By looking again, because there may be no directory to watch before a plug-in is installed.
+// Polls, because the directory may not exist until a plugin is installed.
 Task<Result<void>> CniNetwork::wait_ready() {
   while (!ready()) {
     co_await state_->env.clock->sleep_for(kLookAgain);

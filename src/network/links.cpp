@@ -140,8 +140,7 @@ Result<void> forward_v4(const std::string& bridge) {
   return netlink::write_sysctl("net/ipv4/conf/" + bridge + "/send_redirects", "0");
 }
 
-// IPv6 has no switch for redirects; a bridge's neighbours see none, as pods know their gateway
-// alone.
+// IPv6 has no sysctl for sending redirects. Pods get none, because they know only their gateway.
 Result<void> forward_v6(netlink::Route& route) {
   // Machines that forward stop listening to routers, and would lose the default route they have
   // from one: 2 says "all the same".

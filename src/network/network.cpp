@@ -50,7 +50,7 @@ struct Network::State {
     return nullptr;
   }
 
-  // False when somebody has one of them already.
+  // Returns false if any of them is already allocated.
   bool hold(const std::vector<IpAddress>& addresses) {
     bool fresh = true;
     for (const IpAddress& a : addresses) {

@@ -223,7 +223,8 @@ RouteWork plan_wireguard_routes(const netlink::Ranges& cluster, int link, const 
   std::vector<RouteEntry> wanted;
   for (const Prefix& range : cluster.list) {
     const Prefix* own = here.ranges.of(range.address.v6);
-    if (own != nullptr && own->length <= range.length) continue;  // there is room for no other node
+    // Leaves no addresses for other nodes.
+    if (own != nullptr && own->length <= range.length) continue;
     RouteEntry route;
     route.destination = netlink::network_of(range);
     route.interface = link;

@@ -52,7 +52,7 @@ struct Here {
   netlink::Ranges ranges;
 };
 
-// A range that somebody else routes is left to them.
+// CIDRs that have a foreign route are left alone.
 RouteWork plan_routes(std::span<const Peer> peers, const Surroundings& now, const Here& here);
 
 inline constexpr std::uint16_t kWireGuardPort = 51820;

@@ -33,7 +33,7 @@ Result<Surroundings> look_around(netlink::Route& route) {
   return now;
 }
 
-// Room for what the tunnel puts around each packet: IP, UDP, VXLAN and Ethernet headers.
+// Subtracts the encapsulation overhead: IP, UDP, VXLAN and Ethernet headers.
 std::uint32_t tunnel_mtu(netlink::Route& route, const std::vector<Peer>& peers) {
   constexpr std::uint32_t kAroundV4 = 50, kAroundV6 = 70;
   const bool v6 = std::ranges::any_of(peers, [](const Peer& p) {

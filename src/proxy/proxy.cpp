@@ -304,7 +304,7 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool whole, bool v6) {
   }
   ++statistics.failures;
   if (failures != nullptr) failures->add();
-  // Somebody else emptied the table: a rebuild follows at once, and mends it.
+  // Another program flushed the table. An immediate rebuild repairs it.
   const auto level = whole ? log::Level::error : log::Level::warn;
   if (trouble != done.error().message && log::enabled(level)) {
     log::write(level, "proxy", "could not change the service table", {{"error", done.error()}});
@@ -362,8 +362,8 @@ Task<void> Proxy::State::follow() {
       first_failure = true;
       continue;
     }
-    // A refused change means the table is not what it was thought to be (somebody flushed it):
-    // rebuilding helps at once. Only when that is refused too, wait.
+    // A rejected change means that the table was modified externally (flushed), so rebuild
+    // immediately. Back off only if the rebuild fails too.
     if (std::exchange(first_failure, false)) continue;
     working = false;
     idle.notify_all();

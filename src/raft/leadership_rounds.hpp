@@ -26,7 +26,8 @@ class LeadershipRounds {
   bool begin(TimePoint now, std::set<Id> voters);
   // A voter says that it knows of no later leader. True when that made the majority.
   bool confirm(std::uint64_t round, Id voter, std::size_t voters);
-  // Something got lost: true for a round that is still open after `patience`, which is over now.
+  // Abandons a round that is still open after `patience`, as when a message was lost. Returns true
+  // if it did.
   bool give_up(TimePoint now, Duration patience);
   // It does not lead any more, or stops.
   void fail_all(const Error& why);

@@ -47,7 +47,7 @@ class OwnAppends {
   Ticket add(Span span, std::size_t bytes);
   std::size_t bytes() const { return bytes_; }  // not applied yet
 
-  // The append that entry `index` is of, if somebody waits for it.
+  // Returns the pending append that contains entry `index`, if a task waits for it.
   std::optional<Span> waiting_for(Index index) const;
   // It is applied: whoever waits publishes it.
   void succeed(Span span);

@@ -118,7 +118,7 @@ void RaftLogImpl::start_flush() {
 Task<void> RaftLogImpl::flush_when_due() {
   while (!transfers_.installing() && inner_.due()) {
     const auto flushed = co_await inner_.flush();
-    // Whoever cannot write waits for room on the disk: entries are kept meanwhile.
+    // After a failed write, wait for disk space. The entries are retained meanwhile.
     if (!flushed) co_await env_.clock->sleep_for(kRetryInner);
   }
   flushing_ = false;

@@ -50,7 +50,7 @@ Task<Result<void>> RaftLogImpl::remove(Id id) {
 Task<Result<void>> RaftLogImpl::change(Verb verb, Server server) {
   if (decider() == Decider::here && verb == Verb::remove && server.id == options_.id &&
       core_.voters() > 1) {
-    // Somebody else is to see to it.
+    // Let the next leader perform the change.
     SKIFF_CO_CHECK(co_await hand_over(0));
   }
   if (decider() == Decider::here) co_return co_await change_here(verb, std::move(server));

@@ -9,13 +9,14 @@
 
 namespace skiff::raft {
 
-// Version, checksum, records. Values of keys that `sealer` covers are sealed.
+// Version, checksum, records. Values of keys that `sealer` covers are encrypted.
 std::string encode_records(std::span<const store::Record> records, const store::Sealer* sealer);
 // internal: damaged. The sealer's own error when no key opens a value.
 Result<std::vector<store::Record>> decode_records(std::string_view bytes,
                                                   const store::Sealer* sealer);
 
-// Not sealed: the leader writes its revision into values, and TLS protects them on the way.
+// Not encrypted here: the leader writes the revision into the values, and TLS protects them in
+// transit.
 void put_ops(std::string& out, const std::vector<store::Op>& ops);
 Result<std::vector<store::Op>> get_ops(WireReader& in);
 

@@ -20,7 +20,7 @@ class Requests {
   };
 
  public:
-  // One question, for as long as somebody waits for its answer.
+  // One outgoing request, alive while a task waits for its response.
   class Question {
    public:
     Question(Requests& requests, std::uint64_t number, std::shared_ptr<Request> request)

@@ -64,7 +64,7 @@ struct Core {
   std::vector<ItemPtr> all(std::string_view group, std::string_view plural,
                            std::string_view ns) const;
   std::string now() const { return format_time(env.clock->wall()); }
-  // Whether an admission plug-in takes part.
+  // Returns true if an admission plugin is enabled.
   bool has(Plugin plugin) const { return options.admission->has(plugin); }
 };
 

@@ -57,7 +57,7 @@ void adopt_events(Core& core, Duration at_least = Duration::zero()) {
   }
 }
 
-// As soon as there is somebody who decides.
+// Writes the bootstrap objects as soon as the store accepts writes.
 Task<void> write_bootstrap_later(Core* core) {
   constexpr Duration kRetry = 1s;
   for (;;) {

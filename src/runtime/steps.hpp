@@ -67,14 +67,14 @@ enum BindFlags : std::uint64_t {
   bind_private = 8,
   bind_slave = 16,
   bind_shared = 32,
-  bind_no_symlinks = 64,  // the source is a canonical path: a symlink in it means somebody moved it
+  bind_no_symlinks = 64,  // the source is canonical, so a symlink means that it was replaced
   bind_optional = 128,    // nothing happens when the source is missing
   bind_nosuid = 256,
   bind_nodev = 512,
   bind_noexec = 1024,
 };
 
-// What a step is called in an error message: "mounting", "joining the control group".
+// Returns a step's name for error messages, such as "mounting".
 std::string_view describe(Step step) noexcept;
 
 class StepWriter {

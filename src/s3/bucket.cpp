@@ -227,7 +227,7 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
     problem = list.error();
   }
   end.method = http::Method::delete_;
-  // Parts that were sent cost money until somebody says that they are not wanted.
+  // Uploaded parts are billed until the multipart upload is aborted.
   co_await perform(std::move(end));
   co_return problem;
 }

@@ -38,7 +38,7 @@ class Cycle {
   // before anything but filter() is asked.
   void add(NodeInfo& node, const PodInfoPtr& other);
   void remove(NodeInfo& node, const PodInfo& other);
-  // Asks every filter anew. Room that is promised to pods of no less priority counts as taken.
+  // Reruns every filter. Nominated pods of equal or higher priority count as present.
   Verdict filter(NodeInfo& node);
   // Where to keep who would have to leave `node`, until it changes. Null when more than that node
   // and the template decide it.

@@ -32,7 +32,7 @@ class Extender {
   };
   // All of them when it does not filter, or does not answer and may be ignored.
   Task<Result<Filtered>> filter(PodInfoPtr pod, std::vector<Candidate> nodes);
-  // Node -> points, of the same scale as the plug-ins' scores; none when it does not answer.
+  // Returns scores by node, on the same scale as plugin scores; empty if the extender fails.
   Task<std::map<std::string, std::int64_t>> prioritize(PodInfoPtr pod,
                                                        std::vector<Candidate> nodes);
   // Those of the ways that it agrees to, each with the victims that it wants there. All of them

@@ -14,7 +14,7 @@ namespace skiff::scheduler {
 
 class Storage;  // storage.hpp
 
-// Ways to make room for a pod: a node, and the UIDs of the pods that would have to leave it.
+// Preemption candidates: the victims' UIDs by node.
 using VictimsByNode = std::map<std::string, std::vector<std::string>>;
 
 struct Placement {
@@ -24,7 +24,7 @@ struct Placement {
   std::vector<NodeInfo*> crowded;
   // What may let it fit: one of these has to happen first.
   Changes helped_by = change::any;
-  // Set when extenders were asked: room is made in one of these ways, or not at all.
+  // Set if extenders were called. Preemption is then limited to these candidates.
   std::optional<VictimsByNode> agreed = {};
 };
 
@@ -38,8 +38,8 @@ class Framework {
  public:
   // The default profile without a say of volumes, unless `storage` knows them; it outlives this.
   explicit Framework(const Storage* storage = nullptr);
-  // bad_request when the profile names a plug-in that is neither built in nor in `more`, or
-  // configures one wrongly.
+  // Fails with bad_request if the profile misconfigures a plugin or names one that is neither built
+  // in nor in `more`.
   static Result<Framework> make(const Profile& profile, const Storage* storage,
                                 const std::map<std::string, PluginFactory>& more);
 
@@ -47,7 +47,7 @@ class Framework {
   // snapshot as it was.
   Placement place(const PodInfo& pod, const Snapshot& snapshot, std::uint64_t tie_breaker) const;
 
-  // Every node, with what each plug-in says about it.
+  // Returns each plugin's result for every node.
   std::vector<NodeReport> explain(const PodInfo& pod, const Snapshot& snapshot) const;
 
   // Why the pod must not be looked at yet; "" when it may.

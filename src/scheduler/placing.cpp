@@ -116,7 +116,7 @@ bool Scheduler::Impl::tell_claims(const PodInfoPtr& pod, const std::string& node
   return true;
 }
 
-// Has less important pods make room. Where, or "" with the reason appended to `message`.
+// Preempts lower-priority pods. Returns the node, or "" with the reason appended to `message`.
 std::string Scheduler::Impl::preempt(Lane& lane, const PodInfoPtr& pod, const Placement& placement,
                                      std::string& message, Batch& batch) {
   if (const auto node = lane.framework.remedy(*pod, snapshot_)) {

@@ -100,7 +100,8 @@ class Trial {
   }
 
  private:
-  // Puts back whoever leaves enough room; the others become victims. How many did.
+  // Reprieves each pod that still lets the preemptor fit. The others become victims; returns how
+  // many.
   std::int64_t let_stay(const std::vector<PodInfoPtr>& pods, std::vector<PodInfoPtr>& victims) {
     std::int64_t gone = 0;
     for (const PodInfoPtr& pod : pods) {
@@ -115,7 +116,7 @@ class Trial {
 
   Cycle& cycle_;
   NodeInfo& node_;
-  std::vector<PodInfoPtr> leaving_;  // they go anyway: their room is free soon, at no cost
+  std::vector<PodInfoPtr> leaving_;  // already terminating, so their resources are freed at no cost
   std::vector<PodInfoPtr> staying_;
 };
 

@@ -28,9 +28,9 @@ struct Preemption {
   std::string message;  // why there is no node
 };
 
-// Finds the node where making room for `pod` costs least: the fewest budgets broken, then the least
-// important pods, then the fewest. `crowded`: nodes it might fit on if others went away. Leaves the
-// snapshot as it was.
+// Finds the best node for preemption: fewest PDB violations, then lowest victim priority, then
+// fewest victims. `crowded` lists the nodes where removing pods might help. Leaves the snapshot
+// unchanged.
 Preemption make_room(Cycle& cycle, const std::vector<NodeInfo*>& crowded, const Budgets& budgets,
                      std::uint64_t tie_breaker);
 

@@ -234,7 +234,7 @@ Task<void> Scheduler::Impl::run() {
         co_await yield();
         turn_began = env_.clock->now();
       }
-      if (!queue_.holds(pod->uid)) continue;  // deleted, or bound by somebody else, meanwhile
+      if (!queue_.holds(pod->uid)) continue;  // deleted or bound concurrently
       Lane* lane = lane_of(pod->scheduler_name);
       if (!asks_extenders(*pod)) {
         const TimePoint start = env_.clock->now();

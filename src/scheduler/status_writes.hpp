@@ -9,13 +9,13 @@ namespace skiff::scheduler {
 
 client::Write binding(const PodInfo& pod, const std::string& node);
 
-// That the pod fits nowhere, and the node where room is being made for it ("" for none).
+// Marks the pod unschedulable and sets its nominated node ("" for none).
 client::Write unschedulable(const PodInfo& pod, const std::string& message,
                             const std::string& nominated_node, WallTime now);
 // Whether its status says so already.
 bool said_unschedulable(const PodInfo& pod, const std::string& message,
                         const std::string& nominated_node);
-// Takes back that room is being made for it.
+// Clears the pod's nominated node.
 client::Write no_nomination(const PodInfo& pod);
 
 // A pod that has to go for a more important one: first the reason, then the deletion.

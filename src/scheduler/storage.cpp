@@ -136,7 +136,7 @@ std::string_view Storage::obstacle(const api::Object& claim, const NodeInfo& nod
   return has_room(claim, *storage_class, node) ? "" : "node(s) did not have enough free storage";
 }
 
-// Only drivers that say so report their room ("Storage Capacity").
+// Only drivers that opt in report their capacity ("Storage Capacity").
 bool Storage::has_room(const api::Object& claim, const api::Object& storage_class,
                        const NodeInfo& node) const {
   const ObjectPtr driver = drivers_.get("", storage_class["provisioner"].as_string());

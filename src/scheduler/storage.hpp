@@ -47,7 +47,7 @@ class Storage {
   std::vector<std::pair<std::string, std::int64_t>> volume_limits(const std::string& node) const;
 
  private:
-  // Whether the driver that makes volumes of this class has room for the claim's near the node.
+  // Returns true if the class's driver has capacity for the PVC in the node's topology.
   bool has_room(const api::Object& claim, const api::Object& storage_class,
                 const NodeInfo& node) const;
 

@@ -94,7 +94,7 @@ void Index::remove(std::string_view key) {
   shrink(at.leaf);
 }
 
-// Keeps leaves at least a quarter full where a neighbour has room.
+// Keeps leaves at least a quarter full if an adjacent leaf has space.
 void Index::shrink(std::size_t number) {
   const auto at = leaves_.begin() + static_cast<std::ptrdiff_t>(number);
   if (at->slots.empty()) {

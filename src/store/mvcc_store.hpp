@@ -67,7 +67,8 @@ class MvccStore final : public Store {
   Task<Result<void>> close() override;
 
  private:
-  // What a shared log calls. Apart, because both doors have a decider_changed().
+  // Callbacks from a shared log. A separate class, because both interfaces have a
+  // decider_changed().
   class FromLog final : public LogUser {
    public:
     explicit FromLog(MvccStore& store) : store_(store) {}

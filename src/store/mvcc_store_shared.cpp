@@ -51,7 +51,7 @@ void MvccStore::release_held() {
   settled_signal_.notify_all();
 }
 
-// What is on its way was checked against a state that somebody else goes on from now.
+// In-flight writes were checked against a state that another leader now continues from.
 void MvccStore::give_up() {
   pending_.clear();
   if (const auto batch = std::exchange(gathering_, nullptr)) {

@@ -21,7 +21,7 @@ class Mixer {
     }
     if (!t.empty()) word(load(t.data(), t.size()));
   }
-  // Four chains at once, so that the processor need not wait for each multiplication.
+  // Four chains at once, so that the CPU need not wait for each multiplication.
   void long_text(std::string_view t) {
     std::uint64_t lane[4] = {1, 2, 3, 4};
     word(t.size());

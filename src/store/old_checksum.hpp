@@ -11,7 +11,7 @@ namespace skiff::store {
 
 // Of a record of format 1, which knew neither time nor author.
 std::uint64_t old_checksum(const Item& item, Revision previous, unsigned flags);
-// Of formats 2 and 3. `value` as it stands in the file (perhaps sealed); `time` in microseconds.
+// For formats 2 and 3. `value` is as stored (possibly encrypted); `time` is in microseconds.
 std::uint64_t old_checksum(const Item& item, std::string_view value, Revision previous,
                            unsigned flags, std::int64_t time, std::string_view author);
 // Of bytes; `seed` says what place they have.

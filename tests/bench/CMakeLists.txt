@@ -1,4 +1,4 @@
-# Programs that print figures; tests/bench/run calls them. Build them with the release flags.
+# Benchmarks, run by tests/bench/run. Build them with the release flags.
 add_executable(bench_store store_bench.cpp compaction_pause.cpp timed_vfs.cpp etcd_load.cpp)
 target_link_libraries(bench_store PRIVATE skiff_store)
 target_include_directories(bench_store PRIVATE ${CMAKE_SOURCE_DIR}/src/store)

@@ -1,5 +1,5 @@
-// Documents: how fast they are parsed, written, copied and patched, on one core. RapidJSON's DOM is
-// measured beside them for scale.
+// Benchmarks parsing, encoding, copying and patching documents on one core, with RapidJSON's DOM as
+// a baseline.
 #include <rapidjson/document.h>
 #include <rapidjson/stringbuffer.h>
 #include <rapidjson/writer.h>

@@ -1,4 +1,4 @@
-// What the parts of bench_store share: a loop that waits for one task, time, records.
+// Shared helpers of bench_store: a loop that runs one task, timing, and records.
 #pragma once
 
 #include <cstdio>

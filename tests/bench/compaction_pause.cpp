@@ -22,7 +22,7 @@ double ms_between(TimePoint begin, TimePoint end) {
   return std::chrono::duration<double, std::milli>(end - begin).count();
 }
 
-// A thread's time on a processor so far, and ready without one (ms; proc_pid_schedstat).
+// A thread's total CPU time and run queue wait (ms; proc_pid_schedstat).
 struct Turns {
   double ran = 0;
   double queued = 0;
@@ -58,7 +58,7 @@ struct Wait {
   double sync = 0;    // for its own sync,
   double beside = 0;  // during which the log's other thread was at the disk,
   double more = 0;    // KB, and which found this much that is not of the append
-  double others = 0;  // for a processor that another program had
+  double others = 0;  // waiting for a CPU used by another program
 
   double all() const { return ms_between(begin, end); }
   // What of the sync may be the log's doing: a disk writes 100 KB a millisecond or more.
@@ -68,8 +68,9 @@ struct Wait {
   double own() const { return all() - std::max(sync - busy_sync(), others); }
 };
 
-// Of `all` ms: queued for longer than the log's own threads ran, so somebody else did. A wait in a
-// queue is counted when it ends and may have begun before; but while the two ran they did not wait.
+// Returns how much of `all` ms is due to other programs: run queue wait beyond the run time of the
+// log's own threads. A wait is counted when it ends and may have begun earlier, but the two threads
+// did not wait while running.
 double others_between(const AllTurns& a, const AllTurns& b, double all) {
   const Turns loop = b.loop - a.loop;
   const Turns writer = b.writer - a.writer;

@@ -1,4 +1,4 @@
-// How long a writer waits while superseded versions are dropped beside it, and for what.
+// Measures how long compaction delays a concurrent writer, and why.
 #pragma once
 
 #include <string>

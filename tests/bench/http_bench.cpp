@@ -1,5 +1,5 @@
-// What the HTTP server costs: small HTTPS requests over kept connections, the fan-out of one event
-// to many watchers, the memory of an idle watcher. Server and client are processes of their own,
+// Benchmarks the HTTP server: small HTTPS requests over keep-alive connections, the fan-out of one
+// event to many watchers, the memory of an idle watcher. Server and client are separate processes,
 // which share this machine's cores.
 //   bench_http [CONNECTIONS [SECONDS [WATCHERS]]]    (64, 5, 2000)
 #include <openssl/evp.h>

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""A node's network beside its peers: pods against a bare veth, Ingresses against haproxy, DNS against dnsmasq. Clients share the
-machine's processors with what they measure."""
+"""Network benchmarks: pods against a bare veth, Ingress against haproxy, DNS against dnsmasq. The
+clients share CPUs with the system under test."""
 import json
 import pathlib
 import re

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What a node does for its users, measured from outside: exec, pods until they are Ready, an agent's memory, logs, port-forward."""
+"""Black-box node benchmarks: exec, pod startup, agent memory, logs and port-forward."""
 import base64
 import json
 import os

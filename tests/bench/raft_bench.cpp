@@ -1,8 +1,7 @@
-// Durable puts through three servers on this machine: skiff's over loopback TLS with an fsync each,
-// beside three members of etcd (Debian's etcd-server) on the same disk.
-// Then a fourth server joins while the writers go on.
-//   bench_raft [DIRECTORY [SECONDS [WRITERS [OBJECTS]]]]    (the temporary directory, 5, 64,
-//   200000)
+// Benchmarks durable puts on three local skiff servers (loopback TLS, one fsync each) against three
+// etcd members (Debian's etcd-server) on the same disk. A fourth server then joins under load.
+//   bench_raft [DIRECTORY [SECONDS [WRITERS [OBJECTS]]]]
+// Defaults: the temporary directory, 5, 64, 200000.
 #include <signal.h>
 #include <sys/wait.h>
 #include <unistd.h>

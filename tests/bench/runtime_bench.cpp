@@ -1,5 +1,5 @@
-// From "create this container" to "it has ended", for /bin/busybox true: skiff's executor against
-// `crun run` on the same bundle, turn by turn in the same run. Also what a shim occupies.
+// Benchmarks create-to-exit time of /bin/busybox true, alternating between skiff's executor and
+// `crun run` on the same bundle. Also measures a shim's memory.
 #include <fcntl.h>
 #include <sched.h>
 #include <spawn.h>
@@ -94,7 +94,7 @@ Task<Result<void>> run_once(Bench* b, std::string pod) {
   co_return co_await b->runtime->remove_container(id);
 }
 
-// The bundle that skiff made, with the image as a plain root and a control group of crun's own.
+// The bundle that skiff made, with the image as a plain root and a cgroup of crun's own.
 void prepare_crun(Bench* b, const std::string& bundle) {
   auto config = api::parse_json(read_file(bundle + "/config.json"));
   config->member("linux").set("cgroupsPath", "/" + b->cgroup + "/crun");

@@ -1,7 +1,7 @@
-// How the control plane's work grows with the cluster: nodes that register, a Deployment whose pods
-// are made, placed, started and counted, and all nodes falling silent at once. API, controllers and
-// scheduler are the real ones, in one process with simulated nodes. Processor time is what counts:
-// other programs disturb it less than the clock.
+// Control plane scalability: nodes that register, a Deployment whose pods are created, scheduled,
+// started and counted, and all nodes becoming unreachable at once. API, controllers and scheduler
+// are the real ones, in one process with simulated nodes. It measures CPU time, which other
+// programs disturb less than wall time.
 //
 //   bench_scale [--svg FILE] [--quick]
 //   bench_scale NODES PODS              one size, plain pods
@@ -90,10 +90,10 @@ Task<void> ask(app::Cluster* cluster, Duration* longest) {
 }
 
 struct Measured {
-  double node_us = 0;  // of processor time to register one
+  double node_us = 0;  // CPU time to register one node
   double pod_us = 0;   // until one runs and is counted
   double pods_a_second = 0;
-  double silence_s = 0;   // of processor time, until every node and pod is known to be unreachable
+  double silence_s = 0;   // CPU time until all nodes and pods are marked unreachable
   double longest_ms = 0;  // that an answer took meanwhile
 };
 

@@ -1,6 +1,5 @@
-// The scheduler alone: pods that wait when it starts, until all have a node. The API is the real
-// one, in memory; no kubelet and no controller takes part. Upstream's scheduler_perf measures the
-// same.
+// Benchmarks the time to schedule a backlog of pending pods. The API is the real one, in memory; no
+// kubelet and no controller takes part. Upstream's scheduler_perf measures the same.
 //
 //   bench_scheduler [NODES [PODS]]     default: 5000 nodes, 10000 pods
 #include <fmt/format.h>
@@ -83,7 +82,7 @@ class Cluster {
     env_.blocking = &blocking_;
   }
 
-  // Seconds of the clock and of the processor.
+  // Returns wall and CPU seconds.
   std::pair<double, double> run(const Load& load, std::int64_t nodes, std::int64_t pods) {
     return loop_.run(play(&load, nodes, pods));
   }

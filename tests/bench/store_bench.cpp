@@ -1,4 +1,4 @@
-// What the store costs: durable commits against a bare fsync loop and against etcd in the same
+// Benchmarks the store: durable commits against a bare fsync loop and against etcd in the same
 // directory, compaction, restart, an idle hour, large ranges, watch fan-out, memory.
 //   bench_store [DIRECTORY [OBJECTS [PART]]]    (the temporary directory, 1000000, all of it;
 //   parts: commits, etcd alone, idle, restart, past, compact, fanout, memory)

@@ -1,4 +1,4 @@
-// The system's files with a note of how long each call into them took, for any number of threads.
+// A thread-safe SQLite VFS that records the duration of each call.
 #pragma once
 
 #include <sqlite3.h>

@@ -1,4 +1,4 @@
-// What watching costs inside the store: events to many watchers, memory of idle ones, and what a
+// Benchmarks watches in the store: events to many watchers, memory of idle ones, and what a
 // thousand writers on one append cost in time and allocations.
 //   bench_watch
 #include <malloc.h>

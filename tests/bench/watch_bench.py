@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Watches over HTTPS, measured from outside: what idle ones cost, and how fast one write reaches a thousand."""
+"""Benchmarks watches over HTTPS: the cost of idle ones, and fan-out of one write to a thousand."""
 import base64
 import http.client
 import json

@@ -1,9 +1,9 @@
-// Many watches over HTTPS from one thread: opens them, says "open", counts events until told to
-// stop.
+// A single-threaded load generator that opens many HTTPS watches and counts events.
 //   watch_load PORT CREDENTIAL PATH CONNECTIONS
-// CREDENTIAL is a bearer token, or the path of a file with a client certificate and its key (PEM).
-// Prints "open N" once every watch has its answer, then, on each line read from standard input, one
-// line: seconds since the first event, events, watches that ended. An empty line ends it.
+// CREDENTIAL is a bearer token, or the path of a PEM file with a client certificate and key. Prints
+// "open N" once all watches are established. Then, for each line of standard input, it prints the
+// seconds since the first event, the event count and the number of ended watches. An empty line
+// exits.
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <openssl/ssl.h>

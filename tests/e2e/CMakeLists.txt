@@ -1,5 +1,5 @@
-# Real clients against the release binary, one after the other: some measure time or memory, some change the machine. SKIPs
-# say why.
+# End-to-end tests: real clients against the release binary. They run serially, because some measure
+# time or memory and some modify the host. Skipped tests print the reason.
 file(GLOB scripts CONFIGURE_DEPENDS */*.py)
 list(FILTER scripts EXCLUDE REGEX "/lib/[^/]*$")
 foreach(script IN LISTS scripts)

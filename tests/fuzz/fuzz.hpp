@@ -1,4 +1,4 @@
-// What a fuzz target defines. An input that breaks a promise aborts (SKIFF_ASSERT).
+// The interface of a fuzz target. A violated invariant aborts (SKIFF_ASSERT).
 #pragma once
 
 #include <cstddef>

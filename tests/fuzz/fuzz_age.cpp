@@ -1,4 +1,4 @@
-// Files sealed by a passphrase: whatever comes in, only what was sealed comes out, and all of it.
+// Fuzzes age decryption: any input yields either an error or exactly the encrypted data.
 #include "fuzz.hpp"
 #include "skiff/pki/age.hpp"
 

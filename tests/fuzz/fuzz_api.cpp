@@ -1,5 +1,4 @@
-// Whole requests against a whole API in memory: whatever is asked, the answer is an answer, and the
-// fault is never the server's.
+// Fuzzes an in-memory API server: every request gets a valid response and never a server error.
 #include <memory>
 
 #include "fuzz.hpp"

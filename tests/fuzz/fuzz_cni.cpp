@@ -1,4 +1,4 @@
-// What CNI plug-ins are configured with, and what they answer.
+// Fuzzes CNI configurations and plugin results.
 #include "cni_documents.hpp"
 #include "fuzz.hpp"
 

@@ -1,4 +1,4 @@
-// etcd's answers and the envelopes in them: whatever they hold is an error at worst.
+// Fuzzes etcd responses and their envelopes: bad input causes an error at worst.
 #include "codec.hpp"
 #include "fuzz.hpp"
 

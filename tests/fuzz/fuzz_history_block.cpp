@@ -1,4 +1,4 @@
-// A block of superseded versions from a damaged file: read whole, or refused.
+// Fuzzes history blocks: each is either decoded completely or rejected.
 #include "fuzz.hpp"
 #include "history_block.hpp"
 #include "skiff/base/result.hpp"

@@ -1,4 +1,4 @@
-// HTTP/1.1 messages from strangers: whatever arrives, in whatever pieces, means the same.
+// Fuzzes the HTTP/1.1 parser: the result must not depend on how the input is split.
 #include <string>
 #include <vector>
 

@@ -1,5 +1,5 @@
-// HTTP/2 frames from strangers: whatever arrives, the connection comes to its end, and no request
-// is handled that is not one.
+// Fuzzes HTTP/2 frames: the connection always terminates, and no invalid request reaches the
+// handler.
 #include <sys/socket.h>
 #include <unistd.h>
 

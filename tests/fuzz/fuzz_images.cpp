@@ -1,5 +1,5 @@
-// What a registry, or the author of an image, may send: documents, references, challenges, layers
-// and whole archives.
+// Fuzzes input from registries and image authors: documents, references, challenges, layers and
+// whole archives.
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <unistd.h>

@@ -1,4 +1,4 @@
-// What strangers say of where they want to go: hosts, paths, queries.
+// Fuzzes ingress routing with untrusted hosts, paths and queries.
 #include "fuzz.hpp"
 #include "proxy/access_log.hpp"
 #include "proxy/headers.hpp"

@@ -1,4 +1,4 @@
-// What `skiff kubectl` reads from pods and users: archives, frames, templates.
+// Fuzzes what `skiff kubectl` reads from pods and users: archives, frames, templates.
 #include "channel_client.hpp"
 #include "fuzz.hpp"
 #include "output.hpp"

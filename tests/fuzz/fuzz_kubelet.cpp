@@ -1,4 +1,4 @@
-// What a node reads that others wrote: probes' answers, files in volumes, settings.
+// Fuzzes the kubelet's external input: probe responses, files in volumes and configuration.
 #include "devices/cdi.hpp"
 #include "eviction/pressure.hpp"
 #include "fuzz.hpp"

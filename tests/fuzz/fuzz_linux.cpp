@@ -1,4 +1,4 @@
-// Text from the kernel and from flags: mounts, control groups, addresses, signals; times.
+// Fuzzes parsers of kernel and flag text: mounts, cgroups, addresses, signals and times.
 #include "fuzz.hpp"
 #include "skiff/base/clock.hpp"
 #include "skiff/linux/cgroup.hpp"

@@ -1,5 +1,6 @@
-// Runs a fuzz target without libFuzzer: its seeds, then mutations of them, all from one number.
-// Stops early after three seconds, so that a slow machine or a sanitizer does not hold up the rest.
+// Runs a fuzz target without libFuzzer: its seeds, then mutations of them, derived from one random
+// seed. Stops early after three seconds, so that a slow machine or a sanitizer does not hold up the
+// rest.
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>

@@ -1,5 +1,5 @@
-// Decoding, defaulting and validation of objects of every kind. The bytes are choices, not text:
-// what they choose is mostly well formed.
+// Fuzzes decoding, defaulting and validation of every kind. The input bytes drive a generator of
+// mostly well-formed objects.
 #include <cstdio>
 
 #include "fuzz.hpp"

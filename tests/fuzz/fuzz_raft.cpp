@@ -1,4 +1,4 @@
-// What arrives from other servers, and what is read from disk: frames, posts, entries, servers.
+// Fuzzes Raft's network and disk input: frames, POST bodies, entries and membership.
 #include "frames.hpp"
 #include "fuzz.hpp"
 #include "posts.hpp"

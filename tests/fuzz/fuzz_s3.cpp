@@ -1,4 +1,4 @@
-// What an S3 server answers, and what people write about one.
+// Fuzzes S3 responses and settings.
 #include "fuzz.hpp"
 #include "refusal.hpp"
 #include "skiff/s3/settings.hpp"

@@ -1,4 +1,4 @@
-// The envelope of encryption at rest, and the file of its keys.
+// Fuzzes the envelope and key file of encryption at rest.
 #include "fuzz.hpp"
 #include "skiff/pki/seal.hpp"
 

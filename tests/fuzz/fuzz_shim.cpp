@@ -1,4 +1,4 @@
-// What crosses the shim's socket, and the files a restarted skiff reads about its pods.
+// Fuzzes the shim protocol and the pod state files read after a restart.
 #include "cri/codec.hpp"
 #include "fuzz.hpp"
 #include "protocol.hpp"

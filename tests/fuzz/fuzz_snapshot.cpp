@@ -1,4 +1,4 @@
-// A snapshot from anywhere: refused with a sentence, or read whole.
+// Fuzzes snapshot files: each is either read completely or rejected with a message.
 #include <unistd.h>
 
 #include <cstdio>

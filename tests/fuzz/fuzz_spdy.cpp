@@ -1,4 +1,4 @@
-// SPDY frames from strangers: in whatever pieces they arrive, they mean the same and stay bounded.
+// Fuzzes SPDY frames: the result does not depend on how the input is split, and stays bounded.
 #include <string>
 
 #include "fuzz.hpp"

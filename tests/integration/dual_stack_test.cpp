@@ -1,4 +1,4 @@
-// Pods, services and policies with addresses of both families, or of IPv6 alone, with real packets.
+// Tests dual-stack and IPv6-only pods, Services and NetworkPolicies with real packets.
 #include "network_cluster.hpp"
 #include "skiff/network/policies.hpp"
 

@@ -1,4 +1,4 @@
-// The log over a real etcd. No co_await stands inside a Catch2 macro: GCC 12 would do it twice.
+// Tests the log on a real etcd. Keep co_await out of Catch2 macros: GCC 12 would evaluate it twice.
 #include "etcd_fixture.hpp"
 #include "skiff/http/client.hpp"
 

@@ -15,7 +15,7 @@
 #include "skiff/runtime/images.hpp"
 #include "unit/runtime/image/fixture.hpp"
 
-// Private to the room, but a registry wants digests.
+// A private header of the module, included because the registry needs digests.
 #include "image/digest.hpp"
 
 using namespace skiff;

@@ -1,4 +1,4 @@
-// A node of the lab with its pod network, pods on it, and services.
+// A test node with a pod network, pods and Services.
 #pragma once
 
 #include <fmt/format.h>

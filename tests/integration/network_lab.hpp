@@ -1,5 +1,5 @@
-// A machine in a namespace: the test's own "node", pods as further namespaces, tiny servers and
-// clients in them. Everything is gone when the last descriptor is closed.
+// A network test fixture: one namespace as the node and more as pods, with small servers and
+// clients in them. All of it disappears when the last descriptor is closed.
 #pragma once
 
 #include <atomic>

@@ -321,7 +321,7 @@ TEST_CASE("traffic from outside, policies and source ranges", "[services]") {
   SECTION("policy Cluster masquerades") {
     CHECK(lab::ask(outside, "192.0.2.1", 30080).client == "10.42.0.1");
     CHECK(lab::ask(outside, "198.51.100.7", 80).client == "10.42.0.1");
-    // Clients outside the cluster may use cluster IPs when somebody routes them here.
+    // External clients may use cluster IPs if they have a route to the node.
     CHECK(lab::ask(outside, "10.43.0.10", 80).client == "10.42.0.1");
   }
   SECTION("source ranges guard the balancer's address") {

@@ -1,4 +1,4 @@
-// NetworkPolicies with real packets: who reaches whom, as truth tables.
+// Tests NetworkPolicies with real packets, as connectivity truth tables.
 #include "network_cluster.hpp"
 #include "skiff/network/policies.hpp"
 

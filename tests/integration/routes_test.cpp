@@ -80,7 +80,7 @@ TEST_CASE("routes lead to the pods of other nodes, and come back") {
   put("me", "10.42.0.0/24", "192.0.2.1");
   put("a", "10.42.1.0/24", "192.0.2.2");
   put("far", "10.42.2.0/24", "198.51.100.2");
-  put("b", "10.42.8.0/24", "192.0.2.3");  // somebody has seen to that one
+  put("b", "10.42.8.0/24", "192.0.2.3");  // already routed by the administrator
   const std::string both = "10.42.1.0/24>192.0.2.2 " + others;
   CHECK(become(both) == both);
   // Taken away by hand, and with the link.

@@ -1,5 +1,5 @@
-// What must hold, whatever happens. Servers and clients tell what they see; some of it is judged at
-// once, the rest when the run is over and the one true order of all versions is known.
+// The simulation's invariant checker. Servers and clients report observations; some are checked
+// immediately, and the rest after the run, when the total order of versions is known.
 #pragma once
 
 #include <map>

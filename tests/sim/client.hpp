@@ -1,4 +1,4 @@
-// Those who use the servers: writers and readers, and watchers.
+// Simulated clients: writers, readers and watchers.
 #pragma once
 
 #include <map>

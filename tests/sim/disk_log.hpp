@@ -1,4 +1,4 @@
-// A store::Log on a simulated disk, with what a crash leaves of it.
+// A store::Log on a simulated disk that models data loss in a crash.
 #pragma once
 
 #include <deque>

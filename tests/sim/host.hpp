@@ -1,5 +1,5 @@
-// What a simulated machine has: a clock that may be wrong, and a disk that may be slow, full or
-// failing. Both go on through the deaths of the processes on it.
+// A simulated machine: a clock that may be wrong, and a disk that may be slow, full or failing.
+// Both survive process crashes.
 #pragma once
 
 #include <memory>

@@ -1,4 +1,4 @@
-// Whatever goes wrong, when the seed says so.
+// The seeded fault injector.
 #pragma once
 
 #include <functional>

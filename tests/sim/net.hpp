@@ -1,5 +1,5 @@
-// The network between hosts. Datagrams (servers among themselves) are lost, repeated, delayed,
-// damaged and overtake each other; streams (clients) only arrive late, or break.
+// The simulated network. Datagrams (between servers) may be lost, duplicated, delayed, corrupted
+// and reordered; streams (clients) may only be delayed or broken.
 #pragma once
 
 #include <functional>

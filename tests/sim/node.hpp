@@ -1,4 +1,4 @@
-// A server: a process that can be killed, paused and started again, and a machine that stays.
+// A simulated server: a process that can be killed, paused and restarted on a persistent machine.
 #pragma once
 
 #include <functional>
@@ -113,7 +113,7 @@ class Node {
   void watch(int client, store::WatchOptions options, StreamPtr stream);
   void compact(store::Revision back);
 
-  bool leaving = false;  // somebody is taking it out of the cluster
+  bool leaving = false;  // being removed from the cluster
   HostClock clock;
   Disk disk;
   std::function<Node*(int)> peers;  // by host

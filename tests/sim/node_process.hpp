@@ -1,4 +1,4 @@
-// What dies with a process.
+// A simulated server's volatile state, lost when its process dies.
 #pragma once
 
 #include "node.hpp"

@@ -1,4 +1,4 @@
-// One seed's run, from an empty world to a judged one.
+// Runs and checks the simulation for one seed.
 #pragma once
 
 #include <array>

@@ -1,5 +1,5 @@
-// One simulated world: a loop, virtual time, dice and a trace, all from one seed. Nothing in it
-// knows of the real clock, so the same seed gives the same world, bit for bit.
+// The simulation environment: an event loop, virtual time, a random source and a trace. It never
+// reads the real clock, so a seed reproduces a run exactly.
 #pragma once
 
 #include <array>
@@ -101,7 +101,7 @@ class World {
   // Forgets what is due and ends every task of this world.
   void end();
 
-  // One line of the trace: goes into the hash, and is printed when somebody looks.
+  // Adds a trace line, which is always hashed and is printed on request.
   void note(std::string_view what, int host = 0, std::int64_t a = 0, std::int64_t b = 0,
             std::string_view text = {});
   std::uint64_t hash() const { return hash_; }

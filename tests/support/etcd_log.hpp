@@ -1,5 +1,5 @@
-// What tests of the log over etcd share, be it a real one or not: a loop on real time, a store's
-// stand-in that remembers, and a server's end of the log.
+// Shared fixtures for tests on a real or fake etcd: a real-time loop, a recording fake store, and
+// one server's log.
 #pragma once
 
 #include <catch2/catch_test_macros.hpp>

@@ -1,4 +1,4 @@
-// A small API server in memory, for tests of what stands on client::Client: resourceVersions and
+// A small API server in memory, for tests of code that uses client::Client: resourceVersions and
 // conflicts, generateName, uids, generations, finalizers, graceful pod deletion, the status
 // subresource, watches. No defaulting, no validation, no admission.
 #pragma once

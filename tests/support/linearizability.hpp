@@ -1,6 +1,6 @@
-// Was a history of one register linearizable? Operations have a beginning and an end; the question
-// is whether each can be given one moment between the two so that every answer is right (Herlihy
-// and Wing, 1990). The search is Wing and Gong's with Lowe's memo of states already tried.
+// A linearizability checker for one register: searches for a point between each operation's start
+// and end such that all results are correct (Herlihy and Wing, 1990). Uses Wing and Gong's
+// algorithm with Lowe's memoization.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// A loop under virtual time with everything a component is given.
+// An event loop with virtual time and a complete Env.
 #pragma once
 
 #include "skiff/base/env.hpp"

@@ -1,11 +1,12 @@
-"""A storage driver (CSI), a device plug-in and a driver of devices for claims (DRA), as others write them: gRPC's own
-library, sockets where the kubelet looks.
+"""A CSI driver, a device plugin and a DRA driver, written like third-party ones with the official
+gRPC library and the standard socket paths.
 
-  plugins.py csi ROOT NAME DIRECTORY        volumes are directories of DIRECTORY, and loop devices where blocks are asked for
+  plugins.py csi ROOT NAME DIRECTORY        volumes are subdirectories, or loop devices (block)
   plugins.py device ROOT RESOURCE ID...
-  plugins.py claims ROOT NAME CDI_FILE      each prepared claim is a CDI device that says so in its environment
+  plugins.py claims ROOT NAME CDI_FILE      each claim is a CDI device that sets a variable
 
-Each call is a line of JSON on stdout. Messages are written by field numbers: there is no generated code."""
+Each call is logged as a line of JSON on stdout. Messages are written by field numbers: there is no
+generated code."""
 import json
 import os
 import pathlib

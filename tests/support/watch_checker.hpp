@@ -1,5 +1,5 @@
-// What a watch promises, checked against what was committed: events in revision order, each once,
-// none left out, bookmarks that keep their word, and resuming that neither skips nor repeats.
+// Checks watch guarantees against the commits: events arrive in revision order and exactly once,
+// bookmarks are accurate, and resuming neither skips nor repeats.
 #pragma once
 
 #include <cstdint>

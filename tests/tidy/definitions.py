@@ -1,4 +1,5 @@
-"""No two types of one name in one namespace. The linker says nothing of them, and gives both the same destructor."""
+"""Finds types with the same name in one namespace. The linker does not report this ODR violation,
+and gives both the same destructor."""
 import collections
 import re
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""What a machine can check of the documents: links lead somewhere, flags in commands exist (docs/reference/flags.md, which
-e2e.documents keeps true), some test runs each command, and the Grafana dashboard asks for metrics that somebody counts."""
+"""Checks the documentation: links resolve, flags in commands exist (docs/reference/flags.md,
+verified by e2e.documents), a test runs each command, and the Grafana dashboard uses only exported
+metrics."""
 import json
 import pathlib
 import re

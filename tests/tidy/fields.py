@@ -1,5 +1,5 @@
-"""Names of fields that cannot be misspelt: every chain such as pod["spec"]["nodeName"] must lead through the types of
-src/api/schema. Checked where documents of the API are read and written; what else has names there is listed below."""
+"""Catches misspelled API fields: every chain such as pod["spec"]["nodeName"] must match the types
+in src/api/schema. Applies to code that handles API documents; exceptions are listed below."""
 import collections
 import re
 
@@ -11,7 +11,7 @@ OTHERS = (
     "kubelet/stats/stats.cpp",  # the kubelet's summary
     "kubelet/server/configz.cpp",  # KubeletConfiguration
     "controllers/addons/helm_",  # k3s' HelmChart
-    "kubelet/images/credential_",  # what credential plug-ins are configured with, asked and answer
+    "kubelet/images/credential_",  # credential provider configuration, requests and responses
     "kubelet/devices/cdi.cpp",  # specifications of the Container Device Interface
     "kubelet/volumes/csi_checkpoint.cpp", "kubelet/devices/device_plugins.cpp", "kubelet/devices/resource_claims_checkpoint.cpp",  # what a node writes down for its next start
     "controllers/network/gateway.",  # the Gateway API
@@ -32,7 +32,7 @@ NAMES = {
     "listeners", "certificateRefs",  # of Gateways, which nodes serve
     "none",  # a name for no value at all
     "Accept",  # an HTTP header
-    # Arguments of the scheduler's plug-ins.
+    # Arguments of the scheduler's plugins.
     "NodeResourcesFit", "addedAffinity", "bindingTimeout", "defaultConstraints", "defaultingType", "hardPodAffinityWeight",
     "ignorePreferredTermsOfExistingPods", "ignoredResourceGroups", "ignoredResources", "requestedToCapacityRatio",
     "scoringStrategy", "shape", "utilization", "score",

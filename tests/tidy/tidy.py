@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""House rules that a machine can check: includes follow the arrows of CMakeLists.txt, files and lines stay short,
-nothing outside base reads clocks or takes locks, names of API fields exist (fields.py). Prints every breach; exit code 1 if there is one."""
+"""Checks project conventions: includes follow the module dependencies in CMakeLists.txt, files and
+lines are short, only base reads clocks or takes locks, and API field names exist (fields.py).
+Prints every violation and exits with 1 if there is any."""
 import pathlib
 import re
 import sys

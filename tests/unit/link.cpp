@@ -1,2 +1,2 @@
-// An empty program: linking it with one whole room proves the room needs nothing above it.
+// An empty program. Linking it with one whole module proves that the module needs no higher layer.
 int main() { return 0; }

@@ -135,7 +135,7 @@ std::optional<std::string> track_fields(const FieldWrite& write, const Value* li
                                         std::string_view managed_fields, const Value& given,
                                         const Value& doc) {
   std::optional<Managers> managers = managers_given(write, given);
-  // An object whose list was emptied is left alone until somebody applies to it.
+  // An object whose managedFields was cleared is not tracked until the next apply.
   if (!managers && live && managed_fields.empty()) return std::nullopt;
   if (managers && managers->empty() && live) return std::string();
   const Value nothing = Value::object();

@@ -17,7 +17,7 @@ struct Manager {
   std::string subresource;
   FieldSet fields;
 
-  // Somebody who updates in two versions counts as two managers; who applies does not.
+  // Updates in two API versions count as two managers; applies do not.
   bool same_as(const Manager& other) const noexcept {
     return name == other.name && applies == other.applies && subresource == other.subresource &&
            (applies || api_version == other.api_version);

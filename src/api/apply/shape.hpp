@@ -14,12 +14,12 @@
 namespace skiff::api {
 
 struct Shape {
-  // `object`: a struct; also what a custom kind's schema calls an object. `any`: as in JSON.
+  // `object`: a struct, or an object in a CRD schema. `any`: as in JSON.
   Kind kind = Kind::any;
   bool whole = false;             // atomic
   const Field* field = nullptr;   // of a list or map that stands in a field
   const Type* type = nullptr;     // of a struct, or of the structs in a list or map
-  const Value* schema = nullptr;  // of a custom kind's values
+  const Value* schema = nullptr;  // set for custom resources
 
   static Shape of(const Type& type) {
     return {Kind::object, type.atomic, nullptr, &type, type.schema};
@@ -32,7 +32,7 @@ struct Shape {
   // What stands under `name`. Names that a struct does not know are `any`: they were stored before
   // the schema changed.
   Shape member(std::string_view name) const;
-  // Whether `name` is a field of a struct, rather than a key that somebody chose.
+  // Returns true if `name` is a struct field rather than a map key.
   bool names(std::string_view name) const;
   // Whether `name` may stand in this object at all.
   bool allows(std::string_view name) const;

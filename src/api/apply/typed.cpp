@@ -37,7 +37,7 @@ bool collect(const Value& v, const Shape& shape, FieldSet& below) {
   for (const Member& m : v.members()) {
     FieldSet parts;
     const bool leaf = collect(m.value, shape.member(m.name), parts);
-    // The keys of a map are there because somebody set them; fields of a struct always are.
+    // Map keys exist only when set explicitly; struct fields always exist.
     const bool member = leaf || !shape.names(m.name);
     if (member || !parts.empty()) below.append(field_step(m.name), member, std::move(parts));
   }
@@ -73,8 +73,8 @@ class ItemIndex {
   std::vector<std::size_t> order_;
 };
 
-// Merges two lists of items with identities. What only the live list has keeps its place between
-// its neighbours; what both have comes in the configuration's order.
+// Merges two associative lists. Items only in the live list keep their relative position; items in
+// both follow the configuration's order.
 class ListMerger {
  public:
   ListMerger(const Value& live, const Value& config, const Shape& shape)

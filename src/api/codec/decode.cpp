@@ -13,7 +13,7 @@
 namespace skiff::api {
 namespace {
 
-constexpr std::size_t kUsualFields = 64;  // structs with more (custom kinds) cost an allocation
+constexpr std::size_t kUsualFields = 64;  // larger structs (custom resources) need an allocation
 constexpr std::size_t kMaxUnknown = 100;  // reported, as upstream
 
 // Where the decoder is: a chain of stack frames, made into text only when something is wrong.

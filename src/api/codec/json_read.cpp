@@ -12,7 +12,7 @@ namespace skiff::api {
 namespace {
 
 constexpr std::size_t kLinearDuplicates = 16;
-// Room from the start for what most documents have open at a time.
+// Initial capacity, enough for the open members of most documents.
 constexpr std::size_t kUsualMembers = 16;
 constexpr std::size_t kUsualDepth = 8;
 constexpr std::size_t kUsualBytes = 16 << 10;

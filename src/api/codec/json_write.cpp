@@ -107,7 +107,7 @@ class Writer {
       raw({run, static_cast<std::size_t>(p - run)});
       if (p == end) break;
       if (static_cast<signed char>(*p) < 0) {
-        raw("\\ufffd");  // a message may quote what somebody sent
+        raw("\\ufffd");  // a message may quote client input
         ++p;
       } else {
         escape(*p++);

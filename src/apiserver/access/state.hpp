@@ -18,7 +18,7 @@ struct Access::State {
     std::unique_ptr<AccessWebhook> webhook;
   };
 
-  // Whether somebody else has a say, so that a request may have to wait.
+  // Returns true if an external service is consulted, so that a request may have to wait.
   bool asks_others() const { return !issuers.empty() || tokens || !authorities.empty(); }
   // Who a token speaks for that is none of this cluster's own. unauthorized when nobody knows.
   Task<Result<registry::UserPtr>> authenticate(std::string token);

@@ -121,7 +121,7 @@ Result<void> permit_storage(const AdmissionRequest& r) {
   return refused(r, "a node may only tell of the size of a claim, and let go of a volume");
 }
 
-// A token that is bound to nothing would outlive the pod, and the node's own rights.
+// An unbound token would outlive the pod and the node's own permissions.
 Result<void> permit_token(store::Store& store, const std::string& node, const AdmissionRequest& r) {
   const Value& bound = (*r.object)["spec"]["boundObjectRef"];
   const auto pod = store.get("/core/pods/" + r.target->ns + "/" + bound["name"].as_string());

@@ -11,8 +11,8 @@ struct FrontProxyTrust {
   std::string front_proxy_ca_pem;  // signs the certificate that this server shows to others
 };
 
-// The ConfigMap's data with this server's part in it. Each of several servers adds its own
-// authority; those that have expired go. Pure.
+// Returns the ConfigMap's data merged with this server's. Each server adds its own CA, and expired
+// CAs are removed. Pure.
 api::Value with_trust(const api::Value& data, const FrontProxyTrust& trust, WallTime now);
 
 // Keeps the ConfigMap so, whoever changes or deletes it. Runs until cancelled; idle, it waits for

@@ -34,8 +34,8 @@ class NodeAccess {
                              const registry::AdmissionRequest& request, bool of_server);
 
  private:
-  // The pods of one node and what they use ("secrets/NAMESPACE/NAME"), kept up to date from the
-  // store's own changes since somebody first asked.
+  // The pods of one node and the objects they use ("secrets/NAMESPACE/NAME"). Built on first use,
+  // then updated from the store's changes.
   struct Uses {
     std::unique_ptr<store::Watch> changes;
     std::unordered_map<std::string, std::vector<std::string>> by_pod;  // by the pod's key

@@ -103,9 +103,9 @@ class FlowControl {
     SchemaPtr schema_;
     int seats_ = 0;
   };
-  // At once, or nothing: somebody waits already, or there is no seat.
+  // Takes a seat without waiting. Returns an empty Seat if none is free or requests are queued.
   Seat try_enter(const SchemaPtr& schema, int seats);
-  // After waiting for a turn; too_many_requests when there is no room to wait, or it took too long.
+  // Waits for a seat. Fails with too_many_requests if the queue is full or the wait times out.
   Task<Result<Seat>> enter(SchemaPtr schema, std::uint64_t flow, int seats);
 
   // How many seats a list of `resource` takes: by what the last one weighed.

@@ -63,7 +63,7 @@ Task<Result<void>> Service::log_in_messages(Context* c, http::ResponseStream* lo
   auto socket = co_await http::WebSocket::accept(env_, std::move(c->request), exchange,
                                                  std::string(form.protocol));
   if (!socket) co_return socket.error();
-  // Nothing is expected of the client but its goodbye.
+  // The client is expected to send only a close frame.
   auto listen = [](http::WebSocket* from) -> Task<void> {
     char ignored[128];
     while (co_await from->read_some(ignored)) {

@@ -103,7 +103,7 @@ Task<Result<Value>> Service::token_review(Value doc) {
   std::vector<std::string> audiences = strings(doc["spec"]["audiences"]);
   auto user = authenticator_.check_token(token, audiences);
   if (!user && options_.access && options_.access->state().asks_others()) {
-    // Their tokens are for this API server; nobody knows whether they are for somebody else too.
+    // External tokens are validated only for this API server, not for other audiences.
     if (audiences.empty()) user = co_await options_.access->state().authenticate(token);
   }
   Value status = Value::object();

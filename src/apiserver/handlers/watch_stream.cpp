@@ -52,7 +52,7 @@ http::Buffers error_event(const Form& form, const Error& error) {
 
 }  // namespace
 
-// One watch on its way to one client: a pump for events and a keeper for bookmarks and the end.
+// One client's watch: one task sends events, and another handles bookmarks and termination.
 class WatchSession {
  public:
   WatchSession(const Env& env, http::Exchange& exchange, std::unique_ptr<registry::Watcher> watcher,

@@ -174,8 +174,8 @@ Value answer_schema(Dialect dialect, const api::Resource& r, const Operation& op
   return reference(dialect, gone ? kStatus : type->name);
 }
 
-// What a patch may be. kubectl looks here before it applies a change: a custom kind has no
-// strategic merge patch.
+// The supported patch types. kubectl checks them before applying, because custom resources do not
+// support strategic merge patch.
 std::vector<std::string_view> patch_types(const api::Resource& r) {
   std::vector<std::string_view> out{"application/json-patch+json", "application/merge-patch+json",
                                     "application/apply-patch+yaml"};

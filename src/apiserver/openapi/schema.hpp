@@ -22,7 +22,7 @@ api::Value definitions(Dialect dialect, const std::vector<const api::Type*>& typ
 // Every type the resources of a group-version speak.
 std::vector<const api::Type*> types_of(std::span<const api::ResourcePtr> resources);
 
-// What custom kinds among `resources` add.
+// Adds the definitions of the custom resources in `resources`.
 void add_custom_definitions(Dialect dialect, std::span<const api::ResourcePtr> resources,
                             api::Value& definitions);
 

@@ -105,7 +105,7 @@ Result<Value> timestamp(std::string_view message, bool micro) {
   return Value(micro ? format_micro_time(at) : format_time(at));
 }
 
-// What a JSON document could not hold must not get into one by another road.
+// Protobuf must not let in strings that JSON could not hold.
 Result<Value> text_value(std::string_view text) {
   if (!api::is_utf8(text)) return malformed("a string is not UTF-8");
   return Value(text);

@@ -38,8 +38,8 @@ std::string list_kind(const api::Resource& resource) {
   return std::string(resource.kind) + "List";
 }
 
-// How an object in a list begins that need not be repeated: kind and apiVersion, which encode()
-// writes first and the list says already. Custom kinds repeat them, as upstream's do.
+// The prefix to strip from list items: kind and apiVersion, which encode() writes first and the
+// list already states. Custom resources keep them, as upstream.
 std::string opening_of(const api::Resource& resource) {
   if (resource.custom) return "{";
   return R"({"kind":")" + std::string(resource.kind) + R"(","apiVersion":")" +

@@ -28,9 +28,9 @@ class AgentServers {
   const std::string& current() const noexcept { return current_; }
   const std::vector<std::string>& all() const noexcept { return all_; }
 
-  // Waits for a server of the cluster whose authority's certificate has the SHA-256 `cluster_id`,
-  // as long as it takes, and gives what it tells everybody (ask_authority). Its time counts from
-  // now on. unauthorized: one answers that is of another cluster.
+  // Waits indefinitely for a server whose CA certificate has the SHA-256 `cluster_id`, returns its
+  // public information (`ask_authority`) and adopts its time. Fails with unauthorized if a server
+  // of another cluster responds.
   Task<Result<api::Value>> first_words(std::string cluster_id);
 
   struct Callbacks {

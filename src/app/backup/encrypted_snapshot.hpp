@@ -32,7 +32,7 @@ Result<void> seal_snapshot(Random& random, const std::string& passphrase, const 
                            const std::string& snapshot, const std::string& path);
 
 struct SealedSnapshot {
-  store::SnapshotInfo info;  // `bytes` are those of the sealed file
+  store::SnapshotInfo info;  // `bytes` is the size of the encrypted file
   api::Value settings;
 };
 // Reads `path` to its end. unauthorized: another passphrase; invalid: cut, altered or something

@@ -175,8 +175,8 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
   co_return file;
 }
 
-// What somebody types, unseen. Ctrl-C is a letter like others meanwhile: as a signal it would leave
-// the terminal silent, and what was made ready on the disk.
+// Reads a passphrase without echo. Ctrl-C is read as a character, because a signal would leave echo
+// off and staged files on disk.
 Result<std::string> type_passphrase() {
   termios before{};
   if (::tcgetattr(STDIN_FILENO, &before) != 0) {

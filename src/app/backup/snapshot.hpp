@@ -16,10 +16,10 @@ struct KeeperOptions {
   std::string directory;
   Duration every{};      // 0: none are taken unless asked for
   std::size_t keep = 5;  // the newest so many; older ones go once a newer one proved whole
-  // Makes a sealed file of a snapshot and proves it whole (sealed_snapshot.hpp). Blocks. Empty:
-  // snapshots are kept as they are.
+  // Encrypts a snapshot and verifies the result (encrypted_snapshot.hpp). Blocks. If unset,
+  // snapshots are not encrypted.
   std::function<Result<void>(const std::string& snapshot, const std::string& sealed)> seal;
-  std::string owner;  // SnapshotName::owner of sealed ones
+  std::string owner;  // SnapshotName::owner of encrypted snapshots
 };
 
 // Takes a server's snapshots, one at a time, into files named by their time (snapshot_names.hpp).
@@ -60,10 +60,10 @@ class SnapshotKeeper final : public apiserver::Backups {
   std::string trouble_;  // why the last attempt failed
 };
 
-// Snapshot files in `directory` that a keeper wrote, oldest first. Blocks.
+// Snapshot files in `directory` that the snapshot scheduler wrote, oldest first. Blocks.
 std::vector<std::string> kept_snapshots(const std::string& directory);
-// One line of `skiff snapshot ls` for every *.snapshot and *.snapshot.age, each read to its end; of
-// sealed ones, without their passphrase, only what their names tell. Blocks.
+// Returns a `skiff snapshot ls` row for every *.snapshot and *.snapshot.age, verifying each.
+// Without the passphrase, encrypted ones are described from their names only. Blocks.
 Result<api::Value> describe_snapshots(const std::string& directory, const std::string& passphrase);
 
 // A new database at options.path holding `records` (any order), whose numbering goes on above

@@ -16,7 +16,7 @@ inline constexpr std::string_view kSealedSuffix = ".snapshot.age";
 struct SnapshotName {
   WallTime time{};
   store::Revision revision = 0;
-  // Of a sealed one: whose it is, "NODE-CLUSTER"; several servers and clusters may share a bucket.
+  // For encrypted snapshots: "NODE-CLUSTER", because servers and clusters may share a bucket.
   std::string owner;
 
   // skiff-20261124T101500Z-r1234.snapshot, skiff-20261124T101500Z-r1234-pi-3f2a9c1d.snapshot.age
@@ -24,7 +24,7 @@ struct SnapshotName {
   static std::optional<SnapshotName> parse(std::string_view file);
 };
 
-// `cluster_id`: the fingerprint of its authority.
+// `cluster_id` is the fingerprint of the cluster CA.
 std::string snapshot_owner(const std::string& node, const std::string& cluster_id);
 
 }  // namespace skiff::app

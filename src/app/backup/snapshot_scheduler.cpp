@@ -28,8 +28,8 @@ Result<void> make_directory(const std::string& path, bool first) {
   return {};
 }
 
-// Deletes what is beyond `keep`, now that the newest has been read to its end. What somebody sealed
-// by hand stays.
+// Deletes snapshots beyond `keep`, now that the newest is verified. Manually encrypted snapshots
+// are kept.
 void retire(const std::string& newest, const std::string& directory, const std::string& owner,
             std::size_t keep) {
   std::vector<std::string> files = kept_snapshots(directory);

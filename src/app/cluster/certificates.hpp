@@ -20,12 +20,12 @@ struct Identity {
   pki::KeyPair kubelet;        // the node API's serving certificate
   pki::KeyPair node_api_user;  // the API server, as the kubelet's client
   pki::KeyPair peer;           // this server, to the other servers: O=skiff:servers
-  // The API server, to those that it passes requests on to (API aggregation). They believe whoever
-  // shows it about who asks, so its authority signs nothing else.
+  // The front proxy client certificate for API aggregation. Aggregated API servers trust its holder
+  // to assert user identities, so its CA signs nothing else.
   pki::KeyPair front_proxy;
   std::string front_proxy_ca_pem;
   std::string service_account_key_pem;
-  std::string cluster_id;  // SHA-256 of the authority's certificate, hex: what a join token names
+  std::string cluster_id;  // hex SHA-256 of the CA certificate, as in join tokens
   WallTime renew_at{};     // when the first of the certificates is to be replaced
 };
 

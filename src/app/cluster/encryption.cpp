@@ -175,7 +175,7 @@ Task<Result<void>> Encryption::reload() {
   const auto lacks = [&](const std::string& id) {
     return !id.empty() && std::find(has.begin(), has.end(), id) == has.end();
   };
-  // What objects, or until all are rewritten also what they were sealed with before, must stay.
+  // The current encryption key must stay, as must the previous one until all objects are rewritten.
   const std::string needed = lacks(had.front()) ? had.front() : progress_.sealed_with;
   if (lacks(needed)) {
     co_return Error{Code::conflict, "the key " + needed + " is missing in " + origin +

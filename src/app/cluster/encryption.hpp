@@ -60,7 +60,8 @@ class Encryption {
   std::shared_ptr<const store::Sealer> sealer() const { return sealer_; }
   // The keys' text when they were made here, for servers that join; "" when they were given.
   std::string own_keys() const;
-  // The keys' text for a sealed snapshot; "" when a command prints them: those may lie on no disk.
+  // Returns the keys for an encrypted snapshot, or "" if they come from a command, since those must
+  // never be written to disk.
   std::string keys_to_keep() const;
 
   // Begins to look after the objects of `store`, which outlives `group`. `old_free`: whether
@@ -108,8 +109,7 @@ class Encryption {
   std::size_t total_ = 0;
 };
 
-// The same object once more, so that it is sealed anew: an Op that changes nothing but the
-// revision, and only if nobody else writes it meanwhile.
+// Returns a compare-and-swap Op that rewrites the object unchanged, so that it is re-encrypted.
 store::Op touch(const store::Item& item);
 
 }  // namespace skiff::app

@@ -66,7 +66,7 @@ Task<bool> Encryption::rewrite_page(std::string prefix, std::string* from) {
   if (!ops.empty()) {
     const auto verdicts = co_await store_->commit(std::move(ops));
     for (const auto& verdict : verdicts) {
-      // Whoever was faster has sealed it with the new key, or removed it.
+      // A concurrent writer has already re-encrypted or deleted it.
       const bool fine = verdict || verdict.error().code == Code::conflict ||
                         verdict.error().code == Code::not_found;
       if (!fine) co_return false;
@@ -117,7 +117,7 @@ Task<void> Encryption::rewrite() {
   kick();
 }
 
-// Keys made here go once nothing that can still be read was sealed with them.
+// Removes generated keys once no readable data is encrypted with them.
 Task<void> Encryption::retire() {
   for (;;) {
     const bool free = !due() && store_->compacted() >= progress_.revision && old_free_();

@@ -78,7 +78,7 @@ Task<Result<api::Value>> ask_in_turn(Env env, http::Client* client, http::Client
   }
 }
 
-// The certificate of the authority, once it is the one the token names.
+// Fetches the CA certificate and verifies it against the token's hash.
 Task<Result<std::string>> fetch_authority(Env env, ServerOptions options, JoinToken token) {
   SKIFF_CO_TRY(const api::Value answer,
                co_await ask_authority(env, options.server, token.cluster_id));

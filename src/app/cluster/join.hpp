@@ -47,8 +47,8 @@ api::Value cluster_settings(const ServerOptions& options);
 // conflict, naming the flag: `mine` differs from `cluster`.
 Result<void> check_settings(const api::Value& mine, const api::Value& cluster);
 
-// What a server tells everybody, once it has shown that it is of the cluster whose authority's
-// certificate has the SHA-256 `cluster_id`: {"ca","time","settings"}. Nothing secret is sent.
+// Returns a server's public information, {"ca","time","settings"}, after verifying that its CA
+// certificate has the SHA-256 `cluster_id`. Sends no secrets.
 Task<Result<api::Value>> ask_authority(Env env, std::string server, std::string cluster_id);
 
 // Asks the server at options.server to let this one in, and writes the keys it hands over to

@@ -58,8 +58,8 @@ class ServerGroup {
   // Whether `options` or the data directory say that the log is shared.
   static bool shares(const ServerOptions& options);
 
-  // Finds out who this server is; asks to be let in where it is new. Before the identity is made:
-  // a server that joins gets the cluster's authority here.
+  // Determines this server's ID, joining the cluster if it is new. Call before creating
+  // certificates, because a joining server receives the cluster CA here.
   Task<Result<void>> prepare();
   // Makes the network, whose handler() is mounted at raft::kRaftPath before the log is opened.
   http::Handler& connect(const Identity& identity);

@@ -22,7 +22,7 @@ int user_main(std::vector<std::string> args);
 // `skiff encryption status|rotate|reload`.
 int encryption_main(std::vector<std::string> args);
 
-// `skiff up`, `ls`, `pause`, `resume`, `down`: clusters for this desk.
+// `skiff up`, `ls`, `pause`, `resume`, `down`: local clusters.
 int up_main(std::vector<std::string> args);
 int ls_main(std::vector<std::string> args);
 int pause_main(std::vector<std::string> args);

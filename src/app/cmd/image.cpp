@@ -175,8 +175,8 @@ Result<std::optional<Desk>> desk_for(const Arguments& args) {
   return std::optional<Desk>();
 }
 
-// The same question to every node of a desk's cluster. They see this machine's files at the same
-// paths. The answer is the first one's: all have the same images.
+// Sends the request to every node of a local cluster; they see the host's files at the same paths.
+// Returns the first response, since all nodes have the same images.
 Task<Result<api::Value>> ask_desk(Env env, Desk desk, http::Method method, std::string path,
                                   http::Query query) {
   SKIFF_CO_TRY(const DeskSettings settings, desk.settings());

@@ -19,7 +19,7 @@
 
 namespace {
 
-// In the order in which somebody needs them.
+// Commands are listed in the order in which users need them.
 constexpr const char* kUsage =
     "skiff: Kubernetes as one small program\n"
     "\n"
@@ -58,7 +58,7 @@ constexpr const char* kUsage =
     "\n"
     "skiff COMMAND --help says more; skiff version, which one this is.\n";
 
-// What is written above, to tell somebody who has mistyped one of them.
+// The command names in the usage text, for suggestions after a typo.
 std::vector<std::string> commands() {
   std::vector<std::string> out = {"pause", "resume", "down", "uninstall", "version"};
   const std::string usage = kUsage;

@@ -125,8 +125,8 @@ Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments asked) {
   co_return saved;
 }
 
-// What goes into a sealed snapshot beside the state. Keys never travel through the API: they are
-// read where the server has them.
+// Finds the keys for an encrypted snapshot. They are read from the server's files and never sent
+// through the API.
 Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments asked) {
   ClusterKeys out;
   out.directory = asked.data_dir + "/pki";
@@ -148,8 +148,8 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments asked) {
   co_return out;
 }
 
-// Where the state lies in clear before it is sealed: beside the server's own, since the sealed file
-// may go to anybody's disk. Takes away what an earlier command left there that was interrupted.
+// Returns the path for the unencrypted temporary snapshot. It is in the data directory, because the
+// destination may be an untrusted disk. Removes leftovers of an interrupted command.
 std::string state_on_the_way(const std::string& data_dir) {
   constexpr std::string_view kBegin = "saving-";  // and the process that does it
   std::error_code ec;

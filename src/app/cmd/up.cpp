@@ -301,7 +301,7 @@ int list_clusters() {
 
 // --- pause, resume, down
 
-// Stops, or lets go on, every process inside: none of them uses the processor meanwhile.
+// Stops or continues every process of the cluster. Stopped processes use no CPU.
 Result<void> signal_inside(const Desk& desk, int number) {
   const pid_t keeper = desk.keeper();
   if (keeper == 0) {
@@ -309,7 +309,7 @@ Result<void> signal_inside(const Desk& desk, int number) {
                                         desk.name() + " starts it"};
   }
   std::set<pid_t> told;
-  for (bool more = true; more;) {  // somebody may have had children meanwhile
+  for (bool more = true; more;) {  // a process may have forked meanwhile
     more = false;
     const std::vector<pid_t> tree = process_tree(keeper);
     for (std::size_t i = 1; i < tree.size(); ++i) {

@@ -88,7 +88,7 @@ Task<Result<void>> bind(client::HttpClient* client, UserArguments asked, Value r
   co_return Result<void>();
 }
 
-// Signed by the cluster's own authority, through its API: that works from any machine.
+// Has the cluster CA sign through the API, which works from any machine.
 Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, UserArguments asked,
                                    Duration life) {
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);

@@ -37,7 +37,7 @@ struct Row {
   const char* id;
   const char* title;
   Check check;           // null: `why` says how it is
-  const char* why = "";  // begins with "?" where somebody has to look
+  const char* why = "";  // starts with "?" if a manual check is needed
 };
 
 Finding judge(bool good, std::string detail) {
@@ -108,7 +108,7 @@ Task<Finding> profiling(const Probe* p) {
   co_return judge(!answer, answer ? "it is served" : "it is not served");
 }
 
-// Whether somebody may do something, as the API server says.
+// Asks the API server whether a user is authorized for an action.
 Task<Result<bool>> may(client::HttpClient* client, std::string user, std::string group,
                        const char* verb, const char* resource) {
   Value attributes = Value::object({{"namespace", "kube-system"}, {"verb", verb}});

@@ -30,7 +30,7 @@ std::vector<asio::ip::address> resolvers() {
   return out;
 }
 
-// Where the connection was going before the hub led it here.
+// Returns the connection's original destination, before it was redirected here.
 std::optional<tcp::endpoint> wanted_by(TcpSocket& socket) {
   sockaddr_in in{};
   socklen_t size = sizeof in;

@@ -15,16 +15,16 @@ namespace skiff::app {
 
 class Inside {
  public:
-  // Owns the hub's process and channel; `ended` is told the name of a machine that gave up, or ""
-  // when all has ended.
+  // Owns the namespace init process and its channel. `ended` receives the name of a machine that
+  // failed, or "" when the whole cluster has ended.
   Inside(Env env, HubProcess hub, std::function<void(const std::string& name)> ended);
   ~Inside();
 
-  // Waits until the hub is ready, then listens to it in `group`, which ends before *this. Fails
-  // with what kept the hub from being made.
+  // Waits until the namespace init is ready, or returns its startup error. Then reads its messages
+  // in `group`, which must end before *this.
   Task<Result<void>> start(TaskGroup& group);
 
-  // Connects to a machine's port, as somebody inside would.
+  // Connects to a machine's port from inside the cluster's network.
   Task<Result<TcpSocket>> connect(std::string address, std::uint16_t port);
   Result<void> start_machine(const std::vector<std::string>& words);
 

@@ -189,7 +189,7 @@ std::int64_t free_port(const std::string& address, std::int64_t port) {
     in.sin_port = htons(static_cast<std::uint16_t>(p));
     ::inet_pton(AF_INET, address.c_str(), &in.sin_addr);
     const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    // As the keeper will listen: connections of yesterday that linger are no hindrance.
+    // Match the supervisor's socket options, so that lingering connections do not block the port.
     const int on = 1;
     ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
     const bool free =

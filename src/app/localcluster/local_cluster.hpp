@@ -33,7 +33,7 @@ class Desk {
  public:
   // bad_request when `name` cannot be a host's name (RFC 1123 label).
   static Result<Desk> named(const std::string& name);
-  // At a directory that exists: how a keeper finds its own.
+  // Opens the cluster in an existing directory. Used by its supervisor.
   static Desk at(const std::string& directory);
   // Those that were made and not taken down, by name.
   static std::vector<Desk> all();
@@ -50,10 +50,10 @@ class Desk {
   Result<DeskSettings> settings() const;
   Result<void> save(const DeskSettings& settings) const;  // makes the directory
 
-  // The keeper's process, 0 when none runs. A pid that was given to somebody else in the meantime
-  // is never taken for it: the kernel forgets the lock together with the process.
+  // Returns the supervisor's pid, or 0 if none is running. Safe against pid reuse, because the
+  // kernel releases the lock when the process exits.
   pid_t keeper() const;
-  // For the keeper itself: held until the process ends. conflict when there is one already.
+  // Takes the supervisor's lock until the process exits. Fails with conflict if it is held.
   Result<void> hold() const;
 
  private:

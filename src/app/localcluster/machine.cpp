@@ -33,8 +33,8 @@ Result<void> join_groups(const std::vector<std::string>& files) {
   return {};
 }
 
-// /etc/resolv.conf names the keeper, which asks for us. Often it is a link into /run, which is
-// empty by then.
+// Points /etc/resolv.conf at the supervisor's DNS proxy. The file is often a symlink into /run,
+// which is empty by now.
 Result<void> write_resolv_conf(const fs::path& target) {
   std::error_code ec;
   const std::string text = "nameserver " + std::string(kHubAddress) + "\n";

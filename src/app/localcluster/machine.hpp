@@ -11,7 +11,7 @@ struct MachineStart {
   int number = 1;
   std::string name;
   std::string log;
-  std::vector<std::string> group_files;  // its control groups: "0" is written to each
+  std::vector<std::string> group_files;  // cgroup files to join, by writing "0" to each
   std::vector<std::string> command;      // argv of the node's skiff
   int plugged_in = -1;                   // readable once eth0 is there
 };

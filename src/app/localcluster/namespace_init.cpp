@@ -71,7 +71,7 @@ Result<void> map_users(pid_t pid, const HubUsers& users) {
   return errno_error(-r, "this system does not let users have namespaces of their own");
 }
 
-// --- the hub itself
+// --- the namespace init process
 
 int tcp_listener(const char* address, std::uint16_t port, int type) {
   const int fd = ::socket(AF_INET, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -95,7 +95,7 @@ std::uint16_t port_of(int fd) {
   return ntohs(in.sin_port);
 }
 
-// TCP to wherever else than the machines comes out of the keeper's listener instead.
+// Redirects TCP traffic that is not for the machines to the supervisor's listener.
 Result<void> send_outbound_to(std::uint16_t port) {
   const Prefix machines = *Prefix::parse(kHubNetwork);
   constexpr std::uint32_t kDestination = 16;  // in an IPv4 header
@@ -171,7 +171,7 @@ class Hub {
       if (wait[1].revents != 0) reap(ended);
       if (wait[0].revents == 0) continue;
       auto message = receive_hub_message(control_);
-      if (!message) return 0;  // the keeper is gone
+      if (!message) return 0;  // the supervisor has exited
       answer(*message);
     }
   }

@@ -23,21 +23,21 @@
 
 namespace skiff::app {
 
-// The machines' network. The hub is its last address, machine N its Nth.
+// The machines' network. The namespace init has its last address, and machine N its Nth.
 inline constexpr const char* kHubNetwork = "10.41.0.0/24";
 inline constexpr const char* kHubAddress = "10.41.0.254";
 inline constexpr int kMostMachines = 250;
 std::string machine_address(int number);
 
-// What keeper and hub say to each other: words, and descriptors that go along.
+// A message between supervisor and namespace init: words, with optional file descriptors.
 //
-//   to the hub      socket                                 a TCP socket of the inside, please
-//                   machine NUMBER NAME LOG GROUPS... "" ARGV...   start one; GROUPS are files to
-//                                                          write "0" to, for its control groups
-//   to the keeper   ready + descriptors                    TCP that wants out, DNS by TCP, by UDP
+//   to init         socket                 request a TCP socket in the inner network
+//                   machine NUMBER NAME LOG GROUPS... "" ARGV...
+//                                          start a machine; GROUPS are cgroup files to write "0" to
+//   to supervisor   ready + descriptors    listeners for egress TCP, DNS over TCP, DNS over UDP
 //                   socket + descriptor
-//                   ended NAME                             the machine's node gave up
-//                   failed WHY                             the hub cannot be
+//                   ended NAME             the machine's node failed
+//                   failed WHY             the namespace init could not start
 struct HubMessage {
   std::vector<std::string> words;
   std::vector<int> descriptors;
@@ -58,7 +58,7 @@ struct HubProcess {
   pid_t pid = 0;
   int control = -1;
 };
-// Forks the hub. For a process that has no threads yet. The hub ends with its parent.
+// Forks the namespace init, which exits with its parent. The caller must be single-threaded.
 Result<HubProcess> start_hub(const HubUsers& users);
 
 // Runs `function` as the inside's root and returns its exit code: files that pods made belong to

@@ -82,7 +82,7 @@ void DeskPorts::follow_services(client::Client& client) {
 }
 
 void DeskPorts::look_at(const std::string& service, const api::Object* object) {
-  std::map<std::string, std::uint16_t> wanted;  // door -> node port
+  std::map<std::string, std::uint16_t> wanted;  // listener -> node port
   if (object != nullptr) {
     for (const api::Value& port : (*object)["spec"]["ports"].items()) {
       const auto number = static_cast<std::uint16_t>(port["nodePort"].as_int());
@@ -99,7 +99,7 @@ void DeskPorts::look_at(const std::string& service, const api::Object* object) {
       ++it;
       continue;
     }
-    // Its accepting task ends a moment later, and owns the door until then.
+    // Its accepting task ends a moment later, and owns the listener until then.
     std::shared_ptr<Door> gone = std::move(it->second);
     boost::system::error_code ignored;
     gone->acceptor.close(ignored);

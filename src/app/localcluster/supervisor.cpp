@@ -27,8 +27,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// The control groups of a cluster: everything its nodes make lies below one of ours, so that it can
-// be taken away whole. Null where this user may make none.
+// Creates the parent cgroup of all the cluster's nodes, so that they can be removed together.
+// Returns null if this user cannot create cgroups.
 Result<std::unique_ptr<sys::Cgroups>> make_groups(const Desk& desk) {
   if (::geteuid() != 0) return std::unique_ptr<sys::Cgroups>();
   sys::System& system = sys::real_system();

@@ -40,8 +40,8 @@ http::TlsServerOptions kubelet_tls(const Identity& identity) {
   return tls;
 }
 
-// Manifests of storage drivers mount /var/lib/kubelet: this is what they find there, unless
-// somebody else's kubelet has it.
+// CSI driver manifests mount /var/lib/kubelet, so alias `root` there unless another kubelet uses
+// that path.
 std::string kubelet_alias(const std::string& root, bool only_one) {
   constexpr const char* kKnown = "/var/lib/kubelet";
   std::error_code ec;

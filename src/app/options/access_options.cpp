@@ -106,7 +106,7 @@ Result<Value> oidc_entry(const AccessOptions& o) {
   return out;
 }
 
-// Plug-ins may have their configuration in files of their own, beside the one that names them.
+// A plugin's configuration may be in a separate file, relative to the one that names it.
 Result<Value> read_admission_config(const std::filesystem::path& file) {
   SKIFF_TRY(Value document, read_yaml_file(file));
   Value* plugins = document.find("plugins");

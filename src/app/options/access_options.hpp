@@ -12,7 +12,7 @@
 namespace skiff::app {
 
 struct AccessOptions {
-  std::vector<std::string> admission_on;  // plug-ins beside those that are on by default
+  std::vector<std::string> admission_on;  // plugins in addition to the defaults
   std::vector<std::string> admission_off;
   std::string admission_config;  // a file: AdmissionConfiguration
 
@@ -35,7 +35,8 @@ struct AccessOptions {
 Result<apiserver::AccessSettings> access_settings(const AccessOptions& options,
                                                   const std::string& data_dir);
 
-// The admission plug-ins, with the files that --admission-control-config-file leads to.
+// Builds the admission plugin settings, reading --admission-control-config-file and the files it
+// refers to.
 Result<std::shared_ptr<const registry::AdmissionSettings>> admission_settings(
     const AccessOptions& options);
 

@@ -19,7 +19,7 @@ std::shared_ptr<AccessOptions> default_access_options();
 struct GivenIdentity {
   std::string certificate;  // it serves with
   std::string key;
-  std::string client_ca;  // signs users' certificates, beside our own authority
+  std::string client_ca;  // an additional CA for client certificates
   std::string service_account_key;
   std::string service_account_issuer;
 };
@@ -70,7 +70,7 @@ struct ServerOptions {
   std::string proxy_mode;                // of this node: nftables, userspace or "", which decides
   std::string ingress_log;           // a file; default: DATA_DIR/logs/ingress.log; "none": nowhere
   std::string credential_providers;  // a CredentialProviderConfig, or a directory of them
-  std::string credential_provider_dir;  // with the plug-ins that it names
+  std::string credential_provider_dir;  // directory of the plugin binaries
   std::string log_level = "info";
   std::string config;
   bool cluster_init = false;

@@ -10,7 +10,7 @@
 namespace skiff::app {
 
 struct SnapshotPlaces {
-  std::string passphrase_file;    // "": snapshots are not sealed and hold no keys
+  std::string passphrase_file;    // "": snapshots are unencrypted and contain no keys
   std::string bucket;             // "s3://BUCKET/FOLDER"; "": none
   std::int64_t bucket_keeps = 0;  // 0: as many as the directory
   s3::Settings s3;

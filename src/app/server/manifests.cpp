@@ -323,7 +323,7 @@ Task<Result<void>> Manifests::remove_object(ManifestObject object) {
   if (!present && present.error().code == Code::not_found) co_return Result<void>();
   if (!present) co_return present.error();
   const ObjectPtr known = registry::object_of(*present);
-  // Made anew by somebody else, it is his.
+  // Leave an object alone if another client has recreated it.
   if (known->deleting() || !is_applied_by_us(*present)) co_return Result<void>();
   client::DeleteOptions options;
   options.propagation_policy = "Background";

@@ -36,7 +36,7 @@ class HelmController final : public LoopController {
 
   std::string_view name() const override { return "helm"; }
 
-  // Its kinds have to be there before they can be watched, and somebody else accepts their names.
+  // Its CRDs must be established, by the CRD controller, before they can be watched.
   void start(TaskGroup& group) override { group.spawn("helm kinds", begin(&group)); }
 
   void watch(WorkQueue& queue) override {

@@ -181,7 +181,7 @@ void add_volume(Value& pod, const char* name, const char* path, Value source) {
       .push_back(mount(name, path));
 }
 
-// Credentials and authorities that the chart's repository needs.
+// Credentials and CAs that the chart's repository needs.
 void add_access(Value& pod, const Value& spec) {
   const std::string& auth = text(spec["authSecret"], "name");
   if (!auth.empty()) {

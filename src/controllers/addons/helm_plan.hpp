@@ -21,7 +21,7 @@ using HelmSecrets = std::vector<ObjectPtr>;
 
 struct HelmInstall {
   std::string hash;           // of everything that decides what helm does
-  std::vector<Value> needed;  // what the Job stands on: values, chart, account and its rights
+  std::vector<Value> needed;  // the Job's dependencies: values, chart, ServiceAccount and RBAC
   Value job;
 };
 

@@ -14,7 +14,7 @@ namespace skiff::controllers {
 // What becomes of the registration of a group-version that CustomResourceDefinitions may serve.
 enum class Registration { leave, create, update, remove };
 
-// The APIService `name` ("v1.example.com") as it is for a served custom kind.
+// Builds the APIService `name` ("v1.example.com") for a served CRD version.
 Value custom_api_service(const std::string& name);
 // `present` may be null. `served`: a definition serves this group-version. What users have made
 // their own (no label automanaged) is left alone.

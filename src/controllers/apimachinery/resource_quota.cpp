@@ -61,7 +61,7 @@ class ResourceQuotaController final : public LoopController {
   static Task<void> run(Informer* source, Signal* closed);
   QuotaTally count(const std::string& ns, const Value& spec) const;
 
-  // Caches of kinds that nobody else here watches. A custom kind's is closed with its definition.
+  // Caches of kinds that no other controller watches. A custom resource's is closed with its CRD.
   struct OwnSource {
     std::unique_ptr<Informer> informer;
     std::unique_ptr<Signal> closed;
@@ -96,7 +96,7 @@ void ResourceQuotaController::changed(const GroupResource& kind, const ObjectPtr
   }
 }
 
-// A custom kind came or went: the quotas that name it are counted anew.
+// A CRD was added or removed, so recount the quotas that refer to it.
 void ResourceQuotaController::definition_changed(const ObjectPtr& previous,
                                                  const ObjectPtr& current) {
   const auto custom = custom_resource((current ? current : previous)->root());

@@ -46,7 +46,7 @@ struct DaemonView {
   std::vector<ObjectPtr> nodes;
   std::vector<ObjectPtr> pods;  // that belong to it
   std::string hash;             // label for pods with the present template
-  std::set<std::string> same;   // labels of others with it: somebody copied the revision
+  std::set<std::string> same;   // labels of duplicate revisions with that template
   // How long a failed pod still has to stay on this node, so that one that cannot run there is not
   // made and deleted without end. Zero: it may be replaced.
   std::function<Duration(const std::string& node)> failure_wait;

@@ -61,7 +61,8 @@ class ClaimOwners {
                                [&](const Value& o) { return is(o, "v1", "Pod", pod); });
   }
 
-  // The claim with the right owners; nothing when it has them, or when it is somebody else's.
+  // Returns the PVC with corrected owners, or nullopt if they are correct or it belongs to another
+  // controller.
   std::optional<Value> corrected(const api::Object& claim, const api::Object& pod,
                                  bool scaled_down) const {
     std::vector<Value> others;

@@ -17,11 +17,12 @@ namespace skiff::controllers {
 bool undecided(const Value& request);
 bool awaits_signature(const Value& request);
 
-// Why the request may be approved without a person; nothing when somebody has to look at it.
+// Returns the reason for approving the request automatically, or nullopt if it needs manual
+// approval.
 //
-// Nodes get their certificates so: whoever holds a bootstrap token may ask for that of a node, a
-// node for the next one of its own, and for one to serve with under its own name and addresses.
-// `taken` says whether an address is somebody else's: another node's, a service's.
+// A bootstrap token holder may request a node client certificate. A node may renew its own, and
+// request a serving certificate for its own name and addresses. `taken` reports whether an address
+// belongs to another node or a Service.
 std::optional<std::string> approval(const Value& request, const pki::SigningRequest& wanted,
                                     const std::function<bool(const std::string&)>& taken);
 

@@ -30,7 +30,7 @@ class TokenCleaner final : public LoopController {
     if (data.empty()) co_return outcome;  // good for ever
     const auto text = pki::base64_decode(data);
     const auto end = text ? parse_time(*text) : text.error();
-    // One that cannot be read counts as expired, as it does when somebody uses it.
+    // An unparsable expiration counts as expired, as in authentication.
     if (end && now() < *end) {
       outcome.again_after = *end - now();
       co_return outcome;

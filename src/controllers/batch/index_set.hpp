@@ -23,7 +23,7 @@ class IndexSet {
   std::int64_t common(const IndexSet& other) const;
   // The lowest `count` indexes below `end` that are not here.
   std::vector<std::int64_t> missing(std::size_t count, std::int64_t end) const;
-  std::string to_string() const;  // two neighbours are written as "1,2", more as "1-3"
+  std::string to_string() const;  // two consecutive indexes as "1,2", more as "1-3"
 
   bool operator==(const IndexSet&) const = default;
 

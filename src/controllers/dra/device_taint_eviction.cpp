@@ -56,7 +56,7 @@ std::optional<WallTime> claim_eviction(const api::Object& claim, const DeviceTai
     for (const Value& taint : taints_of(result["driver"].as_string(), result["pool"].as_string(),
                                         result["device"].as_string())) {
       if (taint["effect"].as_string() != kNoExecute) continue;
-      std::optional<std::int64_t> seconds;  // the shortest patience counts
+      std::optional<std::int64_t> seconds;  // the shortest toleration applies
       bool always = false;
       for (const Value& toleration : result["tolerations"].items()) {
         const bool meant = toleration["effect"].as_string() == kNoExecute &&

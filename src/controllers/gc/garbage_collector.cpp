@@ -121,7 +121,7 @@ class GarbageCollector final : public LoopController {
     bool synced = false;
     bool remote = false;            // another API server's
     bool overdue = false;           // and it must not hold up everything
-    bool gone = false;              // a custom kind whose definition was deleted
+    bool gone = false;              // its CRD was deleted
     unsigned departures = 0;        // how often it was
     std::set<std::string> present;  // UIDs of a list that is not the first
   };
@@ -130,7 +130,7 @@ class GarbageCollector final : public LoopController {
     for (const Suspect& s : suspects) queue_->add({s.orphan ? kOrphan : "", s.uid});
   }
   std::optional<std::uint16_t> resource_of(const Value& reference) const;
-  // Custom kinds come and go.
+  // Handles a custom resource being added or removed.
   void follow(const CustomResource& custom, bool served, bool remote = false);
   // Those of other API servers too.
   Task<Result<Outcome>> look_at_server(std::string service);

@@ -117,7 +117,7 @@ Task<Result<Remains>> NamespaceController::empty(std::string ns) {
     const bool pods = content.group.empty() && content.plural == "pods";
     Ref ref{content.group, content.version, content.plural, ns, "", ""};
     const Result<void> done = co_await empty_one(std::move(ref), &remains);
-    // A custom kind may go at any time, and all its objects with it.
+    // A CRD and all its objects may be deleted at any time.
     if (!done && done.error().code != Code::not_found) {
       remains.failure = done.error().message;
       log::warn("controllers", "cannot empty namespace",

@@ -49,7 +49,7 @@ Value updated(const Draft& draft, const Value& frame, std::vector<Value> endpoin
   return next;
 }
 
-// Moves endpoints to the end of a draft while there are some and it has room.
+// Moves endpoints into a draft slice until it is full or none are left.
 void fill(Draft& draft, std::vector<Value>& left) {
   while (!left.empty() && draft.endpoints.size() < kMaxPerSlice) {
     draft.endpoints.push_back(std::move(left.back()));

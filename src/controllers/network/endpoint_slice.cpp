@@ -55,7 +55,7 @@ class SliceWriter : public LoopController {
   }
 
  protected:
-  // A slice of ours that somebody else changed or deleted is put right again.
+  // Repairs managed slices that another client changed or deleted.
   void watch_slices(WorkQueue& queue) {
     slices_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       for (const ObjectPtr& slice : {previous, current}) {

@@ -17,7 +17,7 @@ inline constexpr const char* kAddressManager = "ipallocator.k8s.io";
 std::vector<std::string> cluster_ips(const Value& service);
 // The IPAddress that says so.
 Value address_document(const std::string& address, const api::Object& service);
-// The Service an IPAddress belongs to; empty when it is somebody else's.
+// Returns the Service that owns an IPAddress; empty if its owner is not a Service.
 api::NamespacedName service_of(const api::Object& address);
 
 bool range_contains(std::string_view cidr, std::string_view address);

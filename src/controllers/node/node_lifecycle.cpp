@@ -255,8 +255,8 @@ Task<Result<void>> NodeLifecycleController::mark_pods(ObjectPtr node) {
   co_return Result<void>{};
 }
 
-// How long until this node may get its NoExecute taint; zero: now, and the permit is taken;
-// nothing: not while its zone is in this state, or somebody else has to be first.
+// Returns the delay before this node may get its NoExecute taint. Zero means now, and consumes a
+// permit. nullopt means that the zone's state forbids it or another node is ahead.
 std::optional<Duration> NodeLifecycleController::eviction_delay(const std::string& node) {
   const auto health = health_.find(node);
   if (health == health_.end()) return std::nullopt;

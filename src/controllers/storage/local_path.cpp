@@ -99,7 +99,7 @@ class LocalPath final : public LoopController {
     const bool released = (*volume)["status"]["phase"].as_string() == "Released";
     const bool goes = (*volume)["spec"]["persistentVolumeReclaimPolicy"].as_string() == "Delete";
     if (!released || !goes || !is_ours(*volume)) co_return outcome;
-    // The phase lags behind when somebody has just given the volume to another claim.
+    // The phase is stale if the volume was just assigned to another PVC.
     const Value& ref = (*volume)["spec"]["claimRef"];
     const ObjectPtr claim = claims_.get(ref["namespace"].as_string(), ref["name"].as_string());
     if (ref["uid"].as_string().empty() || (claim && promised_to(volume->root(), *claim)))

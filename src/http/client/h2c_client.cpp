@@ -330,7 +330,7 @@ OutgoingFields request_fields(const Url& url, const ClientRequest& request,
 }  // namespace
 
 struct H2cClient::State {
-  using Links = std::multimap<std::string, std::shared_ptr<Link>>;  // by authority
+  using Links = std::multimap<std::string, std::shared_ptr<Link>>;  // by host and port
 
   Result<std::shared_ptr<Link>> link_to(const Url& url) {
     for (auto [at, end] = links.equal_range(url.authority()); at != end; ++at) {

@@ -137,7 +137,7 @@ ParseStatus Answer::feed(std::string_view bytes) {
 void Answer::completed() {
   complete_ = true;
   if (parser_->status() == 101) return;
-  // Half a request is on this connection, and somebody may be waiting to write the rest.
+  // The request is only partly sent, and a task may be waiting to write the rest.
   if (sending_) return stream_->close();
   if (parser_->keep_alive() && input_.empty()) {
     pool_->give_back(origin_, std::move(stream_), generation_);

@@ -50,7 +50,7 @@ struct Http2::Callbacks {
                   const std::uint8_t* bytes, std::size_t size, void* /*self*/) {
     Http2Exchange* x = exchange(session, stream);
     const std::string_view part(reinterpret_cast<const char*>(bytes), size);
-    // What a handler has yet to read takes room in its stream's window, never in the connection's.
+    // Unread body data counts against the stream's flow control window, never the connection's.
     if (x != nullptr && x->body_arrived(part) == Http2Exchange::Arrived::waits) {
       nghttp2_session_consume_connection(session, size);
     } else {

@@ -83,7 +83,7 @@ Task<Result<std::string>> Http2Exchange::read_body() {
   std::string part = std::exchange(unread_, std::string());
   if (part.empty() || closed_) co_return part;
   nghttp2_session_consume_stream(http2_.session(), stream_, part.size());
-  http2_.send();  // that there is room again
+  http2_.send();  // sends the window update
   co_return part;
 }
 

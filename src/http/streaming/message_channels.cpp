@@ -21,7 +21,7 @@ class MessageChannels final : public Channels {
       if (!piece) co_return piece.error();
       const std::string_view bytes(buffer_.data(), piece->size);
       auto event = form_.base64 ? take_text(bytes, piece->last) : take(bytes, piece->last);
-      // Somebody who types needs a small buffer, somebody who sends a file a large one.
+      // Interactive input needs only a small buffer; grow it for bulk transfers.
       if (piece->size == buffer_.size() && buffer_.size() < kLargest) buffer_.resize(kLargest);
       if (!event) co_return event.error();
       if (*event) co_return std::move(**event);

@@ -151,7 +151,7 @@ class WebSocketBytes final : public ByteStream {
     std::string bytes(size_, '\0');
     const auto n = co_await read_some(bytes);
     if (!n) co_return n.error();
-    // Somebody who types gets a small buffer, somebody who sends a file a large one.
+    // Use a small buffer for interactive input and a large one for bulk transfers.
     size_ = *n == size_ ? std::min(kLargest, size_ * 4) : std::max(kSmallest, *n);
     bytes.resize(*n);
     co_return bytes;

@@ -82,7 +82,7 @@ class WebSocketLower {
   ByteStream* bytes_ = nullptr;
 };
 
-// Beast asks for these when both sides have said goodbye, and when it gives up.
+// Beast calls these after the close handshake and on failure.
 inline void teardown(boost::beast::role_type /*role*/, WebSocketLower& lower,
                      boost::beast::error_code& error) {
   if (lower.bytes()) lower.bytes()->finish();

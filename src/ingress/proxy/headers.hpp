@@ -6,8 +6,8 @@
 
 namespace skiff::ingress {
 
-// For the backend: without what is about the client's connection or would let it pass for somebody
-// else, with X-Forwarded-For, -Host, -Port, -Proto and X-Real-IP.
+// Returns the headers for the backend: removes hop-by-hop and spoofable ones, and adds
+// X-Forwarded-For, -Host, -Port, -Proto and X-Real-IP.
 http::Headers request_headers(const http::Request& request, const Route& route, const Share& share);
 
 // For the client.

@@ -72,7 +72,7 @@ Task<Result<void>> create_again(Session* s, const RestoreStep* step, client::Ref
   auto done = co_await s->client.create(place, std::move(document), options);
   const bool address = !done && done.error().code == Code::invalid &&
                        done.error().message.find("clusterIP") != std::string::npos;
-  if (address) {  // somebody else has it by now: the cluster gives another
+  if (address) {  // the address is now in use, so let the cluster allocate another
     Value other = step->document;
     other.member("spec").erase("clusterIP");
     other.member("spec").erase("clusterIPs");
@@ -80,8 +80,8 @@ Task<Result<void>> create_again(Session* s, const RestoreStep* step, client::Ref
   }
   if (done) co_return Result<void>();
   if (done.error().code == Code::already_exists) {
-    // Somebody was faster, such as a controller with a new namespace's account: as good, if it is
-    // the same.
+    // It was created concurrently, e.g. a new namespace's ServiceAccount by a controller. That is
+    // fine if the object is the same.
     const auto there = co_await read(s, client::path_of(ref));
     const bool same =
         there && !there->is_null() && same_but_noise(*step->resource, step->document, *there);
@@ -316,7 +316,7 @@ Task<Result<UndoReport>> undo_asked(Session* s) {
   if (s->request.words.empty()) {
     SKIFF_CO_CHECK(co_await undo_namespace(s, &report));
   } else {
-    SKIFF_CO_CHECK(co_await find_names(s, s->request.words));  // custom kinds are learned by that
+    SKIFF_CO_CHECK(co_await find_names(s, s->request.words));  // discovers custom resources
     SKIFF_CO_TRY(const Named named, parse_one(s->request.words, false));
     SKIFF_CO_CHECK(co_await undo_one(s, named, &report));
   }

@@ -116,7 +116,7 @@ Task<Result<std::string>> Devices::on_register(std::string request) {
   co_return std::string();
 }
 
-// The plug-in says all of its devices, whenever one of them changes.
+// The plugin sends its full device list on every change.
 Task<void> Devices::follow(std::string name, std::uint64_t registration) {
   const std::string socket = resources_.at(name).socket;
   auto opening = grpc::open_stream(env_, socket, "/v1beta1.DevicePlugin/ListAndWatch", "");
@@ -174,7 +174,7 @@ std::optional<Rejection> Devices::refuse(const Value& pod) const {
   }
   const std::string& uid = pod["metadata"]["uid"].as_string();
   for (const auto& [name, count] : wanted) {
-    // Resources that somebody wrote into the Node are nobody's to hand out.
+    // Extended resources added to the Node by hand have no devices to allocate.
     const bool known = resources_.contains(name);
     const auto free = static_cast<std::int64_t>(free_ones(name, uid).size());
     if (!known || free >= count) continue;
@@ -197,7 +197,7 @@ Task<Result<void>> Devices::grant(const Value* pod, std::string container, std::
   ids.resize(static_cast<std::size_t>(count));
   const Value* init = find_named((*pod)["spec"]["initContainers"], container);
   const bool reusable = init != nullptr && !is_sidecar(*init);
-  // Nobody else may be given them while the plug-in is asked.
+  // Reserve the devices while the plugin is being called.
   grants_.push_back({uid, container, resource, ids, "", false, reusable});
   Message wanted;
   for (const std::string& id : ids) wanted.item(1, id);
@@ -224,7 +224,7 @@ Task<Result<DeviceEdits>> Devices::allocate(ObjectPtr pod, std::string container
   DeviceEdits out;
   const Value* spec = find_container(pod->root(), container);
   for (const auto& [resource, count] : extended_resources(*spec)) {
-    // After a start, what was given before counts although the plug-in is not back yet.
+    // After a restart, earlier allocations are valid even before the plugin registers again.
     const bool given = find(pod->uid(), container, resource) != nullptr;
     if (!given && !resources_.contains(resource)) continue;
     SKIFF_CO_CHECK(co_await grant(&pod->root(), container, resource, count));
@@ -262,7 +262,7 @@ Value Devices::health(const std::string& uid, const std::string& container) cons
     const auto resource = resources_.find(g.resource);
     Value devices = Value::array();
     for (const std::string& id : g.ids) {
-      bool works = true;  // also while its plug-in has not come back after a start
+      bool works = true;  // also before its plugin has registered again after a restart
       if (resource != resources_.end()) {
         const auto device = resource->second.devices.find(id);
         works = device == resource->second.devices.end() || device->second;

@@ -24,8 +24,7 @@ class Devices {
  public:
   Devices(Env env, const Options& options);
 
-  // Opens the socket, in place of one that an earlier kubelet left: plug-ins see that and register
-  // anew.
+  // Opens the socket, replacing an earlier kubelet's. Plugins notice that and register again.
   Result<void> start();
   Task<void> stop();
   // Called when counts() has changed.
@@ -58,7 +57,7 @@ class Devices {
     std::string container;
     std::string resource;
     std::vector<std::string> ids;
-    std::string answer;     // ContainerAllocateResponse, as the plug-in gave it
+    std::string answer;     // the plugin's ContainerAllocateResponse
     bool settled = false;   // `answer` is there
     bool reusable = false;  // by later containers of the pod: it was an init container's
   };

@@ -374,7 +374,7 @@ Value ResourceClaims::health(const api::Object& pod, const Value& container) con
   return out;
 }
 
-// A killed driver leaves its sockets behind: only somebody who accepts counts.
+// A killed driver leaves its sockets behind, so check that a connection is accepted.
 Task<bool> ResourceClaims::answers(std::string driver) const {
   const std::vector<Endpoint> endpoints = drivers_.at(driver);
   for (const Endpoint& endpoint : endpoints) {

@@ -18,8 +18,8 @@ class CredentialProviders {
   // `client` outlives this.
   CredentialProviders(Env env, client::Client& client, std::vector<CredentialProvider> providers);
 
-  // What the plug-ins that are responsible for `image` say; `image` is a full name without tag. One
-  // that fails is named in the log: the image may be public.
+  // Returns the credentials from the plugins that match `image`, a full name without tag. A failing
+  // plugin is only logged, because the image may be public.
   Task<runtime::Keyring> credentials(ObjectPtr pod, std::string image);
 
  private:
@@ -27,13 +27,13 @@ class CredentialProviders {
     runtime::Keyring keys;
     TimePoint until{};
   };
-  // In whose name a plug-in is asked.
+  // The ServiceAccount on whose behalf a plugin is called.
   struct Account {
     std::string token;
     Value annotations;
     std::string key;  // of the cache: answers for one account are not another's
   };
-  // Empty: the plug-in does not want to be asked.
+  // Returns nullopt if the plugin should not be called for this pod.
   Task<Result<std::optional<Account>>> account_for(const CredentialProvider* provider,
                                                    ObjectPtr pod);
   Task<Result<runtime::Keyring>> ask(const CredentialProvider* provider, ObjectPtr pod,
@@ -46,7 +46,7 @@ class CredentialProviders {
   Env env_;
   client::Client& client_;
   std::vector<CredentialProvider> providers_;
-  BlockingPool thread_;  // a plug-in may take a minute: nobody else shall wait for it
+  BlockingPool thread_;  // dedicated, because a plugin may block for a minute
   std::map<std::string, Kept> kept_;
   std::set<std::string> busy_;  // who asks for what one answer may serve waits for that
   Signal free_;

@@ -47,8 +47,8 @@ Result<ImagePuller::Wanted> ImagePuller::wanted(const Value& pod, const std::str
                    container_field(pod, container));
 }
 
-// An image that was imported or built in under a short name has nowhere to be fetched from: asking
-// the default registry for a fresh copy would only bring somebody else's.
+// An imported or built-in image with a short name has no source registry. Pulling it from the
+// default registry would fetch an unrelated image.
 bool ImagePuller::wants_fresh(const Wanted& wanted, const runtime::Image& local) const {
   if (wanted.policy != "Always" || local.pinned) return false;
   if (wanted.has_registry) return true;

@@ -24,8 +24,8 @@ class Neighbours {
   // `nodes` is looked at when ask() begins, and not later.
   Neighbours(Env env, const client::Informer& nodes, const Options& options);
 
-  // As runtime::Neighbours. not_found when nobody has it. A pull may outlast the kubelet that it is
-  // for, which is why `self` is held; null: not_found.
+  // Implements `runtime::Neighbours`. Fails with not_found if no peer has the layer or `self` is
+  // null. `self` is held because a pull may outlive the kubelet.
   static Task<Result<std::unique_ptr<http::ResponseStream>>> ask(std::shared_ptr<Neighbours> self,
                                                                  std::string image,
                                                                  runtime::LayerName layer,

@@ -61,8 +61,8 @@ bool same_groups(const runtime::Resources& a, const runtime::Resources& b) {
          a.memory_limit_bytes == b.memory_limit_bytes;
 }
 
-// Whether a change of these resources restarts the container, by its resizePolicy. A request for
-// memory is in no control group: `had` says what it was, if that is known.
+// Returns true if resizePolicy requires a restart for this change. The memory request is not in any
+// cgroup, so `had` gives its previous value, if known.
 bool restarts(const Value& container, const Value& had, const runtime::Resources& now,
               const runtime::Resources& wanted) {
   const bool cpu = now.cpu_shares != wanted.cpu_shares || now.cpu_quota_us != wanted.cpu_quota_us;
@@ -190,8 +190,8 @@ Task<Result<void>> PodWorker::set_resources(runtime::Resources of_pod,
   co_return co_await ctx_.runtime.update_sandbox_resources(sandbox, of_pod);
 }
 
-// Brings the control groups to what the pod was given. Containers that have to restart for it are
-// stopped; the next look starts them.
+// Updates the cgroups to the pod's allocation. Containers that need a restart are stopped, and the
+// next sync starts them.
 Task<Result<void>> PodWorker::apply_resources() {
   std::vector<std::string> changed;
   std::vector<Kill> kills;

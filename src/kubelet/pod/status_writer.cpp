@@ -47,8 +47,8 @@ bool covers(const Value& shown, const Value& wanted) {
 StatusWriter::StatusWriter(Env env, client::Client& client)
     : env_(env), client_(client), changed_(env.executor) {}
 
-// Whether writing `status` would change nothing. A view of the pod from before our last write says
-// nothing about it; a newer one may show that somebody else has changed what we wrote.
+// Returns true if writing `status` would be a no-op. A cached pod older than our last write proves
+// nothing; a newer one may show that another client changed the status.
 bool StatusWriter::is_known(const api::Object& pod, const Value& status) const {
   const auto last = last_.find(pod.uid());
   if (last == last_.end()) return covers(pod["status"], status);

@@ -82,8 +82,8 @@ Observed PodWorker::observe() const {
   }
   for (const auto& [name, list] : instances_) {
     if (auto status = instance(name, false)) {
-      // What ran in a sandbox that has been replaced has to run again, init containers too; but
-      // somebody's look into the pod happens once.
+      // Containers of a replaced sandbox must run again, including init containers. Ephemeral
+      // containers run only once.
       const bool past = out.sandbox_ready && status->sandbox_id != sandbox_id_;
       if (list.back().replaced || (past && !is_ephemeral(pod_->root(), name))) continue;
       if (status->state == runtime::ContainerState::running) {

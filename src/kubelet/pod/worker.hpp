@@ -22,7 +22,7 @@ class PodWorker {
   void update(ObjectPtr pod);
   // Something it depends on changed: a container ended, a ConfigMap was updated, ...
   void poke();
-  // The node has room again: a resize that was put off may be possible.
+  // Retries a deferred resize after resources were freed on the node.
   void try_resize();
   // Ends the pod, to save the node.
   void evict(std::string message, Duration grace = Duration(0));
@@ -75,8 +75,8 @@ class PodWorker {
   bool admit();
   void fail(std::string reason, std::string message);
 
-  // In-place resize (pod_resize.cpp): what the spec asks for, what the pod was given of it, and
-  // what its control groups say.
+  // In-place resize (resize.cpp): desired resources (spec), allocated resources and actual
+  // resources (cgroups).
   void allocate();
   Task<Result<void>> apply_resources();
   Task<Result<void>> set_resources(runtime::Resources of_pod, std::vector<std::string> names);
@@ -132,7 +132,7 @@ class PodWorker {
   ObjectPtr wanted_;  // as the API has it
   bool admitted_ = false;
   Value given_;  // resources by container, "": of the pod; null before the first look
-  std::map<std::string, Value> in_force_;  // the same, as the control groups have them
+  std::map<std::string, Value> in_force_;  // the same, as applied to the cgroups
   ResizeStatus resize_;
   bool gone_ = false;
   bool dirty_ = true;

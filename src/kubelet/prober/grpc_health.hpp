@@ -11,7 +11,7 @@
 
 namespace skiff::kubelet {
 
-// All that the client sends by itself. `authority` is HOST:PORT.
+// Returns everything that the client sends unprompted. `authority` is HOST:PORT.
 std::string health_request(std::string_view authority, std::string_view service);
 
 class HealthAnswer {

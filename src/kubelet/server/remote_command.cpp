@@ -97,7 +97,7 @@ Task<void> RemoteCommand::run(Start start) {
   co_await tasks_.join();
 }
 
-// Until the client has said goodbye or is gone.
+// Reads until the client closes the connection or disconnects.
 Task<void> RemoteCommand::listen() {
   for (;;) {
     auto event = co_await channels_.link->next();

@@ -37,7 +37,7 @@ class Table {
   // UDP service ports whose endpoints changed since the last call.
   std::vector<UdpFronts> take_udp() { return std::exchange(udp_, {}); }
 
-  // The same as doors for a balancer of sockets, added to those of the other family.
+  // Adds this family's Services to `out` as frontends for the userspace proxy.
   void add_doors(Doors& out) const;
 
   const HealthMap& health() const noexcept { return health_; }

@@ -75,7 +75,7 @@ std::string text_of(const DoorKey& key) {
 }  // namespace
 
 struct Balancer::State {
-  // A door that stands open.
+  // An open frontend.
   struct Entrance {
     std::shared_ptr<Descriptor> socket;
     bool outside = false;

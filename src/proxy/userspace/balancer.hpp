@@ -23,12 +23,11 @@ class Balancer {
   Balancer(Env env, netlink::Ranges cluster);
   ~Balancer();  // after stop()
 
-  // Opens, changes and closes doors until they are those of `wanted`. Connections that stand stay;
-  // UDP clients of an endpoint that left are led to another. `others`: addresses of other nodes,
-  // which are left to them. What cannot be opened is said in the log, once, and tried again next
-  // time.
+  // Opens, updates and closes frontends to match `wanted`. Established connections are kept; UDP
+  // clients of a removed endpoint move to another. Addresses in `others` belong to other nodes and
+  // are skipped. A failure to open is logged once and retried on the next call.
   Task<void> follow(Doors wanted, std::set<IpAddress> others);
-  // Closes the doors and ends all connections.
+  // Closes the frontends and ends all connections.
   Task<void> stop();
 
  private:

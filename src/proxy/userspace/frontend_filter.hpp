@@ -17,8 +17,8 @@ struct Neighbourhood {
   netlink::Ranges node;     // as the services' namespace sees the node
 };
 
-// The filter of a door; empty when everybody may come in. Its instructions take in TCP's and UDP's
-// packets of the door's family. Pure.
+// Returns a frontend's BPF filter for TCP and UDP packets of its family; empty if all clients are
+// allowed. Pure.
 std::vector<sock_filter> door_filter(const Door& door, bool v6, const Neighbourhood& near);
 
 }  // namespace skiff::proxy

@@ -14,9 +14,9 @@ using SocketAddress = asio::ip::udp::endpoint;  // of either protocol
 SocketAddress socket_address(const Target& target);
 Target target_of(const SocketAddress& address);  // IPv4 in IPv6 as IPv4
 
-// A socket that listens at the door, in the calling thread's network namespace; nobody whom the
-// filter keeps out was ever let in. Doors beside each other may have one port. Code::conflict when
-// another program has it.
+// Opens a frontend's socket in the calling thread's network namespace, with the filter in place
+// before any client can connect. Frontends may share a port. Fails with Code::conflict if another
+// program uses it.
 Result<int> open_door(const DoorKey& key, const std::vector<sock_filter>& filter);
 // Replaces the filter; an empty one lets everybody in.
 Result<void> set_filter(int fd, const std::vector<sock_filter>& filter);

@@ -33,11 +33,12 @@ struct Door {
 
 struct Doors {
   std::map<DoorKey, Door> open;
-  std::set<IpAddress> addresses;  // of services: where there is no door clients are refused
+  std::set<IpAddress> addresses;  // Service IPs; ports without a frontend refuse clients
 };
 
-// Adds those of a service port. `any`: some endpoint could be reached from somewhere; without one
-// there is no door, while a door that leads nowhere lets clients wait.
+// Adds a Service port's frontends. `any` is true if it has a reachable endpoint anywhere. If not,
+// there is no frontend and clients are refused, whereas a frontend without endpoints lets them time
+// out.
 void add_doors(const ServicePort& port, const Pool& cluster, const Pool& local, bool any,
                Doors& out);
 // The same for a port of the node that leads to a pod.

@@ -23,14 +23,15 @@ class Datagrams {
   Datagrams(Env env, TaskGroup& tasks) : env_(env), tasks_(tasks) {}
   ~Datagrams();  // after the group was joined
 
-  // Serves the door's socket until that is closed or the group is cancelled.
+  // Serves the frontend's socket until that is closed or the group is cancelled.
   Task<void> serve(std::shared_ptr<Descriptor> door, Choose choose);
-  // Ends the flows of a door that lead to none of these.
+  // Ends a frontend's flows whose endpoint is not in `live`.
   void keep(const Descriptor* door, const std::set<Target>& live);
 
  private:
   struct Flow;
-  using Key = std::tuple<const Descriptor*, SocketAddress, IpAddress>;  // door, client, asked
+  // Frontend, client, destination.
+  using Key = std::tuple<const Descriptor*, SocketAddress, IpAddress>;
   using Flows = std::map<Key, std::shared_ptr<Flow>>;
 
   std::shared_ptr<Flow> flow_for(const std::shared_ptr<Descriptor>& door,

@@ -3,7 +3,7 @@
 namespace skiff::raft {
 namespace {
 
-// A thread of its own: a write never waits for somebody else's blocking call.
+// Uses a dedicated thread, so that a write never waits behind unrelated blocking work.
 class DiskEntries final : public Entries {
  public:
   DiskEntries(Env env, EntriesOptions options) : env_(env), options_(std::move(options)) {}

@@ -39,8 +39,8 @@ class EntryWindow {
     unsigned entries = 0;
     std::size_t bytes = 0;
   };
-  // The last `least` bytes in any case; up to `most` as long as somebody lacks them: every server
-  // has the entries before `known`.
+  // Always retains the last `least` bytes, and up to `most` while a follower needs them. Every
+  // server has the entries before `known`.
   Trail trail(Index index, Index known, std::size_t least, std::size_t most) const;
 
  private:

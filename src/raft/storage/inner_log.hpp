@@ -45,7 +45,7 @@ class InnerLog {
     std::size_t bytes = 0;  // of records that wait
     Duration age{};         // of the oldest
   };
-  // `written` is called when there is room for more.
+  // `written` is called when buffer space becomes free.
   InnerLog(Env env, std::unique_ptr<store::Log> log, Options options, Complaints& complaints,
            std::function<void()> written);
 

@@ -22,8 +22,8 @@ class QuotaBook {
  public:
   explicit QuotaBook(store::Store& store) : store_(store) {}
 
-  // Refuses what a quota of the namespace has no room for; else keeps the room until the write is
-  // settled. Nothing is counted in namespaces without quotas.
+  // Rejects a write that exceeds a quota; otherwise reserves its usage until the write settles.
+  // Namespaces without quotas are not tracked.
   Result<void> admit(Call& call, const AdmissionRequest& request);
 
  private:
@@ -31,7 +31,7 @@ class QuotaBook {
   struct Account {
     std::string spec_json;
     api::QuotaTally tally{api::Value()};
-    // Room kept for writes that are not durable yet, by the key of their object.
+    // Usage reserved for writes that are not yet durable, by object key.
     std::map<std::string, api::Amounts, std::less<>> promised;
     api::Amounts all_promised;
 

@@ -29,7 +29,7 @@ std::array<std::uint8_t, 16> bytes_of(const address& a) {
 
 std::size_t width(IpFamily family) { return family == IpFamily::v4 ? 4 : 16; }
 
-// Offsets [0, band) are left for choices by hand while there is room above.
+// Offsets [0, band) are reserved for static assignment while higher ones are free.
 std::uint64_t band(std::uint64_t size, std::uint64_t lowest, std::uint64_t highest,
                    std::uint64_t share) {
   if (size < lowest) return 0;

@@ -45,7 +45,7 @@ struct Strategy {
   void (*on_status)(Call&, Value& doc, const Value& old) = nullptr;
   // Admission: may change `doc`; `old` is null on create.
   Result<void> (*admit)(Call&, Value& doc, const Value* old) = nullptr;
-  // Rules that need more than the document (the api room has the others).
+  // Validation that needs more than the document. The rest is in the api module.
   void (*check)(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) = nullptr;
   // Seconds a deletion leaves; null: objects go at once.
   std::int64_t (*grace)(const Value& doc, std::optional<std::int64_t> asked) = nullptr;
@@ -120,7 +120,7 @@ void pull_always(Value& pod, const Value* old);
 Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old);
 // Secrets that the pod's account does not lend; of a running pod only those of its new containers.
 Result<void> mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral);
-// Plug-ins that only refuse, with the finished document.
+// Runs the validating plugins on the final document.
 Result<void> checks(Call& call, const AdmissionRequest& request);
 // Pods by the Pod Security Standards their namespace asks for, and the labels that ask. Refuses or
 // warns, with the finished document.

@@ -107,8 +107,8 @@ namespace {
 
 constexpr std::string_view kGroup = "networking.k8s.io";
 
-// Whether somebody wants this address for something else than a Service. Those of Services are the
-// Services' own to take.
+// Returns true if the address is reserved for something other than a Service. Services allocate
+// their own.
 bool by_hand(const store::Item& address) {
   return !scan::equals(
       scan::find(address.value, {"metadata", "labels", "ipaddress.kubernetes.io/managed-by"}),

@@ -43,7 +43,7 @@ class ServedVersions final : public api::KindVersions {
   const api::Resource& served_;
 };
 
-// What a write by this road cannot set: it is put back to what it was, and nobody comes to own it.
+// Fields that this request cannot set. They are reset to their old values and gain no owner.
 std::vector<std::string_view> ignored_fields(const api::Resource& r, std::string_view subresource) {
   const bool requests = r.is("certificates.k8s.io", "certificatesigningrequests");
   if (subresource == "approval") return {"spec", "status.certificate"};

@@ -78,7 +78,7 @@ Result<void> check_finalizers(const api::Resource& resource, const Value& doc, c
   return errors::invalid(resource, doc["metadata"]["name"].as_string(), problems);
 }
 
-// Tools that retire a version of a custom kind write every object again as it is.
+// Storage version migration tools for CRDs rewrite every object unchanged.
 bool migrates(const Call& call, const Plan& plan) {
   if (!call.resource.custom || call.resource.custom->stored != &call.resource) return false;
   const auto stored = call.core.store.get(plan.replaces->key);

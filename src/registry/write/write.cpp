@@ -88,7 +88,7 @@ void restore_document(Write& write, Plan& plan) {
 // Whether another attempt may do better, and if so with what.
 bool try_again(Write& write, Plan& plan, const Error& error) {
   const bool exists = error.code == Code::already_exists && plan.operation == Operation::create;
-  // An apply to an object that somebody has made meanwhile.
+  // An apply to an object that was created concurrently.
   if (exists && write.type == Write::Type::patch) return true;
   const bool name_taken = exists && plan.generated;
   if (!name_taken && (error.code != Code::conflict || plan.pinned)) return false;
@@ -355,7 +355,8 @@ Task<void> write_in_order(Core* core, std::vector<Write>* writes, std::vector<st
   }
 }
 
-// A batch about which somebody has to be asked: whoever is slow with one object holds up no other.
+// Writes a batch that needs dynamic admission, so that a slow call for one object does not delay
+// the others.
 Task<std::vector<Result<Written>>> write_asking(Core* core, std::vector<Write> writes,
                                                 WriteContext context) {
   std::vector<Result<Written>> results(writes.size(), Error{Code::internal, "not written"});
@@ -467,7 +468,7 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions whi
   }
   const auto results = co_await write_many(core, std::move(writes), context);
   for (const Result<Written>& r : results) {
-    // Somebody else was faster: gone is gone.
+    // A concurrent deletion counts as success.
     if (!r && r.error().code != Code::not_found) co_return r.error();
   }
   co_return listing;

@@ -173,7 +173,7 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const std::stri
   context.root.label = in.selinux.files;
   SKIFF_TRY(Value config, make_oci_config(in));
   if (!s.sandbox.runtime_handler.empty()) {
-    // Whoever reads the bundle on its own has to find the root and the control group.
+    // An external reader of the bundle must be able to find the root and the cgroup.
     config.member("root").set("path", context.root.path);
     config.member("linux").set("cgroupsPath", cgroup_path(context));
   }

@@ -106,7 +106,7 @@ Result<void> make_directories(const std::string& path, unsigned mode) {
 }
 
 Result<void> remove_all(const std::string& path) {
-  // A file that somebody else removes, or makes, meanwhile stops the walk: once more, then.
+  // A concurrent file creation or removal aborts the walk, so retry.
   std::error_code ec;
   constexpr int attempts = 3;
   for (int i = 0; i < attempts; ++i) {

@@ -31,7 +31,7 @@ struct Layout {
   std::string layer(const std::string& container_id) const { return layers() + "/" + container_id; }
 };
 
-// Control groups, below the Cgroups' parent.
+// cgroup names, relative to the Cgroups' parent.
 inline constexpr const char* shims_group = "shims";
 std::string pod_group(const SandboxConfig& config);
 std::string container_group(const SandboxConfig& config, const std::string& container_id);
@@ -52,7 +52,7 @@ std::uint64_t disk_usage(const std::string& path);
 
 sys::CgroupLimits cgroup_limits(const Resources& r);
 
-// A sandbox's birth: files, control groups, shm, and the shim, which makes the namespaces.
+// Sandbox creation: files, cgroups, shm, and the shim, which creates the namespaces.
 struct SandboxStart {
   Layout layout;
   SandboxConfig config;
@@ -68,7 +68,7 @@ Result<void> release_sandbox(const Layout& layout, const SandboxConfig& config,
                              const std::string& id, const std::vector<std::string>& containers,
                              sys::Cgroups& cgroups);
 
-// A container's bundle, writable layer and control group.
+// A container's bundle, writable layer and cgroup.
 struct ContainerStart {
   Layout layout;
   SandboxConfig sandbox;

@@ -344,7 +344,7 @@ Task<Result<void>> RuntimeBody::update_sandbox_resources(std::string id, Resourc
   }
   auto work = [group = pod_group(sandbox->status.config), ended, resources,
                cgroups = cgroups_.get()] {
-    // cgroup v1 gives no group less processor time than one below it has, even an empty one.
+    // cgroup v1 rejects a CPU quota below that of any child cgroup, even an empty one.
     Resources cpu;
     cpu.cpu_quota_us = resources.cpu_quota_us;
     cpu.cpu_period_us = resources.cpu_period_us;

@@ -56,7 +56,7 @@ class ImageDisk {
   // Everything written so far survives a power loss.
   Result<void> sync() const;
 
-  // Keeps the file for other nodes, while there is room; else removes it.
+  // Keeps the file for peer nodes if there is enough disk space; otherwise removes it.
   void keep_packed(const std::string& path, const LayerName& layer, PackedRule rule) const;
   // The caller closes it. not_found, also for what is no name of a layer.
   Result<int> open_packed(const LayerName& layer) const;

@@ -36,8 +36,8 @@ struct ManifestDocument {
 };
 Result<ManifestDocument> parse_manifest(std::string_view json);
 
-// The entry for linux on this architecture; null when there is none. Of several variants the one
-// that needs the least of a processor: amd64 v3 is not on every machine.
+// Returns the linux entry for this architecture, or null. Prefers the variant with the lowest CPU
+// requirements, since not every machine supports amd64 v3.
 const Descriptor* choose_platform(const std::vector<Descriptor>& manifests,
                                   std::string_view architecture);
 // GOARCH of this machine.

@@ -136,7 +136,7 @@ Task<Result<void>> Repository::choose_scheme() {
     base_ = settings_.endpoint;
     co_return Result<void>{};
   }
-  // Docker Hub's name and its registry's are two.
+  // Docker Hub's registry host differs from the host in image names.
   const std::string host = ref_.registry == "docker.io" ? "registry-1.docker.io" : ref_.registry;
   const std::string secure = "https://" + host, plain = "http://" + host;
   if (settings_.plain_http || !loopback_registry(ref_.registry)) {

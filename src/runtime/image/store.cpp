@@ -122,7 +122,7 @@ Task<void> ImageStore::State::collect() {
   };
   auto done = co_await change(std::move(edit));
   if (!done) co_return;
-  // Somebody may have come to count on one of them while the index was written.
+  // A layer may have been referenced again while the index was being written.
   std::erase_if(dropped, [this](const auto& id) { return leases.contains(id); });
   for (auto it = unpacked.begin(); it != unpacked.end();) {
     const bool kept = leases.contains(it->first);

@@ -142,7 +142,7 @@ class Compiler {
     bool cgroup = false;
     for (const auto& ns : config_["linux"]["namespaces"].items()) {
       const std::string& type = ns["type"].as_string();
-      if (type == "user") continue;  // joined last: the host's rights are needed until then
+      if (type == "user") continue;  // joined last: host privileges are needed until then
       const auto* known = std::find_if(std::begin(namespace_types), std::end(namespace_types),
                                        [&](const NamespaceType& t) { return t.name == type; });
       if (known == std::end(namespace_types)) {

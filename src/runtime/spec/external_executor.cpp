@@ -60,8 +60,7 @@ class ExternalExecutor final : public OciExecutor {
     }
   }
 
-  // Runtimes look for control groups in the usual place only, where some mount namespaces have
-  // none.
+  // OCI runtimes look for cgroups only at the standard path, which some mount namespaces lack.
   static void add_cgroups(StepWriter& steps, const LaunchContext& context) {
     steps.begin(Step::propagation).text("/").number(MS_REC | MS_SLAVE);
     const std::string usual = "/sys/fs/cgroup";

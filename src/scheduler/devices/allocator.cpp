@@ -86,7 +86,7 @@ struct DeviceSearch {
     return false;
   }
 
-  // Whether somebody has it who does not share.
+  // Returns true if the device is allocated exclusively.
   bool in_use(const Device& device, const DeviceWish& wish, std::size_t claim) const {
     if (!wish.admin && ledger.taken(device.id)) return true;
     if (device.shared) return false;
@@ -174,7 +174,7 @@ struct DeviceSearch {
   bool from_request(std::size_t claim, std::size_t request) {
     const auto& requests = claims[claim].requests;
     if (request == requests.size()) return from_claim(claim + 1);
-    // What the later ones need at least has to find room in the claim too.
+    // The minimum for the later requests must also fit in the claim.
     std::size_t later = 0;
     for (std::size_t r = request + 1; r < requests.size(); ++r) later += least(requests[r]);
     for (const DeviceWish& wish : requests[request]) {

@@ -65,8 +65,8 @@ class Devices {
   // Promises to the pod what was found for it, until the claims say so or settle() takes it back.
   void reserve(const PodInfo& pod, const std::string& node, const Allocator& allocator,
                const Choice& choice);
-  // Writes what was promised, reserves all claims for the pod, and returns when the devices are
-  // ready. conflict: somebody was faster.
+  // Writes the assumed allocations, reserves all ResourceClaims for the pod, and waits until the
+  // devices are ready. Fails with conflict after a concurrent update.
   Task<Result<void>> bind(PodInfoPtr pod);
   // The pod is bound, or will not be now.
   void settle(const PodInfo& pod);

@@ -9,9 +9,9 @@ class Storage;  // storage.hpp
 
 namespace skiff::scheduler::plugins {
 
-// A built-in plug-in by its name; null for what the scheduler does by itself (PrioritySort,
-// DefaultBinder, DefaultPreemption) and for volumes' plug-ins without `storage`. bad_request: there
-// is none, or its args are wrong.
+// Creates a built-in plugin by name. Returns null for those that the scheduler implements itself
+// (PrioritySort, DefaultBinder, DefaultPreemption) and for volume plugins without `storage`. Fails
+// with bad_request for an unknown name or invalid args.
 Result<PluginPtr> make(const std::string& name, const api::Value& args, const Storage* storage);
 
 // spec.schedulingGates.

@@ -91,10 +91,10 @@ MeteredFile* metered(sqlite3_file* file) { return reinterpret_cast<MeteredFile*>
 sqlite3_file* real(sqlite3_file* file) { return metered(file)->real(); }
 const sqlite3_io_methods& io(sqlite3_file* file) { return *real(file)->pMethods; }
 
-// A sync that makes a file longer costs about five times one that does not, since the filesystem
-// must note the new length. So a write-ahead log that grows gets some zeros behind what is written,
-// a quarter of what it has, where the next appends will find room. It ends before zeros
-// (a frame without the salt of its log is none: https://www.sqlite.org/walformat.html).
+// An fsync that extends a file costs about five times as much, because the file system must record
+// the new length. A growing WAL is therefore padded with zeros, by a quarter of its size, for the
+// next appends. SQLite ignores the zeros, since a frame without the WAL's salt is invalid
+// (https://www.sqlite.org/walformat.html).
 void grow(sqlite3_file* f, sqlite3_int64 end) {
   constexpr int kMost = 256 << 10;
   static char kZeros[kMost];  // not const: the program's file need not hold them

@@ -60,8 +60,8 @@ class SqliteFile final : private Connection {
   // history() and state() need not read before `target` any more.
   void forget(Revision target) noexcept { target_ = std::max(target_, target); }
   Revision compacted() const noexcept { return std::max(mark_.compacted, target_); }
-  // Somebody reads the state at `revision`: age and bytes do not take it away until there is four
-  // times as much history as is to be kept. 0: nobody does.
+  // Pins `revision` for a reader: retention keeps it until the history reaches four times the
+  // limit. 0 releases the pin.
   void hold(Revision revision) noexcept { held_at_ = revision; }
   // Superseded versions should be moved or dropped: there are enough to be worth the writing.
   bool step_due(WallTime now) const noexcept;

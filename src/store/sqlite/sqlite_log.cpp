@@ -17,8 +17,8 @@ constexpr int kWalMost = 16'000;                  // appends wait for it
 constexpr int kLastPages = 64;                    // few enough to be merged while appends wait
 constexpr int kPasses = 4;                        // of merging while writers go on
 constexpr std::uint64_t kUnsynced = 256U << 10U;  // what steps may leave to the next append's sync
-// Between steps that give back space, which nobody waits for: most of the time the processors are
-// others', and a cut of the file is over before the next one.
+// The pause between background steps that free disk space. It leaves the CPUs mostly to other work
+// and lets one truncation finish before the next.
 constexpr Duration kRest = 500us;
 constexpr std::size_t kSlice = 500;  // records looked up in one go
 
@@ -300,7 +300,8 @@ class SqliteLog final : public Log {
     thread_.post([this] { step_on(); });
   }
   Result<SqliteFile::Left> step() {
-    // Steps keep a processor busy, and a loop that was just told of its append may be queued on it.
+    // Steps keep a CPU busy, and an event loop that was just notified of its append may be queued
+    // on it.
     std::this_thread::yield();
     auto left = file_->step(now_);
     compacted_ = file_->compacted();

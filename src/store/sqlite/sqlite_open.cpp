@@ -202,7 +202,7 @@ Result<void> SqliteFile::prepare() {
       {&free_pages_, "PRAGMA freelist_count"},
   };
   for (const auto& [statement, sql] : statements) {
-    // A known format without its tables: somebody has been at it.
+    // A known format with missing tables means that the file was modified externally.
     if (statement->prepare(db_, sql) != SQLITE_OK) return damaged(sqlite3_errmsg(db_));
   }
   return {};

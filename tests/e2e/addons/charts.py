@@ -124,7 +124,7 @@ class Voyage:
         check(self.states()[-1] == (7, "deployed"), str(self.states()))
 
     def others_fields_are_respected(self):
-        """Helm 4 applies on the server, where a field that somebody else has taken is a conflict."""
+        """Helm 4 uses server-side apply, where a field owned by another manager is a conflict."""
         self.cluster.kubectl("-n", self.name, "patch", "configmap", f"{self.name}-voyage", "--field-manager=mate", "-p", '{"data": {"greeting": "mutiny"}}')
         upgrade = self.sail("upgrade", "--set", "greeting=order", ok=self.major == 3)
         if self.major == 4:

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Files that are applied by themselves, and k3s' HelmCharts, with a real kubectl."""
+"""Auto-deploying manifests and k3s' HelmCharts, with a real kubectl."""
 import sys
 
 import harness

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""Software as its makers publish it, installed unchanged: bundles by kubectl, charts by Helm, with their custom resource definitions,
-webhooks and roles. They come inside the Go modules of their programs. No pod runs: this is about what the API takes."""
+"""Installs unmodified third-party manifests (kubectl) and charts (Helm), with their CRDs, webhooks
+and roles. They come from the projects' Go modules. No pods run: this tests that the API accepts
+them."""
 import json
 import os
 import pathlib

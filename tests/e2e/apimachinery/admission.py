@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""What operators count on beyond a yes or no: a second round of mutations, the audit log, kinds whose versions a webhook converts."""
+"""Admission features that operators rely on: webhook reinvocation, audit logging and conversion
+webhooks."""
 import base64
 import json
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Another API server behind this one, with a real kubectl: availability, requests, watches and upgrades passed on,
-discovery and OpenAPI merged, namespaces emptied there too."""
+"""API aggregation with a real kubectl: availability; proxied requests, watches and upgrades; merged
+discovery and OpenAPI; namespace deletion."""
 import base64
 import json
 import socket

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What users get wrong: each must be one clear line (or Status) and must cost nothing that was acknowledged."""
+"""Each user error must produce one clear line (or Status) and lose no acknowledged data."""
 import http.client
 import json
 import os

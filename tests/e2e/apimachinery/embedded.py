@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""A program of somebody else's, with a control plane inside: built against what is installed, and run."""
+"""Builds an external program that embeds the control plane against the installed SDK, and runs
+it."""
 import pathlib
 import re
 import subprocess

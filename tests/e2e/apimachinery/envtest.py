@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""skiff in place of etcd and kube-apiserver, started as controller-runtime's envtest starts them: with certificates of
-its own, and users whom it signs."""
+"""skiff in place of etcd and kube-apiserver, started as controller-runtime's envtest starts them:
+with envtest's own serving and user certificates."""
 import http.client
 import json
 import pathlib

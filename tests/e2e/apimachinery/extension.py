@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What others add to the API, with a real kubectl: custom resources, and webhooks that are asked about writes."""
+"""CRDs and admission webhooks, with a real kubectl."""
 import base64
 import http.server
 import json

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Every kind of the API with every field filled, as the Go module k8s.io/api carries it in JSON and in protobuf: this server
-reads and writes both alike. The comparison is a unit test of the API server; this fetches what it compares with."""
+"""Checks JSON and protobuf encoding against the fully populated fixtures of every kind in the Go
+module k8s.io/api. This script fetches them; an API server unit test does the comparison."""
 import json
 import os
 import pathlib

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Requests of any size reach pods through the proxies of the API, as they are sent and as fast as the pod reads: over
-HTTP/1.1 and HTTP/2, with a length and in chunks. The server holds next to nothing of them."""
+"""Streams large requests to pods through the API's proxies, over HTTP/1.1 and HTTP/2, with
+Content-Length and chunked. Backpressure must apply, and the server must buffer almost nothing."""
 import hashlib
 import http.client
 import json
@@ -16,8 +16,9 @@ import time
 import harness
 from harness import Cluster, check, wait_for
 
-# Runs in the pod's network. /sum: tells the length and the digest of what it got. /slow: the same, but reads nothing
-# before somebody GETs something. /no: refuses without reading. /echo: says every chunk back at once.
+# Runs in the pod's network. /sum returns the body's length and digest. /slow does the same, but
+# reads nothing until a GET arrives. /no rejects without reading. /echo echoes each chunk
+# immediately.
 SINK = r"""
 import hashlib, http.server, sys, threading
 go = threading.Event()

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The main job, with a real kubectl: a Deployment and a Service, a rolling update that loses no request, images
-imported and pulled, and a server that is killed under load."""
+"""The basic workflow, with a real kubectl: a Deployment and a Service, a rolling update that loses
+no request, images imported and pulled, and a server that is killed under load."""
 import collections
 import json
 import os

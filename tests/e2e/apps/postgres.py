@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""PostgreSQL, as Debian packs it, keeps what it has committed in the claim of a StatefulSet: while everything is killed
-at once in the middle of writing, while its pod is replaced, and after its StatefulSet was deleted and made again."""
+"""Debian's PostgreSQL keeps committed data in a StatefulSet's PVC when everything is killed during
+writes, when its pod is replaced, and when the StatefulSet is deleted and recreated."""
 import io
 import os
 import pathlib

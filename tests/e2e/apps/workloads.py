@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""One of each kind that makes pods, with a real kubectl: a StatefulSet, a DaemonSet, Jobs, a CronJob and a
-ReplicationController. The server is killed while they are at work; afterwards every pod and every count is right."""
+"""Workload controllers, with a real kubectl: a StatefulSet, a DaemonSet, Jobs, a CronJob and a
+ReplicationController. The server is killed while they run; afterwards every pod and every count
+must be correct."""
 import sys
 
 import harness

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Who may come in and what is noted of it: users, OpenID Connect, webhooks, audit; with a real kubectl."""
+"""Authentication, authorization and audit logging with a real kubectl: users, OIDC and webhooks."""
 import atexit
 import base64
 import http.server

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""`kubectl autoscale`: load on a Deployment brings it more pods, and takes them back when the load is gone. The pods
-have work as long as a file exists on the node."""
+"""HorizontalPodAutoscaler (HPA) through `kubectl autoscale`: a Deployment scales up under load and
+down afterwards. The pods generate load while a file exists on the node."""
 import json
 import sys
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Autoscalers that read custom and external metrics from an adapter behind the API server, as KEDA and Prometheus' are."""
+"""HPAs with custom and external metrics from an aggregated adapter, like KEDA's or Prometheus'."""
 import http.server
 import json
 import ssl

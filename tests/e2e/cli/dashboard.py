@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""docs/operating/page.md in a real browser: every view, and what must not get in. The flows are in page/flows.mjs."""
+"""Tests the dashboard in a real browser: every view, and the requests that it must reject. The
+flows are in flows.mjs."""
 import http.client
 import json
 import os
@@ -90,7 +91,7 @@ spec: {home: Lisbon}
 
 
 class Open:
-    """`skiff open`, as somebody at a terminal has it."""
+    """Runs `skiff open` as an interactive user would."""
 
     def __init__(self, cluster, *flags):
         self.process = subprocess.Popen([cluster.skiff, "open", "--no-browser", "--kubeconfig", str(cluster.kubeconfig), *flags],

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""The documents' own commands: code blocks below a mark <!-- run: PERSON --> are typed as they stand there, in their order."""
+"""Runs the commands in the documentation: code blocks marked <!-- run: PERSON --> are executed
+verbatim, in order."""
 import re
 import subprocess
 import sys

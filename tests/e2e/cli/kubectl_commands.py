@@ -171,7 +171,7 @@ spec: {{signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], 
         wrong = []
         for line in COMMANDS.strip().splitlines():
             command, wanted = line.split(" => ")
-            if command.startswith("top "):  # usage is measured once somebody asks
+            if command.startswith("top "):  # usage is measured on demand
                 wait_for("usage", lambda command=command: self.run(self.words(command))[0] == 0, 60, 1)
             code, said = self.run(self.words(command))
             may_fail = command.startswith(("diff ", "get pods --watch"))

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""`skiff kubectl` beside kubectl: the same commands in two namespaces have to say the same, and to end with the same
-code. Where they do not, DIFFERENT says why."""
+"""Runs the same commands with `skiff kubectl` and kubectl in two namespaces. Output and exit codes
+must match, except as explained in DIFFERENT."""
 import difflib
 import os
 import re

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""`skiff up` and what belongs to it: clusters side by side, with several nodes, as root and as a user; nothing is left
-of them in the end."""
+"""`skiff up` and related commands: concurrent and multi-node clusters, as root and rootless, with
+complete cleanup."""
 import json
 import os
 import pathlib
@@ -26,7 +26,7 @@ current-context: work
 
 
 class Desk:
-    """Somebody at this machine: a home directory, and what is typed there."""
+    """A local user with a home directory, who runs commands."""
 
     def __init__(self, uid=0):
         self.home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-home-"))
@@ -137,7 +137,7 @@ def nothing_is_left(who=None):
     check(not mounts, f"mounts are left: {mounts}")
     links = subprocess.run(["ip", "-o", "link"], capture_output=True, text=True).stdout.splitlines()
     check(len(links) == 1, f"links are left: {links}")
-    # A network namespace has a /sys of its own, without the control groups.
+    # A network namespace has a /sys of its own, without cgroups.
     marks = [harness.state_dir(clusters / name).rpartition("-")[2] for name in ("default", "other", "mine")]
     found = subprocess.run(["nsenter", "--mount=/proc/1/ns/mnt", "find", "/sys/fs/cgroup", "-name", "skiff-up-*"],
                            capture_output=True, text=True).stdout.split()

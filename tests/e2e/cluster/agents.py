@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""A server and two agents, each a machine of its own (a network namespace on one bridge): they join with a token, run
-configs/examples, tell their logs, keep the data of claims, and go on when the server or they themselves are killed."""
+"""A server and two agents, each in its own network namespace on one bridge. The agents join with a
+token, run configs/examples, serve logs, keep PVC data, and recover when they or the server are
+killed."""
 import json
 import shutil
 import subprocess
@@ -65,7 +66,8 @@ def two_agents_join():
     a.start()
     token = lab.command("token", "create", "--agent").stdout.strip()
     b.data.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", str(b.data)], check=True)  # a disk with room, whatever this machine's has
+    # Guarantees free disk space.
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", str(b.data)], check=True)
     (lab.directory / "registries.yaml").write_text(REGISTRIES)
     for agent in (b, c):
         agent.begin("--server", f"https://{a.ip}:6443", "--token", token, "--registries", str(lab.directory / "registries.yaml"))

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""A server and two agents, one of them behind NAT, run configs/examples: logs, exec, cp, port-forward and proxies reach
-pods on each of them. An agent whose certificate has expired is known again."""
+"""A server and two agents, one of them behind NAT, run configs/examples: logs, exec, cp,
+port-forward and proxies reach pods on each of them. An agent whose certificate has expired can
+renew it."""
 import json
 import os
 import pathlib
@@ -118,7 +119,7 @@ def a_server_that_was_away_is_found_again():
 
 
 def moment(minutes):
-    """So long ago, as openssl wants it. The authority begins an hour before it was made."""
+    """Returns a past time in openssl's format. The CA is backdated by an hour."""
     return time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() - 60 * minutes))
 
 

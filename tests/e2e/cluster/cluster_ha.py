@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Three servers as docs/operating/ha.md says, each in a network namespace of its own behind a bridge, with a real
-kubectl: made, used, and hurt. What was acknowledged must be there afterwards."""
+"""High availability (docs/operating/ha.md): three servers in separate network namespaces on a
+bridge, with a real kubectl and injected failures. No acknowledged write may be lost."""
 import http.client
 import json
 import shutil

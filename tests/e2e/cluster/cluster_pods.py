@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Pods of one cluster on three machines: each node has addresses of its own to give, every pod and every node reaches
-every pod, services spread over all of them, and the loss of a machine costs what ran there, nothing else. The
-machines are network namespaces on one bridge with no way out."""
+"""Pod networking on three nodes: each has its own pod CIDR, all pods and nodes reach all pods,
+Services balance across nodes, and losing a node affects only its own pods. The nodes are network
+namespaces on an isolated bridge."""
 import collections
 import ipaddress
 import json
@@ -194,7 +194,7 @@ def services_spread_over_all():
 
 
 def routes_are_kept():
-    """A route somebody removed comes back, a stale one of ours goes, and those of others stay."""
+    """A deleted route is restored, a stale one is removed, and foreign ones are kept."""
     wanted = routes(a)
     gone = wanted[0].split()[0]
     for words in (["del", gone], ["add", "10.42.77.0/24", "via", c.ip, "proto", "83"],

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Two servers over one etcd as docs/operating/etcd.md says, with a real kubectl and Debian's etcd on loopback: made,
-used, and hurt. What was acknowledged must be there afterwards, and watches tell everything once."""
+"""Two servers sharing Debian's etcd on loopback (docs/operating/etcd.md), with a real kubectl and
+injected failures. No acknowledged write may be lost, and watches deliver each event once."""
 import http.client
 import json
 import os

@@ -307,7 +307,7 @@ def age(*words):
 
 
 def a_backup_does_not_need_skiff():
-    """age opens what skiff sealed, and skiff what age sealed."""
+    """age and skiff can decrypt each other's files."""
     if shutil.which("age") is None:
         print("     needs age: not tried")
         return

@@ -1,7 +1,9 @@
-"""What the end-to-end tests share: a network namespace of their own, a skiff server in it, a real kubectl, images.
+"""The end-to-end test harness: a private network namespace, a skiff server in it, a real kubectl,
+images.
 
-A test calls enter_namespace() first: the script starts itself again inside a fresh network namespace whose only
-link is lo, so that no packet for a pod or service can leave the machine. Everything made is removed at the end."""
+A test calls enter_namespace() first: the script re-executes itself inside a fresh network namespace
+whose only link is lo, so that no packet for a pod or service can leave the machine. Everything
+created is removed at the end."""
 import base64
 import hashlib
 import http.client
@@ -110,7 +112,7 @@ def state_dir(data):
 
 
 def group_name(state):
-    """What the control groups of the server with this state directory are called."""
+    """Returns the cgroup name of the server with this state directory."""
     value = 2166136261
     for c in str(state).encode():
         value = (value ^ c) * 16777619 % 2**32
@@ -133,8 +135,8 @@ def shims_of(state):
 
 
 def pod_groups(state):
-    """How many control groups of pods the server with this state directory has. The /sys of a network namespace shows none: the
-    hierarchy is mounted once more."""
+    """Counts the pod cgroups of the server with this state directory. Mounts the hierarchy again,
+    because a network namespace's /sys shows none."""
     with tempfile.TemporaryDirectory(prefix="skiff-e2e-groups-") as place:
         for kind in (["cgroup", "-o", "pids"], ["cgroup2"]):
             if subprocess.run(["mount", "-t", *kind, "none", place], capture_output=True).returncode == 0:
@@ -211,7 +213,7 @@ class Cluster:
             self.check_rights()
 
     def check_rights(self):
-        """The server's own parts have the rights of upstream's roles: none of them may want more."""
+        """The server's components have upstream's roles and must not need more permissions."""
         text = self.log_file.read_text(errors="replace")
         refused = [line for line in text.splitlines() if 'is forbidden: User \\"system:' in line]
         check(not refused, "a part of the server lacks a right: " + "\n".join(refused[:3]))

@@ -1,5 +1,5 @@
-"""Programs of clients/, made ready by each language's own tools, which fetch the libraries. Call before the harness enters its
-namespace, where there is no network; the script that starts again in it finds what was made."""
+"""Builds the programs in clients/ with each language's tools, which download dependencies. Call
+this before the harness enters its offline namespace; the re-executed script reuses the results."""
 import os
 import re
 import shutil

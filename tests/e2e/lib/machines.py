@@ -51,8 +51,8 @@ if sys.argv[1] == "save":
 """
 
 
-# What somebody does who types: tries again when nothing answers yet, leaves by Ctrl-C what only has to be seen, and gives
-# a server a terminal of its own, in which it is stopped before another one is started.
+# Emulates an interactive user: retries until the server responds, interrupts commands that only
+# display something, and runs a server in its own terminal, stopping it before starting another.
 HABITS = """
 sudo() { "$@"; }
 curl() { for i in $(seq 100); do command curl -fsS "$@" && return; sleep 0.1; done; return 1; }
@@ -80,7 +80,7 @@ skiff() {
 
 
 class Person:
-    """Somebody at a shell: what one piece of a document exports, the next ones have."""
+    """A shell session. Variables exported by one code block are visible to later ones."""
 
     def __init__(self, uid=0, prefix=()):
         self.home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-doc-"))

@@ -1,4 +1,4 @@
-"""Several servers on several machines: each in a network namespace of its own, all on one bridge."""
+"""Multi-node test clusters: each machine is a network namespace on a shared bridge."""
 import http.client
 import json
 import os

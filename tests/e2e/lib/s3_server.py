@@ -1,4 +1,4 @@
-"""A small S3 server for tests: objects in memory, signatures (AWS Signature Version 4) and checksums looked at, in TLS."""
+"""An in-memory S3 server over TLS that verifies AWS Signature Version 4 and checksums."""
 import hashlib
 import hmac
 import http.server
@@ -100,7 +100,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class S3:
-    """Serves `bucket` at https://127.0.0.1:PORT until stop(). Files in `directory`: s3.crt, its authority, and s3.keys."""
+    """Serves `bucket` at https://127.0.0.1:PORT until stop(). Files in `directory`: s3.crt, its CA,
+    and s3.keys."""
 
     def __init__(self, directory, port, bucket="backups"):
         self.bucket, self.objects, self.parts, self.refuses = bucket, {}, {}, False

@@ -1,5 +1,5 @@
-"""A small API server of its own, for tests of API aggregation: harbor.example.com/v1 with namespaced "ships", kept
-in memory. It believes whoever shows the front proxy's certificate about who is asking, and nobody else."""
+"""A sample aggregated API server: harbor.example.com/v1 with namespaced "ships", in memory. It
+trusts identity headers only from the holder of the front proxy certificate."""
 import hashlib
 import http.server
 import json

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""A pod network of the CNI project's own plug-ins (Debian's package containernetworking-plugins), with one of ours at the end of the
-chain that notes what it is told and fails when it is asked to."""
+"""Pod networking with the CNI reference plugins (Debian's containernetworking-plugins). A test
+plugin at the end of the chain records its input and fails on request."""
 import json
 import pathlib
 import subprocess
@@ -53,7 +53,7 @@ def ready(name):
 def the_node_waits_for_a_plugin():
     cluster.start()
     wait_for("the reason", lambda: "no CNI configuration in" in cluster.kubectl("get", "nodes", "-o", "json").stdout)
-    # As the pods of network plug-ins are.
+    # Like the installer pods of CNI plugins.
     run("installer", '--overrides={"spec": {"hostNetwork": true, "tolerations": [{"operator": "Exists"}]}}')
     ready("installer")
     cluster.kubectl("delete", "pod", "installer")

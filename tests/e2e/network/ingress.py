@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""An Ingress as a newcomer makes one: hosts, paths and certificates lead to pods, and no request is lost while
-pods, rules and the proxy itself come and go."""
+"""Basic Ingress: hosts, paths and TLS route to pods, and no request is lost while pods, rules or
+the proxy change or restart."""
 import http.client
 import pathlib
 import shutil

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""gRPC through an Ingress, with gRPC's own library at both ends: every form of call, with and without TLS."""
+"""gRPC through an Ingress, with the official library at both ends: every call type, with and
+without TLS."""
 import concurrent.futures
 import json
 import os

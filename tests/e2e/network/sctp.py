@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""A Service carries SCTP, by its address and by its node port. Where the kernel has none: ./dev vm sctp."""
+"""SCTP through a Service's cluster IP and node port. If the kernel lacks SCTP, use ./dev vm
+sctp."""
 import socket
 import subprocess
 import sys

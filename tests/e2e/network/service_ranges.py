@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Ranges of Services' addresses that are added while the cluster runs, and who has which address."""
+"""ServiceCIDRs added at run time, and IPAddress objects."""
 import sys
 
 from harness import ROOT, Cluster, check, enter_namespace, fetch_kubectl, run_steps, wait_for

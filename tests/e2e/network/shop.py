@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""configs/examples/shop.yaml over three machines: its parts find each other by name, its policies hold, and whoever of
-the workers is taken away, no visitor of the Ingress notices."""
+"""configs/examples/shop.yaml on three machines: DNS discovery works, NetworkPolicies are enforced,
+and the Ingress keeps serving when any worker is removed."""
 import http.client
 import json
 import shutil
@@ -39,7 +39,7 @@ def nodes_of(app):
 
 
 def visit(server, timeout=20):
-    tls = ssl._create_unverified_context()  # the example's certificate is its own authority
+    tls = ssl._create_unverified_context()  # the example's certificate is self-signed
     connection = http.client.HTTPSConnection(server.ip, 443, timeout=timeout, context=tls)
     try:
         connection.request("GET", "/", headers={"Host": HOST})

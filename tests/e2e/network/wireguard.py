@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""--pod-network wireguard: three machines, one of them behind NAT, and somebody who listens on the wire between them."""
+"""--pod-network wireguard on three machines, one behind NAT, with a packet capture between them."""
 import json
 import socket
 import subprocess

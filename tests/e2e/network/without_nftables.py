@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Services on a machine without nftables, where skiff itself leads clients to endpoints: TCP and UDP, affinity, and no
-request for an endpoint that is not ready."""
+"""The userspace proxy on a host without nftables: TCP, UDP, session affinity, and no traffic to
+unready endpoints."""
 import collections
 import json
 import socket

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""Images from a registry that wants a login: by a pull secret, and by a credential plug-in of the kubelet's, which is asked
-once for many pods and may act in the name of a pod's account. Image volumes follow their registry."""
+"""Private registry pulls with an imagePullSecret and with a kubelet credential provider plugin,
+whose result is cached across pods and which may use a pod's ServiceAccount. Image volumes track
+their registry."""
 import base64
 import json
 import shutil

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Devices for claims (dynamic resource allocation): a driver that speaks through gRPC's own library offers one device;
-a pod gets it with what belongs to it, a second pod waits until the first has ended, also when the server was killed."""
+"""Dynamic Resource Allocation (DRA): a driver using the official gRPC library offers one device.
+One pod gets it, and a second waits until the first ends, also across a server crash."""
 import json
 import pathlib
 import shutil

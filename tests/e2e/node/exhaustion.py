@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The node runs out of disk, of inodes, and a pod out of processes: events say so, a pod that runs is unharmed, and what had to wait
-starts once there is room. Eviction is switched off, so that it comes to that."""
+"""Exhausts the node's disk and inodes and a pod's PIDs, with eviction disabled. Events report it,
+running pods are unaffected, and waiting pods start once resources are free."""
 import contextlib
 import itertools
 import shutil

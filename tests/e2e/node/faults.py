@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""Shims, containers, the server: each is killed in several states of a pod. The pod ends as its spec says, and nothing of it
-is left: mounts, control groups, namespaces, links, directories are counted before and after."""
+"""Kills shims, containers and the server in several pod states. The pod must reach the state in its
+spec and leak nothing: mounts, cgroups, namespaces, links and directories are counted before and
+after."""
 import ctypes
 import http.client
 import json

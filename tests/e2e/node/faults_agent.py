@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""A node that joined, in trouble: its agent, its pods' shims and the server are killed at every moment of a pod's life; its
-disk is full, out of inodes, a pod is out of processes. The pod ends as its spec says, events say what is wrong, other pods
-are unharmed, and nothing is left."""
+"""Agent node failures: the agent, shims and server are killed at each stage of a pod's lifecycle,
+and disk, inodes and PIDs are exhausted. The pod reaches the state in its spec, Events report the
+problem, other pods are unaffected, and nothing leaks."""
 import json
 import os
 import signal

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Programs beside the kubelet: a storage driver over CSI, whose volumes are attached, staged, mounted, grown and given
-back, also by a server that was killed meanwhile; and devices that a plug-in offers. Both speak through gRPC's own library."""
+"""Kubelet plugins, using the official gRPC library: a device plugin, and a CSI driver whose volumes
+are attached, staged, mounted, expanded and released, also across a server crash."""
 import json
 import os
 import signal

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Fields of PodSpec and Container, one a row: what is asked for, and what a program inside sees of it.
+"""A table of PodSpec and Container fields, with their expected effect inside the container.
 
-With words as arguments: only the rows whose names have one of them."""
+Arguments select the rows whose names contain one of them."""
 import json
 import os
 import re

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""seLinuxOptions under an enforced policy. It loads one of its own, so it runs in a machine of its own: ./dev vm selinux."""
+"""seLinuxOptions under an enforcing policy. It loads its own policy, so run it in a VM: ./dev vm
+selinux."""
 import json
 import os
 import pathlib

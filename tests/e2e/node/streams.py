@@ -267,7 +267,7 @@ class Proxy:
         self.process.wait()
 
     def websocket(self, path, protocol):
-        """Messages of the server until it says goodbye."""
+        """Reads the server's messages until its close frame."""
         wire = socket.create_connection(("127.0.0.1", self.port), 20)
         key = base64.b64encode(os.urandom(16)).decode()
         wire.sendall((f"GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"

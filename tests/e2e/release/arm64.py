@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""The program for arm64, under QEMU's emulation of that processor: it starts a cluster of simulated nodes and answers
-kubectl. It is built by `./dev build arm64` (half an hour), and not for this test: without it this is a SKIP.
-Containers, firewalls and seccomp are the kernel's, and so this machine's: they are not tried here."""
+"""Runs the arm64 binary under QEMU: it starts a cluster of simulated nodes and serves kubectl.
+Skipped unless `./dev build arm64` (half an hour) was run before. Containers, firewalls and seccomp
+depend on the host's kernel and are not tested."""
 import os
 import pathlib
 import shutil

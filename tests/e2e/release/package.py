@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""The packages that ./dev package makes: the same twice, and dpkg reads them; for arm64 with that processor's libraries."""
+"""The output of ./dev package is reproducible and readable by dpkg, and lists arm64 libraries for
+arm64."""
 import json
 import os
 import pathlib
@@ -17,7 +18,7 @@ import sysroot  # noqa: E402
 
 
 def for_arm64(home):
-    """What a cross build is packed as. The program is this machine's with another name for the processor in its header."""
+    """Packages a fake cross build: the host binary with another architecture in its ELF header."""
     binary = bytearray(pathlib.Path(SKIFF).read_bytes())
     binary[18:20] = (183).to_bytes(2, "little")
     pathlib.Path(home, "skiff-arm64").write_bytes(binary)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The scheduler as it can be changed: profiles from a KubeSchedulerConfiguration, a web service that has a say, another
-scheduler beside it. `skiff why` explains what they decided."""
+"""Scheduler customization: KubeSchedulerConfiguration profiles, an extender and a second scheduler,
+with explanations from `skiff why`."""
 import http.server
 import json
 import sys

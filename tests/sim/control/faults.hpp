@@ -1,7 +1,6 @@
-// What goes wrong between the API and those that work on it. Controllers and scheduler write
-// through a client of their own each, which loses writes (before they happen, or their answers),
-// and ends the whole process right after one of them. They read through one that tells of changes
-// late, breaks off, and says that it has forgotten.
+// Fault injection between the API and the controllers and scheduler. Each writes through a client
+// that drops requests or responses and crashes the process right after a write. They read through a
+// client whose watches lag, break and expire.
 #pragma once
 
 #include <map>

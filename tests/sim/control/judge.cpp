@@ -38,7 +38,7 @@ struct State {
 
 void load(app::Cluster& cluster, const client::Ref& ref, State& state) {
   auto list = cluster.run(cluster.client().list(ref, {}));
-  if (!list) return;  // a custom kind that is not there
+  if (!list) return;  // its CRD does not exist
   for (ObjectPtr& object : list->items) {
     state.by_uid[object->uid()] = object;
     state.all[ref.resource].push_back(std::move(object));

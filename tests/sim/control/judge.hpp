@@ -1,5 +1,5 @@
-// What must hold of a cluster that was left alone for a while: nothing is on its way out for ever,
-// nothing has lost its owner, and there is exactly as much of everything as its owner wants.
+// Invariants of a converged cluster: nothing is stuck terminating, nothing is orphaned, and every
+// owner has exactly its desired dependents.
 #pragma once
 
 #include <string>

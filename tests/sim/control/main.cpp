@@ -1,7 +1,6 @@
-// control: the controllers and the scheduler under faults, from seeds. People change what they want
-// while the process is killed right after one of its writes, loses others, and hears of changes
-// late. Left alone at last, the cluster must come to rest, and be right (judge.hpp); a process
-// that is started then must find nothing to do.
+// A seeded simulation of the controllers and scheduler. Users make changes while the process
+// crashes after writes, loses writes and sees delayed events. Afterwards the cluster must converge
+// to a correct state (judge.hpp), in which a restarted process has nothing to do.
 #include <fmt/format.h>
 
 #include <charconv>

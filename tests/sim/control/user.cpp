@@ -173,7 +173,7 @@ void User::service() {
         "}, ports: [{port: 80}]}}");
 }
 
-// One whose endpoints somebody writes by hand: they are mirrored.
+// A Service with manually managed Endpoints, which are mirrored.
 void User::external_service() {
   if (random_.below(4) == 0) return remove(kEndpoints.at("default", "mainframe"));
   apply(

@@ -1,6 +1,5 @@
-// Those who use the cluster: they apply manifests, change and delete them, and lose nodes, without
-// a thought of what the controllers are doing. Everything they have at the end is still theirs to
-// say, so the judge knows what must be there.
+// Simulated users, who apply, change and delete manifests and fail nodes regardless of what the
+// controllers are doing. Their final desired state tells the checker what must exist.
 #pragma once
 
 #include "skiff/app/cluster.hpp"

@@ -1,4 +1,4 @@
-// What requests cost in allocations, so that a careless change shows.
+// Counts memory allocations per request, to catch regressions.
 #include <catch2/catch_test_macros.hpp>
 #include <cstdlib>
 #include <new>

@@ -1,5 +1,4 @@
-// One suite for both doors to the API: what a component does in the server's process must come to
-// the same when it runs on another machine.
+// Runs one suite against DirectClient and HttpClient, which must behave the same.
 #include <catch2/catch_test_macros.hpp>
 
 #include "skiff/apiserver/apiserver.hpp"
@@ -16,7 +15,7 @@ namespace {
 
 namespace resources = client::resources;
 
-// An API with a door of each kind for one user.
+// An API server with both kinds of client for one user.
 class Doors {
  public:
   explicit Doors(registry::User user) : user_(std::move(user)) { run(open()); }

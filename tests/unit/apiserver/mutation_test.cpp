@@ -1,5 +1,5 @@
-// Requests that were damaged on the way: whatever comes, the answer is a Status and the server goes
-// on. Seeded, so that a failure can be played again.
+// Sends corrupted requests: the server must respond with a Status and keep running. Seeded, so that
+// failures are reproducible.
 #include <catch2/catch_test_macros.hpp>
 
 #include "cluster.hpp"

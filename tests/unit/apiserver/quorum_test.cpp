@@ -1,4 +1,4 @@
-// What a server without a quorum answers, over a store that says it has none.
+// Tests the API server's responses when its store reports no quorum.
 #include <catch2/catch_test_macros.hpp>
 
 #include "cluster.hpp"

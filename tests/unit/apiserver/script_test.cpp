@@ -1,4 +1,4 @@
-// Requests and what must come back, written down in testdata/*.txt:
+// Runs the requests and expected responses in testdata/*.txt:
 //
 //   > POST /api/v1/namespaces/default/configmaps
 //   . Header: value                         request header
@@ -10,7 +10,7 @@
 //   metadata.foo absent
 //   items # 3                               number of elements
 //
-// `@ user` before a request asks as that user; `+ 30s` lets time pass.
+// `@ user` before a request sends it as that user; `+ 30s` advances time.
 #include <catch2/catch_test_macros.hpp>
 #include <filesystem>
 #include <fstream>

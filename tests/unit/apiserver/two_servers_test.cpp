@@ -1,5 +1,5 @@
-// Two API servers over one store: what one was allowed to write may not be what is written, when
-// the other was faster.
+// Two API servers on one store: a concurrent write may change an object after a write to it was
+// admitted.
 #include <catch2/catch_test_macros.hpp>
 
 #include "cluster.hpp"

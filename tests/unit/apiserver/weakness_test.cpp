@@ -1,5 +1,5 @@
-// A request for each class of weakness that was published for Kubernetes' API server
-// (docs/security.md names them all): none of them does here what it did there.
+// A regression request for each class of published kube-apiserver vulnerability (listed in
+// docs/security.md).
 #include <catch2/catch_test_macros.hpp>
 
 #include "cluster.hpp"

@@ -1,4 +1,4 @@
-// A loop under virtual time, and a directory that goes when the test ends.
+// An event loop with virtual time, and a temporary directory.
 #pragma once
 
 #include <catch2/catch_message.hpp>

@@ -46,7 +46,7 @@ class Copier final : public client::Reconciler {
     }
     outcome.wrote(maps_, **written);
     if (error_after) outcome.retry = Error{Code::internal, "half done"};
-    queue_->add({"a", "source"});  // somebody asks again before the cache can know
+    queue_->add({"a", "source"});  // requeued before the cache has caught up
     co_return outcome;
   }
 

@@ -24,7 +24,7 @@ TEST_CASE("only names of this machine are the page's host") {
   for (const char* host : {"127.0.0.1:8080", "localhost:8080", "[::1]:80", "localhost"}) {
     CHECK(check_origin(from(host)).has_value());
   }
-  // What somebody else's DNS may point at 127.0.0.1.
+  // Names that DNS rebinding could point at 127.0.0.1.
   for (const char* host : {"harbor.example:8080", "127.0.0.1.harbor.example", "127.evil", "",
                            "10.0.0.1:8080", "localhost.harbor.example:1"}) {
     CHECK_FALSE(check_origin(from(host)).has_value());

@@ -1,5 +1,5 @@
-// An etcd of one process on loopback that fails on demand: enough of the v3 gateway for the log and
-// the election. Compaction forgets nothing but says that it did.
+// An in-process fake etcd on loopback with fault injection. It implements enough of the v3 gateway
+// for the log and the election. Compaction is reported but discards nothing.
 #pragma once
 
 #include <deque>

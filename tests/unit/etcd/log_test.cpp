@@ -1,5 +1,5 @@
-// The log over an etcd that loses answers, refuses and forgets. No co_await stands inside a Catch2
-// macro: GCC 12 would do it twice.
+// Tests the log on an etcd that drops responses, rejects requests and compacts. Keep co_await out
+// of Catch2 macros: GCC 12 would evaluate it twice.
 #include "codec.hpp"
 #include "fake_etcd.hpp"
 
@@ -110,7 +110,8 @@ TEST_CASE("a lost answer and a key that others changed since: not known, and sai
     REQUIRE(put_over.has_error());
     CHECK(put_over.error().code == Code::unavailable);
     CHECK(put_over.error().message.find("not known whether it happened") != std::string::npos);
-    // It did not happen, and somebody else wrote: told the same, for nothing tells the two apart.
+    // The write was lost and another client wrote. The result is the same, because the two cases
+    // are indistinguishable.
     bench.lose(false, [&] { bench.write_elsewhere("/x/a", "theirs again"); });
     const auto lost = co_await a.write(put("/x/a", "mine", bench.etcd.revision()));
     CHECK(lost.error().code == Code::unavailable);

@@ -1,4 +1,4 @@
-// Certificates for tests; the pki room is beside this one and not seen here.
+// Test certificates, created here because the http module does not depend on pki.
 #include <openssl/bio.h>
 #include <openssl/ec.h>
 #include <openssl/evp.h>

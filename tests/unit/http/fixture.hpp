@@ -1,5 +1,4 @@
-// A loop with real time, a server with a handler of many faces, and a client that may send
-// anything.
+// A real-time event loop, a server with a multi-purpose handler, and a raw client.
 #pragma once
 
 #include <catch2/catch_test_macros.hpp>
@@ -62,7 +61,7 @@ class RawClient {
  public:
   RawClient(Env env, std::uint16_t port);
   Task<void> send(std::string bytes);
-  // Until `count` bytes, the end, or `patience` without any.
+  // Reads until `count` bytes, EOF, or `patience` without data.
   Task<std::string> read(std::size_t count, Duration patience = 5s);
   Task<std::string> read_all(Duration patience = 5s) { return read(SIZE_MAX, patience); }
   bool ended() const { return ended_; }  // the server closed

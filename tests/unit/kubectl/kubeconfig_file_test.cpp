@@ -1,4 +1,4 @@
-// A context that is put into somebody's kubeconfig and taken out again.
+// Tests adding a context to a user's kubeconfig and removing it.
 #include <sys/stat.h>
 
 #include <catch2/catch_test_macros.hpp>
@@ -65,7 +65,7 @@ TEST_CASE("kubeconfig: what was current before is not named when it is gone") {
   add_context(config, yaml(kOwn), "one");
   CHECK(remove_context(config, "one", "was"));
   CHECK(config["current-context"].as_string().empty());
-  // Somebody has turned to another cluster meanwhile: it stays so.
+  // If the user has since switched contexts, that choice is kept.
   add_context(config, yaml(kOwn), "one");
   add_context(config, yaml(kOwn), "two");
   CHECK(remove_context(config, "one", ""));

@@ -1,4 +1,4 @@
-// Columns, ages, formats of -o, and the small formats that exec and cp speak.
+// Tests tables, ages, -o formats, and the wire formats of exec and cp.
 #include "output.hpp"
 
 #include <catch2/catch_test_macros.hpp>

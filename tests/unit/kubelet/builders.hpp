@@ -1,4 +1,4 @@
-// Pods from a few lines of YAML, and what the runtime says of them in a few words.
+// Builders for pods (from YAML) and their runtime state.
 #pragma once
 
 #include <sstream>

@@ -1,4 +1,4 @@
-// A runtime that only remembers: containers run until the test ends them.
+// An in-memory fake runtime. Containers run until the test ends them.
 #pragma once
 
 #include <algorithm>

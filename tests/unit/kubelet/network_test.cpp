@@ -1,4 +1,4 @@
-// What crosses the wire for probes.
+// Tests the wire formats of probes.
 #include <catch2/catch_test_macros.hpp>
 
 #include "prober/grpc_health.hpp"

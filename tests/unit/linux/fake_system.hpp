@@ -75,7 +75,7 @@ class FakeSystem final : public System {
   }
   std::function<void(pid_t)> on_kill;
 
-  // What control groups do not need.
+  // Not needed for cgroups.
   int make_directory_at(int, const char*, mode_t) override { return -ENOSYS; }
   int read_link(int, const char*, std::string&) override { return -ENOSYS; }
   int is_directory(int) override { return -ENOSYS; }

@@ -171,7 +171,7 @@ TEST_CASE("the default filter on every processor, its 32-bit programs included")
       seccomp_data data{};
       data.arch = architecture;
       data.nr = seccomp_syscall_resolve_name_arch(architecture, name);
-      REQUIRE(data.nr >= 0);  // else this processor has no such call
+      REQUIRE(data.nr >= 0);  // otherwise this architecture lacks the system call
       return verdict(*program, data);
     };
     for (const char* name : row.allowed) CHECK(answer(row.program, name) == SECCOMP_RET_ALLOW);

@@ -1,4 +1,4 @@
-// Files sealed by a passphrase: round trips, damage, and what age's authors test programs with.
+// Tests age encryption: round trips, corruption, and the official test vectors.
 #include "skiff/pki/age.hpp"
 
 #include <algorithm>
@@ -96,8 +96,8 @@ class VectorRandom final : public Random {
   }
 };
 
-// Vectors about the text are sealed for a public key, which is not for us: the header becomes one
-// with the same key behind a passphrase.
+// The payload vectors are encrypted to a public key, which skiff does not support, so replace the
+// header with one that wraps the same file key with a passphrase.
 void give_passphrase(Vector& vector) {
   constexpr std::size_t kNonce = 16;
   vector.passphrase = "passphrase";

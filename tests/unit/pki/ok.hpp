@@ -1,4 +1,4 @@
-// Catch2 cannot print a Result: ok() does, where it is not the one expected.
+// ok() prints an unexpected Result, which Catch2 cannot do.
 #pragma once
 
 #include <catch2/catch_message.hpp>

@@ -1,6 +1,6 @@
-// Servers crash and lose power, links are cut in one direction or both, frames get lost and come
-// twice, members come and go; writers go on all the time. Nothing acknowledged is lost, no revision
-// is given twice, and in the end all have the same.
+// Chaos test under continuous writes: crashes, power loss, one-way and two-way partitions, lost and
+// duplicated frames, and membership changes. No acknowledged write is lost, no revision is reused,
+// and all servers converge.
 #include "cluster.hpp"
 
 using namespace skiff;

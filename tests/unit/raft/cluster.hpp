@@ -1,4 +1,5 @@
-// Servers in one process on virtual time: a network that can be cut, disks that survive them.
+// An in-process Raft cluster in virtual time, with a partitionable network and disks that survive
+// crashes.
 #pragma once
 
 #include <algorithm>

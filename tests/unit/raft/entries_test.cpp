@@ -1,4 +1,4 @@
-// What is on disk: formats, torn tails, damage.
+// Tests Raft log storage: formats, torn writes and corruption.
 #include <unistd.h>
 #include <catch2/catch_test_macros.hpp>
 #include <filesystem>

@@ -1,5 +1,4 @@
-// The parts of the shared log, each by itself: what they promise, and that they end the process
-// when somebody breaks it.
+// Tests each Raft log component in isolation, including that contract violations abort.
 #include <sys/wait.h>
 #include <unistd.h>
 #include <catch2/catch_test_macros.hpp>

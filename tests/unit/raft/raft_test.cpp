@@ -462,7 +462,7 @@ TEST_CASE("a read shows at least what another server shows already", "[raft]") {
     ops[1].key = "b";
     (void)co_await user->decide(std::move(ops));
   };
-  // Two entries: the others write the first, and have no room for the second.
+  // Two entries: the others write the first, and have no disk space for the second.
   group.spawn("write", write(c.nodes[1].user.get()));
   c.loop.run(1ms);
   c.loop.run(1ms);

@@ -1,15 +1,17 @@
-// Scripts: testdata/*.txt. A line is a command, what follows with "> " is what it must say.
-//   cluster N              servers 1..N, all voters, 1 leads
-//   keep BYTES             of entries, before "cluster"
+// Runs testdata/*.txt. Each line is a command; following "> " lines are its expected output.
+//   cluster N              servers 1..N, all voters, 1 is the leader
+//   keep BYTES             entries to retain; before "cluster"
 //   run TIME               500ms, 2s
-//   put SERVER KEY VALUE   says the revision, or why not
-//   get SERVER KEY...      what its store shows
-//   read SERVER            a linearizable read: the revision
-//   state SERVER...        leader, follower...; and who it thinks leads
-//   members SERVER         with roles
-//   crash, start, stop SERVER;  wipe SERVER (its disk);  add, promote, remove, hand SERVER (asked
-//   of SERVER by another: "add 4 at 2");  reset SERVER cut A B, oneway A B, isolate A, heal full
-//   SERVER, room SERVER leader                 waits until there is one: says which
+//   put SERVER KEY VALUE   prints the revision or the error
+//   get SERVER KEY...      prints the values in its store
+//   read SERVER            a linearizable read; prints the revision
+//   state SERVER...        prints its role and its view of the leader
+//   members SERVER         prints the members with roles
+//   crash, start, stop SERVER;  wipe SERVER (its disk);  reset SERVER
+//   add, promote, remove, hand SERVER (to send the request to another server: "add 4 at 2")
+//   cut A B, oneway A B, isolate A, heal
+//   full SERVER, room SERVER
+//   leader                 waits for a leader and prints it
 #include <catch2/catch_test_macros.hpp>
 #include <filesystem>
 #include <fstream>

@@ -1,4 +1,4 @@
-// Not a test but a measurement: `test_registry "[.bench]"`.
+// A benchmark: `test_registry "[.bench]"`.
 #include <catch2/catch_test_macros.hpp>
 #include <cstdio>
 

@@ -1,4 +1,4 @@
-// The small pure parts.
+// Tests the registry's pure helpers.
 #include <catch2/catch_test_macros.hpp>
 
 #include "conversion.hpp"

@@ -1,4 +1,4 @@
-// The write road and watches as components in the process see them.
+// Tests the write path and watches as in-process components use them.
 #include <catch2/catch_test_macros.hpp>
 
 #include "fixture.hpp"

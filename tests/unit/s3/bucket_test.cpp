@@ -1,4 +1,4 @@
-// Objects in a bucket, over a server that fails in the ways servers do.
+// Tests bucket operations against a server with injected failures.
 #include "skiff/s3/bucket.hpp"
 
 #include <unistd.h>

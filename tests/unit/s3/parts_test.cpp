@@ -1,4 +1,4 @@
-// Signatures as Amazon's documentation has them, XML, and where settings come from.
+// Tests signatures against Amazon's documented examples, XML parsing and settings lookup.
 #include <catch2/catch_test_macros.hpp>
 #include <map>
 

@@ -1,5 +1,5 @@
-// What is kept for a template, against working everything out anew and against the rules spelt out,
-// while a random cluster changes.
+// Compares cached per-template results with a full recomputation and with a reference
+// implementation, while a random cluster changes.
 #include "cycle.hpp"
 
 #include <fmt/format.h>

@@ -1,5 +1,5 @@
-// Devices for claims: the search against a slow one that is obviously right, on small random
-// clusters; then the scheduler with what it writes.
+// Compares the DRA allocator with a slow reference implementation on small random clusters, then
+// tests the scheduler's writes.
 #include <catch2/catch_test_macros.hpp>
 
 #include "builders.hpp"

@@ -1,4 +1,4 @@
-// A plug-in from outside: this file knows the door headers only.
+// Tests an out-of-tree plugin, using only public headers.
 #include "skiff/scheduler/plugin.hpp"
 
 #include <catch2/catch_test_macros.hpp>

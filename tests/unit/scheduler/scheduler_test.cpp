@@ -195,7 +195,7 @@ TEST_CASE("a more important pod takes the place of a less important one") {
   CHECK(why["reason"].as_string() == "PreemptionByScheduler");
   CHECK(f.events("Preempted") == 1);
   CHECK((*f.api.find(kPods.at("a", "high")))["status"]["nominatedNodeName"].as_string() == "n1");
-  // Nobody less important slips in when the room is free.
+  // A lower-priority pod must not take the freed resources.
   f.add_pod("sly", "{priority: 2, " + rest);
   client::DeleteOptions now;
   now.grace_period_seconds = 0;

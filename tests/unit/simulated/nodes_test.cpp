@@ -74,7 +74,7 @@ TEST_CASE("pods of other nodes are left alone") {
   REQUIRE(succeeds(w.client.create_now(kNodes, parse(R"({"metadata":{"name":"real"}})"))));
   w.bind("a", "", "real");
   CHECK(w.phase("a").empty());
-  // Somebody says that the node is simulated after all.
+  // The node is now marked as simulated.
   const Value fake = parse(R"({"metadata":{"annotations":{"kwok.x-k8s.io/node":"fake"}}})");
   REQUIRE(succeeds(w.client.patch_now(kNodes.at("", "real"), fake)));
   w.loop.run();

@@ -1,4 +1,4 @@
-// Several stores over one log, as a script wants it: who leads, who hears of what and when.
+// Several stores on one log, with scripted leadership and delivery.
 #pragma once
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-// Blocks of superseded versions: what goes in comes out, and damaged bytes are noticed.
+// Tests history blocks: round trips and corruption detection.
 #include <catch2/catch_test_macros.hpp>
 
 #include "history_block.hpp"

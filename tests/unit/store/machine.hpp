@@ -1,4 +1,4 @@
-// A directory that goes with the test, and a store on a database file in it.
+// A temporary directory with a store on a database file.
 #pragma once
 
 #include <catch2/catch_test_macros.hpp>

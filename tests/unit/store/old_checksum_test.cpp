@@ -1,5 +1,4 @@
-// Files from before there was one checksum for all: they are read, and what is written to them from
-// now on has the new one.
+// Files with the legacy checksum are readable, and new writes to them use the current checksum.
 #include <catch2/catch_test_macros.hpp>
 
 #include "machine.hpp"

@@ -1,5 +1,5 @@
-// Power that goes at every write of a workload, and writes that fail at every index: what was
-// acknowledged is there, whole, and nothing is there that nobody wrote.
+// Injects a power loss or write failure at every write of a workload. All acknowledged data must be
+// intact, and no unwritten data may appear.
 #include <catch2/catch_test_macros.hpp>
 #include <map>
 #include <set>

@@ -1,6 +1,5 @@
-// Several stores over one log, by seeds: leaders come and go, servers lag, are cut off and get
-// snapshots, appends are lost or turn up late. Every key's history must be linearizable, and every
-// watch must keep its promises.
+// A seeded test of several stores on one log, with leader changes, lag, partitions, snapshots, and
+// lost or late appends. Every key's history must be linearizable, and watch guarantees must hold.
 #include <catch2/catch_test_macros.hpp>
 
 #include "fixture_shared.hpp"

@@ -1,4 +1,4 @@
-// What is kept of the past, in memory and in the log, and what that costs the loop.
+// Tests history retention in memory and in the log, and its cost on the event loop.
 #include <catch2/catch_test_macros.hpp>
 
 #include "fixture_shared.hpp"

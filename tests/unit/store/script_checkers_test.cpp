@@ -1,4 +1,4 @@
-// The checkers that simulations rely on find what they are there to find.
+// Tests that the simulation's checkers detect violations.
 #include <catch2/catch_test_macros.hpp>
 
 #include "fixture_shared.hpp"

@@ -1,4 +1,4 @@
-// Three managers apply and update at random. What server-side apply promises must hold after every
+// Three managers apply and update at random. Server-side apply's invariants must hold after every
 // step.
 #include <catch2/catch_test_macros.hpp>
 #include <random>

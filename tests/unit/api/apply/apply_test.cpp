@@ -361,7 +361,7 @@ TEST_CASE("managed fields can be edited and emptied, but not by a subresource") 
     doc.member("metadata").set("managedFields", Value::array({Value::object()}));
   });
   CHECK(desk.entries().is_null());
-  // Nobody is tracked until somebody applies; then what was there has an owner.
+  // Ownership is not tracked until the first apply, which gives the existing fields an owner.
   desk.patch("b", [](Value& doc) { doc.member("data").set("x", "2"); });
   CHECK(desk.entries().is_null());
   desk.must_apply("c", "data: {w: '1'}");

@@ -1,4 +1,4 @@
-// The expression language: a table after cel-spec's language definition and Kubernetes' libraries.
+// Table tests of CEL, following cel-spec's language definition and Kubernetes' libraries.
 #include <catch2/catch_test_macros.hpp>
 
 #include "skiff/api/cel.hpp"

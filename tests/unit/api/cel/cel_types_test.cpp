@@ -1,4 +1,4 @@
-// What is known of expressions before they run: types and costs, as upstream's checker has them.
+// Tests that CEL type checking and cost estimation match upstream's checker.
 #include <catch2/catch_test_macros.hpp>
 
 #include "skiff/api/cel_types.hpp"

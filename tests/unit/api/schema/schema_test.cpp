@@ -1,4 +1,4 @@
-// What must hold for every type and resource of the schema.
+// Invariants of every type and resource in the schema.
 #include "skiff/api/schema.hpp"
 
 #include <catch2/catch_test_macros.hpp>

@@ -1,4 +1,4 @@
-// Audit policies, users made of claims, signatures of tokens that others issue.
+// Tests audit policies, JWT claim mapping and signatures of external tokens.
 #include <catch2/catch_test_macros.hpp>
 
 #include "audit/policy.hpp"

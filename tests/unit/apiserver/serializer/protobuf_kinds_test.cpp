@@ -1,5 +1,5 @@
-// Every field of every kind on its way through protobuf: filled by ourselves, and as Kubernetes'
-// own libraries have written it.
+// Round-trips every field of every kind through protobuf, with generated values and with upstream's
+// fixtures.
 #include <catch2/catch_test_macros.hpp>
 #include <cstdlib>
 #include <filesystem>

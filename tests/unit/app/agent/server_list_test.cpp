@@ -151,7 +151,7 @@ TEST_CASE("a clock is steered only while it is wrong") {
   CHECK(clock.wall() == now);
   CHECK(clock.hear(now + 24h, 5min));
   CHECK(clock.wall() == now + 24h);
-  machine.jump_wall(24h);  // somebody sets it right
+  machine.jump_wall(24h);  // the clock is corrected
   CHECK_FALSE(clock.hear(now + 24h, 5min));
   CHECK(clock.wall() == machine.wall());
 }

@@ -1,4 +1,4 @@
-// Sealed snapshots, their names, and which of them go to a bucket.
+// Tests encrypted snapshots, their names, and their selection for upload to S3.
 #include "backup/encrypted_snapshot.hpp"
 
 #include <catch2/catch_test_macros.hpp>

@@ -1,4 +1,4 @@
-// Scheduled snapshots under virtual time, and databases made of records.
+// Tests scheduled snapshots in virtual time, and building databases from records.
 #include <boost/asio/io_context.hpp>
 #include <catch2/catch_test_macros.hpp>
 #include <filesystem>

@@ -60,7 +60,7 @@ TEST_CASE("a key and certificate that do not belong together are made anew") {
   CHECK(serial(mended.server) != serial(first.server));
   std::filesystem::remove(directory.path + "/pki/admin.crt");
   CHECK(serial(load(loop, options).admin) != serial(first.admin));
-  // The authority is not: what it issued would be worth nothing.
+  // The CA is not regenerated, because that would invalidate the certificates it issued.
   REQUIRE(ok(files::write_private(directory.path + "/pki/ca.key", key)));
   const auto refused = load_or_make_identity(loop.env, options, "10.43.0.1");
   REQUIRE_FALSE(refused.has_value());

@@ -167,7 +167,7 @@ TEST_CASE("a new key: everything covered is written once more, and the old one g
     CHECK(store->get(other->key).value()->modified == other->modified);
     CHECK(encryption->status()["keys"].items().size() == 2);
 
-    // Not before history and the log have let go of what it sealed.
+    // The key is kept until all data encrypted with it has been compacted.
     REQUIRE(ok(finish(loop, store->compact(store->revision()))));
     loop.run(std::chrono::hours(1));
     CHECK(encryption->status()["keys"].items().size() == 2);

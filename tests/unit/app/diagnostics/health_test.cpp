@@ -1,4 +1,4 @@
-// What is said about nodes and pods that do not do well.
+// Tests the health summary for unhealthy nodes and pods.
 #include "diagnostics/health.hpp"
 
 #include <catch2/catch_test_macros.hpp>

@@ -1,4 +1,4 @@
-// Where a node has its range of pod addresses from.
+// Tests how a node obtains its pod CIDR.
 #include "node/pod_cidr.hpp"
 
 #include <catch2/catch_test_macros.hpp>

@@ -1,4 +1,4 @@
-// From flags and files to an etcd's settings.
+// Tests building etcd options from flags and files.
 #include <unistd.h>
 #include <catch2/catch_test_macros.hpp>
 

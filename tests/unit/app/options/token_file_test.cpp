@@ -1,4 +1,4 @@
-// --token-auth-file: who comes with which token.
+// Tests parsing of --token-auth-file.
 #include "options/token_file.hpp"
 
 #include <catch2/catch_test_macros.hpp>

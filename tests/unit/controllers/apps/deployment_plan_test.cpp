@@ -1,5 +1,4 @@
-// Rolling updates in any state: never more pods than may be, never fewer available ones, and always
-// an end.
+// From any state, a rolling update respects maxSurge and maxUnavailable and terminates.
 #include "apps/deployment_plan.hpp"
 
 #include <catch2/catch_test_macros.hpp>

@@ -38,7 +38,7 @@ std::vector<NodeInUse> nodes_of(const std::string& text) {
   return out;
 }
 
-// What is given when all these nodes appear at once, and who has somebody else's range.
+// Returns the allocations when all these nodes appear at once, and any conflicting CIDRs.
 std::string plan(const AddressRange& cluster, const std::vector<NodeInUse>& nodes,
                  std::uint32_t next) {
   RangeBook book(cluster, 24);

@@ -1,5 +1,4 @@
-// An HTTP/2 client over TLS that does what the test says: one connection, many requests, and any
-// frame at all.
+// A scriptable HTTP/2 client over TLS: one connection, many requests, and arbitrary frames.
 #pragma once
 
 #include <nghttp2/nghttp2.h>

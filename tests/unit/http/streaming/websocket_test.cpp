@@ -1,4 +1,4 @@
-// The client here is Beast's own: two sides that were not written together.
+// Uses Beast's WebSocket client as an independent peer.
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/beast/core/flat_buffer.hpp>
 #include <boost/beast/websocket.hpp>

@@ -79,7 +79,7 @@ TEST_CASE("plug-ins are asked for the images they know, and their answers kept")
       done = true;
     };
     tasks.group.spawn("ask", ask());
-    while (!done) loop.run();  // the plug-in runs on a thread of its own
+    while (!done) loop.run();  // the plugin runs on its own thread
     return user;
   };
   CHECK(user_of("eu.images.test/web") == "ab-eu.images.test/web/open");

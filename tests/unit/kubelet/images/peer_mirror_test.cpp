@@ -1,4 +1,4 @@
-// Which nodes are asked for the layers of an image.
+// Tests peer selection for image layers.
 #include "images/peer_mirror.hpp"
 
 #include <catch2/catch_test_macros.hpp>

@@ -1,4 +1,4 @@
-// What a node takes, and how much of it.
+// Tests kubelet pod admission and resource allocation.
 #include <catch2/catch_test_macros.hpp>
 
 #include "pod/admission.hpp"

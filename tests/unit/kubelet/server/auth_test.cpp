@@ -1,4 +1,4 @@
-// Who gets in at the node's own API, and what it says of the node's settings.
+// Tests the kubelet API's authentication, authorization and /configz.
 #include "server/auth.hpp"
 
 #include <catch2/catch_test_macros.hpp>

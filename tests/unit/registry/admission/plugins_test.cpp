@@ -1,4 +1,4 @@
-// Admission plug-ins that are off by default, and switches for those that are on.
+// Tests admission plugins that are off by default, and disabling the default ones.
 #include <catch2/catch_test_macros.hpp>
 
 #include "skiff/registry/admission_settings.hpp"

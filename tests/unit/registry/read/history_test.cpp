@@ -1,4 +1,4 @@
-// Who changed what, and reads of the past, through the registry.
+// Tests change history and historical reads through the registry.
 #include <catch2/catch_test_macros.hpp>
 
 #include "skiff/registry/scan.hpp"

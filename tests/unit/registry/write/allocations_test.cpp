@@ -1,5 +1,5 @@
-// Two registries over one store, as two servers are: addresses and ports are given out once, and
-// what one leaves behind the other clears away.
+// Two registries on one store: IPs and ports are allocated only once, and each cleans up the
+// other's leaked reservations.
 #include <catch2/catch_test_macros.hpp>
 
 #include <set>

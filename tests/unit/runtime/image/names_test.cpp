@@ -137,7 +137,7 @@ TEST_CASE("a tag has one owner; layers go with their last image") {
   CHECK(index.find("web:1", "")->id == b.id);
   CHECK(index.drop_unused_layers({}).empty());
   index.images.erase(a.id);
-  CHECK(index.drop_unused_layers({"a"}).empty());  // somebody counts on it
+  CHECK(index.drop_unused_layers({"a"}).empty());  // still referenced
   CHECK(index.drop_unused_layers({}) == std::vector<std::string>{"a"});
 }
 

@@ -1,4 +1,4 @@
-// What the log can tell of the past, and for how long.
+// Tests the SQLite log's history reads and retention.
 #include <catch2/catch_test_macros.hpp>
 #include <map>
 

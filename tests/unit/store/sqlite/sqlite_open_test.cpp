@@ -1,4 +1,4 @@
-// Files that somebody copied, cut or altered, and places that will not do.
+// Tests opening copied, truncated and modified files, and unusable paths.
 #include <sys/vfs.h>
 
 #include <catch2/catch_test_macros.hpp>
@@ -68,7 +68,7 @@ TEST_CASE(
   const std::string wal = path + "-wal";
   crash_after(machine, 60);
   std::string bytes = slurp(wal);
-  // Behind the last frame there is room for the next appends.
+  // Space for the next appends is preallocated after the last frame.
   constexpr std::size_t kHead = 32;
   constexpr std::size_t kFrame = 24 + 4096;
   const std::size_t used = bytes.find_last_not_of('\0') + 1 - kHead;

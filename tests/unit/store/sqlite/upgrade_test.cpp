@@ -1,4 +1,4 @@
-// Databases of older formats are brought to the present one where they lie.
+// Tests in-place upgrades of older database formats.
 #include <catch2/catch_test_macros.hpp>
 
 #include "old_checksum.hpp"

@@ -1,4 +1,4 @@
-"""What programs in Python do with a cluster through its official client."""
+"""Exercises the official Python client."""
 import queue
 import sys
 import threading

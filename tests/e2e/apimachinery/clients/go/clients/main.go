@@ -1,5 +1,5 @@
-// What programs in Go do with a cluster through client-go, in protobuf as its users have it: each step says "ok NAME",
-// and the first that fails ends the program.
+// Exercises client-go over protobuf. Each step prints "ok NAME", and the first failure ends the
+// program.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// A small operator as people write them with controller-runtime: a Garden owns a ConfigMap for each of its plants, tells
-// how many there are in its status and conditions, and clears up behind itself through a finalizer.
+// A typical controller-runtime operator: a Garden owns a ConfigMap for each of its plants, reports
+// their count in its status and conditions, and cleans up through a finalizer.
 package main
 
 import (
