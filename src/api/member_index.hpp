@@ -11,7 +11,7 @@
 
 namespace skiff::api {
 
-// Works on the members of `object`, which nobody else may change until the index is gone.
+// Indexes `object`, which must be modified only through the index while that exists.
 class MemberIndex {
  public:
   explicit MemberIndex(Value& object) : members_(object.mutable_members()) {

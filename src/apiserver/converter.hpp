@@ -11,7 +11,8 @@ class Converter {
  public:
   Converter(Env env, WebhookClient& client) : env_(env), client_(client) {}
 
-  // By the webhook, pruned and defaulted. Of the metadata it may change labels and annotations.
+  // Converts with the webhook, then prunes and defaults. In metadata, the webhook may change only
+  // labels and annotations.
   Task<Result<std::vector<api::Value>>> by_webhook(api::ResourcePtr to,
                                                    std::vector<api::Value> documents);
 

@@ -23,18 +23,18 @@
 
 namespace skiff::apiserver {
 
-// One request on its way. Gone as soon as a watch has begun: that may last for days.
+// Per-request state. Freed when a watch starts, since that may last for days.
 struct Context {
   http::Request request;
   RequestInfo info;
-  UserPtr user;        // on whose behalf
-  UserPtr real_user;   // who asks: another one only with Impersonate-User
+  UserPtr user;        // the effective user
+  UserPtr real_user;   // the authenticated user; differs only with Impersonate-User
   std::string reason;  // the authorizer's reason for allowing it, if any
   api::ResourcePtr resource;
   FlowControl::SchemaPtr flow;  // null: it is not classified
   std::vector<std::string> warnings;
   std::string audit_id;
-  registry::AuditAnnotations* audit = nullptr;  // null: the request is not noted
+  registry::AuditAnnotations* audit = nullptr;  // null if not audited
 };
 
 class AuditEntry;    // audit.hpp
@@ -59,7 +59,7 @@ class Service {
   Task<http::Response> answer(Context* c);
   Result<void> identify(Context& c);
   Result<void> authorize(const Context& c);
-  // The request goes on, allowed or not.
+  // Continues after authorization, whatever its result.
   Task<void> proceed(std::unique_ptr<Context> context, http::Exchange* exchange, TimePoint begin,
                      Result<void> allowed);
   // Waits for a seat for the request, if it has to.
@@ -83,8 +83,8 @@ class Service {
   Task<void> noted(std::unique_ptr<Context> context, http::Exchange* exchange, TimePoint begin,
                    Result<void> allowed, std::unique_ptr<AuditEntry> entry);
 
-  // plain_paths.cpp
-  // `documents`: OpenAPI v2 of other API servers.
+  // handlers/non_resource.cpp
+  // `documents`: OpenAPI v2 of aggregated API servers.
   Result<http::Response> plain_path(Context& c, std::vector<api::Value> documents);
   http::Response version(const Context& c) const;
   http::Response health(const Context& c, std::string_view kind) const;
@@ -110,8 +110,8 @@ class Service {
   Task<Result<api::Value>> access_review(const Context* c, api::Value doc);
   Result<api::Value> rules_review(const Context& c, api::Value doc);
 
-  // watch_stream.cpp
-  // The head is sent, run_watch() is to follow; null: that was all.
+  // handlers/watch_stream.cpp
+  // Sends the response header. Call run_watch() next, unless the result is null.
   Task<Result<std::shared_ptr<WatchSession>>> begin_watch(Context* c, http::Exchange* exchange);
   static Task<void> run_watch(WatchSession* session);
   // own_paths.cpp, own_state.cpp
@@ -126,13 +126,13 @@ class Service {
   Task<Result<void>> log_in_messages(Context* c, http::ResponseStream* log,
                                      http::Exchange* exchange);
 
-  // nodes.cpp
-  // https://ADDRESS:PORT of a node's kubelet, and of the one that has this pod.
+  // handlers/kubelet_client.cpp
+  // Returns https://ADDRESS:PORT of the kubelet for a node or a pod.
   Result<std::string> kubelet_url(const std::string& node_name) const;
   Result<std::string> kubelet_url_of(const api::Value& pod) const;
 
-  // connect.cpp
-  // Ends `context` when it is no longer needed.
+  // handlers/connect.cpp
+  // Frees `context` when it is no longer needed.
   Task<Result<void>> connect(std::unique_ptr<Context>* context, http::Exchange* exchange);
   Task<Result<void>> admit_connection(Context* c);
   Result<std::string> connect_url(const Context& c) const;
@@ -142,8 +142,8 @@ class Service {
                                   std::unique_ptr<http::ResponseStream> answer,
                                   http::Exchange* exchange);
 
-  // aggregated.cpp
-  // Who answers the request when this server does not; else null.
+  // aggregator/proxy.cpp
+  // Returns the aggregated APIService for the request, or null if it is served locally.
   ApiServicePtr answered_elsewhere(const RequestInfo& info);
   Task<void> pass_on(std::unique_ptr<Context> context, http::Exchange* exchange,
                      ApiServicePtr service);
@@ -154,7 +154,7 @@ class Service {
   Task<Result<void>> proxy(std::unique_ptr<Context>* context, http::Exchange* exchange);
   Task<Result<void>> pass_answer(std::unique_ptr<http::ResponseStream> answer, http::Response head,
                                  ProxyPlace place, http::Exchange* exchange);
-  // "http://10.42.0.7:80": where the request for a pod, a service or a node is to go.
+  // Returns the proxy target for a pod, Service or node: "http://10.42.0.7:80".
   Result<std::string> pod_url(const Context& c) const;
   Result<std::string> service_url(const Context& c) const;
   Result<std::string> node_url(const Context& c, http::Client** client);
@@ -186,14 +186,13 @@ class Service {
   std::unique_ptr<http::Client> pod_client_;  // made when it is first needed
 };
 
-// Whether anybody may ask for `path`, also without credentials.
+// Returns true if `path` allows anonymous access.
 bool is_public_path(std::string_view path);
 // Whether `path` is one of skiff's own.
 bool is_own_path(std::string_view path);
-// What history() asks the authorizer.
+// Fills in the authorization attributes of a history request.
 void history_attributes(const http::Query& query, Attributes& out);
-// Who writes, for history: ?fieldManager, or what the User-Agent begins with. Checked as upstream
-// checks it.
+// Returns the field manager: ?fieldManager, or the User-Agent's prefix. Validated as upstream.
 Result<std::string> manager_of(const http::Request& request, std::string_view options_kind);
 
 // Reads the body as JSON or YAML. `kind` is named in the complaint about a body that is neither.

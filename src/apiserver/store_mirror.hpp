@@ -16,8 +16,8 @@ class Followed {
   Followed(store::Store& store, std::string_view prefix)
       : store_(store), range_(store::Range::prefix(std::string(prefix))) {}
 
-  // Calls `apply(item, erased)` for each change. Where changes were missed, `clear()` first and
-  // then `apply` for all there is.
+  // Calls `apply(item, erased)` for each change. If changes were missed, calls `clear()` and then
+  // `apply` for every item.
   template <class Clear, class Apply>
   void catch_up(Clear&& clear, Apply&& apply) {
     if (watch_) {

@@ -21,7 +21,7 @@ class WebhookClient {
   Task<Result<api::Value>> call(api::Value config, api::Value review, Duration timeout);
 
  private:
-  // Where to connect, and what the certificate has to say.
+  // The address to connect to, and the name expected in the certificate.
   struct Address {
     std::string url;    // to connect to
     std::string shown;  // in messages
@@ -37,7 +37,7 @@ class WebhookClient {
   std::map<std::pair<std::string, std::string>, std::shared_ptr<http::Client>> clients_;
 };
 
-// The first of the versions that a webhook understands that we speak: "v1" or "v1beta1".
+// Returns the webhook's first review version that skiff supports: "v1" or "v1beta1".
 std::string review_version(const api::Value& understood);
 
 }  // namespace skiff::apiserver

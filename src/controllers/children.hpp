@@ -13,7 +13,7 @@ namespace skiff::controllers {
 
 struct ClaimPlan {
   std::vector<ObjectPtr> mine;     // controlled by the owner, and matching
-  std::vector<ObjectPtr> adopt;    // nobody's, matching
+  std::vector<ObjectPtr> adopt;    // orphans that match
   std::vector<ObjectPtr> release;  // controlled by the owner, no longer matching
 };
 
@@ -31,17 +31,16 @@ class Children {
   Children(Context context, Informer& owners, Informer& children, std::string kind,
            SelectorOf selector_of, std::string finalizer = "");
 
-  // Puts the owner's key on `queue` whenever a child of it changes, and the keys of all who might
-  // adopt it when an orphan does.
+  // Enqueues the owner when a child changes, and all potential adopters when an orphan changes.
   void watch(WorkQueue& queue);
 
-  // Controlled by `owner`, or nobody's in its namespace.
+  // Returns the objects controlled by `owner`, and the orphans in its namespace.
   std::vector<ObjectPtr> candidates(const api::Object& owner) const;
   // Controlled by `owner`.
   std::vector<ObjectPtr> of(const api::Object& owner) const;
 
-  // Carries out plan_claims() and returns what belongs to `owner` then. Before adopting, `owner` is
-  // read afresh: one that was deleted and made anew under the same name must not adopt.
+  // Executes plan_claims() and returns the owned objects. Rereads `owner` before adopting, so that
+  // a deleted and recreated owner does not adopt.
   Task<Result<std::vector<ObjectPtr>>> claim(ObjectPtr owner, api::LabelSelector selector,
                                              std::vector<ObjectPtr> candidates, Outcome* outcome);
 

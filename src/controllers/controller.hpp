@@ -27,8 +27,8 @@ struct Context {
   client::EventRecorder* events = nullptr;
 };
 
-// How long changes are gathered for an object whose every look goes over `parts` others, such as a
-// set's pods. It is some ten times what the look takes, which so never fills the loop.
+// Returns the batching delay for an object whose reconcile visits `parts` others, such as its pods.
+// It is about ten times the reconcile's cost, so that the event loop is never saturated.
 inline Duration gathering_time(std::size_t parts) {
   constexpr std::size_t kFew = 200;
   return parts < kFew ? Duration{}
@@ -62,8 +62,8 @@ class LoopController : public Controller, public client::Reconciler {
   Task<Result<ObjectPtr>> update(Ref ref, Value object) const;
   // Replaces `object`'s status; a conflict when it has changed since it was read.
   Task<Result<ObjectPtr>> update_status(Ref ref, ObjectPtr object, Value status) const;
-  // The same, when it differs from the present one; `cache` is the informer that shows `object`.
-  // That the object is gone is no failure.
+  // Updates the status only if it changed. `cache` is the informer for `object`. Succeeds if the
+  // object is gone.
   Task<Result<void>> store_status(Informer& cache, ObjectPtr object, Value status,
                                   Outcome* outcome) const;
   // Deletes in the background, provided it still is the same object.

@@ -15,17 +15,17 @@ struct CustomResource {
   bool namespaced = false;
 };
 
-// What an established definition serves, in one of its served versions; empty for any other.
+// Returns one served version of an established CRD, or nullopt otherwise.
 std::optional<CustomResource> custom_resource(const Value& definition);
 
-// The names that the other definitions of a group have taken.
+// The names already accepted for other CRDs of a group.
 struct TakenNames {
   std::set<std::string, std::less<>> resources;  // plural, singular and short names
   std::set<std::string, std::less<>> kinds;      // kinds and list kinds
   void add(const Value& definition);
 };
 
-// Which of the names a definition asks for it gets, and whether it is served.
+// Computes a CRD's accepted names and whether it is established.
 Value definition_status(const Value& definition, const TakenNames& taken, WallTime now);
 
 }  // namespace skiff::controllers

@@ -18,8 +18,7 @@ using api::Value;
 // The entry of status.conditions of this type; null when there is none.
 const Value& condition(const Value& status, std::string_view type);
 
-// Sets a condition. What says the same already is left alone; lastTransitionTime only moves when
-// the status does. True when something changed.
+// Sets a condition and returns true if it changed. lastTransitionTime changes only with the status.
 bool set_condition(Value& status, Value condition);
 bool erase_condition(Value& status, std::string_view type);
 Value make_condition(std::string_view type, std::string_view status, std::string_view reason,
@@ -56,7 +55,7 @@ std::string template_hash(const Value& pod_template, std::optional<std::int64_t>
 // JSON with members sorted and nulls left out.
 void append_canonical_json(std::string& out, const Value& value);
 
-// Whether the refusal says that the namespace is being deleted: nothing to try again.
+// Returns true if the error means that the namespace is terminating, so retrying is pointless.
 bool namespace_terminating(const Error& error);
 
 // A decimal number, or nothing.

@@ -11,7 +11,7 @@ class PodControl {
  public:
   PodControl(Context context, Informer& pods) : context_(context), pods_(&pods) {}
 
-  // The first failure, if any; that the namespace is being deleted is none.
+  // Returns the first error, ignoring those caused by a terminating namespace.
   Task<Result<void>> create(ObjectPtr owner, std::vector<Value> pods, Outcome* outcome) const;
   // Pods that are gone already count as deleted.
   Task<Result<void>> remove(ObjectPtr owner, std::vector<ObjectPtr> pods, Outcome* outcome) const;

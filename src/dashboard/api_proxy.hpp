@@ -6,13 +6,13 @@
 
 namespace skiff::dashboard {
 
-// The request has been checked to be the page's own, but for its path. Three kinds:
-//   - plain requests, answered as the cluster answers them;
-//   - WebSockets of exec and attach, joined with the cluster's;
-//   - a WebSocket to /page/stream?path=P&accept=A: what GET P says, message by message, for watches
-//     and logs that are followed. Browsers keep at most six plain requests open to one server.
-//     The first message is {"status": N}.
-// An Error: the exchange may be unanswered still.
+// Proxies a request whose origin and token, but not path, have been checked:
+//   - plain requests are forwarded;
+//   - exec and attach WebSockets are relayed;
+//   - a WebSocket to /page/stream?path=P&accept=A streams GET P as messages, starting with
+//     {"status": N}. Watches and followed logs use it, because browsers allow only six open
+//     requests per server.
+// After an Error, the exchange may still need a response.
 Task<Result<void>> pass(Env env, client::HttpClient* cluster, http::Request request,
                         http::Exchange* exchange);
 

@@ -11,15 +11,15 @@ namespace skiff::dashboard {
 // origins from Origin or, if that is absent, Sec-Fetch-Site.
 Result<void> check_origin(const http::Request& request);
 
-// Whether `path` (decoded) is one of the cluster's API that the page may use: no web pages of pods,
-// services and nodes come into the page's origin.
+// Checks that the dashboard may use the decoded API `path`. Content from pods, services and nodes
+// must not enter its origin.
 Result<void> check_api_path(std::string_view path);
 
 // The token of a request: `Authorization: Bearer T`, or for a WebSocket, where a browser can set no
 // such header, `Sec-WebSocket-Protocol: skiff.token.T`. "" for none.
 std::string_view token_of(const http::Headers& headers);
 
-// Takes as long for a wrong text as for the right one.
+// Constant-time comparison.
 bool same_secret(std::string_view one, std::string_view other) noexcept;
 
 }  // namespace skiff::dashboard

@@ -14,8 +14,8 @@ class Sessions {
 
   // A new key: 256 random bits as 64 hexadecimal digits, as tokens are.
   std::string new_key();
-  // The token of a new session; the key is good for nothing from then on. unauthorized when it is
-  // unknown, used or too old.
+  // Consumes `key` and returns a new session token. Fails with unauthorized if it is unknown, used
+  // or expired.
   Result<std::string> begin(std::string_view key);
   bool knows(std::string_view token) const noexcept;
 

@@ -11,7 +11,7 @@
 
 namespace skiff::dns {
 
-// What a question to other servers is made of.
+// The parameters of an upstream query.
 struct Asked {
   Question question;
   bool dnssec_ok = false;
@@ -22,9 +22,9 @@ class Cache {
  public:
   explicit Cache(std::size_t capacity) : capacity_(capacity) {}
 
-  // The answer, its records' time to live shortened by its age.
+  // Returns the cached response, with TTLs reduced by its age.
   std::optional<Message> find(const Asked& asked, TimePoint now);
-  // Keeps answers and negative answers; anything else is no fact to remember.
+  // Caches positive and negative responses, and ignores all others.
   void put(const Asked& asked, const Message& answer, TimePoint now);
   std::size_t size() const noexcept { return entries_.size(); }
 
@@ -35,7 +35,7 @@ class Cache {
     TimePoint since, until;
   };
   std::size_t capacity_;
-  std::list<Entry> entries_;  // the one used last comes first
+  std::list<Entry> entries_;  // most recently used first
   std::unordered_map<std::string_view, std::list<Entry>::iterator> by_key_;  // keys in entries_
 };
 

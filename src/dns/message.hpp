@@ -22,13 +22,13 @@ Result<Name> name_from_text(std::string_view text);
 // For logs and tests: "web.default.svc."; dots and strange bytes within a label as \DDD.
 std::string text_of(std::string_view name);
 Name lower(Name name);
-bool same_name(std::string_view a, std::string_view b) noexcept;  // case does not count
+bool same_name(std::string_view a, std::string_view b) noexcept;  // case-insensitive
 // Whether `name` is `zone` or below it.
 bool is_below(std::string_view name, std::string_view zone) noexcept;
 // Views into `name`, from the left.
 std::vector<std::string_view> labels_of(std::string_view name);
 
-// Types and classes are plain numbers: most that pass through are none of ours.
+// Types and classes are plain numbers, since most are only forwarded.
 namespace type {
 inline constexpr std::uint16_t a = 1, ns = 2, cname = 5, soa = 6, ptr = 12, mx = 15, txt = 16,
                                aaaa = 28, srv = 33, opt = 41, ixfr = 251, axfr = 252, any = 255;
@@ -56,10 +56,10 @@ struct Record {
   std::uint16_t type = 0;
   std::uint16_t klass = kInternet;
   std::uint32_t ttl = 0;  // seconds
-  std::string data;       // as on the wire, but names in it are whole
+  std::string data;       // wire format, with names uncompressed
 };
 
-// What the OPT record says. Its options are passed over.
+// The contents of the OPT record. Its options are ignored.
 struct Edns {
   std::uint16_t payload = 1232;  // the longest datagram the sender takes
   std::uint8_t version = 0;
@@ -84,12 +84,12 @@ struct Message {
 
 inline constexpr std::size_t kHeader = 12;
 inline constexpr std::size_t kMaxMessage = 65'535;
-inline constexpr std::uint16_t kSafePayload = 1232;  // a datagram that no path splits (RFC 9715)
+inline constexpr std::uint16_t kSafePayload = 1232;  // avoids fragmentation (RFC 9715)
 
 // Messages with one question; anything else, as anything malformed, is Code::bad_request.
 Result<Message> parse_message(std::string_view packet);
 
-// At most `limit` bytes. Where not everything fits, what does is sent, and `truncated` says so.
+// Encodes at most `limit` bytes, and sets `truncated` if records had to be omitted.
 std::string encode(const Message& message, std::size_t limit = kMaxMessage);
 
 // Data of records.

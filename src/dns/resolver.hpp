@@ -12,16 +12,16 @@ class Resolver {
   // All references outlive this.
   Resolver(Env env, const Zone& zone, Upstream& upstream);
 
-  // The reply, when nobody else has to be asked.
+  // Returns the response if no upstream query is needed.
   std::optional<Message> answer_now(const Message& query);
-  // The reply in any case; "server failure" when nobody knows.
+  // Always returns a response; SERVFAIL if resolution fails.
   Task<Message> answer(Message query);
 
  private:
-  // A reply in the making.
+  // The state of a resolution in progress.
   struct Pursuit {
     Message reply;
-    Asked next;  // to be asked of other servers, unless `done`
+    Asked next;  // the next upstream query, unless `done`
     bool done = false;
   };
   Pursuit begin(const Message& query);
@@ -33,7 +33,7 @@ class Resolver {
   Cache cache_;
 };
 
-// The reply before anything is known: id, question and flags of the query.
+// Returns an empty response with the query's ID, question and flags.
 Message reply_to(const Message& query);
 
 }  // namespace skiff::dns

@@ -19,26 +19,26 @@ struct Peer {
   bool operator==(const Peer&) const = default;
 };
 
-// Other servers than resolv.conf's.
+// Nameservers that override resolv.conf.
 struct Settings {
   std::vector<Peer> servers;                // empty: those of resolv.conf
   std::map<Name, std::vector<Peer>> stubs;  // by domain, in lower case
   bool operator==(const Settings&) const = default;
 
-  // From the ConfigMap's `data`. What makes no sense is left out; `problem` says what.
+  // Parses the ConfigMap's `data`. Invalid entries are skipped and reported in `problem`.
   static Settings parse(const api::Value& data, std::string* problem);
-  // The servers for a name: those of the longest domain it is below.
+  // Returns the nameservers of the longest matching stub domain.
   const std::vector<Peer>* stub_for(const Name& name) const;
 };
 
 class Upstream {
  public:
-  // `own`: never asked, or questions would go round in circles. `resolv_conf`: a path, "" for the
-  // machine's.
+  // Addresses in `own` are never queried, to prevent loops. `resolv_conf` is a path; "" for the
+  // host's.
   Upstream(Env env, std::vector<netlink::IpAddress> own, std::string resolv_conf);
 
-  // The answer of the first server that gives one: the one that did last time is asked first. They
-  // are read anew from time to time: laptops change networks. unavailable when nobody answers.
+  // Returns the first response, trying the last successful nameserver first. The list is reloaded
+  // periodically, since laptops change networks. Fails with unavailable if none responds.
   Task<Result<Message>> ask(Asked asked);
 
   void set(Settings settings) { settings_ = std::move(settings); }

@@ -21,7 +21,7 @@ class Zone {
   // Adds its indexes: before the informers start.
   Zone(client::InformerFactory& informers, Name domain, const Options& options);
 
-  // Whether nobody else is to be asked about this name.
+  // Returns true if the zone is authoritative for this name.
   bool owns(const Name& name) const;
   // Adds the answer to `reply`, which is authoritative. A CNAME is not followed.
   void answer(const Question& question, Message& reply) const;

@@ -36,10 +36,10 @@ class Keys {
 
   const std::string format;      // "1"
   const std::string cluster;     // EtcdOptions::cluster
-  const std::string compaction;  // up to where a server had etcd compact
-  const std::string instance;    // random: tells an etcd that was wiped and filled anew
-  const std::string leader;      // who leads, while it does
-  const std::string servers;     // begins the keys of those who stand or lead
+  const std::string compaction;  // the revision up to which a server has compacted etcd
+  const std::string instance;    // random; detects a wiped and repopulated etcd
+  const std::string leader;      // the current leader
+  const std::string servers;     // prefix of the candidates' keys
   const std::string newest;      // written by every transaction; holds the tombstone of an erase
 
  private:
@@ -55,9 +55,9 @@ class Codec {
   Envelope envelope(const store::Op& op) const;
   // The record of an object's key. Errors name the key.
   Result<store::Record> record(const KeyValue& kv);
-  // The record of what the tombstone at `newest` says.
+  // Decodes the tombstone at `newest`.
   Result<store::Record> erased(const KeyValue& newest);
-  // An envelope's value, opened.
+  // Returns an envelope's decrypted value.
   Result<std::string> open(std::string_view key, const Envelope& envelope) const;
 
   const Keys keys;
@@ -71,8 +71,8 @@ class Codec {
   std::unordered_map<std::string, store::Author> authors_;
 };
 
-// Turns the events of a watch into records: a revision is one transaction, told by `newest` and an
-// object. Transactions may be spread over answers.
+// Converts watch events to records. Each revision is one transaction, which writes `newest` and an
+// object and may span several responses.
 class Folder {
  public:
   explicit Folder(Codec& codec) : codec_(codec) {}
@@ -88,7 +88,7 @@ class Folder {
 
   Codec& codec_;
   Revision revision_ = 0;    // of the group
-  Revision finished_ = 0;    // all up to here is told
+  Revision finished_ = 0;    // everything up to here was delivered
   std::size_t changes_ = 0;  // of objects in it
   WatchEvent change_;        // the first of those
   bool has_newest_ = false;

@@ -11,19 +11,19 @@ namespace skiff::etcd {
 
 inline constexpr unsigned kFormat = 1;
 
-// docs/internals/etcd.md has the bytes. Of an erase the envelope is a tombstone: it stands under
-// the key `newest`, so it also says which key is gone.
+// See docs/internals/etcd.md for the format. For an erase, the envelope is a tombstone stored under
+// the key `newest`, so it includes the deleted key.
 struct Envelope {
   bool erase = false;
   bool is_volatile = false;
-  bool sealed = false;         // `value` is what the sealer made of it
+  bool sealed = false;         // `value` is encrypted
   std::uint64_t write_id = 0;  // random: tells a writer whether a write of unknown outcome happened
   std::int64_t time = 0;       // microseconds since 1970
   store::Revision previous = 0;
-  store::Revision created = 0;  // erase only: etcd tells that of a key that exists
+  store::Revision created = 0;  // erase only; etcd reports it for existing keys
   std::string key;              // erase only
   std::string author;
-  std::uint32_t slot = store::kNoSlot;  // in the open value
+  std::uint32_t slot = store::kNoSlot;  // offset in the plaintext
   store::Attributes attributes;
   std::string value;  // without its revision
 };

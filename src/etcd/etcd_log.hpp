@@ -24,7 +24,7 @@ class EtcdLog final : public store::Log {
                                                  std::size_t limit) override;
   Revision compacted() const override { return compacted_; }
   Task<Result<void>> compact(Revision revision) override;
-  Task<Result<void>> sync() override { co_return Result<void>(); }  // an answer says it is on disk
+  Task<Result<void>> sync() override { co_return Result<void>(); }  // etcd has already synced
   Task<Result<void>> close() override;
 
   void attach(store::LogUser& user) override { user_ = &user; }
@@ -42,7 +42,7 @@ class EtcdLog final : public store::Log {
   // `at` 0: the newest.
   Task<Result<Listing>> list(store::Range range, Revision at, std::size_t limit);
   Task<Result<void>> check_format();
-  // What stands under `key`, after `value` was put there if nothing did.
+  // Puts `value` if `key` is absent, and returns the stored value.
   Task<Result<std::string>> claim(std::string key, std::string value);
   Task<Result<void>> find_compacted(Revision newest);
   Task<Result<bool>> readable(Revision at);
@@ -63,7 +63,7 @@ class EtcdLog final : public store::Log {
   struct Job {
     store::Op op;
     std::shared_ptr<Call> call;
-    std::shared_ptr<Job> next;  // of the same key and call: begins when this one is decided
+    std::shared_ptr<Job> next;  // next job for the same key and call; starts after this one
     Result<Revision> verdict = Revision{0};
   };
   using JobPtr = std::shared_ptr<Job>;
@@ -107,21 +107,21 @@ class EtcdLog final : public store::Log {
   Codec codec_;
   store::LogUser* user_ = nullptr;
 
-  metrics::Registry own_metrics_;  // where nobody asks
+  metrics::Registry own_metrics_;  // used if no registry is provided
   metrics::Gauge& connected_;
   metrics::Gauge& full_gauge_;
   metrics::Counter& watches_;
   metrics::Counter& read_anew_;
 
   bool online_ = false;
-  bool followed_ = false;  // the watch that runs, or ran last, had begun
-  bool asked_ = false;     // and ended because etcd, asked just then, did not answer
+  bool followed_ = false;  // the current or last watch was established
+  bool asked_ = false;     // and it ended because a health check failed
   bool closed_ = false;
-  bool full_ = false;    // as the last write said
-  std::string problem_;  // what was said last of being offline
+  bool full_ = false;    // according to the last write
+  std::string problem_;  // the last reported connection error
   std::string cluster_;
   std::string instance_;
-  std::optional<Error> replaced_;  // etcd is another: for good
+  std::optional<Error> replaced_;  // permanent error: etcd was replaced
   Revision next_ = 0;              // everything before was delivered
   Revision compacted_ = 0;
 

@@ -12,10 +12,10 @@
 
 namespace skiff::etcd {
 
-// What of the options is wrong: a sentence for the user.
+// Validates the options. Errors are user-facing.
 Result<void> check_options(const EtcdOptions& options);
 
-// Messages of a streamed answer, one a line.
+// Reads a streamed response with one message per line.
 class LineReader {
  public:
   // `received` counts bytes and outlives this.
@@ -37,7 +37,7 @@ class LineReader {
   std::optional<Error> ended_;
 };
 
-// What /metrics tells of etcd. Everything that talks to etcd counts in the same families.
+// The etcd metrics, shared by all etcd clients.
 class GatewayMetrics {
  public:
   explicit GatewayMetrics(metrics::Registry& registry);
@@ -61,19 +61,19 @@ class Gateway {
  public:
   Gateway(Env env, const EtcdOptions& options);
 
-  // POSTs `body` to `path` ("/v3/kv/txn"). Goes on to other endpoints when one cannot be reached,
-  // and repeats what etcd could not do for the moment, within the request timeout: so `body` must
-  // bear being done twice. `maybe_done` tells whether an earlier attempt may have been carried out.
+  // POSTs `body` to `path` ("/v3/kv/txn"), with endpoint failover and retries of transient errors
+  // within the request timeout. `body` must be safe to repeat. `maybe_done` reports whether an
+  // earlier attempt may have been applied.
   Task<Result<api::Value>> call(std::string path, std::string body, bool* maybe_done = nullptr) {
     return call_within(options_.request_timeout, std::move(path), std::move(body), maybe_done);
   }
-  // An answer that goes on: at the endpoint in use, without repetition.
+  // Opens a streamed response on the current endpoint, without retries.
   Task<Result<std::unique_ptr<LineReader>>> open(std::string path, std::string body);
 
   Task<Result<RangeAnswer>> range(RangeRequest request) {
     return range_within(options_.request_timeout, std::move(request));
   }
-  // Half as patient: whether etcd answers at all.
+  // A health check with half the timeout.
   Task<Result<RangeAnswer>> probe(RangeRequest request) {
     return range_within(options_.request_timeout / 2, std::move(request));
   }
@@ -86,7 +86,7 @@ class Gateway {
   struct Attempt {
     std::optional<api::Value> answer;
     Refusal refusal;
-    bool transport = false;  // nothing was heard of etcd itself
+    bool transport = false;  // no response from etcd was received
   };
   Task<Result<api::Value>> call_within(Duration limit, std::string path, std::string body,
                                        bool* maybe_done);
@@ -98,7 +98,7 @@ class Gateway {
 
   Env env_;
   const EtcdOptions& options_;
-  metrics::Registry own_metrics_;  // where nobody asks
+  metrics::Registry own_metrics_;  // used if no registry is provided
   GatewayMetrics metrics_;
   http::Client client_;
   std::size_t at_ = 0;

@@ -39,7 +39,7 @@ class TxnRequest {
   TxnRequest(std::string_view key, Revision expect);
   TxnRequest& put(std::string_view key, std::string_view value, std::int64_t lease = 0);
   TxnRequest& erase(std::string_view key);
-  // What to read when it does not happen.
+  // Sets the read to perform if the comparison fails.
   TxnRequest& otherwise(const RangeRequest& request);
   std::string body() &&;
 
@@ -49,14 +49,14 @@ class TxnRequest {
   std::string failure_;
 };
 
-// A put under a lease, whatever was there.
+// An unconditional put with a lease.
 std::string put_body(std::string_view key, std::string_view value, std::int64_t lease);
 
 // Events of [key, end) from `start` on, in fragments no larger than a request may be.
 std::string watch_body(std::string_view key, std::string_view end, Revision start);
 
 struct RangeAnswer {
-  Revision revision = 0;  // etcd's newest when it answered
+  Revision revision = 0;  // etcd's revision at response time
   std::string cluster;    // etcd's identity
   std::vector<KeyValue> kvs;
   bool more = false;
@@ -90,7 +90,7 @@ struct Refusal {
   Error error;
   bool transient = false;  // worth another try
 };
-// What an answer that is not 200 says.
+// Parses a non-200 response.
 Refusal refusal_of(int http_status, std::string_view body);
 // The same for gRPC's status code and text.
 Refusal refusal_of_status(std::int64_t grpc_code, std::string_view message);

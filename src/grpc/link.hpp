@@ -11,14 +11,14 @@
 
 namespace skiff::grpc {
 
-// What is told of the streams. Pointers stay good for as long as the Link lives.
+// Stream callbacks. Pointers are valid for the lifetime of the Link.
 class StreamEvents {
  public:
   virtual ~StreamEvents() = default;
   virtual void on_header(std::int32_t stream, std::string_view name, std::string_view value) = 0;
-  // False: too much; the stream is ended.
+  // Returning false (too much data) ends the stream.
   virtual bool on_data(std::int32_t stream, std::string_view bytes) = 0;
-  virtual void on_end(std::int32_t stream) = 0;  // the other side has said all
+  virtual void on_end(std::int32_t stream) = 0;  // the peer has finished sending
   virtual void on_close(std::int32_t stream, std::uint32_t error) = 0;
 };
 
@@ -42,9 +42,10 @@ class Link {
   Result<void> respond(std::int32_t stream, const std::vector<Header>& headers,
                        const std::string* body, const std::vector<Header>& trailers);
 
-  // Sends what there is to be said.
+  // Sends pending output.
   Task<Result<void>> flush();
-  // Waits for bytes and tells what they mean; false once the other side has ended the connection.
+  // Waits for input and dispatches its events. Returns false once the peer has closed the
+  // connection.
   Task<Result<bool>> receive();
 
  private:

@@ -16,7 +16,7 @@ namespace skiff::http {
 enum class ParseStatus : std::uint8_t { need_more, complete, failed };
 
 struct ParseStep {
-  std::size_t consumed = 0;  // bytes the caller drops; the rest is shown again with more behind it
+  std::size_t consumed = 0;  // bytes to drop; pass the rest again with more data
   ParseStatus status = ParseStatus::need_more;
 };
 
@@ -26,8 +26,7 @@ std::optional<Refusal> split_target(Request& request);
 
 class RequestParser {
  public:
-  // Asked when a header is complete and a body follows: whether the body is taken away as it comes,
-  // and so has no limit.
+  // Called after a header that has a body. Returns true to stream the body, without a size limit.
   using Streams = std::function<bool(const Request&)>;
 
   explicit RequestParser(const Limits& limits, Streams streams = nullptr);
@@ -38,11 +37,12 @@ class RequestParser {
   bool body_started() const noexcept;
   // After the header: the client waits for "100 Continue" before it sends the body.
   bool expects_continue() const noexcept;
-  bool keep_alive() const noexcept;  // what the client wishes
+  bool keep_alive() const noexcept;  // as requested by the client
   bool complete() const noexcept;
   bool streams() const noexcept;  // after the header
   Request take();                 // once complete; leaves the parser ready for the next request
-  // Of a body that streams: the request without it, then what has come since the last time.
+  // For a streamed body: takes the request without its body, then the data received since the last
+  // call.
   Request take_header();
   std::string take_body();
   const Refusal& refusal() const noexcept;  // once failed

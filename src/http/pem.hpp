@@ -22,7 +22,7 @@ struct OpensslFree {
 using X509Ptr = std::unique_ptr<X509, OpensslFree<X509_free>>;
 using PkeyPtr = std::unique_ptr<EVP_PKEY, OpensslFree<EVP_PKEY_free>>;
 
-// Before any other use of OpenSSL: no configuration file of the machine has a say.
+// Call before any other use of OpenSSL, so that the host's configuration file is ignored.
 void init_openssl();
 
 // At least one; text between the certificates is skipped.

@@ -19,7 +19,7 @@ struct Listener {
 Result<Listener> listen_on(const std::string& address, std::uint16_t port,
                            const std::string& port_flag);
 
-// One that listens already.
+// Adopts a socket that is already listening.
 Result<Listener> taken_over(int fd);
 
 // The next waiting connection; -1 and errno when there is none or on trouble.
@@ -32,7 +32,7 @@ struct Endpoint {
   std::vector<std::uint8_t> bytes;  // struct sockaddr_in or sockaddr_in6
   std::string text;
 };
-// Numeric hosts at once, names by getaddrinfo: blocks then, belongs in env.blocking.
+// IP addresses resolve immediately. Names use getaddrinfo, which blocks, so use env.blocking.
 bool is_numeric(const std::string& host);
 Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t port);
 
@@ -40,7 +40,7 @@ Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t por
 Result<int> start_connect(const Endpoint& endpoint);
 int connect_error(int fd) noexcept;
 
-// A kept connection that the peer has closed, or has sent something unasked on, is of no use.
+// Returns true if the peer has closed an idle connection or sent unsolicited data.
 bool is_stale(int fd) noexcept;
 
 }  // namespace skiff::http

@@ -35,7 +35,7 @@ struct IoResult {
   std::size_t bytes = 0;
 };
 
-// What is being written: pieces and how far it got. `keep` owns what the pieces show.
+// Pending output and the write position. `keep` owns the data.
 struct Outgoing {
   std::string head;
   Buffers keep;
@@ -75,7 +75,7 @@ class Stream {
   // At least one byte, or interrupted, closed or failed.
   Task<IoResult> read_some(std::span<char> into);
 
-  // Moves on in `out` as far as the kernel takes it: ok when all of it is gone.
+  // Writes as much of `out` as the kernel accepts. Returns ok once all is written.
   IoStatus write_now(Outgoing& out);
 
   // These return when the socket may be ready, and after interrupt().
@@ -83,18 +83,18 @@ class Stream {
   Task<void> writable() { return wait(asio::posix::descriptor_base::wait_write); }
   void interrupt();
 
-  // Past TLS: for answers to clients that do not speak it.
+  // Bypasses TLS, to respond to plain-text clients.
   void send_plain(std::string_view text) noexcept;
-  // "I have said all": close_notify and FIN.
+  // Half-closes with close_notify and FIN.
   void shutdown_write() noexcept;
-  // Lets go of the socket; waits end, everything fails from now on.
+  // Closes the socket. Pending waits end, and all later operations fail.
   void close() noexcept;
   bool is_open() const noexcept { return socket_.is_open(); }
   int native() noexcept { return socket_.native_handle(); }
-  // After closed: the peer said so inside TLS, it was not cut off.
+  // After closed: true if the peer sent close_notify.
   bool ended_properly() const noexcept { return ended_properly_; }
-  // After failed: the peer does not take this side's certificate, or misses one (under TLS 1.3 it
-  // says so only after the handshake).
+  // After failed: true if the peer rejected or required this side's certificate. TLS 1.3 reports
+  // that only after the handshake.
   bool certificate_refused() const noexcept { return certificate_refused_; }
 
  private:

@@ -32,16 +32,16 @@ class TlsContext {
 
   // The one for clients that ask for `name`; null when it is this one.
   const TlsContext* for_name(std::string_view name) const;
-  // A session in the middle of its handshake shows this context's certificate from now on.
+  // Switches a session to this context's certificate during its handshake.
   void take_over(ssl_st* session) const;
 
-  // Sessions that check certificates as of `now`, or as of the start of our own certificate where
-  // the clock stands before that (it is wrong then).
+  // Creates sessions that verify certificates at `now`, or at our own certificate's start if the
+  // clock is earlier and therefore wrong.
   SslPtr server_session(WallTime now) const;
-  // `host`: who must answer, unless the options name another.
+  // `host` is the expected server name, unless the options override it.
   Result<SslPtr> client_session(WallTime now, const std::string& host) const;
 
-  // What the handshake told of the peer.
+  // Fills `info` with the results of the handshake.
   void describe(const ssl_st& ssl, WallTime now, ConnectionInfo& info) const;
 
  private:

@@ -9,7 +9,7 @@
 
 namespace skiff::http {
 
-// How the body's end is told, and what becomes of the connection.
+// How the body is delimited, and whether the connection stays open.
 struct Framing {
   bool chunked = false;
   bool length_known = true;
@@ -36,7 +36,7 @@ std::string http_date(WallTime time);
 bool accepts_gzip(const Headers& headers) noexcept;
 std::string gzip(const Buffers& body);
 bool worth_compressing(const Response& response) noexcept;
-// Away from the loop. `response` outlives it.
+// Compresses off the event loop. `response` must outlive the call.
 Task<void> compress(BlockingPool* pool, Response* response);
 
 }  // namespace skiff::http

@@ -9,7 +9,7 @@ class Turns {
  public:
   explicit Turns(Executor executor) : free_(std::move(executor)) {}
 
-  // Holds the turn until it is destroyed.
+  // Holds the lock until destroyed.
   class Turn {
    public:
     explicit Turn(Turns* owner) noexcept : owner_(owner) {}

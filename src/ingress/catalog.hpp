@@ -23,19 +23,19 @@ class Catalog {
 
   Task<void> wait_synced();
   bool changed() const noexcept { return routes_old_ || identities_old_ || !pools_old_.empty(); }
-  // Takes in what has changed; follows the Secrets that are needed now in `group`.
+  // Processes changes, and watches the required Secrets in `group`.
   void refresh(TaskGroup& group);
 
   const std::vector<Route>& routes() const noexcept { return routes_; }
-  // That must be open, and whether they speak TLS.
+  // The ports to open, and whether each uses TLS.
   const std::map<std::uint16_t, bool>& ports() const noexcept { return ports_; }
   // Follows the Gateway API from when the cluster has it; runs until cancelled.
   Task<void> follow_gateways(TaskGroup* group) { return gateways_.run(group); }
 
-  // Frames (frames.hpp) that tell the proxy what is new since the last call, in an order in which
-  // every request finds its way.
+  // Returns the frames (frames.hpp) for changes since the last call, ordered so that every request
+  // stays routable.
   std::vector<Value> take();
-  // A new proxy knows nothing.
+  // Makes the next take() return everything, for a restarted proxy.
   void forget_taken();
 
  private:
@@ -63,7 +63,7 @@ class Catalog {
   client::Informer& slices_;
   Secrets secrets_;
   Gateways gateways_;
-  Identity default_;  // for clients that ask for no name that there is a certificate for
+  Identity default_;  // used when no certificate matches the SNI name
 
   bool routes_old_ = true;
   bool identities_old_ = true;
@@ -75,7 +75,7 @@ class Catalog {
   std::vector<Identity> identities_;
   Pools pools_;
   std::map<NamespacedName, std::set<std::string>> pools_of_;  // by Service
-  std::map<NamespacedName, std::string> complaints_;          // about Secrets, said once each
+  std::map<NamespacedName, std::string> complaints_;          // Secret errors already logged
 
   std::optional<std::vector<Route>> told_routes_;
   std::optional<std::vector<Identity>> told_identities_;

@@ -21,14 +21,15 @@ class FrameSocket {
  public:
   struct Frame {
     api::Value value;
-    int fd = -1;  // the receiver's to close
+    int fd = -1;  // the receiver must close it
   };
 
   FrameSocket(const Executor& executor, int fd) : socket_(executor, fd) {
     socket_.native_non_blocking(true);
   }
 
-  // One sender and one receiver at a time. `fd` stays the caller's. An Error: the other is gone.
+  // One sender and one receiver at a time. The caller keeps ownership of `fd`. An Error means that
+  // the peer is gone.
   Task<Result<void>> send(api::Value value, int fd = -1);
   Task<Result<Frame>> receive();
 

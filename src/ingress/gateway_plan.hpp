@@ -8,10 +8,10 @@ namespace skiff::ingress {
 
 struct GatewayPlan {
   std::vector<Route> routes;
-  std::map<std::uint16_t, bool> ports;  // to be open, and whether they speak TLS
+  std::map<std::uint16_t, bool> ports;  // ports to open, and whether each uses TLS
   struct Certificate {
     std::uint16_t port = 0;
-    CertificateUse use;  // no hosts: for everybody on that port
+    CertificateUse use;  // without hosts, it is the port's default
   };
   std::vector<Certificate> certificates;
   GatewayVerdicts verdicts;
@@ -20,7 +20,8 @@ struct GatewayPlan {
 // `web`: where the listeners of ports 80 and 443 are served on this node.
 GatewayPlan plan_gateways(const GatewayWorld& world, const WebPorts& web);
 
-// The host that both a listener and a route stand for; null when there is none. "" is every host.
+// Returns the intersection of a listener's and a route's hostname, or nullopt. "" matches every
+// host.
 std::optional<std::string> common_host(const std::string& listener, const std::string& route);
 
 // Routes of one HTTPRoute, for every host of `hosts` on `port`. A backend that cannot be used gets

@@ -14,7 +14,7 @@ class Gateways {
   Gateways(Env env, client::Client& client, client::Informer& services,
            std::function<void()> changed);
 
-  // Waits for the kinds, then for the first Gateway: only then the rest is followed.
+  // Waits for the CRDs, then for the first Gateway, before watching the other kinds.
   Task<void> run(TaskGroup* group);
   GatewayPlan plan(const WebPorts& web) const;
 

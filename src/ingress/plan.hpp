@@ -25,8 +25,8 @@ struct PoolSource {
   static PoolSource parse(const std::string& name);
 };
 
-// The endpoints of a pool that may be sent requests: those that are ready; where there is none,
-// those that still serve while they end.
+// Returns a pool's ready endpoints or, if there are none, those that are terminating but still
+// serving.
 std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,
                                       const std::vector<api::ObjectPtr>& slices);
 

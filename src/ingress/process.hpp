@@ -15,7 +15,7 @@ class Process {
   // that waits for that lives in `group`, and outlives this.
   static Result<std::unique_ptr<Process>> start(Env env, TaskGroup& group,
                                                 std::function<void()> ended);
-  // The process hears that its node is done with it.
+  // Notifies the process to shut down.
   ~Process();
 
   Task<Result<void>> send(api::Value frame, int fd = -1) {

@@ -45,7 +45,7 @@ struct PathChange {
   bool operator==(const PathChange&) const = default;
 };
 
-// Empty parts stay as the client has them.
+// Empty fields keep the request's values.
 struct Redirect {
   std::string scheme, host;
   std::uint16_t port = 0;
@@ -55,7 +55,7 @@ struct Redirect {
 };
 
 struct Route {
-  std::string name;                  // who asked for it, for the log: "ingress/default/web"
+  std::string name;                  // the source object, for the log: "ingress/default/web"
   std::vector<std::uint16_t> ports;  // that it is served on
   std::string host;                  // "shop.example", "*.shop.example", or "" for every host
   bool deep = false;                 // "*" stands for any number of labels, not for one
@@ -71,17 +71,17 @@ struct Route {
   HeaderChanges request, response;
   std::optional<Redirect> redirect;
   std::optional<PathChange> rewrite;
-  std::string new_host;        // the backend is told this host; "": the client's
-  std::uint32_t patience = 0;  // milliseconds for the whole answer; 0: no limit
-  bool last_resort = false;    // for what no other route of any host matches
+  std::string new_host;        // Host header for the backend; "": the client's
+  std::uint32_t patience = 0;  // response timeout in milliseconds; 0: none
+  bool last_resort = false;    // default backend, used if no other route matches
   bool operator==(const Route&) const = default;
 };
 
-// "10.42.0.7:80", "[fd00::7]:80", by name of the pool; with kH2c in front where they speak that.
+// Endpoints ("10.42.0.7:80", "[fd00::7]:80") by pool name, prefixed with kH2c if they use h2c.
 inline constexpr std::string_view kH2c = "h2c://";
 using Pools = std::map<std::string, std::vector<std::string>>;
 
-// A certificate and the names it is shown for; none: to everybody else on these ports.
+// A certificate and its SNI names. Without names, it is the default for these ports.
 struct Identity {
   std::vector<std::uint16_t> ports;
   std::vector<std::string> names;

@@ -28,8 +28,8 @@ class Router {
   Router(const Router&) = delete;
   Router& operator=(const Router&) = delete;
 
-  // Null when nothing serves the request. The most telling host counts first, then an exact path,
-  // the longest prefix, a method, the most headers, the most query parameters.
+  // Returns null if no route matches. Precedence: the most specific host, then an exact path, the
+  // longest prefix, a method, the most headers, the most query parameters.
   const Route* find(std::uint16_t port, const http::Request& request) const;
 
  private:

@@ -16,7 +16,7 @@ class Secrets {
   Secrets(Env env, client::Client& client, std::function<void()> changed);
   ~Secrets();
 
-  // These from now on. Their tasks live in `group`.
+  // Sets the Secrets to watch. The watches run in `group`.
   void follow(const std::set<api::NamespacedName>& wanted, TaskGroup& group);
   // Null when there is none. `known` (may be null) says whether that is certain yet.
   api::ObjectPtr get(const api::NamespacedName& key, bool* known) const;

@@ -18,8 +18,8 @@ class FieldSet {
  public:
   struct Node;
 
-  // Reads metadata.managedFields[].fieldsV1. `canonical`: we wrote it ourselves, so keys need no
-  // second look. bad_request when it is malformed; steps of an unknown sort are left out.
+  // Parses metadata.managedFields[].fieldsV1. With `canonical`, skiff wrote it, so keys are not
+  // normalized again. Fails with bad_request if malformed; unknown path element types are skipped.
   static Result<FieldSet> read(const Value& fields_v1, bool canonical);
   void append_json(std::string& out) const;
   std::string to_json() const;
@@ -32,18 +32,17 @@ class FieldSet {
   bool contains(const FieldSet& other) const noexcept;
   bool operator==(const FieldSet& other) const noexcept;
 
-  // These look at each place by itself: taking `.spec` away leaves `.spec.replicas`.
+  // These treat each path independently: removing `.spec` leaves `.spec.replicas`.
   void add(FieldSet other);
   void subtract(const FieldSet& other);
   void intersect(const FieldSet& other);
-  // Takes places away together with everything below them.
+  // Removes paths together with their descendants.
   void subtract_trees(const FieldSet& other);
 
-  // As messages name them: `.spec.containers[name="web"].image`.
+  // Returns the paths as shown in messages: `.spec.containers[name="web"].image`.
   std::vector<std::string> paths() const;
 
-  // Building one, step by step: append in any order, then sort once. Two nodes of one step become
-  // one.
+  // To build a set, append in any order, then sort once. Duplicate path elements are merged.
   void append(Name step, bool member, FieldSet below);
   void sort();
 

@@ -25,17 +25,18 @@ struct Manager {
 };
 using Managers = std::vector<Manager>;
 
-// `canonical`: the list is one that write_managers() made. bad_request says what is wrong with it.
+// With `canonical`, the list came from write_managers(). Fails with bad_request if malformed.
 Result<Managers> read_managers(const Value& managed_fields, bool canonical);
 // The same from its JSON; "" is an empty list.
 Result<Managers> read_managers(std::string_view json);
-// JSON; "" for nobody. Sorted as upstream sorts: appliers first, each in the order of their last
-// writes.
+// Returns JSON, or "" if there are no managers. Sorted as upstream: appliers first, then by time of
+// last write.
 std::string write_managers(Managers managers);
 
 Manager* find_manager(Managers& managers, const Manager& like);
 
-// Keeps at most ten managers that update: the oldest share one entry, "ancient-changes", a version.
+// Keeps at most ten Update managers, merging the oldest into one "ancient-changes" entry per
+// version.
 void cap_updaters(Managers& managers);
 
 // `"kubectl" with subresource "status" using v1`

@@ -17,7 +17,7 @@ struct Shape {
   // `object`: a struct, or an object in a CRD schema. `any`: as in JSON.
   Kind kind = Kind::any;
   bool whole = false;             // atomic
-  const Field* field = nullptr;   // of a list or map that stands in a field
+  const Field* field = nullptr;   // the field that holds this list or map
   const Type* type = nullptr;     // of a struct, or of the structs in a list or map
   const Value* schema = nullptr;  // set for custom resources
 
@@ -27,28 +27,28 @@ struct Shape {
   static Shape of(const Field& f);
   static Shape of(const Value& schema);
 
-  // What a list or map holds.
+  // The shape of a list's or map's elements.
   Shape item() const;
-  // What stands under `name`. Names that a struct does not know are `any`: they were stored before
-  // the schema changed.
+  // The shape of member `name`. Unknown struct fields are `any`: they were stored before the schema
+  // changed.
   Shape member(std::string_view name) const;
   // Returns true if `name` is a struct field rather than a map key.
   bool names(std::string_view name) const;
-  // Whether `name` may stand in this object at all.
+  // Returns true if the schema allows a member `name`.
   bool allows(std::string_view name) const;
   bool has_parts() const noexcept {
     return !whole &&
            (kind == Kind::object || kind == Kind::map || kind == Kind::list || kind == Kind::any);
   }
 
-  // Of a list whose items have identities: their keys, sorted; none: a set.
+  // The sorted keys of an associative list; empty for a set.
   std::vector<std::string_view> keys() const;
-  // JSON of a key that an item leaves out; "" when it has no default.
+  // Returns the default JSON value of an omitted key, or "" if it has none.
   std::string default_of(std::string_view key) const;
 };
 
-// The step that leads to `item` of a list whose items have identities: its keys (absent ones by
-// their defaults), or its value in a set. An error says why it has none.
+// Returns the path element for `item` of an associative list: its keys (with defaults), or its
+// value in a set. Fails if it cannot be identified.
 Result<Name> item_step(const Shape& list, const std::vector<std::string_view>& keys,
                        const Value& item);
 
@@ -56,8 +56,8 @@ struct Item {
   Name step;
   const Value* value;
 };
-// The items of a list in its order. Those without an identity, which only unchecked documents have,
-// go by their position.
+// Returns a list's items in order. Items without an identity, possible only in unvalidated
+// documents, are identified by index.
 std::vector<Item> items_of(const Shape& list, const Value& value);
 
 }  // namespace skiff::api

@@ -18,27 +18,26 @@ struct Difference {
   FieldSet removed;
   bool empty() const noexcept { return changed.empty() && removed.empty(); }
 };
-// What differs from `before` to `after`. A struct that is absent where Go always has one counts as
-// empty: so an empty document stands for what there was before a create.
+// Compares `before` with `after`. An absent non-pointer struct counts as empty, so an empty
+// document represents the state before a create.
 Difference compare(const Value& before, const Value& after, const Shape& shape);
 
-// Lays an applied configuration over a live document: parts merge, leaves are replaced, nothing
-// goes away. Items that both lists have take the configuration's order.
+// Merges an applied configuration into a live document: containers merge, leaves are replaced, and
+// nothing is removed. Items in both lists take the configuration's order.
 void merge(Value& live, const Value& config, const Shape& shape);
 
-// Takes places out of `v`; what becomes empty stays, as an empty object or list.
+// Removes paths from `v`. Objects and lists that become empty are kept.
 void remove(Value& v, const FieldSet& places, const Shape& shape);
 
-// Adds the named fields on the way to every member: `.spec` for `.spec.replicas`. Their existence
-// follows from what is in them.
+// Adds each member's parent fields (`.spec` for `.spec.replicas`), whose existence is implied.
 void add_parents(FieldSet& set, const Shape& shape);
 
-// Brings a set up to date with a schema in which a place has become atomic: who owned a part of it
-// owns it whole.
+// Reconciles a set with a schema in which a field has become atomic: an owner of a part now owns
+// the whole.
 void fit(FieldSet& set, const Shape& shape);
 
-// Says what in an applied configuration the schema does not allow, in upstream's words:
-// `.spec.foo: field not declared in schema`.
+// Returns an applied configuration's schema violations in upstream's wording: `.spec.foo: field not
+// declared in schema`.
 std::vector<std::string> find_problems(const Value& config, const Type& type);
 
 }  // namespace skiff::api

@@ -33,24 +33,24 @@ struct Moment {
 struct TypeName {
   std::string value;
 };
-// A list or map of a document, looked at where it stands.
+// A non-owning reference to a list or map in a document.
 struct Json {
   const Value* value = nullptr;
   const Value* schema = nullptr;
 };
 struct List {
   std::shared_ptr<const std::vector<Data>> items;
-  const Value* schema = nullptr;  // of the document's list that it was made from
+  const Value* schema = nullptr;  // schema of the list that this was derived from
 };
 struct Entry;
 struct Map {
   std::shared_ptr<const std::vector<Entry>> entries;
-  std::shared_ptr<const Data> otherwise = nullptr;  // what other keys lead to; null: nothing
+  std::shared_ptr<const Data> otherwise = nullptr;  // value for missing keys; may be null
 };
 struct Optional {
   std::shared_ptr<const Data> value;  // null: none
 };
-// What Kubernetes' libraries add: a kind of thing and what it consists of.
+// An opaque value of a Kubernetes CEL library: its type and data.
 struct Thing {
   enum class Kind : std::uint8_t { quantity, url, ip, cidr, semver, format, authorizer, decision };
   Kind kind = Kind::quantity;
@@ -96,17 +96,16 @@ bool is_list(const Data& data);
 bool is_map(const Data& data);
 std::vector<Data> items_of(const Data& list);
 Data item_of(const Data& list, std::size_t index);  // below size_of()
-// `a + b`. Where `a` is a set or has keys, an element of `b` replaces the one it stands for.
+// `a + b`. If `a` is a set or map list, an element of `b` replaces the matching element.
 Data joined(const Data& a, const Data& b);
 std::vector<Entry> entries_of(const Data& map);
 std::size_t size_of(const Data& data);
 // The value under a key; empty when there is none.
 std::shared_ptr<const Data> lookup(const Data& map, const Data& key);
-// A field of a document by the name it has in expressions, where what is no identifier is escaped
-// (`__dash__`, `__if__`).
+// Looks up a field by its escaped CEL name (`__dash__`, `__if__`).
 std::shared_ptr<const Data> lookup_field(const Data& map, const std::string& name);
 
-// The name that expressions use for a field; empty: they cannot name it.
+// Returns a field's escaped CEL name, or nullopt if it is not accessible.
 std::optional<std::string> escaped(std::string_view field);
 
 // Numbers are equal across their types; values of different types are not.

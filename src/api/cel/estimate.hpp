@@ -17,7 +17,7 @@
 
 namespace skiff::api::cel {
 
-// From the least to the most. Sums and products stop at the largest number.
+// A minimum and maximum. Arithmetic saturates.
 struct Range {
   std::uint64_t least = 0;
   std::uint64_t most = 0;
@@ -39,21 +39,21 @@ struct Range {
   Range operator+(const Range& o) const { return {sum(least, o.least), sum(most, o.most)}; }
   Range operator*(const Range& o) const { return {product(least, o.least), product(most, o.most)}; }
   Range times(double factor) const { return {share(least, factor), share(most, factor)}; }
-  // Whichever of the two it is.
+  // The union of both ranges.
   Range operator|(const Range& o) const {
     return {std::min(least, o.least), std::max(most, o.most)};
   }
 };
 
-// A part of an expression, as far as it is known.
+// Static information about a subexpression.
 struct Part {
   TypePtr type;
   Range cost;
-  // Where its value stands in the documents ("self", "spec", "@items"); empty: it is computed.
+  // Its path in the documents ("self", "spec", "@items"); empty for computed values.
   std::vector<std::string> path;
   std::optional<Range> size;      // characters or elements
-  std::optional<Range> element;   // the size of the elements of a list or map that was made here
-  Range item = Range::unknown();  // the same of a list in the documents
+  std::optional<Range> element;   // element size of a list or map built by the expression
+  Range item = Range::unknown();  // element size of a list in the documents
   std::optional<std::int64_t> number;  // of a literal
 
   Range measure() const { return size.value_or(Range::unknown()); }
@@ -66,7 +66,7 @@ struct Call {
   Range cost;  // without the arguments
   std::optional<Range> size;
 };
-// Of a method the receiver comes first.
+// For a method, the receiver is the first argument.
 Call cost_of_call(std::string_view function, bool method, std::span<const Part> arguments);
 
 }  // namespace skiff::api::cel

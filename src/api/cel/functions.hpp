@@ -10,12 +10,12 @@
 
 namespace skiff::api::cel {
 
-// What functions see of the evaluation they are part of.
+// The evaluation context passed to functions.
 struct Scope {
   const Bindings& bindings;
   std::uint64_t& budget;
 
-  // Work that grows with the data is paid for by it. False: nothing is left.
+  // Charges a data-dependent cost. Returns false if the budget is exhausted.
   bool pay(std::size_t cost) {
     const bool enough = cost <= budget;
     budget -= std::min<std::uint64_t>(cost, budget);
@@ -23,7 +23,7 @@ struct Scope {
   }
 };
 
-// Of a method the receiver comes first.
+// For a method, the receiver is the first argument.
 using Function = Result<Data> (*)(Scope& scope, std::span<const Data> arguments);
 
 struct FunctionRow {
@@ -41,7 +41,7 @@ std::span<const FunctionRow> list_functions();      // functions_list.cpp
 std::span<const FunctionRow> net_functions();       // functions_net.cpp
 std::span<const FunctionRow> access_functions();    // functions_access.cpp
 
-// Runs a tree with one variable that is no document.
+// Evaluates an AST with one variable that is not a document.
 Result<Data> evaluate_with(const Node& root, const std::string& name, Data value,
                            std::uint64_t& budget);
 
@@ -51,7 +51,7 @@ inline Error no_overload() { return {Code::bad_request, "no such overload"}; }
 inline Error too_costly() {
   return {Code::too_large, "operation cancelled: actual cost limit exceeded"};
 }
-// What sorting a list, or comparing all of its elements with each other, costs. False: too much.
+// Charges the cost of sorting or pairwise comparison. Returns false if it exceeds the budget.
 bool pay_for_pairs(Scope& scope, const std::vector<Data>& items);
 // The items in the order of their keys. Keys must be of one type that has an order.
 Result<std::vector<Data>> sorted_by(std::vector<Data> items, const std::vector<Data>& keys);

@@ -18,7 +18,7 @@ struct Token {
   std::size_t at = 0;
 };
 
-// `message` with its place, as cel-go shows it:
+// `message` with its position, as cel-go shows it:
 //   ERROR: <input>:1:9: message
 //    | expression
 //    | ........^

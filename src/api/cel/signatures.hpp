@@ -13,18 +13,18 @@ namespace skiff::api::cel {
 
 struct Signature {
   bool method = false;
-  std::vector<TypePtr> arguments;  // of a method the receiver comes first
+  std::vector<TypePtr> arguments;  // for a method, the receiver comes first
   TypePtr result;
 };
 
-// All of a name; empty for an unknown one.
+// Returns all overloads of a function; empty if it is unknown.
 std::span<const Signature> signatures_of(std::string_view function);
 
-// What type parameters stand for in one call.
+// The bindings of type parameters in one call.
 using Parameters = std::map<std::string, TypePtr, std::less<>>;
-// Whether a value of type `given` may stand where `wanted` is asked for; binds parameters.
+// Returns true if `given` is assignable to `wanted`, binding type parameters.
 bool accepts(const TypePtr& wanted, const TypePtr& given, Parameters& parameters);
-// `type` with its parameters replaced; what nothing is known of is dyn.
+// Substitutes the type parameters in `type`. Unbound ones become dyn.
 TypePtr resolved(const TypePtr& type, const Parameters& parameters);
 
 }  // namespace skiff::api::cel

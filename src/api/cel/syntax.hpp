@@ -38,12 +38,12 @@ struct Node {
   std::vector<bool> flags;
   bool method = false;    // call: children[0] is the receiver
   bool optional = false;  // select and index: `.?` and `[?`
-  std::size_t at = 0;     // where it stands in the text
+  std::size_t at = 0;     // offset in the source text
 };
 using NodePtr = std::shared_ptr<const Node>;
 
-// The text as a tree. Names that are neither in `variables` nor bound inside are refused; `used`
-// receives those that are in `variables`.
+// Parses an expression. Names that are neither in `variables` nor locally bound are errors. `used`
+// receives the referenced variables.
 Result<NodePtr> parse(std::string_view text, const std::set<std::string>& variables,
                       std::set<std::string, std::less<>>& used);
 

@@ -40,7 +40,7 @@ inline const char* skip_plain(const char* p, const char* end) noexcept {
   return p;
 }
 
-// The same for a text with eight zeros behind it.
+// The same, for text padded with eight zero bytes.
 inline const char* skip_plain(const char* p) noexcept {
   int plain = 0;
   do {

@@ -8,7 +8,7 @@
 
 namespace skiff::api::custom {
 
-// `schema` has no other faults and hangs at `path`. Complaints are worded as upstream's.
+// `schema`, located at `path`, must be otherwise valid. Error messages match upstream.
 void check_rule_types(const std::string& path, const Value& schema, FieldErrors& errors);
 
 }  // namespace skiff::api::custom

@@ -7,11 +7,11 @@
 
 namespace skiff::api::custom {
 
-// What is wrong with a schema's rules before anything is checked by them.
+// Validates the rule definitions themselves.
 void check_rules(const std::string& path, const Value& rules, FieldErrors& errors);
 
-// Everything that the rules in `schema` refuse of `doc`. Rules that mention `oldSelf` hold only
-// where there was a value before. All rules together have one budget.
+// Evaluates the rules in `schema` on `doc`, with one shared cost budget. Transition rules
+// (`oldSelf`) apply only where an old value exists.
 void validate_rules(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors);
 
 }  // namespace skiff::api::custom

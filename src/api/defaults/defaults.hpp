@@ -8,13 +8,13 @@
 
 namespace skiff::api {
 
-// Sets a field of an object of `type` where the encoded order wants it. Returns the value in place.
+// Sets a field at its position in the encoding order of `type`, and returns the stored value.
 Value& set_field(const Type& type, Value& object, std::string_view name, Value v);
-// Sets it unless something is there.
+// Sets the field only if it is absent.
 void default_field(const Type& type, Value& object, std::string_view name, Value v);
 
-// Fills what the schema cannot say into an object of one type. Runs after the object's own schema
-// defaults and before those of the objects in it.
+// Applies defaults that the schema cannot express. Runs after the object's schema defaults and
+// before those of nested objects.
 using DefaultHook = void (*)(const Type& type, Value& object);
 
 struct TypeDefault {

@@ -40,7 +40,7 @@ std::string identity(const Value& element, std::string_view merge_key);
 
 Error missing_merge_key(const Value& element, std::string_view merge_key);
 
-// Where each identity first stands in a list.
+// The first position of each identity in a list.
 class Order {
  public:
   Order(std::span<const Value> list, std::string_view merge_key);

@@ -9,17 +9,17 @@
 
 namespace skiff::api::devices {
 
-inline constexpr std::size_t kMostConditions = 4;  // that a device waits for
+inline constexpr std::size_t kMostConditions = 4;  // binding conditions per device
 
-// False: too many, and not worth a closer look.
+// Returns false if the list is too long; the caller should then skip its elements.
 inline bool limited(FieldErrors& errors, const Path& path, const Value& list, std::size_t most) {
   if (list.size() <= most) return true;
   errors.too_many(path, list.size(), most);
   return false;
 }
 
-// Calls `each(path, item)` for the elements of a list that is not too long, and refuses what
-// `key_of` says twice.
+// Checks the list's length, calls `each(path, item)` for its elements, and rejects duplicates by
+// `key_of`.
 template <class Key, class Each>
 void each_once(FieldErrors& errors, const Path& path, const Value& list, std::size_t most,
                Key&& key_of, Each&& each) {
@@ -43,7 +43,7 @@ void check_qualified_name(FieldErrors& errors, const Path& path, std::string_vie
 // bindingConditions and bindingFailureConditions of `device`.
 void check_binding_conditions(FieldErrors& errors, const Path& path, const Value& device);
 
-// spec.resourceClaims of a pod, and what its containers are given of them.
+// Validates a pod's spec.resourceClaims and its containers' references to them.
 void validate_pod_claims(FieldErrors& errors, const Path& path, const Value& spec);
 
 std::span<const KindRule> claim_rules();

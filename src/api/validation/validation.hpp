@@ -38,7 +38,7 @@ void check_required_text(FieldErrors& errors, const Path& path, const Value& val
                          Complaints (*format)(std::string_view));
 // Invalid, "field is immutable", when they differ.
 void check_immutable(FieldErrors& errors, const Path& path, const Value& now, const Value& before);
-// Duplicate for each element whose member `by` (or which itself, with "") was there before.
+// Reports Duplicate for each repeated value of the member `by` (of the element itself if "").
 void check_unique(FieldErrors& errors, const Path& path, const Value& list,
                   std::string_view by = "");
 void check_one_of(FieldErrors& errors, const Path& path, const Value& value,
@@ -47,7 +47,7 @@ bool has_item(const Value& list, std::string_view text);
 // A path in a volume or a mount: relative, without "..".
 void check_relative_path(FieldErrors& errors, const Path& path, const Value& value);
 
-// Pieces that stand in many kinds. `path` is the value's own.
+// Validators for structs used by many kinds. `path` is the path of the value.
 void validate_labels(FieldErrors& errors, const Path& path, const Value& labels);
 void validate_annotations(FieldErrors& errors, const Path& path, const Value& annotations);
 void validate_label_selector(FieldErrors& errors, const Path& path, const Value& selector);
@@ -66,7 +66,7 @@ void validate_resource_field_ref(FieldErrors& errors, const Path& path, const Va
 void validate_volumes(FieldErrors& errors, const Path& path, const Value& volumes);
 void validate_claim_spec(FieldErrors& errors, const Path& path, const Value& spec);
 
-// Where a pod spec stands decides some of its rules.
+// The context of a pod spec, on which some rules depend.
 struct PodContext {
   bool is_pod = false;  // else a template
   bool create = true;
@@ -77,7 +77,7 @@ void validate_pod_spec(FieldErrors& errors, const Path& path, const Value& spec,
                        const PodContext& context);
 void validate_pod_template(FieldErrors& errors, const Path& path, const Value& pod_template);
 
-// One object to judge.
+// The object being validated.
 struct Subject {
   const Resource& resource;
   const Value& doc;
@@ -106,9 +106,9 @@ std::span<const KindRule> storage_rules();
 std::span<const KindRule> extension_rules();
 std::span<const KindRule> admission_rules();
 std::span<const KindRule> certificate_rules();
-std::span<const KindRule> warning_rules();  // refuse nothing
+std::span<const KindRule> warning_rules();  // these only warn
 
-// For a struct, wherever it stands. `path` is the value's own.
+// A rule for a struct type, wherever it appears. `path` is the path of the value.
 struct PartRule {
   std::string_view type;  // OpenAPI definition name
   void (*check)(FieldErrors& errors, const Path& path, const Value& part);

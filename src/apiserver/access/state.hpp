@@ -11,7 +11,7 @@ namespace skiff::apiserver {
 struct Access::State {
   explicit State(Env e) : env(e) {}
 
-  // One after the other is asked until one decides.
+  // An entry of the authorizer chain, which is evaluated in order until one decides.
   struct Authority {
     enum class Kind : std::uint8_t { roles, webhook, everything, nothing };
     Kind kind = Kind::roles;
@@ -20,15 +20,16 @@ struct Access::State {
 
   // Returns true if an external service is consulted, so that a request may have to wait.
   bool asks_others() const { return !issuers.empty() || tokens || !authorities.empty(); }
-  // Who a token speaks for that is none of this cluster's own. unauthorized when nobody knows.
+  // Authenticates an externally issued token. Fails with unauthorized if no authenticator accepts
+  // it.
   Task<Result<registry::UserPtr>> authenticate(std::string token);
 
   Env env;
-  std::unique_ptr<Audit> audit;  // null: nothing is noted
+  std::unique_ptr<Audit> audit;  // null: auditing is off
   std::vector<std::unique_ptr<JwtIssuer>> issuers;
   std::unique_ptr<TokenWebhook> tokens;
   AnswerCache<registry::UserPtr> known_tokens;
-  std::vector<Authority> authorities;  // empty: roles decide
+  std::vector<Authority> authorities;  // empty: RBAC decides
 };
 
 // access_config.cpp: reads what the settings name into `state`.

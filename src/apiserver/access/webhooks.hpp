@@ -13,7 +13,7 @@
 
 namespace skiff::apiserver {
 
-// Answers by what was asked, each for a time; at most kMost, then all are forgotten.
+// A TTL cache of webhook responses. It is cleared when it reaches `kMost` entries.
 template <class T>
 class AnswerCache {
  public:
@@ -51,7 +51,7 @@ struct AccessWebhookOptions {
   std::string name;
   std::string version = "v1";  // of authorization.k8s.io
   Duration timeout = 30s;
-  Duration keep_allowed = 5min;  // 0: ask again
+  Duration keep_allowed = 5min;  // 0: do not cache
   Duration keep_refused = 30s;
   bool deny_on_error = false;
   std::vector<api::cel::Program> conditions;  // over `request`, a SubjectAccessReviewSpec
@@ -60,7 +60,7 @@ struct AccessWebhookOptions {
 class AccessWebhook {
  public:
   AccessWebhook(Env env, client::ClusterAccess access, AccessWebhookOptions options);
-  // `reason` receives what the webhook says.
+  // `reason` receives the webhook's reason.
   Task<Decision> decide(registry::UserPtr user, Attributes attributes, std::string* reason);
 
  private:

@@ -8,19 +8,20 @@
 
 namespace skiff::apiserver {
 
-// The documents of a write, in the version that a rule has asked for. Null where there is none.
+// The objects of a write, converted to the version that a rule matched. Null if absent.
 struct ShownWrite {
   api::ResourcePtr asked;
   api::Value object;
   api::Value old;
 
-  // Takes what a webhook or a policy has made of the object, decoded and defaulted: they are no
-  // more to be trusted with its shape than the caller. It may not become another object.
+  // Accepts the object mutated by a webhook or policy, decoding and defaulting it like untrusted
+  // client input. Its identity must not change.
   Result<void> change(api::Value next);
 };
 
-// Mutating admission has a second round if the first has changed the object. Only those take part
-// that want to (reinvocationPolicy), and find the object otherwise than they left it.
+// Reinvocation: mutating admission runs a second round if the first changed the object. It includes
+// only webhooks and policies that opt in (reinvocationPolicy) and whose result was modified
+// afterwards.
 class MutationRounds {
  public:
   int round() const { return round_; }
@@ -44,11 +45,11 @@ Error refusal(const registry::AdmissionRequest& request, Code code, const std::s
 
 // The AdmissionRequest without its objects. `asked` is the version that a rule wants it in.
 api::Value request_document(const api::Resource& asked, const registry::AdmissionRequest& request);
-// The namespace a write is in; null for what is in none.
+// Returns the request's Namespace, or null for cluster-scoped objects.
 api::ObjectPtr namespace_of(registry::Registry& registry,
                             const registry::AdmissionRequest& request);
 
-// What expressions about a write are evaluated with. `shown` outlives this.
+// The CEL evaluation context for an admission request. `shown` must outlive it.
 class RequestExpressions {
  public:
   RequestExpressions(registry::Registry& registry, Authorizer& authorizer, const ShownWrite& shown,
@@ -60,14 +61,15 @@ class RequestExpressions {
   void set(std::string name, const api::Value* document) {
     bindings_.documents[std::move(name)] = document;
   }
-  // Also forgets what they have yielded.
+  // Also clears their cached values.
   void set_variables(std::span<const api::cel::Variable> variables) {
     bindings_.variables = variables;
     bindings_.known.reset();
   }
   // Errors name the expression.
   Result<api::Value> evaluate(const api::cel::Program& program);
-  // Whether every condition holds. An error unless one that does not hold settles it.
+  // Returns true if all conditions hold. An evaluation error is returned unless another condition
+  // is false.
   Result<bool> all_hold(const std::vector<api::cel::Program>& conditions);
 
  private:

@@ -58,7 +58,7 @@ class Policies {
     api::Value params;   // paramRef
     api::Value actions;  // validationActions
   };
-  // A policy that is about a write, by one of its bindings and with one of that one's parameters.
+  // A policy that matches a write, with one binding and one parameter object.
   struct Bound {
     std::shared_ptr<const Policy> policy;
     std::shared_ptr<const Binding> binding;

@@ -18,7 +18,7 @@ struct Webhook : WriteMatcher {
   std::string configuration;
   bool fails_closed = true;  // failurePolicy
   bool reinvoked = false;    // reinvocationPolicy IfNeeded
-  bool dry_run = false;      // has no side effects then
+  bool dry_run = false;      // has no side effects on dry runs
   Duration timeout = std::chrono::seconds(10);
   api::Value client;  // clientConfig
   std::string review_version;

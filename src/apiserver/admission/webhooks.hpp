@@ -22,9 +22,9 @@ class Webhooks {
   bool any(registry::Operation operation, const registry::Target& target) {
     return rules_.any(operation, target);
   }
-  // One round of the mutating webhooks, one after the other; each sees what those before it made.
+  // Calls the mutating webhooks in sequence for one round; each sees the earlier mutations.
   Task<Result<void>> mutate(const registry::AdmissionRequest* request, MutationRounds* rounds);
-  // Asks the validating webhooks all at once.
+  // Calls the validating webhooks concurrently.
   Task<Result<void>> validate(const registry::AdmissionRequest* request);
 
  private:

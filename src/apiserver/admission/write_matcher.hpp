@@ -37,15 +37,15 @@ struct WriteMatcher {
   // Takes matchPolicy, namespaceSelector and objectSelector from `from`.
   void select_by(const api::Value& from);
 
-  // Whether it may want to see such a write, as far as can be told without the object.
+  // Returns true if the write may match, judging without the object.
   bool concerns(registry::Operation operation, const registry::Target& target,
                 registry::Catalog& catalog) const;
-  // The version of the resource in which it wants to see the write; null: it does not.
+  // Returns the resource version in which the write matches, or null if it does not.
   api::ResourcePtr asked_as(registry::Registry& registry,
                             const registry::AdmissionRequest& request) const;
 
  private:
-  // The version that one of the rules names. `name` null: whatever the object is called.
+  // Returns the version that a rule names. A null `name` matches any object.
   api::ResourcePtr first_match(const std::vector<WriteRule>& list, registry::Operation operation,
                                const registry::Target& target, const std::string* name,
                                registry::Catalog& catalog) const;
@@ -53,7 +53,8 @@ struct WriteMatcher {
   bool selects(registry::Registry& registry, const registry::AdmissionRequest& request) const;
 };
 
-// What could lock an administrator out of mending it is never asked about.
+// Returns true for resources exempt from admission, so that an administrator cannot be locked out
+// of repairing it.
 bool is_beyond_admission(const api::Resource& resource);
 
 }  // namespace skiff::apiserver

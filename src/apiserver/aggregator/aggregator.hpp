@@ -22,7 +22,7 @@ struct ApiService {
   int version_priority = 0;
   bool available = false;
   api::Value spec;
-  // Speaks to the server behind it as this cluster's front proxy; null: this server answers itself.
+  // The front proxy client for the aggregated server; null if served locally.
   std::shared_ptr<http::Client> client;
 };
 using ApiServicePtr = std::shared_ptr<const ApiService>;
@@ -35,22 +35,23 @@ class Aggregator {
         front_proxy_(std::move(front_proxy)),
         changes_(registry.store(), "/apiregistration.k8s.io/apiservices/") {}
 
-  // Null when there is none, or this server answers for the group-version itself. The core group
-  // and that of the APIServices are always its own.
+  // Returns null if there is no such APIService or it is local. The core group and the APIService
+  // group are always local.
   ApiServicePtr remote(std::string_view group, std::string_view version);
   ApiServicePtr find(std::string_view group, std::string_view version);
-  // Those that others answer for.
+  // Returns the APIServices of aggregated servers.
   std::vector<ApiServicePtr> remotes();
   // Counts changes of everything above.
   std::uint64_t generation();
 
-  // Where a request for `service` is to go: "https://10.42.0.7:443". Another pod each time.
+  // Returns an endpoint URL for `service`, such as "https://10.42.0.7:443", varying the pod between
+  // calls.
   Result<std::string> url_of(const ApiService& service) const;
-  // GET `path` in the aggregator's own name.
+  // GETs `path` with the aggregator's own identity.
   Task<Result<http::ClientResponse>> ask(ApiServicePtr service, std::string path,
                                          std::string accept);
 
-  // New connections show this certificate.
+  // Sets the client certificate for new connections.
   void set_front_proxy(http::TlsIdentity identity);
 
  private:

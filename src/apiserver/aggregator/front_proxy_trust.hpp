@@ -8,15 +8,14 @@ namespace skiff::apiserver {
 
 struct FrontProxyTrust {
   std::string client_ca_pem;       // signs users' certificates
-  std::string front_proxy_ca_pem;  // signs the certificate that this server shows to others
+  std::string front_proxy_ca_pem;  // signs this server's front proxy certificate
 };
 
 // Returns the ConfigMap's data merged with this server's. Each server adds its own CA, and expired
 // CAs are removed. Pure.
 api::Value with_trust(const api::Value& data, const FrontProxyTrust& trust, WallTime now);
 
-// Keeps the ConfigMap so, whoever changes or deletes it. Runs until cancelled; idle, it waits for
-// one key of the store.
+// Restores the ConfigMap whenever it is changed or deleted. Watches one store key until cancelled.
 Task<void> keep_front_proxy_trusted(Env env, registry::Registry* registry, FrontProxyTrust trust);
 
 }  // namespace skiff::apiserver

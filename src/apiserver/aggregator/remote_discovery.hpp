@@ -10,27 +10,27 @@ class RemoteDiscovery {
   RemoteDiscovery(Env env, Aggregator& aggregator)
       : env_(env), aggregator_(aggregator), done_(env.executor) {}
 
-  // Asks every server whose answer is missing or old, all at once; returns in one turn when there
-  // is none.
+  // Concurrently refetches missing and stale documents. Returns without suspending if there are
+  // none.
   Task<void> refresh();
-  // Its APIVersionDiscovery (apidiscovery.k8s.io/v2): without resources, and "Stale", while the
-  // server has not said.
+  // Returns the APIVersionDiscovery (apidiscovery.k8s.io/v2). It is "Stale" and has no resources
+  // while the server has not responded.
   api::Value version(const ApiService& service) const;
-  // Which version of its OpenAPI v3 document there is now; "" when it has none.
+  // Returns the hash of the current OpenAPI v3 document, or "" if there is none.
   std::string openapi_hash(const ApiService& service) const;
-  // The OpenAPI v2 documents of all that answer, fetched anew.
+  // Fetches the OpenAPI v2 documents of all responding servers.
   Task<std::vector<api::Value>> openapi_v2();
-  // Changes with what version() and openapi_hash() say.
+  // Changes when version() or openapi_hash() does.
   std::uint64_t generation() const noexcept { return generation_; }
 
  private:
   struct Known {
-    api::Value version;  // null: never told
+    api::Value version;  // null if never fetched
     std::string openapi_hash;
     bool current = false;
-    std::string told;            // why there is no answer, as the log has it: it is said once
+    std::string told;            // last logged error, to avoid repeats
     std::uint64_t asked_of = 0;  // generation of the aggregator
-    TimePoint until{};           // good for so long
+    TimePoint until{};           // expiry time
   };
   Task<void> ask(ApiServicePtr service);
   Task<Result<api::Value>> fetch(ApiServicePtr service);

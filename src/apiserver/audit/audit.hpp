@@ -11,25 +11,25 @@
 
 namespace skiff::apiserver {
 
-// What of a request an event tells, gathered while it is being authorized.
+// The request attributes for an audit event, collected during authorization.
 struct AuditedRequest {
   const http::Request* request = nullptr;
   const RequestInfo* info = nullptr;
-  const registry::User* user = nullptr;          // who really asks; null: nobody was recognized
-  const registry::User* impersonated = nullptr;  // null: himself
+  const registry::User* user = nullptr;          // the authenticated user, or null
+  const registry::User* impersonated = nullptr;  // null without impersonation
   std::string id;
   bool allowed = false;
-  std::string reason;  // why
+  std::string reason;  // the authorizer's reason
 };
 
-// The events of one request. Lives until it is answered.
+// The audit events of one request. Lives until the response is complete.
 class AuditEntry {
  public:
   AuditEntry(class Audit& audit, AuditPolicy::Verdict verdict, const AuditedRequest& about);
 
   void received();
   registry::AuditAnnotations& annotations() noexcept { return annotations_; }
-  // The answer's head, and its body where the whole of it is known.
+  // Records the response header and, if `whole`, the body.
   void answered(const http::Response& response, bool whole);
   void completed();
 
@@ -50,7 +50,7 @@ class Audit {
   Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLog> log,
         std::unique_ptr<AuditSender> sender);
 
-  // Null: nothing is to be noted.
+  // Returns null if the request is not audited.
   std::unique_ptr<AuditEntry> begin(const AuditedRequest& about);
   AuditSender* sender() const noexcept { return sender_.get(); }
 
@@ -65,7 +65,7 @@ class Audit {
   metrics::Counter* events_ = nullptr;
 };
 
-// Passes everything on and tells the entry of it.
+// An Exchange wrapper that reports the response to the audit entry.
 class AuditedExchange final : public http::Exchange, public http::BodyReader {
  public:
   AuditedExchange(http::Exchange& inner, AuditEntry& entry)
@@ -82,7 +82,7 @@ class AuditedExchange final : public http::Exchange, public http::BodyReader {
 
  private:
   http::Exchange& inner_;
-  http::BodyReader* body_;  // null: nobody reads requests bit by bit
+  http::BodyReader* body_;  // null if the request body is not streamed
   AuditEntry& entry_;
 };
 

@@ -17,7 +17,7 @@ class AuditLog {
  public:
   // Opens the file; its directory is made where it is missing.
   static Result<std::unique_ptr<AuditLog>> open(Env env, const AuditSettings& settings);
-  ~AuditLog();  // writes what is left
+  ~AuditLog();  // flushes pending events
 
   void write(std::string_view line);  // without the newline
 

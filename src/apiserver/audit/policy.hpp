@@ -30,10 +30,11 @@ class AuditPolicy {
     }
   };
 
-  // bad_request with the place of what is wrong.
+  // Fails with bad_request, naming the invalid field.
   static Result<AuditPolicy> parse(const api::Value& document);
 
-  // By the first rule that matches; none when there is no such rule. `user`: who really asks.
+  // Applies the first matching rule; the level is none if there is none. `user` is the user before
+  // impersonation.
   Verdict judge(const registry::User& user, const RequestInfo& request) const;
 
  private:

@@ -15,7 +15,7 @@ class AuditSender {
   AuditSender(Env env, client::ClusterAccess access);
 
   void send(std::string event);  // JSON
-  // Until cancelled. Batches that cannot be delivered are tried again some times, then lost.
+  // Runs until cancelled. Undeliverable batches are retried a few times, then dropped.
   Task<void> run();
 
  private:

@@ -17,7 +17,7 @@ class Authenticator {
   Authenticator(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
                 std::vector<StaticToken> static_tokens);
 
-  // Null: no credentials at all. unauthorized: credentials that do not count.
+  // Returns null if there are no credentials. Fails with unauthorized if they are invalid.
   Result<UserPtr> authenticate(const http::Request& request);
 
   // A token on its own (TokenReview); `audiences` receives those it carries.

@@ -23,7 +23,7 @@ struct JsonWebKey {
   std::string algorithm;  // alg; may be empty: any that fits the key
   pki::VerificationKey key;
 };
-// Keys of unknown kinds are left out. bad_request when it is no key set.
+// Skips keys of unknown types. Fails with bad_request if the input is not a key set.
 Result<std::vector<JsonWebKey>> parse_key_set(std::string_view json);
 
 // The three parts of a token, decoded but not verified.
@@ -35,7 +35,7 @@ struct ParsedToken {
   static Result<ParsedToken> parse(std::string_view token);
 };
 
-// How a user is made of a token's claims: one entry of `jwt` in an AuthenticationConfiguration.
+// The claim validation and mapping rules of one `jwt` entry in an AuthenticationConfiguration.
 class ClaimRules {
  public:
   // bad_request says what is wrong with the entry.
@@ -83,7 +83,7 @@ class JwtIssuer {
                                                  std::vector<std::string> algorithms);
 
   const std::string& url() const noexcept { return url_; }
-  // Who `token`, which names this issuer, speaks for. unauthorized and the reason.
+  // Authenticates a token that names this issuer. Fails with unauthorized and the reason.
   Task<Result<registry::User>> authenticate(std::string token);
 
  private:

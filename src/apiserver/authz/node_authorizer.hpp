@@ -22,14 +22,14 @@ class NodeAccess {
  public:
   explicit NodeAccess(store::Store& store) : store_(store) {}
 
-  // The name of the node that `user` is; "" for everybody else.
+  // Returns the node name if `user` is a node, else "".
   static std::string node_of(const registry::User& user);
 
-  // Whether the object asked for concerns `node`. The kind does: a role has said so.
+  // Returns true if the requested object is related to `node`. A role must already allow the kind.
   bool concerns(const std::string& node, const Attributes& a);
 
-  // Whether `node` may make this of the object. `of_server`: it is the machine that this server
-  // runs on, which may say so in its labels.
+  // Checks that `node` may make this change. `of_server` means that it is this server's own node,
+  // which may label itself as such.
   static Result<void> permit(store::Store& store, const std::string& node,
                              const registry::AdmissionRequest& request, bool of_server);
 

@@ -27,10 +27,10 @@ struct Attributes {
   std::string ns;
   std::string name;
   std::string path;
-  std::string node_name;  // that a list or watch asks for with a selector
+  std::string node_name;  // from the field selector of a list or watch
 
-  // A list or watch of one object, or of one node's, is asked for with a selector. Also: a
-  // namespace itself counts as lying in that namespace.
+  // Narrows a list or watch to one object or node, based on its selectors. A Namespace is also
+  // treated as being in itself.
   void narrow(std::string_view label_selector, std::string_view field_selector);
 };
 
@@ -54,12 +54,12 @@ class Authorizer {
   explicit Authorizer(store::Store& store) : nodes_(store), rules_(store, kRules) {}
 
   bool allows(const User& user, const Attributes& a);
-  // Every rule that counts for `user` in `ns` ("" for cluster scope only).
+  // Every rule that applies to `user` in `ns` ("" for cluster scope only).
   std::vector<const PolicyRule*> rules_for(const User& user, const std::string& ns);
   // The rules of a role, or null.
   const std::vector<PolicyRule>* role(bool cluster, const std::string& ns, const std::string& name);
-  // Nobody hands out what he does not have: `doc` is a Role, ClusterRole or binding about to be
-  // written. forbidden if it would.
+  // Privilege escalation prevention: fails with forbidden if `doc`, a Role, ClusterRole or binding,
+  // grants permissions that the user lacks.
   Result<void> check_escalation(const User& user, const api::Resource& resource,
                                 const std::string& ns, const api::Value& doc);
 

@@ -9,9 +9,9 @@
 
 namespace skiff::apiserver {
 
-// One request in a queue. Belongs to whoever waits, who takes it out if he gives up.
+// A queued request. Owned by the waiting task, which must remove it if it stops waiting.
 struct Waiting {
-  std::uint64_t flow = 0;  // a hash of who it is
+  std::uint64_t flow = 0;  // hash of the flow identifier
   int seats = 1;
   std::size_t queue = 0;  // set by push()
 };
@@ -21,32 +21,32 @@ class FairQueues {
   struct Shape {
     std::size_t queues = 1;
     std::size_t hand_size = 1;  // how many of them a flow may use
-    std::size_t length = 50;    // most that wait in one
+    std::size_t length = 50;    // maximum length of each queue
     bool operator==(const Shape&) const = default;
   };
 
   explicit FairQueues(Shape shape);
 
-  // Into the emptiest of the flow's queues; false when that one is full and `force` is not set.
+  // Adds to the flow's shortest queue. Returns false if that is full and `force` is not set.
   bool push(Waiting* one, bool force = false);
-  // The one whose turn it is, which stays; null when nobody waits.
+  // Returns the next request without removing it, or null if none is queued.
   Waiting* next() const;
-  // Takes out next(): its flow has had a turn.
+  // Removes next() and charges its flow.
   void pop();
-  // Takes out one that gives up.
+  // Removes a request that stopped waiting.
   void remove(Waiting* one);
 
   std::size_t size() const noexcept { return size_; }
   bool empty() const noexcept { return size_ == 0; }
   const Shape& shape() const noexcept { return shape_; }
-  // The queues that a flow may use, as the hash deals them: all different.
+  // Returns the distinct queues that shuffle sharding assigns to a flow.
   std::vector<std::size_t> hand(std::uint64_t flow) const;
 
  private:
   struct Queue {
     std::deque<Waiting*> waiting;
     std::int64_t start = 0;  // virtual time at which its next request begins
-    std::int64_t seats = 0;  // that wait
+    std::int64_t seats = 0;  // seats of the queued requests
   };
   std::size_t next_queue() const;
 

@@ -25,18 +25,18 @@ struct PriorityLevel {
   std::string name;
   std::string uid;
   bool exempt = false;
-  bool queues = false;  // else: what finds no seat is refused
+  bool queues = false;  // if false, requests without a seat are rejected
   int shares = 0;
   int lendable_percent = 0;
   int borrowing_percent = -1;  // of its own seats; -1: no limit
-  // In seats; of all servers' levels together as many as the server has.
+  // Limits in seats. The nominal limits of all levels add up to the server's total.
   int nominal = 0;
   int guaranteed = 0;  // never lent
-  int most = 0;        // with what it borrows
+  int most = 0;        // including borrowed seats
 
-  bool there = false;  // one that was deleted lives on until its last request is done
+  bool there = false;  // false once deleted; kept until its last request ends
   int in_use = 0;
-  std::int64_t turns = 0;  // begun while others waited, by shares: the lowest is next
+  std::int64_t turns = 0;  // share-weighted dispatches under contention; the lowest goes next
   std::unique_ptr<FairQueues> waiting;
 
   static PriorityLevel parse(const api::Value& doc);
@@ -47,26 +47,26 @@ class Seats {
  public:
   // Divides `total` by the levels' shares and takes over what is in use.
   void divide(int total, std::vector<PriorityLevel*> levels);
-  // Whether `level` may have so many more: what the others are guaranteed stays free for them.
+  // Returns true if `level` can take `seats` more without using other levels' guaranteed seats.
   bool available(const PriorityLevel& level, int seats) const;
   void take(PriorityLevel& level, int seats);
   void give_back(PriorityLevel& level, int seats);
 
  private:
   int total_ = 0;
-  int spoken_for_ = 0;  // by each level what it uses, or what it is guaranteed if that is more
+  int spoken_for_ = 0;  // sum over levels of max(used, guaranteed)
 };
 
 class FlowControl {
  public:
   struct Options {
     int seats = 600;
-    Duration patience = std::chrono::seconds(15);  // longer nobody waits
+    Duration patience = std::chrono::seconds(15);  // maximum queue wait
   };
   FlowControl(Env env, registry::Registry& registry, Options options);
   ~FlowControl();
 
-  // Where a request belongs; kept together with the request.
+  // A request's classification, kept for its duration.
   struct Schema {
     FlowSchema rules;
     std::shared_ptr<PriorityLevel> level;
@@ -77,7 +77,7 @@ class FlowControl {
   using SchemaPtr = std::shared_ptr<const Schema>;
   SchemaPtr classify(const registry::User& user, const RequestInfo& info);
 
-  // Given back when it dies.
+  // Released on destruction.
   class Seat {
    public:
     Seat() = default;
@@ -108,11 +108,11 @@ class FlowControl {
   // Waits for a seat. Fails with too_many_requests if the queue is full or the wait times out.
   Task<Result<Seat>> enter(SchemaPtr schema, std::uint64_t flow, int seats);
 
-  // How many seats a list of `resource` takes: by what the last one weighed.
+  // Estimates the seats for a list of `resource` from the size of the previous one.
   int seats_of_list(const Schema& schema, const std::string& resource) const;
   void note_list(const std::string& resource, std::size_t bytes);
 
-  // Watches how long the loop's turns are. Until cancelled; waits while little is asked.
+  // Monitors event loop latency until cancelled. Sleeps under light load.
   Task<void> pace();
 
  private:
@@ -141,9 +141,9 @@ class FlowControl {
 
   std::size_t waiting_ = 0;
   std::int64_t turns_ = 0;  // of the level that was last served
-  int begun_ = 0;           // requests since the loop was last looked at
-  int allowance_ = 0;       // how many may begin in its turn; 0: no limit
-  Signal many_;             // have begun: time to look
+  int begun_ = 0;           // requests started since the last latency check
+  int allowance_ = 0;       // requests that may start per iteration; 0: no limit
+  Signal many_;             // wakes the latency check after many requests
 };
 
 }  // namespace skiff::apiserver

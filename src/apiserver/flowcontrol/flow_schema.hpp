@@ -46,7 +46,7 @@ struct FlowSchema {
 
   static FlowSchema parse(const api::Value& doc);
   bool matches(const registry::User& user, const RequestInfo& info) const;
-  // Who of this schema the request belongs to: a hash of both.
+  // Returns the hash of this schema and the request's flow distinguisher.
   std::uint64_t flow_of(const registry::User& user, const RequestInfo& info) const;
 };
 

@@ -13,11 +13,12 @@ namespace skiff::apiserver {
 // Subresources that connect the client with something outside the API.
 bool is_connected(std::string_view subresource);
 
-// The container of `pod` that is meant; bad_request when there is none or it has to be said.
+// Selects a container of `pod`. Fails with bad_request if it does not exist or the choice is
+// ambiguous.
 Result<std::string> choose_container(const api::Value& pod, std::string_view asked);
 
-// Where others reach the node: its InternalIP, ExternalIP or Hostname, in this order; IPv6 in
-// brackets. unavailable when it has none yet.
+// Returns the node's InternalIP, ExternalIP or Hostname, in this order; IPv6 in brackets.
+// unavailable when it has none yet.
 Result<std::string> node_address(const api::Value& node);
 // The port of its kubelet.
 std::int64_t kubelet_port(const api::Value& node);

@@ -14,14 +14,14 @@
 
 namespace skiff::apiserver {
 
-// One reading of something that uses CPU and memory.
+// One sample of CPU and memory usage.
 struct Reading {
   WallTime at{};
   std::int64_t cpu_nanoseconds = 0;  // since it started
   std::int64_t memory_bytes = 0;     // working set
 };
 
-// What a kubelet's /stats/summary said `at` that time; its own times are of whole seconds. Pure.
+// A kubelet's /stats/summary, sampled at `at`; its own timestamps have only second precision.
 struct NodeReading {
   Reading node;
   // "namespace/pod" -> container -> reading.
@@ -29,21 +29,20 @@ struct NodeReading {
   static NodeReading parse(const api::Value& summary, WallTime at);
 };
 
-// {"cpu": "12345n", "memory": "2048Ki"} between two readings; nothing when the later one is not
-// newer, or counts less (it has restarted).
+// Returns {"cpu": "12345n", "memory": "2048Ki"} from two samples, or nullopt if the second is not
+// newer or the counter was reset.
 std::optional<api::Value> usage_between(const Reading& before, const Reading& after);
 
 class Usage {
  public:
   using Address = std::function<Result<std::string>(const std::string& node)>;
-  // `nodes` speaks to kubelets (null: nothing is known), which are at `kubelet_url`. It and
-  // `registry` outlive this.
+  // `nodes` is the kubelet client (null: no metrics), and `kubelet_url` locates kubelets. `nodes`
+  // and `registry` must outlive this object.
   Usage(Env env, registry::Registry& registry, http::Client* nodes, Address kubelet_url)
       : env_(env), registry_(registry), nodes_(nodes), kubelet_url_(std::move(kubelet_url)) {}
 
-  // NodeMetrics and PodMetrics documents, without what no two readings show. `name` "" for all,
-  // `ns`
-  // "" for every namespace.
+  // NodeMetrics and PodMetrics documents, omitting those without two samples. `name` "" for all,
+  // `ns` "" for every namespace.
   Task<std::vector<api::Value>> of_nodes(std::string name);
   Task<std::vector<api::Value>> of_pods(std::string ns, std::string name);
 

@@ -13,8 +13,8 @@ namespace skiff::apiserver {
 
 class WatchPace {
  public:
-  // Noted after each write of a watch; `slice` is the watch's own, 0 at first. How long it is to
-  // gather from now on.
+  // Call after each write to a watch. `slice` is per-watch state, initially 0. Returns how long to
+  // batch events before the next write.
   Duration sent(TimePoint now, std::uint32_t& slice) {
     if (now - began_ >= kSlice) {
       before_ = now - began_ < 2 * kSlice ? active_ : 0;
@@ -30,7 +30,7 @@ class WatchPace {
 
  private:
   static constexpr Duration kSlice = std::chrono::milliseconds(100);
-  // A write costs some 5 us: at most a quarter of the loop goes there.
+  // A write costs about 5 us, so watches use at most a quarter of the event loop.
   static constexpr Duration kShare = std::chrono::microseconds(20);
   static constexpr Duration kLeast = std::chrono::milliseconds(1);  // less is not worth a timer
   static constexpr Duration kMost = std::chrono::milliseconds(100);

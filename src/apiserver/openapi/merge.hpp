@@ -6,7 +6,7 @@
 namespace skiff::apiserver::openapi {
 
 // Adds the paths below /apis/ that `document` lacks, and the definitions these need. A definition
-// whose name means something else here already gets another name ("..._v2").
+// with a conflicting name is renamed ("..._v2").
 void merge(api::Value& document, api::Value other);
 
 }  // namespace skiff::apiserver::openapi

@@ -39,7 +39,7 @@ class OpenApi {
   RemoteDiscovery& remote_;
   std::string version_;
   std::string digest_;
-  std::uint64_t generation_ = 0;  // of all that the digest was made from
+  std::uint64_t generation_ = 0;  // of the digest's inputs
 };
 
 }  // namespace skiff::apiserver

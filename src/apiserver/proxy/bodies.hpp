@@ -8,19 +8,19 @@
 
 namespace skiff::apiserver {
 
-// Answers with `head` and what follows of `answer`. Links of HTML pages are changed, unless
-// `place.prefix` is empty. All pointers outlive this.
+// Responds with `head` and the body of `answer`. Rewrites links in HTML unless `place.prefix` is
+// empty. All pointers must outlive the call.
 Task<Result<void>> send_answer(http::ResponseStream* answer, http::Response head, ProxyPlace place,
                                http::Exchange* exchange);
 
-// What is left of `answer`, after exchange->start().
+// Streams the rest of `answer`. Call after exchange->start().
 Task<Result<void>> send_rest(http::ResponseStream* answer, http::Exchange* exchange);
 
-// The head that clients see of an answer.
+// Builds the client's response header from the backend's.
 using HeadOf = std::function<http::Response(const http::ResponseStream& answer)>;
 
-// Sends `request` with the body that `exchange` is still receiving, and the answer back, which may
-// begin before that has ended. All pointers outlive this.
+// Streams the request body from `exchange` to the backend and the response back, possibly
+// concurrently. All pointers must outlive the call.
 Task<Result<void>> pass_upload(Executor executor, http::Client* client, http::ClientRequest request,
                                HeadOf head_of, ProxyPlace place, http::Exchange* exchange);
 

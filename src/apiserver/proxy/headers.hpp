@@ -5,11 +5,11 @@
 
 namespace skiff::apiserver {
 
-// All that is the next server's business: not what is about one connection (RFC 9110 section
-// 7.6.1), nor credentials, nor anybody's word on who is asking. A wish to upgrade stays.
+// Returns the headers to forward, without hop-by-hop headers (RFC 9110 section 7.6.1), credentials
+// and identity headers. An upgrade request is preserved.
 http::Headers passed_on(const http::Request& request);
 
-// The answer's status and headers, to be sent to a client that may take its time.
+// Returns the backend's status and headers as a response without a write timeout.
 http::Response passed_back(const http::ResponseStream& answer);
 
 }  // namespace skiff::apiserver

@@ -8,15 +8,15 @@
 namespace skiff::apiserver {
 
 struct ProxyPlace {
-  std::string prefix;   // "/api/v1/namespaces/default/pods/web/proxy": what stands for the root
+  std::string prefix;   // the backend's root: "/api/v1/namespaces/default/pods/web/proxy"
   std::string backend;  // "10.42.0.7:80"
-  std::string host;     // as the visitor calls this server
+  std::string host;     // the Host used by the client
 };
 
-// A link that leads to the backend, as it is seen from outside; any other as it is.
+// Rewrites a backend link to go through the proxy. Other links are unchanged.
 std::string visible_url(std::string_view url, const ProxyPlace& place);
 
-// The page with every link in its tags made visible.
+// Rewrites all links in the page's tags.
 std::string visible_page(std::string_view html, const ProxyPlace& place);
 
 }  // namespace skiff::apiserver

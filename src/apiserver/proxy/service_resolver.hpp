@@ -8,8 +8,8 @@
 
 namespace skiff::apiserver {
 
-// "10.42.0.7:8444" for a reference {namespace, name, port: 443 unless it says}. unavailable, worded
-// as upstream words it, when there is nobody to talk to.
+// Resolves {namespace, name, port (default 443)} to an address such as "10.42.0.7:8444". Fails with
+// unavailable, in upstream's wording, if there is no endpoint.
 Result<std::string> endpoint_of(registry::Registry& registry, const api::Value& reference);
 
 }  // namespace skiff::apiserver

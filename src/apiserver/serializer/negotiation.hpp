@@ -30,9 +30,9 @@ struct MediaRange {
 };
 std::vector<MediaRange> parse_accept(std::string_view header);
 
-// The first acceptable form, best quality first; not_acceptable when there is none.
-// `transforms`: Tables and PartialObjectMetadata can be made of what is asked for. `protobuf`: it
-// has such a form; otherwise a client that would take something else too gets that.
+// Returns the acceptable format with the highest quality, or not_acceptable. `transforms` enables
+// Table and PartialObjectMetadata. If `protobuf` is false, a client's other accepted formats are
+// used instead.
 Result<Form> negotiate(const http::Request& request, bool transforms = true, bool protobuf = false);
 
 // The body's encoding; unsupported_media for anything but JSON and YAML. No header means JSON.

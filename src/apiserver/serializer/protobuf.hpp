@@ -12,8 +12,8 @@
 
 namespace skiff::apiserver::protobuf {
 
-// A whole body: the magic, the envelope and the object in it, as the document its JSON form would
-// be. bad_request for bytes that are none, and for kinds the schema does not know.
+// Decodes a whole body (magic, envelope and object) into the equivalent JSON document. Fails with
+// bad_request for malformed input and unknown kinds.
 Result<api::Value> parse_body(std::string_view bytes);
 
 // One message of `type`.
@@ -29,15 +29,15 @@ std::string write_list(std::string_view api_version, std::string_view kind,
 // One event of a watch stream: "ADDED" and the body of the object, with the length before them.
 std::string write_event(std::string_view type, std::string_view body);
 
-// The type of a kind, also of those that only subresources speak; null for kinds without protobuf.
+// The type of a kind, also of those that only subresources use; null for kinds without protobuf.
 const api::Type* type_of(std::string_view api_version, std::string_view kind);
 
-// Whether objects of a kind have this form; custom ones have none.
+// Returns true if the kind supports protobuf. Custom resources do not.
 bool is_spoken_of(const api::Resource& resource);
 
 constexpr std::string_view kMagic("k8s\0", 4);
 
-// Fields of a schema in which something else may stand in a schema's place (apiextensions' unions).
+// The union types of apiextensions: fields that hold either a schema or something else.
 enum class Union : std::uint8_t { or_array, or_bool, or_strings };
 Union union_of(const api::Field& field);
 

@@ -25,7 +25,7 @@ class Writer {
     varint(value.size());
     out_ += value;
   }
-  // A message inside this one: what `fill` writes meanwhile.
+  // Writes a nested message, whose content `fill` writes.
   template <class Fill>
   void message(std::uint32_t number, Fill fill) {
     varint(std::uint64_t{number} << 3U | 2U);
@@ -37,7 +37,7 @@ class Writer {
     if (longer > 0) out_.insert(at, longer, '\0');
     put(out_.data() + at, size);
   }
-  // The head of a message whose `size` bytes the caller sends himself.
+  // Writes the header of a message whose `size` bytes the caller sends separately.
   void head(std::uint32_t number, std::size_t size) {
     varint(std::uint64_t{number} << 3U | 2U);
     varint(size);

@@ -6,7 +6,7 @@
 
 namespace skiff::app {
 
-// Until a signal ends it; the exit code.
+// Runs until a termination signal. Returns the exit code.
 int run_agent(ServerOptions options);
 
 }  // namespace skiff::app

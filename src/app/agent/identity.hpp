@@ -22,26 +22,26 @@ struct NodeIdentity {
 
   // When the first of the two certificates is to be replaced.
   WallTime renew_at() const;
-  // Whether the client certificate is good then: neither expired nor, by that clock, yet to come.
+  // Returns true if `when` is within the client certificate's validity period.
   bool good_at(WallTime when) const;
   // The API at `server`, as this node.
   client::ClusterAccess access(const std::string& server) const;
 };
 
-// What the data directory holds. not_found: this node has not joined yet. conflict: it belongs to a
-// server, or to a node of another name. Blocking.
+// Loads the identity from the data directory. Fails with not_found if the node has not joined, and
+// with conflict if the directory belongs to a server or another node. Blocks.
 Result<NodeIdentity> load_node_identity(const ServerOptions& options);
 
-// Joins with options.token the cluster whose server at options.server said `words`
-// (AgentServers::first_words). Fails with one line for the user.
+// Joins through options.server with options.token. `words` is the result of
+// AgentServers::first_words. Errors are one user-facing line.
 Task<Result<NodeIdentity>> join_as_node(Env env, ServerOptions options, api::Value words);
 
-// New certificates for those of `old` that are due; `all`: for both. An expired one is good enough
-// for that, as long as the cluster has a Node of this name.
+// Renews the certificates of `old` that are due, or both if `all`. An expired certificate can be
+// renewed as long as the Node exists.
 Task<Result<NodeIdentity>> renew_node_identity(Env env, ServerOptions options, NodeIdentity old,
                                                bool all);
 
-// Every server's certificate says it, whatever address it is reached by.
+// A name in every server's certificate, independent of its address.
 inline constexpr const char* kServerName = "kubernetes";
 
 }  // namespace skiff::app

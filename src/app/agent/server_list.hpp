@@ -22,7 +22,7 @@ namespace skiff::app {
 
 class AgentServers {
  public:
-  // `env.clock` is `clock`, which outlives this. `file` remembers what the cluster lists.
+  // `env.clock` must be `clock`, which outlives this object. `file` caches the server list.
   AgentServers(Env env, SteeredClock& clock, std::vector<std::string> given, std::string file);
 
   const std::string& current() const noexcept { return current_; }
@@ -34,11 +34,11 @@ class AgentServers {
   Task<Result<api::Value>> first_words(std::string cluster_id);
 
   struct Callbacks {
-    std::function<void()> moved;     // current() is another one
-    std::function<void()> learned;   // all() has more or fewer
+    std::function<void()> moved;     // current() changed
+    std::function<void()> learned;   // all() changed
     std::function<void()> time_set;  // calendar time jumped
   };
-  // Until cancelled. `ca_pem` is the cluster's; `client` asks it for its servers.
+  // Runs until cancelled. `ca_pem` is the cluster CA; `client` is used to discover servers.
   Task<void> follow(std::string ca_pem, client::Client* client, Callbacks callbacks);
 
  private:

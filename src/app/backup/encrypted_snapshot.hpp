@@ -17,17 +17,18 @@ namespace skiff::app {
 
 struct ClusterKeys {
   std::string directory;  // DATA_DIR/pki
-  // What encrypts the snapshot's values, as the text of pki/encryption.keys; "": they are kept
-  // elsewhere on purpose, and stay out.
+  // The encryption-at-rest keys, as in pki/encryption.keys; "" if they are deliberately kept
+  // elsewhere.
   std::string encryption;
-  api::Value settings;  // the cluster's ranges: flags it must be started with again; may be null
+  api::Value settings;  // cluster CIDR flags needed after a restore; may be null
 };
 
-// Whether a file looks like one; false when it cannot be read. Blocks, as all here.
+// Returns true if the file is readable and looks like an encrypted snapshot. All functions here
+// block.
 bool is_sealed(const std::string& path);
 
-// Seals the snapshot file `snapshot` with `keys` into `path` and reads that back; nothing is there
-// before it proved whole.
+// Encrypts `snapshot` together with `keys` into `path`, which appears only after it was read back
+// and verified.
 Result<void> seal_snapshot(Random& random, const std::string& passphrase, const ClusterKeys& keys,
                            const std::string& snapshot, const std::string& path);
 
@@ -35,11 +36,10 @@ struct SealedSnapshot {
   store::SnapshotInfo info;  // `bytes` is the size of the encrypted file
   api::Value settings;
 };
-// Reads `path` to its end. unauthorized: another passphrase; invalid: cut, altered or something
-// else.
+// Verifies the whole file. Fails with unauthorized for a wrong passphrase, and with invalid if it
+// is truncated, modified or not a snapshot.
 Result<SealedSnapshot> check_sealed(const std::string& path, const std::string& passphrase);
-// The same, and everything in it goes into `directory` under the names above. On failure that may
-// hold some of it.
+// Verifies and extracts the file into `directory`, which may hold partial output after a failure.
 Result<SealedSnapshot> unseal_snapshot(const std::string& path, const std::string& passphrase,
                                        const std::string& directory);
 

@@ -20,7 +20,7 @@ class NewFile {
   Result<void> write(std::string_view bytes);
   Result<void> sync();
   Result<void> keep();                                        // after sync()
-  const std::string& part() const noexcept { return part_; }  // what it is called until then
+  const std::string& part() const noexcept { return part_; }  // the temporary name
 
  private:
   std::string path_;

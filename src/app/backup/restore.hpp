@@ -11,18 +11,18 @@ namespace skiff::app {
 struct RestoreRequest {
   std::string from;  // a file; a directory or s3://BUCKET/FOLDER: the newest in it
   std::string data_dir;
-  bool force = false;           // also what is of another cluster than the data directory
-  std::string passphrase_file;  // "": a terminal is asked
+  bool force = false;           // allow a snapshot of a different cluster
+  std::string passphrase_file;  // "": prompt on the terminal
   std::string encryption_keys;  // flags of the server, where it has them
   std::string encryption_keys_command;
   s3::Settings s3;
 };
 
-// All is made ready in DATA_DIR/restoring and then renamed into its place, so that a snapshot that
-// cannot be used changes nothing. What was there is kept as NAME.replaced-TIME. Prints what it did.
+// Stages the restore in DATA_DIR/restoring and renames it into place, so an unusable snapshot
+// changes nothing. Existing data is kept as NAME.replaced-TIME. Prints a summary.
 Task<Result<void>> restore_snapshot(Env env, RestoreRequest request);
 
-// Whether a place in a bucket names one file; else it is a folder of them.
+// Returns true if an S3 location names a file rather than a folder.
 bool names_file(const s3::Place& place);
 
 }  // namespace skiff::app

@@ -12,15 +12,15 @@
 namespace skiff::app {
 
 struct CopyPlan {
-  std::vector<std::string> send;    // names of files here, oldest first
-  std::vector<std::string> remove;  // names there
+  std::vector<std::string> send;    // local files to upload, oldest first
+  std::vector<std::string> remove;  // objects to delete
 };
-// The newest `keep` of all names stay or come. Names of other owners, and what is no snapshot, are
-// left alone. Pure.
+// Plans to have the newest `keep` snapshots in the bucket. Ignores other owners' snapshots and
+// other files. Pure.
 CopyPlan plan_copies(const std::vector<std::string>& here, const std::vector<std::string>& there,
                      const std::string& owner, std::size_t keep);
 
-// Where in a bucket the files of a folder are: "" or "FOLDER/".
+// Returns a folder's key prefix: "" or "FOLDER/".
 std::string folder_prefix(const s3::Place& place);
 
 class SnapshotCopies {
@@ -31,15 +31,15 @@ class SnapshotCopies {
     std::string owner;
     std::size_t keep = 5;
   };
-  // `told` hears after each attempt what went wrong, "" for nothing.
+  // `told` receives each attempt's error, or "" on success.
   SnapshotCopies(Env env, s3::Settings settings, Options options,
                  std::function<void(const std::string& trouble)> told);
 
-  // Until cancelled: at once, after each kick(), and again after a while when something failed.
+  // Syncs immediately, after each kick(), and with a delay after a failure. Runs until cancelled.
   Task<void> run();
   void kick();
   api::Value report() const;
-  const std::string& trouble() const noexcept { return trouble_; }  // of the last attempt; or ""
+  const std::string& trouble() const noexcept { return trouble_; }  // last error, or ""
 
  private:
   Task<Result<void>> bring_up_to_date();
@@ -52,7 +52,7 @@ class SnapshotCopies {
   Signal changed_;
   bool due_ = true;
   std::string trouble_;
-  std::string last_;  // the newest that is there
+  std::string last_;  // the newest uploaded snapshot
 };
 
 }  // namespace skiff::app

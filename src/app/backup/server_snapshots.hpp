@@ -16,7 +16,7 @@ namespace skiff::app {
 
 class ServerSnapshots final : public apiserver::Backups {
  public:
-  // Reads the passphrase, and what the bucket needs. Blocks. Everything given outlives this.
+  // Reads the passphrase and S3 settings. Blocks. All arguments must outlive the result.
   static Result<std::unique_ptr<ServerSnapshots>> make(Env env, const ServerOptions& options,
                                                        const Identity& identity,
                                                        const Encryption& encryption,
@@ -24,7 +24,7 @@ class ServerSnapshots final : public apiserver::Backups {
 
   Task<Result<store::SnapshotInfo>> take(bool aside) override { return keeper_.take(aside); }
   Task<Result<api::Value>> report() override;
-  // What keeps snapshots from being taken or copied, a sentence each; for `skiff status`.
+  // Returns the current snapshot and upload errors, for `skiff status`.
   std::vector<std::string> troubles() const;
 
   void start(TaskGroup& group, registry::Registry& registry);

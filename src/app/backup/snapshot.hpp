@@ -14,8 +14,8 @@ namespace skiff::app {
 
 struct KeeperOptions {
   std::string directory;
-  Duration every{};      // 0: none are taken unless asked for
-  std::size_t keep = 5;  // the newest so many; older ones go once a newer one proved whole
+  Duration every{};      // 0: only on demand
+  std::size_t keep = 5;  // number to retain; pruned after a newer one is verified
   // Encrypts a snapshot and verifies the result (encrypted_snapshot.hpp). Blocks. If unset,
   // snapshots are not encrypted.
   std::function<Result<void>(const std::string& snapshot, const std::string& sealed)> seal;
@@ -33,14 +33,13 @@ class SnapshotKeeper final : public apiserver::Backups {
 
   Task<Result<store::SnapshotInfo>> take(bool aside) override;
   Task<Result<api::Value>> report() override;
-  const std::string& trouble() const noexcept { return trouble_; }  // of the last attempt; or ""
+  const std::string& trouble() const noexcept { return trouble_; }  // last error, or ""
 
-  // Called on the loop after each attempt to take one that is kept; "" for success.
+  // Called on the event loop with the error of each attempt at a retained snapshot; "" on success.
   std::function<void(const std::string& trouble)> told;
 
-  // The schedule, until cancelled. It goes on where the files' times say that an earlier process
-  // left it. Nothing is written while nothing changes; after a failure (a full disk) it is tried
-  // again after a while, with everything older still in place.
+  // Runs the schedule until cancelled, resuming from the times of existing files. Skips snapshots
+  // while nothing changes. Retries after a failure (a full disk), keeping all older snapshots.
   Task<void> run();
 
  private:
@@ -66,14 +65,14 @@ std::vector<std::string> kept_snapshots(const std::string& directory);
 // Without the passphrase, encrypted ones are described from their names only. Blocks.
 Result<api::Value> describe_snapshots(const std::string& directory, const std::string& passphrase);
 
-// A new database at options.path holding `records` (any order), whose numbering goes on above
-// `above`: watches and continue tokens of clients that knew another history expire. Nothing may be
-// at options.path. Closed when this resolves.
+// Creates and closes a database at options.path, which must not exist, with `records` (in any
+// order). Revisions continue above `above`, so that watches and continue tokens from another
+// history expire.
 Task<Result<void>> build_database(Env env, store::SqliteOptions options,
                                   std::vector<store::Record> records, store::Revision above);
 
-// Moves a database and what belongs to it, or a directory, aside, as NAME.replaced-TIME; the new
-// name. Blocks.
+// Renames a database with its companion files, or a directory, to NAME.replaced-TIME and returns
+// that name. Blocks.
 Result<std::string> set_aside(const std::string& database, WallTime now);
 
 }  // namespace skiff::app

@@ -14,7 +14,7 @@ namespace skiff::app {
 
 struct Identity {
   std::string ca_pem;
-  std::string client_ca_pem;   // whose certificates say who a client is
+  std::string client_ca_pem;   // CAs trusted for client authentication
   pki::KeyPair server;         // the API server's
   pki::KeyPair admin;          // O=system:masters: the kubeconfig's user
   pki::KeyPair kubelet;        // the node API's serving certificate
@@ -33,18 +33,17 @@ inline http::TlsIdentity tls_identity(const pki::KeyPair& pair) {
   return {pair.certificate_pem, pair.key_pem};
 }
 
-// Addresses and names the API is reached by; a certificate is made anew when it lacks one, when it
-// is due, and when it is no pair with its key (a renewal that was cut short). Blocking.
+// Loads or creates the certificates. One is reissued if it lacks an address or name of the API, is
+// due for renewal, or does not match its key (an interrupted renewal). Blocks.
 Result<Identity> load_or_make_identity(const Env& env, const ServerOptions& options,
                                        const std::string& service_ip);
 
-// Makes certificates anew when they are due, long before they expire, and hands over all of them.
-// Runs until cancelled.
+// Renews certificates well before they expire and passes the full set to the callback. Runs until
+// cancelled.
 Task<void> keep_identity_fresh(Env env, ServerOptions options, std::string service_ip,
                                WallTime renew_at, std::function<void(const Identity&)> renewed);
 
-// A kubeconfig that reaches the API at `server` with the certificate `pair`, whose holder it calls
-// `user`.
+// Returns a kubeconfig for `server`, with the client certificate `pair` under the name `user`.
 std::string make_kubeconfig(const std::string& ca_pem, const std::string& user,
                             const pki::KeyPair& pair, const std::string& server);
 

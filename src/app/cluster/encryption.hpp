@@ -24,7 +24,8 @@ namespace skiff::app {
 // The store's view of the keys. Thread-safe; the keys can be exchanged while it is used.
 class KeySealer final : public store::Sealer {
  public:
-  // `prefixes`: of the keys that are covered. `random` is thread-safe and outlives this.
+  // `prefixes` selects the store keys to encrypt. `random` must be thread-safe and outlive this
+  // object.
   KeySealer(Random& random, std::vector<std::string> prefixes, pki::SealKeys keys);
 
   bool covers(std::string_view key) const override;
@@ -41,8 +42,8 @@ class KeySealer final : public store::Sealer {
   std::atomic<std::shared_ptr<const pki::SealKeys>> keys_;
 };
 
-// "secrets" to "/core/secrets/", the prefix of the keys they are stored under; a group may follow
-// ("deployments.apps"). Fails for what is no stored kind, and for Leases and Events.
+// Maps resources to store key prefixes, e.g. "secrets" to "/core/secrets/". A group may follow
+// ("deployments.apps"). Fails for kinds that are not stored, and for Leases and Events.
 Result<std::vector<std::string>> encryption_prefixes(const std::vector<std::string>& kinds);
 
 // Runs `command` in a shell and returns what it prints; fails when that takes over `limit`, is over
@@ -54,23 +55,24 @@ class Encryption {
   // Reads the keys, or makes them in a data directory that has none yet. `env.random` must be
   // thread-safe. Blocks. Fails with one line for the user.
   static Result<std::unique_ptr<Encryption>> open(Env env, const ServerOptions& options);
-  // Writes keys that another server handed over: the data directory of one that joins.
+  // Saves the keys received from another server when joining.
   static Result<void> adopt(const ServerOptions& options, const std::string& keys_text);
 
   std::shared_ptr<const store::Sealer> sealer() const { return sealer_; }
-  // The keys' text when they were made here, for servers that join; "" when they were given.
+  // Returns generated keys, for joining servers; "" if the user supplied the keys.
   std::string own_keys() const;
   // Returns the keys for an encrypted snapshot, or "" if they come from a command, since those must
   // never be written to disk.
   std::string keys_to_keep() const;
 
-  // Begins to look after the objects of `store`, which outlives `group`. `old_free`: whether
-  // nothing outside the store's history (a replicated log's entries) needs older keys.
+  // Starts re-encrypting the objects in `store`, which must outlive `group`. `old_free` reports
+  // that nothing outside the store's history (Raft entries) needs older keys.
   void start(TaskGroup& group, store::Store& store, std::function<bool()> old_free);
 
-  // Reads file or command again. conflict: a key that is still needed is missing there.
+  // Reloads the keys from the file or command. Fails with conflict if a key still in use is
+  // missing.
   Task<Result<void>> reload();
-  // Keys made here only: puts `key` beside the others, or (seal) before them.
+  // Adds `key` for decryption or, with `seal`, as the encryption key. Only for generated keys.
   Task<Result<void>> add_key(std::string key, bool seal);
   // For `skiff encryption status`.
   api::Value status() const;
@@ -78,9 +80,9 @@ class Encryption {
  private:
   enum class Source : std::uint8_t { file, command, made };
   struct Progress {
-    std::string sealed_with;       // every covered object is, on this disk
-    std::string kinds;             // that was covered then
-    store::Revision revision = 0;  // when that was done
+    std::string sealed_with;       // the key that all covered objects on this disk use
+    std::string kinds;             // the resources covered at that time
+    store::Revision revision = 0;  // revision at which re-encryption finished
   };
   Encryption(Env env, const ServerOptions& options, Source source,
              std::shared_ptr<KeySealer> sealer, Progress progress);

@@ -19,23 +19,23 @@ class Siblings {
  public:
   Siblings(Env env, ServerOptions options);
 
-  // Before the identity is made. A data directory without keys gets those of the cluster from the
-  // server at --server; without that flag, it may make its own only where etcd holds no cluster.
+  // Call before creating certificates. A data directory without keys gets them from --server.
+  // Without that flag, new keys may be generated only if etcd holds no cluster.
   Task<Result<void>> prepare();
   // Before the store is opened: reads the files that the flags name. Blocking.
   Result<void> connect(const Identity& identity);
   etcd::EtcdOptions settings() const { return settings_; }
   etcd::Election& election() { return *election_; }
 
-  // Before start(), and before anybody can ask for status(). `registry` outlives what stop() ends.
+  // Call before start() and status(). `registry` must stay valid until stop() completes.
   void know(registry::Registry& registry) noexcept { registry_ = &registry; }
-  // Keeps default/kubernetes leading to the servers that live, while this one leads.
+  // While leader, keeps the endpoints of default/kubernetes set to the live servers.
   void start();
   Task<void> stop();
 
-  // conflict when a server of that name lives.
+  // Fails with conflict if a live server has that name.
   Task<Result<void>> admit(std::string name);
-  // "quorum" and "servers" as ServerGroup::status() tells them; asks etcd.
+  // Returns "quorum" and "servers" like ServerGroup::status(). Queries etcd.
   Task<api::Value> status();
 
  private:

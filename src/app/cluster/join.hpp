@@ -22,27 +22,28 @@ struct JoinToken {
   std::string id;          // 6 of a-z and 0-9
   std::string secret;      // 16 of a-z and 0-9
 
-  // bad_request: what a token looks like. The secret is in no message.
+  // Fails with bad_request, describing the format. Errors never contain the secret.
   static Result<JoinToken> parse(std::string_view text);
   std::string to_string() const;
 };
 JoinToken make_join_token(Random& random, std::string cluster_id);
 
-// Whom a token lets in. A server is given the cluster's keys, so its token lets nodes in as well.
+// The role that a token may join as. A server receives the cluster's keys, so server tokens also
+// admit nodes.
 enum class Newcomer : std::uint8_t { server, agent };
 
-// The Secret that makes `token` good until `expires`: a v1 Secret document for kube-system.
+// Returns the kube-system Secret that makes `token` valid until `expires`.
 api::Value token_secret(const JoinToken& token, WallTime expires, std::string_view description,
                         Newcomer who = Newcomer::server);
-// Whether `document`, the Secret found under the token's id, makes it good now. unauthorized.
+// Validates a token against `document`, the Secret for its ID. Fails with unauthorized.
 Result<void> check_token(const api::Value& document, std::string_view secret, WallTime now);
 
-// A difference of clocks that certificates and leases do not bear.
+// The clock skew beyond which certificates and leases stop working.
 inline constexpr Duration kMaxClockSkew = 5min;
-// Says how far off `mine` is, when that is too far from `theirs`: "this machine's clock is ...".
+// Fails, stating the skew, if `mine` is too far from `theirs`.
 Result<void> check_clocks(WallTime mine, WallTime theirs);
 
-// What all servers of a cluster must agree on.
+// The settings that all servers of a cluster must share.
 api::Value cluster_settings(const ServerOptions& options);
 // conflict, naming the flag: `mine` differs from `cluster`.
 Result<void> check_settings(const api::Value& mine, const api::Value& cluster);
@@ -51,9 +52,8 @@ Result<void> check_settings(const api::Value& mine, const api::Value& cluster);
 // certificate has the SHA-256 `cluster_id`. Sends no secrets.
 Task<Result<api::Value>> ask_authority(Env env, std::string server, std::string cluster_id);
 
-// Asks the server at options.server to let this one in, and writes the keys it hands over to
-// DATA_DIR/pki. `id` and `address` are this server's in the replicated log. Fails with one line for
-// the user; nothing was written then.
+// Joins through options.server and writes the received keys to DATA_DIR/pki. `id` is this server's
+// Raft ID. On failure, writes nothing and returns one user-facing line.
 Task<Result<void>> join_cluster(Env env, ServerOptions options, std::string id);
 
 }  // namespace skiff::app

@@ -20,11 +20,11 @@ namespace skiff::app {
 struct Membership {
   std::string name;
   raft::Id id = 0;
-  bool joins = false;    // came to a cluster, rather than began one
-  bool joining = false;  // asked to come in and has not been answered
-  bool removed = false;  // was taken out: must not come back with these data
+  bool joins = false;    // joined a cluster rather than bootstrapping one
+  bool joining = false;  // the join request is still unanswered
+  bool removed = false;  // removed from the cluster; must not rejoin with this data
 
-  // not_found when this data directory is of a server alone.
+  // Fails with not_found for a standalone server's data directory.
   static Result<Membership> read(const std::string& data_dir);
   Result<void> write(const std::string& data_dir) const;
 };
@@ -42,11 +42,12 @@ struct ServerRecord {
 inline constexpr std::string_view kServerRecords = "/skiff/servers/";
 std::vector<ServerRecord> server_records(const store::Store& store);
 
-// Those of `addresses` (https://HOST:PORT) that default/kubernetes can lead to, sorted. Servers of
-// different ports cannot share one Endpoints subset: those with the port of `own` are taken.
+// Returns, sorted, the `addresses` (https://HOST:PORT) usable as endpoints of default/kubernetes.
+// An Endpoints subset has one port, so only those with the port of `own` qualify.
 std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
                                           const std::string& own);
-// Has default/kubernetes lead to `addresses`, at least one. `registry` outlives the call.
+// Sets the endpoints of default/kubernetes to `addresses` (not empty). `registry` must outlive the
+// call.
 Task<Result<void>> write_endpoints(registry::Registry* registry,
                                    std::vector<std::string> addresses);
 
@@ -68,28 +69,27 @@ class ServerGroup {
   Result<std::unique_ptr<store::Log>> make_log(std::unique_ptr<store::Log> inner,
                                                std::shared_ptr<const store::Sealer> sealer);
 
-  // --cluster-reset: forgets the others. After the store was opened.
+  // Removes the other members for --cluster-reset. Call after opening the store.
   Task<Result<void>> forget_others(store::Store* store);
-  // Before start(), and before anybody can ask for status().
+  // Call before start() and status().
   void know(registry::Registry& registry) noexcept { registry_ = &registry; }
-  // Writes this server's record, becomes a voter, keeps the kubernetes endpoints. `removed` is
-  // called once, when this server was taken out.
+  // Writes this server's record, becomes a voter, maintains the kubernetes endpoints. `removed` is
+  // called once, when this server is removed from the cluster.
   void start(TaskGroup& group, std::function<void()> removed);
-  // Before the port is closed: a leader makes another server lead, so that nobody waits for an
-  // election.
+  // Transfers leadership, to avoid an election delay. Call before closing the port.
   Task<void> hand_over();
   // After the store was closed.
   Task<void> stop();
 
-  // A newcomer: writes its record and adds it to the log's servers.
+  // Writes a joining server's record and adds it to the Raft configuration.
   Task<Result<void>> admit(ServerRecord newcomer);
   Task<Result<void>> remove(std::string name);
   api::Value status() const;
   // https://... of the leader; "" when it is not known, or is this server.
   std::string leader_address() const;
-  // Whether entries written before the first call are no longer kept here.
+  // Returns true once the entries written before the first call have been compacted locally.
   bool settled();
-  // This server was let in and has had the cluster's state, at least once.
+  // Returns true if this server has joined and caught up at least once.
   bool arrived() const;
 
  private:
@@ -106,7 +106,7 @@ class ServerGroup {
   bool first_start_ = false;
   std::unique_ptr<raft::HttpNetwork> network_;
   std::unique_ptr<raft::Entries> entries_;
-  raft::RaftLog* log_ = nullptr;  // the store's
+  raft::RaftLog* log_ = nullptr;  // owned by the store
   registry::Registry* registry_ = nullptr;
   std::optional<raft::Index> settle_mark_;
 };

@@ -9,7 +9,7 @@ namespace skiff::app {
 // `skiff image import|pull|ls|rm|tag`: speaks to the running server; with none running, works on
 // the store itself.
 int image_main(std::vector<std::string> args);
-// `skiff check`: what this machine can and cannot do.
+// `skiff check`: host preflight checks.
 int check_main(std::vector<std::string> args);
 // `skiff status`: the servers of a cluster, their roles, lag and health.
 int status_main(std::vector<std::string> args);
@@ -28,22 +28,22 @@ int ls_main(std::vector<std::string> args);
 int pause_main(std::vector<std::string> args);
 int resume_main(std::vector<std::string> args);
 int down_main(std::vector<std::string> args);
-// `skiff tour`: what a cluster does, shown on one.
+// `skiff tour`: a guided demonstration.
 int tour_main(std::vector<std::string> args);
 
-// `skiff install`, `skiff uninstall`: a service of this machine.
+// `skiff install`, `skiff uninstall`: manage the system service.
 int install_main(std::vector<std::string> args);
 int uninstall_main(std::vector<std::string> args);
-// `skiff support`: a file for whoever helps.
+// `skiff support`: writes a support bundle.
 int support_main(std::vector<std::string> args);
 
 // `skiff sim FILE`: a cluster in virtual time.
 int sim_main(std::vector<std::string> args);
 
-// `skiff open`: the cluster in a browser.
+// `skiff open`: opens the dashboard.
 int open_main(std::vector<std::string> args);
 
-// `skiff why POD`: what the scheduler thinks of each node.
+// `skiff why POD`: explains scheduling results per node.
 int why_main(std::vector<std::string> args);
 
 // `skiff snapshot save|restore|ls`.

@@ -11,8 +11,8 @@ namespace skiff::app {
 // "[########            ] 12.3/30.1 MB"; pure.
 std::string pull_bar(const runtime::PullProgress& progress);
 
-// Both run until cancelled, and do nothing when standard error is no terminal; what they are given
-// outlives them. `pulls` asks a server's node API for /images/pulls.
+// Both run until cancelled, and do nothing unless standard error is a terminal. Arguments must
+// outlive them. `pulls` requests /images/pulls from a server's kubelet API.
 Task<void> show_pull(Env env, const runtime::ImageStore* store);
 Task<void> show_pull(Env env, http::Client* http, http::ClientRequest pulls, std::string ref);
 

@@ -8,8 +8,8 @@
 
 namespace skiff::app {
 
-// Reads all that a scheduler looks at, as `client`, which has to be allowed to list it; works
-// against any cluster. not_found for an unknown pod.
+// Lists the scheduler's inputs through `client`, which needs permission to do so. Works with any
+// cluster. Fails with not_found for an unknown pod.
 Task<Result<scheduler::Explanation>> explain_pod(Env env, client::HttpClient* client,
                                                  scheduler::Options options,
                                                  api::NamespacedName pod);

@@ -4,7 +4,7 @@
 
 namespace skiff::app {
 
-// `skiff check security`: what of the CIS Kubernetes Benchmark holds on the server of `data_dir`.
+// `skiff check security`: runs the CIS Kubernetes Benchmark checks on the server of `data_dir`.
 int check_security(const std::string& data_dir);
 
 }  // namespace skiff::app

@@ -6,8 +6,8 @@
 
 namespace skiff::app {
 
-// Takes out of an object, or of each item of a list: the values of environment variables, arguments
-// of containers, annotations (other tools keep whole documents there), and who owns which field.
+// Removes environment variable values, container arguments, annotations (which may hold whole
+// documents) and managedFields from an object or each item of a list.
 void redact(api::Value& document);
 
 }  // namespace skiff::app

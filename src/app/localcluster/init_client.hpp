@@ -28,7 +28,7 @@ class Inside {
   Task<Result<TcpSocket>> connect(std::string address, std::uint16_t port);
   Result<void> start_machine(const std::vector<std::string>& words);
 
-  // What the inside wants to reach: accepted connections say where to (SO_ORIGINAL_DST).
+  // The egress listener. SO_ORIGINAL_DST gives each connection's destination.
   int outbound() const noexcept { return doors_[0]; }
   int dns_stream() const noexcept { return doors_[1]; }
   int dns_packets() const noexcept { return doors_[2]; }

@@ -25,8 +25,8 @@ struct DeskSettings {
   std::string address = "127.0.0.1";
   std::vector<std::string> server_flags;
   std::string kubeconfig;        // the file its context was written to
-  std::string previous_context;  // what was current there before
-  bool made_kubeconfig = false;  // there was no such file
+  std::string previous_context;  // the previous current-context
+  bool made_kubeconfig = false;  // the kubeconfig did not exist before
 };
 
 class Desk {
@@ -35,7 +35,7 @@ class Desk {
   static Result<Desk> named(const std::string& name);
   // Opens the cluster in an existing directory. Used by its supervisor.
   static Desk at(const std::string& directory);
-  // Those that were made and not taken down, by name.
+  // Returns all existing local clusters, by name.
   static std::vector<Desk> all();
 
   const std::string& name() const noexcept { return name_; }
@@ -63,15 +63,16 @@ class Desk {
   std::string directory_;
 };
 
-// Where the clusters of this user are; $SKIFF_CLUSTERS chooses another place.
+// Returns this user's clusters directory, which $SKIFF_CLUSTERS overrides.
 std::string desks_directory();
 
-// Every process below `pid`, itself first, as this machine numbers them.
+// Returns `pid` followed by its descendants, as host PIDs.
 std::vector<pid_t> process_tree(pid_t pid);
 // Whether the process is stopped (SIGSTOP).
 bool is_stopped(pid_t pid);
 
-// Ends a node and all its pods at once, as when its plug is pulled. not_found when it does not run.
+// Kills a node and all its pods, simulating a power loss. Fails with not_found if it is not
+// running.
 Result<void> power_off(const Desk& desk, const std::string& node);
 
 // The first TCP port of `address`, from `port` on, that nobody listens on; 0 when all are taken.

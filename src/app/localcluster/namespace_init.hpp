@@ -43,14 +43,15 @@ struct HubMessage {
   std::vector<int> descriptors;
 };
 Result<void> send_hub_message(int fd, const HubMessage& message);
-// unavailable: nothing there, of a socket that does not block. canceled: the other side has ended.
+// Fails with unavailable if a non-blocking socket has no message, and with canceled if the peer has
+// exited.
 Result<HubMessage> receive_hub_message(int fd);
 
-// How the users inside are numbered outside. Root's clusters have no users of their own.
+// The UID mapping of the user namespace. Clusters started by root have none.
 struct HubUsers {
   bool own = false;
-  std::int64_t first = 0;  // of the range in /etc/subuid that becomes users 1 and up
-  std::int64_t count = 0;  // 0: the caller alone can be given a number, and is root inside
+  std::int64_t first = 0;  // start of the /etc/subuid range mapped to UIDs 1 and up
+  std::int64_t count = 0;  // 0: only the caller is mapped, as root
 };
 HubUsers find_hub_users();
 
@@ -61,8 +62,8 @@ struct HubProcess {
 // Forks the namespace init, which exits with its parent. The caller must be single-threaded.
 Result<HubProcess> start_hub(const HubUsers& users);
 
-// Runs `function` as the inside's root and returns its exit code: files that pods made belong to
-// users that only exist there. Forks.
+// Forks and runs `function` as root in the user namespace, to access files owned by mapped UIDs.
+// Returns its exit code.
 int run_as_hub_root(const HubUsers& users, int (*function)(const std::string& argument),
                     const std::string& argument);
 

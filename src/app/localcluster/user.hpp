@@ -19,10 +19,10 @@ struct DeskUser {
 // The user with this number in the text of /etc/passwd (passwd(5)).
 std::optional<DeskUser> find_user(std::string_view passwd, uid_t uid);
 
-// Who called sudo: this process is root's, but kubectl will be that user's. Nobody otherwise.
+// Returns the user who invoked sudo, and who will run kubectl; nullopt without sudo.
 std::optional<DeskUser> user_behind_sudo();
 
-// The kernel's switch that forbids users to make namespaces, and what to do; "" when none is set.
+// Describes the sysctl that forbids unprivileged user namespaces, with a remedy; "" if none does.
 std::string what_forbids_namespaces();
 
 }  // namespace skiff::app

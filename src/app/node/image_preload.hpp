@@ -5,7 +5,7 @@
 
 namespace skiff::app {
 
-// Archives that are there when it is called. What was imported stands in DIRECTORY/.imported.
+// Imports the archives present now, recording them in DIRECTORY/.imported.
 Task<void> preload_images(Env env, runtime::ImageStore* images, std::string directory);
 
 }  // namespace skiff::app

@@ -12,7 +12,8 @@
 
 namespace skiff::app {
 
-// False while another process has them. Held until this one ends; its children do not inherit it.
+// Returns false if another process holds the lock. It is held until exit and not inherited by
+// children.
 inline Result<bool> try_lock_images(const std::string& data_dir) {
   std::error_code ec;
   std::filesystem::create_directories(data_dir, ec);

@@ -13,8 +13,7 @@ namespace skiff::app {
 
 class PodRange {
  public:
-  // Sets the pod network up with a range of each family; called again should the node ever be given
-  // others.
+  // Sets up the pod network with one CIDR per family. Called again if the CIDRs change.
   using Open = std::function<Task<Result<void>>(netlink::Ranges)>;
 
   // Takes the nodes informer from the factory: before the factory's start(). All references outlive
@@ -22,8 +21,8 @@ class PodRange {
   PodRange(Env env, client::Client& client, client::InformerFactory& informers,
            std::string node_name, std::string file, Open open);
 
-  // Opens with the range that is known already, if one is: pods of a server that starts again need
-  // not wait. Fails as `open` does.
+  // Calls `open` with the cached CIDRs, if any, so that pods need not wait after a restart. Returns
+  // its error.
   Task<Result<void>> begin();
   // Follows the Node in `group`, which *this outlives.
   void start(TaskGroup& group);
@@ -45,7 +44,7 @@ class PodRange {
   netlink::Ranges current_;
 };
 
-// The ranges a Node object says.
+// Returns a Node's pod CIDRs.
 netlink::Ranges pod_ranges_of(const api::Object& node);
 
 }  // namespace skiff::app

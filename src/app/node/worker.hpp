@@ -32,12 +32,12 @@ class Worker {
   Worker(Env env, const ServerOptions& options, WorkerRanges ranges, client::Client& client);
   ~Worker();
 
-  // Makes what is not disabled and what this machine can do; says in the log what it cannot.
+  // Creates the enabled components that the host supports, and logs those it does not.
   Task<Result<void>> make(const Identity& identity);
   Task<Result<void>> start(TaskGroup& group);
-  // Before stop_kubelet(): when the whole machine is going down, ends the pods in good order.
+  // Gracefully terminates pods if the host is shutting down. Call before stop_kubelet().
   Task<void> end_pods();
-  // Before the group is cancelled: no pod is looked after any more; all keep running.
+  // Stops managing pods, which keep running. Call before the group is cancelled.
   Task<void> stop_kubelet();
   // After the group was joined.
   Task<void> stop();
@@ -45,7 +45,7 @@ class Worker {
 
  private:
   Result<void> look_for_nftables();
-  bool by_sockets() const;  // how this node leads clients to Services
+  bool by_sockets() const;  // whether the userspace proxy is used
   void make_proxy();
   void make_dns();
   void make_ingress();
@@ -62,7 +62,7 @@ class Worker {
   WorkerRanges ranges_;
   client::Client& client_;
   client::InformerFactory informers_;
-  bool nftables_ = true;  // the machine has them
+  bool nftables_ = true;  // the host supports nftables
   bool images_open_ = false;
   bool ends_pods_ = false;  // when the machine is shut down
   std::unique_ptr<proxy::Proxy> proxy_;
@@ -71,7 +71,7 @@ class Worker {
   std::unique_ptr<runtime::ImageStore> images_;
   std::unique_ptr<runtime::Runtime> runtime_;
   std::unique_ptr<network::Network> network_;
-  std::unique_ptr<network::CniNetwork> cni_;  // instead of it, routes and policies
+  std::unique_ptr<network::CniNetwork> cni_;  // replaces the built-in network, routes and policies
   std::unique_ptr<network::Routes> routes_;
   std::unique_ptr<network::Policies> policies_;
   std::unique_ptr<PodRange> pod_range_;

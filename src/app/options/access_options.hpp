@@ -17,12 +17,12 @@ struct AccessOptions {
   std::string admission_config;  // a file: AdmissionConfiguration
 
   apiserver::AccessSettings access;  // what is not given as text below
-  std::string token_file;            // people and their tokens (token_file.hpp); "": none
+  std::string token_file;            // static token file (token_file.hpp); "": none
   std::string oidc_issuer;
   std::string oidc_client;
   std::string oidc_ca;  // a file
   std::string oidc_username_claim = "sub";
-  std::string oidc_username_prefix;  // "": ISSUER#, but nothing for addresses; "-": nothing
+  std::string oidc_username_prefix;  // "": ISSUER#, except for email addresses; "-": none
   std::string oidc_groups_claim;
   std::string oidc_groups_prefix;
   std::vector<std::string> oidc_required;  // CLAIM=VALUE
@@ -31,7 +31,7 @@ struct AccessOptions {
   std::string access_webhook_keep_refused;
 };
 
-// The whole of what the flags say, with `data_dir` for the defaults.
+// Builds the settings from the flags, with defaults relative to `data_dir`.
 Result<apiserver::AccessSettings> access_settings(const AccessOptions& options,
                                                   const std::string& data_dir);
 

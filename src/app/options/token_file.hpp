@@ -11,11 +11,11 @@
 
 namespace skiff::app {
 
-// A line for each: TOKEN,NAME,UID and, where there are any, "GROUP,...". Lines without a token
-// count for nothing. bad_request names the line that is wrong.
+// Parses lines of TOKEN,NAME,UID with optional "GROUP,...". Lines without a token are skipped.
+// Fails with bad_request, naming the line.
 Result<std::vector<apiserver::StaticToken>> parse_token_file(std::string_view text);
 
-// Appends those of the file at `path`; of none when that is "".
+// Appends the tokens in the file at `path`, unless that is "".
 Result<void> add_token_file(const std::string& path, std::vector<apiserver::StaticToken>& tokens);
 
 }  // namespace skiff::app

@@ -9,43 +9,40 @@
 
 namespace skiff::app {
 
-// As many open files as the system lets this process have.
+// Raises the open file limit to the allowed maximum.
 void raise_file_limit();
 
-// Makes the data directory where there is none, for nobody else to read. Fails with one line for
-// the user.
+// Creates the data directory if needed, readable only by its owner. Errors are one user-facing
+// line.
 Result<void> make_data_dir(const std::string& path);
 
-// A skiff that is killed while it starts another process leaves that one with copies of its sockets
-// and locks, for as long as it takes to execute its program. Waits for that, two seconds at most,
-// and makes the next skiff on this data directory do the same. Call it before opening either.
-// False: a skiff runs on it.
+// If skiff is killed while spawning a child, the child holds its sockets and locks until exec.
+// Waits up to two seconds for that, and lets the next skiff on this data directory do the same.
+// Call before opening sockets or locks. Returns false if another skiff is running on it.
 Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir);
 
-// Starting reads most of the program and builds what is thrown away again; a moment later, gives
-// both back.
+// Shortly after startup, releases the executable pages and memory that only startup needed.
 Task<void> slim_down(Clock* clock);
 
 // Whether the whole machine is being shut down, as far as systemd says. Blocking.
 bool machine_goes_down();
 
-// Cancels the tasks of `group`, those too that are begun meanwhile, and returns when none is left.
+// Cancels the tasks of `group`, including ones spawned meanwhile, and waits for all to end.
 Task<void> end_all(TaskGroup* group, Clock* clock);
 
-// What was acknowledged is on disk, and pods keep running: a stop that gets stuck may end as a
-// crash would. Ends the process after 12 s unless `timer` is cancelled before; `waits_for` says in
-// the log what was in the way.
+// A shutdown watchdog: exits after 12 s unless `timer` is cancelled, logging `waits_for`. This is
+// safe, because acknowledged writes are on disk and pods keep running.
 void end_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for);
 
-// Logs from this level on. Says on stderr what is wrong with its name.
+// Sets the log level. Reports an invalid name on stderr.
 bool set_log_level(const std::string& name);
 
-// What a part says instead of an exit code when it wants to be started anew, as the same process.
+// Returned instead of an exit code to request a re-exec.
 inline constexpr int kStartAnew = -1;
 // Executes this program with the arguments that it had. Returns 1 when that fails.
 int start_anew();
 
-// `Part` is the whole of what this process does; the exit code.
+// Runs `Part` as the process's main component and returns the exit code.
 template <class Part>
 int run_process(ServerOptions options) {
   if (!set_log_level(options.log_level)) return 1;

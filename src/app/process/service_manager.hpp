@@ -11,7 +11,7 @@ namespace skiff::app {
 class ServiceManager {
  public:
   virtual ~ServiceManager() = default;
-  // The one that runs this machine. unavailable: there is none that we know.
+  // Detects the host's service manager. Fails with unavailable if none is supported.
   static Result<std::unique_ptr<ServiceManager>> find();
 
   virtual std::string_view name() const = 0;

@@ -9,13 +9,13 @@
 
 namespace skiff::app {
 
-// The address of a family that other machines would reach this one by: that of the default route,
-// else that of any real link; "" on a machine without one. `but_not_on` is the pods' bridge:
-// neither it nor other links of skiff's own (called skiff-...) count. Nothing is sent.
+// Returns the host's primary address of a family: that of the default route, else of any real link,
+// else "". Ignores the pod bridge `but_not_on` and skiff's other links (skiff-...). Sends no
+// packets.
 std::string own_address(const std::string& but_not_on, bool v6 = false);
 
-// The address this machine speaks from when it speaks to `address`; "" when that is no numeric
-// address, or nothing leads there. Nothing is sent.
+// Returns the source address for reaching `address`, or "" if that is not an IP address or has no
+// route. Sends no packets.
 std::string address_towards(const std::string& address);
 
 // Whether pods or services have IPv6 addresses.
@@ -26,9 +26,8 @@ bool uses_ipv6(const ServerOptions& options);
 void find_node_addresses(ServerOptions& options, const netlink::Ranges& cluster,
                          const std::string& but_not_on);
 
-// Returns when this machine has lost the address `current` for good, and has another (`alone`: or
-// none). An address of the link `but_not_on`, taken for want of a better one, counts as lost once
-// there is a better one.
+// Returns when the host has permanently lost the address `current` and has another (with `alone`,
+// even if it has none). A fallback address on `but_not_on` counts as lost once a better one exists.
 Task<void> address_lost(Clock* clock, std::string current, std::string but_not_on, bool alone);
 
 }  // namespace skiff::app

@@ -24,12 +24,13 @@ namespace skiff::app {
 
 class ClusterApi final : public http::Handler {
  public:
-  // What it answers; the API server has other paths below /skiff/v1/.
+  // The paths handled here. The API server handles the others below /skiff/v1/.
   static constexpr std::string_view kPaths[] = {
       "/skiff/v1/ca",     "/skiff/v1/join",     "/skiff/v1/node-certificate",
       "/skiff/v1/status", "/skiff/v1/servers/", "/skiff/v1/encryption"};
 
-  // `cluster` is null for a server alone, `siblings` where there is no etcd. All outlive this.
+  // `cluster` is null for a standalone server, and `siblings` is null without etcd. All must
+  // outlive this object.
   ClusterApi(Env env, const ServerOptions& options, const Identity& identity,
              registry::Registry& registry, Encryption& encryption, const ServerSnapshots& snapshots,
              ServerGroup* cluster, Siblings* siblings);

@@ -20,15 +20,15 @@ namespace skiff::app {
 
 class Leader {
  public:
-  // `registry`, `api`, `identity` (which may be renewed meanwhile) and `election` (null: who
-  // decides leads) outlive this.
+  // `registry`, `api`, `identity` (which may be renewed meanwhile) and `election` (null: follow the
+  // store's leadership) outlive this.
   Leader(Env env, registry::Registry& registry, http::Handler& api, const ServerOptions& options,
          scheduler::Options scheduler, simulated::Options simulated, const Identity& identity,
          etcd::Election* election);
   ~Leader();
 
   void start();
-  // Ends everything. Must have resolved before this dies, if start() was called.
+  // Stops all components. After start(), must complete before destruction.
   Task<void> stop();
   bool leading() const noexcept { return parts_ != nullptr; }
 
@@ -63,8 +63,8 @@ class Leader {
   etcd::Election* election_;
   bool stopping_ = false;
   std::unique_ptr<Parts> parts_;
-  TaskGroup leading_;    // what the parts do
-  TaskGroup following_;  // watching who decides
+  TaskGroup leading_;    // tasks that run while leader
+  TaskGroup following_;  // watches for leadership changes
 };
 
 }  // namespace skiff::app

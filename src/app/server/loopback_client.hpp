@@ -12,11 +12,10 @@ namespace skiff::app {
 
 class InnerApi {
  public:
-  // Asks `handler`, which outlives this, in the name of `user`.
+  // Sends requests as `user` to `handler`, which must outlive this object.
   InnerApi(http::Handler& handler, std::string user, std::vector<std::string> groups);
 
-  // GETs a path, unescaped; the answer is a document. An answer other than 2xx is the Error that it
-  // stands for.
+  // GETs an unescaped path and parses the response. A non-2xx response becomes an Error.
   Task<Result<api::Value>> get(std::string path,
                                std::vector<std::pair<std::string, std::string>> query) const;
   // POSTs a document, PUTs and DELETEs one, in the same way.
@@ -24,7 +23,7 @@ class InnerApi {
   Task<Result<api::Value>> update(std::string path, api::Value document) const;
   Task<Result<api::Value>> remove(std::string path, api::Value options) const;
 
-  // What a watch tells first, whole lines; waits until there is something.
+  // Waits for a watch's first output and returns it as whole lines.
   Task<Result<std::string>> first_lines(
       std::string path, std::vector<std::pair<std::string, std::string>> query) const;
 

@@ -11,7 +11,7 @@
 namespace skiff::app {
 
 struct ManifestFile {
-  // That of its Addon: what stands before the first dot, in the characters that names may have.
+  // The Addon's name: the sanitized file name up to the first dot.
   std::string name;
   std::string path;
   std::string text;
@@ -22,35 +22,34 @@ struct ManifestFile {
 struct ManifestFiles {
   std::vector<ManifestFile> files;       // by path
   std::vector<std::string> directories;  // those that exist, with all below them
-  std::vector<std::string> skipped;      // names of files that a FILE.skip beside them puts aside
-  bool has_links = false;                // what they lead to changes without a notice here
+  std::vector<std::string> skipped;      // files disabled by a FILE.skip
+  bool has_links = false;                // symlink targets can change without a notification
 };
 
 // Every .yaml, .yml and .json below `directories`, without hidden ones. Blocking.
 ManifestFiles read_manifests(const std::vector<std::string>& directories);
 
-// The documents of a file, those of Lists one by one, in the order to be applied: namespaces and
-// definitions of kinds before what needs them. Fields that only a live object has are left out.
-// bad_request names the document that is no object.
+// Parses a file, flattening Lists, and orders namespaces and CRDs before their dependents. Removes
+// server-populated fields. Fails with bad_request, naming a document that is not an object.
 Result<std::vector<api::Value>> parse_manifest(std::string_view text);
 
-// One object of the cluster that a file stands for, as its Addon remembers it.
+// A reference to an object from a manifest, as recorded in its Addon.
 struct ManifestObject {
   std::string api_version;
   std::string kind;
-  std::string ns;  // "" for those of the cluster
+  std::string ns;  // "" if cluster-scoped
   std::string name;
 
   static ManifestObject of(const api::Value& document);
   static ManifestObject from_record(const api::Value& record);
   api::Value to_record() const;
-  // The same for the same object, whatever version of its kind a file writes it in.
+  // Identifies the object independently of its API version.
   std::string identity() const;
   std::string to_string() const;  // "Deployment default/web"
 };
 
-// Which files this server has applied, by name, with their paths. Kept beside the store, so that a
-// restored or copied cluster is not taken for one whose files were all removed.
+// Which files this server has applied, by name, with their paths. Kept outside the store, so that a
+// restored or copied cluster is not mistaken for one whose files were all removed.
 class ManifestRecord {
  public:
   // Blocking, as write() is. A file that is not there: nothing was applied.

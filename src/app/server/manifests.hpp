@@ -29,13 +29,13 @@ class Manifests {
   Manifests(Env env, registry::Registry& registry, Options options);
 
   void start(TaskGroup& group);
-  // Makes the cluster what `seen` says; false when something failed that may go well later. For
-  // tests, and for the task that start() spawns.
+  // Reconciles the cluster with `seen`. Returns false after a retryable failure. Called by tests
+  // and by the task that start() spawns.
   Task<bool> look(ManifestFiles seen);
 
  private:
   struct Outcome {
-    std::vector<ManifestObject> objects;  // what stands in the cluster because of the file
+    std::vector<ManifestObject> objects;  // the objects applied from the file
     std::string reason;                   // "" when everything was applied
     std::string message;                  // what went wrong, or what the API server warned of
     bool may_recover = false;
@@ -63,9 +63,9 @@ class Manifests {
   client::Client& client_ = direct_;
   client::EventRecorder events_;
   std::map<std::string, api::ObjectPtr> addons_;      // by name
-  std::map<std::string, std::set<std::string>> now_;  // identities by file, of this look
+  std::map<std::string, std::set<std::string>> now_;  // object identities by file, in this pass
   bool defined_ = false;
-  std::set<std::string> settled_;  // checksums that this process has dealt with, with their names
+  std::set<std::string> settled_;  // names and checksums already processed
 };
 
 }  // namespace skiff::app

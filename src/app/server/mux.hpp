@@ -12,14 +12,14 @@ namespace skiff::app {
 class Front final : public http::BodyHandler {
  public:
   // Paths that begin with `prefix` go to `handler`, which is unmounted or outlives this; the
-  // longest prefix wins. Null takes it away: such requests are answered 503.
+  // longest prefix wins. Null unmounts it, and such requests get 503.
   void mount(std::string prefix, http::Handler* handler);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
   bool reads_body(const http::Request& header) override;
 
  private:
-  http::Handler* handler_of(const http::Request& request) const;  // null: nobody
+  http::Handler* handler_of(const http::Request& request) const;  // null if none
 
   struct Mount {
     std::string prefix;

@@ -14,8 +14,8 @@ namespace skiff::app {
 // "" where that is not known yet. Blocking. Fails with one line for the user.
 Result<etcd::EtcdOptions> etcd_options(const ServerOptions& options, std::string cluster);
 
-// What --datastore asks for. `cluster` is null for a server alone and over an etcd, `etcd` is for
-// the latter only.
+// Opens the store selected by --datastore. `cluster` is set only for Raft, and `etcd` only for
+// etcd.
 Task<Result<std::unique_ptr<store::Store>>> open_store(Env env, ServerOptions options,
                                                        std::shared_ptr<const store::Sealer> sealer,
                                                        ServerGroup* cluster,

@@ -17,7 +17,7 @@ struct SimSample {
   std::int64_t succeeded = 0;
   std::int64_t failed = 0;
   std::int64_t ready_nodes = 0;
-  double cpu = 0;  // what pods asked for, as a share of what ready nodes have
+  double cpu = 0;  // pod requests as a fraction of ready nodes' capacity
   double memory = 0;
 };
 
@@ -32,12 +32,12 @@ struct SimReport {
   SimScenario scenario;
   std::vector<SimSample> samples;
   std::vector<SimProblem> problems;  // the most frequent first
-  std::string state;                 // a checksum of every pod's place: the same for the same seed
-  double seconds = 0;                // that it took
+  std::string state;                 // checksum of all pod placements; deterministic per seed
+  double seconds = 0;                // elapsed time
 };
 
 std::string as_text(const SimReport& report);
-// One file that needs nothing else.
+// Returns a self-contained HTML page.
 std::string as_html(const SimReport& report);
 
 }  // namespace skiff::app

@@ -14,7 +14,7 @@ struct SimEvent {
   Kind kind = Kind::apply;
   std::string manifest;            // apply: YAML
   std::vector<std::string> nodes;  // silent, back
-  std::string text;                // for people
+  std::string text;                // human-readable description
 };
 
 struct SimScenario {

@@ -13,10 +13,10 @@ struct TunnelOptions {
   std::string server;        // "https://host:6443"
   std::string kubelet_host;  // where this node's kubelet listens
   std::uint16_t kubelet_port = 10250;
-  netlink::Ranges pods;  // the addresses of pods, which it may lead to as well
+  netlink::Ranges pods;  // pod CIDRs, which are also allowed destinations
 };
 
-// Where a connection shall lead.
+// The destination of a tunneled connection.
 struct TunnelTarget {
   std::string host;
   std::uint16_t port = 0;
@@ -35,7 +35,7 @@ class AgentTunnel {
 
  private:
   Task<void> keep(TaskGroup* group);
-  // A connection that waits; null: none is needed.
+  // Opens an idle tunnel connection. Returns null if no tunnel is needed.
   Task<Result<std::unique_ptr<http::ByteStream>>> open();
   Task<void> lead(std::unique_ptr<http::ByteStream> server, std::string target);
 

@@ -32,11 +32,11 @@ class Tunnels final : public http::Handler {
   Tunnels(Env env, registry::Registry& registry);
   ~Tunnels() override;  // after stop()
 
-  // Lets a node keep a connection here. Returns when that has ended.
+  // Accepts a node's tunnel connection and returns when it ends.
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
-  // Where a connection to `target` ("ADDRESS:PORT" of a pod on the node, "" for its kubelet)
-  // begins: "127.0.0.1:PORT". "" when the node can be connected to like any other.
+  // Returns the local tunnel endpoint ("127.0.0.1:PORT") for `target`: "ADDRESS:PORT" of a pod, or
+  // "" for the kubelet. Returns "" if the node is directly reachable.
   std::string way(const std::string& node, const std::string& target);
 
   // Closes all such ports.
@@ -56,7 +56,7 @@ class Tunnels final : public http::Handler {
   void leave(const std::string& name, Spare* spare);
   Task<void> accept_all(std::shared_ptr<asio::ip::tcp::acceptor> port, std::string node,
                         std::string target);
-  // Gives `socket` to a connection that the node has opened.
+  // Relays `socket` over one of the node's idle connections.
   Task<void> carry(asio::ip::tcp::socket socket, std::string node, std::string target);
 
   Env env_;

@@ -12,7 +12,7 @@ class PlainStream final : public http::ByteStream {
  public:
   explicit PlainStream(asio::ip::tcp::socket socket) : socket_(std::move(socket)) {}
 
-  // To a numeric address. unavailable, timeout.
+  // Connects to an IP address. Fails with unavailable or timeout.
   static Task<Result<std::unique_ptr<PlainStream>>> connect(Env env, std::string host,
                                                             std::uint16_t port, Duration patience);
 

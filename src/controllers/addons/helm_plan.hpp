@@ -20,12 +20,12 @@ inline constexpr const char* kHelmChartLabel = "helmcharts.helm.cattle.io/chart"
 using HelmSecrets = std::vector<ObjectPtr>;
 
 struct HelmInstall {
-  std::string hash;           // of everything that decides what helm does
+  std::string hash;           // hash of all of helm's inputs
   std::vector<Value> needed;  // the Job's dependencies: values, chart, ServiceAccount and RBAC
   Value job;
 };
 
-// Who is to look after this chart: "" for us, else why we do not.
+// Returns "" if this controller manages the chart, else the reason why not.
 std::string helm_not_ours(const Value& chart);
 // Names of Secrets whose changes are to reach the release.
 std::vector<std::string> helm_watched_secrets(const Value& chart, const Value& config);
@@ -33,13 +33,13 @@ std::vector<std::string> helm_watched_secrets(const Value& chart, const Value& c
 // `config`: the HelmChartConfig of the same name, or null.
 HelmInstall plan_install(const api::Object& chart, const Value& config, const HelmSecrets& secrets,
                          const HelmSettings& settings);
-// The Job that takes the release of a chart that is being deleted away, with what it needs.
+// Returns the uninstall Job of a terminating chart, with its dependencies.
 HelmInstall plan_uninstall(const api::Object& chart, const HelmSettings& settings);
 
 std::string install_job_name(const Value& chart);
 std::string uninstall_job_name(const Value& chart);
 std::string helm_account_name(const Value& chart);
-// The ClusterRoleBinding of the Job's account: nobody's garbage collector knows whose it is.
+// The name of the Job's ClusterRoleBinding, which the garbage collector cannot clean up.
 std::string helm_binding_name(const Value& chart);
 std::string helm_target_namespace(const Value& chart);
 

@@ -11,16 +11,16 @@
 
 namespace skiff::controllers {
 
-// What becomes of the registration of a group-version that CustomResourceDefinitions may serve.
+// The action for the APIService of a group-version that CRDs may serve.
 enum class Registration { leave, create, update, remove };
 
 // Builds the APIService `name` ("v1.example.com") for a served CRD version.
 Value custom_api_service(const std::string& name);
-// `present` may be null. `served`: a definition serves this group-version. What users have made
-// their own (no label automanaged) is left alone.
+// `present` may be null. `served` is true if a CRD serves this group-version. APIServices without
+// the automanaged label are left alone.
 Registration plan_registration(const Value* present, const Value& wanted, bool served);
 
-// Whether the server behind an APIService can be asked at all.
+// Whether an APIService's backend can be probed.
 struct Reach {
   Value condition;                     // Available, as far as the cluster's objects tell
   std::vector<std::string> endpoints;  // "10.42.0.7:8443": one of these has to answer; empty: none
@@ -29,7 +29,7 @@ struct Reach {
 Reach plan_reach(const Value& api_service, const Value* service, std::span<const ObjectPtr> slices,
                  WallTime now);
 
-// "https://10.42.0.7:8443/apis/example.com/v1": what every aggregated server answers.
+// Returns the discovery URL to probe: "https://10.42.0.7:8443/apis/example.com/v1".
 std::string probe_url(const Value& api_service, const std::string& endpoint);
 
 }  // namespace skiff::controllers

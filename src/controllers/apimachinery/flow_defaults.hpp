@@ -10,12 +10,12 @@ namespace skiff::controllers {
 
 struct FlowDefault {
   Value document;
-  bool mandatory = false;  // always as it is here; the others only until a user makes them his own
+  bool mandatory = false;  // always reset; other defaults only until a user takes them over
 };
 
 const std::vector<FlowDefault>& flow_defaults();
 
-// What `present` (null: there is none) is to be replaced with; null: it may stay.
+// Returns the replacement for `present` (null if missing), or null if no change is needed.
 Value revised(const FlowDefault& wanted, const Value* present);
 
 // The FlowSchema's status, which says whether its priority level exists.

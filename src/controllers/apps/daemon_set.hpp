@@ -13,15 +13,15 @@
 
 namespace skiff::controllers {
 
-// `spec` with the tolerations every daemon has: it stays on nodes in trouble.
+// Returns `spec` with the default DaemonSet tolerations, which keep pods on unhealthy nodes.
 Value daemon_spec(Value spec);
 
-// Whether a node is one for the pods of a DaemonSet.
+// Decides whether a node is eligible for a DaemonSet's pods.
 class NodeFit {
  public:
   enum class Verdict : std::uint8_t {
     no,
-    keep,  // a pod that runs there stays, a new one does not come
+    keep,  // keep an existing pod, but do not create one
     run,
   };
   // `spec`: of its pods, as daemon_spec() made it; read once, for many nodes.
@@ -44,25 +44,25 @@ class NodeFit {
 struct DaemonView {
   ObjectPtr set;
   std::vector<ObjectPtr> nodes;
-  std::vector<ObjectPtr> pods;  // that belong to it
+  std::vector<ObjectPtr> pods;  // pods that it owns
   std::string hash;             // label for pods with the present template
   std::set<std::string> same;   // labels of duplicate revisions with that template
-  // How long a failed pod still has to stay on this node, so that one that cannot run there is not
-  // made and deleted without end. Zero: it may be replaced.
+  // Returns the remaining backoff before a failed pod on this node may be replaced, which prevents
+  // a create and delete loop.
   std::function<Duration(const std::string& node)> failure_wait;
 };
 
 struct DaemonPlan {
   std::vector<std::string> new_on;  // names of nodes
   std::vector<ObjectPtr> removed;
-  std::vector<ObjectPtr> failed;  // of those in `removed`: whose node now has to wait longer
+  std::vector<ObjectPtr> failed;  // subset of `removed` whose node's backoff grows
   Value status;                   // equal to the present one when nothing changed
   std::optional<Duration> look_again;
 };
 
 DaemonPlan plan_daemon_set(const DaemonView& view, WallTime now);
 
-// The pod for this node: the scheduler places it, and nowhere else.
+// Builds a pod that the scheduler can place only on this node.
 Value daemon_pod(const api::Object& set, const std::string& hash, const std::string& node);
 // Where a pod runs or is meant to; "" when it does not say.
 std::string daemon_node(const Value& pod);

@@ -52,8 +52,8 @@ struct Rollout {
 // Whether two pod templates are the same, the hash label aside.
 bool same_template(const Value& a, const Value& b);
 
-// spec.replicas for set number `set`. Equal to the present number: only the annotations that record
-// the Deployment's size are renewed.
+// The new spec.replicas for ReplicaSet number `set`. If unchanged, only the annotations that record
+// the Deployment's size are updated.
 struct Scale {
   std::size_t set;
   std::int64_t to;
@@ -64,11 +64,11 @@ std::int64_t new_set_size(const Rollout& r, std::int64_t present);
 
 // Whether the Deployment's size was changed since its sets were last scaled.
 bool scaling_event(const Rollout& r);
-// Spreads the Deployment's size over its sets in proportion; for paused Deployments and scaling.
+// Proportional scaling across ReplicaSets, for paused Deployments and scaling events.
 std::vector<Scale> plan_proportional(const Rollout& r);
 // One step of a rolling update: grow the new set, else shrink old ones.
 std::vector<Scale> plan_rolling(const Rollout& r);
-// Recreate: shrink all old sets to nothing; empty when they are.
+// Recreate strategy: scales all old ReplicaSets to zero. Empty once they are.
 std::vector<Scale> plan_recreate_down(const Rollout& r);
 
 // Annotations of the new ReplicaSet at revision `revision`: the Deployment's own, its revision with

@@ -23,10 +23,10 @@ Value template_of(const api::Object& revision);
 // Oldest first, by number.
 void sort_revisions(std::vector<ObjectPtr>& revisions);
 
-// Which revision has the owner's present template, and its number: one more than the others' when
-// it is not the newest, as after an undo.
+// The revision that matches the owner's current template, and its number. After a rollback it is
+// renumbered to be the newest.
 struct RevisionPlan {
-  ObjectPtr revision;  // null: it has to be made
+  ObjectPtr revision;  // null if it must be created
   std::int64_t number = 1;
 };
 RevisionPlan plan_revision(const api::Object& owner, std::span<const ObjectPtr> sorted);

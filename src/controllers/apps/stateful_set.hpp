@@ -23,7 +23,7 @@ struct TemplateRevision {
 struct StatefulView {
   ObjectPtr set;
   std::vector<ObjectPtr> pods;  // that belong to it
-  // What pods below the partition are made from, and all others.
+  // The revision for pods below the partition, and the one for all others.
   TemplateRevision current;
   TemplateRevision update;
   std::int64_t collisions = 0;
@@ -31,8 +31,8 @@ struct StatefulView {
   std::function<ObjectPtr(const std::string& name)> claim;
 };
 
-// In the order to be carried out: no pod is made before its claims, none removed before its claims
-// know who owns them.
+// Actions in execution order: PVCs are created before their pod, and their owners are updated
+// before it is deleted.
 struct StatefulPlan {
   std::vector<Value> new_claims;
   std::vector<Value> changed_claims;

@@ -26,8 +26,8 @@ bool awaits_signature(const Value& request);
 std::optional<std::string> approval(const Value& request, const pki::SigningRequest& wanted,
                                     const std::function<bool(const std::string&)>& taken);
 
-// What the signer that the request names makes of it. not_found: that is no signer of this
-// cluster's; invalid: the request breaks the signer's rules, and says so for ever.
+// Returns the certificate options under the request's signer. Fails with not_found for an unknown
+// signer, and permanently with invalid if the request violates the signer's rules.
 Result<pki::LeafOptions> certificate_for(const Value& request, const pki::SigningRequest& wanted);
 
 }  // namespace skiff::controllers

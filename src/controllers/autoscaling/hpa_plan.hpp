@@ -27,36 +27,37 @@ struct Sample {
 };
 using Samples = std::map<std::string, Sample>;  // by the pod's name
 
-// What one metric asks for.
+// The replica count that one metric proposes.
 struct Proposal {
   std::int64_t replicas = 0;
-  std::int64_t average = 0;                 // per pod; of Object and External with a Value: in all
+  // Per pod; the total for Object and External metrics with a Value target.
+  std::int64_t average = 0;
   std::optional<std::int64_t> utilization;  // percent of what was requested
 };
 
 struct PodTarget {
   std::string resource;   // "cpu", "memory"; "" for a metric that is no resource
   std::string container;  // "" for the whole pod
-  // One of both.
+  // Exactly one of the two is set.
   std::optional<std::int64_t> utilization;
   std::int64_t average = 0;
 };
 
-// From a metric that every pod has. Pods without samples count so that they hold a change back;
-// pods that have just started do not speak for the others. Code::invalid with the reason when
-// nothing can be said.
+// Computes replicas from a per-pod metric. Pods without samples are counted conservatively, and
+// newly started pods are excluded. Fails with Code::invalid and the reason if there is too little
+// data.
 Result<Proposal> propose_for_pods(std::span<const ObjectPtr> pods, Samples samples,
                                   std::int64_t replicas, const PodTarget& target,
                                   Tolerance tolerance, WallTime now);
 
-// From one number for all: `value` in relation to `target`, for `ready` pods that share the load.
+// Computes replicas from the ratio of a single `value` to `target`, for `ready` pods.
 Proposal propose_for_value(std::int64_t value, std::int64_t target, std::int64_t replicas,
                            std::int64_t ready, Tolerance tolerance);
-// The same where `target` is what each pod may take of it.
+// The same, where `target` is a per-pod average.
 Proposal propose_for_average(std::int64_t value, std::int64_t target, std::int64_t replicas,
                              Tolerance tolerance);
 
-// What an autoscaler remembers between two looks.
+// An HPA's state between reconciles.
 struct ScaleHistory {
   struct Entry {
     WallTime at{};
@@ -71,11 +72,11 @@ struct ScaleHistory {
 struct Limited {
   std::int64_t replicas = 0;
   Value able_to_scale;    // conditions
-  Value scaling_limited;  // null: nothing to say
+  Value scaling_limited;  // null if not applicable
 };
 
-// Holds `wanted` replicas to what spec.behavior (defaults where it says nothing) and the bounds
-// allow, and remembers the proposal. `spec`: the autoscaler's.
+// Limits `wanted` by the HPA's spec.behavior (or its defaults) and replica bounds, and records the
+// recommendation.
 Limited limit_scaling(const Value& spec, std::int64_t current, std::int64_t wanted,
                       ScaleHistory& history, WallTime now);
 

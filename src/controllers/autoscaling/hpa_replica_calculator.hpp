@@ -7,20 +7,20 @@
 
 namespace skiff::controllers {
 
-// What is scaled, as it is when an autoscaler looks at it.
+// The current state of an HPA's scale target.
 struct ScaleTarget {
   Ref ref;  // of the subresource scale
   ObjectPtr scale;
   std::string selector;  // of its pods
   std::vector<ObjectPtr> pods;
-  std::int64_t replicas = 0;  // that there shall be
-  std::int64_t present = 0;   // that there are
+  std::int64_t replicas = 0;  // desired replicas
+  std::int64_t present = 0;   // current replicas
 };
 
 struct Measured {
   Result<Proposal> proposal{Error{}};
   std::string name;   // "cpu resource utilization (percentage of request)"
-  std::string value;  // what could not be had when it failed: "cpu resource metric value"
+  std::string value;  // for error messages: "cpu resource metric value"
   Value current;      // for status.currentMetrics
 };
 

@@ -14,8 +14,8 @@ namespace skiff::controllers {
 
 using api::TimeZone;
 
-// The first time after `after` at which clocks in `zone` show what the schedule names. A time that
-// clocks skip in spring does not happen; one that they show twice in autumn happens twice.
+// Returns the first scheduled time after `after` in `zone`. A time skipped by daylight saving does
+// not run, and a repeated time runs twice.
 std::optional<WallTime> next_run(const api::Schedule& schedule, const TimeZone& zone,
                                  WallTime after);
 // The last one after `after` and not after `now`. Its work does not grow with the time between.
@@ -30,7 +30,7 @@ struct Notice {  // an event on the CronJob
 
 struct CronPlan {
   std::vector<ObjectPtr> removed;  // Jobs
-  Value job;                       // to make; null for none
+  Value job;                       // the Job to create, or null
   std::vector<Notice> notices;
   Value status;  // without the new Job; see started()
   std::optional<Duration> look_again;

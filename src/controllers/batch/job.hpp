@@ -19,7 +19,7 @@ namespace skiff::controllers {
 
 inline constexpr const char* kJobFinalizer = "batch.kubernetes.io/job-tracking";
 
-// What a Job's podFailurePolicy says of a failed pod.
+// The result of applying a Job's podFailurePolicy to a failed pod.
 struct FailureVerdict {
   enum class Action : std::uint8_t { count, ignore, fail_index, fail_job };
   Action action = Action::count;
@@ -52,7 +52,7 @@ struct JobPlan {
   std::optional<Duration> look_again;
 };
 
-// `pods`: that belong to the job. Not for one that has ended.
+// `pods` are the Job's pods. Must not be called for a finished Job.
 JobPlan plan_job(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now);
 
 bool has_job_finalizer(const Value& pod);

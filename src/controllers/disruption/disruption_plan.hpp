@@ -8,7 +8,7 @@
 
 namespace skiff::controllers {
 
-// Whether the budget is relative to what the owners of its pods want.
+// Returns true if the PDB depends on the desired replicas of its pods' owners.
 bool needs_scale(const Value& budget);
 
 struct BudgetPlan {

@@ -13,7 +13,7 @@ namespace skiff::controllers {
 using DeviceTaints = std::function<std::vector<Value>(
     const std::string& driver, const std::string& pool, const std::string& device)>;
 
-// When the first taint of a claim's devices drives its pods away; empty: none does.
+// Returns the earliest eviction time due to taints on a claim's devices, or nullopt if none.
 std::optional<WallTime> claim_eviction(const api::Object& claim, const DeviceTaints& taints_of);
 
 bool tolerates_device_taint(const Value& toleration, const Value& taint);

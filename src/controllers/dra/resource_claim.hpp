@@ -15,8 +15,8 @@ namespace skiff::controllers {
 
 inline constexpr const char* kDeviceClaimFinalizer = "resource.kubernetes.io/delete-protection";
 
-// The claim behind an entry of a pod's spec.resourceClaims; "" while it has not been made. Empty:
-// none is needed.
+// Returns the ResourceClaim name for an entry of spec.resourceClaims: "" if not yet created,
+// nullopt if none is needed.
 std::optional<std::string> device_claim_name(const api::Object& pod, const Value& entry);
 // Whether a pod's entry may use the claim: one made from a template belongs to its pod.
 bool device_claim_fits(const api::Object& pod, const Value& entry, const api::Object& claim);
@@ -29,9 +29,9 @@ struct PodClaimsPlan {
     Value claim;        // to be created
   };
   std::vector<Missing> create;
-  // Entry -> claim: what the pod's status does not say yet.
+  // Entry -> claim, for those not yet in the pod's status.
   std::vector<std::pair<std::string, std::string>> found;
-  // Allocated claims that a pod uses which was bound without a scheduler that reserves them.
+  // Allocated claims to reserve for a pod that was bound without the scheduler reserving them.
   std::vector<ObjectPtr> reserve;
   // Entry -> template that does not exist.
   std::vector<std::pair<std::string, std::string>> no_template;
@@ -49,8 +49,8 @@ struct DeviceClaimPlan {
   bool unprotect = false;       // nothing is allocated: the finalizer can go
   bool remove = false;          // made for a pod that does not need it any more
 };
-// `done`: uids among its consumers that need it no more. `owner`: the pod of the name that the
-// claim's owner has, or null.
+// `done` holds the UIDs of finished consumers. `owner` is the pod named by the claim's owner
+// reference, or null.
 DeviceClaimPlan plan_claim(const api::Object& claim, const std::set<std::string>& done,
                            const ObjectPtr& owner);
 

@@ -14,7 +14,7 @@ struct Remains {
   std::map<std::string, std::int64_t> instances;   // "pods." -> how many
   std::map<std::string, std::int64_t> finalizers;  // finalizer -> how many objects have it
   std::string failure;                             // why something could not be deleted
-  std::vector<std::string> unknown;  // "v1.example.com" whose API server does not tell its kinds
+  std::vector<std::string> unknown;  // group-versions whose discovery failed: "v1.example.com"
   bool empty() const { return instances.empty() && failure.empty() && unknown.empty(); }
 };
 

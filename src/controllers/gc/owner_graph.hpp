@@ -31,16 +31,16 @@ struct GraphNode {
   std::vector<OwnerReference> owners;
   bool deleting = false;
   bool foreground = false;  // being deleted, waits for its dependents to be deleted
-  bool orphaning = false;   // being deleted, waits for its dependents to be let go
+  bool orphaning = false;   // being deleted, waits for its dependents to be orphaned
 
   static GraphNode from(std::uint16_t resource, const api::Object& object);
   bool needed() const { return !owners.empty() || foreground || orphaning; }
 };
 
-// Something for the collector to look at.
+// A work item for the garbage collector.
 struct Suspect {
   std::string uid;
-  bool orphan = false;  // its dependents are to be let go; else: it may have to be deleted
+  bool orphan = false;  // orphan its dependents; otherwise consider deleting it
   auto operator<=>(const Suspect&) const = default;
 };
 using Suspects = std::vector<Suspect>;
@@ -59,7 +59,7 @@ class OwnerGraph {
   // Of those, the ones that keep a foreground deletion from ending.
   std::vector<const GraphNode*> blocking(const std::string& uid) const;
 
-  // The owner was read from the API and exists: dependents that name it need no further look until
+  // Records that the API confirmed the owner's existence, so its dependents need no recheck until
   // it is erased.
   void verified(const std::string& owner, std::uint16_t resource);
 

@@ -35,8 +35,7 @@ std::string family_of(std::string_view ip);
 // The pod's address of a family; "" when it has none.
 std::string pod_ip(const Value& pod, std::string_view family);
 
-// The numeric ports a service's ports lead to on this pod; those that it has no port for are left
-// out.
+// Resolves a Service's target ports on this pod, omitting those that the pod lacks.
 Value resolve_ports(const Value& service, const Value& pod);
 // Whether the pod's address is worth publishing. `terminating_too`: also while it is being deleted.
 bool belongs_in_endpoints(const Value& pod, bool terminating_too);

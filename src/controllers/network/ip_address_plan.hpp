@@ -15,7 +15,7 @@ inline constexpr const char* kAddressManager = "ipallocator.k8s.io";
 
 // The addresses that a Service holds.
 std::vector<std::string> cluster_ips(const Value& service);
-// The IPAddress that says so.
+// Builds the IPAddress object for a Service's address.
 Value address_document(const std::string& address, const api::Object& service);
 // Returns the Service that owns an IPAddress; empty if its owner is not a Service.
 api::NamespacedName service_of(const api::Object& address);
@@ -23,8 +23,8 @@ api::NamespacedName service_of(const api::Object& address);
 bool range_contains(std::string_view cidr, std::string_view address);
 bool range_contains_range(std::string_view outer, std::string_view inner);
 
-// Whether no address would be left without a range, were `range` gone: the others cover all of it,
-// or there is nothing in it that they do not cover.
+// Returns true if `range` can be deleted: other ServiceCIDRs cover all of it, or all its allocated
+// addresses.
 bool may_go(const api::Object& range, std::span<const ObjectPtr> ranges,
             std::span<const ObjectPtr> addresses);
 

@@ -11,16 +11,17 @@
 
 namespace skiff::controllers {
 
-// Of so many nodes; a client needs a few to choose from, not all.
+// The maximum number of nodes to publish. Clients need only a few.
 inline constexpr std::size_t kMaxBalancers = 32;
 
-// Whether this controller is the one to give it addresses: it has no class that names another.
+// Returns true if this controller handles the Service, i.e. its class names no other.
 bool wants_balancer(const Value& service);
 
-// "TCP/80", ...: what no two of them can have at once, since they share the nodes' addresses.
+// Returns the ports ("TCP/80", ...), which must be unique because load balancers share the node
+// addresses.
 std::vector<std::string> balancer_ports(const Value& service);
 
-// Whether `a` came before `b`, and keeps a port that both ask for.
+// Returns true if `a` is older than `b` and so wins a port conflict.
 bool came_first(const api::Object& a, const api::Object& b);
 
 // Whether a change of a node may change such a status. Either may be null.

@@ -43,25 +43,24 @@ struct RangePlan {
   std::uint32_t next = 0;           // where the next search begins
 };
 
-// Whose the ranges of a cluster are: `cluster` divided into ranges of `length` bits. Kept up to
-// date node by node, so that giving one to a node costs nothing for the others.
+// Allocates subnets of `length` bits from `cluster`. Updated incrementally, so an allocation's cost
+// does not depend on other nodes.
 class RangeBook {
  public:
   RangeBook(const AddressRange& cluster, std::uint8_t length);
 
-  // A node with the ranges in its spec.podCIDRs, which stand; or with others than before. The older
-  // of two nodes when its range overlaps another's, and the younger; nothing when all is well.
+  // Records a node's spec.podCIDRs. If they overlap another node's, returns the older and the newer
+  // node.
   std::optional<std::pair<ObjectPtr, ObjectPtr>> set(const ObjectPtr& node);
   void remove(const std::string& node);
 
   // The number of the range that has this address.
   std::optional<std::uint32_t> number_of(const std::string& address) const;
 
-  // Gives a range to every one of `nodes`, which have none. A node whose pods have addresses gets
-  // the range these are in, if it is free. The others, in order, get the next free range counting
-  // from number `next`, going round: one that has just come free is used last. One that pods of a
-  // node that is gone still have addresses of (`haunted`) is not free for them. Whoever writes the
-  // ranges down calls set() then; until that they are taken.
+  // Allocates a CIDR to each of `nodes`. A node whose pods already have addresses gets the CIDR
+  // containing them, if free. Others get the next free CIDR, round-robin from `next`, so a
+  // just-released one is reused last; CIDRs still used by pods of a deleted node (`haunted`) are
+  // skipped. The CIDRs stay reserved until the caller has written them and calls set().
   RangePlan give(std::span<const NodeInUse> nodes, std::uint32_t next,
                  const std::function<bool(std::uint32_t)>& haunted);
 
@@ -76,7 +75,8 @@ class RangeBook {
   AddressRange cluster_;
   std::uint8_t length_;
   unsigned bits_;                                           // of the ranges' numbers
-  std::map<std::uint32_t, std::vector<ObjectPtr>> owners_;  // by number; more than one: a mistake
+  // By number; more than one is a conflict.
+  std::map<std::uint32_t, std::vector<ObjectPtr>> owners_;
   std::map<std::string, std::vector<std::uint32_t>> numbers_of_;  // by node
 };
 

@@ -17,21 +17,21 @@ inline constexpr const char* kNotReady = "node.kubernetes.io/not-ready";
 inline constexpr const char* kUnreachable = "node.kubernetes.io/unreachable";
 inline constexpr const char* kOutOfService = "node.kubernetes.io/out-of-service";
 
-// "True", "False", "Unknown"; "" for a node that never said.
+// Returns "True", "False" or "Unknown"; "" if the node never reported.
 std::string node_readiness(const Value& node);
 
-// The status of a node that has gone silent: what it used to report is Unknown. Equal to the
-// present one when it already says so.
+// Returns the status of an unresponsive node, with its conditions set to Unknown. Unchanged if they
+// already are.
 Value silent_status(const Value& node, WallTime now);
 
-// spec.taints of a node with those that follow from its conditions and from spec.unschedulable put
-// right (KEP-382). `evict`: also the NoExecute taint of a node that is not ready; one that is there
-// stays while the reason lasts.
+// Returns spec.taints reconciled with the node's conditions and spec.unschedulable (KEP-382). With
+// `evict`, adds the NoExecute taint if the node is not ready. An existing one stays while its cause
+// persists.
 Value node_taints(const Value& node, bool evict, WallTime now);
 // Whether the node should have a NoExecute taint and lacks it.
 bool wants_eviction_taint(const Value& node);
 
-// How bad a failure domain looks.
+// The disruption state of a zone.
 enum class ZoneState : std::uint8_t { normal, partial, full };
 ZoneState zone_state(std::size_t ready, std::size_t not_ready);
 

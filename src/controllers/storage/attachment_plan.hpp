@@ -20,14 +20,14 @@ struct Attachable {
   std::string handle;
   bool exclusive = false;  // for one node at a time
 
-  // How the node calls it in status.volumesInUse and volumesAttached.
+  // The volume's name in the Node's status.volumesInUse and volumesAttached.
   std::string unique_name() const { return "kubernetes.io/csi/" + driver + "^" + handle; }
 };
 
-// The volume as such; nothing when no driver has it.
+// Returns nullopt if the volume has no CSI driver.
 std::optional<Attachable> attachable(const api::Object& volume);
 
-// The name that node and driver look for: upstream's.
+// Returns the VolumeAttachment's name, computed as upstream because kubelet and driver look it up.
 std::string attachment_name(const Attachable& volume, const std::string& node);
 Value attachment(const Attachable& volume, const std::string& node);
 
@@ -35,8 +35,8 @@ struct AttachmentPlan {
   std::vector<Attachable> attach;
   std::vector<ObjectPtr> detach;
 };
-// `wanted` by pods that live on the node; `present`: its VolumeAttachments; `in_use`: what the node
-// says it has mounted, which must not be detached under it.
+// `wanted`: volumes of the node's pods. `present`: its VolumeAttachments. `in_use`: volumes that it
+// reports as mounted, which must not be detached.
 AttachmentPlan plan_attachments(const std::string& node, std::span<const Attachable> wanted,
                                 std::span<const ObjectPtr> present,
                                 const std::set<std::string>& in_use);

@@ -24,14 +24,14 @@ inline constexpr const char* kBindCompleted = "pv.kubernetes.io/bind-completed";
 inline constexpr const char* kBoundByController = "pv.kubernetes.io/bound-by-controller";
 inline constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
 
-// Whether the volume is promised to this claim: by name, and by UID where it says one.
+// Returns true if the PV is pre-bound to this PVC by name and, if set, UID.
 bool promised_to(const Value& volume, const api::Object& claim);
 
 // Whether the volume can be used on this node.
 bool reaches(const Value& volume, const api::Object& node);
 
-// The smallest free volume that gives the claim all it asks for, one promised to it before all
-// others; null when there is none. `node`: where its pod will run, null when that does not matter.
+// Returns a PV pre-bound to the PVC, else the smallest available one that satisfies it, else null.
+// `node` is the pod's node, or null to ignore topology.
 ObjectPtr best_volume(const api::Object& claim, std::span<const ObjectPtr> volumes,
                       const api::Object* node);
 
@@ -41,7 +41,8 @@ Value bound_claim(const api::Object& claim, const std::string& volume);
 // status of a claim that has this volume.
 Value bound_status(const api::Object& claim, const api::Object& volume);
 
-// A directory on `node` for the claim. unavailable when the node offers no place.
+// Builds a local-path PV on `node` for the PVC. Fails with unavailable if the node advertises no
+// directory.
 Result<Value> local_volume(const api::Object& claim, const api::Object& storage_class,
                            const api::Object& node);
 

@@ -41,12 +41,12 @@ class Answer final : public RequestStream {
   Answer(std::shared_ptr<Pool> pool, std::string origin, std::unique_ptr<Stream> stream,
          bool no_body);
 
-  // What goes wrong here shows when the answer is read.
+  // Errors are reported when the response is read.
   Task<void> send(Outgoing out);
   // The same, and the body will follow through write().
   Task<void> send_header(std::string header, bool chunked);
   Task<Result<void>> read_header();
-  bool heard() const noexcept { return heard_; }  // any byte at all
+  bool heard() const noexcept { return heard_; }  // any byte was received
 
   int status() const noexcept override { return parser_->status(); }
   const Headers& headers() const noexcept override { return parser_->headers(); }
@@ -72,7 +72,7 @@ class Answer final : public RequestStream {
   std::uint64_t generation_;
   bool no_body_;
   bool chunked_ = false;  // the request's body
-  bool sending_ = false;  // which is not at its end
+  bool sending_ = false;  // the request body is unfinished
   bool heard_ = false;
   bool complete_ = false;
 };

@@ -13,11 +13,11 @@ namespace skiff::http {
 class Protocol {
  public:
   virtual ~Protocol() = default;
-  // Has requests answered, until the connection is of no more use and every handler has returned.
+  // Serves requests until the connection ends and every handler has returned.
   virtual Task<void> serve() = 0;
   // The deadline that the protocol set has passed.
   virtual void expire() = 0;
-  // The server is stopping: ends at once what has no natural end. The rest may be finished.
+  // Graceful shutdown: ends long-running exchanges and lets the others finish.
   virtual void stop() = 0;
   // Ends everything.
   virtual void cancel() = 0;
@@ -32,8 +32,8 @@ class Connection {
   Connection(const Connection&) = delete;
   Connection& operator=(const Connection&) = delete;
 
-  // Starts to serve; when that is over the connection stands in core.ended. Under TLS the client
-  // chooses the version (ALPN), else it is `plain`.
+  // Starts serving; when done, the connection is added to core.ended. The version is negotiated by
+  // ALPN under TLS, and is `plain` otherwise.
   void begin(Version plain = Version::http1);
   Task<void> join() { return tasks.join(); }
 
@@ -48,8 +48,8 @@ class Connection {
   void arm(Duration limit);
   void arm_until(TimePoint when);
   void disarm() noexcept { deadline_ = TimePoint::max(); }
-  // Says no more, and reads on for a moment: closing with unread data would reset the connection,
-  // and the client might never see the last answer. Ends early when the stream is interrupted.
+  // Half-closes and drains input briefly: closing with unread data would reset the connection, and
+  // the client might never see the last response. Ends early when the stream is interrupted.
   Task<void> linger();
 
   ServerCore& core;
@@ -65,7 +65,7 @@ class Connection {
   std::unique_ptr<Protocol> protocol_;  // null until the handshake is over
 };
 
-// What a handler ended with: false when it failed (which is logged), not when it was cancelled.
+// Logs a handler's failure and returns false. Cancellation is not a failure.
 bool handled_well(const std::exception_ptr& error);
 
 }  // namespace skiff::http

@@ -63,8 +63,8 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   Phase phase_ = Phase::idle;
   bool expired_ = false;  // a deadline passed
 
-  // Of the exchange under way.
-  std::uint64_t exchange_ = 0;  // counts them
+  // State of the current exchange.
+  std::uint64_t exchange_ = 0;  // sequence number
   Form form_ = Form::none;
   Method method_ = Method::get;
   int minor_version_ = 1;
@@ -74,10 +74,10 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   bool continue_sent_ = false;
   bool chunked_ = false;
   bool aborted_ = false;
-  bool patient_ = false;             // the client may take nothing for any time
-  bool writing_ = false;             // an unfinished write: what is on the wire is no whole chunk
-  bool gone_ = false;                // the client is
-  std::optional<std::size_t> left_;  // of a body whose length was announced
+  bool patient_ = false;             // no write timeout
+  bool writing_ = false;             // a chunk is partly written
+  bool gone_ = false;                // the client has disconnected
+  std::optional<std::size_t> left_;  // remaining bytes of the declared length
   Response response_;
   std::unique_ptr<ByteStream> upgraded_;
 };

@@ -31,18 +31,18 @@ class Http2 final : public Protocol {
 
   Connection& connection() noexcept { return connection_; }
   nghttp2_session* session() noexcept { return session_; }
-  // Says what there is to say, as far as the socket and the client's windows allow.
+  // Sends pending frames, as far as the socket and flow control allow.
   void send();
-  bool blocked() const noexcept { return writing_; }  // the socket takes nothing just now
-  // Looks after the exchange's deadline, which is new.
+  bool blocked() const noexcept { return writing_; }  // the socket would block
+  // Registers the exchange's new deadline.
   void watch_deadline(const Http2Exchange& exchange);
   void handler_begins() noexcept { ++handlers_; }
   void handler_returned();
   // An exchange's handler has returned and its stream is closed. Once for each.
   void exchange_ended();
-  // The connection is of no more use.
+  // Marks the connection as lost.
   void lose();
-  Signal& progress() noexcept { return progress_; }  // some body has moved on
+  Signal& progress() noexcept { return progress_; }  // a body made progress
 
  private:
   struct Callbacks;  // what nghttp2 calls
@@ -54,22 +54,22 @@ class Http2 final : public Protocol {
   bool over() const noexcept;
   void begin_exchange(std::int32_t stream);
   void forget_ended();
-  // No new requests; the client is told which it must ask again elsewhere.
+  // Sends GOAWAY: no new requests are accepted, and the client learns which to retry.
   void go_away();
-  // Counts a frame that asks for work and brings nothing; false when there are too many.
+  // Counts a frame that causes work without progress. Returns false if there are too many.
   bool bears_idle_frame();
 
   Connection& connection_;
   nghttp2_session* session_ = nullptr;
   std::map<std::int32_t, std::unique_ptr<Http2Exchange>> exchanges_;  // by stream
-  std::vector<Http2Exchange*> ready_;  // of whose requests enough has come for their handlers
+  std::vector<Http2Exchange*> ready_;  // requests ready for their handlers
   Outgoing unsent_;
   Signal progress_;
   std::size_t open_ = 0;      // exchanges that have not ended
-  std::size_t handlers_ = 0;  // that run
+  std::size_t handlers_ = 0;  // running handlers
   double idle_frames_ = 0;    // see bears_idle_frame
   TimePoint idle_frames_at_{};
-  bool talking_ = false;  // nghttp2 is at work and must not be asked to send
+  bool talking_ = false;  // inside nghttp2, which must not be re-entered to send
   bool writing_ = false;  // write_rest() runs
   bool lost_ = false;
   bool canceled_ = false;

@@ -38,7 +38,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   Arrived body_arrived(std::string_view bytes);
   void request_ended();
   bool streams() const noexcept { return streams_; }  // the handler reads the body itself
-  // Enough of the request has come: has it handled.
+  // Starts the handler, once enough of the request has arrived.
   void handle();
   // The next bytes of the answer's body: how many, and whether they are the last.
   struct Read {
@@ -50,7 +50,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
 
   // The answer is sent, and the request still arriving.
   void answered_early();
-  void closed();  // the stream is, by whomever
+  void closed();  // the stream was closed by either side
   void stop();    // see Protocol
   void cancel() { tasks_.cancel(); }
   Task<void> join() { return tasks_.join(); }
@@ -79,19 +79,19 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   TaskGroup tasks_;  // the handler
   std::unique_ptr<IncomingRequest> incoming_;
   TimePoint deadline_ = TimePoint::max();
-  std::string unread_;  // of the request's body, when it streams: never more than its window
-  Outgoing body_;       // of the answer, as far as it is known
+  std::string unread_;  // streamed request data; bounded by the window
+  Outgoing body_;       // the response body so far
   Response response_;   // of a streamed answer: its trailers
 
   Form form_ = Form::none;
   bool head_only_ = false;  // the request was HEAD
   bool accepts_gzip_ = false;
-  bool patient_ = false;  // the client may take nothing for any time
+  bool patient_ = false;  // no write timeout
   bool handling_ = false;
   bool streams_ = false;
   bool request_ended_ = false;
   bool body_complete_ = false;  // body_ holds the last of it
-  bool waiting_ = false;        // the handler waits until body_ is gone
+  bool waiting_ = false;        // the handler waits until body_ is sent
   bool aborted_ = false;
   bool watched_ = false;  // by abandoned()
   bool closed_ = false;

@@ -13,7 +13,7 @@
 
 namespace skiff::http {
 
-// A request that is arriving, within the limits. Once refused it takes nothing more in.
+// Accumulates a request and enforces the limits. Ignores further input after a rejection.
 class IncomingRequest {
  public:
   explicit IncomingRequest(const Limits& limits) : limits_(limits) {}

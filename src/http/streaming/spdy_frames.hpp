@@ -25,14 +25,14 @@ enum class FrameType : std::uint16_t {
   window_update = 9,
 };
 
-// Of a stream's first and last frame, as RST_STREAM explains itself.
+// RST_STREAM status codes.
 constexpr std::uint32_t kProtocolError = 1;
 constexpr std::uint32_t kCancel = 5;
 
 struct Frame {
   FrameType type = FrameType::data;
-  std::uint32_t stream = 0;  // of a ping: its number; of go_away: the last stream that was taken
-  bool last = false;         // the sender says no more on this stream
+  std::uint32_t stream = 0;  // for ping, its ID; for go_away, the last accepted stream
+  bool last = false;         // the FIN flag
   std::uint32_t status = 0;  // of rst_stream and go_away
   Headers headers;           // of syn_stream, syn_reply and headers
   std::string_view data;     // of a data frame: the part of it that has come
@@ -54,12 +54,12 @@ class Inflater {
 
 class Decoder {
  public:
-  // Takes a frame off the front of `input`, or as much of a data frame's bytes as is there; empty:
-  // more has to come first. Unknown frames are left out. An Error is final: the headers of all
-  // frames are compressed as one text.
+  // Consumes a frame, or the available part of a data frame, from `input`. Returns nullopt if more
+  // input is needed. Skips unknown frames. Errors are fatal, because all headers share one
+  // compression stream.
   Result<std::optional<Frame>> next(std::string_view& input);
 
-  // A control frame waits until it is whole; beyond this it is refused.
+  // Control frames are buffered whole, up to this size.
   static constexpr std::size_t kLongestControl = 64 * 1024;
   static constexpr std::size_t kMostHeaders = 100;
 
@@ -98,7 +98,7 @@ class Encoder {
   std::unique_ptr<z_stream_s> stream_;
 };
 
-// What both sides' compression begins with.
+// The initial header compression dictionary.
 const std::string& dictionary();
 
 }  // namespace skiff::http::spdy

@@ -22,8 +22,8 @@ class WebSocketLower {
 
   executor_type get_executor() const noexcept { return executor_; }
 
-  // The fields of the 101 that Beast has composed. Beast writes that answer first, and the Exchange
-  // sends it in its own way; without them Beast refuses the handshake, and nothing is sent.
+  // Sets the headers of Beast's 101 response, which the Exchange sends in place of Beast's first
+  // write. If they are not set, Beast is rejecting the handshake and nothing is sent.
   void set_answer(Headers headers) { answer_ = std::move(headers); }
   // Null before the answer is sent.
   ByteStream* bytes() const noexcept { return bytes_; }

@@ -9,7 +9,7 @@
 
 namespace skiff::ingress {
 
-// What is worth telling of a request, gathered while it is answered.
+// The access log fields of a request, collected while it is served.
 struct Visit {
   std::string peer, method, target, host, referrer, agent;
   int minor_version = 1;
@@ -27,9 +27,9 @@ class AccessLog {
   // Takes the file over; -1: nothing is written.
   void write_to(int fd);
   void add(const Visit& visit);
-  // Lines are written a few at a time; here what is left.
+  // Writes the buffered lines.
   void flush();
-  // Writes what has waited for a moment; runs until cancelled.
+  // Flushes lines after a short delay. Runs until cancelled.
   Task<void> run();
 
  private:

@@ -14,8 +14,8 @@ namespace skiff::ingress {
 
 struct Endpoint {
   std::string authority;   // "10.42.0.7:80"
-  std::size_t active = 0;  // requests it is answering
-  TimePoint shunned{};     // took no connection: others are asked first until then
+  std::size_t active = 0;  // requests in flight
+  TimePoint shunned{};     // after a connect failure, deprioritized until this time
   bool h2c = false;
 };
 using EndpointPtr = std::shared_ptr<Endpoint>;
@@ -27,7 +27,7 @@ class Backends {
   // The "pools" of a frame: those it names are replaced, or gone when null.
   void update(const api::Value& pools);
 
-  // Of two drawn at random the less busy one; null when the pool has none but those tried already.
+  // Picks the less loaded of two random endpoints. Returns null if all were already tried.
   EndpointPtr pick(const std::string& pool, const std::set<std::string>& tried) const;
   void shun(Endpoint& endpoint) const;
 

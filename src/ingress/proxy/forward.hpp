@@ -13,7 +13,7 @@ namespace skiff::ingress {
 
 class Forwarder final : public http::BodyHandler {
  public:
-  // `group` has what goes on after a request was answered; *this outlives it.
+  // `group` runs work that continues after a response. *this must outlive it.
   Forwarder(Env env, TaskGroup& group);
 
   // For requests that come from now on.
@@ -23,7 +23,7 @@ class Forwarder final : public http::BodyHandler {
   Backends& backends() noexcept { return backends_; }
   AccessLog& log() noexcept { return log_; }
 
-  // Short bodies are held, so that another endpoint can be asked; the others pass as they come.
+  // Short bodies are buffered to allow retries; longer ones are streamed.
   bool reads_body(const http::Request& header) override;
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
@@ -46,7 +46,7 @@ class Forwarder final : public http::BodyHandler {
 
   Env env_;
   TaskGroup& group_;
-  std::size_t copies_ = 0;  // on their way
+  std::size_t copies_ = 0;  // mirrored requests in flight
   http::Client client_;
   http::H2cClient h2c_;
   Backends backends_;

@@ -6,9 +6,9 @@
 
 namespace skiff::ingress {
 
-// A user of its own, no capabilities, no way to get any, and only the system calls that a proxy
-// needs: sockets that connect, memory that is not code, no files. Called with one thread running.
-// Without root the user stays what it is.
+// Switches to a dedicated user (if root), drops all capabilities for good, and limits system calls
+// to outbound sockets and non-executable memory, without file access. The process must be
+// single-threaded.
 Result<void> enter_jail();
 
 }  // namespace skiff::ingress
