@@ -12,7 +12,7 @@ namespace skiff::kubectl {
 
 class ChannelClient {
  public:
-  // `path` with its query. The server's refusal is the error.
+  // `path` includes the query. A rejection by the server is returned as the error.
   static Task<Result<std::unique_ptr<ChannelClient>>> open(Session* session, std::string path,
                                                            std::string protocol);
   ~ChannelClient();
@@ -23,9 +23,9 @@ class ChannelClient {
   };
   // Returns the next data, or nullopt after the server's close frame. Only one task may read.
   Task<Result<std::optional<Piece>>> next();
-  // By any number of tasks.
+  // May be called by any number of tasks.
   Task<Result<void>> write(int channel, std::string bytes);
-  // Nothing more comes on `channel` (v5).
+  // Half-closes `channel` (protocol v5).
   Task<Result<void>> finish(int channel);
   void close();
 
@@ -42,8 +42,8 @@ struct ServerFrame {
   bool last = false;
   std::string bytes;
 };
-// Takes it off the buffer; empty while more has to arrive. bad_request: no frame, or one that is
-// larger than 64 MB.
+// Consumes one frame from the buffer, or returns nullopt if it is incomplete. Fails with
+// bad_request if it is malformed or exceeds 64 MB.
 Result<std::optional<ServerFrame>> take_frame(std::string& buffer);
 // A client's frame: final, and masked with `mask`.
 std::string make_frame(int opcode, std::string_view bytes, std::uint32_t mask);

@@ -21,12 +21,12 @@ std::vector<Difference> differences(const api::Value&& before, const api::Value&
 std::vector<Difference> differences(const api::Value& before, const api::Value&& after) = delete;
 std::vector<Difference> differences(const api::Value&& before, const api::Value&& after) = delete;
 
-// "  spec.replicas: 1 -> 3" with a real arrow; one line a difference. Long values are shortened,
-// and whatever lies under data or stringData is told by its length alone when `secret`.
+// Prints one line per difference, like "  spec.replicas: 1 -> 3" with a Unicode arrow. Long values
+// are truncated. With `secret`, only the lengths of data and stringData values are shown.
 std::string diff_text(const std::vector<Difference>& differences, bool secret);
 
-// `document` without what writes leave behind by themselves: managedFields, resourceVersion,
-// generation, selfLink, and status.
+// `document` without server-managed fields: managedFields, resourceVersion, generation, selfLink,
+// and status.
 api::Value without_noise(api::Value document);
 
 }  // namespace skiff::kubectl

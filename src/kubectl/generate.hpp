@@ -8,8 +8,8 @@
 
 namespace skiff::kubectl {
 
-// `words` is what follows `create`: a type and, mostly, a name. Empty fields are there where
-// upstream's types print them. bad_request in kubectl's words. Reads the files that flags name.
+// `words` are the arguments of `create`: a type and usually a name. Includes the empty fields that
+// upstream prints. Reads files named by flags. Fails with bad_request in kubectl's wording.
 Result<api::Value> generate(const std::vector<std::string>& words, const Request& request);
 
 // A container name for an image: "registry/web.site:1" is "web-site".

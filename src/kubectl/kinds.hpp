@@ -5,7 +5,7 @@
 
 namespace skiff::kubectl {
 
-// What one word names: "pods", "deploy/web". As find_names() does.
+// Like find_names(), for one argument such as "pods" or "deploy/web".
 Task<Result<std::vector<Named>>> find_name(Session* session, std::string word);
 
 }  // namespace skiff::kubectl

@@ -15,28 +15,28 @@ struct RestoreStep {
   const api::Resource* resource = nullptr;
   std::string name;
   std::string ns;
-  api::Value document;  // what is written; of remove: what is there now
-  api::Value before;    // update: what is there now
-  // remove: only the very object that was looked at
+  api::Value document;  // the object to write; for remove, the live object
+  api::Value before;    // for update, the live object
+  // For remove: the UID precondition.
   std::string uid;
   std::string revision;
 };
 
-// Writing `was` over what is there `now`: identity, status and what may not change stay as they
-// are now, so that the write is refused if anybody else was faster.
+// Returns `was` as an update of `now`. It keeps the current identity, status and immutable fields,
+// so that a concurrent write causes a conflict.
 api::Value restored(const api::Resource& resource, const api::Value& was, const api::Value& now);
 
-// `was`, to be created anew: without identity, status and what the cluster chose for it.
+// Returns `was` for recreation, without identity, status and server-assigned fields.
 api::Value recreated(const api::Resource& resource, const api::Value& was);
 
 // Whether writing `was` over `now` would change anything but noise.
 bool same_but_noise(const api::Resource& resource, const api::Value& was, const api::Value& now);
 
-// Whether a controller looks after the object: it follows its owner, and is left to him.
+// Returns true if a controller manages the object. Such objects are left to follow their owner.
 bool is_controlled(const api::Resource& resource, const api::Value& object);
 
-// Everything that turns `now` into `was` (objects of one namespace and any kinds): creates first,
-// what others stand on before them, then updates, then removals. Controlled objects are left out.
+// Plans the writes that turn `now` into `was` (any kinds in one namespace): creates in dependency
+// order, then updates, then deletes. Controlled objects are skipped.
 struct Dated {
   const api::Resource* resource = nullptr;
   api::Value object;

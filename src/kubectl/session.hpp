@@ -14,7 +14,7 @@
 
 namespace skiff::kubectl {
 
-// Values of the flags that only some verbs have, by the flags' names (flags_of_verbs.cpp).
+// Values of the verb-specific flags, by name (verbs.cpp).
 class Options {
  public:
   std::string* add_text(std::string name, std::string value) {
@@ -40,7 +40,7 @@ class Options {
 
 struct Request {
   std::string verb;
-  std::vector<std::string> words;         // what follows the verb and is no flag
+  std::vector<std::string> words;         // positional arguments
   std::vector<std::string> after_dashes;  // what follows "--"
   bool dashes = false;
   Options options;
@@ -77,7 +77,7 @@ struct Request {
   bool show_all = false;
 };
 
-// One thing the user named.
+// A resource or object named on the command line.
 struct Named {
   const api::Resource* resource = nullptr;
   std::string name;  // "" for all of them
@@ -93,7 +93,7 @@ class Session {
   std::string ns;
 
   client::Ref ref_of(const api::Resource& resource, std::string name = "") const;
-  // GET with an Accept header; any status is an answer.
+  // GETs with an Accept header. An HTTP error status is returned as a response.
   Task<Result<http::ClientResponse>> get(std::string path, std::string accept);
 };
 
@@ -117,7 +117,7 @@ const api::Resource* resource_of(const api::Value& object);
 client::Ref ref_for(const Session& session, const api::Resource& resource,
                     const api::Value& object);
 
-// Kinds that the server told about (learn_kinds); they live for the whole program.
+// Kinds found by discovery (learn_kinds), with static lifetime.
 const std::deque<api::Resource>& learned_kinds();
 // Asks the server for all kinds it has, once.
 Task<Result<void>> learn_kinds(Session* session);
@@ -130,10 +130,10 @@ struct Target {
 };
 // The objects that `words`, files, --all and the selectors name, as they are now.
 Task<Result<std::vector<Target>>> find_targets(Session* session, std::vector<std::string> words);
-// Patches as --dry-run says, and tells what came of it: "pod/x labeled", or the object with -o.
+// Patches, honoring --dry-run, and prints the result: "pod/x labeled", or the object with -o.
 Task<Result<void>> patch_and_tell(Session* session, Target target, api::PatchType type,
                                   api::Value patch, std::string done);
-// Creates as --dry-run says, and tells.
+// Creates, honoring --dry-run, and prints the result.
 Task<Result<void>> create_and_tell(Session* session, api::Value object, std::string done);
 // What became of one document that was applied: created, configured, unchanged.
 struct Applied {

@@ -30,7 +30,7 @@ class Input {
 // Where the command's standard output goes; ours, when `text` is empty.
 struct Output {
   std::function<Result<void>(std::string_view)> text;
-  bool quiet = false;  // nothing is said about how it ended
+  bool quiet = false;  // do not print the exit status
 };
 
 // Runs a command in a pod's container; its exit code. `input` may be null.
@@ -40,7 +40,7 @@ Task<Result<int>> run_in_pod(Session* session, std::string pod, std::vector<std:
 // The pod that "web-1", "pod/web-1" or "deployment/web" means; of several the first that is ready.
 Task<Result<std::string>> find_pod(Session* session, std::string word);
 
-// Of several containers the one that is meant when none is named, into request.container.
+// Sets request.container to the default container if none was named.
 Task<Result<void>> choose_container(Session* session, std::string pod);
 
 }  // namespace skiff::kubectl

@@ -12,7 +12,7 @@ namespace skiff::kubectl {
 
 struct TarEntry {
   std::string name;
-  char type = '0';  // '0' file, '5' directory; others are told and have no use here
+  char type = '0';  // '0' file, '5' directory; other types are reported but unused
   std::uint32_t mode = 0644;
   std::uint64_t size = 0;
   std::string link;

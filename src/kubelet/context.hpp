@@ -18,7 +18,7 @@
 
 namespace skiff::kubelet {
 
-// The Node's conditions of shortage that hold now: MemoryPressure, DiskPressure, PIDPressure.
+// The Node's current pressure conditions: MemoryPressure, DiskPressure, PIDPressure.
 using PressureSet = std::set<std::string>;
 
 struct Context {

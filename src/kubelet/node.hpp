@@ -11,7 +11,7 @@
 
 namespace skiff::kubelet {
 
-// What the machine has, read once.
+// Machine information, read once.
 struct Machine {
   std::int64_t cpus = 0;
   std::int64_t memory_bytes = 0;
@@ -30,8 +30,8 @@ class NodeReporter {
   NodeReporter(Env env, client::Client& client, runtime::Runtime& runtime,
                runtime::ImageStore& images, const Options& options);
 
-  // Makes the Node or brings an existing one up to date. Tried again until it succeeds. While the
-  // network is not ready, nothing is said of conditions: report() comes next.
+  // Creates or updates the Node, retrying until it succeeds. Omits conditions while the network is
+  // not ready; call report() next.
   Task<void> register_node();
   // Writes the status if it changed. Tried again until it succeeds.
   Task<void> report();
@@ -43,7 +43,7 @@ class NodeReporter {
   void set_network_ready(bool ready, std::string message);
   // Read at each report; outlives this.
   void set_pressures(const std::set<std::string>* pressures) { pressures_ = pressures; }
-  // What others know of the node, asked at each report.
+  // Status from other components, fetched for each report.
   struct Extras {
     std::map<std::string, Devices::Count> devices;  // by resource
     std::vector<std::string> volumes_in_use;

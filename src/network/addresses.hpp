@@ -13,8 +13,8 @@
 
 namespace skiff::network {
 
-// Hands out addresses round robin, so that one just given back is the last to be used again: late
-// packets and stale caches of its former owner have time to die.
+// Allocates addresses round-robin, so that a released one is reused last, after late packets and
+// stale caches have expired.
 class AddressPool {
  public:
   // IPv4 from /8 to /30, IPv6 up to /126. The network, its first host (the gateway) and IPv4's
@@ -40,11 +40,11 @@ class AddressPool {
 
 // The host's end of a pod's veth pair: "skf" and twelve hex digits made from the pod's id.
 std::string host_interface(std::string_view pod_id);
-// A locally administered MAC that follows from the address: when an address is used again, caches
-// that still know it stay right.
+// Derives a locally administered MAC from the address, so that neighbor caches stay valid when the
+// address is reused.
 netlink::MacAddress mac_of(const netlink::IpAddress& address);
 
-// What the host's end carries as its alias, and back. Empty when it is not ours.
+// The data encoded in the alias of a host-side veth. Parsing yields nothing for foreign links.
 struct Owner {
   std::vector<netlink::IpAddress> addresses;  // at least one, at most one of each family
   std::string pod_id;

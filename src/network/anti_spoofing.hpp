@@ -9,7 +9,7 @@
 
 namespace skiff::network {
 
-// The host's end of a pod's pair, and what may come in there.
+// A pod's host-side veth and its allowed source addresses.
 struct Port {
   int link = 0;
   std::vector<netlink::IpAddress> addresses;

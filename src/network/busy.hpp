@@ -10,7 +10,7 @@
 
 namespace skiff::network {
 
-// Two operations on one pod at once would fight over one link.
+// Concurrent operations on one pod would race on its link.
 class Busy {
  public:
   Busy(std::set<std::string>& set, const std::string& id)

@@ -22,7 +22,8 @@ struct Bridge {
   bool guarded = false;     // see guard.hpp
 };
 
-// Makes or completes what all pods share. Deletes half-made pairs of ours (no alias).
+// Creates or completes the shared network state. Deletes skiff's incomplete veth pairs (without
+// alias).
 Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs);
 
 struct Plug {
@@ -41,11 +42,11 @@ struct Plug {
 Result<void> plug(const Plug& plug);
 // Whether the namespace holds the address on eth0 and the host's end is there.
 bool plugged(const Plug& plug);
-// Whether packets pass the host's end of a pair. A bridge port forwards nothing until the kernel
-// has noticed that its link is there, which it does in its own time.
+// Returns true once the host-side veth forwards packets. The kernel enables a bridge port
+// asynchronously.
 bool passes(const std::string& host_interface);
-// Whether the pod's IPv6 address and its gateway's are in use. The kernel takes a moment for that,
-// and neither would find the other before: who asks too early waits for a second.
+// Returns true once the IPv6 addresses of the pod and its gateway are usable. Neighbor discovery
+// before then fails and costs a one-second delay.
 bool settled(const Plug& plug);
 Result<void> unplug(const Plug& plug);
 

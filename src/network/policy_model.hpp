@@ -36,7 +36,7 @@ struct PolicyPods {
   std::string to_string() const;  // equal text, equal pods
 };
 
-// One rule: whom it lets in (or where it lets out to), and by which ports.
+// One ingress or egress rule: its peers and ports.
 struct PolicyRule {
   bool anyone = false;  // then `pods` and `blocks` are empty
   std::vector<PolicyPods> pods;
@@ -47,12 +47,12 @@ struct PolicyRule {
 struct Policy {
   std::string ns;
   api::LabelSelector pods;
-  // Whether pods are closed but for what the rules open.
+  // Whether the selected pods are isolated in each direction.
   bool ingress = false, egress = false;
   std::vector<PolicyRule> in, out;
 };
 
-// What cannot be understood opens nothing.
+// Invalid parts allow no traffic.
 Policy parse_policy(const api::Value& document);
 
 // A port that a pod's containers name.
@@ -68,9 +68,8 @@ struct PolicyPod {
   std::vector<NamedPort> ports;
 };
 
-// The pod with its address of a family. Empty for pods that no policy concerns: in the host's
-// network, ended, without such an address yet. `given`: its addresses when its status does not say
-// them yet.
+// Returns the pod with its address of one family, or nullopt if it uses the host network, has
+// terminated or has no such address. `given` supplies addresses not yet in its status.
 std::optional<PolicyPod> policy_pod(const api::Value& pod, bool v6,
                                     const std::vector<IpAddress>& given = {});
 

@@ -20,10 +20,10 @@
 
 namespace skiff::network {
 
-// Replaces the table of a family, as it stands without policies.
+// Replaces a family's table with one that has no policies.
 void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip);
 
-// Of one family: pods are those with their address of it, blocks of the other open nothing.
+// Covers one IP family. Pod addresses and IP blocks of the other family are ignored.
 class PolicyTable {
  public:
   explicit PolicyTable(bool v6 = false) : ip_(nft::ip_header(v6)) {}

@@ -22,8 +22,8 @@ struct Peer {
   std::optional<netlink::WireGuard::Key> key;  // its public one
 };
 
-// The other nodes' ranges that can be routed to as far as their Nodes say, by name. Left out are
-// ranges that overlap this node's, one of a node before, or reach beyond the cluster's.
+// Returns the other nodes' routable pod CIDRs, by name. Omits CIDRs that overlap this node's or an
+// earlier node's, or that exceed the cluster CIDR.
 std::vector<Peer> peers_of(std::span<const api::ObjectPtr> nodes, const RouteOptions& options);
 
 // This node's own ranges; empty until its Node has one.
@@ -31,7 +31,7 @@ netlink::Ranges own_ranges(std::span<const api::ObjectPtr> nodes, const RouteOpt
 // The address of a node's end of the tunnel, from the first of its ranges.
 netlink::MacAddress tunnel_mac(const netlink::Prefix& range);
 
-// What the kernel has.
+// The kernel's current network state.
 struct Surroundings {
   std::vector<netlink::Link> links;
   std::vector<netlink::LinkAddress> addresses;
@@ -40,7 +40,7 @@ struct Surroundings {
 
 struct RouteWork {
   std::vector<netlink::RouteEntry> remove, add;  // in this order
-  std::vector<std::string> far;  // nodes that there is no way to: on no link, and no tunnel
+  std::vector<std::string> far;  // unreachable nodes: not on-link, and no tunnel
   std::vector<netlink::Prefix> tunnelled;  // ranges behind the tunnel
   bool operator==(const RouteWork&) const = default;
 };

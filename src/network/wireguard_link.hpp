@@ -10,11 +10,11 @@ namespace skiff::network {
 class WireGuardLink {
  public:
   static constexpr const char* kName = "skiff-wg";
-  static constexpr std::uint32_t kOverhead = 80;  // bytes around a packet, over IPv6
+  static constexpr std::uint32_t kOverhead = 80;  // encapsulation bytes per packet, over IPv6
 
   // Makes what is missing of the link, its key and its addresses in `own`. Returns its index.
   Result<int> set_up(netlink::Route& route, const netlink::Ranges& own);
-  // Touches only peers that have changed: the kernel may know better by now where one is.
+  // Updates only changed peers, because the kernel may have learned a newer endpoint.
   Result<void> set_peers(int link, WireGuardPeers wanted);
   // In base64; "" before set_up().
   const std::string& public_key() const { return public_key_; }

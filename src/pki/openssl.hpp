@@ -41,9 +41,9 @@ struct Certificate::Impl {
   X509Ptr x509;
 };
 
-// Before any other use of OpenSSL: no configuration file of the machine has a say.
+// Call before any other use of OpenSSL, so that the host's configuration file is ignored.
 void init_openssl();
-// Ends the process where OpenSSL fails although nothing that came from outside is in question.
+// Aborts on an OpenSSL failure that cannot be caused by external input.
 void must(bool ok, const char* what);
 BioPtr memory_bio(std::string_view text);  // to read from
 BioPtr memory_bio();                       // to write to

@@ -23,12 +23,11 @@ using HealthMap = std::map<api::NamespacedName, Health>;  // by Service
 
 class HealthPorts {
  public:
-  // `v6`: clients of both families come.
+  // With `v6`, accepts both IPv4 and IPv6 clients.
   HealthPorts(Env env, bool v6);
   ~HealthPorts();  // after stop()
 
-  // Opens and closes ports until they are those of `wanted`. One that is taken is said in the log
-  // and tried again next time.
+  // Opens and closes ports to match `wanted`. A port in use is logged and retried on the next call.
   Task<void> follow(HealthMap wanted);
   Task<void> stop();
 

@@ -23,7 +23,7 @@ struct HostPort {
 // have their ports themselves.
 std::vector<HostPort> host_ports(const api::Value& pod, bool v6 = false);
 
-// What it wants in the table; `pool` holds its target.
+// Returns its nftables entries; `pool` holds its target.
 Items items_of(const HostPort& port, const Pool& pool, Pickers& pickers);
 
 }  // namespace skiff::proxy

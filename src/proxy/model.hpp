@@ -30,7 +30,7 @@ struct ServicePort {
   IpAddress cluster_ip;
   std::vector<IpAddress> external_ips;
   std::vector<IpAddress> load_balancer_ips;
-  bool limits_sources = false;  // of load-balancer addresses: to those in
+  bool limits_sources = false;  // load balancer addresses are restricted to these source ranges
   std::vector<Prefix> source_ranges;
   bool internal_local = false;
   bool external_local = false;
@@ -65,7 +65,7 @@ struct Endpoint {
 // that name another proxy (label service.kubernetes.io/service-proxy-name).
 std::vector<ServicePort> service_ports(const api::Value& service, bool v6 = false);
 
-// Where a node is.
+// A node's topology.
 struct Place {
   std::string node, zone;
 };

@@ -22,12 +22,13 @@ class Core {
   };
   explicit Core(const Clock& clock);
 
-  // From what is on disk. Once more: forgets everything it knew.
+  // Starts from the persisted state. Calling it again discards all previous state.
   Result<void> start(const Self& self, const HardState& state, const SnapshotMark& snapshot,
                      const EntryWindow& entries, skiff_update& update);
   bool started() const { return engine_ != nullptr; }
 
-  // --- Steps. 0, or why it was not done (engine.h). What `update` asks for is always to be done.
+  // --- Steps. Each returns 0 or an error code (engine.h). `update` must be processed in either
+  // case.
 
   int receive(const skiff_message& message, skiff_update& update) {
     return skiff_engine_receive(engine_.get(), now(), &message, &update);
@@ -60,7 +61,7 @@ class Core {
   bool timeout_due() const { return skiff_engine_next_timeout(engine_.get()) <= now(); }
   TimePoint next_timeout() const;  // a few milliseconds from now at the earliest
 
-  // --- Where it stands.
+  // --- Current state.
 
   int state() const { return skiff_engine_state(engine_.get()); }
   bool leading() const { return started() && state() == SKIFF_LEADER; }
@@ -76,7 +77,7 @@ class Core {
   Index matched(Id server) const { return skiff_engine_matched(engine_.get(), server); }
   int catch_up_state(Id server) const { return skiff_engine_catch_up_state(engine_.get(), server); }
 
-  // --- Servers: those in force, and those known to be committed.
+  // --- Membership: the current and the last committed configuration.
 
   std::size_t size() const { return skiff_engine_n_servers(engine_.get()); }
   std::size_t voters() const;

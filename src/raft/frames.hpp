@@ -10,15 +10,15 @@ enum class FrameType : std::uint8_t {
   core = 1,
   forward = 2,        // request, ops
   verdicts = 3,       // request, verdicts
-  read = 4,           // request: a revision, please
+  read = 4,           // request: asks for a read revision
   revision = 5,       // request, verdict
-  confirm = 6,        // term, round: am I still the leader?
-  confirmed = 7,      // term, round: as far as I know
+  confirm = 6,        // term, round: asks to confirm leadership
+  confirmed = 7,      // term, round: no newer leader is known
   change = 8,         // request, verb, server
   changed = 9,        // request, outcome
-  snapshot = 10,      // a part of one
+  snapshot = 10,      // one snapshot chunk
   snapshot_ack = 11,  // transfer, parts received in order
-  stranger = 12,      // you are none of us (any more)
+  stranger = 12,      // the recipient is not a member
 };
 
 struct FrameHeader {

@@ -10,8 +10,8 @@
 
 namespace skiff::raft {
 
-// One round at a time. Reads that come during one wait for the next, since the answers to this one
-// may be older than they are; they share it.
+// Runs one round at a time. Reads that arrive during a round share the next one, because this
+// round's responses may predate them.
 class LeadershipRounds {
  public:
   explicit LeadershipRounds(Executor executor) : executor_(std::move(executor)) {}
@@ -22,14 +22,15 @@ class LeadershipRounds {
 
   // Done when a round that began after this call has a majority.
   WaiterPtr wait_for_next();
-  // False, and no round: nobody waits for one. `voters`: whose yes is known, this server's own.
+  // Starts a round, or returns false if no read is waiting. `voters` have already confirmed (this
+  // server).
   bool begin(TimePoint now, std::set<Id> voters);
   // A voter says that it knows of no later leader. True when that made the majority.
   bool confirm(std::uint64_t round, Id voter, std::size_t voters);
   // Abandons a round that is still open after `patience`, as when a message was lost. Returns true
   // if it did.
   bool give_up(TimePoint now, Duration patience);
-  // It does not lead any more, or stops.
+  // Fails all waiters on loss of leadership or shutdown.
   void fail_all(const Error& why);
 
  private:

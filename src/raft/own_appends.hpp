@@ -19,7 +19,7 @@ class OwnAppends {
     Index last = 0;
   };
 
-  // Held by who waits: so it is known, whatever happens to that coroutine, that it has gone on.
+  // Held by the waiting coroutine, to signal that it has resumed, however it ends.
   class Ticket {
    public:
     Ticket(OwnAppends& appends, WaiterPtr waiter, Index last)
@@ -49,23 +49,23 @@ class OwnAppends {
 
   // Returns the pending append that contains entry `index`, if a task waits for it.
   std::optional<Span> waiting_for(Index index) const;
-  // It is applied: whoever waits publishes it.
+  // Marks the append as applied. Its waiter publishes it.
   void succeed(Span span);
-  // Who waited was cancelled, and its last entry is applied like another server's.
+  // The waiter was cancelled, so the last entry is applied like another server's.
   void applied_without(Index last);
-  // Those that are not whole before `from`.
+  // Fails the appends that do not end before `from`.
   void fail(Index from, const Error& why);
 
-  // Some were told that they failed and have not gone on: what they wrote may still be made.
+  // Returns true if failed waiters have not yet resumed. Their entries may still commit.
   bool failing() const { return failing_ != 0; }
-  // Until everybody who was told of an end has gone on.
+  // Waits until all notified waiters have resumed.
   Task<void> all_gone_on();
 
  private:
   struct Append {
     Index first = 0;
     std::size_t bytes = 0;
-    bool abandoned = false;  // who waited was cancelled
+    bool abandoned = false;  // the waiter was cancelled
     WaiterPtr waiter;
   };
   using Appends = std::map<Index, Append>;  // by last index
@@ -76,8 +76,8 @@ class OwnAppends {
   std::function<void()> changed_;
   Appends appends_;
   std::size_t bytes_ = 0;
-  std::size_t succeeding_ = 0;  // told of their success, not yet running
-  std::size_t failing_ = 0;     // told of their failure, not yet running
+  std::size_t succeeding_ = 0;  // succeeded, not yet resumed
+  std::size_t failing_ = 0;     // failed, not yet resumed
   store::Revision submitted_ = 0;
   Signal resumed_signal_;
 };

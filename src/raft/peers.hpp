@@ -12,9 +12,9 @@ namespace skiff::raft {
 struct Peer {
   std::optional<TimePoint> contact;  // when it was last heard
   int snapshots = 0;                 // sent since it last had everything
-  int lost = 0;  // results in a row that it cannot give with all it acknowledged
+  int lost = 0;  // consecutive responses that contradict what it acknowledged
   std::string trouble;
-  std::optional<TimePoint> told_stranger;  // that it is none of the servers
+  std::optional<TimePoint> told_stranger;  // when it was told that it is not a member
 };
 
 class Peers {
@@ -32,10 +32,10 @@ class Peers {
     const Peer* peer = find(id);
     return peer != nullptr && peer->contact && now - *peer->contact < d;
   }
-  // This server leads from now on: what was known of them is of an earlier time.
+  // Discards stale peer state on becoming leader.
   void begin_leadership() { peers_.clear(); }
 
-  // Where a server that is in no list known here says that it is: it may be about to join.
+  // Returns the self-reported address of a non-member, which may be about to join.
   std::optional<Server> unlisted(Id id) const {
     const auto it = addresses_.find(id);
     if (it == addresses_.end()) return std::nullopt;
@@ -48,8 +48,8 @@ class Peers {
     for (const Server& server : servers) addresses_.erase(server.id);
   }
 
-  // A server that had to be sent a snapshot again and again needs more entries kept: how often the
-  // one that needed it most did, less the first. `behind` says who still lacks something.
+  // Returns the highest number of repeated snapshots (beyond the first) among the followers for
+  // which `behind` is true. Such followers need more entries retained.
   template <class F>
   int repeated_snapshots(F behind) {
     int most = 0;
@@ -61,7 +61,8 @@ class Peers {
   }
 
  private:
-  static constexpr std::size_t kMostAddresses = 64;  // anybody may say where it lives
+  // Bounded, since any sender can report an address.
+  static constexpr std::size_t kMostAddresses = 64;
 
   std::map<Id, Peer> peers_;
   std::map<Id, std::string> addresses_;

@@ -123,7 +123,7 @@ class RaftLogImpl final : public RaftLog {
   void receive_answer(std::string_view payload);
   void receive_confirm(const FrameHeader& header, std::string_view payload);
   void receive_confirmed(const FrameHeader& header, std::string_view payload);
-  // It leads, and soon knows everything decided before.
+  // Returns true if this server is leader but has not yet applied all earlier entries.
   bool warming() const { return leading() && !closing_ && applied_ < term_first_; }
   Task<bool> ready();
   void answer(FrameType type, Id to, std::uint64_t request, const Verdicts& verdicts);
@@ -171,12 +171,12 @@ class RaftLogImpl final : public RaftLog {
   InnerLog inner_;
   Requests requests_;
   SeenRequests seen_;
-  std::size_t answering_ = 0;  // questions of others
+  std::size_t answering_ = 0;  // peer requests being handled
   LeadershipRounds rounds_;
   Transfers transfers_;
   Peers peers_;
 
-  // Applying, and forgetting what was applied.
+  // Applying and compaction.
   Index applied_ = 0;
   store::Revision applied_revision_ = 0;
   bool flushing_ = false;
@@ -185,10 +185,10 @@ class RaftLogImpl final : public RaftLog {
 
   // Leadership.
   bool was_leading_ = false;
-  Index term_first_ = 0;  // applied this: everything decided before is known here
+  Index term_first_ = 0;  // once this is applied, all earlier terms' commits are too
   std::optional<TimePoint> leader_contact_;
   bool removed_ = false;
-  bool changing_ = false;  // the servers
+  bool changing_ = false;  // a membership change is in progress
   struct Told {            // what settle() made known last
     Id leader = 0;
     Term term = 0;
@@ -199,7 +199,7 @@ class RaftLogImpl final : public RaftLog {
   bool started_ = false;
   bool closing_ = false;
   bool closed_ = false;
-  std::string broken_;  // for good: why
+  std::string broken_;  // the permanent failure, if any
   std::optional<TimePoint> armed_;
   TaskGroup tasks_;
 };

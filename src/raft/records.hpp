@@ -11,7 +11,7 @@ namespace skiff::raft {
 
 // Version, checksum, records. Values of keys that `sealer` covers are encrypted.
 std::string encode_records(std::span<const store::Record> records, const store::Sealer* sealer);
-// internal: damaged. The sealer's own error when no key opens a value.
+// Fails with internal if corrupt, or with the `Sealer`'s error if a value cannot be decrypted.
 Result<std::vector<store::Record>> decode_records(std::string_view bytes,
                                                   const store::Sealer* sealer);
 
@@ -27,7 +27,7 @@ bool get_verdicts(WireReader& in, Verdicts& out);
 void put_error(std::string& out, const Error& error);
 Error get_error(WireReader& in);
 
-// In the core's own format, since it reads them too: but strictly.
+// Uses the core's format, since the core reads it too. Decoding here is strict.
 std::string encode_servers(const Servers& servers);
 Result<Servers> decode_servers(std::string_view bytes);
 // Whether `address` can be one: an http or https URL without path, at most 255 bytes.

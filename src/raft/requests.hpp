@@ -10,7 +10,7 @@
 
 namespace skiff::raft {
 
-// What this server asked its leader and has no answer to yet.
+// This server's pending requests to the leader.
 class Requests {
  private:
   struct Request {
@@ -38,12 +38,12 @@ class Requests {
     std::shared_ptr<Request> request_;
   };
 
-  // Numbers go on from `first`, a random one: no server has seen them before a restart.
+  // Request numbers start at the random `first`, so that they do not repeat after a restart.
   Requests(Executor executor, std::uint64_t first) : executor_(std::move(executor)), next_(first) {}
 
   std::size_t size() const { return open_.size(); }
   Question ask();
-  // Whatever nobody waits for, or was answered already, is left alone.
+  // Ignores responses to unknown or completed requests.
   void answer(std::uint64_t number, Result<Verdicts> answer);
   void fail_all(const Error& why);
 
@@ -53,7 +53,7 @@ class Requests {
   std::map<std::uint64_t, std::shared_ptr<Request>> open_;
 };
 
-// Questions of others by sender and number: what arrives twice is done once.
+// Deduplicates peer requests by sender and number.
 class SeenRequests {
  public:
   static constexpr std::size_t kRemembered = 8192;

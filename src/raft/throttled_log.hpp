@@ -14,7 +14,7 @@ class Complaints {
  public:
   explicit Complaints(const Clock& clock) : clock_(clock) {}
 
-  // `about` is a server's address, or what is wrong: complaints about one thing share the bound.
+  // Messages with the same `about` (a server's address or a topic) share a rate limit.
   void operator()(const std::string& about, std::string_view message, const Error& error) {
     if (due(about)) log::warn("raft", message, {{"about", about}, {"error", error}});
   }

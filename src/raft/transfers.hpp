@@ -19,20 +19,20 @@ class OutgoingSnapshot {
   void begin(std::uint64_t transfer, Index index);
   std::uint64_t transfer() const { return transfer_; }
   Index index() const { return index_; }
-  // The core is content with a snapshot at least as new as this.
+  // The minimum snapshot index that the core needs.
   Index wanted() const { return wanted_; }
   void want(Index index) { wanted_ = index; }
 
   void add(std::string payload);
   const std::deque<std::string>& unacknowledged() const { return unacknowledged_; }
   std::uint64_t acknowledged() const { return acknowledged_; }  // parts
-  // How often the server answered, also to say nothing new.
+  // The number of responses, including those without progress.
   std::uint64_t answers() const { return answers_; }
   void acknowledge(std::uint64_t transfer, std::uint64_t parts);
   // Until more than `parts` are acknowledged, or it is stopped.
   Task<Result<void>> wait_beyond(std::uint64_t parts);
 
-  // It is not to go on.
+  // Aborts the transfer.
   void stop() { stopped_ = true; }
   void wake() { changed_.notify_all(); }
   bool stopped() const { return stopped_; }
@@ -49,7 +49,7 @@ class OutgoingSnapshot {
   Signal changed_;
 };
 
-// From the leader, as far as it has come.
+// A partially received snapshot from the leader.
 class IncomingSnapshot {
  public:
   // `first` is part 0, which says what the state is.
@@ -79,8 +79,8 @@ class IncomingSnapshot {
   std::vector<store::Record> records_;
 };
 
-// All of them: one to each server at most, and one from the leader. While that one is put in place,
-// nothing else is applied.
+// All transfers: at most one to each server, and one from the leader. Nothing else is applied while
+// that one is being installed.
 class Transfers {
  public:
   explicit Transfers(Executor executor) : executor_(std::move(executor)) {}
@@ -88,8 +88,8 @@ class Transfers {
   // --- To others.
   using Outgoing = std::shared_ptr<OutgoingSnapshot>;
   Outgoing to(Id server) const;  // null: none
-  // The core wants `server` to have a state as new as `index`. Null: one is on its way, and goes on
-  // until that is in place.
+  // Starts sending `server` a snapshot at or after `index`. Returns null if a transfer is in
+  // progress; it continues until that index is installed.
   Outgoing begin(Id server, Index index);
   void end(Id server, const Outgoing& transfer);
   const std::map<Id, Outgoing>& outgoing() const { return outgoing_; }
@@ -107,7 +107,7 @@ class Transfers {
 
   // From when the core has accepted a snapshot until it is in place.
   bool installing() const { return installing_; }
-  // It is this one, whose sender asks how it gets on.
+  // Returns true if this transfer is the one being installed.
   bool installing(std::uint64_t transfer) const { return installing_ && transfer == last_; }
   void begin_install(std::uint64_t transfer);
   void end_install();

@@ -33,7 +33,7 @@ inline void put_bytes(std::string& out, std::string_view bytes) {
   out.append(bytes);
 }
 
-// After the first thing that is not there, everything reads as nothing and ok() is false.
+// After the first failed read, all reads return empty values and ok() is false.
 class WireReader {
  public:
   explicit WireReader(std::string_view bytes) : rest_(bytes) {}
@@ -70,7 +70,7 @@ class WireReader {
     rest_.remove_prefix(size);
     return v;
   }
-  // How many of something that takes at least one byte each.
+  // Reads a count of elements that take at least one byte each.
   std::size_t count() {
     const std::uint64_t n = number();
     return n <= rest_.size() ? static_cast<std::size_t>(n) : static_cast<std::size_t>(fail());

@@ -19,13 +19,13 @@
 
 namespace skiff::registry {
 
-// One string for everything an author wrote: there are few authors and many writes.
+// Interns author strings, since there are few authors and many writes.
 class Authors {
  public:
   store::Author of(const WriteContext& context);
 
  private:
-  // Clients choose their own names: beyond this many the table starts again.
+  // The table is cleared at this size, because clients control the names.
   static constexpr std::size_t kMost = 1024;
   std::unordered_map<std::string, store::Author> known_;
 };
@@ -39,7 +39,7 @@ struct Core {
   ServiceAllocator services;
   EventExpiry expiry;
   Authors authors;
-  Admission* admission = nullptr;  // null: nobody is asked
+  Admission* admission = nullptr;  // may be null
   QuotaBook quotas;
   EventRate event_rate;
   // The first objects are written in one commit, with the namespaces they live in.
@@ -68,8 +68,8 @@ struct Core {
   bool has(Plugin plugin) const { return options.admission->has(plugin); }
 };
 
-// What a write took or will give back outside the store (addresses, ports): settled once, when it
-// is known whether the write happened.
+// The allocations (addresses, ports) that a write takes or releases outside the store. Settled
+// once, when the write's outcome is known.
 class Reservations {
  public:
   Reservations() = default;
@@ -95,7 +95,7 @@ class Reservations {
   std::vector<std::string> given_back_;
 };
 
-// One write on its way.
+// The context of one write.
 struct Call {
   Core& core;
   const Target& target;

@@ -52,7 +52,7 @@ enum class Step : std::uint16_t {
   session = 33,         // a session of its own
   make_directory = 34,  // path, mode
   tmpfs_root = 35,      // path: an empty, read-only root mounted there
-  // A pod's own users (user_namespaces(7)).
+  // User namespace steps (user_namespaces(7)).
   make_users = 36,  // first host id, count, CLONE_NEW* of what belongs to them and is joined, pin
   use_users = 37,   // pin, first host id: what is made in the file system from here on is theirs
   map_layer = 38,   // source, target: a directory as they see it, mounted there

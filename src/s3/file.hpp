@@ -17,7 +17,7 @@ class File {
   File& operator=(const File&) = delete;
 
   Result<void> open(const std::string& path);  // to read
-  // To write behind its first `from` bytes; mode 0600. With 0 it is made anew.
+  // Opens for writing at offset `from`, with mode 0600. With 0, the file is recreated.
   Result<void> resume(const std::string& path, std::uint64_t from);
   std::uint64_t size() const noexcept { return size_; }  // when it was opened
   // So many bytes, or an error: the file may not change meanwhile.

@@ -7,7 +7,7 @@
 
 namespace skiff::s3 {
 
-// Whether the same request may well succeed in a while.
+// Returns true if the failure is transient.
 bool is_passing(const Result<http::ClientResponse>& answer);
 
 // The error of an answer that is not 2xx, in one line with what to do about it. `what` names the

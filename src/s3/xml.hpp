@@ -10,11 +10,11 @@
 
 namespace skiff::s3 {
 
-// Hears of every element when it ends, those inside another before it: the names that lead to it
-// ("ListBucketResult/Contents/Key"), and the text directly in it.
+// Called at the end of each element, children first, with its path
+// ("ListBucketResult/Contents/Key") and its direct text.
 using XmlVisitor = std::function<void(std::string_view path, const std::string& text)>;
 
-// invalid when it is none, or cut short; `each` may have heard of some elements then.
+// Fails with invalid if malformed or truncated, possibly after some calls to `each`.
 Result<void> read_xml(std::string_view text, const XmlVisitor& each);
 
 // `text` with what has a meaning in XML written as entities.

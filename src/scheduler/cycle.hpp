@@ -18,8 +18,8 @@ struct Search {
   Changes helped_by = 0;
 };
 
-// Refers to the framework, the pod and the snapshot. It is of no use once the snapshot has changed
-// in a way that it was not told of.
+// Refers to the framework, the pod and the snapshot. Invalid after a snapshot change that was not
+// reported to it.
 class Cycle {
  public:
   Cycle(const Framework& framework, const PodInfo& pod, const Snapshot& snapshot);
@@ -30,18 +30,17 @@ class Cycle {
 
   // As Framework::place.
   Placement place(std::uint64_t tie_breaker);
-  // Its parts, for whoever asks others in between.
+  // The phases of place(), for calling extenders in between.
   Search search(std::uint64_t tie_breaker);
   std::vector<std::int64_t> totals(const std::vector<NodeInfo*>& nodes);
 
-  // Pods may be taken off nodes and put there to see what would be; whoever does it undoes it
-  // before anything but filter() is asked.
+  // Hypothetically adds or removes pods. Undo this before calling anything but filter().
   void add(NodeInfo& node, const PodInfoPtr& other);
   void remove(NodeInfo& node, const PodInfo& other);
   // Reruns every filter. Nominated pods of equal or higher priority count as present.
   Verdict filter(NodeInfo& node);
-  // Where to keep who would have to leave `node`, until it changes. Null when more than that node
-  // and the template decide it.
+  // Returns the cache slot for the victims on `node`, valid until the node changes. Null if they
+  // depend on more than the node and the template.
   std::shared_ptr<const Eviction>* eviction(const NodeInfo& node);
 
   // Goes on with another pod of the same template.
@@ -70,12 +69,12 @@ class Cycle {
   const Framework& framework_;
   const Snapshot& snapshot_;
   const PodInfo* pod_;
-  const NodeInfo* promised_ = nullptr;  // to this very pod
+  const NodeInfo* promised_ = nullptr;  // the node nominated for this pod
   CycleState state_;
   Filters all_;
-  Filters kept_;                   // whose answers are in answers_
-  Filters asked_;                  // the others that have anything to say
-  std::vector<Refusal> refusals_;  // each that was heard, once
+  Filters kept_;                   // filters whose results are cached in answers_
+  Filters asked_;                  // the other filters that are not skipped
+  std::vector<Refusal> refusals_;  // distinct rejections
 
   // By NodeInfo::position; empty until a second pod comes.
   std::vector<Answer> answers_;
@@ -84,7 +83,7 @@ class Cycle {
   std::vector<std::shared_ptr<const Eviction>> evictions_;
 };
 
-// The cycles of the templates that were placed last, kept up with the snapshot.
+// A cache of the cycles for recently scheduled templates, kept in sync with the snapshot.
 class Templates final : public Snapshot::Observer {
  public:
   Templates(const Framework& framework, Snapshot& snapshot);

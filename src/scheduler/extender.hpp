@@ -13,7 +13,7 @@
 
 namespace skiff::scheduler {
 
-// A node as extenders are told of it.
+// A node as sent to extenders.
 struct Candidate {
   std::string name;
   api::ObjectPtr node;
@@ -35,8 +35,8 @@ class Extender {
   // Returns scores by node, on the same scale as plugin scores; empty if the extender fails.
   Task<std::map<std::string, std::int64_t>> prioritize(PodInfoPtr pod,
                                                        std::vector<Candidate> nodes);
-  // Those of the ways that it agrees to, each with the victims that it wants there. All of them
-  // when it has no preemptVerb, or does not answer and may be ignored.
+  // Returns the preemption candidates that the extender accepts, with its victims. Returns all if
+  // it has no preemptVerb, or is unreachable and ignorable.
   Task<Result<VictimsByNode>> preempt(PodInfoPtr pod, VictimsByNode ways, const Snapshot* snapshot);
   // Whether it has bound the pod: those without a bindVerb never do.
   Task<Result<bool>> bind(PodInfoPtr pod, std::string node);

@@ -22,7 +22,7 @@ struct Placement {
   std::string message;       // then why, as upstream words it
   // Nodes where it might fit if some of their pods went away.
   std::vector<NodeInfo*> crowded;
-  // What may let it fit: one of these has to happen first.
+  // The cluster events that may make it schedulable.
   Changes helped_by = change::any;
   // Set if extenders were called. Preemption is then limited to these candidates.
   std::optional<VictimsByNode> agreed = {};
@@ -36,7 +36,8 @@ class Cycle;  // cycle.hpp
 
 class Framework {
  public:
-  // The default profile without a say of volumes, unless `storage` knows them; it outlives this.
+  // Creates the default profile. Volume plugins are included only with `storage`, which must
+  // outlive this object.
   explicit Framework(const Storage* storage = nullptr);
   // Fails with bad_request if the profile misconfigures a plugin or names one that is neither built
   // in nor in `more`.
@@ -50,13 +51,13 @@ class Framework {
   // Returns each plugin's result for every node.
   std::vector<NodeReport> explain(const PodInfo& pod, const Snapshot& snapshot) const;
 
-  // Why the pod must not be looked at yet; "" when it may.
+  // Returns why the pod is gated, or "".
   std::string holds(const PodInfo& pod) const;
   const QueueSortPlugin* order() const noexcept { return order_; }  // null: PrioritySort
   // That of the first PostFilterPlugin that has one.
   std::optional<std::string> remedy(const PodInfo& pod, const Snapshot& snapshot) const;
   bool preempts() const noexcept { return preempts_; }
-  // Those that care for the pod.
+  // Returns the bind plugins that apply to the pod.
   std::vector<BindPlugin*> binders(const PodInfo& pod) const;
 
  private:

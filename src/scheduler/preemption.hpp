@@ -22,8 +22,8 @@ struct Budget {
 using Budgets = std::map<api::NamespacedName, Budget>;
 
 struct Preemption {
-  NodeInfo* node = nullptr;  // null: no pod's leaving would help
-  // Who is to go, the most important first. None when those that leave already are enough.
+  NodeInfo* node = nullptr;  // null if preemption would not help
+  // The victims, highest priority first. Empty if already terminating pods free enough.
   std::vector<PodInfoPtr> victims;
   std::string message;  // why there is no node
 };
@@ -34,8 +34,8 @@ struct Preemption {
 Preemption make_room(Cycle& cycle, const std::vector<NodeInfo*>& crowded, const Budgets& budgets,
                      std::uint64_t tie_breaker);
 
-// The two halves of make_room(), for when extenders have a say in between. Nodes and pods that have
-// gone meanwhile are left out.
+// The two phases of make_room(), for calling extenders in between. Nodes and pods deleted meanwhile
+// are skipped.
 VictimsByNode ways_to_make_room(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
                                 const Budgets& budgets, std::uint64_t tie_breaker);
 Preemption cheapest(const VictimsByNode& ways, const Snapshot& snapshot, const Budgets& budgets);

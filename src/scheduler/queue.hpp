@@ -32,13 +32,13 @@ class Queue {
   // Up to `limit` active pods in order; they are in flight until done(), failed() or remove().
   std::vector<PodInfoPtr> pop(std::size_t limit);
   void done(const std::string& uid);
-  // Did not fit, or could not be bound. Waits for its back-off and for one of the changes in
-  // `helped_by`; such a change while it was in flight counts. `retry`: the fault was passing, so
-  // the back-off alone is enough.
+  // Requeues a pod that did not fit or could not be bound. It waits for its backoff and an event in
+  // `helped_by`, which may have occurred while it was in flight. With `retry` (a transient error),
+  // the backoff is enough.
   void failed(const std::string& uid, bool retry, Changes helped_by = change::any);
 
-  // The cluster changed: costs what the pods cost that it may help. With `may_fit` only those that
-  // it picks.
+  // Requeues the pods that this cluster event may help, filtered by `may_fit` if set. The cost is
+  // proportional to their number.
   void wake(Changes what, const std::function<bool(const PodInfo&)>& may_fit = {});
   void wake_all() { wake(change::any); }
   // One pod, whatever it waits for.

@@ -13,7 +13,7 @@
 
 namespace skiff::scheduler {
 
-// One profile at work.
+// An instantiated profile.
 struct Lane {
   std::string name;  // of the scheduler that its pods ask for
   Framework framework;
@@ -33,7 +33,7 @@ class Scheduler::Impl {
   struct Attempt {
     enum class What : std::uint8_t { binding, refusal, preemption, note };
     What what = What::note;
-    PodInfoPtr pod;    // preemption: the one that has to go
+    PodInfoPtr pod;    // for preemption, the victim
     std::string node;  // binding
     Changes helped_by = change::any;
   };

@@ -18,7 +18,7 @@ bool said_unschedulable(const PodInfo& pod, const std::string& message,
 // Clears the pod's nominated node.
 client::Write no_nomination(const PodInfo& pod);
 
-// A pod that has to go for a more important one: first the reason, then the deletion.
+// The writes that preempt a victim: first the condition, then the deletion.
 client::Write disruption_target(const PodInfo& pod, const std::string& scheduler, WallTime now);
 client::Write removal(const PodInfo& pod);
 bool was_preempted(const PodInfo& pod);

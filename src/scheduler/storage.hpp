@@ -17,8 +17,8 @@ namespace skiff::scheduler {
 struct StorageDemand {
   std::string missing;                    // why it can run nowhere yet; "" otherwise
   std::vector<api::ObjectPtr> volumes;    // bound to its claims
-  std::vector<api::ObjectPtr> undecided;  // claims that have to be told a node
-  std::vector<std::string> selected;      // nodes that were told to claims
+  std::vector<api::ObjectPtr> undecided;  // PVCs that need a selected node
+  std::vector<std::string> selected;      // nodes already selected for its PVCs
   bool settled() const { return undecided.empty() && selected.empty(); }
 };
 
@@ -36,8 +36,7 @@ class Storage {
           std::function<void(const std::string& ns, const std::string& claim)> changed);
 
   StorageDemand demand_of(const PodInfo& pod) const;
-  // Why neither a volume that was made by hand nor a provisioner can serve the claim on this node;
-  // "" when one can.
+  // Returns why neither a static PV nor a provisioner can satisfy the PVC on this node, or "".
   std::string_view obstacle(const api::Object& claim, const NodeInfo& node) const;
   // A claim of the access mode ReadWriteOncePod.
   bool is_for_one_pod(const std::string& ns, const std::string& claim) const;
@@ -59,7 +58,7 @@ class Storage {
   client::Informer& capacities_;
 };
 
-// The claim with its node: what makes its volume come to be.
+// Sets the PVC's selected node, which triggers provisioning.
 client::Write tell_node(const api::Object& claim, const std::string& node);
 
 // Whether the volume can be used on the node.

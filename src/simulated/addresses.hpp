@@ -11,7 +11,7 @@ namespace skiff::simulated {
 
 class Addresses {
  public:
-  // One that nobody has. There are 2^28, more than there is memory for pods.
+  // Returns a free address. There are 2^28, more than the pods that fit in memory.
   std::string take();
   // Notes that one is in use, or free again; others than ours are left alone.
   void set(std::string_view address, bool used);

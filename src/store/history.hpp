@@ -37,7 +37,7 @@ struct Change {
 class History {
  public:
   void push(Change change);
-  // A change older than all: what the log remembers, read back.
+  // Prepends an older change that was read back from the log.
   void push_front(Change change);
   // The oldest change, which must exist.
   const Change& front() const { return changes_.front(); }

@@ -17,7 +17,7 @@
 
 namespace skiff::store {
 
-// What /metrics tells of the store.
+// The store's metrics.
 struct StoreMetrics {
   explicit StoreMetrics(metrics::Registry& registry);
   metrics::Counter& commits;
@@ -110,12 +110,12 @@ class MvccStore final : public Store {
   Task<void> write_batches();
   void publish(const std::vector<Record>& records);
   void apply(const Record& record);
-  void place(Record record);  // a newest version, without a past
+  void place(Record record);  // inserts a current version without history
   void fail(Batch& batch, const Error& error);
   void finish(Batch& batch, std::optional<Error> error);
   void show_metrics();
 
-  // Several servers.
+  // Shared log support.
   void deliver(Records records);
   void release_held();
   void replace(Recovered at, std::vector<Record> state);
@@ -128,7 +128,7 @@ class MvccStore final : public Store {
   Task<Result<ItemPtr>> find_version(std::string key, Revision revision);
   void wake_readers();
 
-  // The past.
+  // History.
   std::size_t window_bound() const;
   void note_time();
   void trim_when_due();
@@ -140,7 +140,7 @@ class MvccStore final : public Store {
   Task<bool> load_back_to(Revision target);
   Task<bool> read_past(Revision target, Revision from, std::vector<Record>* out);
   Task<bool> link_past(std::vector<Record> records, std::vector<Change>* out);
-  // Notes what the first of each key's records replaced; `seen` are the keys that are no news.
+  // Records what each key's first record replaced. Keys in `seen` are skipped.
   using Replaced = std::unordered_map<std::string_view, ItemPtr>;
   Task<Result<void>> find_replaced(std::span<const Record> records,
                                    std::unordered_set<std::string_view>* seen, Replaced* out);
@@ -167,18 +167,18 @@ class MvccStore final : public Store {
   std::uint64_t shown_events_ = 0;
   std::uint64_t shown_expired_ = 0;
 
-  // Newest accepted version of keys with Ops on their way; the key's bytes are the item's.
+  // The newest accepted version of each key with Ops in flight. The keys point into the items.
   std::unordered_map<std::string_view, Slot> pending_;
   std::shared_ptr<Batch> gathering_;
-  std::shared_ptr<Batch> in_flight_;  // done already: given up, though the log has yet to answer
+  std::shared_ptr<Batch> in_flight_;  // if already done, it was abandoned before the log responded
   std::size_t waiting_bytes_ = 0;
   bool writing_ = false;
   bool trimming_ = false;
   bool opened_ = false;
   bool closed_ = false;
 
-  std::deque<Records> held_;  // delivered while the fate of an older append is open
-  std::map<Revision, std::shared_ptr<Signal>> until_;  // who waits for a revision to show
+  std::deque<Records> held_;  // delivered while an older append's outcome is unknown
+  std::map<Revision, std::shared_ptr<Signal>> until_;  // waiters by revision
   Signal decider_signal_;
   Signal settled_signal_;
   int generation_ = 0;  // counts replaced states

@@ -14,7 +14,7 @@ std::uint64_t old_checksum(const Item& item, Revision previous, unsigned flags);
 // For formats 2 and 3. `value` is as stored (possibly encrypted); `time` is in microseconds.
 std::uint64_t old_checksum(const Item& item, std::string_view value, Revision previous,
                            unsigned flags, std::int64_t time, std::string_view author);
-// Of bytes; `seed` says what place they have.
+// A checksum of bytes, with their position as `seed`.
 std::uint64_t old_checksum(std::string_view bytes, std::uint64_t seed);
 
 }  // namespace skiff::store

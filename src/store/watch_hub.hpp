@@ -88,13 +88,13 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void past_loaded(Revision start);
 
   void publish(const Change& change);
-  // After the last change of a batch: everything up to `now` was published. Wakes who has news.
+  // Call after publishing a batch up to `now`. Wakes the watches that have events.
   void settle(Revision now);
   // The history is about to forget `change`: lagging watches get it first.
   void before_drop(const Change& change);
-  // Ends every watch with `error`: what they read is no longer what happened.
+  // Ends every watch with `error`, because the history that they read was replaced.
   void end_all(const Error& error);
-  // The same, for good: the history may go.
+  // The same, permanently. The history may then be destroyed.
   void close(const Error& error);
 
   std::size_t size() const noexcept { return watchers_; }

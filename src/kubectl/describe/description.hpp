@@ -11,8 +11,8 @@
 
 namespace skiff::kubectl {
 
-// Lines whose cells end with tabs. A column is as wide as the widest cell of the neighbouring lines
-// that have it, and two spaces: so each section is aligned by itself.
+// Aligns tab-terminated cells. A column's width is that of its widest cell among adjacent lines
+// plus two spaces, so each section is aligned independently.
 std::string align(std::string_view text);
 
 class Description {
@@ -38,7 +38,7 @@ std::vector<std::pair<std::string, const api::Value*>> sorted_members(const api:
 std::string joined_labels(const api::Value& map);
 // A selector with its expressions: "app=web,tier in (a,b)".
 std::string selector_text(const api::Value& selector);
-// "Thu, 24 Dec 2026 20:15:00 +0000", in the time zone of whoever reads it.
+// Formats as "Thu, 24 Dec 2026 20:15:00 +0000", in the local time zone.
 std::string long_time(const api::Value& timestamp);
 std::string text_of(const api::Value& scalar);
 

@@ -24,8 +24,8 @@ struct DeviceEdits {
   void apply(runtime::ContainerConfig& config) const;
 };
 
-// Adds what `documents`, CDI specifications, say of the device; what several devices of one
-// specification share is added once. not_found: none has it.
+// Adds the device's edits from `documents` (CDI specs). Spec-wide edits are added only once. Fails
+// with not_found for an unknown device.
 Result<void> add_cdi_device(const std::vector<api::Value>& documents, const std::string& name,
                             DeviceEdits& edits);
 

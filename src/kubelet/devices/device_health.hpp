@@ -15,12 +15,12 @@ class DeviceHealth {
  public:
   explicit DeviceHealth(Env env) : env_(env), tasks_(env.executor) {}
 
-  // Called with a driver's name when one of its devices fares differently.
+  // Called with a driver's name when the health of one of its devices changes.
   void on_change(std::function<void(const std::string&)> callback) {
     changed_ = std::move(callback);
   }
 
-  // Listens to the driver at this socket until forget(). One that does not tell is asked again.
+  // Watches the driver at this socket until forget(), retrying if it does not report.
   void follow(const std::string& driver, const std::string& socket);
   void forget(const std::string& socket) { followed_.erase(socket); }
   Task<void> stop();
@@ -28,7 +28,7 @@ class DeviceHealth {
   struct Health {
     std::string status = "Unknown";  // Healthy, Unhealthy
     std::string message;
-    TimePoint until{};  // nothing is known any more
+    TimePoint until{};  // expiry time
 
     bool operator==(const Health& other) const {
       return status == other.status && message == other.message;
@@ -43,7 +43,7 @@ class DeviceHealth {
 
   Env env_;
   std::function<void(const std::string&)> changed_;
-  std::map<std::string, std::uint64_t> followed_;               // socket -> the latest turn
+  std::map<std::string, std::uint64_t> followed_;               // socket -> latest watch generation
   std::map<std::string, std::map<std::string, Health>> known_;  // by driver, by device
   std::uint64_t turns_ = 0;
   TaskGroup tasks_;

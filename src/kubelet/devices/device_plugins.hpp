@@ -36,20 +36,20 @@ class Devices {
   };
   std::map<std::string, Count> counts() const;  // by resource, "example.com/gpu"
 
-  // Why the pod cannot have what it asks for.
+  // Returns a rejection if the pod's device requests cannot be met.
   std::optional<Rejection> refuse(const Value& pod) const;
-  // Chooses devices for the container, the same ones when it starts again, and says what belongs to
-  // them.
+  // Allocates devices to the container and returns their edits. A restarted container gets the same
+  // devices.
   Task<Result<DeviceEdits>> allocate(ObjectPtr pod, std::string container);
   void release(const std::string& uid);
-  // Whether the container's devices work: allocatedResourcesStatus of its status.
+  // Returns the container's allocatedResourcesStatus (device health).
   Value health(const std::string& uid, const std::string& container) const;
 
  private:
   struct Resource {
     std::string socket;
     bool pre_start = false;
-    std::uint64_t registration = 0;       // a later one takes the place of an earlier
+    std::uint64_t registration = 0;       // a newer registration replaces an older one
     std::map<std::string, bool> devices;  // id -> healthy
   };
   struct Grant {
@@ -59,7 +59,7 @@ class Devices {
     std::vector<std::string> ids;
     std::string answer;     // the plugin's ContainerAllocateResponse
     bool settled = false;   // `answer` is there
-    bool reusable = false;  // by later containers of the pod: it was an init container's
+    bool reusable = false;  // an init container's, so later containers may reuse it
   };
 
   Task<Result<std::string>> on_register(std::string request);

@@ -28,25 +28,25 @@ class ResourceClaims {
  public:
   ResourceClaims(Env env, client::Client& client, const Options& options);
 
-  // Drivers come and go.
+  // Driver registration and deregistration.
   Task<Result<void>> add(Plugin driver);
   void remove(const Plugin& driver);
-  // Deletes the ResourceSlices that are there before any driver has registered: pods must not be
-  // sent here for them. Drivers write them again.
+  // Deletes stale ResourceSlices before any driver registers, so that no pods are scheduled for
+  // them. Drivers recreate them.
   Task<void> start();
-  // The same for drivers that are away for long. Until cancelled.
+  // Does the same for drivers that stay disconnected. Runs until cancelled.
   Task<void> run();
   Task<void> stop() { return health_.stop(); }
 
-  // Before anything of the pod starts. Says why it cannot; done before, it costs nothing.
+  // Prepares the pod's claims. Call before starting the pod; a no-op if already prepared.
   Task<Result<void>> prepare(ObjectPtr pod);
-  // What a container is given of the pod's claims.
+  // Returns a container's device edits from the pod's claims.
   Task<Result<DeviceEdits>> edits(ObjectPtr pod, std::string container);
-  // After all of the pod has ended. Until it succeeds others may not have the devices.
+  // Call after the pod has terminated. Other pods must not get the devices until this succeeds.
   Task<Result<void>> unprepare(std::string uid);
   // Whether anything is prepared for the pod, and all pods for which that is so (their uids).
   bool holds(const std::string& uid) const;
-  // How the container's devices fare: allocatedResourcesStatus of its status.
+  // Returns the container's allocatedResourcesStatus (device health).
   Value health(const api::Object& pod, const Value& container) const;
   // Called with the uid of a pod for which that has changed.
   void on_health(std::function<void(const std::string&)> callback);
@@ -69,10 +69,10 @@ class ResourceClaims {
     std::string socket;
     std::string service;  // "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin"
   };
-  class Turn;  // one at a time for a claim
+  class Turn;  // a per-claim lock
 
-  // What belongs to a request of the pod's claim, with the drivers' names; "": to all of them.
-  // Nothing while the claim is not prepared.
+  // Returns the devices, with driver names, for one request of a claim ("" for all), or nullopt if
+  // it is not prepared.
   std::optional<std::vector<std::pair<std::string, const Device*>>> given(
       const api::Object& pod, const std::string& claim, const std::string& request) const;
 
@@ -91,9 +91,9 @@ class ResourceClaims {
   client::Client& client_;
   const Options& options_;
   std::map<std::string, std::vector<Endpoint>> drivers_;  // the latest last
-  std::map<std::string, TimePoint> away_;                 // since when, and not dealt with yet
+  std::map<std::string, TimePoint> away_;  // disconnect times of drivers not yet cleaned up
   std::map<std::string, Claim> claims_;                   // by uid
-  std::set<std::string> busy_;                            // claims that a driver is asked about
+  std::set<std::string> busy_;                            // claims with a driver call in progress
   Signal done_;
   DeviceHealth health_;
   bool started_ = false;

@@ -21,9 +21,9 @@ class Evictor {
   Evictor(Env env, const Options& options, runtime::Runtime& runtime, runtime::ImageStore& images,
           NodeReporter& node, PressureSet& pressures, Workers workers);
 
-  // Invalid thresholds in the options.
+  // Fails if the options contain invalid thresholds.
   Result<void> prepare();
-  // Looks every 10 s. Runs until cancelled.
+  // Checks every 10 s until cancelled.
   Task<void> run();
 
  private:
@@ -32,9 +32,10 @@ class Evictor {
   Task<void> note_conditions(const std::vector<Shortage>& found);
   Task<bool> evict_one(Shortage shortage, Duration grace);
   Task<Fill> fill_of(ObjectPtr pod);
-  // Those soft thresholds that have been crossed for long enough; all of them count as conditions.
+  // Returns the soft thresholds whose grace period has expired. All crossed thresholds set
+  // conditions.
   std::vector<Shortage> overdue(const std::vector<Shortage>& soft);
-  // Pods that have written more than they may.
+  // Evicts pods that exceed their storage limits.
   Task<void> check_storage();
   // Removes images, least recently used first, until the disk is used less than the low mark.
   Task<void> collect_images(DiskUsage disk);

@@ -42,8 +42,8 @@ struct Candidate {
   std::uint64_t usage = 0;
   std::uint64_t request = 0;
 };
-// First those that use more than they asked for, then by priority, then by how much more. The index
-// of the one to go; candidates.size() when there is none.
+// Ranks pods by whether usage exceeds requests, then by priority, then by the excess. Returns the
+// index of the pod to evict, or candidates.size() if there is none.
 std::size_t first_to_go(const std::vector<Candidate>& candidates);
 
 }  // namespace skiff::kubelet

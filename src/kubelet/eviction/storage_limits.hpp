@@ -16,7 +16,7 @@ struct DiskUse {
 
 // Whether there is anything to be watched.
 bool has_storage_limits(const Value& pod);
-// Why the pod has to go; "" when it may stay. Pure.
+// Returns the reason to evict the pod, or "". Pure.
 std::string over_storage_limit(const Value& pod, const DiskUse& use);
 
 // Blocks below `path`, in bytes, and files; what is mounted there does not count. Blocking.

@@ -31,7 +31,7 @@ class CredentialProviders {
   struct Account {
     std::string token;
     Value annotations;
-    std::string key;  // of the cache: answers for one account are not another's
+    std::string key;  // cache key, so that responses are not shared across ServiceAccounts
   };
   // Returns nullopt if the plugin should not be called for this pod.
   Task<Result<std::optional<Account>>> account_for(const CredentialProvider* provider,
@@ -48,7 +48,7 @@ class CredentialProviders {
   std::vector<CredentialProvider> providers_;
   BlockingPool thread_;  // dedicated, because a plugin may block for a minute
   std::map<std::string, Kept> kept_;
-  std::set<std::string> busy_;  // who asks for what one answer may serve waits for that
+  std::set<std::string> busy_;  // calls in progress, which equivalent requests wait for
   Signal free_;
 };
 

@@ -51,7 +51,7 @@ class ImagePuller {
   };
   static Result<Wanted> wanted(const Value& pod, const std::string& container);
   static Result<Wanted> wanted_of(std::string image, std::string policy, std::string field_path);
-  // Whether its registry is to be asked even though there is a local image of that name.
+  // Returns true if the image should be pulled although it exists locally.
   bool wants_fresh(const Wanted& wanted, const runtime::Image& local) const;
   Task<PullOutcome> bring(ObjectPtr pod, Wanted wanted);
   Task<Result<runtime::Keyring>> keyring(ObjectPtr pod, std::string image);

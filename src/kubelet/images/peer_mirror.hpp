@@ -13,8 +13,8 @@
 
 namespace skiff::kubelet {
 
-// Pure: the addresses ("https://10.0.0.2:10250") of nodes that are ready and real, but for `own`:
-// first those that say they have images of this name.
+// Returns the addresses ("https://10.0.0.2:10250") of ready, non-simulated nodes other than `own`,
+// starting with those that report the image. Pure.
 std::vector<std::string> neighbours_for(const std::string& image,
                                         const std::vector<client::ObjectPtr>& nodes,
                                         const std::string& own);
@@ -40,7 +40,7 @@ class Neighbours {
   std::string own_name_;
   http::TlsClientOptions tls_;
   http::Client http_;
-  std::map<std::string, TimePoint> silent_;  // who cannot be reached: until when it is not asked
+  std::map<std::string, TimePoint> silent_;  // unreachable peers, skipped until this time
 };
 
 }  // namespace skiff::kubelet

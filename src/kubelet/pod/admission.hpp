@@ -18,8 +18,8 @@ struct Rejection {
 // Pure but for one look at whether this kernel has AppArmor.
 std::optional<Rejection> refuse(const Value& pod);
 
-// What a node that runs short keeps out: under memory pressure pods that promise nothing about
-// theirs, else every pod but critical ones.
+// Rejects pods under node pressure: under memory pressure, those without a memory guarantee; under
+// other pressure, all but critical pods.
 std::optional<Rejection> refuse_under_pressure(const Value& pod,
                                                const std::set<std::string>& pressures);
 

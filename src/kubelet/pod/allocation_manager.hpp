@@ -12,26 +12,25 @@ namespace skiff::kubelet {
 
 class Ledger {
  public:
-  // `allocatable` is read at each question: "cpu", "memory" and "pods" as quantities. It outlives
-  // this.
+  // `allocatable` holds quantities for "cpu", "memory" and "pods". It is read on each call and must
+  // outlive this object.
   explicit Ledger(const std::map<std::string, std::string>& allocatable);
 
   struct Answer {
     enum class Kind : std::uint8_t { fits, full, never };
     Kind kind = Kind::fits;
-    std::string resource;  // the first that is short: "cpu", "memory", "pods"
+    std::string resource;  // the first insufficient resource: "cpu", "memory", "pods"
     std::string message;
   };
-  // Whether the pod may have `wanted`, in place of what it has already.
+  // Checks whether `wanted` fits in place of the pod's current allocation.
   Answer ask(const std::string& uid, const Amounts& wanted) const;
   void promise(const std::string& uid, const Amounts& amounts);
-  // The pod's ports on the host, all or none: false when another pod has one of them.
+  // Reserves all of the pod's host ports, or none. Returns false on a conflict.
   bool take_ports(const std::string& uid, const Value& pod);
   void release(const std::string& uid);
 
-  // Each pod that waits is told by `callback` when something was given back, those of higher
-  // priority first, then those that wait longest. It has to ask again, and to wait again if need
-  // be.
+  // `callback` notifies each waiting pod when resources are released, by priority and then by
+  // waiting time. The pod must check again, and wait again if necessary.
   void on_room(std::function<void(const std::string& uid)> callback);
   void wait_for_room(const std::string& uid, std::int64_t priority);
 

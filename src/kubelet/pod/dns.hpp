@@ -14,8 +14,8 @@ struct PodDns {
   std::string left_out;
 };
 
-// `host`: the machine's own settings, which pods with the policy Default get, and whose search
-// domains the others have behind the cluster's.
+// `host` is the node's configuration. Pods with dnsPolicy Default use it, and others append its
+// search domains to the cluster's.
 PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& host);
 
 }  // namespace skiff::kubelet

@@ -11,11 +11,11 @@
 
 namespace skiff::kubelet {
 
-// What probes found out about one running container.
+// The probe results of one running container.
 struct Health {
   bool started = false;     // no startup probe, or it succeeded
   bool ready = false;       // started, and no readiness probe or its last verdict was success
-  std::string kill_reason;  // a liveness or startup probe gave up: kill with this message
+  std::string kill_reason;  // set if a liveness or startup probe failed
 };
 
 struct Observed {
@@ -29,7 +29,7 @@ struct Kill {
   std::string name;
   std::string id;
   std::string message;
-  bool replace = false;  // run it anew whatever the restart policy says: its definition changed
+  bool replace = false;  // its spec changed, so restart regardless of the restart policy
 };
 
 struct Actions {
@@ -42,14 +42,14 @@ struct Actions {
 
 Actions plan(const Value& pod, const Observed& observed);
 
-// What follows from a container's end: its restart rules decide, then its own restartPolicy, then
+// The action after a container exits: its restart rules decide, then its own restartPolicy, then
 // the pod's (KEP-5307).
 enum class AfterExit : std::uint8_t { stay, restart, restart_all };
 AfterExit after_exit(const Value& pod, const Value& container, int exit_code);
 // Whether a container that exited is to run again.
 bool should_restart(const Value& pod, const Value& container,
                     const runtime::ContainerStatus& status);
-// Every init container has done its part (a sidecar: has started).
+// Returns true if all init containers have completed and all sidecars have started.
 bool initialized(const Value& pod, const Observed& observed);
 
 }  // namespace skiff::kubelet

@@ -40,8 +40,8 @@ inline const Value* find_container(const Value& pod, std::string_view name) {
   return nullptr;
 }
 
-// One that was added to the running pod (KEP-277): runs at most once, and decides nothing about the
-// pod.
+// Returns true for an ephemeral container (KEP-277), which runs at most once and does not affect
+// the pod's state.
 inline bool is_ephemeral(const Value& pod, std::string_view name) {
   return find_named(pod["spec"]["ephemeralContainers"], name) != nullptr;
 }

@@ -6,9 +6,10 @@
 
 namespace skiff::kubelet {
 
-// A limit that a container does not have itself is the pod's (KEP-2837).
+// A container without its own limit inherits the pod-level limit (KEP-2837).
 runtime::Resources container_resources(const Value& pod, const Value& container);
-// The pod's own group: limited by the pod's limits, else only when every container is.
+// The pod cgroup's settings. It is limited by pod-level limits, or else only if every container has
+// limits.
 runtime::Resources pod_resources(const Value& pod);
 
 struct Amounts {
@@ -17,7 +18,7 @@ struct Amounts {
   bool operator==(const Amounts&) const = default;
 };
 
-// What the pod asks for at its worst moment, overhead included: what the scheduler counts, too.
+// The pod's peak requests including overhead, as the scheduler counts them.
 Amounts requests_of(const Value& pod);
 
 }  // namespace skiff::kubelet

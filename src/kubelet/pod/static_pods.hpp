@@ -20,7 +20,7 @@ class StaticPods {
   // `pods`: this node's. All references outlive this.
   StaticPods(Env env, client::Client& client, client::Informer& pods, const Options& options);
 
-  // Follows the directory and the API. Runs until cancelled; at once over without a directory.
+  // Syncs the directory with the API until cancelled. Returns immediately if no directory is set.
   Task<void> run();
 
  private:

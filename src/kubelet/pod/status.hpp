@@ -10,7 +10,7 @@
 
 namespace skiff::kubelet {
 
-// Why a container does not run, when it is not (only) the runtime that knows.
+// A container's waiting reason, as determined by the kubelet.
 struct Waiting {
   std::string reason;  // ErrImagePull, CrashLoopBackOff, CreateContainerConfigError, ...
   std::string message;
@@ -21,7 +21,7 @@ struct ResizeStatus {
   std::string pending_reason;  // Deferred, Infeasible; "": the pod has what it asks for
   std::string pending_message;
   bool in_progress = false;
-  std::string error;  // why it does not get on
+  std::string error;  // why the resize is failing
 };
 
 struct StatusInput {
@@ -32,7 +32,7 @@ struct StatusInput {
   std::map<std::string, std::string> termination_messages;  // by container id
   // By container: the resources it runs with, where they are not those of the spec yet.
   std::map<std::string, Value> resources;
-  // By container: how the devices fare that it was given.
+  // Device health by container.
   std::map<std::string, Value> device_health;
   ResizeStatus resize;
   std::string host_ip, second_host_ip;  // the second: of the other family, or ""
@@ -41,10 +41,10 @@ struct StatusInput {
   std::string start_time;  // RFC 3339; "" to keep the pod's or take `now`
   // The pod is deleted and nothing of it runs any more: its phase says how it ended.
   bool ended = false;
-  // An end that is not the containers' doing: DeadlineExceeded, Evicted, ...
+  // Set if the pod failed for an external reason: DeadlineExceeded, Evicted, ...
   std::string failed_reason;
   std::string failed_message;
-  bool disrupted = false;  // the node ended it: a DisruptionTarget
+  bool disrupted = false;  // terminated by the node; sets DisruptionTarget
 };
 
 // The complete status, as a strategic merge patch: conditions that others own (readiness gates) are

@@ -28,7 +28,7 @@ class StatusWriter {
     ObjectPtr pod;
     Value status;
   };
-  // What was written last, and the state of the pod that this made.
+  // The last status written, and the resulting pod.
   struct Written {
     Value status;
     std::int64_t revision = 0;
@@ -44,7 +44,7 @@ class StatusWriter {
   Signal changed_;
 };
 
-// Whether `shown` already says all that `wanted` says (null in `wanted`: absent).
+// Returns true if `shown` contains everything in `wanted`, where null means absent.
 bool covers(const Value& shown, const Value& wanted);
 
 }  // namespace skiff::kubelet

@@ -24,11 +24,11 @@ class PodWorker {
   void poke();
   // Retries a deferred resize after resources were freed on the node.
   void try_resize();
-  // Ends the pod, to save the node.
+  // Evicts the pod to relieve node pressure.
   void evict(std::string message, Duration grace = Duration(0));
   // The same for another reason, which is the pod's status.reason.
   void end(std::string reason, std::string message, Duration grace);
-  // Something of it is running.
+  // Returns true if any part of the pod is running.
   bool runs() const;
   const std::string& sandbox() const noexcept { return sandbox_id_; }
 
@@ -49,7 +49,7 @@ class PodWorker {
   struct Instance {
     std::string id;
     int attempt = 0;
-    bool replaced = false;  // what it was is over: the container begins anew
+    bool replaced = false;  // superseded: the container starts over
   };
   struct StartTry {
     TimePoint retry_at{};  // min(): at once
@@ -66,12 +66,12 @@ class PodWorker {
   bool over_in_api() const;
   Task<void> live();
 
-  // One look and what follows from it; returns when to look again unless poked earlier.
+  // Syncs the pod once. Returns the time of the next sync, unless woken earlier.
   Task<TimePoint> sync();
-  // What follows when the pod is to go on; finish() when it is not.
+  // Executes the actions for a pod that keeps running. Otherwise finish() is used.
   Task<TimePoint> proceed(Actions actions);
   Task<TimePoint> finish();
-  // Whether this node takes the pod. False: it has failed, with the reason in failed_reason_.
+  // Runs pod admission. On rejection, returns false and sets failed_reason_.
   bool admit();
   void fail(std::string reason, std::string message);
 
@@ -107,7 +107,7 @@ class PodWorker {
   std::optional<TimePoint> restart_delay(const Value& container);
   void set_waiting(const std::string& name, std::string reason, std::string message);
 
-  // Ending.
+  // Termination.
   Task<void> stop_container(std::string name, std::string id, Duration grace, bool hook);
   Task<void> stop_and_count(std::string name, std::string id, Duration grace,
                             std::shared_ptr<int> left);
@@ -128,10 +128,10 @@ class PodWorker {
 
   const Context& ctx_;
   Env env_;
-  ObjectPtr pod_;     // with the resources that it was given
+  ObjectPtr pod_;     // with its allocated resources
   ObjectPtr wanted_;  // as the API has it
   bool admitted_ = false;
-  Value given_;  // resources by container, "": of the pod; null before the first look
+  Value given_;  // allocation by container ("": pod-level); null before the first sync
   std::map<std::string, Value> in_force_;  // the same, as applied to the cgroups
   ResizeStatus resize_;
   bool gone_ = false;
@@ -141,10 +141,10 @@ class PodWorker {
   bool sandbox_adopted_ = false;
   std::string sandbox_id_;
   std::uint32_t sandbox_attempt_ = 0;
-  std::vector<std::string> retired_;  // dead sandboxes, kept for what they say of their containers
+  std::vector<std::string> retired_;  // dead sandboxes, kept for their container statuses
   std::string pod_ip_, second_pod_ip_;  // the second: of the other family, or ""
   int sandbox_failures_ = 0;
-  std::string failed_reason_;  // DeadlineExceeded, Evicted, ...: an end not of its own doing
+  std::string failed_reason_;  // external cause: DeadlineExceeded, Evicted, ...
   std::string failed_message_;
   bool disrupted_ = false;  // by the node
   Duration disrupted_grace_{};

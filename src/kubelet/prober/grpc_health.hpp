@@ -16,9 +16,9 @@ std::string health_request(std::string_view authority, std::string_view service)
 
 class HealthAnswer {
  public:
-  // Takes what came from the server; returns what it must be told in return (acknowledgements).
+  // Consumes server data and returns the acknowledgements to send.
   std::string take(std::string_view bytes);
-  // Known once enough has come. An error says why the service does not count as up.
+  // Set once enough data has arrived. An error explains why the service is not healthy.
   const std::optional<Result<void>>& verdict() const noexcept { return verdict_; }
 
  private:

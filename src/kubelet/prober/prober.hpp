@@ -18,7 +18,7 @@ class Prober {
   Prober(Env env, runtime::Runtime& runtime, http::Client& http, client::EventRecorder& events,
          std::function<void()> changed);
 
-  // Starts to probe a container that runs; again with the same id is nothing new.
+  // Starts probing a running container. A no-op if called again with the same id.
   void watch(TaskGroup& group, ObjectPtr pod, const std::string& container,
              const std::string& container_id, const std::string& address);
   void forget(const std::string& container);

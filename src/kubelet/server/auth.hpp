@@ -22,8 +22,8 @@ class NodeAccess {
   // Both outlive this.
   NodeAccess(Env env, client::Client& client, const Options& options);
 
-  // Errors: unauthorized when nobody vouches for the client, forbidden when it lacks the right,
-  // others when the API cannot be asked. `request` outlives the call.
+  // Fails with unauthorized if authentication fails, forbidden without permission, and other codes
+  // if the API server is unreachable. `request` must outlive the call.
   Task<Result<void>> check(const http::Request* request);
 
  private:
@@ -43,10 +43,10 @@ class NodeAccess {
   Env env_;
   client::Client& client_;
   const Options& options_;
-  std::map<std::string, Verdict> verdicts_;  // by who it is and what is wanted
+  std::map<std::string, Verdict> verdicts_;  // by identity and requested access
 };
 
-// Pure: the subresources of `nodes` that open a path; one is enough.
+// Returns the `nodes` subresources, any of which authorizes a path. Pure.
 std::vector<std::string> subresources_for(std::string_view path);
 
 }  // namespace skiff::kubelet

@@ -15,7 +15,7 @@ class Descriptor {
   Descriptor(Executor executor, int fd);
   bool is_open() const noexcept { return fd_.is_open(); }
 
-  // What is there now; empty text: nothing ever again, no text: nothing yet.
+  // Returns the available data, "" at EOF, or nullopt if the read would block.
   std::optional<std::string> read_now();
   // Returns when there may be something, and after wake().
   Task<void> readable();

@@ -20,8 +20,8 @@ class PortForward {
   PortForward(Env env, runtime::Runtime& runtime, std::string sandbox_id,
               std::unique_ptr<http::Channels> link);
 
-  // Until the client has gone. `ports`: those of a bare WebSocket; empty: the client opens streams.
-  // The calling task must be deaf to cancellation: closing the client's connection ends this.
+  // Runs until the client disconnects. `ports` is for plain WebSocket; if empty, the client opens
+  // streams. The calling task must ignore cancellation; close the connection to stop it.
   Task<void> run(std::vector<std::uint16_t> ports);
 
  private:
@@ -30,7 +30,7 @@ class PortForward {
     std::optional<std::uint32_t> data;
     std::optional<std::uint32_t> errors;
     std::uint16_t port = 0;
-    Channel<std::string> from_client;  // closed at the end of what it says
+    Channel<std::string> from_client;  // closed at the client's EOF
   };
   using ConnectionPtr = std::shared_ptr<Connection>;
 

@@ -23,7 +23,7 @@ struct RemoteChannels {
   std::unique_ptr<http::Channels> link;
   // By role; absent: the client did not ask for it.
   std::array<std::optional<std::uint32_t>, kRoles> numbers;
-  // How it ended is told as a Status in JSON (since v4); else as text, and only what went wrong.
+  // Report the exit as a JSON Status (v4 and later). Otherwise only errors are sent, as text.
   bool status_documents = true;
 
   std::optional<std::uint32_t> of(Role role) const {
@@ -35,7 +35,7 @@ struct RemoteChannels {
 api::Value exit_status(int code);
 api::Value failure_status(const std::string& why);
 
-// Reads what clients write about their terminal: JSON documents one after the other, in any pieces.
+// Parses terminal resize messages: a stream of JSON documents, split arbitrarily.
 class SizeReader {
  public:
   // The last size that `bytes` completes.
@@ -50,15 +50,15 @@ class RemoteCommand {
   using Start = Task<Result<std::unique_ptr<runtime::Stream>>>;
 
   enum class Mode : std::uint8_t {
-    exec,         // the exit code is the client's business
-    attach,       // the container's input stays open: a client whose own has ended is done
-    attach_once,  // the container's input ends with the client's, who waits for the answer
+    exec,         // reports the exit code to the client
+    attach,       // stdin stays open; the client's EOF ends the session
+    attach_once,  // the client's EOF closes stdin, and it waits for the output
   };
 
   RemoteCommand(Env env, RemoteChannels channels, Mode mode);
 
-  // Starts the process and returns when it has ended and the client knows, or when the client has
-  // gone. The calling task must be deaf to cancellation: closing the client's connection ends this.
+  // Starts the process and returns when its exit was reported or the client disconnects. The
+  // calling task must ignore cancellation; close the connection to stop it.
   Task<void> run(Start start);
 
  private:
@@ -83,7 +83,7 @@ class RemoteCommand {
   std::optional<Output> out_;
   std::optional<Output> err_;
   bool over_ = false;  // the process has ended: what it wrote is there
-  int speaking_ = 0;   // outputs that are not read to their end
+  int speaking_ = 0;   // outputs that have not reached EOF
   Signal spoken_;
   SizeReader sizes_;
   TaskGroup tasks_;

@@ -20,7 +20,7 @@ bool is_stream_path(std::string_view path);
 class NodeStreams {
  public:
   using FindWorker = std::function<PodWorker*(const std::string& ns, const std::string& name)>;
-  // Makes the whole process deaf to SIGPIPE.
+  // Ignores SIGPIPE process-wide.
   NodeStreams(Env env, runtime::Runtime& runtime, FindWorker find);
 
   // Answers a request for one of these paths, whose parts are `path`.

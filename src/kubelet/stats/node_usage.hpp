@@ -20,13 +20,14 @@ struct NodeUsage {
 };
 // Blocking, but from memory.
 NodeUsage read_node_usage();
-// From the texts of /proc/stat, /proc/meminfo and /proc/loadavg. `ticks`: of the first, a second.
+// From the texts of /proc/stat, /proc/meminfo and /proc/loadavg. `ticks` is /proc/stat's ticks per
+// second.
 NodeUsage parse_node_usage(std::string_view stat, std::string_view meminfo,
                            std::string_view loadavg, std::uint64_t ticks);
 
 struct DiskUsage {
   std::uint64_t capacity = 0;   // bytes
-  std::uint64_t available = 0;  // bytes that root need not be for
+  std::uint64_t available = 0;  // bytes available to non-root users
   std::uint64_t inodes = 0;
   std::uint64_t inodes_free = 0;
 };

@@ -31,7 +31,7 @@ class Stats {
     std::uint64_t cpu_nanoseconds = 0;
     std::uint64_t rate = 0;  // nanoseconds a second, as last measured
   };
-  // The usage of cpu since the last look, from what `key` had used then.
+  // Returns the CPU usage rate since the previous sample of `key`.
   std::uint64_t rate_of(const std::string& key, WallTime at, std::uint64_t cpu_nanoseconds);
   Value usage_of(const std::string& key, const runtime::Usage& usage);
   Value node_stats(const NodeUsage& usage, WallTime at);

@@ -55,7 +55,7 @@ class CsiDriver {
   const std::string& socket() const noexcept { return socket_; }
   bool can(CsiAbility ability) const { return abilities_.contains(ability); }
 
-  // Asks for what it can do, and who this node is to it. First of all calls.
+  // Queries the driver's capabilities and node information. Call first.
   Task<Result<CsiNodeInfo>> introduce();
 
   Task<Result<void>> stage(CsiVolume volume, std::string staging, Strings secrets);
@@ -64,7 +64,7 @@ class CsiDriver {
   Task<Result<void>> publish(CsiVolume volume, std::string staging, std::string target,
                              bool read_only, Strings secrets);
   Task<Result<void>> unpublish(std::string handle, std::string target);
-  // The size that it has then, in bytes; 0: the driver does not say.
+  // Returns the new size in bytes, or 0 if the driver does not report it.
   Task<Result<std::int64_t>> expand(CsiVolume volume, std::string staging, std::string target,
                                     std::int64_t bytes, Strings secrets);
 

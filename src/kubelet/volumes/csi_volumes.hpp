@@ -21,7 +21,7 @@
 
 namespace skiff::kubelet {
 
-// The drivers that have made themselves known. The API's CSINode says so, too.
+// The registered CSI drivers, also published in CSINode.
 class CsiDrivers {
  public:
   CsiDrivers(Env env, client::Client& client, const Options& options)
@@ -29,7 +29,7 @@ class CsiDrivers {
 
   Task<Result<void>> add(std::string name, std::string socket);
   Task<Result<void>> remove(std::string name);
-  // unavailable when it has not, or no longer.
+  // Fails with unavailable if the driver is not registered.
   Result<std::shared_ptr<CsiDriver>> find(const std::string& name) const;
 
  private:
@@ -48,19 +48,19 @@ class CsiVolumes {
   CsiVolumes(Env env, client::Client& client, ObjectWatches& objects, CsiDrivers& drivers,
              const Options& options);
 
-  // The volume `name` of the pod, which is `claim` bound to `volume`: makes it ready and says where
-  // it is (a directory, or a device). Done already, it looks whether the volume has grown.
+  // Publishes the pod's volume `name`, whose PVC `claim` is bound to `volume`, and returns its
+  // directory or device. If already published, checks for expansion.
   Task<Result<std::string>> publish_claim(ObjectPtr pod, std::string name, ObjectPtr claim,
                                           ObjectPtr volume);
-  // A volume that the pod's own document describes, and that lives as long as the pod.
+  // Publishes a CSI ephemeral inline volume.
   Task<Result<std::string>> publish_inline(ObjectPtr pod, std::string name);
-  // Undoes all of the pod's. Success when there is nothing.
+  // Unpublishes all of the pod's volumes. Succeeds if there are none.
   Task<Result<void>> unpublish_all(std::string uid);
 
   // When a driver wants to be called again for one of the pod's volumes (requiresRepublish);
   // TimePoint::max() for never.
   TimePoint renewal(const std::string& uid) const;
-  // Whether something of the pod's is still to be undone. Blocking, but short.
+  // Returns true if the pod still has volumes to unpublish. Blocks briefly.
   bool holds(const std::string& uid) const;
 
   // "kubernetes.io/csi/DRIVER^HANDLE" of what may not be detached now: Node.status.volumesInUse.
@@ -69,7 +69,7 @@ class CsiVolumes {
   void on_use(std::function<Task<void>()> report) { report_ = std::move(report); }
 
  private:
-  // All there is to know of one volume of one pod.
+  // The state of one volume of one pod.
   struct Mount;
   using MountPtr = std::shared_ptr<Mount>;
 
@@ -93,7 +93,7 @@ class CsiVolumes {
   const Options& options_;
   std::map<std::string, MountPtr> mounted_;  // by pod uid and volume name
   std::set<std::string> in_use_;
-  std::set<std::string> busy_;  // volumes that a call is about: one at a time for each
+  std::set<std::string> busy_;  // volumes with a call in progress, at most one each
   Signal free_;
   std::function<Task<void>()> report_;
 };

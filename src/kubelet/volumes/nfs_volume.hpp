@@ -18,8 +18,8 @@ struct NfsShare {
 // `source` is an NFSVolumeSource; `mount_options` are those of a PersistentVolume.
 NfsShare nfs_share(const api::Value& source, const api::Value& mount_options);
 
-// By the helper mount.nfs where there is one, else by the kernel alone, which speaks NFS 4 without
-// help. Nothing happens when something is mounted at `at` already.
+// Mounts with mount.nfs if installed, else directly, which the kernel supports for NFS 4. A no-op
+// if `at` is already mounted.
 Result<void> mount_nfs(const NfsShare& share, const std::string& at);
 
 }  // namespace skiff::kubelet

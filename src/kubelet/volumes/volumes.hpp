@@ -34,7 +34,8 @@ class Volumes {
   // `memory` may be empty: then everything is under `root`.
   Volumes(Env env, client::Client& client, ObjectWatches& objects, std::string root,
           std::string memory);
-  // Who mounts the volumes of storage drivers; without it there are none. Outlives this.
+  // Sets the CSI volume manager, which must outlive this object. Without it, CSI volumes are
+  // unavailable.
   void set_drivers(CsiVolumes* drivers) { drivers_ = drivers; }
 
   // Makes or refreshes every volume of the pod; idempotent. Errors are worded for a FailedMount
@@ -49,7 +50,7 @@ class Volumes {
   // that start from now on.
   Task<Result<void>> mount_image(ObjectPtr pod, std::string volume, std::string image,
                                  std::vector<std::string> layers);
-  // A file of at most 1 MiB in one of the pod's volumes, whoever wrote it: links do not lead out.
+  // Reads a file of at most 1 MiB from one of the pod's volumes. Symlinks cannot escape the volume.
   Task<Result<std::string>> read_file(ObjectPtr pod, std::string volume, std::string path);
 
   // The container's mounts of these volumes. invalid when a subPath leads nowhere.
@@ -57,7 +58,7 @@ class Volumes {
                                              const Environment& environment) const;
   // The container's block devices among these volumes.
   Result<std::vector<runtime::Device>> devices(const Value& pod, const Value& container) const;
-  // Whether a storage driver still has to undo something of the pod's.
+  // Returns true if the pod still has CSI volumes to unpublish.
   bool holds(const std::string& uid) const;
   std::string pod_directory(const std::string& uid) const { return root_ + "/pods/" + uid; }
 
@@ -95,7 +96,7 @@ class Volumes {
   std::map<std::string, std::map<std::string, Token>> tokens_;  // pod uid -> audience/path -> token
   // pod uid -> image volume -> directory
   std::map<std::string, std::map<std::string, std::string>> images_;
-  // pod uid -> volume -> where the volume is, for those of claims and of servers
+  // pod uid -> volume -> host path, for PVC and network volumes
   std::map<std::string, std::map<std::string, std::string>> claims_;
   std::unique_ptr<BlockingPool> nfs_thread_;    // made when it is first needed
   std::unique_ptr<BlockingPool> local_thread_;  // likewise; one, so no two pods format one disk

@@ -10,14 +10,15 @@
 
 namespace skiff::proxy {
 
-// The fronts of one UDP service port and the endpoints it may still lead to.
+// The frontends of one UDP service port and the endpoints it may still lead to.
 struct UdpFronts {
   std::set<Target> fronts;  // cluster IP, external addresses
   std::uint16_t node_port = 0;
   std::set<Target> live;
 };
 
-// Pure: whether the flow came in by one of the fronts and leads to none of the endpoints.
+// Returns true if the flow entered through one of the frontends and leads to none of the endpoints.
+// Pure.
 bool stale(const netlink::Flow& flow, const std::vector<UdpFronts>& changed);
 
 // Deletes stale flows of a family; how many. Blocking.

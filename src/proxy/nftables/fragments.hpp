@@ -22,14 +22,14 @@ using nft::IpHeader;
 inline constexpr std::uint32_t kDestinationPort = 2;  // in the headers of TCP, UDP and SCTP
 inline constexpr std::uint32_t kTypeLocal = 2;        // RTN_LOCAL
 
-// What fronts' elements say of masquerading.
+// Masquerade flags in frontend map elements.
 inline constexpr std::uint32_t kMasqueradeAll = 1;   // every client
 inline constexpr std::uint32_t kMasqueradeNode = 2;  // the node itself
 
 netlink::Bytes word(std::uint32_t v);
 
 // What the rules keep in registers. An IPv6 address takes four of them, an IPv4 address one.
-inline constexpr Reg kKey{0};       // of a front's map: up to six
+inline constexpr Reg kKey{0};       // frontend map key: up to six registers
 inline constexpr Reg kPool{6};      // what that map says: the pool,
 inline constexpr Reg kCount{7};     //   its size; the number drawn takes its place,
 inline constexpr Reg kAffinity{8};  //   seconds,

@@ -31,8 +31,8 @@ using nft::Slot;
 // uses, so that other software that knows it to be taken stays clear of it.
 inline constexpr std::uint32_t kMasqueradeMark = 0x4000;
 
-// The ways in, each with a map: by address, by node port; the local ones are for clients from
-// outside under externalTrafficPolicy Local.
+// The frontend types, each with a map: by address, by node port; the local ones are for clients
+// from outside under externalTrafficPolicy Local.
 enum class Front : std::uint8_t { service_ips, node_ports, local_ips, local_node_ports };
 std::string_view name_of(Front front);  // the map's name too
 bool by_node_port(Front front);
@@ -70,8 +70,8 @@ std::vector<Target> arrange(const std::vector<Target>& before, const std::vector
 // Replaces the table of a family, as it stands empty of services.
 void write_skeleton(nft::Batch& batch, const Options& options, const nft::IpHeader& ip);
 
-// What a service port wants. Pools hold what choose() said, arranged; one the policies have no use
-// for is empty.
+// Returns a Service port's nftables entries. The pools hold the arranged result of choose(); one
+// that the traffic policies do not need is empty.
 Items items_of(const ServicePort& port, const Backends& backends, const Pool& cluster,
                const Pool& local, const std::vector<Target>& on_this_node, Pickers& pickers);
 

@@ -22,7 +22,7 @@ class Table {
   explicit Table(Options options, bool v6 = false)
       : options_(std::move(options)), v6_(v6), pickers_(v6) {}
 
-  // Where this node is. True when that is new: then every service is to be looked at again.
+  // Sets this node's zone. Returns true if it changed, in which case all Services must be resynced.
   bool set_zone(const std::string& zone);
 
   // Takes in the present state of one service; null `service`: it is gone.

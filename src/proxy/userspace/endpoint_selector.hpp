@@ -17,7 +17,7 @@ class Chooser {
   // Empty when the pool is.
   std::optional<Target> choose(const Pool& pool, std::uint32_t affinity_seconds,
                                const IpAddress& client);
-  // The client's last one did not answer.
+  // Drops the client's affinity after its endpoint failed.
   void forget(const Pool& pool, const IpAddress& client) { last_.erase({pool.id, client}); }
 
  private:

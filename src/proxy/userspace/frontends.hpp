@@ -27,7 +27,7 @@ struct Door {
   Pool inside;   // for the node itself and the cluster's pods
   Pool outside;  // for everybody else; the same but under externalTrafficPolicy Local
   std::uint32_t affinity_seconds = 0;          // 0: no affinity
-  std::optional<std::vector<Prefix>> sources;  // where clients may come from; the node always may
+  std::optional<std::vector<Prefix>> sources;  // allowed source ranges; the node is always allowed
   bool operator==(const Door&) const = default;
 };
 

@@ -25,9 +25,9 @@ class ServiceSpace {
   ServiceSpace& operator=(const ServiceSpace&) = delete;
   ~ServiceSpace();
 
-  // These and no others.
+  // Assigns exactly these addresses.
   Result<void> hold(const std::set<netlink::IpAddress>& addresses);
-  // Whether packets pass: the kernel sees to that a moment after make().
+  // Returns true once the link forwards packets, shortly after make().
   bool passes() const;
   // For netlink::in_netns.
   std::string path() const;

@@ -8,8 +8,8 @@
 
 namespace skiff::raft {
 
-// Whatever is asked for while the disk is busy becomes one write. Writes are numbered from 1 in the
-// order in which they were asked for; who wants to know when something is durable keeps the number.
+// Group commit: requests made while the disk is busy become one write. They are numbered from 1,
+// and callers use the number to wait for durability.
 class DiskQueue {
  public:
   struct Write {
@@ -22,11 +22,11 @@ class DiskQueue {
   // What the disk has at the start.
   void loaded(HardState state, SnapshotMark snapshot);
 
-  // On disk, or on the way there.
+  // Includes pending writes.
   const HardState& state() const { return state_; }
   const SnapshotMark& snapshot() const { return snapshot_; }
 
-  // --- Asking. Each returns the number of its write.
+  // --- Enqueueing. Each returns the number of its write.
 
   std::uint64_t put_state(const HardState& state);
   // They replace those from `first` on.
@@ -42,9 +42,9 @@ class DiskQueue {
 
   Task<Write> take();  // waits until something was asked for
   void written(std::uint64_t number);
-  // A write failed and will be tried again. True when the one before had not.
+  // Records a failed write, which will be retried. Returns true for the first failure in a row.
   bool failed(const Error& error);
-  // The sentence of the last failure, while there is one.
+  // The last error message while writes are failing.
   const std::string& trouble() const { return trouble_; }
   void recovered() { trouble_.clear(); }
 
@@ -66,8 +66,8 @@ class DiskQueue {
   Signal written_signal_;
 };
 
-// Frames for other servers. One may tell of a term or a vote, and nobody may hear of that before it
-// is on disk: else this server could vote twice after a power cut.
+// Outgoing frames. A term or vote must be durable before any frame reveals it, or this server could
+// vote twice after a power loss.
 class Outbox {
  public:
   explicit Outbox(Network& network) : network_(network) {}

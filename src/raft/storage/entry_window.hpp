@@ -9,8 +9,8 @@
 
 namespace skiff::raft {
 
-// Indexes have no gap, terms never fall. Both are asserted: an entry in the wrong place would be
-// another history.
+// Asserts that indexes are contiguous and terms never decrease, since a misplaced entry would make
+// the log diverge.
 class EntryWindow {
  public:
   // Begins anew; `first` is the index of the first entry, or of the next one when there are none.
@@ -29,8 +29,8 @@ class EntryWindow {
   void truncate(Index from);           // `from` and all after it go
   void forget_before(Index first);     // all before it go
 
-  // What the store above gave for an entry, so that it need not be decoded to be applied. Null:
-  // another server's, or taken already.
+  // Caches the local store's records for an entry, to avoid decoding on apply. Null for other
+  // servers' entries, or once taken.
   void keep_records(Index index, store::Records records);
   store::Records take_records(Index index);
 

@@ -26,7 +26,7 @@ class InnerBuffer {
   bool empty() const { return records_.empty(); }
   std::size_t bytes() const { return bytes_; }
   Taken take();
-  // They could not be written: what came meanwhile follows them.
+  // Requeues records after a failed write, ahead of newer ones.
   void put_back(Taken taken);
   void clear();
 
@@ -35,8 +35,8 @@ class InnerBuffer {
   std::size_t bytes_ = 0;
 };
 
-// What is written of them: of a volatile key only the newest version, which supersedes what the
-// first one left out did.
+// Keeps only the newest version of each volatile key, which then supersedes what the first dropped
+// version did.
 std::vector<store::Record> without_superseded(std::vector<store::Record> records);
 
 class InnerLog {
@@ -53,19 +53,18 @@ class InnerLog {
   const store::Log& log() const { return *log_; }
 
   void add(std::span<const store::Record> records);
-  bool due() const;   // they are to be written
-  bool full() const;  // nothing is to be added until some are
-  // Everything added so far is in the log when this resolves. Who waits may be cancelled: what was
-  // taken for the log and did not get there would be missing from it for good, so nobody can cancel
-  // the writing.
+  bool due() const;   // a flush is due
+  bool full() const;  // no more may be added before a flush
+  // Waits until all added records are in the log. Cancelling the caller does not cancel the write,
+  // which would lose the records permanently.
   Task<Result<void>> flush();
-  // Puts another server's state in place of everything, however often it takes.
+  // Replaces everything with another server's state, retrying until it succeeds.
   Task<void> replace(store::Recovered at, store::Records state);
-  // What waits is part of a state that is being replaced: it is not written.
+  // Drops the buffered records, because the state is being replaced.
   void discard() { buffer_.clear(); }
   Task<Result<void>> close(bool flush_first);
 
-  const std::string& trouble() const { return trouble_; }  // a sentence, or empty
+  const std::string& trouble() const { return trouble_; }  // the current error, or ""
 
  private:
   class Lock;

@@ -16,7 +16,7 @@ namespace skiff::raft {
 
 std::string encode_batch(const Entries::Batch& batch);
 Result<Entries::Batch> decode_batch(std::string_view bytes);
-// What remains after `batch`. False when it does not fit to what there is.
+// Applies `batch` to `loaded`. Returns false if they are inconsistent.
 bool apply_batch(Entries::Loaded& loaded, Entries::Batch batch);
 
 class Segments {

@@ -18,7 +18,7 @@ class EventRate {
   EventRate() = default;
   explicit EventRate(const std::vector<EventLimit>& limits);
 
-  // Takes one token of every limit. too_many_requests: which had none.
+  // Takes a token from every limit. Fails with too_many_requests, naming the exhausted one.
   Result<void> admit(const AdmissionRequest& request, TimePoint now);
 
  private:

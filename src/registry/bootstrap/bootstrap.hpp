@@ -19,8 +19,8 @@ std::vector<Value> default_roles();
 // that ("Auto-reconciliation"); false: nothing was missing.
 bool complete_role(const Value& wanted, Value& doc);
 
-// The APIServices of the built-in groups that are missing, or say something else than this version
-// does although nobody but skiff looks after them.
+// Returns the built-in groups' APIServices that are missing, or that are managed by skiff and out
+// of date.
 std::vector<Value> outdated_api_services(const Core& core);
 
 }  // namespace skiff::registry

@@ -10,7 +10,7 @@ class CurrentKind {
   CurrentKind(Catalog& catalog, const api::ResourcePtr& kind)
       : catalog_(catalog), first_(kind), now_(kind) {}
 
-  // The last that there was, when it is served no more.
+  // Returns the current resource, or the last one if it is no longer served.
   const api::ResourcePtr& get() {
     if (!now_->custom || generation_ == catalog_.generation()) return now_;
     generation_ = catalog_.generation();

@@ -24,7 +24,7 @@ class Selection {
 
   // Where matching objects can be: one key if the selector names the object.
   store::Range range(const api::Resource& served, std::string_view ns) const;
-  // The fact matching items are indexed by, if one is asked for.
+  // Returns the index attribute that the selector requires, if any.
   std::optional<std::pair<std::string, std::string>> attribute() const;
 
  private:
@@ -43,7 +43,7 @@ class Selection {
   std::vector<FieldTest> fields_;
 };
 
-// The facts a stored object is indexed by.
+// Returns a stored object's index attributes.
 store::Attributes attributes_of(const api::Resource& stored, const api::Value& root);
 
 }  // namespace skiff::registry

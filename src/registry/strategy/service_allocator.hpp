@@ -26,10 +26,10 @@ class ServiceAllocator {
   static Result<ServiceAllocator> make(Random& random, std::string_view cidrs, int port_min,
                                        int port_max);
 
-  // Further ranges beside those, of any family (ServiceCIDR objects). Choices by hand may come from
-  // them at once; automatic ones do when the ranges before are full. What is no prefix is left out.
+  // Sets additional ranges of any family (ServiceCIDRs). Static assignments can use them
+  // immediately, and dynamic ones once earlier ranges are full. Invalid CIDRs are skipped.
   void set_ranges(const std::vector<std::string>& cidrs);
-  // Addresses that something else than a Service holds (IPAddress objects made by hand).
+  // Reserves or releases an address held by a manually created IPAddress.
   void reserve(std::string_view address, bool reserved);
 
   const std::vector<IpFamily>& families() const noexcept { return order_; }

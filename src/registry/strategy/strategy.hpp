@@ -24,13 +24,13 @@ struct Strategy {
   bool returns_deleted = false;
   // Dependents are orphaned unless the caller says otherwise.
   bool orphans = false;
-  // DELETE without a word on dependents is warned of (Job).
+  // DELETE without a propagation policy gets a warning (Job).
   bool warns_of_orphans = false;
   // Marked for deletion, then emptied by a controller before it goes (Namespace).
   bool empties_first = false;
-  // Objects go by themselves after Options::event_ttl (Event).
+  // Objects expire after Options::event_ttl (Event).
   bool expires = false;
-  // The garbage collector's finalizers mean nothing here (Events).
+  // If false, the garbage collector's finalizers are ignored (Events).
   bool collected = true;
   // What status a new object has, as JSON; empty: none is set and a given one is dropped if the
   // kind has a status subresource.
@@ -47,13 +47,13 @@ struct Strategy {
   Result<void> (*admit)(Call&, Value& doc, const Value* old) = nullptr;
   // Validation that needs more than the document. The rest is in the api module.
   void (*check)(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) = nullptr;
-  // Seconds a deletion leaves; null: objects go at once.
+  // Returns the deletion grace period in seconds. If null, objects are deleted immediately.
   std::int64_t (*grace)(const Value& doc, std::optional<std::int64_t> asked) = nullptr;
   // The first DELETE of an object, before its finalizers are looked at.
   void (*on_delete)(Call&, Value& doc) = nullptr;
   // May refuse a DELETE.
   Result<void> (*on_remove)(Call&, const Value& doc) = nullptr;
-  // The object goes for good with this write.
+  // Called when this write removes the object permanently.
   void (*on_erase)(Call&, const Value& last) = nullptr;
 };
 
@@ -82,7 +82,7 @@ std::vector<std::string> allocations(const Value& service);
 }  // namespace services
 
 namespace kinds {
-// Of the classes with the annotation `mark` the latest, then the first by name; "" for none.
+// Returns the newest class with the annotation `mark`, breaking ties by name; "" if none.
 std::string default_class(const Core& core, std::string_view group, std::string_view plural,
                           std::string_view mark);
 Result<void> namespace_create(Call& call, Value& doc);
@@ -111,22 +111,23 @@ Result<void> service_account(Call& call, Value& pod);
 Result<void> priority(Call& call, Value& pod);
 Result<void> runtime_class(Call& call, Value& pod);
 void default_tolerations(Value& pod);
-// Where a pod may go, by its namespace and by what it asks for.
+// Applies placement constraints from the pod's namespace and requests.
 Result<void> placement(const Call& call, Value& pod, bool created);
-// A pod carries the zone and the region of the node it goes to.
+// Copies the node's zone and region to the pod.
 void copy_topology(const Core& core, std::string_view node, Value& pod);
 // `old` is null for a new pod.
 void pull_always(Value& pod, const Value* old);
 Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old);
-// Secrets that the pod's account does not lend; of a running pod only those of its new containers.
+// Rejects Secrets that the pod's ServiceAccount does not list. For a running pod, checks only its
+// new containers.
 Result<void> mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral);
 // Runs the validating plugins on the final document.
 Result<void> checks(Call& call, const AdmissionRequest& request);
-// Pods by the Pod Security Standards their namespace asks for, and the labels that ask. Refuses or
-// warns, with the finished document.
+// Pod Security admission: checks pods against their namespace's policy, and validates the policy
+// labels. Rejects or warns, on the final document.
 Result<void> pod_security(const Call& call, const AdmissionRequest& request);
-// What the functions above gave a Pod when it was made, put back into a document that never had it:
-// the file it was made from can replace it.
+// Copies what admission added at creation into an update that lacks it, so that a Pod can be
+// replaced from its original manifest.
 void keep_added(const Core& core, Value& pod, const Value& old);
 Result<void> limit_ranges(Call& call, Value& doc);
 Result<void> check_limit_ranges(Call& call, const Value& doc);  // without giving defaults

@@ -28,9 +28,9 @@ Task<void> follow_addresses(Core* core);
 
 // Keys for the Services of a store that was not shared before.
 Task<void> adopt_allocations(Core* core);
-// Keeps what this process remembers in step with the Services others write. Runs until cancelled.
+// Syncs the in-memory allocator with Services written by other servers. Runs until cancelled.
 Task<void> follow_services(Core* core);
-// Removes what nobody uses. Runs until cancelled.
+// Removes leaked allocations. Runs until cancelled.
 Task<void> repair_allocations(Core* core);
 
 }  // namespace skiff::registry

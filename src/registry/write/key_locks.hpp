@@ -38,8 +38,8 @@ class KeyLocks {
     std::vector<std::string> keys_;
   };
 
-  // `keys` are taken in sorted order, so that two callers never wait for each other; they must
-  // differ. Throws operation_aborted when the waiting task is cancelled, holding nothing.
+  // Locks the distinct `keys` in sorted order, to avoid deadlock. Throws operation_aborted, holding
+  // no locks, if the task is cancelled.
   Task<Guard> lock(std::vector<std::string> keys);
 
  private:

@@ -23,7 +23,7 @@ Result<void> apply_configuration(const Core& core, const Target& target,
 // The list that goes with plan.document when it is committed.
 std::string_view managed_fields_after(const Plan& plan);
 
-// Whose status writes cannot touch metadata either.
+// Returns true if status updates of this resource cannot change metadata either.
 bool status_keeps_metadata(const api::Resource& r);
 
 }  // namespace skiff::registry

@@ -18,28 +18,29 @@ struct Plan {
   // From draft() on.
 
   Operation operation = Operation::update;
-  // What is there now, in the version of the write; null for a new object. Set before draft() where
-  // only a webhook can bring it into that version.
+  // The existing object in the request's version, or null on create. Set before draft() if it needs
+  // a conversion webhook.
   ItemPtr replaces;
-  // What the caller wants, decoded and defaulted, in the form it is stored in; after finish() what
-  // is committed. A lost race is computed anew from it.
+  // The requested object, decoded and defaulted, in its storage version; after finish(), the object
+  // to commit. A retry after a conflict starts from it.
   Value document;
-  // Who owns what afterwards (managed_fields.hpp); nothing: as it was.
+  // The resulting managedFields (managed_fields.hpp); nullopt if unchanged.
   std::optional<std::string> managed_fields;
   // Whether `document` is the object itself. Otherwise it is a request about it: a Scale, a
   // Binding.
   bool is_object = true;
   // The second half of the work, chosen by the first.
   Result<void> (*finish)(Call& call, const Write& write, Plan& plan) = nullptr;
-  // The caller named the version he replaces: a lost race is his to settle.
+  // The caller specified a resourceVersion, so a conflict is returned rather than retried.
   bool pinned = false;
-  // The name was made up here: another one may be tried.
+  // The name was generated, so another may be tried.
   bool generated = false;
   bool dry_run = false;
 
   // From finish() on.
 
-  // What to commit; the first is the object itself. Empty: nothing changes, `answer` is the answer.
+  // The Ops to commit, starting with the object's. If empty, the write is a no-op and `answer` is
+  // the response.
   std::vector<store::Op> ops;
   ItemPtr answer;
   // How the committed item is shown (a Scale, a Status); null: as it is served.
@@ -87,8 +88,8 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
                            const WriteContext& context, const Write* patch = nullptr);
 // The full check of a document in its stored form.
 Result<void> check_document(Call& call, const Value& doc, const Value* old);
-// Replaces what is there by plan.document, or takes it away when nothing holds a deleted object any
-// more.
+// Replaces the stored object with plan.document, or removes it if nothing blocks its pending
+// deletion.
 Result<void> replace(Call& call, Plan& plan);
 // Fails when `doc` names another version or identity than `item` has.
 Result<void> check_version(const api::Resource& resource, Value& doc, const Value& old, Plan& plan);
@@ -98,7 +99,7 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
 
 store::Op put_op(const api::Resource& resource, std::string key, const Value& doc,
                  std::string_view managed_fields, std::optional<Revision> expect);
-// `doc` in place of `item`, by the server itself: nobody comes to own anything.
+// An internal update of `item` to `doc`, which assigns no field ownership.
 store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc);
 store::Op erase_op(const api::Resource& resource, const store::Item& item, const Value& last);
 

@@ -44,7 +44,7 @@ std::vector<std::string> installed_handlers();
 std::string runtime_for_hooks();
 
 Result<std::string> read_text(const std::string& path, std::size_t limit = 4U << 20U);
-// Whole or not at all, as other processes see it; not synced: nothing of it outlives a power loss.
+// Writes atomically but without fsync, since this state does not survive a reboot.
 Result<void> write_text(const std::string& path, std::string_view text);
 Result<void> make_directories(const std::string& path, unsigned mode = 0755);
 Result<void> remove_all(const std::string& path);
@@ -63,7 +63,7 @@ struct SandboxStart {
 };
 Result<void> start_sandbox(const SandboxStart& start);
 // Undoes what lives outside the sandbox's directory once the shim is gone: kills what is left in
-// the containers' groups, unpins the namespace, unmounts shm. Any number of times.
+// the containers' cgroups, unpins the namespace, unmounts shm. Idempotent.
 Result<void> release_sandbox(const Layout& layout, const SandboxConfig& config,
                              const std::string& id, const std::vector<std::string>& containers,
                              sys::Cgroups& cgroups);
@@ -94,7 +94,7 @@ Result<PreparedContainer> prepare_container(const ContainerStart& start);
 Result<LaunchPlan> load_plan(const ContainerStart& start);
 Result<LaunchPlan> exec_plan(const ContainerStart& start, const std::vector<std::string>& command,
                              bool tty);
-// Any number of times.
+// Idempotent.
 Result<void> remove_container_files(const Layout& layout, const SandboxConfig& sandbox,
                                     const std::string& sandbox_id, const std::string& id,
                                     sys::Cgroups& cgroups);

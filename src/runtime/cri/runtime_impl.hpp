@@ -99,8 +99,8 @@ class RuntimeBody final : public Runtime {
   Task<std::optional<RuntimeEvent>> next_event() override;
 
  private:
-  // Runs `task` to its end even when the caller is cancelled while it waits: what is half-done
-  // in the kernel is always brought to a state the records agree with.
+  // Runs `task` to completion even if the caller is cancelled, so that kernel state and records
+  // stay consistent.
   template <class T>
   Task<Result<T>> whole(std::string name, Task<Result<T>> task);
   template <class T>

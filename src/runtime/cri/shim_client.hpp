@@ -33,7 +33,7 @@ class OwnedFd {
 
 class ShimClient : public std::enable_shared_from_this<ShimClient> {
  public:
-  // An answer keeps the bytes its message looks into.
+  // A response, with the buffer that its message points into.
   struct Answer {
     std::string bytes;
     protocol::Message message;
@@ -62,7 +62,7 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   // Sends without waiting; the answer is dropped.
   void post(std::string frame, std::vector<OwnedFd> descriptors = {});
 
-  // Processes started by exec: their ends.
+  // The exit status of an exec process.
   struct ExecEnd {
     explicit ExecEnd(Executor executor) : changed(std::move(executor)) {}
     bool ended = false;

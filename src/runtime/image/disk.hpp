@@ -40,7 +40,7 @@ class ImageDisk {
 
   // Makes the directories and reads index.json; "" when there is none yet.
   Result<std::string> open() const;
-  // Replaces index.json, for good.
+  // Replaces index.json durably.
   Result<void> write_index(const std::string& json) const;
   Result<void> write_blob(const std::string& hex, std::string_view content) const;
   Result<std::string> read_blob(const std::string& hex) const;
@@ -72,7 +72,7 @@ class ImageDisk {
   Result<std::string> make_builtin(const std::string& hex, const std::string& executable) const;
   std::vector<std::string> builtins() const;  // hex names
 
-  // A file in ingest/ with everything `fd` has to give, for archives that can not be read twice.
+  // Copies `fd` to a file in ingest/, for archives that cannot be read twice.
   Result<int> spool(int fd) const;
 
  private:

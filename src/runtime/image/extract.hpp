@@ -33,9 +33,8 @@ class Extractor {
   Extractor& operator=(Extractor&&) = delete;
   ~Extractor();
 
-  // Paths are clean_path()'s. Missing parents are made; links in a parent are followed beneath the
-  // directory only; what stands at the path is replaced, except that a directory takes in a
-  // directory.
+  // Paths must come from clean_path(). Missing parents are created, and symlinks in them are
+  // resolved within the directory. An existing entry is replaced, except that directories merge.
   Result<void> add_directory(const std::string& path, const FileMeta& meta);
   // An open file to write to; end_file() gives it its owner and mode and closes it.
   Result<int> begin_file(const std::string& path);

@@ -15,7 +15,7 @@ namespace skiff::runtime {
 // Shared by the tasks that fetch them. Belongs to the loop.
 struct Fetch {
   explicit Fetch(Executor executor) : progress(std::move(executor)) {}
-  // So much of the packed layer is there.
+  // Records the bytes received for a layer.
   void note(const std::string& layer, std::uint64_t bytes);
 
   std::shared_ptr<ImageStore::State> state;

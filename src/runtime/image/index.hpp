@@ -36,11 +36,11 @@ struct ImageIndex {
   // The image a reference means here; null when there is none. `default_registry` as in
   // ImageOptions.
   const ImageRecord* find(std::string_view text, const std::string& default_registry) const;
-  // Gives `tag` to the image, and takes it from whoever has it.
+  // Moves `tag` to this image.
   void tag(const std::string& id, const std::string& tag);
   // Adds the image, or what is new about one that is there.
   void add(ImageRecord record);
-  // Layers no image has; taken off the list.
+  // Removes and returns the layers that no image uses.
   std::vector<std::string> drop_unused_layers(const std::set<std::string>& keep);
 };
 

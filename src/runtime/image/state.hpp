@@ -17,7 +17,7 @@
 
 namespace skiff::runtime {
 
-// An image on its way in; its layers are in place.
+// An image being added, whose layers are already unpacked.
 struct Arrival {
   std::string config;    // the document; its digest is the image's id
   std::string manifest;  // the document, "" when there is none
@@ -33,14 +33,14 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
     std::string executable;
     ImageConfig config;
   };
-  // A pull under way, waited for by whoever asks for the same.
+  // A pull in progress, shared by identical requests.
   struct Pull {
     explicit Pull(Executor executor) : done(std::move(executor)) {}
     std::optional<Result<Image>> result;
     Signal done;
     PullProgress progress;
   };
-  // Layers an arriving image counts on: not removed meanwhile.
+  // Protects an incoming image's layers from removal.
   class Lease {
    public:
     Lease(std::shared_ptr<State> state, std::vector<std::string> layers);
@@ -53,7 +53,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
     std::vector<std::string> layers_;
   };
 
-  // One change of the index at a time: changed copy to disk, then taken over.
+  // Index edits are serialized. Each modifies a copy, which is written to disk and then adopted.
   using Edit = std::function<Result<void>(ImageIndex&)>;
   Task<Result<void>> change(Edit edit);
   // Makes an arrived image visible. Its layers are in place.

@@ -53,12 +53,12 @@ class Loop {
   void forget(int fd);
   // Waits for one event, at most until `deadline` (monotonic nanoseconds; 0: for ever).
   void turn(std::int64_t deadline);
-  // Much of the program was just used: its pages are given back as soon as nothing happens.
+  // Requests that the executable's pages be released when the shim is next idle.
   void used_much() noexcept { bulky_ = true; }
 
  private:
   Fd epoll_;
-  bool bulky_ = true;  // starting up was
+  bool bulky_ = true;  // initially true, because of startup
 };
 
 class Shim;
@@ -98,7 +98,7 @@ class Client final : public Watcher {
   bool waiting_ = false;  // for the socket to take more
 };
 
-// What a process says about itself before it executes its program.
+// The status that a child reports before exec.
 class Report final : public Watcher {
  public:
   Report(Shim& shim, Fd fd, Container* container, Exec* exec)
@@ -249,7 +249,8 @@ class Shim {
   std::list<Container> containers_;
   std::list<Exec> execs_;
   std::list<Client> clients_;
-  std::int64_t abandoned_at_;  // nobody connected until then: skiff died while starting this shim
+  // Deadline for the first connection, in case skiff died during startup.
+  std::int64_t abandoned_at_;
   bool shutting_down_ = false;
   Client* shutdown_client_ = nullptr;
   std::uint64_t shutdown_request_ = 0;

@@ -17,7 +17,7 @@ class StepRunner {
 
   // Where a terminal's master goes and where `about to execute` is announced; -1: nowhere.
   void set_report(int fd) { report_ = fd; }
-  // Whose namespaces join_root means: a pidfd, since its number may mean another process here.
+  // Sets the target of join_root. It is a pidfd, because the pid may differ in this namespace.
   void set_root(int pidfd) { root_ = pidfd; }
 
   // Carries out every step. True when all succeeded; an exec step does not return when it does.

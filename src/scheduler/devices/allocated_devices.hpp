@@ -14,9 +14,9 @@ class Ledger {
   void add(const api::Value& allocation) { count(allocation, 1); }
   void remove(const api::Value& allocation) { count(allocation, -1); }
 
-  // By one claim, for itself.
+  // Returns true if the device is allocated exclusively.
   bool taken(const std::string& device) const;
-  // By anyone, alone or shared.
+  // Returns true if the device is allocated, exclusively or shared.
   bool used(const std::string& device) const { return uses_.contains(device); }
   // What shares of the device add up to.
   const Amounts& consumed(const std::string& device) const;

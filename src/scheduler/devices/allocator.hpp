@@ -18,7 +18,7 @@ using FindClass = std::function<api::ObjectPtr(const std::string& device_class)>
 inline constexpr std::size_t kMostTries = 10'000;        // for one node
 inline constexpr std::size_t kMostTriesOfPod = 100'000;  // for all nodes together
 
-// One wish: a request, or one of its alternatives.
+// A device request, or one of its alternatives.
 struct DeviceWish {
   std::string name;            // "gpu", or "gpu/large" for an alternative
   std::string request;         // "gpu"
@@ -54,8 +54,8 @@ class Allocator {
   Allocator(const Inventory& inventory, const Ledger& ledger, std::vector<ClaimWishes> claims)
       : inventory_(inventory), ledger_(ledger), claims_(std::move(claims)) {}
 
-  // not_found when the node cannot serve the claims, unavailable when that is because a driver's
-  // slices are not in order; bad_request: something is wrong with a claim or a class.
+  // Fails with not_found if the node cannot satisfy the claims, unavailable if that is due to
+  // inconsistent ResourceSlices, and bad_request for an invalid claim or class.
   Result<Choice> allocate(const NodeInfo& node);
 
   // After a refusal, in a few words: the first request that fails on its own, and why.
@@ -75,7 +75,7 @@ class Allocator {
 api::Value allocation_of(const ClaimWishes& claim, const std::vector<Chosen>& chosen,
                          const std::string& node, const std::function<std::string()>& new_uid);
 
-// How far up in their lists the alternatives stand that were chosen: 8 for each first one.
+// Scores the chosen alternatives by their rank: 8 for each first choice.
 std::int64_t preference(const ClaimWishes& claim, const std::vector<Chosen>& chosen);
 
 }  // namespace skiff::scheduler

@@ -8,9 +8,9 @@
 
 namespace skiff::scheduler {
 
-// `asked`: {requests: {name: quantity}}, or null. Without a wish the policy's default is taken, or
-// all there is; wishes are rounded up to what the policy allows. Empty: the device lacks something
-// that is asked for, or its policy refuses.
+// `asked` is {requests: {name: quantity}}, or null. An unspecified capacity takes the policy's
+// default, or the whole capacity; requests are rounded up to an allowed value. Returns nullopt if
+// the device lacks a requested capacity or its policy rejects the request.
 std::optional<Amounts> consumption(const api::Value& device, const api::Value& asked);
 
 // Whether `more` can be had of the device beside what its shares take already.

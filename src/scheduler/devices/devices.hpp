@@ -19,7 +19,7 @@ inline const client::Ref kResourceClaims{"resource.k8s.io", "v1", "resourceclaim
 
 // What a pod's claims ask for.
 struct DeviceDemand {
-  // A claim that has its devices.
+  // An allocated claim.
   struct Held {
     api::ObjectPtr claim;
     std::optional<NodeAffinityTerms> nodes;  // where they can be used; empty: everywhere
@@ -31,12 +31,13 @@ struct DeviceDemand {
   std::string missing;  // why the pod can run nowhere yet; "" otherwise
   std::vector<Held> held;
   std::vector<api::ObjectPtr> unallocated;
-  ResourceClasses extended;  // that containers ask for by number and a device class stands for
+  ResourceClasses extended;  // requested extended resources that a DeviceClass backs
 };
 
 class Devices {
  public:
-  // A claim changed from `old` to `now` (null: there is none), or, twice null, what drivers offer.
+  // Called when a claim changes from `old` to `now` (null if absent). Both are null when the device
+  // inventory changed.
   using Changed = std::function<void(const api::ObjectPtr& old, const api::ObjectPtr& now)>;
 
   // Takes its informers from the factory: before its start().
@@ -54,7 +55,7 @@ class Devices {
   // How long devices may take to get ready (bindingConditions).
   void set_patience(Duration patience) { patience_ = patience; }
 
-  // A claim that the pod has to wait for before it is worth a look; "" for none.
+  // Returns a claim that gates the pod's scheduling, or "".
   std::string waits_for(const api::Object& pod) const;
   DeviceDemand demand_of(const PodInfo& pod) const;
   // For the unallocated claims, and one for the extended resources among `lacking`, which a node
@@ -62,17 +63,17 @@ class Devices {
   Result<Allocator> allocator_for(const PodInfo& pod, const DeviceDemand& demand,
                                   const ResourceClasses& lacking) const;
 
-  // Promises to the pod what was found for it, until the claims say so or settle() takes it back.
+  // Assumes the allocation for the pod, until the claims reflect it or settle() reverts it.
   void reserve(const PodInfo& pod, const std::string& node, const Allocator& allocator,
                const Choice& choice);
   // Writes the assumed allocations, reserves all ResourceClaims for the pod, and waits until the
   // devices are ready. Fails with conflict after a concurrent update.
   Task<Result<void>> bind(PodInfoPtr pod);
-  // The pod is bound, or will not be now.
+  // Call when the pod was bound or binding failed.
   void settle(const PodInfo& pod);
 
-  // A claim whose devices keep the pod from running elsewhere, and which nobody else uses, gives
-  // them back by this write. Empty: there is none.
+  // Returns a write that deallocates an otherwise unused claim which keeps the pod off other nodes,
+  // or nullopt.
   std::optional<client::Write> give_back(const PodInfo& pod, const Snapshot& snapshot) const;
 
  private:

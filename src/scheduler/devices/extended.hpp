@@ -17,8 +17,8 @@ struct ExtendedRequests {
   api::Value mappings;  // which of them each container is given, as the pod's status says it
 };
 
-// For what the pod's containers ask of `classes`. An init container uses what later ones will need
-// anyway, before more is asked for.
+// Builds requests for the containers' extended resources in `classes`. Init containers reuse the
+// devices of later containers where possible.
 ExtendedRequests extended_requests(const api::Object& pod, const ResourceClasses& classes);
 
 // The claim for them, to be created.

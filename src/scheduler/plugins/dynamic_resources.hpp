@@ -40,7 +40,7 @@ class DynamicResources final : public GatePlugin,
     std::string pod;  // its uid
     std::string problem;
     DeviceDemand demand;
-    // By what extended resources a node lacks: those come by a claim there.
+    // Keyed by the extended resources that a node lacks, which a claim must then provide.
     std::map<ResourceClasses, Result<Allocator>> allocators;
     std::map<std::string, std::pair<const Allocator*, Choice>> found;
   };

@@ -120,7 +120,7 @@ class NodeResourcesFit final : public FilterPlugin, public ScorePlugin {
   std::vector<std::string> ignored_;                          // names; a group ends with '/'
 };
 
-// Prefers nodes whose resources the pod would bring to a like degree of use.
+// Prefers nodes where the pod would leave resource utilization balanced.
 class NodeResourcesBalancedAllocation final : public ScorePlugin {
  public:
   explicit NodeResourcesBalancedAllocation(const api::Value& resources = {})
@@ -179,7 +179,7 @@ class InterPodAffinity final : public FilterPlugin, public ScorePlugin {
                  std::vector<std::int64_t>&) const override;
 
  private:
-  // What a term that must hold counts when it is an existing pod's and draws the new one near.
+  // The score of an existing pod's required affinity for the new pod (hardPodAffinityWeight).
   std::int64_t required_weight_ = 1;
   bool only_own_terms_ = false;  // preferences of existing pods count only for pods with some
 };

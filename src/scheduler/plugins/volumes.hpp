@@ -5,7 +5,7 @@
 
 namespace skiff::scheduler::plugins {
 
-// Volumes that exist, or can come to be, only on some nodes.
+// Filters nodes by where volumes exist or can be provisioned.
 class VolumeBinding final : public FilterPlugin {
  public:
   explicit VolumeBinding(const Storage& storage) : storage_(storage) {}

@@ -13,7 +13,7 @@
 
 namespace skiff::store {
 
-// What one database did to the disk, and what tests make the disk do. Any thread.
+// One database's I/O counters and fault injection settings. Thread-safe.
 struct Disk {
   std::atomic<std::uint64_t> bytes_written{0};
   std::atomic<std::uint64_t> syncs{0};

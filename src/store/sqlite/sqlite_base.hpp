@@ -58,14 +58,14 @@ class Connection {
     int pages = 0;  // of the write-ahead log
     int merged = 0;
   };
-  // Merges what can be merged without waiting for anybody.
+  // Checkpoints the WAL as far as possible without blocking.
   Result<Merged> checkpoint();
   // Waits until the write-ahead log is on disk.
   Result<void> sync_wal();
 
   Error error(int code, std::string_view doing) const;
   Error damaged(std::string_view why) const;
-  // Checked against its checksum, and opened.
+  // Verifies the checksum and decrypts the record.
   Result<Record> decode(const RawRecord& raw);
   // The record that `row` stands on; columns begin at `first`. Valid until its next step or reset.
   static RawRecord raw_record(const Statement& row, int first = 0);

@@ -51,7 +51,7 @@ class SqliteFile final : private Connection {
   // One transaction, durable on return. With `flush`, volatile records that have waited long enough
   // begin to be written too.
   Result<void> append(const std::vector<Record>& records, bool flush);
-  // Writes what is held back, and waits for the disk.
+  // Writes buffered records and syncs.
   Result<void> sync();
 
   // Puts `state` in place of everything; durable on return.
@@ -70,13 +70,15 @@ class SqliteFile final : private Connection {
   Result<Left> step(WallTime now);
 
   int wal_pages() const noexcept { return wal_pages_; }
-  // So much of the file is free at its end that cutting it off, which merging does, takes a while.
+  // Returns true if the file ends with so much free space that truncating it in a checkpoint will
+  // be slow.
   bool cut_due() const noexcept;
   Result<Merged> checkpoint();
-  // The reader has merged everything.
+  // Call when the reader has checkpointed the whole WAL.
   void all_merged() noexcept { wal_pages_ = vacuumed_ = 0; }
 
-  // Writes what is held back. The destructor does not: it leaves what a crash would leave.
+  // Writes buffered records and closes. The destructor does not, and leaves the same state as a
+  // crash.
   Result<void> close();
 
   std::int64_t size_in_bytes();
@@ -157,7 +159,7 @@ class SqliteFile final : private Connection {
   Revision target_ = 0;             // of forget()
   Revision held_at_ = 0;            // of hold()
   bool waiting_ = true;             // a commit waits for the disk
-  bool packing_ = false;            // history of format 2 is being brought to this one
+  bool packing_ = false;            // format 2 history is being migrated
   bool stepping_ = false;           // a round of steps is under way
   bool trimming_ = false;           // history is over its bound and not yet well below
   std::optional<WallTime> oldest_;  // when the last version in the oldest block was superseded

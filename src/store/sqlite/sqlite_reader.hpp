@@ -26,13 +26,14 @@ class SqliteReader final : private Connection {
   // Some of the newest versions of keys that exist, in order of revision; none: that was all.
   Result<std::vector<Record>> read();
 
-  // A long read in slices, so that merging can go on between them.
+  // A long read, done in slices so that checkpoints can run between them.
   struct Search {
     Range range;
     Revision after = 0;
     Revision until = 0;
     bool state = false;  // versions at `until`, else records in (after, until]
-    // No more are noted than twice this: the first ones. Then `range` (state) or `until` is cut.
+    // At most twice this many results are collected. Beyond that, `range` (state) or `until` is
+    // narrowed.
     std::size_t most = SIZE_MAX;
 
     // Where a version was seen: `block` of `history`, or 0 for `records`.
