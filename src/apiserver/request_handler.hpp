@@ -55,7 +55,7 @@ class Service {
   }
 
  private:
-  // service.cpp
+  // request_handler.cpp
   Task<http::Response> answer(Context* c);
   Result<void> identify(Context& c);
   Result<void> authorize(const Context& c);
@@ -74,7 +74,7 @@ class Service {
   Attributes attributes_of(const Context& c) const;
   Result<UserPtr> impersonate(const Context& c, const UserPtr& real);
 
-  // gate.cpp
+  // filters.cpp
   Task<void> ask_others(std::unique_ptr<Context> context, http::Exchange* exchange,
                         TimePoint begin);
   Task<Result<void>> identify_by_others(Context* c);
@@ -100,7 +100,7 @@ class Service {
   registry::Target target_of(const Context& c) const;
   Result<http::Response> component_statuses(Context& c) const;
 
-  // usage_api.cpp
+  // handlers/metrics_api.cpp
   Task<Result<http::Response>> usage(Context* c);
 
   // reviews.cpp
@@ -114,7 +114,7 @@ class Service {
   // Sends the response header. Call run_watch() next, unless the result is null.
   Task<Result<std::shared_ptr<WatchSession>>> begin_watch(Context* c, http::Exchange* exchange);
   static Task<void> run_watch(WatchSession* session);
-  // own_paths.cpp, own_state.cpp
+  // handlers/skiff_api.cpp, handlers/state_export.cpp
   Task<void> own_path(Context* c, http::Exchange* exchange);
   Task<Result<http::Response>> history(Context* c);
   http::Response store_status() const;

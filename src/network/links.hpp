@@ -19,7 +19,7 @@ struct Bridge {
   int index = 0;
   std::uint32_t mtu = 0;
   std::vector<Owner> pods;  // attached already
-  bool guarded = false;     // see guard.hpp
+  bool guarded = false;     // see anti_spoofing.hpp
 };
 
 // Creates or completes the shared network state. Deletes skiff's incomplete veth pairs (without

@@ -32,7 +32,7 @@ struct Access::State {
   std::vector<Authority> authorities;  // empty: RBAC decides
 };
 
-// access_config.cpp: reads what the settings name into `state`.
+// config.cpp: reads what the settings name into `state`.
 Task<Result<void>> read_authentication(Access::State* state, AuthenticationSettings settings);
 Task<Result<void>> read_authorization(Access::State* state, AuthorizationSettings settings);
 

@@ -212,7 +212,7 @@ Value definitions(Dialect dialect, const std::vector<const Type*>& types) {
   for (const Type* t : types) collect(t, seen, scalars);
   std::map<std::string_view, const Type*> ordered;
   for (const Type* t : seen) {
-    if (!t->schema) ordered.emplace(t->name, t);  // custom ones: openapi_custom.cpp
+    if (!t->schema) ordered.emplace(t->name, t);  // custom ones: custom.cpp
   }
   std::vector<api::Member> members;
   for (const auto& [name, type] : ordered) {

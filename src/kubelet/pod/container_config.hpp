@@ -11,7 +11,7 @@
 
 namespace skiff::kubelet {
 
-// Everything but its DNS settings (pod_dns.hpp). invalid when the pod's host name would be longer
+// Everything but its DNS settings (dns.hpp). invalid when the pod's host name would be longer
 // than the kernel takes.
 Result<runtime::SandboxConfig> sandbox_config(const Value& pod, const Options& options,
                                               std::uint32_t attempt);

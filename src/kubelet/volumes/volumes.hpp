@@ -73,7 +73,7 @@ class Volumes {
   };
 
   std::string path_of(const Value& pod, const Value& volume) const;
-  // Finds the volume that the claim is bound to, and makes it ready (claims.cpp).
+  // Finds the volume that the claim is bound to, and makes it ready (persistent_volumes.cpp).
   Task<Result<void>> set_up_claim(ObjectPtr pod, std::string volume, std::string claim);
   static std::string claim_name(const api::Object& pod, const Value& volume);
   static Error not_ours(std::string_view type);
