@@ -1,3 +1,4 @@
+// Parses and evaluates JSONPath expressions.
 #include "skiff/api/json_path.hpp"
 
 #include <algorithm>

@@ -1,3 +1,4 @@
+// Immutable, lazily parsed API objects.
 #include "skiff/api/object.hpp"
 
 namespace skiff::api {

@@ -1,3 +1,4 @@
+// Resource quantities (upstream: resource.Quantity).
 #include "skiff/api/quantity.hpp"
 
 #include <charconv>

@@ -1,3 +1,4 @@
+// Field selectors.
 #include <algorithm>
 
 #include "skiff/api/selector.hpp"

@@ -1,3 +1,4 @@
+// Label selectors.
 #include <algorithm>
 #include <charconv>
 #include <optional>

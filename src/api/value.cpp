@@ -1,3 +1,4 @@
+// The JSON document type.
 #include "skiff/api/value.hpp"
 
 #include <algorithm>

@@ -1,3 +1,4 @@
+// The public interface of the API server (upstream: kube-apiserver).
 #include "skiff/apiserver/apiserver.hpp"
 
 #include "request_handler.hpp"

@@ -1,3 +1,4 @@
+// System and virtual clocks, and RFC 3339 timestamps.
 #include "skiff/base/clock.hpp"
 
 #include <boost/asio/redirect_error.hpp>

@@ -1,3 +1,4 @@
+// Whole-file reads and atomic writes.
 #include "skiff/base/files.hpp"
 
 #include <fcntl.h>

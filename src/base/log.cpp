@@ -1,3 +1,4 @@
+// Structured logging.
 #include "skiff/base/log.hpp"
 
 #include <unistd.h>

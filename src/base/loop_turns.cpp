@@ -1,3 +1,4 @@
+// Event loop latency metrics.
 #include "skiff/base/loop_turns.hpp"
 
 #include <algorithm>

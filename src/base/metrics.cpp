@@ -1,3 +1,4 @@
+// Prometheus metrics.
 #include "skiff/base/metrics.hpp"
 
 #include <algorithm>

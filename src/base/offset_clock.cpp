@@ -1,3 +1,4 @@
+// A clock corrected by another machine's time.
 #include "skiff/base/offset_clock.hpp"
 
 namespace skiff {

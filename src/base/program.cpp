@@ -1,3 +1,4 @@
+// Runs an event loop until a task completes.
 #include "skiff/base/program.hpp"
 
 namespace skiff {

@@ -1,3 +1,4 @@
+// System and seeded random sources.
 #include "skiff/base/random.hpp"
 
 #include <pthread.h>

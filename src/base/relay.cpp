@@ -1,3 +1,4 @@
+// A bidirectional TCP relay.
 #include "skiff/base/relay.hpp"
 
 #include <boost/asio/write.hpp>

@@ -1,3 +1,4 @@
+// Error helpers and assertion failures.
 #include "skiff/base/result.hpp"
 
 #include <cerrno>

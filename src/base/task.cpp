@@ -1,3 +1,4 @@
+// Task groups, coroutine synchronization and the blocking thread pool.
 #include "skiff/base/task.hpp"
 
 #include <boost/asio/associated_executor.hpp>

@@ -1,3 +1,4 @@
+// String utilities, hex and base64.
 #include "skiff/base/text.hpp"
 
 #include <algorithm>

@@ -1,3 +1,4 @@
+// Resolves a Service's backends from its EndpointSlices.
 #include "skiff/client/endpoints.hpp"
 
 namespace skiff::client {

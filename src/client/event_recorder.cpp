@@ -1,3 +1,4 @@
+// Records Kubernetes Events (upstream: EventRecorder).
 #include <boost/asio/this_coro.hpp>
 #include <list>
 

@@ -1,3 +1,4 @@
+// The API client over HTTPS.
 #include "skiff/client/http_client.hpp"
 
 #include <boost/asio/experimental/awaitable_operators.hpp>

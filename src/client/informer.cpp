@@ -1,3 +1,4 @@
+// Informers and the shared informer factory.
 #include "skiff/client/informer.hpp"
 
 #include <set>

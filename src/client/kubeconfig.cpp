@@ -1,3 +1,4 @@
+// Loads kubeconfig files.
 #include <filesystem>
 #include <fstream>
 #include <sstream>

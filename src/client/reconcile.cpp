@@ -1,3 +1,4 @@
+// The controller reconcile loop.
 #include "skiff/client/reconcile.hpp"
 
 #include <set>

@@ -1,3 +1,4 @@
+// The list-and-watch loop (upstream: Reflector).
 #include "skiff/client/reflector.hpp"
 
 #include <charconv>

@@ -1,3 +1,4 @@
+// The rate-limited work queue (upstream: workqueue).
 #include <set>
 
 #include "skiff/client/reconcile.hpp"

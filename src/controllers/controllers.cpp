@@ -1,3 +1,4 @@
+// Registers and starts the built-in controllers (upstream: kube-controller-manager).
 #include "skiff/controllers/controllers.hpp"
 
 #include "apimachinery/policy_types.hpp"

@@ -1,5 +1,5 @@
-// Maps a built-in or custom kind to its resource (upstream: RESTMapper), for references that name
-// an apiVersion and a kind, such as an autoscaler's scaleTargetRef.
+// Maps a kind, built in or from a CRD, to its resource (upstream: RESTMapper). Used for references
+// with an apiVersion and a kind, such as an HPA's scaleTargetRef.
 #pragma once
 
 #include "controller.hpp"

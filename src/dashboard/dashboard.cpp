@@ -1,3 +1,4 @@
+// The dashboard's web server.
 #include "skiff/dashboard/dashboard.hpp"
 
 #include <boost/asio/ip/address.hpp>

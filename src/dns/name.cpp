@@ -1,3 +1,4 @@
+// DNS name conversion and comparison.
 #include <fmt/format.h>
 
 #include <algorithm>

@@ -1,3 +1,4 @@
+// The gRPC client.
 #include <charconv>
 
 #include "link.hpp"

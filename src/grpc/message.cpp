@@ -1,3 +1,4 @@
+// The protobuf wire format for gRPC messages.
 #include "skiff/grpc/message.hpp"
 
 namespace skiff::grpc {

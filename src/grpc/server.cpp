@@ -1,3 +1,4 @@
+// The gRPC server.
 #include <sys/stat.h>
 #include <unistd.h>
 

@@ -1,3 +1,4 @@
+// HTTP methods, headers, queries and URLs.
 #include "skiff/http/message.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/query_flag.hpp"

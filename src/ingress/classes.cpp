@@ -1,3 +1,4 @@
+// IngressClass matching.
 #include "skiff/ingress/classes.hpp"
 
 namespace skiff::ingress {

@@ -1,3 +1,4 @@
+// Informers for Gateway API objects.
 #include "skiff/ingress/gateway_informers.hpp"
 
 #include <algorithm>

@@ -1,3 +1,4 @@
+// The per-node ingress controller, which runs and configures the proxy process.
 #include "skiff/ingress/ingress.hpp"
 
 #include <fcntl.h>

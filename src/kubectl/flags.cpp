@@ -1,3 +1,4 @@
+// Parses command-line flags and configuration files.
 #include "skiff/kubectl/flags.hpp"
 
 #include <algorithm>

@@ -1,3 +1,4 @@
+// Edits the user's kubeconfig.
 #include "skiff/kubectl/kubeconfig_file.hpp"
 
 #include <fcntl.h>

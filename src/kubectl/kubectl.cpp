@@ -1,3 +1,4 @@
+// The entry point of `skiff kubectl`.
 #include "skiff/kubectl/kubectl.hpp"
 
 #include <algorithm>

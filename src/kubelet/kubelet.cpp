@@ -1,3 +1,4 @@
+// The kubelet: wires up its components and runs the pod workers.
 #include "skiff/kubelet/kubelet.hpp"
 
 #include "devices/device_plugins.hpp"

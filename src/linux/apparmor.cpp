@@ -1,3 +1,4 @@
+// AppArmor profiles for containers.
 #include <algorithm>
 #include <sstream>
 

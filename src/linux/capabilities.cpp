@@ -1,3 +1,4 @@
+// Linux capability names and sets.
 #include <sys/prctl.h>
 
 #include <cerrno>

@@ -1,3 +1,4 @@
+// Host preflight checks for `skiff check`.
 #include "skiff/linux/check.hpp"
 
 #include <fcntl.h>

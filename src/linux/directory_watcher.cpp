@@ -1,3 +1,4 @@
+// Watches directories with inotify.
 #include "skiff/linux/directory_watcher.hpp"
 
 #include <sys/inotify.h>

@@ -1,3 +1,4 @@
+// Linux namespace helpers.
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <sched.h>

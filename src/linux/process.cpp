@@ -1,3 +1,4 @@
+// Process helpers.
 #include <fcntl.h>
 #include <linux/mount.h>
 #include <signal.h>

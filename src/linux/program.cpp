@@ -1,3 +1,4 @@
+// Runs short-lived external programs.
 #include "skiff/linux/program.hpp"
 
 #include <fcntl.h>

@@ -1,3 +1,4 @@
+// Drops the executable's clean pages from the resident set.
 #include <link.h>
 #include <sys/mman.h>
 #include <unistd.h>

@@ -1,3 +1,4 @@
+// Single-stack and dual-stack CIDR lists.
 #include "skiff/linux/ranges.hpp"
 
 #include <algorithm>

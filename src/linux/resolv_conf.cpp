@@ -1,3 +1,4 @@
+// Parses resolv.conf(5).
 #include "skiff/linux/resolv_conf.hpp"
 
 #include <algorithm>

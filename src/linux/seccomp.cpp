@@ -1,3 +1,4 @@
+// Compiles seccomp profiles with libseccomp.
 #include <seccomp.h>
 #include <sys/mman.h>
 #include <unistd.h>

@@ -1,3 +1,4 @@
+// SELinux labels for containers and volumes.
 #include "skiff/linux/selinux.hpp"
 
 #include <fcntl.h>

@@ -1,3 +1,4 @@
+// The System implementation that makes real system calls.
 #include "skiff/linux/system.hpp"
 
 #include <dirent.h>

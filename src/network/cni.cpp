@@ -1,3 +1,4 @@
+// Pod networking through Container Network Interface (CNI) plugins.
 #include "skiff/network/cni.hpp"
 
 #include <fmt/format.h>

@@ -1,3 +1,4 @@
+// Explains which NetworkPolicy blocks a connection.
 #include "skiff/network/explain.hpp"
 
 #include <algorithm>

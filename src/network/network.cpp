@@ -1,3 +1,4 @@
+// The built-in pod network: a bridge and one veth pair per pod.
 #include "skiff/network/network.hpp"
 
 #include <fmt/format.h>

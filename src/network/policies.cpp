@@ -1,3 +1,4 @@
+// Enforces NetworkPolicies with nftables.
 #include "skiff/network/policies.hpp"
 
 #include <netinet/in.h>

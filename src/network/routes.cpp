@@ -1,3 +1,4 @@
+// Routes to other nodes' pods: direct, VXLAN or WireGuard.
 #include "skiff/network/routes.hpp"
 
 #include <algorithm>

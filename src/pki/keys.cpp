@@ -1,3 +1,4 @@
+// ECDSA P-256 keys.
 #include "skiff/pki/keys.hpp"
 
 #include <openssl/core_names.h>

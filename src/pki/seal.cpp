@@ -1,3 +1,4 @@
+// AES-256-GCM envelopes for encryption at rest.
 #include "skiff/pki/seal.hpp"
 
 #include <openssl/crypto.h>

@@ -1,3 +1,4 @@
+// Verifies RSA and ECDSA signatures of external tokens.
 #include "skiff/pki/signature.hpp"
 
 #include <openssl/core_names.h>

@@ -1,3 +1,4 @@
+// The service proxy's sync loop (upstream: kube-proxy).
 #include "skiff/proxy/proxy.hpp"
 
 #include <fmt/format.h>

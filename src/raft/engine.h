@@ -1,6 +1,6 @@
-/* libraft's core as plain data. Its own header is C only (anonymous structs within sizeof), so this
- * is the one file that sees it. The core checks its invariants with assert() and so would end the
- * process on a message that breaks them: what comes from outside is checked here first. */
+/* A plain-data wrapper around libraft's core, whose header compiles only as C (it has anonymous
+ * structs within sizeof). The core checks its invariants with assert() and would abort on an
+ * invalid message, so external input is validated here first. */
 #ifndef SKIFF_RAFT_ENGINE_H
 #define SKIFF_RAFT_ENGINE_H
 

@@ -1,3 +1,4 @@
+// The Raft transport over HTTPS.
 #include "skiff/raft/http_network.hpp"
 
 #include <algorithm>

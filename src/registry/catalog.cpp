@@ -1,3 +1,4 @@
+// The catalog of served kinds, including CRDs.
 #include "skiff/registry/catalog.hpp"
 
 #include "skiff/api/crd.hpp"

@@ -1,3 +1,4 @@
+// The in-process API client.
 #include "skiff/registry/direct_client.hpp"
 
 #include "skiff/registry/admission.hpp"

@@ -1,3 +1,4 @@
+// The registry's public interface and startup.
 #include "skiff/registry/registry.hpp"
 
 #include "bootstrap/bootstrap.hpp"

@@ -1,3 +1,4 @@
+// The S3 client.
 #include "skiff/s3/bucket.hpp"
 
 #include <algorithm>

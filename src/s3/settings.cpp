@@ -1,3 +1,4 @@
+// Resolves S3 endpoints and credentials.
 #include "skiff/s3/settings.hpp"
 
 #include <algorithm>

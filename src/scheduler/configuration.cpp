@@ -1,3 +1,4 @@
+// Parses KubeSchedulerConfiguration.
 #include "skiff/scheduler/configuration.hpp"
 
 #include <algorithm>

@@ -1,3 +1,4 @@
+// Extracts the pod fields that the scheduler needs.
 #include "skiff/scheduler/pod_info.hpp"
 
 #include "skiff/api/quantity.hpp"

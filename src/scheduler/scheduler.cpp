@@ -1,3 +1,4 @@
+// The scheduler's event handlers and main loop (upstream: kube-scheduler).
 #include "skiff/scheduler/scheduler.hpp"
 
 #include "plugins/dynamic_resources.hpp"

@@ -1,3 +1,4 @@
+// The scheduler's cache of nodes and pods.
 #include "skiff/scheduler/snapshot.hpp"
 
 namespace skiff::scheduler {

@@ -1,3 +1,4 @@
+// Simulated nodes and their pods.
 #include "skiff/simulated/nodes.hpp"
 
 #include <queue>

@@ -1,3 +1,4 @@
+// Parses the rules for simulated pods.
 #include <charconv>
 
 #include "skiff/api/schedule.hpp"

@@ -1,3 +1,4 @@
+// The XXH3 checksum of on-disk data.
 #include "skiff/store/checksum.hpp"
 
 #include <xxhash.h>

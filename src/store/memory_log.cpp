@@ -1,3 +1,4 @@
+// The in-memory Log implementation.
 #include "skiff/store/log.hpp"
 
 namespace skiff::store {

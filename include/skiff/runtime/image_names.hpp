@@ -8,8 +8,8 @@
 
 namespace skiff::runtime {
 
-// Returns the fully qualified name: "nginx" becomes "library/nginx" in the default registry. Short
-// names are unchanged if `default_registry` is "".
+// Returns the name as its registry knows it: "nginx" is Docker Hub's "library/nginx". Short names
+// are unchanged if `default_registry` is "".
 ImageReference at_registry(ImageReference name, const std::string& default_registry);
 
 // Matches a name such as "eu.images.example:5000/team/web" against a credential pattern such as

@@ -1,3 +1,4 @@
+// Server-side apply, and managedFields tracking for other writes.
 #include "skiff/api/apply.hpp"
 
 #include <algorithm>

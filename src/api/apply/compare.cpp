@@ -1,3 +1,4 @@
+// Computes the fields that differ between two documents, for managedFields.
 #include <algorithm>
 
 #include "apply/typed.hpp"

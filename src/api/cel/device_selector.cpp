@@ -1,3 +1,4 @@
+// CEL device selectors for Dynamic Resource Allocation (DRA).
 #include "skiff/api/device_selector.hpp"
 
 #include <map>

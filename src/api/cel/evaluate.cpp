@@ -1,3 +1,4 @@
+// The CEL interpreter.
 #include <unordered_map>
 
 #include "cel/functions.hpp"

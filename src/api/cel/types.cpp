@@ -1,3 +1,4 @@
+// Derives CEL types from schemas.
 #include "skiff/api/cel_types.hpp"
 
 #include <algorithm>

@@ -1,3 +1,4 @@
+// Compiles a CustomResourceDefinition (CRD) into resource tables.
 #include <deque>
 
 #include "crd/custom.hpp"

@@ -1,3 +1,4 @@
+// Formats object ages as kubectl does.
 #include "skiff/api/age.hpp"
 
 namespace skiff::api {

@@ -1,3 +1,4 @@
+// Parses and evaluates CronJob schedules.
 #include "skiff/api/schedule.hpp"
 #include "skiff/base/text.hpp"
 

@@ -1,3 +1,4 @@
+// Computes a pod's total resource requests and limits.
 #include "skiff/api/pod_resources.hpp"
 
 namespace skiff::api {

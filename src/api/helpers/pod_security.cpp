@@ -1,3 +1,4 @@
+// The checks of the Pod Security Standards.
 #include "skiff/api/pod_security.hpp"
 
 #include <algorithm>

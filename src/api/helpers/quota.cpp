@@ -1,3 +1,4 @@
+// Computes ResourceQuota usage.
 #include "skiff/api/quota.hpp"
 
 #include "skiff/api/selector.hpp"

@@ -1,3 +1,4 @@
+// Parses TZif time zones and computes UTC offsets.
 #include "skiff/api/time_zone.hpp"
 
 #include <algorithm>

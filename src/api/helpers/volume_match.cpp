@@ -1,3 +1,4 @@
+// Matches PersistentVolumes to PersistentVolumeClaims (PVCs).
 #include "skiff/api/volume_match.hpp"
 
 #include <algorithm>

@@ -1,3 +1,4 @@
+// Discovery priorities of the built-in API groups and versions.
 #include "skiff/api/group_priority.hpp"
 
 namespace skiff::api {

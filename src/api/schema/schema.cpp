@@ -1,3 +1,4 @@
+// Lookups in the built-in schema tables.
 #include "skiff/api/schema.hpp"
 
 #include <algorithm>

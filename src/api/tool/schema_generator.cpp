@@ -1,3 +1,4 @@
+// Generates C++ tables from the parsed schema.
 #include <algorithm>
 #include <functional>
 #include <set>

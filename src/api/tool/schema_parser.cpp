@@ -1,3 +1,4 @@
+// Parses .schema files.
 #include <fstream>
 #include <set>
 

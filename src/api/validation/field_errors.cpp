@@ -1,3 +1,4 @@
+// Validation error lists (upstream: field.ErrorList).
 #include "skiff/api/codec.hpp"
 
 namespace skiff::api {

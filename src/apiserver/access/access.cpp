@@ -1,3 +1,4 @@
+// Sets up authentication, authorization and audit logging from their settings.
 #include "skiff/apiserver/access.hpp"
 
 #include "access/state.hpp"

@@ -1,3 +1,4 @@
+// Table cells for cluster administration kinds.
 #include "printers/printers.hpp"
 #include "skiff/api/age.hpp"
 #include "skiff/base/text.hpp"

@@ -1,3 +1,4 @@
+// Table cells for storage kinds.
 #include "printers/printers.hpp"
 
 #include "skiff/base/text.hpp"

@@ -1,3 +1,4 @@
+// Table cells for workload kinds.
 #include "printers/printers.hpp"
 #include "skiff/api/age.hpp"
 #include "skiff/api/quantity.hpp"

@@ -1,3 +1,4 @@
+// `skiff check`: host preflight checks.
 #include <fmt/format.h>
 
 #include <cstdio>

@@ -1,3 +1,4 @@
+// `skiff image`: imports, pulls, lists, tags and removes images.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>

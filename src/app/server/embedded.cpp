@@ -1,3 +1,4 @@
+// The embeddable in-memory control plane (skiff/app/cluster.hpp).
 #include "skiff/app/cluster.hpp"
 #include "skiff/registry/direct_client.hpp"
 

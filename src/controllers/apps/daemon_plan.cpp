@@ -1,3 +1,4 @@
+// Plans a DaemonSet's pod changes and status.
 #include <unordered_map>
 
 #include "apps/daemon_set.hpp"

@@ -1,3 +1,4 @@
+// Computes a Deployment's status and conditions.
 #include "apps/deployment_plan.hpp"
 
 namespace skiff::controllers {

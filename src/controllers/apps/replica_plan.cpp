@@ -1,3 +1,4 @@
+// Computes a ReplicaSet's scale-down order and status.
 #include <cmath>
 
 #include "apps/replica_set.hpp"

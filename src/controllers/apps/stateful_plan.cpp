@@ -1,3 +1,4 @@
+// Plans a StatefulSet's pod and PVC changes and status.
 #include "apps/replica_set.hpp"
 #include "apps/revisions.hpp"
 #include "apps/stateful_set.hpp"

@@ -1,3 +1,4 @@
+// Plans the Jobs that a CronJob creates and deletes.
 #include "batch/cron_job.hpp"
 #include "batch/job.hpp"
 

@@ -1,3 +1,4 @@
+// Plans a Job's pod changes and status.
 #include <set>
 
 #include "apps/replica_set.hpp"

@@ -1,3 +1,4 @@
+// Computes a Service's endpoints from its pods.
 #include <set>
 
 #include "network/endpoint_plan.hpp"

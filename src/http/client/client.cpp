@@ -1,3 +1,4 @@
+// The HTTP/1.1 client.
 #include "skiff/http/client.hpp"
 
 #include <algorithm>

@@ -1,3 +1,4 @@
+// The cleartext HTTP/2 (h2c) client.
 #include "skiff/http/h2c_client.hpp"
 
 #include <netinet/in.h>

@@ -1,3 +1,4 @@
+// The HTTP server: listening, accepting and graceful shutdown.
 #include "skiff/http/server.hpp"
 
 #include <malloc.h>

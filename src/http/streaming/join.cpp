@@ -1,3 +1,4 @@
+// Relays data between two byte streams.
 #include "skiff/http/byte_stream.hpp"
 
 namespace skiff::http {

@@ -1,3 +1,4 @@
+// Server-side WebSocket (RFC 6455).
 #include "skiff/http/websocket.hpp"
 #include "skiff/base/text.hpp"
 

@@ -18,8 +18,8 @@ struct Rejection {
 // Pure but for one look at whether this kernel has AppArmor.
 std::optional<Rejection> refuse(const Value& pod);
 
-// Rejects pods under node pressure: under memory pressure, those without a memory guarantee; under
-// other pressure, all but critical pods.
+// Rejects non-critical pods under node pressure. Under memory pressure alone, it rejects only
+// BestEffort pods that do not tolerate it.
 std::optional<Rejection> refuse_under_pressure(const Value& pod,
                                                const std::set<std::string>& pressures);
 

@@ -1,3 +1,4 @@
+// Parses environment files for fileKeyRef (KEP-3721).
 #include <algorithm>
 
 #include "pod/environment.hpp"

@@ -1,3 +1,4 @@
+// Atomically updates the files of a volume (upstream: AtomicWriter).
 #include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>

@@ -1,3 +1,4 @@
+// Detects the host's cgroup hierarchies.
 #include <algorithm>
 
 #include "skiff/linux/cgroup.hpp"

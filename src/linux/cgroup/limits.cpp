@@ -1,3 +1,4 @@
+// cgroup resource limits.
 #include <fcntl.h>
 #include <linux/bpf.h>
 #include <sys/syscall.h>

@@ -1,3 +1,4 @@
+// A no-op implementation for processes that cannot create cgroups.
 #include "skiff/linux/cgroup.hpp"
 
 namespace skiff::sys {

@@ -1,3 +1,4 @@
+// IP addresses and prefixes.
 #include <arpa/inet.h>
 #include <fmt/format.h>
 

@@ -1,3 +1,4 @@
+// Netlink messages and sockets.
 #include "skiff/linux/netlink.hpp"
 
 #include <fcntl.h>

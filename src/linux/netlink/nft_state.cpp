@@ -1,3 +1,4 @@
+// Computes incremental changes to an nftables table.
 #include "skiff/linux/nft_state.hpp"
 
 namespace skiff::nft {

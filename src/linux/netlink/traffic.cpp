@@ -1,3 +1,4 @@
+// Bandwidth limits with the token bucket filter (tc-tbf(8)).
 #include <linux/netlink.h>
 #include <linux/pkt_sched.h>
 #include <linux/rtnetlink.h>

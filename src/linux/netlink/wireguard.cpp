@@ -1,3 +1,4 @@
+// Configures WireGuard links over generic netlink.
 #include <linux/genetlink.h>
 #include <linux/wireguard.h>
 #include <netinet/in.h>

@@ -1,3 +1,4 @@
+// Runs Raft log I/O on a dedicated thread.
 #include "storage/segments.hpp"
 
 namespace skiff::raft {

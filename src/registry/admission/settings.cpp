@@ -1,3 +1,4 @@
+// Admission plugin selection and AdmissionConfiguration.
 #include "skiff/registry/admission_settings.hpp"
 
 #include <algorithm>

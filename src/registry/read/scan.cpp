@@ -1,3 +1,4 @@
+// Looks up fields in stored JSON without parsing it.
 #include "skiff/registry/scan.hpp"
 
 #include "skiff/api/value.hpp"

@@ -1,3 +1,4 @@
+// The table of per-kind strategies.
 #include <algorithm>
 #include <charconv>
 

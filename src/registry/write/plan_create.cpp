@@ -1,3 +1,4 @@
+// Plans the creation of an object.
 #include "conversion.hpp"
 #include "errors.hpp"
 #include "keys.hpp"

@@ -1,3 +1,4 @@
+// The on-disk state of a container.
 #include <fcntl.h>
 #include <sys/mount.h>
 #include <sys/stat.h>

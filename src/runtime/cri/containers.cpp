@@ -1,3 +1,4 @@
+// Container lifecycle operations.
 #include <algorithm>
 #include <cerrno>
 #include <csignal>

@@ -1,3 +1,4 @@
+// Runs processes in containers (exec).
 #include <fcntl.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>

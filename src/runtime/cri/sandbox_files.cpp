@@ -1,3 +1,4 @@
+// The on-disk state of a pod sandbox.
 #include <fcntl.h>
 #include <sched.h>
 #include <sys/mount.h>

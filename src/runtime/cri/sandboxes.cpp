@@ -1,3 +1,4 @@
+// Pod sandbox lifecycle operations.
 #include <unistd.h>
 
 #include <cerrno>

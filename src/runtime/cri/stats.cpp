@@ -1,3 +1,4 @@
+// Resource usage of containers and pod sandboxes.
 #include "cri/runtime_impl.hpp"
 
 namespace skiff::runtime {

@@ -1,3 +1,4 @@
+// The image store.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>

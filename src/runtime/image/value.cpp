@@ -1,3 +1,4 @@
+// The JSON form of image metadata.
 #include "skiff/api/value.hpp"
 #include "skiff/runtime/images.hpp"
 

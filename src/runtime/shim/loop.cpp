@@ -1,3 +1,4 @@
+// The shim's epoll loop.
 #include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>

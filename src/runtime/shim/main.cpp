@@ -1,3 +1,4 @@
+// The entry point of `skiff shim`.
 #include <fcntl.h>
 #include <poll.h>
 #include <sched.h>

@@ -1,3 +1,4 @@
+// Finds host device nodes for OCI configurations.
 #include <dirent.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
