@@ -40,8 +40,8 @@ struct Surroundings {
 
 struct RouteWork {
   std::vector<netlink::RouteEntry> remove, add;  // in this order
-  std::vector<std::string> far;  // unreachable nodes: not on-link, and no tunnel
-  std::vector<netlink::Prefix> tunnelled;  // ranges behind the tunnel
+  std::vector<std::string> far;                  // unreachable nodes: not on-link, and no tunnel
+  std::vector<netlink::Prefix> tunnelled;        // ranges behind the tunnel
   bool operator==(const RouteWork&) const = default;
 };
 

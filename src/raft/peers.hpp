@@ -12,7 +12,7 @@ namespace skiff::raft {
 struct Peer {
   std::optional<TimePoint> contact;  // when it was last heard
   int snapshots = 0;                 // sent since it last had everything
-  int lost = 0;  // consecutive responses that contradict what it acknowledged
+  int lost = 0;                      // consecutive responses that contradict what it acknowledged
   std::string trouble;
   std::optional<TimePoint> told_stranger;  // when it was told that it is not a member
 };

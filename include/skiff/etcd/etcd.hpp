@@ -31,7 +31,7 @@ struct EtcdOptions {
   // Superseded versions older than this are compacted away, by one of the servers. 0: only when
   // compact() asks; then etcd's own --auto-compaction settings should be used.
   Duration history = 1h;
-  Duration lease = 10s;  // TTL of the leader election lease
+  Duration lease = 10s;                         // TTL of the leader election lease
   std::shared_ptr<const store::Sealer> sealer;  // null: no encryption at rest
 };
 

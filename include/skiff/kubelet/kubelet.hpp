@@ -62,7 +62,7 @@ struct Options {
   std::string cluster_domain = "cluster.local";
   // Applied before a pod sends any packet; must outlive the kubelet.
   network::Policies* policies = nullptr;
-  std::string version;                    // NodeInfo.kubeletVersion
+  std::string version;  // NodeInfo.kubeletVersion
   std::string default_registry;
   std::map<std::string, std::string> node_labels;
   std::map<std::string, std::string> node_annotations;  // "" removes one left by an earlier run

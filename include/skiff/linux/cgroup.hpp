@@ -27,8 +27,8 @@ struct CgroupLayout {
     std::string mount_point;               // /sys/fs/cgroup/memory
     std::vector<std::string> controllers;  // those skiff uses
     std::string own_path;  // this process's cgroup below the mount point: "" or "/x"
-    bool unified = false;                  // cgroup v2
-    std::string name;                      // directory under /sys/fs/cgroup as containers see it
+    bool unified = false;  // cgroup v2
+    std::string name;      // directory under /sys/fs/cgroup as containers see it
   };
   std::vector<Hierarchy> hierarchies;  // v1 in mount order, then v2 when used
   bool has(std::string_view controller) const noexcept;

@@ -24,7 +24,7 @@ struct CniOptions {
   std::vector<std::string> plugin_dirs;  // search path for plugin binaries
   std::string state_dir;                 // a file for each attached sandbox
   bool host_ports = false;  // pass host ports to the plugins, when the service proxy is off
-  bool v6_first = false;                 // dual-stack: a pod's primary address is IPv6
+  bool v6_first = false;    // dual-stack: a pod's primary address is IPv6
 };
 
 class CniNetwork final : public PodNetwork {

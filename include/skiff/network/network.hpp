@@ -32,11 +32,11 @@ using netlink::Prefix;
 using netlink::Ranges;
 
 struct Options {
-  std::string bridge = "skiff0";          // at most 15 bytes
-  std::string table = "skiff-network";    // nftables table, one in each family
+  std::string bridge = "skiff0";        // at most 15 bytes
+  std::string table = "skiff-network";  // nftables table, one in each family
   Ranges cluster_cidr;  // traffic within it is not masqueraded; default: the pod CIDRs
-  Ranges service_cidr;                    // routed to the bridge, so that the node reaches services
-                                          // even without a default route
+  Ranges service_cidr;  // routed to the bridge, so that the node reaches services
+                        // even without a default route
   std::vector<IpAddress> node_addresses;  // assigned to the bridge if the node has no other link
   std::uint32_t mtu = 0;                  // 0: that of the default route's link, else 1500
   bool wireguard = false;                 // reduces the MTU by the WireGuard overhead

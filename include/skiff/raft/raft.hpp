@@ -164,10 +164,10 @@ struct RaftOptions {
   // durable in the Raft entries.
   std::size_t apply_bytes = 1U << 20U;
   Duration apply_interval = std::chrono::minutes(10);
-  std::size_t max_entry_bytes = 1U << 20U;     // a larger batch becomes several entries
+  std::size_t max_entry_bytes = 1U << 20U;  // a larger batch becomes several entries
   // Limit on uncommitted data; too_many_requests if exceeded.
   std::size_t max_pending_bytes = 64U << 20U;
-  std::size_t max_requests = 1024;             // concurrent forwarded requests, inbound or outbound
+  std::size_t max_requests = 1024;  // concurrent forwarded requests, inbound or outbound
   std::size_t snapshot_chunk_bytes = 512U << 10U;
 };
 

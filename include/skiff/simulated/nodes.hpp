@@ -26,7 +26,7 @@ struct Between {
 struct Rule {
   std::string ns;  // "": all namespaces
   api::LabelSelector selector;
-  Between starts;               // from being bound to being ready
+  Between starts;  // from being bound to being ready
   // From ready to exit; if unset, one second for Job pods and forever for others.
   std::optional<Between> runs;
   int exit_code = 0;

@@ -37,7 +37,7 @@ enum class Decider : std::uint8_t {
 
 // A log's position after replay, or after its state was replaced.
 struct Recovered {
-  Revision revision = 0;  // at least the newest acknowledged revision; numbering continues from it
+  Revision revision = 0;   // at least the newest acknowledged revision; numbering continues from it
   Revision compacted = 0;  // oldest revision readable by history() and state()
   // Watches may not resume from before this: volatile records that readers saw may have been lost.
   Revision resumable = 0;
@@ -166,8 +166,7 @@ struct SqliteOptions {
   // A paginated state read scans all current versions, so each scan collects this many keys (at
   // most twice as many), at about 150 bytes each.
   std::size_t noted_keys = 256U << 10U;
-  std::shared_ptr<const Sealer>
-      sealer;  // null: no encryption, and encrypted values cannot be read
+  std::shared_ptr<const Sealer> sealer;  // null: no encryption, and encrypted values cannot be read
 };
 
 // Opens a SQLite database in WAL mode with its own thread. Blocks the caller for some milliseconds:

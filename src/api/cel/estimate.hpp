@@ -51,9 +51,9 @@ struct Part {
   Range cost;
   // Its path in the documents ("self", "spec", "@items"); empty for computed values.
   std::vector<std::string> path;
-  std::optional<Range> size;      // characters or elements
-  std::optional<Range> element;   // element size of a list or map built by the expression
-  Range item = Range::unknown();  // element size of a list in the documents
+  std::optional<Range> size;           // characters or elements
+  std::optional<Range> element;        // element size of a list or map built by the expression
+  Range item = Range::unknown();       // element size of a list in the documents
   std::optional<std::int64_t> number;  // of a literal
 
   Range measure() const { return size.value_or(Range::unknown()); }

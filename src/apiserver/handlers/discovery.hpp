@@ -30,7 +30,7 @@ class Discovery {
   registry::Catalog& catalog_;
   Aggregator& aggregator_;
   RemoteDiscovery& remote_;
-  std::uint64_t generation_ = 0;  // of the documents' inputs
+  std::uint64_t generation_ = 0;                             // of the documents' inputs
   std::map<std::string, Document, std::less<>> documents_;   // by path
   std::map<std::string, Document, std::less<>> aggregated_;  // "/api v2", "/apis v2", ...
 };

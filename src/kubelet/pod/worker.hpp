@@ -141,7 +141,7 @@ class PodWorker {
   bool sandbox_adopted_ = false;
   std::string sandbox_id_;
   std::uint32_t sandbox_attempt_ = 0;
-  std::vector<std::string> retired_;  // dead sandboxes, kept for their container statuses
+  std::vector<std::string> retired_;    // dead sandboxes, kept for their container statuses
   std::string pod_ip_, second_pod_ip_;  // the second: of the other family, or ""
   int sandbox_failures_ = 0;
   std::string failed_reason_;  // external cause: DeadlineExceeded, Evicted, ...

@@ -203,7 +203,7 @@ const flows = {
   },
 };
 
-// The link of somebody who may only look at one namespace.
+// The link of a user with read-only access to one namespace.
 const asReader = {
   async "few rights: one's own pods, and refusals in the server's words"() {
     await page.goto(link);
