@@ -13,7 +13,7 @@ set(views ${schema_groups} autoscaling_v2)
 list(TRANSFORM views REPLACE ".+" "${views_dir}/\\0.hpp")
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api ${views_dir})
 if(CMAKE_CROSSCOMPILING)
-  # It runs here, while the program is for another processor.
+  # When cross-compiling, the schema compiler must be built for the host.
   find_program(SKIFF_HOST_CXX NAMES c++ g++ REQUIRED)
   set(schema_compiler ${CMAKE_BINARY_DIR}/schema_compiler)
   list(TRANSFORM schema_compiler_sources PREPEND ${CMAKE_SOURCE_DIR}/)

@@ -1,5 +1,5 @@
-// Documents in other versions of their kind: by the registry's own rules, or by the conversion
-// webhook of their definition (apiextensions.k8s.io ConversionReview).
+// API version conversion, by the registry's rules or by a CRD's conversion webhook
+// (apiextensions.k8s.io ConversionReview).
 #pragma once
 
 #include "admission/admission_review.hpp"
@@ -11,13 +11,14 @@ class Converter {
  public:
   Converter(Env env, WebhookClient& client) : env_(env), client_(client) {}
 
-  // By the webhook, pruned and defaulted. Of the metadata it may change labels and annotations.
+  // Converts with the webhook, then prunes and defaults. In metadata, the webhook may change only
+  // labels and annotations.
   Task<Result<std::vector<api::Value>>> by_webhook(api::ResourcePtr to,
                                                    std::vector<api::Value> documents);
 
-  // The write as somebody sees it who asked for the version `asked`.
+  // Converts the request's objects to the version `asked`.
   Task<Result<ShownWrite>> show(api::ResourcePtr asked, const registry::AdmissionRequest* request);
-  // Makes what that somebody has made of the object the object of the request.
+  // Converts the mutated object back and stores it in the request.
   Task<Result<void>> take_back(ShownWrite shown, const registry::AdmissionRequest* request);
 
  private:

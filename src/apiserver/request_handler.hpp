@@ -1,4 +1,4 @@
-// What all handlers share, and the handlers by what they answer.
+// The API server's request handlers and their shared state.
 #pragma once
 
 #include <map>
@@ -42,7 +42,7 @@ struct Context {
   FlowControl::SchemaPtr flow;  // null: it is not classified
   std::vector<std::string> warnings;
   std::string audit_id;
-  registry::AuditAnnotations* audit = nullptr;  // null: the request is not noted
+  registry::AuditAnnotations* audit = nullptr;  // null if not audited
 };
 
 class AuditEntry;    // audit.hpp
@@ -67,7 +67,7 @@ class Service {
   }
 
  private:
-  // service.cpp
+  // request_handler.cpp
   Task<http::Response> answer(Context* c);
   Result<void> identify(Context& c);
   // Applies impersonation, which sets c.user, and authorizes the request.
@@ -87,7 +87,7 @@ class Service {
   Attributes attributes_of(const Context& c) const;
   Result<UserPtr> impersonate(const Context& c, const UserPtr& real, AccessChecks& checks);
 
-  // gate.cpp
+  // filters.cpp
   Task<void> ask_others(std::unique_ptr<Context> context, http::Exchange* exchange,
                         TimePoint begin);
   Task<Result<void>> identify_by_others(Context* c);
@@ -95,8 +95,8 @@ class Service {
   Task<void> noted(std::unique_ptr<Context> context, http::Exchange* exchange, TimePoint begin,
                    Result<void> allowed, std::unique_ptr<AuditEntry> entry);
 
-  // plain_paths.cpp
-  // `documents`: OpenAPI v2 of other API servers.
+  // handlers/non_resource.cpp
+  // `documents`: OpenAPI v2 of aggregated API servers.
   Result<http::Response> plain_path(Context& c, std::vector<api::Value> documents);
   http::Response version(const Context& c) const;
   http::Response health(const Context& c, std::string_view kind) const;
@@ -112,7 +112,7 @@ class Service {
   registry::Target target_of(const Context& c) const;
   Result<http::Response> component_statuses(Context& c) const;
 
-  // usage_api.cpp
+  // handlers/metrics_api.cpp
   Task<Result<http::Response>> usage(Context* c);
 
   // reviews.cpp
@@ -122,11 +122,11 @@ class Service {
   Task<Result<api::Value>> access_review(const Context* c, api::Value doc);
   Result<api::Value> rules_review(const Context& c, api::Value doc);
 
-  // watch_stream.cpp
-  // The head is sent, run_watch() is to follow; null: that was all.
+  // handlers/watch_stream.cpp
+  // Sends the response header. Call run_watch() next, unless the result is null.
   Task<Result<std::shared_ptr<WatchSession>>> begin_watch(Context* c, http::Exchange* exchange);
   static Task<void> run_watch(WatchSession* session);
-  // own_paths.cpp, own_state.cpp
+  // handlers/skiff_api.cpp, handlers/state_export.cpp
   Task<void> own_path(Context* c, http::Exchange* exchange);
   Task<Result<http::Response>> history(Context* c);
   Task<void> drop_forbidden_changes(Context* c, std::vector<registry::Change>* changes);
@@ -139,13 +139,13 @@ class Service {
   Task<Result<void>> log_in_messages(Context* c, http::ResponseStream* log,
                                      http::Exchange* exchange);
 
-  // nodes.cpp
-  // https://ADDRESS:PORT of a node's kubelet, and of the one that has this pod.
+  // handlers/kubelet_client.cpp
+  // Returns https://ADDRESS:PORT of the kubelet for a node or a pod.
   Result<std::string> kubelet_url(const std::string& node_name) const;
   Result<std::string> kubelet_url_of(const api::Value& pod) const;
 
-  // connect.cpp
-  // Ends `context` when it is no longer needed.
+  // handlers/connect.cpp
+  // Frees `context` when it is no longer needed.
   Task<Result<void>> connect(std::unique_ptr<Context>* context, http::Exchange* exchange);
   Task<Result<void>> admit_connection(Context* c);
   Result<std::string> connect_url(const Context& c) const;
@@ -155,8 +155,8 @@ class Service {
                                   std::unique_ptr<http::ResponseStream> answer,
                                   http::Exchange* exchange);
 
-  // aggregated.cpp
-  // Who answers the request when this server does not; else null.
+  // aggregator/proxy.cpp
+  // Returns the aggregated APIService for the request, or null if it is served locally.
   ApiServicePtr answered_elsewhere(const RequestInfo& info);
   Task<void> pass_on(std::unique_ptr<Context> context, http::Exchange* exchange,
                      ApiServicePtr service);
@@ -167,7 +167,7 @@ class Service {
   Task<Result<void>> proxy(std::unique_ptr<Context>* context, http::Exchange* exchange);
   Task<Result<void>> pass_answer(std::unique_ptr<http::ResponseStream> answer, http::Response head,
                                  ProxyPlace place, http::Exchange* exchange);
-  // "http://10.42.0.7:80": where the request for a pod, a service or a node is to go.
+  // Returns the proxy target for a pod, Service or node: "http://10.42.0.7:80".
   Result<std::string> pod_url(const Context& c) const;
   Result<std::string> service_url(const Context& c) const;
   Result<std::string> node_url(const Context& c, http::Client** client);
@@ -200,7 +200,7 @@ class Service {
   std::unique_ptr<http::Client> pod_client_;  // made when it is first needed
 };
 
-// Whether anybody may ask for `path`, also without credentials.
+// Returns true if `path` allows anonymous access.
 bool is_public_path(std::string_view path);
 // Whether `path` is one of skiff's own.
 bool is_own_path(std::string_view path);

@@ -1,6 +1,5 @@
-// Calls to what others run on behalf of this API server: admission webhooks and conversion
-// webhooks. They are named by URL or by Service; the latter is reached at one of its ready
-// endpoints, so that it answers wherever this server stands.
+// The HTTP client for admission and conversion webhooks, addressed by URL or Service. A Service is
+// resolved to a ready endpoint, so that it is reachable wherever this server runs.
 #pragma once
 
 #include <map>
@@ -22,7 +21,7 @@ class WebhookClient {
   Task<Result<api::Value>> call(api::Value config, api::Value review, Duration timeout);
 
  private:
-  // Where to connect, and what the certificate has to say.
+  // The address to connect to, and the name expected in the certificate.
   struct Address {
     std::string origin;    // as configured: "https://name.namespace.svc:443"
     std::string endpoint;  // the origin to connect to
@@ -35,11 +34,11 @@ class WebhookClient {
 
   Env env_;
   registry::Registry& registry_;
-  // One for each authority and name; connections are kept. Configurations are few.
+  // One client per CA and server name, to reuse connections. There are few configurations.
   std::map<std::pair<std::string, std::string>, std::shared_ptr<http::Client>> clients_;
 };
 
-// The first of the versions that a webhook understands that we speak: "v1" or "v1beta1".
+// Returns the webhook's first review version that skiff supports: "v1" or "v1beta1".
 std::string review_version(const api::Value& understood);
 
 }  // namespace skiff::apiserver

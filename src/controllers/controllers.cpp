@@ -1,3 +1,4 @@
+// Registers and starts the built-in controllers (upstream: kube-controller-manager).
 #include "skiff/controllers/controllers.hpp"
 
 #include "apimachinery/policy_types.hpp"
@@ -16,7 +17,7 @@ using Factory = std::unique_ptr<Controller> (*)(Context, const Options&);
 
 struct Known {
   std::string_view name;
-  std::string_view account;  // of kube-system; its rights: the role system:controller:ACCOUNT
+  std::string_view account;  // in kube-system; has the role system:controller:ACCOUNT
   Factory make;
 };
 

@@ -1,4 +1,4 @@
-// Small readings of API objects that several controllers share. Pure.
+// Accessors for API objects, shared by several controllers. Pure functions.
 #pragma once
 
 #include <cstdint>
@@ -52,7 +52,7 @@ std::string template_hash(const Value& pod_template, std::optional<std::int64_t>
 // JSON with members sorted and nulls left out.
 void append_canonical_json(std::string& out, const Value& value);
 
-// Whether the refusal says that the namespace is being deleted: nothing to try again.
+// Returns true if the error means that the namespace is terminating, so retrying is pointless.
 bool namespace_terminating(const Error& error);
 
 // A decimal number, or nothing.

@@ -1,5 +1,4 @@
-// Makes and deletes the pods of a controller's object, each time in one batch, and tells about it
-// in events on that object.
+// Creates and deletes a workload's pods in batches and records Events on it (upstream: PodControl).
 #pragma once
 
 #include <vector>
@@ -12,7 +11,7 @@ class PodControl {
  public:
   PodControl(Context context, Informer& pods) : context_(context), pods_(&pods) {}
 
-  // The first failure, if any; that the namespace is being deleted is none.
+  // Returns the first error, ignoring those caused by a terminating namespace.
   Task<Result<void>> create(ObjectPtr owner, std::vector<Value> pods, Outcome* outcome) const;
   // Pods that are gone already count as deleted.
   Task<Result<void>> remove(ObjectPtr owner, std::vector<ObjectPtr> pods, Outcome* outcome) const;

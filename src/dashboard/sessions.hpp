@@ -1,4 +1,4 @@
-// Keys that open the page once, and the tokens they were exchanged for.
+// Dashboard sessions: single-use login keys and the tokens they are exchanged for.
 #pragma once
 
 #include <string>
@@ -14,8 +14,8 @@ class Sessions {
 
   // A new key: 256 random bits as 64 hexadecimal digits, as tokens are.
   std::string new_key();
-  // The token of a new session; the key is good for nothing from then on. unauthorized when it is
-  // unknown, used or too old.
+  // Consumes `key` and returns a new session token. Fails with unauthorized if it is unknown, used
+  // or expired.
   Result<std::string> begin(std::string_view key);
   bool knows(std::string_view token) const noexcept;
 

@@ -1,4 +1,4 @@
-// Sockets. Datagrams are taken and answered in rows: one system call for up to 32 of them.
+// The DNS server's sockets. Datagrams are received and sent in batches of up to 32 per system call.
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -96,7 +96,7 @@ struct Row {
   std::array<mmsghdr, kRow> heads{};
 };
 
-// Answers on their way out. What the socket has no room for is lost, as datagrams are.
+// A batch of outgoing responses. Datagrams are dropped if the socket buffer is full.
 struct Replies {
   void add(const Endpoint& to, std::string packet) {
     packets[count] = std::move(packet);

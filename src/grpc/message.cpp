@@ -1,3 +1,4 @@
+// The protobuf wire format for gRPC messages.
 #include "skiff/grpc/message.hpp"
 
 #include <protozero/pbf_writer.hpp>

@@ -1,5 +1,5 @@
-// A non-blocking socket with or without TLS on it. Between calls it holds no buffers but what the
-// peer would not take yet: reads go where the caller says, ciphertext passes through Scratch.
+// A non-blocking socket with optional TLS. Between calls it buffers only unsent output: reads go to
+// the caller's buffer, and ciphertext passes through Scratch.
 #pragma once
 
 #include <boost/asio/posix/stream_descriptor.hpp>
@@ -39,7 +39,7 @@ struct IoResult {
   std::size_t bytes = 0;
 };
 
-// What is being written: pieces and how far it got. `keep` owns what the pieces show.
+// Pending output and the write position. `keep` owns the data.
 struct Outgoing {
   std::string head;
   Buffers keep;
@@ -79,7 +79,7 @@ class Stream {
   // At least one byte, or interrupted, closed or failed.
   Task<IoResult> read_some(std::span<char> into);
 
-  // Moves on in `out` as far as the kernel takes it: ok when all of it is gone.
+  // Writes as much of `out` as the kernel accepts. Returns ok once all is written.
   IoStatus write_now(Outgoing& out);
 
   // These return when the socket may be ready, and after interrupt().
@@ -91,18 +91,18 @@ class Stream {
   // Estimated bytes held by the server side of a TLS session, including unsent ciphertext.
   std::size_t memory() const noexcept;
 
-  // Past TLS: for answers to clients that do not speak it.
+  // Bypasses TLS, to respond to plain-text clients.
   void send_plain(std::string_view text) noexcept;
-  // "I have said all": close_notify and FIN.
+  // Half-closes with close_notify and FIN.
   void shutdown_write() noexcept;
-  // Lets go of the socket; waits end, everything fails from now on.
+  // Closes the socket. Pending waits end, and all later operations fail.
   void close() noexcept;
   bool is_open() const noexcept { return socket_.is_open(); }
   int native() noexcept { return socket_.native_handle(); }
-  // After closed: the peer said so inside TLS, it was not cut off.
+  // After closed: true if the peer sent close_notify.
   bool ended_properly() const noexcept { return ended_properly_; }
-  // After failed: the peer does not take this side's certificate, or misses one (under TLS 1.3 it
-  // says so only after the handshake).
+  // After failed: true if the peer rejected or required this side's certificate. TLS 1.3 reports
+  // that only after the handshake.
   bool certificate_refused() const noexcept { return certificate_refused_; }
 
  private:

@@ -1,4 +1,4 @@
-// Writers of one connection, one at a time.
+// A lock that serializes the writers of one connection.
 #pragma once
 
 #include "skiff/base/task.hpp"
@@ -9,7 +9,7 @@ class Turns {
  public:
   explicit Turns(Executor executor) : free_(std::move(executor)) {}
 
-  // Holds the turn until it is destroyed.
+  // Holds the lock until destroyed.
   class Turn {
    public:
     explicit Turn(Turns* owner) noexcept : owner_(owner) {}

@@ -1,5 +1,5 @@
-// How a node's process and its proxy talk: documents over a socket pair, each perhaps with a
-// descriptor. The node says what to serve; the proxy says nothing, its end is noticed.
+// The control protocol from the node process to the ingress proxy: documents over a socket pair,
+// each with an optional file descriptor. The proxy sends nothing; the node only detects its exit.
 //
 //   {"identities": [...]}      all certificates (route.hpp)
 //   {"pools": {NAME: [...]}}   endpoints of the pools named here; null: the pool is gone
@@ -21,14 +21,15 @@ class FrameSocket {
  public:
   struct Frame {
     api::Value value;
-    int fd = -1;  // the receiver's to close
+    int fd = -1;  // the receiver must close it
   };
 
   FrameSocket(const Executor& executor, int fd) : socket_(executor, fd) {
     socket_.native_non_blocking(true);
   }
 
-  // One sender and one receiver at a time. `fd` stays the caller's. An Error: the other is gone.
+  // One sender and one receiver at a time. The caller keeps ownership of `fd`. An Error means that
+  // the peer is gone.
   Task<Result<void>> send(api::Value value, int fd = -1);
   Task<Result<Frame>> receive();
 

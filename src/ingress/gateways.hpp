@@ -1,5 +1,4 @@
-// Follows the Gateway API's objects, which a cluster may have no kinds for, or no use. Belongs to
-// the loop.
+// Watches Gateway API objects, whose CRDs may be absent or unused. Use only on the event loop.
 #pragma once
 
 #include <functional>
@@ -15,7 +14,7 @@ class Gateways {
   Gateways(Env env, client::Client& client, client::Informer& services,
            std::function<void()> changed);
 
-  // Waits for the kinds, then for the first Gateway: only then the rest is followed.
+  // Waits for the CRDs, then for the first Gateway, before watching the other kinds.
   Task<void> run(TaskGroup* group);
   GatewayPlan plan(const WebPorts& web) const;
 

@@ -1,4 +1,4 @@
-// From Ingresses, Services and EndpointSlices to what the proxy serves. Pure.
+// Translates Ingresses, Services and EndpointSlices into proxy configuration. Pure functions.
 #pragma once
 
 #include <string>
@@ -25,8 +25,8 @@ struct PoolSource {
   static PoolSource parse(const std::string& name);
 };
 
-// The endpoints of a pool that may be sent requests: those that are ready; where there is none,
-// those that still serve while they end.
+// Returns a pool's ready endpoints or, if there are none, those that are terminating but still
+// serving.
 std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,
                                       const std::vector<api::ObjectPtr>& slices);
 

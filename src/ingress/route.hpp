@@ -1,5 +1,5 @@
-// What the proxy serves, as plain values: a node's own process makes them from the API's objects,
-// the proxy's process reads them (see frames.hpp). Pure.
+// The ingress proxy's configuration as plain values, built by the node process from API objects and
+// sent to the proxy (see frames.hpp).
 #pragma once
 
 #include <cstdint>
@@ -32,7 +32,7 @@ struct Share {
   bool operator==(const Share&) const = default;
 };
 
-// Somebody who is sent a copy of `part` in `whole` requests; the answers are of no interest.
+// A backend that gets a copy of `part` out of every `whole` requests. Its responses are ignored.
 struct Mirror {
   std::string pool;
   std::uint32_t part = 1, whole = 1;
@@ -45,7 +45,7 @@ struct PathChange {
   bool operator==(const PathChange&) const = default;
 };
 
-// Empty parts stay as the client has them.
+// Empty fields keep the request's values.
 struct Redirect {
   std::string scheme, host;
   std::uint16_t port = 0;
@@ -58,7 +58,7 @@ struct Redirect {
 inline constexpr std::string_view kPatternStart = "(?i)", kPatternEnd = ".*";
 
 struct Route {
-  std::string name;                  // who asked for it, for the log: "ingress/default/web"
+  std::string name;                  // the source object, for the log: "ingress/default/web"
   std::vector<std::uint16_t> ports;  // that it is served on
   std::string host;                  // "shop.example", "*.shop.example", or "" for every host
   bool deep = false;                 // "*" stands for any number of labels, not for one
@@ -81,11 +81,11 @@ struct Route {
   bool operator==(const Route&) const = default;
 };
 
-// "10.42.0.7:80", "[fd00::7]:80", by name of the pool; with kH2c in front where they speak that.
+// Endpoints ("10.42.0.7:80", "[fd00::7]:80") by pool name, prefixed with kH2c if they use h2c.
 inline constexpr std::string_view kH2c = "h2c://";
 using Pools = std::map<std::string, std::vector<std::string>>;
 
-// A certificate and the names it is shown for; none: to everybody else on these ports.
+// A certificate and its SNI names. Without names, it is the default for these ports.
 struct Identity {
   std::vector<std::uint16_t> ports;
   std::vector<std::string> names;

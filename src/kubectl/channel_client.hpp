@@ -12,7 +12,7 @@ namespace skiff::kubectl {
 
 class ChannelClient {
  public:
-  // `path` with its query. The server's refusal is the error.
+  // `path` includes the query. A rejection by the server is returned as the error.
   static Task<Result<std::unique_ptr<ChannelClient>>> open(Session* session, std::string path,
                                                            std::string protocol);
   ~ChannelClient();
@@ -21,11 +21,11 @@ class ChannelClient {
     int channel = 0;
     std::string bytes;
   };
-  // What came next; empty when the server has said goodbye. One reader.
+  // Returns the next data, or nullopt after the server's close frame. Only one task may read.
   Task<Result<std::optional<Piece>>> next();
-  // By any number of tasks.
+  // May be called by any number of tasks.
   Task<Result<void>> write(int channel, std::string bytes);
-  // Nothing more comes on `channel` (v5).
+  // Half-closes `channel` (protocol v5).
   Task<Result<void>> finish(int channel);
   void close();
 

@@ -1,4 +1,4 @@
-// What every pod worker of a node shares.
+// State shared by all pod workers of a node.
 #pragma once
 
 #include <map>
@@ -18,7 +18,7 @@
 
 namespace skiff::kubelet {
 
-// The Node's conditions of shortage that hold now: MemoryPressure, DiskPressure, PIDPressure.
+// The Node's current pressure conditions: MemoryPressure, DiskPressure, PIDPressure.
 using PressureSet = std::set<std::string>;
 
 struct Context {
@@ -37,7 +37,7 @@ struct Context {
   const std::map<std::string, std::string>& allocatable;
   Ledger& ledger;
   const PressureSet& pressures;
-  Devices* devices = nullptr;  // null: no plug-ins
+  Devices* devices = nullptr;  // null: no device plugins
   ResourceClaims* claims = nullptr;
 
   EnvironmentSources sources(const std::string& pod_ip, const std::string& second_pod_ip) const {

@@ -1,6 +1,5 @@
-// Programs that extend the kubelet make themselves known by a socket in ROOT/plugins_registry, on
-// which they say who they are (pluginregistration.Registration). Storage drivers do it through
-// their node-driver-registrar.
+// The kubelet plugin watcher. Plugins register through a socket in ROOT/plugins_registry that
+// serves pluginregistration.Registration. CSI drivers do so through node-driver-registrar.
 #pragma once
 
 #include <functional>
@@ -21,7 +20,7 @@ struct Plugin {
 class Plugins {
  public:
   struct Handler {
-    std::function<Task<Result<void>>(Plugin plugin)> added;  // an Error is told to the plug-in
+    std::function<Task<Result<void>>(Plugin plugin)> added;  // errors go to the plugin
     std::function<Task<void>(Plugin plugin)> removed;
   };
   // `handlers` by Plugin::type.
@@ -33,7 +32,7 @@ class Plugins {
 
  private:
   struct Known {
-    std::string identity;  // of the socket: a plug-in that starts again makes another
+    std::string identity;  // identifies the socket, which a restarted plugin recreates
     Plugin plugin;
     bool registered = false;
     TimePoint again{};  // when to try once more, if it is not registered

@@ -1,3 +1,4 @@
+// The built-in pod network: a bridge and one veth pair per pod.
 #include "skiff/network/network.hpp"
 
 #include <fmt/format.h>
@@ -50,7 +51,7 @@ struct Network::State {
     return nullptr;
   }
 
-  // False when somebody has one of them already.
+  // Returns false if any of them is already allocated.
   bool hold(const std::vector<IpAddress>& addresses) {
     bool fresh = true;
     for (const IpAddress& a : addresses) {

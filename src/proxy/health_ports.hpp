@@ -1,7 +1,7 @@
-// Health-check node ports: where an outside load balancer asks whether this node has an endpoint of
-// a Service with externalTrafficPolicy Local (spec.healthCheckNodePort).
+// Health-check node ports: an external load balancer uses them to check whether this node has an
+// endpoint of a Service with externalTrafficPolicy Local (spec.healthCheckNodePort).
 //
-// GET on the port answers 200 while there is one, else 503, with the number in the body and in
+// GET on the port returns 200 while there is one, else 503, with the number in the body and in
 // X-Load-Balancing-Endpoint-Weight.
 #pragma once
 
@@ -23,12 +23,11 @@ using HealthMap = std::map<api::NamespacedName, Health>;  // by Service
 
 class HealthPorts {
  public:
-  // `v6`: clients of both families come.
+  // With `v6`, accepts both IPv4 and IPv6 clients.
   HealthPorts(Env env, bool v6);
   ~HealthPorts();  // after stop()
 
-  // Opens and closes ports until they are those of `wanted`. One that is taken is said in the log
-  // and tried again next time.
+  // Opens and closes ports to match `wanted`. A port in use is logged and retried on the next call.
   Task<void> follow(HealthMap wanted);
   Task<void> stop();
 

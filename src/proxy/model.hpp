@@ -1,5 +1,5 @@
-// Services and EndpointSlices as the proxy sees them: small structs instead of documents, and which
-// endpoints a service port's traffic may go to. Pure.
+// The service proxy's compact model of Services and EndpointSlices, and endpoint selection for a
+// Service port. Pure functions.
 #pragma once
 
 #include <compare>
@@ -30,7 +30,7 @@ struct ServicePort {
   IpAddress cluster_ip;
   std::vector<IpAddress> external_ips;
   std::vector<IpAddress> load_balancer_ips;
-  bool limits_sources = false;  // of load-balancer addresses: to those in
+  bool limits_sources = false;  // load balancer addresses are restricted to these source ranges
   std::vector<Prefix> source_ranges;
   bool internal_local = false;
   bool external_local = false;
@@ -65,7 +65,7 @@ struct Endpoint {
 // that name another proxy (label service.kubernetes.io/service-proxy-name).
 std::vector<ServicePort> service_ports(const api::Value& service, bool v6 = false);
 
-// Where a node is.
+// A node's topology.
 struct Place {
   std::string node, zone;
 };

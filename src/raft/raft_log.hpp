@@ -1,20 +1,20 @@
-// The log itself. One object, whose parts own their state:
-//   Core              the consensus                    core.hpp
-//   EntryWindow       entries in memory                entry_window.hpp
-//   DiskQueue, Outbox entries and promises to disk, and messages that wait for it   disk_queue.hpp
-//   OwnAppends        writes of the store above        own_appends.hpp
-//   InnerLog          committed records to the database                             inner_log.hpp
-//   Requests          questions to and from others     requests.hpp
-//   LeadershipRounds  linearizable reads               leadership_rounds.hpp
-//   Transfers         snapshots on their way           transfers.hpp
-//   Peers             what was noticed of the others   peers.hpp
-// What happens between them stands in several files:
+// The Raft log implementation. Each component owns its state:
+//   Core              consensus                                    core.hpp
+//   EntryWindow       entries in memory                            storage/entry_window.hpp
+//   DiskQueue, Outbox pending writes, messages that wait for them  storage/disk_queue.hpp
+//   OwnAppends        the local store's pending appends            own_appends.hpp
+//   InnerLog          applies committed records to the database    storage/inner_log.hpp
+//   Requests          requests to and from other servers           requests.hpp
+//   LeadershipRounds  linearizable reads                           leadership_rounds.hpp
+//   Transfers         snapshot transfers                           transfers.hpp
+//   Peers             observed state of other servers              peers.hpp
+// The methods that coordinate them are split across files:
 //   raft_log.cpp       store::Log, start and stop
-//   raft_steps.cpp     the core's steps: entries to disk, messages out and in, time
-//   raft_apply.cpp     committed entries to the store and the inner log; forgetting entries
+//   raft_steps.cpp     driving the core: disk writes, messages, timers
+//   raft_apply.cpp     applying committed entries, log compaction
 //   raft_requests.cpp  forwarded writes, linearizable reads
-//   raft_members.cpp   changes of members, leadership, status
-//   raft_snapshots.cpp snapshots to and from other servers
+//   raft_members.cpp   membership changes, leadership, status
+//   raft_snapshots.cpp sending and receiving snapshots
 #pragma once
 
 #include "core.hpp"
@@ -123,7 +123,7 @@ class RaftLogImpl final : public RaftLog {
   void receive_answer(std::string_view payload);
   void receive_confirm(const FrameHeader& header, std::string_view payload);
   void receive_confirmed(const FrameHeader& header, std::string_view payload);
-  // It leads, and soon knows everything decided before.
+  // Returns true if this server is leader but has not yet applied all earlier entries.
   bool warming() const { return leading() && !closing_ && applied_ < term_first_; }
   Task<bool> ready();
   void answer(FrameType type, Id to, std::uint64_t request, const Verdicts& verdicts);
@@ -171,12 +171,12 @@ class RaftLogImpl final : public RaftLog {
   InnerLog inner_;
   Requests requests_;
   SeenRequests seen_;
-  std::size_t answering_ = 0;  // questions of others
+  std::size_t answering_ = 0;  // peer requests being handled
   LeadershipRounds rounds_;
   Transfers transfers_;
   Peers peers_;
 
-  // Applying, and forgetting what was applied.
+  // Applying and compaction.
   Index applied_ = 0;
   store::Revision applied_revision_ = 0;
   bool flushing_ = false;
@@ -185,10 +185,10 @@ class RaftLogImpl final : public RaftLog {
 
   // Leadership.
   bool was_leading_ = false;
-  Index term_first_ = 0;  // applied this: everything decided before is known here
+  Index term_first_ = 0;  // once this is applied, all earlier terms' commits are too
   std::optional<TimePoint> leader_contact_;
   bool removed_ = false;
-  bool changing_ = false;  // the servers
+  bool changing_ = false;  // a membership change is in progress
   struct Told {            // what settle() made known last
     Id leader = 0;
     Term term = 0;
@@ -199,7 +199,7 @@ class RaftLogImpl final : public RaftLog {
   bool started_ = false;
   bool closing_ = false;
   bool closed_ = false;
-  std::string broken_;  // for good: why
+  std::string broken_;  // the permanent failure, if any
   std::optional<TimePoint> armed_;
   TaskGroup tasks_;
 };

@@ -1,5 +1,5 @@
-// What an entry holds: records of the store, or the cluster's servers; and Ops on their way to the
-// leader. docs/internals/raft.md describes the formats.
+// Encodes Raft entry payloads (store records or membership) and Ops forwarded to the leader.
+// docs/internals/raft.md describes the formats.
 #pragma once
 
 #include <span>
@@ -9,13 +9,14 @@
 
 namespace skiff::raft {
 
-// Version, checksum, records. Values of keys that `sealer` covers are sealed.
+// Version, checksum, records. Values of keys that `sealer` covers are encrypted.
 std::string encode_records(std::span<const store::Record> records, const store::Sealer* sealer);
-// internal: damaged. The sealer's own error when no key opens a value.
+// Fails with internal if corrupt, or with the `Sealer`'s error if a value cannot be decrypted.
 Result<std::vector<store::Record>> decode_records(std::string_view bytes,
                                                   const store::Sealer* sealer);
 
-// Not sealed: the leader writes its revision into values, and TLS protects them on the way.
+// Not encrypted here: the leader writes the revision into the values, and TLS protects them in
+// transit.
 void put_ops(std::string& out, const std::vector<store::Op>& ops);
 Result<std::vector<store::Op>> get_ops(WireReader& in);
 
@@ -26,7 +27,7 @@ bool get_verdicts(WireReader& in, Verdicts& out);
 void put_error(std::string& out, const Error& error);
 Error get_error(WireReader& in);
 
-// In the core's own format, since it reads them too: but strictly.
+// Uses the core's format, since the core reads it too. Decoding here is strict.
 std::string encode_servers(const Servers& servers);
 Result<Servers> decode_servers(std::string_view bytes);
 // Whether `address` can be one: an http or https URL without path, at most 255 bytes.

@@ -4,8 +4,8 @@
 //   step  := kind:u16 length:u32 payload
 //   payload := fields in the kind's order; number := u64, text := length:u32 bytes NUL
 //
-// All integers are in the machine's order: both ends run on it. A new kind gets a new number; a
-// shim that does not know a kind says so instead of guessing (it may be older than skiff).
+// All integers are in host byte order. A new kind gets a new number; a shim that does not know a
+// kind reports an error (it may be older than skiff).
 #pragma once
 
 #include <cstdint>
@@ -52,7 +52,7 @@ enum class Step : std::uint16_t {
   session = 33,         // a session of its own
   make_directory = 34,  // path, mode
   tmpfs_root = 35,      // path: an empty, read-only root mounted there
-  // A pod's own users (user_namespaces(7)).
+  // User namespace steps (user_namespaces(7)).
   make_users = 36,  // first host id, count, CLONE_NEW* of what belongs to them and is joined, pin
   use_users = 37,   // pin, first host id: what is made in the file system from here on is theirs
   map_layer = 38,   // source, target: a directory as they see it, mounted there
@@ -67,14 +67,14 @@ enum BindFlags : std::uint64_t {
   bind_private = 8,
   bind_slave = 16,
   bind_shared = 32,
-  bind_no_symlinks = 64,  // the source is a canonical path: a symlink in it means somebody moved it
+  bind_no_symlinks = 64,  // the source is canonical, so a symlink means that it was replaced
   bind_optional = 128,    // nothing happens when the source is missing
   bind_nosuid = 256,
   bind_nodev = 512,
   bind_noexec = 1024,
 };
 
-// What a step is called in an error message: "mounting", "joining the control group".
+// Returns a step's name for error messages, such as "mounting".
 std::string_view describe(Step step) noexcept;
 
 class StepWriter {

@@ -1,3 +1,4 @@
+// The S3 client.
 #include "skiff/s3/bucket.hpp"
 
 #include <algorithm>
@@ -228,7 +229,7 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
     problem = list.error();
   }
   end.method = http::Method::delete_;
-  // Parts that were sent cost money until somebody says that they are not wanted.
+  // Uploaded parts are billed until the multipart upload is aborted.
   co_await perform(std::move(end));
   co_return problem;
 }

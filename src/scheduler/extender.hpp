@@ -1,5 +1,5 @@
-// Web services that have a say in where pods go ("Scheduler Extender", extender/v1). They are asked
-// after the plug-ins, about the nodes that these leave.
+// HTTP scheduler extenders ("Scheduler Extender", extender/v1). They are called after the plugins,
+// with the remaining feasible nodes.
 #pragma once
 
 #include <memory>
@@ -13,7 +13,7 @@
 
 namespace skiff::scheduler {
 
-// A node as extenders are told of it.
+// A node as sent to extenders.
 struct Candidate {
   std::string name;
   api::ObjectPtr node;
@@ -32,11 +32,11 @@ class Extender {
   };
   // All of them when it does not filter, or does not answer and may be ignored.
   Task<Result<Filtered>> filter(PodInfoPtr pod, std::vector<Candidate> nodes);
-  // Node -> points, of the same scale as the plug-ins' scores; none when it does not answer.
+  // Returns scores by node, on the same scale as plugin scores; empty if the extender fails.
   Task<std::map<std::string, std::int64_t>> prioritize(PodInfoPtr pod,
                                                        std::vector<Candidate> nodes);
-  // Those of the ways that it agrees to, each with the victims that it wants there. All of them
-  // when it has no preemptVerb, or does not answer and may be ignored.
+  // Returns the preemption candidates that the extender accepts, with its victims. Returns all if
+  // it has no preemptVerb, or is unreachable and ignorable.
   Task<Result<VictimsByNode>> preempt(PodInfoPtr pod, VictimsByNode ways, const Snapshot* snapshot);
   // Whether it has bound the pod: those without a bindVerb never do.
   Task<Result<bool>> bind(PodInfoPtr pod, std::string node);

@@ -1,4 +1,4 @@
-// A profile at work: what a placement goes through (KEP-624).
+// The scheduling framework (KEP-624): the instantiated plugins of one profile.
 #pragma once
 
 #include <map>
@@ -14,7 +14,7 @@ namespace skiff::scheduler {
 
 class Storage;  // storage.hpp
 
-// Ways to make room for a pod: a node, and the UIDs of the pods that would have to leave it.
+// Preemption candidates: the victims' UIDs by node.
 using VictimsByNode = std::map<std::string, std::vector<std::string>>;
 
 struct Placement {
@@ -22,9 +22,9 @@ struct Placement {
   std::string message;       // then why, as upstream words it
   // Nodes where it might fit if some of their pods went away.
   std::vector<NodeInfo*> crowded;
-  // What may let it fit: one of these has to happen first.
+  // The cluster events that may make it schedulable.
   Changes helped_by = change::any;
-  // Set when extenders were asked: room is made in one of these ways, or not at all.
+  // Set if extenders were called. Preemption is then limited to these candidates.
   std::optional<VictimsByNode> agreed = {};
 };
 
@@ -36,10 +36,11 @@ class Cycle;  // cycle.hpp
 
 class Framework {
  public:
-  // The default profile without a say of volumes, unless `storage` knows them; it outlives this.
+  // Creates the default profile. Volume plugins are included only with `storage`, which must
+  // outlive this object.
   explicit Framework(const Storage* storage = nullptr);
-  // bad_request when the profile names a plug-in that is neither built in nor in `more`, or
-  // configures one wrongly.
+  // Fails with bad_request if the profile misconfigures a plugin or names one that is neither built
+  // in nor in `more`.
   static Result<Framework> make(const Profile& profile, const Storage* storage,
                                 const std::map<std::string, PluginFactory>& more);
 
@@ -47,16 +48,16 @@ class Framework {
   // snapshot as it was.
   Placement place(const PodInfo& pod, const Snapshot& snapshot, std::uint64_t tie_breaker) const;
 
-  // Every node, with what each plug-in says about it.
+  // Returns each plugin's result for every node.
   std::vector<NodeReport> explain(const PodInfo& pod, const Snapshot& snapshot) const;
 
-  // Why the pod must not be looked at yet; "" when it may.
+  // Returns why the pod is gated, or "".
   std::string holds(const PodInfo& pod) const;
   const QueueSortPlugin* order() const noexcept { return order_; }  // null: PrioritySort
   // That of the first PostFilterPlugin that has one.
   std::optional<std::string> remedy(const PodInfo& pod, const Snapshot& snapshot) const;
   bool preempts() const noexcept { return preempts_; }
-  // Those that care for the pod.
+  // Returns the bind plugins that apply to the pod.
   std::vector<BindPlugin*> binders(const PodInfo& pod) const;
 
  private:

@@ -1,5 +1,5 @@
-// Making room: which pods of less priority would have to go for a pod to fit ("Pod Priority and
-// Preemption" of the Kubernetes documentation).
+// Preemption: selects lower-priority victims so that a pod fits ("Pod Priority and Preemption" in
+// the Kubernetes documentation).
 #pragma once
 
 #include <map>
@@ -22,20 +22,20 @@ struct Budget {
 using Budgets = std::map<api::NamespacedName, Budget>;
 
 struct Preemption {
-  NodeInfo* node = nullptr;  // null: no pod's leaving would help
-  // Who is to go, the most important first. None when those that leave already are enough.
+  NodeInfo* node = nullptr;  // null if preemption would not help
+  // The victims, highest priority first. Empty if already terminating pods free enough.
   std::vector<PodInfoPtr> victims;
   std::string message;  // why there is no node
 };
 
-// Finds the node where making room for `pod` costs least: the fewest budgets broken, then the least
-// important pods, then the fewest. `crowded`: nodes it might fit on if others went away. Leaves the
-// snapshot as it was.
+// Finds the best node for preemption: fewest PDB violations, then lowest victim priority, then
+// fewest victims. `crowded` lists the nodes where removing pods might help. Leaves the snapshot
+// unchanged.
 Preemption make_room(Cycle& cycle, const std::vector<NodeInfo*>& crowded, const Budgets& budgets,
                      std::uint64_t tie_breaker);
 
-// The two halves of make_room(), for when extenders have a say in between. Nodes and pods that have
-// gone meanwhile are left out.
+// The two phases of make_room(), for calling extenders in between. Nodes and pods deleted meanwhile
+// are skipped.
 VictimsByNode ways_to_make_room(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
                                 const Budgets& budgets, std::uint64_t tie_breaker);
 Preemption cheapest(const VictimsByNode& ways, const Snapshot& snapshot, const Budgets& budgets);

@@ -1,3 +1,4 @@
+// The scheduler's event handlers and main loop (upstream: kube-scheduler).
 #include "skiff/scheduler/scheduler.hpp"
 
 #include "plugins/dynamic_resources.hpp"
@@ -240,7 +241,7 @@ Task<void> Scheduler::Impl::run() {
         co_await yield();
         turn_began = env_.clock->now();
       }
-      if (!queue_.holds(pod->uid)) continue;  // deleted, or bound by somebody else, meanwhile
+      if (!queue_.holds(pod->uid)) continue;  // deleted or bound concurrently
       Lane* lane = lane_of(pod->scheduler_name);
       try {
         if (!asks_extenders(*pod)) {

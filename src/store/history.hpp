@@ -1,5 +1,5 @@
-// What happened within the window, in revision order: serves reads at older revisions and watches
-// that resume.
+// The in-memory window of recent changes (the watch cache), in revision order: serves reads at
+// older revisions and watches that resume.
 #pragma once
 
 #include <deque>
@@ -37,7 +37,7 @@ struct Change {
 class History {
  public:
   void push(Change change);
-  // A change older than all: what the log remembers, read back.
+  // Prepends an older change that was read back from the log.
   void push_front(Change change);
   // The oldest change, which must exist.
   const Change& front() const { return changes_.front(); }

@@ -1,4 +1,5 @@
-// What a table of nftables holds, who wants it there, and what must change. Pure.
+// Tracks the desired contents of an nftables table by owner and computes incremental changes. No
+// I/O.
 #pragma once
 
 #include <map>
@@ -12,7 +13,7 @@
 
 namespace skiff::nft {
 
-// An element's place: which set or map, which key.
+// Identifies an element by its set or map and its key.
 struct Slot {
   std::string set;
   Bytes key;
@@ -30,15 +31,15 @@ using RulesPtr = std::shared_ptr<const std::vector<Rule>>;
 // By IntervalSet::name(). A set never changes: other content has another name.
 using IntervalSets = std::map<std::string, std::shared_ptr<const IntervalSet>>;
 
-// What one owner (a service port) wants in the table. Several may want the same.
+// The entries that one owner (a Service port) needs. Owners may share entries.
 struct Items {
   std::map<std::string, RulesPtr> chains;  // owners that share a chain agree on its rules
   std::map<Slot, Held> elements;
   IntervalSets sets;  // that the chains refer to
 };
 
-// One transaction, in the order that keeps every step valid: chains before what leads to them,
-// nothing deleted while something leads to it.
+// One transaction, ordered so that every step is valid: chains are added before references to them,
+// and nothing is deleted while referenced.
 struct Changes {
   struct ChainChange {
     std::string name;
@@ -60,20 +61,20 @@ struct Changes {
 
 class Ledger {
  public:
-  // Replaces what `owner` wants; empty items take the owner out. Where owners disagree about a
-  // slot, the first by name has it.
+  // Replaces the entries of `owner`; empty `items` removes the owner. If owners disagree about a
+  // slot, the first by name wins.
   void set(const std::string& owner, Items items);
   bool has(const std::string& owner) const { return owners_.contains(owner); }
 
-  // What changed since the last call, net of to and fro.
+  // Returns the net changes since the last call.
   Changes take_changes();
-  // Everything, as for an empty table. Forgets changes not taken.
+  // Returns the whole state as changes to an empty table, and discards pending changes.
   Changes take_everything();
 
  private:
   struct Chain {
     RulesPtr rules;
-    std::size_t wanted = 0;  // by so many owners
+    std::size_t wanted = 0;  // number of owners
   };
   struct SharedSet {
     std::shared_ptr<const IntervalSet> set;
@@ -91,7 +92,7 @@ class Ledger {
   std::map<std::string, SharedSet> sets_;
   // As it was at the last take, for what was touched since.
   std::map<Slot, std::optional<Held>> slots_before_;
-  std::map<std::string, RulesPtr> chains_before_;  // null: not there
+  std::map<std::string, RulesPtr> chains_before_;  // null: did not exist
 };
 
 }  // namespace skiff::nft

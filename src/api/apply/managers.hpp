@@ -1,4 +1,4 @@
-// metadata.managedFields: who owns which fields of an object.
+// Parses and encodes metadata.managedFields, which records the fields that each manager owns.
 #pragma once
 
 #include <string>
@@ -17,7 +17,7 @@ struct Manager {
   std::string subresource;
   FieldSet fields;
 
-  // Somebody who updates in two versions counts as two managers; who applies does not.
+  // Updates in two API versions count as two managers; applies do not.
   bool same_as(const Manager& other) const noexcept {
     return name == other.name && applies == other.applies && subresource == other.subresource &&
            (applies || api_version == other.api_version);
@@ -25,17 +25,18 @@ struct Manager {
 };
 using Managers = std::vector<Manager>;
 
-// `canonical`: the list is one that write_managers() made. bad_request says what is wrong with it.
+// With `canonical`, the list came from write_managers(). Fails with bad_request if malformed.
 Result<Managers> read_managers(const Value& managed_fields, bool canonical);
 // The same from its JSON; "" is an empty list.
 Result<Managers> read_managers(std::string_view json);
-// JSON; "" for nobody. Sorted as upstream sorts: appliers first, each in the order of their last
-// writes.
+// Returns JSON, or "" if there are no managers. Sorted as upstream: appliers first, then by time of
+// last write.
 std::string write_managers(Managers managers);
 
 Manager* find_manager(Managers& managers, const Manager& like);
 
-// Keeps at most ten managers that update: the oldest share one entry, "ancient-changes", a version.
+// Keeps at most ten Update managers, merging the oldest into one "ancient-changes" entry per
+// version.
 void cap_updaters(Managers& managers);
 
 // `"kubectl" with subresource "status" using v1`

@@ -1,6 +1,5 @@
-// JSON text to Value (RFC 8259). RapidJSON reads; what stands here builds the document from its
-// events and turns its errors into those of Go's encoding/json, which clients see: they name the
-// character and where it stood.
+// Parses JSON (RFC 8259) into a Value. Builds the document from RapidJSON's events and translates
+// its errors to those of Go's encoding/json, which name the character and its position.
 #include <rapidjson/reader.h>
 
 #include <algorithm>
@@ -13,7 +12,7 @@ namespace skiff::api {
 namespace {
 
 constexpr std::size_t kLinearDuplicates = 16;
-// Room from the start for what most documents have open at a time.
+// Initial capacity, enough for the open members of most documents.
 constexpr std::size_t kUsualMembers = 16;
 constexpr std::size_t kUsualDepth = 8;
 constexpr std::size_t kUsualBytes = 16 << 10;

@@ -1,5 +1,5 @@
-// The rules of a definition, checked against its schema before any object is: whether their types
-// fit, and whether they could cost too much (KEP-2876, "Resource constraints").
+// Type-checks a CRD's CEL validation rules against its schema and estimates their cost (KEP-2876,
+// "Resource constraints").
 #pragma once
 
 #include <string>
@@ -8,7 +8,7 @@
 
 namespace skiff::api::custom {
 
-// `schema` has no other faults and hangs at `path`. Complaints are worded as upstream's.
+// `schema`, located at `path`, must be otherwise valid. Error messages match upstream.
 void check_rule_types(const std::string& path, const Value& schema, FieldErrors& errors);
 
 }  // namespace skiff::api::custom

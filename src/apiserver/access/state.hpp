@@ -1,4 +1,4 @@
-// What Access holds, for the API server's own use.
+// The state of Access, internal to the API server.
 #pragma once
 
 #include "access/webhooks.hpp"
@@ -21,14 +21,14 @@ struct Access::State {
   Task<Result<registry::UserPtr>> authenticate(std::string token);
 
   Env env;
-  std::unique_ptr<Audit> audit;  // null: nothing is noted
+  std::unique_ptr<Audit> audit;  // null: auditing is off
   std::vector<std::unique_ptr<JwtIssuer>> issuers;
   std::unique_ptr<TokenWebhook> tokens;
   AnswerCache<registry::UserPtr> known_tokens;
   std::vector<Authorizer::Member> authorizers;  // in the configured order
 };
 
-// access_config.cpp: reads what the settings name into `state`.
+// config.cpp: reads what the settings name into `state`.
 Task<Result<void>> read_authentication(Access::State* state, AuthenticationSettings settings);
 Task<Result<void>> read_authorization(Access::State* state, AuthorizationSettings settings);
 

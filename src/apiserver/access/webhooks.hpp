@@ -1,5 +1,5 @@
-// Servers that are asked who a token speaks for ("Webhook Token Authentication") and what somebody
-// may do ("Webhook Mode"). A kubeconfig says where they are; answers are remembered for a while.
+// The token authentication webhook ("Webhook Token Authentication") and the authorization webhook
+// ("Webhook Mode"). Each is configured by a kubeconfig, and responses are cached.
 #pragma once
 
 #include <map>
@@ -13,7 +13,7 @@
 
 namespace skiff::apiserver {
 
-// Answers by what was asked, each for a time; at most kMost, then all are forgotten.
+// A TTL cache of webhook responses. It is cleared when it reaches `kMost` entries.
 template <class T>
 class AnswerCache {
  public:
@@ -49,7 +49,7 @@ struct AccessWebhookOptions {
   std::string name;
   std::string version = "v1";  // of authorization.k8s.io
   Duration timeout = 30s;
-  Duration keep_allowed = 5min;  // 0: ask again
+  Duration keep_allowed = 5min;  // 0: do not cache
   Duration keep_refused = 30s;
   bool deny_on_error = false;
   std::vector<api::cel::Program> conditions;  // over `request`, a SubjectAccessReviewSpec

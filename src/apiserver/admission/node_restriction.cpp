@@ -1,4 +1,4 @@
-// The part of a node's rights that depends on the document: NodeRestriction.
+// NodeRestriction admission: the limits on a node's writes that depend on the object's content.
 #include <algorithm>
 
 #include "admission/admission_review.hpp"
@@ -124,7 +124,7 @@ Result<void> permit_storage(const AdmissionRequest& r) {
                  "a node may only update the resize status of a PVC or the finalizers of a volume");
 }
 
-// A token that is bound to nothing would outlive the pod, and the node's own rights.
+// An unbound token would outlive the pod and the node's own permissions.
 Result<void> permit_token(store::Store& store, const std::string& node, const AdmissionRequest& r) {
   const Value& bound = (*r.object)["spec"]["boundObjectRef"];
   const auto pod = store.get("/core/pods/" + r.target->ns + "/" + bound["name"].as_string());

@@ -1,6 +1,5 @@
-// Admission policies: expressions that change or refuse writes, bound to where they apply
-// ("Validating Admission Policy", "Mutating Admission Policy"). Evaluated in this process, from
-// memory; kept up to date from the store's own changes.
+// ValidatingAdmissionPolicy, MutatingAdmissionPolicy and their bindings. The CEL expressions are
+// evaluated in process, from a cache that follows the store.
 #pragma once
 
 #include <map>
@@ -59,7 +58,7 @@ class Policies {
     api::Value params;   // paramRef
     api::Value actions;  // validationActions
   };
-  // A policy that is about a write, by one of its bindings and with one of that one's parameters.
+  // A policy that matches a write, with one binding and one parameter object.
   struct Bound {
     std::shared_ptr<const Policy> policy;
     std::shared_ptr<const Binding> binding;

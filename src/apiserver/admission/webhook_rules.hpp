@@ -1,6 +1,6 @@
-// Which writes the configured admission webhooks want to hear of ("Dynamic Admission Control").
-// Compiled from the MutatingWebhookConfigurations and ValidatingWebhookConfigurations of the store,
-// kept up to date from the store's own changes.
+// Matches writes to admission webhooks ("Dynamic Admission Control"). The rules are compiled from
+// MutatingWebhookConfigurations and ValidatingWebhookConfigurations and follow changes in the
+// store.
 #pragma once
 
 #include <map>
@@ -18,7 +18,7 @@ struct Webhook : WriteMatcher {
   std::string configuration;
   bool fails_closed = true;  // failurePolicy
   bool reinvoked = false;    // reinvocationPolicy IfNeeded
-  bool dry_run = false;      // has no side effects then
+  bool dry_run = false;      // has no side effects on dry runs
   Duration timeout = std::chrono::seconds(10);
   api::Value client;  // clientConfig
   std::string review_version;

@@ -1,4 +1,4 @@
-// Which requests are noted, and how much of them (audit.k8s.io/v1 Policy).
+// The audit policy (audit.k8s.io/v1 Policy): which requests are logged, and at which level.
 #pragma once
 
 #include <string>
@@ -30,10 +30,11 @@ class AuditPolicy {
     }
   };
 
-  // bad_request with the place of what is wrong.
+  // Fails with bad_request, naming the invalid field.
   static Result<AuditPolicy> parse(const api::Value& document);
 
-  // By the first rule that matches; none when there is no such rule. `user`: who really asks.
+  // Applies the first matching rule; the level is none if there is none. `user` is the user before
+  // impersonation.
   Verdict judge(const registry::User& user, const RequestInfo& request) const;
 
  private:

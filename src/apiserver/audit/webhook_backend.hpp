@@ -1,4 +1,4 @@
-// Sends audit events to somebody else's server, in batches ("Webhook backend").
+// The audit webhook backend, which sends events in batches ("Webhook backend").
 #pragma once
 
 #include <memory>
@@ -15,7 +15,7 @@ class AuditSender {
   AuditSender(Env env, client::ClusterAccess access);
 
   void send(std::string event);  // JSON
-  // Until cancelled. Batches that cannot be delivered are tried again some times, then lost.
+  // Runs until cancelled. Undeliverable batches are retried a few times, then dropped.
   Task<void> run();
 
  private:

@@ -1,9 +1,9 @@
-// What a node may see and change: itself, its pods, and what these use. The certificate of a stolen
-// node opens nothing else.
+// The Node authorizer limits a node to its own Node, its pods and the objects they use, so that a
+// stolen node certificate grants nothing more.
 //
-// Roles say which kinds nodes have to do with (system:node); here it is decided which objects.
-// Source: "Using Node Authorization" and the admission plug-in NodeRestriction of the Kubernetes
-// documentation; KEP-4601 for reading pods.
+// The system:node role determines the kinds, and this determines the objects. Source: "Using Node
+// Authorization" and the NodeRestriction admission plugin in the Kubernetes documentation; KEP-4601
+// for reading pods.
 #pragma once
 
 #include <memory>
@@ -22,20 +22,20 @@ class NodeAccess {
  public:
   explicit NodeAccess(store::Store& store) : store_(store) {}
 
-  // The name of the node that `user` is; "" for everybody else.
+  // Returns the node name if `user` is a node, else "".
   static std::string node_of(const registry::User& user);
 
-  // Whether the object asked for concerns `node`. The kind does: a role has said so.
+  // Returns true if the requested object is related to `node`. A role must already allow the kind.
   bool concerns(const std::string& node, const Attributes& a);
 
-  // Whether `node` may make this of the object. `of_server`: it is the machine that this server
-  // runs on, which may say so in its labels.
+  // Checks that `node` may make this change. `of_server` means that it is this server's own node,
+  // which may label itself as such.
   static Result<void> permit(store::Store& store, const std::string& node,
                              const registry::AdmissionRequest& request, bool of_server);
 
  private:
-  // The pods of one node and what they use ("secrets/NAMESPACE/NAME"), kept up to date from the
-  // store's own changes since somebody first asked.
+  // The pods of one node and the objects they use ("secrets/NAMESPACE/NAME"). Built on first use,
+  // then updated from the store's changes.
   struct Uses {
     std::unique_ptr<store::Watch> changes;
     std::unordered_map<std::string, std::vector<std::string>> by_pod;  // by the pod's key

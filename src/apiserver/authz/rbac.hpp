@@ -42,7 +42,7 @@ class Rbac {
   explicit Rbac(store::Store& store) : rules_(store, kRules) {}
 
   bool allows(const User& user, const Attributes& a);
-  // Every rule that counts for `user` in `ns` ("" for cluster scope only).
+  // Every rule that applies to `user` in `ns` ("" for cluster scope only).
   std::vector<const PolicyRule*> rules_for(const User& user, const std::string& ns);
   // The rules of a role, or null.
   const std::vector<PolicyRule>* role(bool cluster, const std::string& ns, const std::string& name);

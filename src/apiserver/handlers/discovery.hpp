@@ -1,6 +1,5 @@
-// Which groups, versions and resources there are: the legacy documents and the aggregated one
-// (KEP-3352). Made from the catalog and from what other API servers serve, anew whenever either has
-// changed.
+// API discovery: the legacy documents and aggregated discovery (KEP-3352). Rebuilt when the catalog
+// or an aggregated API server's resources change.
 #pragma once
 
 #include <map>
@@ -31,7 +30,7 @@ class Discovery {
   registry::Catalog& catalog_;
   Aggregator& aggregator_;
   RemoteDiscovery& remote_;
-  std::uint64_t generation_ = 0;  // of all that the documents were made from
+  std::uint64_t generation_ = 0;                             // of the documents' inputs
   std::map<std::string, Document, std::less<>> documents_;   // by path
   std::map<std::string, Document, std::less<>> aggregated_;  // "/api v2", "/apis v2", ...
 };

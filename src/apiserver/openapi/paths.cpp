@@ -1,5 +1,5 @@
-// The operations of every resource. Clients look here for kinds (`kubectl explain`) and for the
-// query parameters a server understands (`kubectl --dry-run=server`).
+// OpenAPI paths: the operations of every resource. Clients look here for kinds (`kubectl explain`)
+// and for the query parameters a server understands (`kubectl --dry-run=server`).
 #include "openapi/schema.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/registry/deletion.hpp"
@@ -176,8 +176,8 @@ Value answer_schema(Dialect dialect, const api::Resource& r, const Operation& op
   return reference(dialect, gone ? kStatus : type->name);
 }
 
-// What a patch may be. kubectl looks here before it applies a change: a custom kind has no
-// strategic merge patch.
+// The supported patch types. kubectl checks them before applying, because custom resources do not
+// support strategic merge patch.
 std::vector<std::string_view> patch_types(const api::Resource& r) {
   std::vector<std::string_view> out{"application/json-patch+json", "application/merge-patch+json",
                                     "application/apply-patch+yaml"};

@@ -19,10 +19,10 @@ api::Value reference(Dialect dialect, std::string_view name);
 // x-kubernetes-group-version-kind.
 api::Value definitions(Dialect dialect, const std::vector<const api::Type*>& types);
 
-// Every type the resources of a group-version speak.
+// Returns all types used by the resources of a group-version.
 std::vector<const api::Type*> types_of(std::span<const api::ResourcePtr> resources);
 
-// What custom kinds among `resources` add.
+// Adds the definitions of the custom resources in `resources`.
 void add_custom_definitions(Dialect dialect, std::span<const api::ResourcePtr> resources,
                             api::Value& definitions);
 

@@ -1,5 +1,5 @@
-// The way from this server to the pods of a Service: straight to one of its ready endpoints, so
-// that it works wherever the server stands.
+// Resolves a Service to one of its ready endpoints, which the API server connects to directly so
+// that it works wherever the server runs.
 #pragma once
 
 #include <string>
@@ -8,8 +8,8 @@
 
 namespace skiff::apiserver {
 
-// "10.42.0.7:8444" for a reference {namespace, name, port: 443 unless it says}. unavailable, worded
-// as upstream words it, when there is nobody to talk to.
+// Resolves {namespace, name, port (default 443)} to an address such as "10.42.0.7:8444". Fails with
+// unavailable, in upstream's wording, if there is no endpoint.
 Result<std::string> endpoint_of(registry::Registry& registry, const api::Value& reference);
 
 }  // namespace skiff::apiserver

@@ -30,7 +30,7 @@ class Writer {
     const int used = protozero::add_varint_to_buffer(length, out_.size() - start);
     out_.replace(start - 1, 1, length, static_cast<std::size_t>(used));
   }
-  // The head of a message whose `size` bytes the caller sends himself.
+  // Writes the header of a message whose `size` bytes the caller sends separately.
   void head(std::uint32_t number, std::size_t size) {
     protozero::add_varint_to_buffer(&out_, std::uint64_t{number} << 3U | 2U);
     protozero::add_varint_to_buffer(&out_, size);

@@ -1,12 +1,12 @@
-// Which of the cluster's servers an agent speaks to, and what time it is there.
+// Server failover and clock synchronization for an agent.
 //
-// The servers are those named by --server, and those that the cluster itself lists (the endpoints
-// of the Service `kubernetes`), remembered in DATA_DIR/servers. When the one in use does not
-// answer, the next that does takes its place.
+// The server list consists of --server and the endpoints of the Service `kubernetes`, cached in
+// DATA_DIR/servers. If the current server does not respond, the agent switches to the next one that
+// does.
 //
-// A board without a battery starts in 1970. Certificates could not be checked then, and what the
-// node reports would be said to have happened before the cluster was made. So the cluster's clock
-// counts as long as the machine's own is more than kMaxClockSkew off.
+// A board without a battery boots in 1970, which would break certificate validation and the node's
+// timestamps. The cluster's time is therefore used while the local clock is off by more than
+// kMaxClockSkew.
 #pragma once
 
 #include <functional>
@@ -22,23 +22,23 @@ namespace skiff::app {
 
 class AgentServers {
  public:
-  // `env.clock` is `clock`, which outlives this. `file` remembers what the cluster lists.
+  // `env.clock` must be `clock`, which outlives this object. `file` caches the server list.
   AgentServers(Env env, SteeredClock& clock, std::vector<std::string> given, std::string file);
 
   const std::string& current() const noexcept { return current_; }
   const std::vector<std::string>& all() const noexcept { return all_; }
 
-  // Waits for a server of the cluster whose authority's certificate has the SHA-256 `cluster_id`,
-  // as long as it takes, and gives what it tells everybody (ask_authority). Its time counts from
-  // now on. unauthorized: one answers that is of another cluster.
+  // Waits indefinitely for a server whose CA certificate has the SHA-256 `cluster_id`, returns its
+  // public information (`ask_authority`) and adopts its time. Fails with unauthorized if a server
+  // of another cluster responds.
   Task<Result<api::Value>> first_words(std::string cluster_id);
 
   struct Callbacks {
-    std::function<void()> moved;     // current() is another one
-    std::function<void()> learned;   // all() has more or fewer
+    std::function<void()> moved;     // current() changed
+    std::function<void()> learned;   // all() changed
     std::function<void()> time_set;  // calendar time jumped
   };
-  // Until cancelled. `ca_pem` is the cluster's; `client` asks it for its servers.
+  // Runs until cancelled. `ca_pem` is the cluster CA; `client` is used to discover servers.
   Task<void> follow(std::string ca_pem, client::Client* client, Callbacks callbacks);
 
  private:

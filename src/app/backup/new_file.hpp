@@ -1,4 +1,5 @@
-// A file that appears under its name only once it is whole and on the disk. Everything blocks.
+// Atomic file creation: the file gets its name only once it is complete and durable. All calls
+// block.
 #pragma once
 
 #include <string>
@@ -19,7 +20,7 @@ class NewFile {
   Result<void> write(std::string_view bytes);
   Result<void> sync();
   Result<void> keep();                                        // after sync()
-  const std::string& part() const noexcept { return part_; }  // what it is called until then
+  const std::string& part() const noexcept { return part_; }  // the temporary name
 
  private:
   std::string path_;

@@ -1,5 +1,5 @@
-// Who the cluster's parts are: keys and certificates under DATA_DIR/pki, made at first start, and
-// renewed at later ones and while the server runs.
+// The cluster's PKI in DATA_DIR/pki. Keys and certificates are created on first start, and renewed
+// at startup and while the server runs (certificate rotation).
 #pragma once
 
 #include <functional>
@@ -14,18 +14,18 @@ namespace skiff::app {
 
 struct Identity {
   std::string ca_pem;
-  std::string client_ca_pem;   // whose certificates say who a client is
+  std::string client_ca_pem;   // CAs trusted for client authentication
   pki::KeyPair server;         // the API server's
   pki::KeyPair admin;          // O=system:masters: the kubeconfig's user
   pki::KeyPair kubelet;        // the node API's serving certificate
   pki::KeyPair node_api_user;  // the API server, as the kubelet's client
   pki::KeyPair peer;           // this server, to the other servers: O=skiff:servers
-  // The API server, to those that it passes requests on to (API aggregation). They believe whoever
-  // shows it about who asks, so its authority signs nothing else.
+  // The front proxy client certificate for API aggregation. Aggregated API servers trust its holder
+  // to assert user identities, so its CA signs nothing else.
   pki::KeyPair front_proxy;
   std::string front_proxy_ca_pem;
   std::string service_account_key_pem;
-  std::string cluster_id;  // SHA-256 of the authority's certificate, hex: what a join token names
+  std::string cluster_id;  // hex SHA-256 of the CA certificate, as in join tokens
   WallTime renew_at{};     // when the first of the certificates is to be replaced
 };
 
@@ -33,18 +33,17 @@ inline http::TlsIdentity tls_identity(const pki::KeyPair& pair) {
   return {pair.certificate_pem, pair.key_pem};
 }
 
-// Addresses and names the API is reached by; a certificate is made anew when it lacks one, when it
-// is due, and when it is no pair with its key (a renewal that was cut short). Blocking.
+// Loads or creates the certificates. One is reissued if it lacks an address or name of the API, is
+// due for renewal, or does not match its key (an interrupted renewal). Blocks.
 Result<Identity> load_or_make_identity(const Env& env, const ServerOptions& options,
                                        const std::string& service_ip);
 
-// Makes certificates anew when they are due, long before they expire, and hands over all of them.
-// Runs until cancelled.
+// Renews certificates well before they expire and passes the full set to the callback. Runs until
+// cancelled.
 Task<void> keep_identity_fresh(Env env, ServerOptions options, std::string service_ip,
                                WallTime renew_at, std::function<void(const Identity&)> renewed);
 
-// A kubeconfig that reaches the API at `server` with the certificate `pair`, whose holder it calls
-// `user`.
+// Returns a kubeconfig for `server`, with the client certificate `pair` under the name `user`.
 std::string make_kubeconfig(const std::string& ca_pem, const std::string& user,
                             const pki::KeyPair& pair, const std::string& server);
 

@@ -1,6 +1,5 @@
-// One server's part in a cluster of several: who it is (DATA_DIR/server.json), its end of the
-// replicated log, who the others are (a record each in the store), and what is done to keep that
-// so.
+// High availability with Raft: this server's identity (DATA_DIR/server.json), its replica of the
+// log, and the member list (one store record per server) with its maintenance.
 #pragma once
 
 #include <functional>
@@ -22,11 +21,11 @@ namespace skiff::app {
 struct Membership {
   std::string name;
   raft::Id id = 0;
-  bool joins = false;    // came to a cluster, rather than began one
-  bool joining = false;  // asked to come in and has not been answered
-  bool removed = false;  // was taken out: must not come back with these data
+  bool joins = false;    // joined a cluster rather than bootstrapping one
+  bool joining = false;  // the join request is still unanswered
+  bool removed = false;  // removed from the cluster; must not rejoin with this data
 
-  // not_found when this data directory is of a server alone.
+  // Fails with not_found for a standalone server's data directory.
   static Result<Membership> read(const std::string& data_dir);
   Result<void> write(const std::string& data_dir) const;
 };
@@ -34,11 +33,12 @@ struct Membership {
 inline constexpr std::string_view kServerRecords = "/skiff/servers/";
 std::vector<ServerRecord> server_records(const store::Store& store);
 
-// Those of `addresses` (https://HOST:PORT) that default/kubernetes can lead to, sorted. Servers of
-// different ports cannot share one Endpoints subset: those with the port of `own` are taken.
+// Returns, sorted, the `addresses` (https://HOST:PORT) usable as endpoints of default/kubernetes.
+// An Endpoints subset has one port, so only those with the port of `own` qualify.
 std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
                                           const std::string& own);
-// Has default/kubernetes lead to `addresses`, at least one. `registry` outlives the call.
+// Sets the endpoints of default/kubernetes to `addresses` (not empty). `registry` must outlive the
+// call.
 Task<Result<void>> write_endpoints(registry::Registry* registry,
                                    std::vector<std::string> addresses);
 

@@ -1,3 +1,4 @@
+// `skiff image`: imports, pulls, lists, tags and removes images.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>
@@ -171,8 +172,8 @@ Result<std::optional<Desk>> desk_for(const Arguments& args) {
   return config ? Desk::current(*config) : std::nullopt;
 }
 
-// The same question to every node of a desk's cluster. They see this machine's files at the same
-// paths. The answer is the first one's: all have the same images.
+// Sends the request to every node of a local cluster; they see the host's files at the same paths.
+// Returns the first response, since all nodes have the same images.
 Task<Result<api::Value>> ask_desk(Env env, Desk desk, http::Method method, std::string path,
                                   http::Query query) {
   SKIFF_CO_TRY(const DeskSettings settings, desk.settings());

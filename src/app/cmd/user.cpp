@@ -1,4 +1,4 @@
-// `skiff user add|rm|ls`: people with a certificate and a role.
+// `skiff user add|rm|ls`: manages users, each with a client certificate and a role.
 #include <algorithm>
 #include <cstdio>
 
@@ -89,7 +89,7 @@ Task<Result<void>> bind(client::HttpClient* client, UserArguments asked, Value r
   co_return Result<void>();
 }
 
-// Signed by the cluster's own authority, through its API: that works from any machine.
+// Has the cluster CA sign through the API, which works from any machine.
 Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, UserArguments asked,
                                    Duration life) {
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);

@@ -1,7 +1,7 @@
-// `skiff check security`: the rows of the CIS Kubernetes Benchmark, and what holds on this server.
+// `skiff check security`: checks this server against the CIS Kubernetes Benchmark.
 //
-// What can be tried is tried: requests without credentials, files' modes, questions to the API as
-// somebody else. Rows about files or processes that skiff does not have say so.
+// Where possible it tests actual behavior: anonymous requests, file modes, and API requests as
+// other users. Controls about files or processes that skiff does not have are reported as such.
 #include "diagnostics/check_security.hpp"
 
 #include <sys/stat.h>
@@ -37,7 +37,7 @@ struct Row {
   const char* id;
   const char* title;
   Check check;           // null: `why` says how it is
-  const char* why = "";  // begins with "?" where somebody has to look
+  const char* why = "";  // starts with "?" if a manual check is needed
 };
 
 Finding judge(bool good, std::string detail) {
@@ -109,7 +109,7 @@ Task<Finding> profiling(const Probe* p) {
   co_return judge(!answer, answer ? "profiling is enabled" : "profiling is disabled");
 }
 
-// Whether somebody may do something, as the API server says.
+// Asks the API server whether a user is authorized for an action.
 Task<Result<bool>> may(client::HttpClient* client, std::string user, std::string group,
                        const char* verb, const char* resource) {
   Value attributes = Value::object({{"namespace", "kube-system"}, {"verb", verb}});

@@ -1,4 +1,4 @@
-// The keeper's side of the hub: what it can ask of the inside of its cluster.
+// The supervisor's client for the namespace init process of its local cluster.
 #pragma once
 
 #include <boost/asio/ip/tcp.hpp>
@@ -15,20 +15,20 @@ namespace skiff::app {
 
 class Inside {
  public:
-  // Owns the hub's process and channel; `ended` is told the name of a machine that gave up, or ""
-  // when all has ended.
+  // Owns the namespace init process and its channel. `ended` receives the name of a machine that
+  // failed, or "" when the whole cluster has ended.
   Inside(Env env, HubProcess hub, std::function<void(const std::string& name)> ended);
   ~Inside();
 
-  // Waits until the hub is ready, then listens to it in `group`, which ends before *this. Fails
-  // with what kept the hub from being made.
+  // Waits until the namespace init is ready, or returns its startup error. Then reads its messages
+  // in `group`, which must end before *this.
   Task<Result<void>> start(TaskGroup& group);
 
-  // Connects to a machine's port, as somebody inside would.
+  // Connects to a machine's port from inside the cluster's network.
   Task<Result<TcpSocket>> connect(std::string address, std::uint16_t port);
   Result<void> start_machine(const std::vector<std::string>& words);
 
-  // What the inside wants to reach: accepted connections say where to (SO_ORIGINAL_DST).
+  // The egress listener. SO_ORIGINAL_DST gives each connection's destination.
   int outbound() const noexcept { return doors_[0]; }
   int dns_stream() const noexcept { return doors_[1]; }
   int dns_packets() const noexcept { return doors_[2]; }

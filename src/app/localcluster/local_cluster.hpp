@@ -1,10 +1,10 @@
-// Clusters for this desk, as `skiff up` makes them: each has a name and a directory, and that is
-// all that is left of it when it does not run.
+// Local clusters created by `skiff up`. Each has a name and a directory, which holds all of its
+// state while it is stopped.
 //
-//   CLUSTERS/NAME/cluster.yaml   what it was made with (DeskSettings)
-//                 lock           held by its keeper, the process that looks after it
-//                 log            what the keeper and the nodes say
-//                 ports          which ports of this machine lead into it, written by the keeper
+//   CLUSTERS/NAME/cluster.yaml   its settings (`DeskSettings`)
+//                 lock           held by its supervisor process
+//                 log            output of the supervisor and the nodes
+//                 ports          forwarded host ports, written by the supervisor
 //                 node-1/ ...    the data directory of each node; node-1 is the server
 #pragma once
 
@@ -40,9 +40,9 @@ class Desk {
  public:
   // bad_request when `name` cannot be a host's name (RFC 1123 label).
   static Result<Desk> named(const std::string& name);
-  // At a directory that exists: how a keeper finds its own.
+  // Opens the cluster in an existing directory. Used by its supervisor.
   static Desk at(const std::string& directory);
-  // Those that were made and not taken down, by name.
+  // Returns all existing local clusters, by name.
   static std::vector<Desk> all();
   // The one that the current context of `kubeconfig` refers to, if there is exactly one.
   static std::optional<Desk> current(const api::Value& kubeconfig);
@@ -61,10 +61,10 @@ class Desk {
   Result<DeskSettings> settings() const;
   Result<void> save(const DeskSettings& settings) const;  // makes the directory
 
-  // The keeper's process, 0 when none runs. A pid that was given to somebody else in the meantime
-  // is never taken for it: the kernel forgets the lock together with the process.
+  // Returns the supervisor's pid, or 0 if none is running. Safe against pid reuse, because the
+  // kernel releases the lock when the process exits.
   pid_t keeper() const;
-  // For the keeper itself: held until the process ends. conflict when there is one already.
+  // Takes the supervisor's lock until the process exits. Fails with conflict if it is held.
   Result<void> hold() const;
 
  private:
@@ -74,15 +74,16 @@ class Desk {
   std::string directory_;
 };
 
-// Where the clusters of this user are; $SKIFF_CLUSTERS chooses another place.
+// Returns this user's clusters directory, which $SKIFF_CLUSTERS overrides.
 std::string desks_directory();
 
-// Every process below `pid`, itself first, as this machine numbers them.
+// Returns `pid` followed by its descendants, as host PIDs.
 std::vector<pid_t> process_tree(pid_t pid);
 // Whether the process is stopped (SIGSTOP).
 bool is_stopped(pid_t pid);
 
-// Ends a node and all its pods at once, as when its plug is pulled. not_found when it does not run.
+// Kills a node and all its pods, simulating a power loss. Fails with not_found if it is not
+// running.
 Result<void> power_off(const Desk& desk, const std::string& node);
 
 // The first TCP port of `address`, from `port` on, that nobody listens on; 0 when all are taken.

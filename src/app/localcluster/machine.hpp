@@ -1,5 +1,5 @@
-// One node of a cluster that `skiff up` made: a process that plays the machine, as process 1 of its
-// own namespaces, and starts skiff in it.
+// One node of a local cluster: a process that emulates a machine as PID 1 of its own namespaces and
+// runs skiff in them.
 #pragma once
 
 #include <string>
@@ -11,7 +11,7 @@ struct MachineStart {
   int number = 1;
   std::string name;
   std::string log;
-  std::vector<std::string> group_files;  // its control groups: "0" is written to each
+  std::vector<std::string> group_files;  // cgroup files to join, by writing "0" to each
   std::vector<std::string> command;      // argv of the node's skiff
   int plugged_in = -1;                   // readable once eth0 is there
 };

@@ -1,16 +1,16 @@
-// The inside of a cluster that `skiff up` made. The hub is the first process of a set of namespaces
-// (users, when not started by root; processes, mounts, network): when it ends, all that is inside
-// ends with it, and no mount, link or rule is left. Around its bridge stand the machines, each with
-// namespaces of its own and one node of the cluster in it.
+// The namespace init process of a local cluster (`skiff up`): PID 1 of new PID, mount and network
+// namespaces, and of a user namespace when rootless. When it exits, everything inside ends and no
+// mount, link or rule remains. Its bridge connects the machines, each of which runs one node in its
+// own namespaces.
 //
-// Nothing inside has a way out but through the keeper, which stays outside: a socket belongs to the
-// network namespace it was made in, whoever uses it, so the two hand sockets to each other.
+// All external traffic passes through the supervisor, which stays outside. A socket remains in the
+// network namespace where it was created, so the two processes pass sockets to each other.
 //
-//   outside                     | inside
-//   127.0.0.1:6443  --> keeper ---socket--> machine 1, the API and the node ports
-//   the network     <-- keeper <--socket--- TCP of every machine and pod; their DNS questions
+//   outside                         | inside
+//   127.0.0.1:6443  --> supervisor ---socket--> machine 1, the API and the node ports
+//   the network     <-- supervisor <--socket--- TCP and DNS queries of all machines and pods
 //
-// The hub is a plain loop over blocking calls, without threads: it forks.
+// Because it forks, the process is a single-threaded loop of blocking calls.
 #pragma once
 
 #include <sys/types.h>
@@ -23,34 +23,35 @@
 
 namespace skiff::app {
 
-// The machines' network. The hub is its last address, machine N its Nth.
+// The machines' network. The namespace init has its last address, and machine N its Nth.
 inline constexpr const char* kHubNetwork = "10.41.0.0/24";
 inline constexpr const char* kHubAddress = "10.41.0.254";
 inline constexpr int kMostMachines = 250;
 std::string machine_address(int number);
 
-// What keeper and hub say to each other: words, and descriptors that go along.
+// A message between supervisor and namespace init: words, with optional file descriptors.
 //
-//   to the hub      socket                                 a TCP socket of the inside, please
-//                   machine NUMBER NAME LOG GROUPS... "" ARGV...   start one; GROUPS are files to
-//                                                          write "0" to, for its control groups
-//   to the keeper   ready + descriptors                    TCP that wants out, DNS by TCP, by UDP
+//   to init         socket                 request a TCP socket in the inner network
+//                   machine NUMBER NAME LOG GROUPS... "" ARGV...
+//                                          start a machine; GROUPS are cgroup files to write "0" to
+//   to supervisor   ready + descriptors    listeners for egress TCP, DNS over TCP, DNS over UDP
 //                   socket + descriptor
-//                   ended NAME                             the machine's node gave up
-//                   failed WHY                             the hub cannot be
+//                   ended NAME             the machine's node failed
+//                   failed WHY             the namespace init could not start
 struct HubMessage {
   std::vector<std::string> words;
   std::vector<int> descriptors;
 };
 Result<void> send_hub_message(int fd, const HubMessage& message);
-// unavailable: nothing there, of a socket that does not block. canceled: the other side has ended.
+// Fails with unavailable if a non-blocking socket has no message, and with canceled if the peer has
+// exited.
 Result<HubMessage> receive_hub_message(int fd);
 
-// How the users inside are numbered outside. Root's clusters have no users of their own.
+// The UID mapping of the user namespace. Clusters started by root have none.
 struct HubUsers {
   bool own = false;
-  std::int64_t first = 0;  // of the range in /etc/subuid that becomes users 1 and up
-  std::int64_t count = 0;  // 0: the caller alone can be given a number, and is root inside
+  std::int64_t first = 0;  // start of the /etc/subuid range mapped to UIDs 1 and up
+  std::int64_t count = 0;  // 0: only the caller is mapped, as root
 };
 HubUsers find_hub_users();
 
@@ -58,11 +59,11 @@ struct HubProcess {
   pid_t pid = 0;
   int control = -1;
 };
-// Forks the hub. For a process that has no threads yet. The hub ends with its parent.
+// Forks the namespace init, which exits with its parent. The caller must be single-threaded.
 Result<HubProcess> start_hub(const HubUsers& users);
 
-// Runs `function` as the inside's root and returns its exit code: files that pods made belong to
-// users that only exist there. Forks.
+// Forks and runs `function` as root in the user namespace, to access files owned by mapped UIDs.
+// Returns its exit code.
 int run_as_hub_root(const HubUsers& users, int (*function)(const std::string& argument),
                     const std::string& argument);
 

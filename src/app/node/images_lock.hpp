@@ -1,5 +1,5 @@
-// One process at a time has the images of a data directory: the node, or `skiff image` without one.
-// Each keeps the index in memory, and would not see what the other adds.
+// An exclusive lock on a data directory's image store, held by the node or by an offline `skiff
+// image`. Each caches the index in memory and would miss the other's changes.
 #pragma once
 
 #include <fcntl.h>
@@ -12,7 +12,8 @@
 
 namespace skiff::app {
 
-// False while another process has them. Held until this one ends; its children do not inherit it.
+// Returns false if another process holds the lock. It is held until exit and not inherited by
+// children.
 inline Result<bool> try_lock_images(const std::string& data_dir) {
   std::error_code ec;
   std::filesystem::create_directories(data_dir, ec);

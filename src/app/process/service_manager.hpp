@@ -1,4 +1,4 @@
-// skiff as a service of this machine, with systemd or OpenRC. Blocking; only for root.
+// Installs skiff as a systemd or OpenRC service. Blocks and requires root.
 #pragma once
 
 #include <memory>
@@ -11,7 +11,7 @@ namespace skiff::app {
 class ServiceManager {
  public:
   virtual ~ServiceManager() = default;
-  // The one that runs this machine. unavailable: there is none that we know.
+  // Detects the host's service manager. Fails with unavailable if none is supported.
   static Result<std::unique_ptr<ServiceManager>> find();
 
   virtual std::string_view name() const = 0;

@@ -1,7 +1,7 @@
-// What must run once in a cluster, however many servers it has: the controllers and the scheduler.
-// They run where Ops are decided, or over an external datastore on the server that wins an
-// election; they start when that comes to be here and stop when it ceases to be. Two servers may
-// both believe to lead for a moment; compare-and-swap keeps that harmless.
+// Runs the controllers and the scheduler on the leader only: the server that commits writes or,
+// with an external datastore, the winner of the leader election. They start and stop as leadership
+// is gained and lost. Two servers may briefly both act as leader; compare-and-swap makes that
+// harmless.
 #pragma once
 
 #include <memory>
@@ -20,15 +20,15 @@ namespace skiff::app {
 
 class Leader {
  public:
-  // `registry`, `api`, `identity` (which may be renewed meanwhile) and `election` (null: who
-  // decides leads) outlive this.
+  // `registry`, `api`, `identity` (which may be renewed meanwhile) and `election` (null: follow the
+  // store's leadership) outlive this.
   Leader(Env env, registry::Registry& registry, http::Handler& api, const ServerOptions& options,
          scheduler::Options scheduler, simulated::Options simulated, const Identity& identity,
          etcd::Election* election);
   ~Leader();
 
   void start();
-  // Ends everything. Must have resolved before this dies, if start() was called.
+  // Stops all components. After start(), must complete before destruction.
   Task<void> stop();
   bool leading() const noexcept { return parts_ != nullptr; }
 
@@ -63,8 +63,8 @@ class Leader {
   etcd::Election* election_;
   bool stopping_ = false;
   std::unique_ptr<Parts> parts_;
-  TaskGroup leading_;    // what the parts do
-  TaskGroup following_;  // watching who decides
+  TaskGroup leading_;    // tasks that run while leader
+  TaskGroup following_;  // watches for leadership changes
 };
 
 }  // namespace skiff::app

@@ -1,12 +1,12 @@
-// The manifests directory: what stands in its files is in the cluster.
+// Auto-deploying manifests: keeps the cluster in sync with the manifests directory.
 //
-// Files are applied at the start and whenever they change, server-side, by the field manager
-// "skiff-manifests", which takes over the fields that they name. What a file no longer holds, or a
-// file that is removed, is deleted, unless another file holds it or somebody made it anew. Every
-// file has an Addon (k3s.cattle.io/v1) in kube-system, as in k3s: its status says what was applied
-// and what went wrong, and its Events when. docs/operating/manifests.md is the user's side.
+// Files are applied at startup and on change, with forced server-side apply as the field manager
+// "skiff-manifests". Objects removed from a file, or whose file is removed, are deleted unless
+// another file contains them or they were recreated by another client. As in k3s, each file has an
+// Addon (k3s.cattle.io/v1) in kube-system, whose status and Events report results and errors. See
+// docs/operating/manifests.md.
 //
-// Each server looks after the files of its own directories.
+// Each server handles its own directories.
 #pragma once
 
 #include <set>
@@ -29,13 +29,13 @@ class Manifests {
   Manifests(Env env, registry::Registry& registry, Options options);
 
   void start(TaskGroup& group);
-  // Makes the cluster what `seen` says; false when something failed that may go well later. For
-  // tests, and for the task that start() spawns.
+  // Reconciles the cluster with `seen`. Returns false after a retryable failure. Called by tests
+  // and by the task that start() spawns.
   Task<bool> look(ManifestFiles seen);
 
  private:
   struct Outcome {
-    std::vector<ManifestObject> objects;  // what stands in the cluster because of the file
+    std::vector<ManifestObject> objects;  // the objects applied from the file
     std::string reason;                   // "" when everything was applied
     std::string message;                  // what went wrong, or what the API server warned of
     bool may_recover = false;
@@ -63,9 +63,9 @@ class Manifests {
   client::Client& client_ = direct_;
   client::EventRecorder events_;
   std::map<std::string, api::ObjectPtr> addons_;      // by name
-  std::map<std::string, std::set<std::string>> now_;  // identities by file, of this look
+  std::map<std::string, std::set<std::string>> now_;  // object identities by file, in this pass
   bool defined_ = false;
-  std::set<std::string> settled_;  // checksums that this process has dealt with, with their names
+  std::set<std::string> settled_;  // names and checksums already processed
 };
 
 }  // namespace skiff::app

@@ -1,6 +1,5 @@
-// What listens on a server's port: hands each request to the part its path belongs to. Parts come
-// and go while it listens; servers must hear each other before the store, and with it the API, can
-// open.
+// Routes requests on a server's port to handlers by path. Handlers are added and removed while it
+// listens, because servers must exchange Raft messages before the store and the API can open.
 #pragma once
 
 #include <string>
@@ -13,7 +12,7 @@ namespace skiff::app {
 class Front final : public http::BodyHandler {
  public:
   // Paths that begin with `prefix` go to `handler`, which is unmounted or outlives this; the
-  // longest prefix wins. Null takes it away: such requests are answered 503.
+  // longest prefix wins. Null unmounts it, and such requests get 503.
   void mount(std::string prefix, http::Handler* handler);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
@@ -21,7 +20,7 @@ class Front final : public http::BodyHandler {
   bool reads_body(const http::Request& header) override;
 
  private:
-  http::Handler* handler_of(const http::Request& request) const;  // null: nobody
+  http::Handler* handler_of(const http::Request& request) const;  // null if none
 
   struct Mount {
     std::string prefix;

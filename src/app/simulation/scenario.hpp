@@ -1,4 +1,4 @@
-// What `skiff sim` is to play: a file (docs/operating/simulated.md). Blocking.
+// Loads a scenario file for `skiff sim` (docs/operating/simulated.md). Blocks.
 #pragma once
 
 #include <string>
@@ -14,7 +14,7 @@ struct SimEvent {
   Kind kind = Kind::apply;
   std::string manifest;            // apply: YAML
   std::vector<std::string> nodes;  // silent, back
-  std::string text;                // for people
+  std::string text;                // human-readable description
 };
 
 struct SimScenario {

@@ -1,8 +1,7 @@
-// ResourceQuota: reports in every quota's status how much of it is taken. The API server refuses
-// what exceeds a quota by its own counts; this is for people and programs that look.
+// The ResourceQuota controller reports usage in each quota's status. The status is informational:
+// admission enforces quotas with its own counts.
 //
-// Each quota has a running total that follows the changes of the kinds it limits, so a change costs
-// the same however many objects there are.
+// Usage is updated incrementally, so the cost of a change does not depend on the number of objects.
 #include "controller.hpp"
 #include "custom_resources.hpp"
 #include "objects.hpp"
@@ -62,7 +61,7 @@ class ResourceQuotaController final : public LoopController {
   static Task<void> run(Informer* source, Signal* closed);
   QuotaTally count(const std::string& ns, const Value& spec) const;
 
-  // Caches of kinds that nobody else here watches. A custom kind's is closed with its definition.
+  // Caches of kinds that no other controller watches. A custom resource's is closed with its CRD.
   struct OwnSource {
     std::unique_ptr<Informer> informer;
     std::unique_ptr<Signal> closed;
@@ -97,7 +96,7 @@ void ResourceQuotaController::changed(const GroupResource& kind, const ObjectPtr
   }
 }
 
-// A custom kind came or went: the quotas that name it are counted anew.
+// A CRD was added or removed, so recount the quotas that refer to it.
 void ResourceQuotaController::definition_changed(const ObjectPtr& previous,
                                                  const ObjectPtr& current) {
   const auto custom = custom_resource((current ? current : previous)->root());

@@ -1,5 +1,5 @@
-// ControllerRevisions: the pod templates that a StatefulSet or a DaemonSet has had, numbered.
-// `kubectl rollout history` shows them, `kubectl rollout undo` writes one of them back.
+// ControllerRevisions: the numbered pod template history of a StatefulSet or DaemonSet, used by
+// `kubectl rollout history` and for rollback by `kubectl rollout undo`.
 #pragma once
 
 #include <set>
@@ -23,10 +23,10 @@ Value template_of(const api::Object& revision);
 // Oldest first, by number.
 void sort_revisions(std::vector<ObjectPtr>& revisions);
 
-// Which revision has the owner's present template, and its number: one more than the others' when
-// it is not the newest, as after an undo.
+// The revision that matches the owner's current template, and its number. After a rollback it is
+// renumbered to be the newest.
 struct RevisionPlan {
-  ObjectPtr revision;  // null: it has to be made
+  ObjectPtr revision;  // null if it must be created
   std::int64_t number = 1;
 };
 RevisionPlan plan_revision(const api::Object& owner, std::span<const ObjectPtr> sorted);

@@ -1,4 +1,4 @@
-// What the controllers of CertificateSigningRequests decide. Pure.
+// The pure part of the CertificateSigningRequest (CSR) controllers.
 //
 // Signers and their rules: "Certificates and Certificate Signing Requests" of the Kubernetes
 // documentation, Kubernetes signers.
@@ -17,16 +17,17 @@ namespace skiff::controllers {
 bool undecided(const Value& request);
 bool awaits_signature(const Value& request);
 
-// Why the request may be approved without a person; nothing when somebody has to look at it.
+// Returns the reason for approving the request automatically, or nullopt if it needs manual
+// approval.
 //
-// Nodes get their certificates so: whoever holds a bootstrap token may ask for that of a node, a
-// node for the next one of its own, and for one to serve with under its own name and addresses.
-// `taken` says whether an address is somebody else's: another node's, a service's.
+// A bootstrap token holder may request a node client certificate. A node may renew its own, and
+// request a serving certificate for its own name and addresses. `taken` reports whether an address
+// belongs to another node or a Service.
 std::optional<std::string> approval(const Value& request, const pki::SigningRequest& wanted,
                                     const std::function<bool(const std::string&)>& taken);
 
-// What the signer that the request names makes of it. not_found: that is no signer of this
-// cluster's; invalid: the request breaks the signer's rules, and says so for ever.
+// Returns the certificate options under the request's signer. Fails with not_found for an unknown
+// signer, and permanently with invalid if the request violates the signer's rules.
 Result<pki::LeafOptions> certificate_for(const Value& request, const pki::SigningRequest& wanted);
 
 }  // namespace skiff::controllers

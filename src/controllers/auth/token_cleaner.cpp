@@ -1,5 +1,5 @@
-// Bootstrap tokens ("Authenticating with Bootstrap Tokens") are Secrets that say when they expire;
-// then they are deleted.
+// The token cleaner: deletes expired bootstrap token Secrets ("Authenticating with Bootstrap
+// Tokens").
 #include "controller.hpp"
 #include "objects.hpp"
 #include "skiff/base/text.hpp"
@@ -31,7 +31,7 @@ class TokenCleaner final : public LoopController {
     if (data.empty()) co_return outcome;  // good for ever
     const auto text = base64_decode(data);
     const auto end = text ? parse_time(*text) : text.error();
-    // One that cannot be read counts as expired, as it does when somebody uses it.
+    // An unparsable expiration counts as expired, as in authentication.
     if (end && now() < *end) {
       outcome.again_after = *end - now();
       co_return outcome;

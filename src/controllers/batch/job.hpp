@@ -1,8 +1,9 @@
-// The pure part of the Job controller: pods until enough of them have succeeded. Semantics as
-// upstream's (KEP-2307 counting by finalizers, KEP-2214 indexed, KEP-2232 suspend, KEP-3329 failure
-// policy, KEP-3850 back-off per index, KEP-3939 replacement policy, KEP-3998 success policy).
+// The pure part of the Job controller, which creates pods until enough of them have succeeded.
+// Semantics as upstream's (KEP-2307 counting by finalizers, KEP-2214 indexed, KEP-2232 suspend,
+// KEP-3329 failure policy, KEP-3850 back-off per index, KEP-3939 replacement policy, KEP-3998
+// success policy).
 //
-// No finished pod is lost or counted twice, wherever the controller stops: a pod keeps a finalizer
+// No finished pod is lost or counted twice, even if the controller crashes: a pod keeps a finalizer
 // until status.uncountedTerminatedPods (or completedIndexes) names it, and moves from there to the
 // counters once the finalizer is gone.
 #pragma once
@@ -18,7 +19,7 @@ namespace skiff::controllers {
 
 inline constexpr const char* kJobFinalizer = "batch.kubernetes.io/job-tracking";
 
-// What a Job's podFailurePolicy says of a failed pod.
+// The result of applying a Job's podFailurePolicy to a failed pod.
 struct FailureVerdict {
   enum class Action : std::uint8_t { count, ignore, fail_index, fail_job };
   Action action = Action::count;
@@ -51,7 +52,7 @@ struct JobPlan {
   std::optional<Duration> look_again;
 };
 
-// `pods`: that belong to the job. Not for one that has ended.
+// `pods` are the Job's pods. Must not be called for a finished Job.
 JobPlan plan_job(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now);
 
 bool has_job_finalizer(const Value& pod);

@@ -1,4 +1,5 @@
-// When pods have to leave devices whose taints say NoExecute (KEP-5055). Pure.
+// Device taint eviction (KEP-5055): when to evict pods that use devices with NoExecute taints. Pure
+// functions.
 #pragma once
 
 #include <functional>
@@ -12,7 +13,7 @@ namespace skiff::controllers {
 using DeviceTaints = std::function<std::vector<Value>(
     const std::string& driver, const std::string& pool, const std::string& device)>;
 
-// When the first taint of a claim's devices drives its pods away; empty: none does.
+// Returns the earliest eviction time due to taints on a claim's devices, or nullopt if none.
 std::optional<WallTime> claim_eviction(const api::Object& claim, const DeviceTaints& taints_of);
 
 std::unique_ptr<Controller> make_device_taint_eviction(Context context, const Options& options);

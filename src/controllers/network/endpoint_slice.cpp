@@ -1,4 +1,5 @@
-// EndpointSlices: of Services with a selector, and mirrors of custom Endpoints.
+// The EndpointSlice controller for Services with a selector, and EndpointSlice mirroring for custom
+// Endpoints.
 #include "network/endpoint_plan.hpp"
 
 #include "network/service_pods.hpp"
@@ -54,7 +55,7 @@ class SliceWriter : public LoopController {
   }
 
  protected:
-  // A slice of ours that somebody else changed or deleted is put right again.
+  // Repairs managed slices that another client changed or deleted.
   void watch_slices(WorkQueue& queue) {
     slices_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       for (const ObjectPtr& slice : {previous, current}) {

@@ -1,6 +1,6 @@
-// The built-in provisioner: makes, grows and deletes volumes that are directories on nodes. It
-// speaks to the binder as any provisioner does, so that of a kube-controller-manager serves as
-// well.
+// The local-path provisioner: creates, expands and deletes PersistentVolumes backed by directories
+// on nodes. It uses the standard provisioner protocol, so it also works with
+// kube-controller-manager's binder.
 #include "controller.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "storage/volume_plan.hpp"
@@ -99,7 +99,7 @@ class LocalPath final : public LoopController {
     const bool released = (*volume)["status"]["phase"].as_string() == "Released";
     const bool goes = (*volume)["spec"]["persistentVolumeReclaimPolicy"].as_string() == "Delete";
     if (!released || !goes || !is_ours(*volume)) co_return outcome;
-    // The phase lags behind when somebody has just given the volume to another claim.
+    // The phase is stale if the volume was just assigned to another PVC.
     const Value& ref = (*volume)["spec"]["claimRef"];
     const ObjectPtr claim = claims_.get(ref["namespace"].as_string(), ref["name"].as_string());
     if (ref["uid"].as_string().empty() || (claim && promised_to(volume->root(), *claim)))

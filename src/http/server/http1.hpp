@@ -1,6 +1,5 @@
-// HTTP/1.1 (RFC 9112) on one connection: reads requests one after the other, has each answered,
-// writes the answers. Its coroutine is the only reader, but for the monitor that waits for a client
-// to leave a streamed answer.
+// Serves HTTP/1.1 (RFC 9112) on one connection, one request at a time. Its coroutine is the only
+// reader, except for the monitor that detects a disconnect during a streamed response.
 #pragma once
 
 #include <memory>
@@ -71,8 +70,8 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   Phase phase_ = Phase::idle;
   bool expired_ = false;  // a deadline passed
 
-  // Of the exchange under way.
-  std::uint64_t exchange_ = 0;  // counts them
+  // State of the current exchange.
+  std::uint64_t exchange_ = 0;  // sequence number
   Form form_ = Form::none;
   Method method_ = Method::get;
   int minor_version_ = 1;

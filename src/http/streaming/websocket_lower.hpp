@@ -1,4 +1,4 @@
-// What Boost.Beast's WebSocket takes for its socket: an Exchange and the connection it hands over.
+// Adapts an Exchange and its upgraded connection to the next layer of Boost.Beast's WebSocket.
 #pragma once
 
 #include <boost/asio/async_result.hpp>
@@ -23,8 +23,8 @@ class WebSocketLower {
 
   executor_type get_executor() const noexcept { return executor_; }
 
-  // The fields of the 101 that Beast has composed. Beast writes that answer first, and the Exchange
-  // sends it in its own way; without them Beast refuses the handshake, and nothing is sent.
+  // Sets the headers of Beast's 101 response, which the Exchange sends in place of Beast's first
+  // write. If they are not set, Beast is rejecting the handshake and nothing is sent.
   void set_answer(Headers headers) { answer_ = std::move(headers); }
   // Null before the answer is sent.
   ByteStream* bytes() const noexcept { return bytes_; }
@@ -95,7 +95,7 @@ class WebSocketLower {
   ByteStream* bytes_ = nullptr;
 };
 
-// Beast asks for these when both sides have said goodbye, and when it gives up.
+// Beast calls these after the close handshake and on failure.
 inline void teardown(boost::beast::role_type /*role*/, WebSocketLower& lower,
                      boost::beast::error_code& error) {
   if (lower.bytes()) lower.bytes()->finish();

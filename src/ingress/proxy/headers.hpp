@@ -1,4 +1,4 @@
-// What a proxy passes on of a message's header (RFC 9110 section 7.6). Pure.
+// Header forwarding rules of the ingress proxy (RFC 9110 section 7.6). Pure functions.
 #pragma once
 
 #include "route.hpp"
@@ -6,8 +6,8 @@
 
 namespace skiff::ingress {
 
-// For the backend: without what is about the client's connection or would let it pass for somebody
-// else, with X-Forwarded-For, -Host, -Port, -Proto and X-Real-IP.
+// Returns the headers for the backend: removes hop-by-hop and spoofable ones, and adds
+// X-Forwarded-For, -Host, -Port, -Proto and X-Real-IP.
 http::Headers request_headers(const http::Request& request, const Route& route, const Share& share);
 
 // For the client.

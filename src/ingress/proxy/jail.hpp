@@ -1,14 +1,14 @@
-// What the proxy gives up before it hears from anybody: it reads what strangers send, so a fault in
-// it must open nothing else.
+// Sandboxes the ingress proxy before it accepts traffic. It parses untrusted input, so a compromise
+// must not grant further access.
 #pragma once
 
 #include "skiff/base/result.hpp"
 
 namespace skiff::ingress {
 
-// A user of its own, no capabilities, no way to get any, and only the system calls that a proxy
-// needs: sockets that connect, memory that is not code, no files. Called with one thread running.
-// Without root the user stays what it is.
+// Switches to a dedicated user (if root), drops all capabilities for good, and limits system calls
+// to outbound sockets and non-executable memory, without file access. The process must be
+// single-threaded.
 Result<void> enter_jail();
 
 }  // namespace skiff::ingress

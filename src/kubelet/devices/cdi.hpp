@@ -1,6 +1,6 @@
-// The Container Device Interface: files in /etc/cdi and /var/run/cdi say what a container needs to
-// use a device, named "vendor.com/class=name". Source: cncf-tags/container-device-interface,
-// SPEC.md.
+// The Container Device Interface (CDI): files in /etc/cdi and /var/run/cdi specify what a container
+// needs to use a device, named "vendor.com/class=name". Source:
+// cncf-tags/container-device-interface, SPEC.md.
 #pragma once
 
 #include <map>
@@ -24,8 +24,8 @@ struct DeviceEdits {
   void apply(runtime::ContainerConfig& config) const;
 };
 
-// Adds what `documents`, CDI specifications, say of the device; what several devices of one
-// specification share is added once. not_found: none has it.
+// Adds the device's edits from `documents` (CDI specs). Spec-wide edits are added only once. Fails
+// with not_found for an unknown device.
 Result<void> add_cdi_device(const std::vector<api::Value>& documents, const std::string& name,
                             DeviceEdits& edits);
 

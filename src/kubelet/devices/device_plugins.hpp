@@ -1,11 +1,11 @@
-// Devices that plug-ins offer to pods: GPUs, NICs and the like ("Device Plugins" of the Kubernetes
-// documentation; v1beta1 of the device plug-in API).
+// The device plugin manager, for GPUs, NICs and similar devices ("Device Plugins" in the Kubernetes
+// documentation; device plugin API v1beta1).
 //
-// A plug-in registers at ROOT/device-plugins/kubelet.sock and tells from then on which devices
-// there are. They are the node's extended resources; a container that asks for some is given
-// particular ones, and what the plug-in says belongs to them.
+// A plugin registers at ROOT/device-plugins/kubelet.sock and then streams its device list. The
+// devices become extended resources of the node. A container that requests some is allocated
+// specific devices, with the settings that the plugin returns for them.
 //
-//   ROOT/device-plugins/kubelet_internal_checkpoint    who has which, for the next start
+//   ROOT/device-plugins/kubelet_internal_checkpoint    allocations, kept across restarts
 #pragma once
 
 #include <functional>
@@ -24,8 +24,7 @@ class Devices {
  public:
   Devices(Env env, const Options& options);
 
-  // Opens the socket, in place of one that an earlier kubelet left: plug-ins see that and register
-  // anew.
+  // Opens the socket, replacing an earlier kubelet's. Plugins notice that and register again.
   Result<void> start();
   Task<void> stop();
   // Called when counts() has changed.
@@ -37,20 +36,20 @@ class Devices {
   };
   std::map<std::string, Count> counts() const;  // by resource, "example.com/gpu"
 
-  // Why the pod cannot have what it asks for.
+  // Returns a rejection if the pod's device requests cannot be met.
   std::optional<Rejection> refuse(const Value& pod) const;
-  // Chooses devices for the container, the same ones when it starts again, and says what belongs to
-  // them.
+  // Allocates devices to the container and returns their edits. A restarted container gets the same
+  // devices.
   Task<Result<DeviceEdits>> allocate(ObjectPtr pod, std::string container);
   void release(const std::string& uid);
-  // Whether the container's devices work: allocatedResourcesStatus of its status.
+  // Returns the container's allocatedResourcesStatus (device health).
   Value health(const std::string& uid, const std::string& container) const;
 
  private:
   struct Resource {
     std::string socket;
     bool pre_start = false;
-    std::uint64_t registration = 0;       // a later one takes the place of an earlier
+    std::uint64_t registration = 0;       // a newer registration replaces an older one
     std::map<std::string, bool> devices;  // id -> healthy
   };
   struct Grant {
@@ -58,9 +57,9 @@ class Devices {
     std::string container;
     std::string resource;
     std::vector<std::string> ids;
-    std::string answer;     // ContainerAllocateResponse, as the plug-in gave it
+    std::string answer;     // the plugin's ContainerAllocateResponse
     bool settled = false;   // `answer` is there
-    bool reusable = false;  // by later containers of the pod: it was an init container's
+    bool reusable = false;  // an init container's, so later containers may reuse it
   };
 
   Task<Result<std::string>> on_register(std::string request);

@@ -1,6 +1,5 @@
-// Layers of images from other nodes of the cluster, so that a registry sends them once and not to
-// every node. What a node may have is guessed from its status and then asked for; that it is the
-// right thing the digests say.
+// Peer-to-peer image mirror: fetches layers from other nodes, so that a registry serves each layer
+// only once. Candidate peers are chosen from Node status, and layers are verified by digest.
 #pragma once
 
 #include <map>
@@ -14,8 +13,8 @@
 
 namespace skiff::kubelet {
 
-// Pure: the addresses ("https://10.0.0.2:10250") of nodes that are ready and real, but for `own`:
-// first those that say they have images of this name.
+// Returns the addresses ("https://10.0.0.2:10250") of ready, non-simulated nodes other than `own`,
+// starting with those that report the image. Pure.
 std::vector<std::string> neighbours_for(const std::string& image,
                                         const std::vector<client::ObjectPtr>& nodes,
                                         const std::string& own);
@@ -25,8 +24,8 @@ class Neighbours {
   // `nodes` is looked at when ask() begins, and not later.
   Neighbours(Env env, const client::Informer& nodes, const Options& options);
 
-  // As runtime::Neighbours. not_found when nobody has it. A pull may outlast the kubelet that it is
-  // for, which is why `self` is held; null: not_found.
+  // Implements `runtime::Neighbours`. Fails with not_found if no peer has the layer or `self` is
+  // null. `self` is held because a pull may outlive the kubelet.
   static Task<Result<std::unique_ptr<http::ResponseStream>>> ask(std::shared_ptr<Neighbours> self,
                                                                  std::string image,
                                                                  runtime::LayerName layer,
@@ -41,7 +40,7 @@ class Neighbours {
   std::string own_name_;
   http::TlsClientOptions tls_;
   http::Client http_;
-  std::map<std::string, TimePoint> silent_;  // who cannot be reached: until when it is not asked
+  std::map<std::string, TimePoint> silent_;  // unreachable peers, skipped until this time
 };
 
 }  // namespace skiff::kubelet

@@ -1,4 +1,4 @@
-// What a pod's /etc/resolv.conf says: its dnsPolicy, and what its dnsConfig adds.
+// Builds a pod's /etc/resolv.conf from its dnsPolicy and dnsConfig.
 #pragma once
 
 #include "pod/pod.hpp"
@@ -14,8 +14,8 @@ struct PodDns {
   std::string left_out;
 };
 
-// `host`: the machine's own settings, which pods with the policy Default get, and whose search
-// domains the others have behind the cluster's.
+// `host` is the node's configuration. Pods with dnsPolicy Default use it, and others append its
+// search domains to the cluster's.
 PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& host);
 
 }  // namespace skiff::kubelet

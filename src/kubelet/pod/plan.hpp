@@ -1,4 +1,4 @@
-// What to do about a pod next: pure, from its spec and what the runtime says.
+// Computes a pod's next actions from its spec and runtime state. Pure functions.
 #pragma once
 
 #include <map>
@@ -12,11 +12,11 @@
 
 namespace skiff::kubelet {
 
-// What probes found out about one running container.
+// The probe results of one running container.
 struct Health {
   bool started = false;     // no startup probe, or it succeeded
   bool ready = false;       // started, and no readiness probe or its last verdict was success
-  std::string kill_reason;  // a liveness or startup probe gave up: kill with this message
+  std::string kill_reason;  // set if a liveness or startup probe failed
 };
 
 struct Observed {
@@ -31,7 +31,7 @@ struct Kill {
   std::string name;
   std::string id;
   std::string message;
-  bool replace = false;  // run it anew whatever the restart policy says: its definition changed
+  bool replace = false;  // its spec changed, so restart regardless of the restart policy
 };
 
 struct Actions {
@@ -44,7 +44,7 @@ struct Actions {
 
 Actions plan(const Value& pod, const Observed& observed);
 
-// What follows from a container's end: its restart rules decide, then its own restartPolicy, then
+// The action after a container exits: its restart rules decide, then its own restartPolicy, then
 // the pod's (KEP-5307).
 enum class AfterExit : std::uint8_t { stay, restart, restart_all };
 AfterExit after_exit(const Value& pod, const Value& container, int exit_code);

@@ -1,6 +1,6 @@
-// Pods from files: every manifest in a directory of this node runs here, whoever schedules. Each is
-// a Pod in the API, marked as the node's own (kubernetes.io/config.mirror), so that everybody sees
-// it; it is made again when somebody deletes it, and deleted with its file.
+// Static pods: every manifest in a directory runs on this node, without scheduling. Each has a
+// mirror pod in the API (kubernetes.io/config.mirror), which is recreated if deleted and removed
+// with its file.
 #pragma once
 
 #include <map>
@@ -20,7 +20,7 @@ class StaticPods {
   // `pods`: this node's. All references outlive this.
   StaticPods(Env env, client::Client& client, client::Informer& pods, const Options& options);
 
-  // Follows the directory and the API. Runs until cancelled; at once over without a directory.
+  // Syncs the directory with the API until cancelled. Returns immediately if no directory is set.
   Task<void> run();
 
  private:

@@ -1,4 +1,4 @@
-// One pod's life on this node, as one coroutine.
+// The pod worker: one coroutine that manages a pod's lifecycle on this node.
 #pragma once
 
 #include <map>
@@ -23,13 +23,13 @@ class PodWorker {
   void update(ObjectPtr pod);
   // Something it depends on changed: a container ended, a ConfigMap was updated, ...
   void poke();
-  // The node has room again: a resize that was put off may be possible.
+  // Retries a deferred resize after resources were freed on the node.
   void try_resize();
-  // Ends the pod, to save the node.
+  // Evicts the pod to relieve node pressure.
   void evict(std::string message, Duration grace = Duration(0));
   // The same for another reason, which is the pod's status.reason.
   void end(std::string reason, std::string message, Duration grace);
-  // Something of it is running.
+  // Returns true if any part of the pod is running.
   bool runs() const;
   const std::string& sandbox() const noexcept { return sandbox_id_; }
 
@@ -50,7 +50,7 @@ class PodWorker {
   struct Instance {
     std::string id;
     int attempt = 0;
-    bool replaced = false;  // what it was is over: the container begins anew
+    bool replaced = false;  // superseded: the container starts over
   };
   struct StartTry {
     TimePoint retry_at{};  // min(): at once
@@ -67,9 +67,9 @@ class PodWorker {
   bool over_in_api() const;
   Task<void> live();
 
-  // One look and what follows from it; returns when to look again unless poked earlier.
+  // Syncs the pod once. Returns the time of the next sync, unless woken earlier.
   Task<TimePoint> sync();
-  // What follows when the pod is to go on; finish() when it is not.
+  // Executes the actions for a pod that keeps running. Otherwise finish() is used.
   Task<TimePoint> proceed(Actions actions);
   Task<TimePoint> finish();
   Task<void> save_terminal_state();
@@ -78,8 +78,8 @@ class PodWorker {
   bool admit(const ObjectPtr& node);  // `node` is null if its labels do not matter
   void fail(std::string reason, std::string message);
 
-  // In-place resize (pod_resize.cpp): what the spec asks for, what the pod was given of it, and
-  // what its control groups say.
+  // In-place resize (resize.cpp): desired resources (spec), allocated resources and actual
+  // resources (cgroups).
   void allocate();
   Task<Result<void>> apply_resources();
   Task<Result<void>> set_resources(runtime::Resources of_pod, std::vector<std::string> names);
@@ -142,11 +142,11 @@ class PodWorker {
 
   const Context& ctx_;
   Env env_;
-  ObjectPtr pod_;     // with the resources that it was given
+  ObjectPtr pod_;     // with its allocated resources
   ObjectPtr wanted_;  // as the API has it
   bool admitted_ = false;
-  Value given_;  // resources by container, "": of the pod; null before the first look
-  std::map<std::string, Value> in_force_;  // the same, as the control groups have them
+  Value given_;  // allocation by container ("": pod-level); null before the first sync
+  std::map<std::string, Value> in_force_;  // the same, as applied to the cgroups
   ResizeStatus resize_;
   bool gone_ = false;
   bool terminal_ = false;  // no container may start again; never reset
@@ -157,10 +157,10 @@ class PodWorker {
   bool sandbox_adopted_ = false;
   std::string sandbox_id_;
   std::uint32_t sandbox_attempt_ = 0;
-  std::vector<std::string> retired_;  // dead sandboxes, kept for what they say of their containers
+  std::vector<std::string> retired_;    // dead sandboxes, kept for their container statuses
   std::string pod_ip_, second_pod_ip_;  // the second: of the other family, or ""
   int sandbox_failures_ = 0;
-  std::string failed_reason_;  // DeadlineExceeded, Evicted, ...: an end not of its own doing
+  std::string failed_reason_;  // external cause: DeadlineExceeded, Evicted, ...
   std::string failed_message_;
   bool disrupted_ = false;  // by the node
   Duration disrupted_grace_{};

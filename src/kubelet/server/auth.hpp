@@ -1,9 +1,9 @@
-// Who may ask the node's own API. The API server and administrators show a certificate; about
-// everybody else the API is asked: Prometheus, for instance, comes with the token of a service
-// account whose role allows `get` on `nodes/metrics`.
+// Authentication and authorization for the kubelet API. The API server and administrators present a
+// client certificate. Other callers are checked with the API server; for example, Prometheus uses a
+// ServiceAccount token whose role allows `get` on `nodes/metrics`.
 //
-// Sources: kubelet-authn-authz in Kubernetes' reference, KEP-2862 (which subresource stands for
-// which path).
+// Sources: kubelet-authn-authz in the Kubernetes reference; KEP-2862 (mapping of paths to
+// subresources).
 #pragma once
 
 #include <map>
@@ -22,8 +22,8 @@ class NodeAccess {
   // Both outlive this.
   NodeAccess(Env env, client::Client& client, const Options& options);
 
-  // Errors: unauthorized when nobody vouches for the client, forbidden when it lacks the right,
-  // others when the API cannot be asked. `request` outlives the call.
+  // Fails with unauthorized if authentication fails, forbidden without permission, and other codes
+  // if the API server is unreachable. `request` must outlive the call.
   Task<Result<void>> check(const http::Request* request);
   // For http::Handler::authenticate(): answers from the cache only.
   http::Authentication authenticate(const http::Request& header) const;
@@ -51,7 +51,7 @@ class NodeAccess {
   std::map<std::string, Verdict> verdicts_;  // by who it is and what is wanted
 };
 
-// Pure: the subresources of `nodes` that open a path; one is enough.
+// Returns the `nodes` subresources, any of which authorizes a path. Pure.
 std::vector<std::string> subresources_for(std::string_view path);
 
 }  // namespace skiff::kubelet

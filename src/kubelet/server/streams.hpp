@@ -1,5 +1,4 @@
-// The part of the node's API that upgrades: exec, attach and port-forward over WebSocket or
-// SPDY/3.1.
+// The kubelet's streaming endpoints: exec, attach and port-forward over WebSocket or SPDY/3.1.
 //
 //   /exec/NAMESPACE/POD/CONTAINER?command=C&command=ARG&input=1&output=1&error=1&tty=1
 //   /attach/NAMESPACE/POD/CONTAINER?input=1&output=1&error=1&tty=1
@@ -21,7 +20,7 @@ bool is_stream_path(std::string_view path);
 class NodeStreams {
  public:
   using FindWorker = std::function<PodWorker*(const std::string& ns, const std::string& name)>;
-  // Makes the whole process deaf to SIGPIPE.
+  // Ignores SIGPIPE process-wide.
   NodeStreams(Env env, runtime::Runtime& runtime, FindWorker find);
 
   // Answers a request for one of these paths, whose parts are `path`.

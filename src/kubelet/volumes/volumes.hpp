@@ -1,7 +1,7 @@
-// A pod's volumes: directories under ROOT/pods/UID/volumes, filled from the API where need be. What
-// may hold secrets and tokens is kept in memory, as upstream does: under MEMORY/pods/UID/volumes, a
-// directory on a tmpfs. (Not a tmpfs of its own per volume: a mount would not be seen by a server
-// that is started again in another mount namespace.)
+// The volume manager for a pod: directories under ROOT/pods/UID/volumes, filled from the API as
+// needed. Volumes that may hold Secrets or tokens are kept in memory, as upstream does: under
+// MEMORY/pods/UID/volumes, a directory on a tmpfs. (Not a tmpfs of its own per volume: a mount
+// would not be seen by a server that is restarted in another mount namespace.)
 //
 // configMap, secret, downwardAPI and projected volumes are written atomically (a new timestamped
 // directory, then one rename of the ..data link), so that a container sees all of a change or
@@ -40,7 +40,8 @@ class Volumes {
   // `memory` may be empty: then everything is under `root`.
   Volumes(Env env, client::Client& client, ObjectWatches& objects, std::string root,
           std::string memory);
-  // Who mounts the volumes of storage drivers; without it there are none. Outlives this.
+  // Sets the CSI volume manager, which must outlive this object. Without it, CSI volumes are
+  // unavailable.
   void set_drivers(CsiVolumes* drivers) { drivers_ = drivers; }
 
   // Makes or refreshes every volume of the pod; idempotent. A volume that fails does not keep the
@@ -55,7 +56,7 @@ class Volumes {
   // that start from now on.
   Task<Result<void>> mount_image(ObjectPtr pod, std::string volume, std::string image,
                                  std::vector<std::string> layers);
-  // A file of at most 1 MiB in one of the pod's volumes, whoever wrote it: links do not lead out.
+  // Reads a file of at most 1 MiB from one of the pod's volumes. Symlinks cannot escape the volume.
   Task<Result<std::string>> read_file(ObjectPtr pod, std::string volume, std::string path);
 
   // The container's mounts of these volumes. invalid when a subPath leads nowhere.
@@ -69,7 +70,7 @@ class Volumes {
   Task<Result<void>> prepare_mounts(ObjectPtr pod, std::vector<runtime::Mount>* mounts);
   // The container's block devices among these volumes.
   Result<std::vector<runtime::Device>> devices(const Value& pod, const Value& container) const;
-  // Whether a storage driver still has to undo something of the pod's.
+  // Returns true if the pod still has CSI volumes to unpublish.
   bool holds(const std::string& uid) const;
   std::string pod_directory(const std::string& uid) const { return root_ + "/pods/" + uid; }
 
@@ -86,7 +87,7 @@ class Volumes {
 
   // Empty for a PVC or CSI volume that has not been set up since the kubelet started.
   std::string path_of(const Value& pod, const Value& volume) const;
-  // Finds the volume that the claim is bound to, and makes it ready (claims.cpp).
+  // Finds the volume that the claim is bound to, and makes it ready (persistent_volumes.cpp).
   Task<Result<void>> set_up_claim(ObjectPtr pod, std::string volume, std::string claim);
   static std::string claim_name(const api::Object& pod, const Value& volume);
   struct Content;  // the files of one volume, charged to the budget of the pod
@@ -113,7 +114,7 @@ class Volumes {
   std::map<std::string, std::map<std::string, Token>> tokens_;  // by pod UID, then by request
   // pod uid -> image volume -> directory
   std::map<std::string, std::map<std::string, std::string>> images_;
-  // pod uid -> volume -> where the volume is, for those of claims and of servers
+  // pod uid -> volume -> host path, for PVC and network volumes
   std::map<std::string, std::map<std::string, std::string>> claims_;
   std::unique_ptr<BlockingPool> nfs_thread_;    // made when it is first needed
   std::unique_ptr<BlockingPool> local_thread_;  // likewise; one, so no two pods format one disk

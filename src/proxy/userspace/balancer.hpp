@@ -1,11 +1,11 @@
-// The balancer without nftables: skiff's own loop listens at every service's address and port, and
-// copies bytes between clients and the endpoint it chose, as the doors say (doors.hpp).
+// The userspace service proxy, for hosts without nftables. It listens on every Service frontend
+// (frontends.hpp) and relays traffic to a selected endpoint.
 //
-// What differs from the table in the kernel: endpoints see the node's address as their client's,
-// connections end with skiff, SCTP is not served, and a node port that another program of the node
-// listens on stays that program's.
+// Differences from nftables mode: endpoints see the node's address as the source, connections end
+// when skiff exits, SCTP is unsupported, and a node port already bound by another program is not
+// served.
 //
-// Threading: belongs to the loop; what opens sockets and changes links runs in env.blocking.
+// Use only on the event loop; opening sockets and changing links runs in env.blocking.
 #pragma once
 
 #include <memory>
@@ -23,12 +23,11 @@ class Balancer {
   Balancer(Env env, netlink::Ranges cluster);
   ~Balancer();  // after stop()
 
-  // Opens, changes and closes doors until they are those of `wanted`. Connections that stand stay;
-  // UDP clients of an endpoint that left are led to another. `others`: addresses of other nodes,
-  // which are left to them. What cannot be opened is said in the log, once, and tried again next
-  // time.
+  // Opens, updates and closes frontends to match `wanted`. Established connections are kept; UDP
+  // clients of a removed endpoint move to another. Addresses in `others` belong to other nodes and
+  // are skipped. A failure to open is logged once and retried on the next call.
   Task<void> follow(Doors wanted, std::set<IpAddress> others);
-  // Closes the doors and ends all connections.
+  // Closes the frontends and ends all connections.
   Task<void> stop();
 
  private:

@@ -1,5 +1,5 @@
-// Where clients come in when skiff itself leads them to endpoints: what the nftables table says,
-// for a balancer of sockets (balancer.hpp). Pure.
+// The frontends of the userspace proxy (balancer.hpp), equivalent to the nftables table's entries.
+// Pure functions.
 #pragma once
 
 #include <compare>
@@ -27,17 +27,18 @@ struct Door {
   Pool inside;   // for the node itself and the cluster's pods
   Pool outside;  // for everybody else; the same but under externalTrafficPolicy Local
   std::uint32_t affinity_seconds = 0;          // 0: no affinity
-  std::optional<std::vector<Prefix>> sources;  // where clients may come from; the node always may
+  std::optional<std::vector<Prefix>> sources;  // allowed source ranges; the node is always allowed
   bool operator==(const Door&) const = default;
 };
 
 struct Doors {
   std::map<DoorKey, Door> open;
-  std::set<IpAddress> addresses;  // of services: where there is no door clients are refused
+  std::set<IpAddress> addresses;  // Service IPs; ports without a frontend refuse clients
 };
 
-// Adds those of a service port. `any`: some endpoint could be reached from somewhere; without one
-// there is no door, while a door that leads nowhere lets clients wait.
+// Adds a Service port's frontends. `any` is true if it has a reachable endpoint anywhere. If not,
+// there is no frontend and clients are refused, whereas a frontend without endpoints lets them time
+// out.
 void add_doors(const ServicePort& port, const Pool& cluster, const Pool& local, bool any,
                Doors& out);
 // The same for a port of the node that leads to a pod.

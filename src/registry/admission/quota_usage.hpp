@@ -1,9 +1,9 @@
-// What the objects of each namespace take of its ResourceQuotas, counted while they are written.
+// Tracks ResourceQuota usage per namespace on the write path.
 //
-// A quota's status says the same, but later: the controller writes it. Going by exact counts, many
-// writes can be admitted side by side (one commit for all pods of a ReplicaSet) and still never
-// take more than there is. Only the writes of this process are seen before they are durable:
-// several servers that write at the same moment can together exceed a quota by what is under way.
+// The quota's status, written by the controller, lags behind. Exact counts allow concurrent writes
+// (one commit for all pods of a ReplicaSet) without exceeding the quota. Only this process's
+// in-flight writes are counted, so several servers can together exceed a quota by their in-flight
+// writes.
 #pragma once
 
 #include <map>
@@ -22,8 +22,8 @@ class QuotaBook {
  public:
   explicit QuotaBook(store::Store& store) : store_(store) {}
 
-  // Refuses what a quota of the namespace has no room for; else keeps the room until the write is
-  // settled. Nothing is counted in namespaces without quotas.
+  // Rejects a write that exceeds a quota; otherwise reserves its usage until the write settles.
+  // Namespaces without quotas are not tracked.
   Result<void> admit(Call& call, const AdmissionRequest& request);
 
  private:
@@ -31,7 +31,7 @@ class QuotaBook {
   struct Account {
     std::string spec_json;
     api::QuotaTally tally{api::Value()};
-    // Room kept for writes that are not durable yet, by the key of their object.
+    // Usage reserved for writes that are not yet durable, by object key.
     std::map<std::string, api::Amounts, std::less<>> promised;
     api::Amounts all_promised;
 

@@ -1,4 +1,4 @@
-// What every cluster has from its first moment.
+// The bootstrap objects that are created in every cluster.
 #pragma once
 
 #include <vector>
@@ -10,7 +10,7 @@ namespace skiff::registry {
 // Creates what is missing, in one commit; brings the kubernetes Service's endpoints up to date.
 Task<Result<void>> write_bootstrap(Core* core);
 
-// Writes default/kubernetes again whenever somebody deletes it. Runs until cancelled.
+// Recreates the Service default/kubernetes whenever it is deleted. Runs until cancelled.
 Task<void> keep_kubernetes_service(Core* core);
 
 // The RBAC defaults as documents (roles, then bindings).
@@ -19,8 +19,8 @@ std::vector<Value> default_roles();
 // that ("Auto-reconciliation"); false: nothing was missing.
 bool complete_role(const Value& wanted, Value& doc);
 
-// The APIServices of the built-in groups that are missing, or say something else than this version
-// does although nobody but skiff looks after them.
+// Returns the built-in groups' APIServices that are missing, or that are managed by skiff and out
+// of date.
 std::vector<Value> outdated_api_services(const Core& core);
 
 }  // namespace skiff::registry

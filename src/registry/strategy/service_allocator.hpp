@@ -1,6 +1,6 @@
-// Which cluster addresses and node ports are taken. Kept in memory and rebuilt from the Services at
-// start: the store is the truth. As upstream, automatic choices come from the upper part of a range
-// first, so that the lower part stays free for addresses chosen by hand (KEP-3070, KEP-3668).
+// The cluster IP and node port allocator. It is in memory and rebuilt at startup from the stored
+// Services. As upstream, dynamic allocation prefers the upper part of a range, leaving the lower
+// part for static assignments (KEP-3070, KEP-3668).
 #pragma once
 
 #include <optional>
@@ -26,10 +26,10 @@ class ServiceAllocator {
   static Result<ServiceAllocator> make(Random& random, std::string_view cidrs, int port_min,
                                        int port_max);
 
-  // Further ranges beside those, of any family (ServiceCIDR objects). Choices by hand may come from
-  // them at once; automatic ones do when the ranges before are full. What is no prefix is left out.
+  // Sets additional ranges of any family (ServiceCIDRs). Static assignments can use them
+  // immediately, and dynamic ones once earlier ranges are full. Invalid CIDRs are skipped.
   void set_ranges(const std::vector<std::string>& cidrs);
-  // Addresses that something else than a Service holds (IPAddress objects made by hand).
+  // Reserves or releases an address held by a manually created IPAddress.
   void reserve(std::string_view address, bool reserved);
 
   const std::vector<IpFamily>& families() const noexcept { return order_; }

@@ -1,4 +1,4 @@
-// Writes to one key take turns, so that each is computed from the version it replaces.
+// Per-key write locks, so that each write is computed from the version it replaces.
 #pragma once
 
 #include <memory>
@@ -38,8 +38,8 @@ class KeyLocks {
     std::vector<std::string> keys_;
   };
 
-  // `keys` are taken in sorted order, so that two callers never wait for each other; they must
-  // differ. Throws operation_aborted when the waiting task is cancelled, holding nothing.
+  // Locks the distinct `keys` in sorted order, to avoid deadlock. Throws operation_aborted, holding
+  // no locks, if the task is cancelled.
   Task<Guard> lock(std::vector<std::string> keys);
 
  private:

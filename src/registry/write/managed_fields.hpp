@@ -1,6 +1,6 @@
-// metadata.managedFields on the write road: who owns what, and server-side apply. The rules are in
-// skiff/api/apply.hpp. Documents on the road do not hold the list; it goes beside them as JSON and
-// joins them when they are encoded.
+// metadata.managedFields and server-side apply on the write path; the rules are in
+// skiff/api/apply.hpp. The list is carried separately from the document, as JSON, and inserted
+// during encoding.
 #pragma once
 
 #include "write/plan.hpp"
@@ -23,7 +23,7 @@ Result<void> apply_configuration(const Core& core, const Target& target,
 // The list that goes with plan.document when it is committed.
 std::string_view managed_fields_after(const Plan& plan);
 
-// Whose status writes cannot touch metadata either.
+// Returns true if status updates of this resource cannot change metadata either.
 bool status_keeps_metadata(const api::Resource& r);
 
 }  // namespace skiff::registry

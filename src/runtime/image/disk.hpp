@@ -1,4 +1,5 @@
-// The image store's directories (images.hpp says what is where). Blocking; values in, values out.
+// File operations of the image store (see images.hpp for the layout). They block and share no
+// state.
 #pragma once
 
 #include <cstdint>
@@ -39,7 +40,7 @@ class ImageDisk {
 
   // Makes the directories and reads index.json; "" when there is none yet.
   Result<std::string> open() const;
-  // Replaces index.json, for good.
+  // Replaces index.json durably.
   Result<void> write_index(const std::string& json) const;
   Result<void> write_blob(const std::string& hex, std::string_view content) const;
 
@@ -57,7 +58,7 @@ class ImageDisk {
   // Everything written so far survives a power loss.
   Result<void> sync() const;
 
-  // Keeps the file for other nodes, while there is room; else removes it.
+  // Keeps the file for peer nodes if there is enough disk space; otherwise removes it.
   void keep_packed(const std::string& path, const LayerName& layer, PackedRule rule) const;
   // The caller closes it. not_found, also for what is no name of a layer.
   Result<int> open_packed(const LayerName& layer) const;
@@ -73,7 +74,7 @@ class ImageDisk {
   Result<std::string> make_builtin(const std::string& hex, const std::string& executable) const;
   std::vector<std::string> builtins() const;  // hex names
 
-  // A file in ingest/ with everything `fd` has to give, for archives that can not be read twice.
+  // Copies `fd` to a file in ingest/, for archives that cannot be read twice.
   Result<int> spool(int fd) const;
 
  private:

@@ -1,6 +1,6 @@
-// Containers by an OCI runtime on disk (crun, runc, or one of another kind), for RuntimeClasses
-// that ask for it. The shim runs it in the foreground, so that its end is the container's; it
-// passes signals on, and what it may leave behind goes with the container's control group.
+// Runs containers with an external OCI runtime (such as crun or runc) selected by a RuntimeClass.
+// The shim runs it in the foreground, so its exit is the container's, and it forwards signals.
+// Leftover processes are killed with the container's cgroup.
 #include <sched.h>
 #include <sys/mount.h>
 
@@ -60,8 +60,7 @@ class ExternalExecutor final : public OciExecutor {
     }
   }
 
-  // Runtimes look for control groups in the usual place only, where some mount namespaces have
-  // none.
+  // OCI runtimes look for cgroups only at the standard path, which some mount namespaces lack.
   static void add_cgroups(StepWriter& steps, const LaunchContext& context) {
     steps.begin(Step::propagation).text("/").number(MS_REC | MS_SLAVE);
     const std::string usual = "/sys/fs/cgroup";

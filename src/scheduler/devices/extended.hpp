@@ -1,5 +1,5 @@
-// Extended resources that a device class stands for (KEP-5004): a container asks for
-// `example.com/gpu: 1`, and gets a device by a claim that the scheduler makes. Pure.
+// Extended resources backed by a DeviceClass (KEP-5004): for a request such as `example.com/gpu:
+// 1`, the scheduler creates a ResourceClaim. Pure functions.
 #pragma once
 
 #include <map>
@@ -17,8 +17,8 @@ struct ExtendedRequests {
   api::Value mappings;  // which of them each container is given, as the pod's status says it
 };
 
-// For what the pod's containers ask of `classes`. An init container uses what later ones will need
-// anyway, before more is asked for.
+// Builds requests for the containers' extended resources in `classes`. Init containers reuse the
+// devices of later containers where possible.
 ExtendedRequests extended_requests(const api::Object& pod, const ResourceClasses& classes);
 
 // The claim for them, to be created.

@@ -1,4 +1,4 @@
-// The default plug-ins. Semantics, arguments and messages follow the upstream plug-in of that name.
+// The default plugins. Semantics, arguments and messages follow the upstream plugin of that name.
 #pragma once
 
 #include "skiff/scheduler/plugin.hpp"
@@ -9,9 +9,9 @@ class Storage;  // storage.hpp
 
 namespace skiff::scheduler::plugins {
 
-// A built-in plug-in by its name; null for what the scheduler does by itself (PrioritySort,
-// DefaultBinder, DefaultPreemption) and for volumes' plug-ins without `storage`. bad_request: there
-// is none, or its args are wrong.
+// Creates a built-in plugin by name. Returns null for those that the scheduler implements itself
+// (PrioritySort, DefaultBinder, DefaultPreemption) and for volume plugins without `storage`. Fails
+// with bad_request for an unknown name or invalid args.
 Result<PluginPtr> make(const std::string& name, const api::Value& args, const Storage* storage);
 
 // spec.schedulingGates.
@@ -120,7 +120,7 @@ class NodeResourcesFit final : public FilterPlugin, public ScorePlugin {
   std::vector<std::string> ignored_;                          // names; a group ends with '/'
 };
 
-// Prefers nodes whose resources the pod would bring to a like degree of use.
+// Prefers nodes where the pod would leave resource utilization balanced.
 class NodeResourcesBalancedAllocation final : public ScorePlugin {
  public:
   explicit NodeResourcesBalancedAllocation(const api::Value& resources = {})
@@ -179,7 +179,7 @@ class InterPodAffinity final : public FilterPlugin, public ScorePlugin {
                  std::vector<std::int64_t>&) const override;
 
  private:
-  // What a term that must hold counts when it is an existing pod's and draws the new one near.
+  // The score of an existing pod's required affinity for the new pod (hardPodAffinityWeight).
   std::int64_t required_weight_ = 1;
   bool only_own_terms_ = false;  // preferences of existing pods count only for pods with some
 };

@@ -1,11 +1,11 @@
-// Plug-ins about what pods' claims and volumes allow.
+// Scheduler plugins for the constraints of PVCs and volumes.
 #pragma once
 
 #include "storage.hpp"
 
 namespace skiff::scheduler::plugins {
 
-// Volumes that exist, or can come to be, only on some nodes.
+// Filters nodes by where volumes exist or can be provisioned.
 class VolumeBinding final : public FilterPlugin {
  public:
   explicit VolumeBinding(const Storage& storage) : storage_(storage) {}

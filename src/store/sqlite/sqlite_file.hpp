@@ -51,7 +51,7 @@ class SqliteFile final : private Connection {
   // One transaction, durable on return. With `flush`, volatile records that have waited long enough
   // begin to be written too.
   Result<void> append(const std::vector<Record>& records, bool flush);
-  // Writes what is held back, and waits for the disk.
+  // Writes buffered records and syncs.
   Result<void> sync();
 
   // Puts `state` in place of everything; durable on return.
@@ -60,8 +60,8 @@ class SqliteFile final : private Connection {
   // history() and state() need not read before `target` any more.
   void forget(Revision target) noexcept { target_ = std::max(target_, target); }
   Revision compacted() const noexcept { return std::max(mark_.compacted, target_); }
-  // Somebody reads the state at `revision`: age and bytes do not take it away until there is four
-  // times as much history as is to be kept. 0: nobody does.
+  // Pins `revision` for a reader: retention keeps it until the history reaches four times the
+  // limit. 0 releases the pin.
   void hold(Revision revision) noexcept { held_at_ = revision; }
   // Superseded versions should be moved or dropped: there are enough to be worth the writing.
   bool step_due(WallTime now) const noexcept;
@@ -70,13 +70,15 @@ class SqliteFile final : private Connection {
   Result<Left> step(WallTime now);
 
   int wal_pages() const noexcept { return wal_pages_; }
-  // So much of the file is free at its end that cutting it off, which merging does, takes a while.
+  // Returns true if the file ends with so much free space that truncating it in a checkpoint will
+  // be slow.
   bool cut_due() const noexcept;
   Result<Merged> checkpoint();
-  // The reader has merged everything.
+  // Call when the reader has checkpointed the whole WAL.
   void all_merged() noexcept { wal_pages_ = vacuumed_ = 0; }
 
-  // Writes what is held back. The destructor does not: it leaves what a crash would leave.
+  // Writes buffered records and closes. The destructor does not, and leaves the same state as a
+  // crash.
   Result<void> close();
 
   std::int64_t size_in_bytes();

@@ -90,7 +90,7 @@ spec: {home: Lisbon}
 
 
 class Open:
-    """`skiff open`, as somebody at a terminal has it."""
+    """Runs `skiff open` as an interactive user would."""
 
     def __init__(self, cluster, *flags):
         self.process = subprocess.Popen([cluster.skiff, "open", "--no-browser", "--kubeconfig", str(cluster.kubeconfig), *flags],

@@ -1,5 +1,5 @@
-// The log over an etcd that loses answers, refuses and forgets. No co_await stands inside a Catch2
-// macro: GCC 12 would do it twice.
+// Tests the log on an etcd that drops responses, rejects requests and compacts. Keep co_await out
+// of Catch2 macros: GCC 12 would evaluate it twice.
 #include "codec.hpp"
 #include "fake_etcd.hpp"
 
