@@ -30,14 +30,14 @@ struct HistoryRequest {
   Result<registry::Target> target;  // an error is reported only after authorization
 };
 
-// One request on its way. Gone as soon as a watch has begun: that may last for days.
+// Per-request state. Freed when a watch starts, since that may last for days.
 struct Context {
   http::Request request;
   RequestInfo info;
   std::unique_ptr<const HistoryRequest> history;  // null for other paths
-  UserPtr user;                                   // on whose behalf
-  UserPtr real_user;   // who asks: another one only with Impersonate-User
-  std::string reason;  // why it is allowed, where somebody said so
+  UserPtr user;                                   // the effective user
+  UserPtr real_user;   // the authenticated user; differs only with Impersonate-User
+  std::string reason;  // the authorizer's reason for allowing it, if any
   api::ResourcePtr resource;
   FlowControl::SchemaPtr flow;  // null: it is not classified
   std::vector<std::string> warnings;
@@ -72,7 +72,7 @@ class Service {
   Result<void> identify(Context& c);
   // Applies impersonation, which sets c.user, and authorizes the request.
   Result<void> authorize(Context& c, AccessChecks& checks);
-  // The request goes on, allowed or not.
+  // Continues after authorization, whatever its result.
   Task<void> proceed(std::unique_ptr<Context> context, http::Exchange* exchange, TimePoint begin,
                      Result<void> allowed);
   // Waits for a seat for the request, if it has to.
@@ -207,8 +207,7 @@ bool is_own_path(std::string_view path);
 // Null unless `request` is for /skiff/v1/history.
 std::unique_ptr<const HistoryRequest> parse_history_request(registry::Catalog& catalog,
                                                             const http::Request& request);
-// Who writes, for history: ?fieldManager, or what the User-Agent begins with. Checked as upstream
-// checks it.
+// Returns the field manager: ?fieldManager, or the User-Agent's prefix. Validated as upstream.
 Result<std::string> manager_of(const http::Request& request, std::string_view options_kind);
 
 // Reads the body as JSON or YAML. `kind` is named in the complaint about a body that is neither.

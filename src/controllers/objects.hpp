@@ -17,8 +17,7 @@ namespace skiff::controllers {
 using api::ObjectPtr;
 using api::Value;
 
-// Sets a condition. What says the same already is left alone; lastTransitionTime only moves when
-// the status does. True when something changed.
+// Sets a condition and returns true if it changed. lastTransitionTime changes only with the status.
 bool set_condition(Value& status, Value condition);
 bool erase_condition(Value& status, std::string_view type);
 Value make_condition(std::string_view type, std::string_view status, std::string_view reason,

@@ -42,7 +42,8 @@ class RequestParser {
   bool streams() const noexcept;            // after the header
   const Request& request() const noexcept;  // as far as it has been parsed
   Request take();  // once complete; leaves the parser ready for the next request
-  // Of a body that streams: the request without it, then what has come since the last time.
+  // For a streamed body: takes the request without its body, then the data received since the last
+  // call.
   Request take_header();
   std::string take_body();
   const Refusal& refusal() const noexcept;  // once failed

@@ -74,9 +74,9 @@ struct Route {
   HeaderChanges request, response;
   std::optional<Redirect> redirect;
   std::optional<PathChange> rewrite;
-  std::string new_host;        // the backend is told this host; "": the client's
-  std::uint32_t patience = 0;  // milliseconds for the whole answer; 0: no limit
-  bool last_resort = false;    // for what no other route of any host matches
+  std::string new_host;        // Host header for the backend; "": the client's
+  std::uint32_t patience = 0;  // response timeout in milliseconds; 0: none
+  bool last_resort = false;    // default backend, used if no other route matches
   bool refused = false;        // answers 403: it has access restrictions that are not implemented
   bool operator==(const Route&) const = default;
 };

@@ -28,7 +28,7 @@ class FieldErrors {
   // Adds an error with a custom message. `reason` is a CauseType. Duplicates (same field and
   // message) are dropped.
   void add(std::string_view reason, std::string field, std::string message);
-  // What is accepted all the same: the client is told.
+  // Adds a warning for the client. Warnings do not reject the request.
   void warn(std::string message) {
     if (warnings_.size() < kMaxEntries) warnings_.push_back(std::move(message));
   }

@@ -13,8 +13,7 @@
 
 namespace skiff::api {
 
-// spec.controller of the IngressClasses served here, and the name of the one that every cluster
-// has.
+// spec.controller of the IngressClasses that skiff serves, and the name of the built-in class.
 inline constexpr const char* kIngressController = "skiff.io/ingress";
 inline constexpr const char* kIngressClass = "skiff";
 // spec.controllerName of the GatewayClasses served here.
@@ -33,9 +32,9 @@ bool is_prefix_rewrite(std::string_view path, std::string_view target);
 // spec.controller of the IngressClass `name`; "" when there is no such class.
 using ControllerOf = std::function<std::string_view(std::string_view name)>;
 
-// By its class, or by the annotation that came before classes. Names that manifests made for other
-// clusters carry ("traefik" of k3s, "nginx" of most tutorials) count as well, as long as there is
-// no IngressClass of that name: with one, somebody else serves them.
+// Decides by the Ingress's class or the legacy class annotation. For compatibility, "traefik" (k3s)
+// and "nginx" (most tutorials) are also served, unless an IngressClass of that name exists for
+// another controller.
 bool is_builtin_ingress(const Value& ingress, const ControllerOf& controller_of);
 
 // Names of annotations, filters or fields that are not implemented.

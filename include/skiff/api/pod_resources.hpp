@@ -32,7 +32,7 @@ struct ResourceOptions {
 
 Amounts pod_requests(const Value& pod, const ResourceOptions& options = {});
 Amounts pod_limits(const Value& pod, const ResourceOptions& options = {});
-// What the containers of a pod's spec ask for together, whatever the pod itself says.
+// Returns the aggregate requests of a PodSpec's containers, ignoring pod-level resources.
 Amounts container_requests(const Value& spec);
 
 }  // namespace skiff::api

@@ -12,7 +12,7 @@
 //   server_options.format_refusal = apiserver::ApiServer::format_refusal;
 //   http::Server server(env, api, server_options);  server.listen();  api.set_ready();
 //
-// It also serves skiff-specific endpoints (docs/operating/backup.md):
+// It also serves skiff-specific endpoints (docs/guides/backup-and-restore.md):
 //   GET  /skiff/v1/history?group=&version=&resource=&namespace=&name=&limit=&after=&until=
 //   GET  /skiff/v1/store        revisions, retained history, leader
 //   GET  /skiff/v1/state        every object at one revision (?revision=N), as JSON lines
@@ -161,7 +161,7 @@ class ApiServer final : public http::Handler {
   // Passes requests whose path starts with `prefix` to `handler` after they were authenticated,
   // authorized as non-resource URLs and audited. `handler` outlives all requests.
   void mount(std::string prefix, http::Handler* handler);
-  // The front proxy's certificate was renewed.
+  // Installs a renewed front proxy certificate.
   void set_front_proxy(http::TlsIdentity identity);
 
   // Sets whether /readyz reports ok. Call with false before shutting down.

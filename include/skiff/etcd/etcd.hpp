@@ -1,6 +1,6 @@
 // An external etcd (3.4 or later) as the store's log, through etcd's JSON gateway. Any number of
 // skiff servers may share one etcd cluster. docs/internals/etcd.md describes the keys and their
-// format, docs/operating/etcd.md covers operation.
+// format, docs/guides/external-etcd.md covers operation.
 #pragma once
 
 #include <memory>

@@ -38,7 +38,7 @@ struct CallHeaders {
 Task<Result<std::string>> call_over_tcp(asio::ip::tcp::socket socket, CallHeaders headers,
                                         std::string method, std::string request);
 
-// One call, answered by many messages.
+// A server-streaming call.
 class Stream {
  public:
   virtual ~Stream() = default;  // ends the call

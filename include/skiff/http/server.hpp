@@ -117,7 +117,8 @@ struct ServerOptions {
   bool h2c = false;  // also accept cleartext HTTP/2 with prior knowledge (RFC 9113 section 3.3)
   Limits limits;
   std::shared_ptr<MemoryBudget> budget;  // null: 32 MiB for this server alone
-  // Body of the server's own refusals (a Kubernetes Status, say); empty: plain text.
+  // Formats the server's own rejections, e.g. as a Kubernetes Status. If unset, they are plain
+  // text.
   std::function<Response(const Refusal&)> format_refusal;
   std::string name = "server";  // label of the metrics
 };

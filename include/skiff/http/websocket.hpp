@@ -13,7 +13,7 @@ namespace skiff::http {
 
 class ResponseStream;
 
-// The client asks to go on with something else than HTTP.
+// Returns true if the client requests a protocol upgrade.
 bool asks_for_upgrade(const Request& request) noexcept;
 bool asks_for_websocket(const Request& request) noexcept;
 

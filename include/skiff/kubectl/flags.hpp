@@ -37,7 +37,8 @@ class Flags {
   // headings appear in the order of their first flag.
   void group(std::string heading);
 
-  // `name` without a value means `implied`, and takes none from the next argument.
+  // Makes the flag `name` mean `implied` when given without a value. It then never consumes the
+  // next argument.
   void imply(std::string_view name, std::string implied);
 
   // Returns the positional arguments in order. Fails with bad_request and a one-line message, which

@@ -90,7 +90,7 @@ class Ledger {
   std::map<Slot, std::map<std::string, Held>> slots_;
   std::map<std::string, Chain> chains_;
   std::map<std::string, SharedSet> sets_;
-  // As it was at the last take, for what was touched since.
+  // Previous values of the entries modified since changes were last taken.
   std::map<Slot, std::optional<Held>> slots_before_;
   std::map<std::string, RulesPtr> chains_before_;  // null: did not exist
 };

@@ -11,8 +11,8 @@ namespace skiff::runtime {
 // Maps Docker Hub's legacy host name to its usual one; returns any other host unchanged.
 std::string canonical_registry(std::string_view host);
 
-// As its registry calls it: "nginx" is docker.io's "library/nginx". Short names stay what they are
-// when `default_registry` is "".
+// Returns the name as its registry knows it: "nginx" is Docker Hub's "library/nginx". Short names
+// are unchanged if `default_registry` is "".
 ImageReference at_registry(ImageReference name, const std::string& default_registry);
 
 // Matches a name such as "eu.images.example:5000/team/web" against a credential pattern such as

@@ -83,9 +83,9 @@ struct PodInfo {
   std::vector<Toleration> tolerations;
   std::vector<HostPort> host_ports;
   std::vector<std::string> images;  // of all containers, with their tags
-  std::vector<std::string> claims;  // names of the claims that its volumes use
+  std::vector<std::string> claims;  // names of the PVCs that it uses
   api::PodNodeAffinity node_affinity;
-  // The only nodes whose names its required terms allow (a DaemonSet's pods name one); none: any.
+  // The node names allowed by required node affinity (DaemonSet pods name one). Empty: any.
   std::vector<std::string> pinned_nodes;
   std::vector<PodAffinityTerm> affinity;
   std::vector<PodAffinityTerm> anti_affinity;

@@ -42,7 +42,7 @@ class Counterparts {
   std::span<const Value> keys_;
   std::map<std::string, const Value*> old_items_;
 };
-// Equal, but for the order of a list with keys. `old` may be null.
+// Compares for equality, ignoring the order of map lists. `old` may be null.
 bool is_unchanged(const Value& schema, const Value& value, const Value* old);
 
 // Validates against the schema, with upstream's messages. Values unchanged from `old` (null on

@@ -12,12 +12,13 @@ namespace skiff::apiserver {
 struct Access::State {
   explicit State(Env e) : env(e) {}
 
-  // Whether somebody else has a say, so that a request may have to wait.
+  // Returns true if an external service is consulted, so that a request may have to wait.
   bool asks_others() const { return !issuers.empty() || tokens || uses(Authorizer::Mode::webhook); }
   bool uses(Authorizer::Mode mode) const {
     return std::ranges::count(authorizers, mode, &Authorizer::Member::mode) > 0;
   }
-  // Who a token speaks for that is none of this cluster's own. unauthorized when nobody knows.
+  // Authenticates an externally issued token. Fails with unauthorized if no authenticator accepts
+  // it.
   Task<Result<registry::UserPtr>> authenticate(std::string token);
 
   Env env;

@@ -68,7 +68,8 @@ class RequestExpressions {
   }
   // Errors name the expression. Suspends only to call an authorization webhook.
   Task<Result<api::Value>> evaluate(const api::cel::Program* program);
-  // Whether every condition holds. An error unless one that does not hold settles it.
+  // Returns true if all conditions hold. An evaluation error is returned unless another condition
+  // is false.
   Task<Result<bool>> all_hold(const std::vector<api::cel::Program>* conditions);
 
  private:

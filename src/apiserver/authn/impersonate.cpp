@@ -67,8 +67,8 @@ bool runs_on(const User& user, const std::string& node) {
   });
 }
 
-// Constrained impersonation (KEP-5284) takes two rights: to be somebody of a sort, and to make this
-// very request as such a one.
+// Constrained impersonation (KEP-5284) needs two permissions: to impersonate that type of identity,
+// and to make this request while doing so.
 bool may_for_request(AccessChecks& checks, const User& real, const User& wanted,
                      std::vector<Attributes> grants, const Attributes& request) {
   const auto may_as = [&](const std::string& sort) {

@@ -21,8 +21,8 @@ struct Attributes {
   std::string path;
   std::string node_name;  // that a list or watch asks for with a selector
 
-  // A list or watch of one object, or of one node's, is asked for with a selector. Also: a
-  // namespace itself counts as lying in that namespace.
+  // Narrows a list or watch to one object or node, based on its selectors. A Namespace is also
+  // treated as being in itself.
   void narrow(std::string_view label_selector, std::string_view field_selector);
 
   auto operator<=>(const Attributes&) const = default;

@@ -7,7 +7,7 @@
 
 namespace skiff::apiserver {
 
-// invalid, with the field that the caller may not change. Other requests are fine.
+// Fails with invalid, naming the field that the caller may not change. Unrelated requests pass.
 Result<void> permit_claim_status(AccessChecks& checks, const registry::AdmissionRequest& request);
 
 }  // namespace skiff::apiserver

@@ -20,8 +20,8 @@ class Siblings final : public ClusterMembership {
  public:
   Siblings(Env env, ServerOptions options);
 
-  // Before the identity is made. A data directory without keys gets those of the cluster from the
-  // server at --server; without that flag, it may make its own only where etcd holds no cluster.
+  // Call before creating certificates. A data directory without keys gets them from --server.
+  // Without that flag, new keys may be generated only if etcd holds no cluster.
   Task<Result<void>> prepare() override;
   // Before the store is opened: reads the files that the flags name. Blocking.
   Result<http::Handler*> connect(const Identity& identity) override;
@@ -29,14 +29,14 @@ class Siblings final : public ClusterMembership {
       std::shared_ptr<const store::Sealer> sealer) override;
   etcd::Election* election() override { return election_.get(); }
 
-  // Keeps default/kubernetes leading to the servers that live, while this one leads.
+  // While leader, keeps the endpoints of default/kubernetes set to the live servers.
   void start(TaskGroup& group, std::function<void()> removed) override;
   Task<void> leave_election() override;
 
-  // conflict when a server of that name lives.
+  // Fails with conflict if a live server has that name.
   Task<Result<void>> admit(ServerRecord newcomer) override;
   Task<Result<void>> remove(std::string name) override;
-  // "quorum" and "servers" as ServerGroup::status() tells them; asks etcd.
+  // Returns "quorum" and "servers" like ServerGroup::status(). Queries etcd.
   Task<api::Value> status();
   Task<api::Value> report() override;
   bool shared() const override { return true; }

@@ -50,8 +50,8 @@ class ServerGroup final : public ClusterMembership {
   // Whether `options` or the data directory say that the log is shared.
   static bool shares(const ServerOptions& options);
 
-  // Finds out who this server is; asks to be let in where it is new. Before the identity is made:
-  // a server that joins gets the cluster's authority here.
+  // Determines this server's ID, joining the cluster if it is new. Call before creating
+  // certificates, because a joining server receives the cluster CA here.
   Task<Result<void>> prepare() override;
   // Makes the network, whose handler() is mounted at raft::kRaftPath before the log is opened.
   Result<http::Handler*> connect(const Identity& identity) override;
@@ -63,18 +63,17 @@ class ServerGroup final : public ClusterMembership {
   Result<std::unique_ptr<store::Log>> make_log(std::unique_ptr<store::Log> inner,
                                                std::shared_ptr<const store::Sealer> sealer);
 
-  // --cluster-reset: forgets the others. After the store was opened.
+  // Removes the other members for --cluster-reset. Call after opening the store.
   Task<Result<void>> forget_others(store::Store* store) override;
-  // Writes this server's record, becomes a voter, keeps the kubernetes endpoints. `removed` is
-  // called once, when this server was taken out.
+  // Writes this server's record, becomes a voter, maintains the kubernetes endpoints. `removed` is
+  // called once, when this server is removed from the cluster.
   void start(TaskGroup& group, std::function<void()> removed) override;
-  // Before the port is closed: a leader makes another server lead, so that nobody waits for an
-  // election.
+  // Transfers leadership, to avoid an election delay. Call before closing the port.
   Task<void> hand_over() override;
   // After the store was closed.
   Task<void> stop() override;
 
-  // A newcomer: writes its record and adds it to the log's servers.
+  // Writes a joining server's record and adds it to the Raft configuration.
   Task<Result<void>> admit(ServerRecord newcomer) override;
   Task<Result<void>> remove(std::string name) override;
   api::Value status() const;
@@ -82,9 +81,9 @@ class ServerGroup final : public ClusterMembership {
   bool shared() const override { return true; }
   // https://... of the leader; "" when it is not known, or is this server.
   std::string leader_address() const override;
-  // Whether entries written before the first call are no longer kept here.
+  // Returns true once the entries written before the first call have been compacted locally.
   bool settled() override;
-  // This server was let in and has had the cluster's state, at least once.
+  // Returns true if this server has joined and caught up at least once.
   bool arrived() const;
 
  private:
@@ -101,7 +100,7 @@ class ServerGroup final : public ClusterMembership {
   bool first_start_ = false;
   std::unique_ptr<raft::HttpNetwork> network_;
   std::unique_ptr<raft::Entries> entries_;
-  raft::RaftLog* log_ = nullptr;  // the store's
+  raft::RaftLog* log_ = nullptr;  // owned by the store
   std::optional<raft::Index> settle_mark_;
 };
 

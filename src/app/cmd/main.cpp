@@ -1,4 +1,4 @@
-// The one program: which part of it runs is the first argument, or the name it was called by.
+// The entry point: selects a command by the first argument or by the executable's name.
 #include <nss.h>
 
 #include <cstdio>

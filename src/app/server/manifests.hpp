@@ -4,7 +4,7 @@
 // "skiff-manifests". Objects removed from a file, or whose file is removed, are deleted unless
 // another file contains them or they were recreated by another client. As in k3s, each file has an
 // Addon (k3s.cattle.io/v1) in kube-system, whose status and Events report results and errors. See
-// docs/operating/manifests.md.
+// docs/guides/manifests-and-helm.md.
 //
 // Each server handles its own directories.
 #pragma once

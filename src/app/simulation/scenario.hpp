@@ -1,4 +1,4 @@
-// Loads a scenario file for `skiff sim` (docs/operating/simulated.md). Blocks.
+// Loads a scenario file for `skiff sim` (docs/guides/simulated-nodes.md). Blocks.
 #pragma once
 
 #include <string>

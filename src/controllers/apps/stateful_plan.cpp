@@ -1,3 +1,4 @@
+// Plans a StatefulSet's pod and PVC changes and status.
 #include <map>
 #include <set>
 #include "apps/replica_set.hpp"

@@ -81,10 +81,10 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   bool continue_sent_ = false;
   bool chunked_ = false;
   bool aborted_ = false;
-  bool patient_ = false;             // the client may take nothing for any time
-  bool writing_ = false;             // an unfinished write: what is on the wire is no whole chunk
-  bool gone_ = false;                // the client is
-  std::optional<std::size_t> left_;  // of a body whose length was announced
+  bool patient_ = false;             // no write timeout
+  bool writing_ = false;             // a chunk is partly written
+  bool gone_ = false;                // the client has disconnected
+  std::optional<std::size_t> left_;  // remaining bytes of the declared length
   std::optional<Authentication> authentication_;  // set once the header is complete
   std::size_t read_ahead_ = 0;
   Response response_;

@@ -1,4 +1,4 @@
-// cp: files to and from containers, by the tar that the container's image has.
+// kubectl cp: copies files to and from containers, using tar in the container's image.
 #include <sys/socket.h>
 #include <unistd.h>
 

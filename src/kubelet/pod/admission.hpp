@@ -23,8 +23,8 @@ bool has_node_constraints(const Value& pod);
 // A pod that sets nodeName bypasses the scheduler, so the kubelet checks these as well.
 std::optional<Rejection> check_node_affinity(const Value& pod, const api::Object& node);
 
-// What a node that runs short keeps out: under memory pressure pods that promise nothing about
-// theirs, else every pod but critical ones.
+// Rejects non-critical pods under node pressure. Under memory pressure alone, it rejects only
+// BestEffort pods that do not tolerate it.
 std::optional<Rejection> refuse_under_pressure(const Value& pod,
                                                const std::set<std::string>& pressures);
 

@@ -57,7 +57,7 @@ bool runs_in_new_sandbox(const Value& pod, const std::string& name,
                          const runtime::ContainerStatus& status);
 // An init container failed and is not restarted, which fails the pod.
 bool init_failed(const Value& pod, const Observed& observed);
-// Every init container has done its part (a sidecar: has started).
+// Returns true if all init containers have completed and all sidecars have started.
 bool initialized(const Value& pod, const Observed& observed);
 
 }  // namespace skiff::kubelet

@@ -74,7 +74,7 @@ class PodWorker {
   Task<TimePoint> finish();
   Task<void> save_terminal_state();
   Task<void> load_terminal_state();
-  // Whether this node takes the pod. False: it has failed, with the reason in failed_reason_.
+  // Runs pod admission. On rejection, returns false and sets failed_reason_.
   bool admit(const ObjectPtr& node);  // `node` is null if its labels do not matter
   void fail(std::string reason, std::string message);
 
@@ -119,7 +119,7 @@ class PodWorker {
   Task<void> run_volume_refresh();
   Task<void> refresh_volumes();
 
-  // Ending.
+  // Termination.
   Task<void> stop_container(std::string name, std::string id, Duration grace, bool hook);
   Task<void> stop_and_count(std::string name, std::string id, Duration grace,
                             std::shared_ptr<int> left);

@@ -48,7 +48,7 @@ class NodeAccess {
   client::Client& client_;
   const Options& options_;
   std::size_t pending_reviews_ = 0;
-  std::map<std::string, Verdict> verdicts_;  // by who it is and what is wanted
+  std::map<std::string, Verdict> verdicts_;  // by identity and requested access
 };
 
 // Returns the `nodes` subresources, any of which authorizes a path. Pure.

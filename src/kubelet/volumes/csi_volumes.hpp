@@ -97,7 +97,7 @@ class CsiVolumes {
   std::map<std::string, MountPtr> mounted_;  // by pod uid and volume name
   // Pod UID and "DRIVER^HANDLE", from when the pod starts to wait for the attachment.
   std::set<std::pair<std::string, std::string>> in_use_;
-  std::set<std::string> busy_;  // volumes that a call is about: one at a time for each
+  std::set<std::string> busy_;  // volumes with a call in progress, at most one each
   Signal free_;
   std::function<Task<void>()> report_;
 };

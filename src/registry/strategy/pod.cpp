@@ -1,4 +1,4 @@
-// Pods: what the server owns of them, and what admission adds.
+// The Pod strategy: server-managed fields and admission additions.
 #include "skiff/api/helpers/pod.hpp"
 #include "errors.hpp"
 #include "skiff/api/quantity.hpp"

@@ -1,4 +1,5 @@
-// registries.yaml, as k3s and RKE2 have it: mirrors, credentials and certificates of registries.
+// Parses registries.yaml (k3s and RKE2 format): private registry mirrors, credentials and
+// certificates.
 #include <re2/re2.h>
 
 #include "skiff/api/value.hpp"

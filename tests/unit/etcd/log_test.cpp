@@ -111,7 +111,8 @@ TEST_CASE("a lost answer and a key that others changed since: not known, and sai
     CHECK(put_over.error().code == Code::unavailable);
     CHECK(put_over.error().message.find("not known whether the write was applied") !=
           std::string::npos);
-    // It did not happen, and somebody else wrote: told the same, for nothing tells the two apart.
+    // The write was lost and another client wrote. The result is the same, because the two cases
+    // are indistinguishable.
     bench.lose(false, [&] { bench.write_elsewhere("/x/a", "theirs again"); });
     const auto lost = co_await a.write(put("/x/a", "mine", bench.etcd.revision()));
     CHECK(lost.error().code == Code::unavailable);

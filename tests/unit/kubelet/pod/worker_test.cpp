@@ -1,4 +1,4 @@
-// A pod's life under virtual time: everything is real but the runtime and the API server.
+// Tests the pod lifecycle in virtual time, with only the runtime and API server faked.
 #include "unit/kubelet/pod/worker_fixture.hpp"
 
 using namespace skiff;
