@@ -63,9 +63,9 @@ class JsonPathParser {
   static constexpr std::size_t kMaxSteps = 64;
   static constexpr int kMaxDepth = 8;
 
-  Error bad(std::string_view why) const {
-    return Error{Code::bad_request, "invalid JSONPath \"" + std::string(text_) +
-                                        "\": " + std::string(why) + " at " + std::to_string(at_)};
+  Error bad(std::string_view reason) const {
+    return Error{Code::bad_request, "invalid JSONPath \"" + std::string(text_) + "\": " +
+                                        std::string(reason) + " at " + std::to_string(at_)};
   }
   char peek(std::size_t ahead = 0) const {
     return at_ + ahead < text_.size() ? text_[at_ + ahead] : '\0';

@@ -202,7 +202,7 @@ Result<Parts> split(std::string_view text) {
 
 // Upstream writes some quantities back as they were read, although they are not canonical ("1E3",
 // "1.500", "007"): those it parses on its fast path and takes for canonical by their last digits.
-bool kept_as_written(const Parts& p) {
+bool is_canonical_form(const Parts& p) {
   const auto num = static_cast<std::int64_t>(std::max<std::size_t>(p.num.size(), 1));
   const auto denom = static_cast<std::int64_t>(p.denom.size());
   const std::string digits = std::string(p.num.empty() ? "0" : p.num) + std::string(p.denom);
@@ -242,7 +242,7 @@ Result<Quantity> Quantity::parse(std::string_view text) {
 
 Result<std::string> Quantity::canonicalize(std::string_view text) {
   SKIFF_TRY(const Parts parts, split(text));
-  if (kept_as_written(parts)) return std::string(text);
+  if (is_canonical_form(parts)) return std::string(text);
   SKIFF_TRY(const Quantity q, parse(text));
   return q.to_string();
 }

@@ -24,13 +24,13 @@ std::optional<std::int64_t> to_int(std::string_view s) noexcept {
 }
 
 // One problem as it is, several in brackets: as upstream joins them.
-Result<void> refuse(const std::vector<std::string>& problems) {
+Result<void> reject(const std::vector<std::string>& problems) {
   if (problems.empty()) return {};
   return bad_request(problems.size() == 1 ? problems[0] : "[" + join(problems, ", ") + "]");
 }
 
-std::string invalid(std::string_view path, const Value& value, std::string_view why) {
-  return std::string(path) + ": Invalid value: " + to_json(value) + ": " + std::string(why);
+std::string invalid(std::string_view path, const Value& value, std::string_view reason) {
+  return std::string(path) + ": Invalid value: " + to_json(value) + ": " + std::string(reason);
 }
 
 enum class Token : std::uint8_t {
@@ -245,10 +245,10 @@ Result<void> LabelSelector::check(const Requirement& r) {
   std::vector<std::string> problems;
   const auto wrong_key = label_key_errors(r.key);
   if (!wrong_key.empty()) problems.push_back(invalid("key", r.key, join(wrong_key, "; ")));
-  const auto wrong_values = [&](std::string_view why) {
+  const auto wrong_values = [&](std::string_view reason) {
     Value values = Value::array();
     for (const std::string& v : r.values) values.push_back(v);
-    problems.push_back(invalid("values", values, why));
+    problems.push_back(invalid("values", values, reason));
   };
   const auto place = [](std::size_t i) { return "values[" + std::to_string(i) + "]"; };
   switch (r.op) {
@@ -279,7 +279,7 @@ Result<void> LabelSelector::check(const Requirement& r) {
     if (errors.empty()) continue;
     problems.push_back(invalid(place(i) + "[" + r.key + "]", r.values[i], join(errors, "; ")));
   }
-  return refuse(problems);
+  return reject(problems);
 }
 
 Result<LabelSelector> LabelSelector::parse(std::string_view text) {

@@ -8,7 +8,7 @@ namespace skiff::apiserver {
 struct ApiServer::State {
   State(Env env, registry::Registry& registry, ServiceAccountTokens* tokens, Options options)
       : service(env, registry, tokens, std::move(options)) {}
-  Service service;
+  RequestHandler service;
 };
 
 ApiServer::ApiServer(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
@@ -37,15 +37,15 @@ void ApiServer::set_front_proxy(http::TlsIdentity identity) {
 
 void ApiServer::set_ready(bool ready) noexcept { state_->service.set_ready(ready); }
 
-http::Response ApiServer::format_refusal(const http::Refusal& refusal) {
+http::Response ApiServer::format_rejection(const http::Rejection& rejection) {
   Code code = Code::bad_request;
-  if (refusal.status == 401) code = Code::unauthorized;
-  if (refusal.status == 429) code = Code::too_many_requests;
-  if (refusal.status == 413) code = Code::too_large;
-  if (refusal.status == 408) code = Code::timeout;
-  if (refusal.status >= 500) code = Code::internal;
-  http::Response response = status_response({code, refusal.message});
-  response.status = refusal.status;
+  if (rejection.status == 401) code = Code::unauthorized;
+  if (rejection.status == 429) code = Code::too_many_requests;
+  if (rejection.status == 413) code = Code::too_large;
+  if (rejection.status == 408) code = Code::timeout;
+  if (rejection.status >= 500) code = Code::internal;
+  http::Response response = status_response({code, rejection.message});
+  response.status = rejection.status;
   return response;
 }
 

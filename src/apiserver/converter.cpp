@@ -11,7 +11,7 @@ namespace {
 using api::Value;
 using registry::AdmissionRequest;
 
-Error wrong(std::string why) { return {Code::internal, std::move(why)}; }
+Error wrong(std::string reason) { return {Code::internal, std::move(reason)}; }
 
 std::string api_version_of(const api::Resource& r) {
   return api::GroupVersion{std::string(r.group), std::string(r.version)}.to_string();
@@ -45,10 +45,10 @@ Result<void> accept(const api::Resource& to, Value metadata, Value& doc) {
   return {};
 }
 
-Result<std::vector<Value>> objects_in(Value answer, const std::string& uid, const api::Resource& to,
+Result<std::vector<Value>> objects_in(Value reply, const std::string& uid, const api::Resource& to,
                                       std::vector<Value> metadata) {
-  if (!answer["response"].is_object()) return wrong("no response provided");
-  Value& response = answer.member("response");
+  if (!reply["response"].is_object()) return wrong("no response provided");
+  Value& response = reply.member("response");
   const bool names_request =
       review_version((*to.custom->conversion)["webhook"]["conversionReviewVersions"]) == "v1";
   if (names_request && response["uid"].as_string() != uid) {
@@ -72,7 +72,7 @@ Result<std::vector<Value>> objects_in(Value answer, const std::string& uid, cons
 
 Task<Result<std::vector<Value>>> Converter::by_webhook(api::ResourcePtr to,
                                                        std::vector<Value> documents) {
-  constexpr Duration kPatience = 30s;
+  constexpr Duration kTimeout = 30s;
   const Value& webhook = (*to->custom->conversion)["webhook"];
   const std::string what = fmt::format("conversion webhook for {}, Kind={} failed: ",
                                        documents.front()["apiVersion"].as_string(), to->kind);
@@ -88,9 +88,9 @@ Task<Result<std::vector<Value>>> Converter::by_webhook(api::ResourcePtr to,
   request.set("uid", uid);
   request.set("desiredAPIVersion", api_version_of(*to));
   request.set("objects", Value::array(std::move(documents)));
-  auto answer = co_await client_.call(webhook["clientConfig"], std::move(review), kPatience);
-  if (!answer) co_return wrong(what + answer.error().message);
-  auto converted = objects_in(std::move(*answer), uid, *to, std::move(metadata));
+  auto response = co_await client_.call(webhook["clientConfig"], std::move(review), kTimeout);
+  if (!response) co_return wrong(what + response.error().message);
+  auto converted = objects_in(std::move(*response), uid, *to, std::move(metadata));
   if (!converted) co_return wrong(what + converted.error().message);
   co_return converted;
 }
@@ -109,8 +109,9 @@ Task<Result<void>> Converter::convert(const api::Resource* from, api::ResourcePt
   co_return Result<void>();
 }
 
-Task<Result<ShownWrite>> Converter::show(api::ResourcePtr asked, const AdmissionRequest* request) {
-  ShownWrite out;
+Task<Result<VersionedAttributes>> Converter::show(api::ResourcePtr asked,
+                                                  const AdmissionRequest* request) {
+  VersionedAttributes out;
   out.asked = asked;
   if (request->object) out.object = *request->object;
   if (request->old) out.old = *request->old;
@@ -119,7 +120,8 @@ Task<Result<ShownWrite>> Converter::show(api::ResourcePtr asked, const Admission
   co_return out;
 }
 
-Task<Result<void>> Converter::take_back(ShownWrite shown, const AdmissionRequest* request) {
+Task<Result<void>> Converter::convert_back(VersionedAttributes shown,
+                                           const AdmissionRequest* request) {
   // The target's resource keeps the stored version of its kind alive.
   SKIFF_CO_CHECK(co_await convert(shown.asked.get(), request->resource, &shown.object));
   *request->object = std::move(shown.object);

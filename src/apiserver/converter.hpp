@@ -16,10 +16,12 @@ class Converter {
   Task<Result<std::vector<api::Value>>> by_webhook(api::ResourcePtr to,
                                                    std::vector<api::Value> documents);
 
-  // Converts the request's objects to the version `asked`.
-  Task<Result<ShownWrite>> show(api::ResourcePtr asked, const registry::AdmissionRequest* request);
+  // Converts the request's objects to the version `requested`.
+  Task<Result<VersionedAttributes>> show(api::ResourcePtr requested,
+                                         const registry::AdmissionRequest* request);
   // Converts the mutated object back and stores it in the request.
-  Task<Result<void>> take_back(ShownWrite shown, const registry::AdmissionRequest* request);
+  Task<Result<void>> convert_back(VersionedAttributes shown,
+                                  const registry::AdmissionRequest* request);
 
  private:
   Task<Result<void>> convert(const api::Resource* from, api::ResourcePtr to, api::Value* document);

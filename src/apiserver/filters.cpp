@@ -18,7 +18,7 @@ std::string bearer_token(const http::Request& request) {
 
 }  // namespace
 
-http::Authentication Service::authenticate(const http::Request& header) {
+http::Authentication RequestHandler::authenticate(const http::Request& header) {
   using enum http::Authentication;
   if (const auto user = authenticator_.authenticate(header); user && *user) return succeeded;
   const std::string token = bearer_token(header);
@@ -29,7 +29,7 @@ http::Authentication Service::authenticate(const http::Request& header) {
 }
 
 // The cluster's own credentials count first: nobody outside is told of them.
-Task<Result<void>> Service::identify_by_others(Context* c) {
+Task<Result<void>> RequestHandler::authenticate_remote(Context* c) {
   const Result<void> known = identify(*c);
   std::string token = bearer_token(c->request);
   if (known || known.error().code != Code::unauthorized || token.empty()) co_return known;
@@ -37,10 +37,10 @@ Task<Result<void>> Service::identify_by_others(Context* c) {
   co_return Result<void>();
 }
 
-Task<void> Service::ask_others(std::unique_ptr<Context> context, http::Exchange* exchange,
-                               TimePoint begin) {
+Task<void> RequestHandler::authenticate_and_authorize(std::unique_ptr<Context> context,
+                                                      http::Exchange* exchange, TimePoint begin) {
   Context& c = *context;
-  Result<void> allowed = co_await identify_by_others(&c);
+  Result<void> allowed = co_await authenticate_remote(&c);
   if (allowed) {
     AccessChecks checks(authorizer_);
     for (;;) {
@@ -51,13 +51,14 @@ Task<void> Service::ask_others(std::unique_ptr<Context> context, http::Exchange*
   }
   auto entry = audit(c, allowed);
   if (entry) {
-    co_await noted(std::move(context), exchange, begin, std::move(allowed), std::move(entry));
+    co_await with_audit(std::move(context), exchange, begin, std::move(allowed), std::move(entry));
   } else {
     co_await proceed(std::move(context), exchange, begin, std::move(allowed));
   }
 }
 
-std::unique_ptr<AuditEntry> Service::audit(const Context& c, const Result<void>& allowed) const {
+std::unique_ptr<AuditEntry> RequestHandler::audit(const Context& c,
+                                                  const Result<void>& allowed) const {
   Audit* audit = options_.access ? options_.access->state().audit.get() : nullptr;
   if (!audit) return nullptr;
   AuditedRequest about;
@@ -71,9 +72,9 @@ std::unique_ptr<AuditEntry> Service::audit(const Context& c, const Result<void>&
   return audit->begin(about);
 }
 
-Task<void> Service::noted(std::unique_ptr<Context> context, http::Exchange* exchange,
-                          TimePoint begin, Result<void> allowed,
-                          std::unique_ptr<AuditEntry> entry) {
+Task<void> RequestHandler::with_audit(std::unique_ptr<Context> context, http::Exchange* exchange,
+                                      TimePoint begin, Result<void> allowed,
+                                      std::unique_ptr<AuditEntry> entry) {
   // Also when the client leaves a stream, which ends this task.
   struct End {
     AuditEntry& entry;

@@ -49,7 +49,7 @@ void take_token_from_protocols(http::Headers& headers) {
   std::optional<Result<std::string>> token;
   for (std::string_view list : headers.all(kHeader)) {
     while (!list.empty()) {
-      const std::string_view one = trim(take_part(list, ','));
+      const std::string_view one = trim(next_token(list, ','));
       if (one.starts_with(kBearer)) {
         token = base64url_decode(one.substr(kBearer.size()));
       } else {
@@ -63,14 +63,14 @@ void take_token_from_protocols(http::Headers& headers) {
 }
 
 // Counts a stream while it lasts.
-class Counted {
+class InFlightGuard {
  public:
-  explicit Counted(metrics::Gauge* gauge) : gauge_(gauge) {
+  explicit InFlightGuard(metrics::Gauge* gauge) : gauge_(gauge) {
     if (gauge_) gauge_->add(1);
   }
-  Counted(const Counted&) = delete;
-  Counted& operator=(const Counted&) = delete;
-  ~Counted() {
+  InFlightGuard(const InFlightGuard&) = delete;
+  InFlightGuard& operator=(const InFlightGuard&) = delete;
+  ~InFlightGuard() {
     if (gauge_) gauge_->add(-1);
   }
 
@@ -109,24 +109,24 @@ std::string measured_verb(const std::string& verb) {
 
 // By the id that the client, the audit log and the node know the request by. A failure of ours is
 // worth a line always, everything else only for who looks for it.
-void note_answer(const Context& c, const http::Response& response) {
+void record_response(const Context& c, const http::Response& response) {
   constexpr int kOurs = 500;
   // An answer without a body yet is passed on from somewhere else.
   const bool failed = response.status == kOurs && !response.body.empty();
   const log::Level level = failed ? log::Level::warn : log::Level::debug;
   if (!log::enabled(level)) return;
   // A Status of ours, or a node's plain words.
-  constexpr std::size_t kLongest = 1000;
-  std::string why = failed ? http::join(response.body) : "";
-  const auto status = api::parse_json(why);
-  why = status ? (*status)["message"].as_string() : why.substr(0, kLongest);
+  constexpr std::size_t kMax = 1000;
+  std::string reason = failed ? http::join(response.body) : "";
+  const auto status = api::parse_json(reason);
+  reason = status ? (*status)["message"].as_string() : reason.substr(0, kMax);
   log::write(level, "apiserver", failed ? "request failed" : "request completed",
              {{"request", c.audit_id},
               {"user", c.user ? c.user->name : ""},
               {"verb", c.info.verb},
               {"path", c.info.path},
               {"status", response.status},
-              {"error", why}});
+              {"error", reason}});
 }
 
 std::vector<Authorizer::Member> configured_authorizers(const Options& options) {
@@ -137,14 +137,14 @@ std::vector<Authorizer::Member> configured_authorizers(const Options& options) {
 FlowControl::Options flow_options(const Options& options) {
   FlowControl::Options out;
   out.seats = static_cast<int>(options.max_in_flight);
-  out.patience = options.request_timeout / 4;
+  out.wait_timeout = options.request_timeout / 4;
   return out;
 }
 
 }  // namespace
 
-Service::Service(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
-                 Options options)
+RequestHandler::RequestHandler(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
+                               Options options)
     : env_(env),
       registry_(registry),
       tokens_(tokens),
@@ -165,17 +165,17 @@ Service::Service(Env env, registry::Registry& registry, ServiceAccountTokens* to
       &env_.metrics->gauge("apiserver_longrunning_requests", "Open watches and log streams.");
 }
 
-Service::~Service() { registry_.set_admission(nullptr); }
+RequestHandler::~RequestHandler() { registry_.set_admission(nullptr); }
 
-void Service::start(TaskGroup& group) {
+void RequestHandler::start(TaskGroup& group) {
   group.spawn("pace of requests", flow_control_.pace());
   if (options_.front_proxy_ca_pem.empty()) return;
   FrontProxyTrust trust{options_.client_ca_pem, options_.front_proxy_ca_pem};
   group.spawn("the front proxy's trust",
-              keep_front_proxy_trusted(env_, &registry_, std::move(trust)));
+              sync_front_proxy_trust(env_, &registry_, std::move(trust)));
 }
 
-Attributes Service::attributes_of(const Context& c) const {
+Attributes RequestHandler::attributes_of(const Context& c) const {
   if (c.history) return c.history->attributes;
   Attributes a;
   a.verb = c.info.verb;
@@ -194,7 +194,7 @@ Attributes Service::attributes_of(const Context& c) const {
   return a;
 }
 
-Result<void> Service::identify(Context& c) {
+Result<void> RequestHandler::identify(Context& c) {
   SKIFF_TRY(UserPtr user, authenticator_.authenticate(c.request));
   if (!user) {
     if (!is_public_path(c.info.path)) return Error{Code::unauthorized, "Unauthorized"};
@@ -204,14 +204,14 @@ Result<void> Service::identify(Context& c) {
   return {};
 }
 
-Result<void> Service::authorize(Context& c, AccessChecks& checks) {
+Result<void> RequestHandler::authorize(Context& c, AccessChecks& checks) {
   c.user = nullptr;
   SKIFF_TRY(c.user, impersonate(c, c.real_user, checks));
   if (!c.info.is_resource && is_public_path(c.info.path)) return {};
   return checks.require(*c.user, attributes_of(c), &c.reason);
 }
 
-Task<Result<FlowControl::Seat>> Service::take_seat(Context* c) {
+Task<Result<FlowControl::Seat>> RequestHandler::acquire_seat(Context* c) {
   const bool list = c->info.verb == "list" || c->info.verb == "watch";
   const int seats = list ? flow_control_.seats_of_list(*c->flow, c->info.resource) : 1;
   FlowControl::Seat seat = flow_control_.try_enter(c->flow, seats);
@@ -220,7 +220,7 @@ Task<Result<FlowControl::Seat>> Service::take_seat(Context* c) {
   co_return co_await flow_control_.enter(c->flow, flow, seats);
 }
 
-void Service::finish(Context& c, http::Response& response) {
+void RequestHandler::finish(Context& c, http::Response& response) {
   if (c.flow && !c.flow->rules.uid.empty()) {
     response.headers.add("X-Kubernetes-PF-FlowSchema-UID", c.flow->rules.uid);
     response.headers.add("X-Kubernetes-PF-PriorityLevel-UID", c.flow->level->uid);
@@ -230,22 +230,22 @@ void Service::finish(Context& c, http::Response& response) {
     response.headers.add("Cache-Control", "no-cache, private");
   }
   add_warnings(c.warnings, response.headers);
-  note_answer(c, response);
+  record_response(c, response);
 }
 
-Task<http::Response> Service::answer(Context* c) {
+Task<http::Response> RequestHandler::answer(Context* c) {
   if (c->info.is_resource) co_return co_await resource_request(c);
   std::vector<api::Value> documents;
   if (c->info.path.starts_with("/apis") || c->info.path.starts_with("/openapi")) {
     co_await remote_discovery_.refresh();
     if (c->info.path == "/openapi/v2") documents = co_await remote_discovery_.openapi_v2();
   }
-  auto plain = plain_path(*c, std::move(documents));
+  auto plain = serve_non_resource_path(*c, std::move(documents));
   co_return plain ? std::move(*plain) : status_response(plain.error());
 }
 
 // A definition says which of its versions are on their way out.
-void Service::warn_of_deprecation(Context& c) const {
+void RequestHandler::warn_about_deprecation(Context& c) const {
   if (!c.resource) return;
   if (c.resource->is("", "endpoints")) {
     c.warnings.emplace_back(
@@ -256,7 +256,7 @@ void Service::warn_of_deprecation(Context& c) const {
   if (!warning.empty()) c.warnings.push_back(warning);
 }
 
-bool Service::is_streamed(const Context& c) const {
+bool RequestHandler::is_streamed(const Context& c) const {
   if (!c.resource) return false;
   const std::string& sub = c.info.subresource;
   // Permission on a subresource must not open a watch of the object itself.
@@ -265,13 +265,13 @@ bool Service::is_streamed(const Context& c) const {
   return is_connected(sub) && c.resource->subresource(sub) != nullptr;
 }
 
-Task<void> Service::stream(std::unique_ptr<Context> c, http::Exchange* exchange) {
-  const Counted counted(watchers_);
+Task<void> RequestHandler::stream(std::unique_ptr<Context> c, http::Exchange* exchange) {
+  const InFlightGuard counted(watchers_);
   Result<void> done;
   if (c->info.verb == "watch") {
     // Only its beginning counts: from then on it costs what changes.
-    auto seat = co_await take_seat(c.get());
-    if (!seat) co_return co_await refuse(std::move(c), exchange, seat.error());
+    auto seat = co_await acquire_seat(c.get());
+    if (!seat) co_return co_await reject(std::move(c), exchange, seat.error());
     const auto session = co_await begin_watch(c.get(), exchange);
     *seat = FlowControl::Seat();
     if (session) {
@@ -290,18 +290,19 @@ Task<void> Service::stream(std::unique_ptr<Context> c, http::Exchange* exchange)
       done = co_await connect(&c, exchange);
     }
   }
-  if (!done && !exchange->answered()) co_await refuse(std::move(c), exchange, done.error());
+  if (!done && !exchange->answered()) co_await reject(std::move(c), exchange, done.error());
 }
 
-Task<void> Service::refuse(std::unique_ptr<Context> c, http::Exchange* exchange, Error why) {
-  http::Response refusal = status_response(why);
-  finish(*c, refusal);
-  exchange->respond(std::move(refusal));
+Task<void> RequestHandler::reject(std::unique_ptr<Context> c, http::Exchange* exchange,
+                                  Error reason) {
+  http::Response rejection = status_response(reason);
+  finish(*c, rejection);
+  exchange->respond(std::move(rejection));
   co_return;
 }
 
 // No coroutine itself, nor is the request in the frame of one: a watch should hold neither.
-Task<void> Service::handle(http::Request request, http::Exchange& exchange) {
+Task<void> RequestHandler::handle(http::Request request, http::Exchange& exchange) {
   const TimePoint begin = env_.clock->now();
   auto context = std::make_unique<Context>();
   Context& c = *context;
@@ -311,29 +312,29 @@ Task<void> Service::handle(http::Request request, http::Exchange& exchange) {
   c.history = parse_history_request(registry_.catalog(), c.request);
   const std::string_view given = c.request.headers.get("Audit-ID");
   c.audit_id = given.empty() ? env_.random->uuid() : std::string(given.substr(0, 64));
-  if (options_.access && options_.access->state().asks_others()) {
-    return ask_others(std::move(context), &exchange, begin);
+  if (options_.access && options_.access->state().uses_remote_auth()) {
+    return authenticate_and_authorize(std::move(context), &exchange, begin);
   }
   Result<void> allowed = identify(c);
   AccessChecks checks(authorizer_);  // never pending: no webhook is configured
   if (allowed) allowed = authorize(c, checks);
   if (auto entry = audit(c, allowed)) {
-    return noted(std::move(context), &exchange, begin, std::move(allowed), std::move(entry));
+    return with_audit(std::move(context), &exchange, begin, std::move(allowed), std::move(entry));
   }
   return proceed(std::move(context), &exchange, begin, std::move(allowed));
 }
 
-Task<void> Service::proceed(std::unique_ptr<Context> context, http::Exchange* exchange,
-                            TimePoint begin, Result<void> allowed) {
+Task<void> RequestHandler::proceed(std::unique_ptr<Context> context, http::Exchange* exchange,
+                                   TimePoint begin, Result<void> allowed) {
   Context& c = *context;
-  if (!allowed) return refuse(std::move(context), exchange, allowed.error());
+  if (!allowed) return reject(std::move(context), exchange, allowed.error());
   if (c.real_user != Authenticator::anonymous()) exchange->mark_authenticated();
   for (const auto& [prefix, handler] : mounts_) {
     if (c.info.path.starts_with(prefix)) return handler->handle(std::move(c.request), *exchange);
   }
   c.flow = flow_control_.classify(*c.user, c.info);
-  if (ApiServicePtr other = answered_elsewhere(c.info)) {
-    return pass_on(std::move(context), exchange, std::move(other));
+  if (ApiServicePtr other = is_aggregated(c.info)) {
+    return forward_request(std::move(context), exchange, std::move(other));
   }
   if (c.info.is_resource) {
     c.resource = registry_.catalog().find(c.info.group, c.info.version, c.info.resource);
@@ -342,20 +343,20 @@ Task<void> Service::proceed(std::unique_ptr<Context> context, http::Exchange* ex
         c.resource &&
         (c.resource->namespaced ? c.info.ns.empty() && !c.info.name.empty() : !c.info.ns.empty());
     if (misplaced) c.resource = {};
-    warn_of_deprecation(c);
+    warn_about_deprecation(c);
     if (is_streamed(c)) return stream(std::move(context), exchange);
   }
   const Result<void> patient = check_timeout(c.request);
-  if (!patient) return refuse(std::move(context), exchange, patient.error());
-  return answer_plainly(std::move(context), exchange, begin);
+  if (!patient) return reject(std::move(context), exchange, patient.error());
+  return serve_non_resource(std::move(context), exchange, begin);
 }
 
 // Looked for in the registry by its labels only once.
-void Service::measure(int status, const Context& c, Duration took) {
+void RequestHandler::measure(int status, const Context& c, Duration took) {
   // Methods that nobody knows are as many as their senders think of.
   static const std::string kOther = "other";
   const std::string& verb = c.request.method == http::Method::other ? kOther : c.info.verb;
-  Measured& m = measured_[verb];
+  RequestMetrics& m = measured_[verb];
   if (m.durations == nullptr) {
     m.durations = &env_.metrics->histogram(
         "apiserver_request_duration_seconds", "Request latency in seconds, excluding watches.",
@@ -372,18 +373,18 @@ void Service::measure(int status, const Context& c, Duration took) {
   counter->add();
 }
 
-Task<void> Service::answer_plainly(std::unique_ptr<Context> context, http::Exchange* exchange,
-                                   TimePoint begin) {
+Task<void> RequestHandler::serve_non_resource(std::unique_ptr<Context> context,
+                                              http::Exchange* exchange, TimePoint begin) {
   Context& c = *context;
   if (is_own_path(c.info.path)) {
-    co_await own_path(&c, exchange);
+    co_await serve_skiff_path(&c, exchange);
     co_return;
   }
-  const auto seat = co_await take_seat(&c);
-  if (!seat) co_return co_await refuse(std::move(context), exchange, seat.error());
+  const auto seat = co_await acquire_seat(&c);
+  if (!seat) co_return co_await reject(std::move(context), exchange, seat.error());
   http::Response response = co_await answer(&c);
   if (c.info.verb == "list") {
-    flow_control_.note_list(c.info.resource, http::total_size(response.body));
+    flow_control_.record_list(c.info.resource, http::total_size(response.body));
   }
   finish(c, response);
   if (env_.metrics) measure(response.status, c, env_.clock->now() - begin);

@@ -11,7 +11,7 @@
 #include "flowcontrol/flow_control.hpp"
 #include "handlers/discovery.hpp"
 #include "handlers/resource_metrics.hpp"
-#include "handlers/watch_pace.hpp"
+#include "handlers/watch_throttle.hpp"
 #include "openapi/openapi.hpp"
 #include "proxy/links.hpp"
 #include "request_info.hpp"
@@ -48,12 +48,13 @@ struct Context {
 class AuditEntry;    // audit.hpp
 class WatchSession;  // watch_stream.cpp
 
-class Service {
+class RequestHandler {
  public:
-  Service(Env env, registry::Registry& registry, ServiceAccountTokens* tokens, Options options);
-  ~Service();
-  Service(const Service&) = delete;
-  Service& operator=(const Service&) = delete;
+  RequestHandler(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
+                 Options options);
+  ~RequestHandler();
+  RequestHandler(const RequestHandler&) = delete;
+  RequestHandler& operator=(const RequestHandler&) = delete;
 
   Task<void> handle(http::Request request, http::Exchange& exchange);
   http::Authentication authenticate(const http::Request& header);
@@ -76,28 +77,29 @@ class Service {
   Task<void> proceed(std::unique_ptr<Context> context, http::Exchange* exchange, TimePoint begin,
                      Result<void> allowed);
   // Waits for a seat for the request, if it has to.
-  Task<Result<FlowControl::Seat>> take_seat(Context* c);
-  Task<void> answer_plainly(std::unique_ptr<Context> c, http::Exchange* exchange, TimePoint begin);
+  Task<Result<FlowControl::Seat>> acquire_seat(Context* c);
+  Task<void> serve_non_resource(std::unique_ptr<Context> c, http::Exchange* exchange,
+                                TimePoint begin);
   void measure(int status, const Context& c, Duration took);
   bool is_streamed(const Context& c) const;
-  void warn_of_deprecation(Context& c) const;
+  void warn_about_deprecation(Context& c) const;
   Task<void> stream(std::unique_ptr<Context> c, http::Exchange* exchange);
-  Task<void> refuse(std::unique_ptr<Context> c, http::Exchange* exchange, Error why);
+  Task<void> reject(std::unique_ptr<Context> c, http::Exchange* exchange, Error reason);
   void finish(Context& c, http::Response& response);
   Attributes attributes_of(const Context& c) const;
   Result<UserPtr> impersonate(const Context& c, const UserPtr& real, AccessChecks& checks);
 
   // filters.cpp
-  Task<void> ask_others(std::unique_ptr<Context> context, http::Exchange* exchange,
-                        TimePoint begin);
-  Task<Result<void>> identify_by_others(Context* c);
+  Task<void> authenticate_and_authorize(std::unique_ptr<Context> context, http::Exchange* exchange,
+                                        TimePoint begin);
+  Task<Result<void>> authenticate_remote(Context* c);
   std::unique_ptr<AuditEntry> audit(const Context& c, const Result<void>& allowed) const;
-  Task<void> noted(std::unique_ptr<Context> context, http::Exchange* exchange, TimePoint begin,
-                   Result<void> allowed, std::unique_ptr<AuditEntry> entry);
+  Task<void> with_audit(std::unique_ptr<Context> context, http::Exchange* exchange, TimePoint begin,
+                        Result<void> allowed, std::unique_ptr<AuditEntry> entry);
 
   // handlers/non_resource.cpp
   // `documents`: OpenAPI v2 of aggregated API servers.
-  Result<http::Response> plain_path(Context& c, std::vector<api::Value> documents);
+  Result<http::Response> serve_non_resource_path(Context& c, std::vector<api::Value> documents);
   http::Response version(const Context& c) const;
   http::Response health(const Context& c, std::string_view kind) const;
 
@@ -107,7 +109,7 @@ class Service {
   Task<Result<http::Response>> write(Context* c);
   Task<Result<http::Response>> remove(Context* c);
   Result<http::Response> respond(Context& c, const registry::Written& written) const;
-  Result<Presentation> presentation(const Context& c) const;
+  Result<ResponseFormat> response_format(const Context& c) const;
   Result<registry::WriteContext> write_context(Context& c, std::string_view options_kind) const;
   registry::Target target_of(const Context& c) const;
   Result<http::Response> component_statuses(Context& c) const;
@@ -127,7 +129,7 @@ class Service {
   Task<Result<std::shared_ptr<WatchSession>>> begin_watch(Context* c, http::Exchange* exchange);
   static Task<void> run_watch(WatchSession* session);
   // handlers/skiff_api.cpp, handlers/state_export.cpp
-  Task<void> own_path(Context* c, http::Exchange* exchange);
+  Task<void> serve_skiff_path(Context* c, http::Exchange* exchange);
   Task<Result<http::Response>> history(Context* c);
   Task<void> drop_forbidden_changes(Context* c, std::vector<registry::Change>* changes);
   http::Response store_status() const;
@@ -149,24 +151,25 @@ class Service {
   Task<Result<void>> connect(std::unique_ptr<Context>* context, http::Exchange* exchange);
   Task<Result<void>> admit_connection(Context* c);
   Result<std::string> connect_url(const Context& c) const;
-  Task<Result<void>> pass_refusal(Context* c, http::ResponseStream* answer,
-                                  http::Exchange* exchange);
+  Task<Result<void>> forward_error(Context* c, http::ResponseStream* response,
+                                   http::Exchange* exchange);
   Task<Result<void>> join_upgrade(std::unique_ptr<Context>* context,
-                                  std::unique_ptr<http::ResponseStream> answer,
+                                  std::unique_ptr<http::ResponseStream> response,
                                   http::Exchange* exchange);
 
   // aggregator/proxy.cpp
   // Returns the aggregated APIService for the request, or null if it is served locally.
-  ApiServicePtr answered_elsewhere(const RequestInfo& info);
-  Task<void> pass_on(std::unique_ptr<Context> context, http::Exchange* exchange,
-                     ApiServicePtr service);
+  ApiServicePtr is_aggregated(const RequestInfo& info);
+  Task<void> forward_request(std::unique_ptr<Context> context, http::Exchange* exchange,
+                             ApiServicePtr service);
   Task<Result<void>> delegate(std::unique_ptr<Context>* context, http::Exchange* exchange,
                               ApiServicePtr service);
 
   // proxy.cpp
   Task<Result<void>> proxy(std::unique_ptr<Context>* context, http::Exchange* exchange);
-  Task<Result<void>> pass_answer(std::unique_ptr<http::ResponseStream> answer, http::Response head,
-                                 ProxyPlace place, http::Exchange* exchange);
+  Task<Result<void>> forward_response(std::unique_ptr<http::ResponseStream> response,
+                                      http::Response head, ProxyLocation place,
+                                      http::Exchange* exchange);
   // Returns the proxy target for a pod, Service or node: "http://10.42.0.7:80".
   Result<std::string> pod_url(const Context& c) const;
   Result<std::string> service_url(const Context& c) const;
@@ -189,13 +192,13 @@ class Service {
   Usage usage_;
   std::vector<std::pair<std::string, http::Handler*>> mounts_;  // by path prefix
   bool ready_ = false;
-  WatchPace watch_pace_;
+  WatchThrottle watch_throttle_;
   EventCache protobuf_events_;
-  struct Measured {
+  struct RequestMetrics {
     metrics::Histogram* durations = nullptr;
     std::map<int, metrics::Counter*> requests;  // by status
   };
-  std::map<std::string, Measured> measured_;  // by verb
+  std::map<std::string, RequestMetrics> measured_;  // by verb
   metrics::Gauge* watchers_ = nullptr;
   std::unique_ptr<http::Client> pod_client_;  // made when it is first needed
 };

@@ -10,10 +10,10 @@
 
 namespace skiff::apiserver {
 
-class Followed {
+class StoreMirror {
  public:
   // Everything whose key begins with `prefix`. The store must outlive this.
-  Followed(store::Store& store, std::string_view prefix)
+  StoreMirror(store::Store& store, std::string_view prefix)
       : store_(store), range_(store::Range::prefix(std::string(prefix))) {}
 
   // Calls `apply(item, erased)` for each change. If changes were missed, calls `clear()` and then

@@ -10,7 +10,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::size_t kMaxAnswer = 6 * 1024 * 1024;
+constexpr std::size_t kMaxResponse = 6 * 1024 * 1024;
 constexpr std::int64_t kHttps = 443;
 
 }  // namespace
@@ -41,10 +41,10 @@ Result<WebhookClient::Address> WebhookClient::address_of(const Value& config,
 
 std::shared_ptr<http::Client> WebhookClient::client_for(const std::string& ca_bundle,
                                                         const std::string& server_name) {
-  constexpr std::size_t kMostClients = 256;
+  constexpr std::size_t kMaxClients = 256;
   const auto key = std::pair(ca_bundle, server_name);
   if (const auto known = clients_.find(key); known != clients_.end()) return known->second;
-  if (clients_.size() >= kMostClients) clients_.clear();
+  if (clients_.size() >= kMaxClients) clients_.clear();
   http::ClientOptions options;
   options.user_agent = "kube-apiserver-admission";
   options.tls.server_name = server_name;
@@ -64,7 +64,7 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
   request.headers.add("Accept", "application/json");
   request.body = api::to_json(review);
   request.timeout = timeout;
-  request.max_body = kMaxAnswer;
+  request.max_body = kMaxResponse;
   const std::shared_ptr<http::Client> client =
       client_for(config["caBundle"].as_string(), to.server_name);
   const auto transport = [&](http::ClientRequest r) {
@@ -72,20 +72,20 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
     return client->request(std::move(r));
   };
   auto sending = send_to_webhook(env_.clock, to.origin, transport, std::move(request));
-  const auto answer = co_await std::move(sending);
-  const auto failed = [&](const std::string& why) {
+  const auto response = co_await std::move(sending);
+  const auto failed = [&](const std::string& reason) {
     return Error{Code::internal,
-                 "failed to call webhook: Post \"" + to.origin + to.target + "\": " + why};
+                 "failed to call webhook: Post \"" + to.origin + to.target + "\": " + reason};
   };
-  if (!answer) {
-    co_return failed(answer.error().code == Code::timeout ? "context deadline exceeded"
-                                                          : answer.error().message);
+  if (!response) {
+    co_return failed(response.error().code == Code::timeout ? "context deadline exceeded"
+                                                            : response.error().message);
   }
-  if (answer->status < 200 || answer->status > 206) {
+  if (response->status < 200 || response->status > 206) {
     co_return Error{Code::internal, "failed to call webhook: the server returned status " +
-                                        std::to_string(answer->status)};
+                                        std::to_string(response->status)};
   }
-  auto parsed = api::parse_json(answer->body, {.max_bytes = kMaxAnswer});
+  auto parsed = api::parse_json(response->body, {.max_bytes = kMaxResponse});
   if (!parsed) co_return failed("the response is not valid JSON: " + parsed.error().message);
   co_return std::move(*parsed);
 }

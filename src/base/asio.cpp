@@ -2,20 +2,20 @@
 // loop iterations.
 #include <sys/epoll.h>
 
-#include "skiff/base/loop_turns.hpp"
+#include "skiff/base/loop_latency.hpp"
 
 namespace skiff {
 namespace {
 
-int wait_between_turns(int set, epoll_event* events, int most, int patience) {
-  LoopTurns::ended();
-  const int found = ::epoll_wait(set, events, most, patience);
-  LoopTurns::began();
+int timed_epoll_wait(int set, epoll_event* events, int limit, int timeout) {
+  LoopLatency::ended();
+  const int found = ::epoll_wait(set, events, limit, timeout);
+  LoopLatency::began();
   return found;
 }
 
 }  // namespace
 }  // namespace skiff
 
-#define epoll_wait ::skiff::wait_between_turns  // NOLINT
+#define epoll_wait ::skiff::timed_epoll_wait  // NOLINT
 #include <boost/asio/impl/src.hpp>

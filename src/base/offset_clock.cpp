@@ -3,15 +3,15 @@
 
 namespace skiff {
 
-WallTime SteeredClock::wall() const noexcept {
+WallTime OffsetClock::wall() const noexcept {
   if (!told_) return clock_.wall();
   return *told_ + std::chrono::duration_cast<std::chrono::microseconds>(clock_.now() - at_);
 }
 
-bool SteeredClock::hear(WallTime told, Duration tolerance) {
+bool OffsetClock::observe_time(WallTime notified, Duration tolerance) {
   told_.reset();
-  if (std::chrono::abs(clock_.wall() - told) <= tolerance) return false;
-  told_ = told;
+  if (std::chrono::abs(clock_.wall() - notified) <= tolerance) return false;
+  told_ = notified;
   at_ = clock_.now();
   return true;
 }

@@ -5,8 +5,8 @@
 namespace skiff {
 namespace {
 
-Error invalid_protobuf(std::string_view why) {
-  return {Code::bad_request, "the body is not valid protobuf: " + std::string(why)};
+Error invalid_protobuf(std::string_view reason) {
+  return {Code::bad_request, "the body is not valid protobuf: " + std::string(reason)};
 }
 
 // protozero truncates tags and lengths to 32 bits instead of rejecting them. Throws like it.

@@ -55,7 +55,7 @@ std::string Random::name_suffix(std::size_t length) {
 
 namespace {
 
-void ask_system(std::span<std::uint8_t> out) {
+void read_entropy(std::span<std::uint8_t> out) {
   std::size_t done = 0;
   while (done < out.size()) {
     const ssize_t n = ::getrandom(out.data() + done, out.size() - done, 0);
@@ -66,26 +66,26 @@ void ask_system(std::span<std::uint8_t> out) {
 }
 
 // What one call of the system gave and nobody has had yet.
-struct Stock {
+struct EntropyPool {
   std::array<std::uint8_t, 512> bytes;
   std::size_t left;
   unsigned process;  // the child of a fork must not use what its parent has
 };
-thread_local Stock stock{};
+thread_local EntropyPool entropy_pool{};
 std::atomic<unsigned> process{0};
 const int watches_forks = ::pthread_atfork(nullptr, nullptr, [] { ++process; });
 
 }  // namespace
 
 void SystemRandom::fill(std::span<std::uint8_t> out) {
-  if (out.size() > kFromStock || watches_forks != 0) return ask_system(out);
-  if (stock.left < out.size() || stock.process != process) {
-    stock.process = process;
-    ask_system(stock.bytes);
-    stock.left = stock.bytes.size();
+  if (out.size() > kFromStock || watches_forks != 0) return read_entropy(out);
+  if (entropy_pool.left < out.size() || entropy_pool.process != process) {
+    entropy_pool.process = process;
+    read_entropy(entropy_pool.bytes);
+    entropy_pool.left = entropy_pool.bytes.size();
   }
-  stock.left -= out.size();
-  std::uint8_t* const from = stock.bytes.data() + stock.left;
+  entropy_pool.left -= out.size();
+  std::uint8_t* const from = entropy_pool.bytes.data() + entropy_pool.left;
   std::memcpy(out.data(), from, out.size());
   std::memset(from, 0, out.size());  // so that it is nowhere else
 }

@@ -55,7 +55,7 @@ class Decoder {
     held_ -= 8;
     out_ += static_cast<char>(bits_ >> held_ & 255U);
   }
-  bool nothing_left() const noexcept { return (bits_ & ((1U << held_) - 1U)) == 0; }
+  bool at_end() const noexcept { return (bits_ & ((1U << held_) - 1U)) == 0; }
   std::string take() { return std::move(out_); }
 
  private:
@@ -98,7 +98,7 @@ std::string_view trim(std::string_view text, std::string_view blank) noexcept {
   return text.substr(begin, text.find_last_not_of(blank) + 1 - begin);
 }
 
-std::string_view take_part(std::string_view& rest, char separator) noexcept {
+std::string_view next_token(std::string_view& rest, char separator) noexcept {
   const std::size_t at = rest.find(separator);
   const std::string_view part = rest.substr(0, at);
   rest = at == std::string_view::npos ? std::string_view() : rest.substr(at + 1);
@@ -172,7 +172,7 @@ Result<std::string> base64url_decode(std::string_view text) {
     out.add(value);
   }
   // Signed tokens would have twins if the bits left over could be anything.
-  if (!out.nothing_left()) return illegal(text.size() - 1);
+  if (!out.at_end()) return illegal(text.size() - 1);
   return out.take();
 }
 

@@ -28,7 +28,7 @@ struct Record {
   TimePoint last{};
 };
 
-struct Similar {
+struct AggregateRecord {
   std::set<std::string> messages;
   TimePoint last{};
 };
@@ -74,12 +74,12 @@ struct EventRecorder::State {
   std::list<Record> records;  // most recently used first
   std::map<std::string, std::list<Record>::iterator> by_key;
   std::deque<std::list<Record>::iterator> pending;
-  std::map<std::string, Similar> similar;
+  std::map<std::string, AggregateRecord> similar;
   std::map<std::string, Bucket> buckets;
   std::uint64_t sequence = 0;
   TimePoint last_sweep{};
 
-  bool spam(const std::string& object_key);
+  bool is_rate_limited(const std::string& object_key);
   bool combine(const std::string& similar_key, const std::string& message);
   void sweep();
   void evict();
@@ -92,7 +92,7 @@ struct EventRecorder::State {
 };
 
 // Upstream's spam filter: a token bucket per object.
-bool EventRecorder::State::spam(const std::string& object_key) {
+bool EventRecorder::State::is_rate_limited(const std::string& object_key) {
   const TimePoint now = env.clock->now();
   Bucket& bucket = buckets.try_emplace(object_key, Bucket{kSpamBurst, now}).first->second;
   const double elapsed = std::chrono::duration<double>(now - bucket.last).count();
@@ -106,7 +106,7 @@ bool EventRecorder::State::spam(const std::string& object_key) {
 // Whether events that differ in their message only have become too many to keep apart.
 bool EventRecorder::State::combine(const std::string& similar_key, const std::string& message) {
   const TimePoint now = env.clock->now();
-  Similar& group = similar[similar_key];
+  AggregateRecord& group = similar[similar_key];
   if (now - group.last > kSimilarWindow) group.messages.clear();
   group.last = now;
   if (group.messages.size() < kMaxSimilar) group.messages.insert(message);
@@ -166,7 +166,7 @@ void EventRecorder::State::record(const Value& about, std::string_view type,
                                  involved["kind"].as_string() + "\n" +
                                  involved["namespace"].as_string() + "\n" +
                                  involved["name"].as_string() + "\n" + involved["uid"].as_string();
-  if (spam(object_key)) return;
+  if (is_rate_limited(object_key)) return;
   std::string key = object_key + "\n" + std::string(field_path) + "\n" + std::string(type) + "\n" +
                     std::string(reason);
   if (combine(key, message)) {

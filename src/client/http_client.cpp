@@ -194,18 +194,18 @@ struct HttpClient::State {
       request.body = std::move(body);
     }
     http::ClientRequest whole = complete(std::move(request));
-    SKIFF_CO_TRY(http::ClientResponse answer, co_await http.request(std::move(whole)));
-    if (answer.status < 200 || answer.status > 299) {
-      co_return error_from_answer(answer.status, answer.body);
+    SKIFF_CO_TRY(http::ClientResponse response, co_await http.request(std::move(whole)));
+    if (response.status < 200 || response.status > 299) {
+      co_return error_from_response(response.status, response.body);
     }
-    co_return std::move(answer.body);
+    co_return std::move(response.body);
   }
 
   Task<Result<ObjectPtr>> call_object(http::Method method, std::string url, std::string body,
                                       std::string content_type) {
-    SKIFF_CO_TRY(std::string answer,
+    SKIFF_CO_TRY(std::string response,
                  co_await call(method, std::move(url), std::move(body), std::move(content_type)));
-    co_return object_from(std::move(answer));
+    co_return object_from(std::move(response));
   }
 };
 
@@ -258,7 +258,7 @@ Task<Result<std::unique_ptr<WatchStream>>> HttpClient::watch(Ref ref, ListOption
   if (stream->status() != 200) {
     const int status = stream->status();
     SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
-    co_return error_from_answer(status, body);
+    co_return error_from_response(status, body);
   }
   co_return std::unique_ptr<WatchStream>(std::make_unique<LineStream>(std::move(stream)));
 }

@@ -81,11 +81,11 @@ struct Informer::State final : WatchSink {
     contain_exception(env, "informer", ref.resource + " " + object.key().to_string());
   }
 
-  void tell(const ObjectPtr& previous, const ObjectPtr& current) {
+  void notify_handlers(const ObjectPtr& previous, const ObjectPtr& current) {
     for (std::size_t i = 0; i < handlers.size(); ++i) call(handlers[i], previous, current);
   }
 
-  void tell_progress() {
+  void notify_progress() {
     for (std::size_t i = 0; i < progress.size(); ++i) progress[i]();
   }
 
@@ -101,7 +101,7 @@ struct Informer::State final : WatchSink {
         index.insert(&*it, now);
       }
     }
-    tell(previous, object);
+    notify_handlers(previous, object);
   }
 
   void drop(const api::NamespacedName& key) {
@@ -110,11 +110,11 @@ struct Informer::State final : WatchSink {
     const ObjectPtr previous = it->second;
     for (Index& index : indexes) index.erase(&*it, index_keys(index, &*it, *previous));
     objects.erase(it);
-    tell(previous, nullptr);
+    notify_handlers(previous, nullptr);
   }
 
   // A handler must never see an object turn into another of the same name.
-  void put_or_replace(const api::NamespacedName& key, const ObjectPtr& object) {
+  void upsert(const api::NamespacedName& key, const ObjectPtr& object) {
     const auto it = objects.find(key);
     if (it != objects.end() && it->second->uid() != object->uid()) drop(key);
     put(key, object);
@@ -138,25 +138,25 @@ struct Informer::State final : WatchSink {
       const auto it = objects.find(key);
       const bool same = it != objects.end() && it->second->uid() == object->uid() &&
                         it->second->resource_version() == object->resource_version();
-      if (!same) put_or_replace(key, object);
+      if (!same) upsert(key, object);
     }
     const bool first = seen < 0;
     seen = revision;
     if (first) first_sync.notify();
-    tell_progress();
+    notify_progress();
   }
   void changes(std::span<const WatchEvent> events) override {
     for (const WatchEvent& event : events) {
       if (event.type == WatchEvent::Type::deleted) {
         drop(event.object->key());
       } else {
-        put_or_replace(event.object->key(), event.object);
+        upsert(event.object->key(), event.object);
       }
     }
   }
   void reached(std::int64_t revision) override {
     seen = std::max(seen, revision);
-    tell_progress();
+    notify_progress();
   }
 };
 

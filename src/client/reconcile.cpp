@@ -12,7 +12,7 @@ namespace {
 // A cache that cannot show a write (its watch is filtered) must not block its key for ever: the
 // next progress of that cache after this time lets the key go. Upstream's expectations time out
 // likewise, after five minutes.
-constexpr Duration kLongestWait = 30s;
+constexpr Duration kMaxWait = 30s;
 
 struct Loop {
   Loop(Env e, Reconciler& r, InformerFactory& f)
@@ -93,16 +93,16 @@ struct Loop {
     if (!result) return failed(key, result.error());
     if (result->retry) {
       failed(key, *result->retry);
-    } else if (result->again_after && *result->again_after <= Duration{} && result->empty()) {
+    } else if (result->requeue_after && *result->requeue_after <= Duration{} && result->empty()) {
       // Nothing was written, so an immediate retry would give the same result forever.
       queue.add_rate_limited(key);
     } else {
       queue.forget(key);
-      if (result->again_after) queue.add_after(key, *result->again_after);
+      if (result->requeue_after) queue.add_after(key, *result->requeue_after);
     }
     if (result->empty() || result->settled()) return;
     listen(*result, self);
-    parked.insert_or_assign(key, Parked{std::move(*result), env.clock->now() + kLongestWait});
+    parked.insert_or_assign(key, Parked{std::move(*result), env.clock->now() + kMaxWait});
   }
 };
 

@@ -9,15 +9,15 @@ namespace skiff::client {
 namespace {
 
 constexpr std::int64_t kPageSize = 500;
-constexpr Duration kFirstRetry = 100ms;
-constexpr Duration kLongestRetry = 30s;
+constexpr Duration kInitialRetry = 100ms;
+constexpr Duration kMaxRetryDelay = 30s;
 constexpr Duration kHealthyWatch = 5s;  // a stream that lived this long was no failure
 
 std::string describe(const Ref& ref) {
   return ref.group.empty() ? ref.resource : ref.resource + "." + ref.group;
 }
 
-struct Reflection {
+struct Reflector {
   Env env;
   Client* client;
   Ref ref;
@@ -28,7 +28,7 @@ struct Reflection {
 };
 
 // One consistent list, page by page.
-Task<Result<void>> list_all(Reflection* r) {
+Task<Result<void>> list_all(Reflector* r) {
   ListOptions options = r->options;
   if (options.limit <= 0) options.limit = kPageSize;
   r->sink->list_begin();
@@ -45,7 +45,7 @@ Task<Result<void>> list_all(Reflection* r) {
   co_return Result<void>{};
 }
 
-void deliver(Reflection* r, std::vector<WatchEvent> events) {
+void deliver(Reflector* r, std::vector<WatchEvent> events) {
   if (events.empty()) return;
   const WatchEvent& last = events.back();
   const std::int64_t revision =
@@ -57,7 +57,7 @@ void deliver(Reflection* r, std::vector<WatchEvent> events) {
 }
 
 // Reads one stream until it breaks; true when the revision has expired.
-Task<bool> follow_stream(Reflection* r, std::unique_ptr<WatchStream> stream) {
+Task<bool> consume_watch(Reflector* r, std::unique_ptr<WatchStream> stream) {
   for (;;) {
     auto events = co_await stream->next();
     if (!events) {
@@ -72,7 +72,7 @@ Task<bool> follow_stream(Reflection* r, std::unique_ptr<WatchStream> stream) {
 }
 
 // Watches from r->revision on; returns when a new list is needed.
-Task<void> follow(Reflection* r) {
+Task<void> follow(Reflector* r) {
   for (;;) {
     ListOptions options;
     options.label_selector = r->options.label_selector;
@@ -82,7 +82,7 @@ Task<void> follow(Reflection* r) {
     const TimePoint started = r->env.clock->now();
     auto stream = co_await r->client->watch(r->ref, options);
     if (stream) {
-      const bool expired = co_await follow_stream(r, std::move(*stream));
+      const bool expired = co_await consume_watch(r, std::move(*stream));
       if (expired) co_return;
       if (r->env.clock->now() - started >= kHealthyWatch) r->backoff.reset();
     } else {
@@ -103,13 +103,13 @@ std::int64_t parse_revision(std::string_view text) noexcept {
 }
 
 Task<void> reflect(Env env, Client* client, Ref ref, ListOptions options, WatchSink* sink) {
-  Reflection r{env,
-               client,
-               std::move(ref),
-               std::move(options),
-               sink,
-               Backoff(env, kFirstRetry, kLongestRetry),
-               ""};
+  Reflector r{env,
+              client,
+              std::move(ref),
+              std::move(options),
+              sink,
+              Backoff(env, kInitialRetry, kMaxRetryDelay),
+              ""};
   for (;;) {
     const Result<void> listed = co_await list_all(&r);
     if (listed) {

@@ -91,7 +91,7 @@ Error error_from_status(const Value& status) {
   return error;
 }
 
-Error error_from_answer(int status, std::string_view body) {
+Error error_from_response(int status, std::string_view body) {
   const auto parsed = api::parse_json(body);
   if (parsed && (*parsed)["kind"].as_string() == "Status") return error_from_status(*parsed);
   std::string message = "the server returned HTTP status " + std::to_string(status);

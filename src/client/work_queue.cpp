@@ -7,8 +7,8 @@
 namespace skiff::client {
 namespace {
 
-constexpr Duration kFirstDelay = 5ms;
-constexpr Duration kLongestDelay = 1000s;
+constexpr Duration kInitialDelay = 5ms;
+constexpr Duration kMaxDelay = 1000s;
 
 // The names upstream's workqueue exports, so that existing dashboards read them.
 struct Metrics {
@@ -120,9 +120,9 @@ void WorkQueue::add_after(api::NamespacedName key, Duration delay) {
 
 void WorkQueue::add_rate_limited(api::NamespacedName key) {
   const unsigned failures = state_->failures[key]++;
-  const Duration delay = failures < 18 ? kFirstDelay * (1L << failures) : kLongestDelay;
+  const Duration delay = failures < 18 ? kInitialDelay * (1L << failures) : kMaxDelay;
   if (state_->metrics.retries != nullptr) state_->metrics.retries->add();
-  add_after(std::move(key), std::min(delay, kLongestDelay));
+  add_after(std::move(key), std::min(delay, kMaxDelay));
 }
 
 void WorkQueue::forget(const api::NamespacedName& key) { state_->failures.erase(key); }

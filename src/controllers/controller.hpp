@@ -29,7 +29,7 @@ struct Context {
 
 // Returns the batching delay for an object whose reconcile visits `parts` others, such as its pods.
 // It is about ten times the reconcile's cost, so that the event loop is never saturated.
-inline Duration gathering_time(std::size_t parts) {
+inline Duration batch_period(std::size_t parts) {
   constexpr std::size_t kFew = 200;
   return parts < kFew ? Duration{}
                       : std::chrono::microseconds(40) * static_cast<std::int64_t>(parts);
@@ -82,7 +82,8 @@ std::unique_ptr<Controller> make_cluster_dns(Context context, const Options& opt
 std::unique_ptr<Controller> make_certificate_approver(Context context, const Options& options);
 std::unique_ptr<Controller> make_certificate_signer(Context context, const Options& options);
 std::unique_ptr<Controller> make_claim_binder(Context context, const Options& options);
-std::unique_ptr<Controller> make_volume_keeper(Context context, const Options& options);
+std::unique_ptr<Controller> make_persistent_volume_controller(Context context,
+                                                              const Options& options);
 std::unique_ptr<Controller> make_local_path(Context context, const Options& options);
 std::unique_ptr<Controller> make_deployment(Context context, const Options& options);
 std::unique_ptr<Controller> make_replica_set(Context context, const Options& options);

@@ -15,14 +15,14 @@ namespace {
 
 using Factory = std::unique_ptr<Controller> (*)(Context, const Options&);
 
-struct Known {
+struct ControllerDescriptor {
   std::string_view name;
   std::string_view account;  // in kube-system; has the role system:controller:ACCOUNT
   Factory make;
 };
 
 // Sorted by name.
-constexpr Known kControllers[] = {
+constexpr ControllerDescriptor kControllers[] = {
     {"apiservice-availability", "apiservice-controller", make_api_service_availability},
     {"apiservice-registration", "apiservice-controller", make_api_service_registration},
     {"attachdetach", "attachdetach-controller", make_attach_detach},
@@ -55,12 +55,12 @@ constexpr Known kControllers[] = {
     {"persistentvolume-protection", "pv-protection-controller", make_volume_protection},
     {"persistentvolumeclaim-protection", "pvc-protection-controller", make_claim_protection},
     {"persistentvolume-binder", "persistent-volume-binder", make_claim_binder},
-    {"persistentvolume-keeper", "persistent-volume-binder", make_volume_keeper},
+    {"persistentvolume-keeper", "persistent-volume-binder", make_persistent_volume_controller},
     {"podgc", "pod-garbage-collector", make_pod_cleanup},
     {"replicaset", "replicaset-controller", make_replica_set},
     {"replicationcontroller", "replication-controller", make_replication_controller},
-    {"resourceclaim", "resource-claim-controller", make_pod_device_claims},
-    {"resourceclaim-keeper", "resource-claim-controller", make_device_claim_keeper},
+    {"resourceclaim", "resource-claim-controller", make_pod_resource_claims},
+    {"resourceclaim-keeper", "resource-claim-controller", make_resource_claim_controller},
     {"resourcequota", "resourcequota-controller", make_resource_quota},
     {"root-ca-certificate-publisher", "root-ca-cert-publisher", make_root_ca},
     {"runtimeclass", "runtime-class-controller", make_runtime_class},
@@ -85,7 +85,7 @@ constexpr Known kControllers[] = {
 struct Controllers::State {
   State(Env env, const ClientOf& client_of, client::InformerFactory& informers,
         const Options& options) {
-    for (const Known& known : kControllers) {
+    for (const ControllerDescriptor& known : kControllers) {
       if (options.disabled.contains(known.name)) continue;
       client::Client& client = client_of(std::string(known.account));
       // A recorder per controller: events name their source.
@@ -112,7 +112,7 @@ void Controllers::start(TaskGroup& group) {
 
 std::vector<std::string_view> Controllers::names() {
   std::vector<std::string_view> out;
-  for (const Known& known : kControllers) out.push_back(known.name);
+  for (const ControllerDescriptor& known : kControllers) out.push_back(known.name);
   return out;
 }
 

@@ -19,13 +19,13 @@ struct CustomResource {
 std::optional<CustomResource> custom_resource(const Value& definition);
 
 // The names already accepted for other CRDs of a group.
-struct TakenNames {
+struct UsedNames {
   std::set<std::string, std::less<>> resources;  // plural, singular and short names
   std::set<std::string, std::less<>> kinds;      // kinds and list kinds
   void add(const Value& definition);
 };
 
 // Computes a CRD's accepted names and whether it is established.
-Value definition_status(const Value& definition, const TakenNames& taken, WallTime now);
+Value crd_status(const Value& definition, const UsedNames& taken, WallTime now);
 
 }  // namespace skiff::controllers

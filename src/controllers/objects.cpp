@@ -4,20 +4,20 @@
 
 namespace skiff::controllers {
 
-bool set_condition(Value& status, Value wanted) {
-  const std::string type = wanted["type"].as_string();
+bool set_condition(Value& status, Value desired) {
+  const std::string type = desired["type"].as_string();
   for (Value& c : status.member("conditions").mutable_items()) {
     if (c["type"].as_string() != type) continue;
-    if (c["status"] == wanted["status"]) {
-      if (c["reason"] == wanted["reason"] && c["message"] == wanted["message"]) return false;
+    if (c["status"] == desired["status"]) {
+      if (c["reason"] == desired["reason"] && c["message"] == desired["message"]) return false;
       if (c.has("lastTransitionTime")) {
-        wanted.set("lastTransitionTime", c["lastTransitionTime"]);
+        desired.set("lastTransitionTime", c["lastTransitionTime"]);
       }
     }
-    c = std::move(wanted);
+    c = std::move(desired);
     return true;
   }
-  status.member("conditions").push_back(std::move(wanted));
+  status.member("conditions").push_back(std::move(desired));
   return true;
 }
 

@@ -9,8 +9,8 @@ namespace {
 constexpr std::string_view kStream = "/page/stream";
 constexpr const char* kStreamProtocol = "skiff.stream";
 constexpr std::string_view kOwnProtocol = "skiff.";
-constexpr Duration kPatience = 2min;  // for the head of an answer
-constexpr std::size_t kLongestRefusal = 1024 * 1024;
+constexpr Duration kTimeout = 2min;  // for the head of an answer
+constexpr std::size_t kMaxErrorBytes = 1024 * 1024;
 
 void copy(const http::Headers& from, http::Headers& to, std::initializer_list<const char*> names) {
   for (const char* name : names) {
@@ -34,21 +34,21 @@ std::string cluster_protocols(const http::Headers& headers) {
   return out;
 }
 
-Task<Result<void>> pass_plain(client::HttpClient* cluster, http::Request request,
-                              http::Exchange* exchange) {
-  http::ClientRequest asked;
-  asked.method = request.method;
-  asked.method_name = request.method_name;
-  asked.url = request.target;
-  asked.timeout = kPatience;
-  copy(request.headers, asked.headers, {"Accept", "Content-Type", "If-None-Match"});
-  asked.body = std::move(request.body);
-  SKIFF_CO_TRY(auto answer, co_await cluster->stream(std::move(asked)));
+Task<Result<void>> proxy_plain(client::HttpClient* cluster, http::Request request,
+                               http::Exchange* exchange) {
+  http::ClientRequest requested;
+  requested.method = request.method;
+  requested.method_name = request.method_name;
+  requested.url = request.target;
+  requested.timeout = kTimeout;
+  copy(request.headers, requested.headers, {"Accept", "Content-Type", "If-None-Match"});
+  requested.body = std::move(request.body);
+  SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(requested)));
   http::Response head;
-  head.status = answer->status();
+  head.status = response->status();
   head.compressible = false;
   head.patient = true;
-  copy(answer->headers(), head.headers,
+  copy(response->headers(), head.headers,
        {"Content-Type", "Content-Encoding", "ETag", "Warning", "Retry-After"});
   // Whatever a pod or an aggregated server says, no browser takes it for a page.
   head.headers.add("X-Content-Type-Options", "nosniff");
@@ -56,7 +56,7 @@ Task<Result<void>> pass_plain(client::HttpClient* cluster, http::Request request
   head.headers.add("Cache-Control", "no-store");
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   for (;;) {
-    auto part = co_await answer->read();
+    auto part = co_await response->read();
     if (!part) {
       exchange->abort();
       co_return part.error();
@@ -68,29 +68,30 @@ Task<Result<void>> pass_plain(client::HttpClient* cluster, http::Request request
   }
 }
 
-Task<Result<void>> pass_upgrade(Env env, client::HttpClient* cluster, http::Request request,
-                                http::Exchange* exchange) {
-  http::ClientRequest asked;
-  asked.url = request.target;
-  copy(request.headers, asked.headers, {"Upgrade", "Sec-WebSocket-Key", "Sec-WebSocket-Version"});
-  asked.headers.add("Connection", "Upgrade");
-  asked.headers.add("Sec-WebSocket-Protocol", cluster_protocols(request.headers));
-  SKIFF_CO_TRY(auto answer, co_await cluster->stream(std::move(asked)));
-  if (answer->status() != 101) {
-    SKIFF_CO_TRY(const std::string text, co_await answer->read_all(kLongestRefusal));
-    co_return client::error_from_answer(answer->status(), text);
+Task<Result<void>> proxy_upgrade(Env env, client::HttpClient* cluster, http::Request request,
+                                 http::Exchange* exchange) {
+  http::ClientRequest requested;
+  requested.url = request.target;
+  copy(request.headers, requested.headers,
+       {"Upgrade", "Sec-WebSocket-Key", "Sec-WebSocket-Version"});
+  requested.headers.add("Connection", "Upgrade");
+  requested.headers.add("Sec-WebSocket-Protocol", cluster_protocols(request.headers));
+  SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(requested)));
+  if (response->status() != 101) {
+    SKIFF_CO_TRY(const std::string text, co_await response->read_all(kMaxErrorBytes));
+    co_return client::error_from_response(response->status(), text);
   }
   http::Headers headers;
-  copy(answer->headers(), headers, {"Upgrade", "Sec-WebSocket-Accept", "Sec-WebSocket-Protocol"});
+  copy(response->headers(), headers, {"Upgrade", "Sec-WebSocket-Accept", "Sec-WebSocket-Protocol"});
   SKIFF_CO_TRY(http::ByteStream * browser, co_await exchange->upgrade(std::move(headers)));
-  const std::unique_ptr<http::ByteStream> pod = answer->upgraded();
-  answer.reset();
+  const std::unique_ptr<http::ByteStream> pod = response->upgraded();
+  response.reset();
   co_await http::join(env.clock, browser, pod.get());
   co_return Result<void>();
 }
 
 // Reads what the page says, which is nothing, until it goes.
-Task<void> until_gone(http::WebSocket* socket) {
+Task<void> wait_for_disconnect(http::WebSocket* socket) {
   std::array<char, 128> buffer{};
   while (co_await socket->read_some(buffer)) {
   }
@@ -107,26 +108,27 @@ Task<void> copy_stream(http::ResponseStream* from, http::WebSocket* to) {
   co_await to->close();
 }
 
-Task<Result<void>> pass_stream(Env env, client::HttpClient* cluster, http::Request request,
-                               http::Exchange* exchange) {
-  http::ClientRequest asked;
-  asked.url = request.query.get("path");
-  asked.timeout = kPatience;
-  if (!asked.url.starts_with('/')) co_return Error{Code::bad_request, "path: expected an API path"};
-  const std::string_view path = std::string_view(asked.url).substr(0, asked.url.find('?'));
+Task<Result<void>> proxy_stream(Env env, client::HttpClient* cluster, http::Request request,
+                                http::Exchange* exchange) {
+  http::ClientRequest requested;
+  requested.url = request.query.get("path");
+  requested.timeout = kTimeout;
+  if (!requested.url.starts_with('/'))
+    co_return Error{Code::bad_request, "path: expected an API path"};
+  const std::string_view path = std::string_view(requested.url).substr(0, requested.url.find('?'));
   SKIFF_CO_TRY(const std::string decoded, http::percent_decode(path));
   SKIFF_CO_CHECK(check_api_path(decoded));
   if (request.query.has("accept")) {
-    asked.headers.add("Accept", std::string(request.query.get("accept")));
+    requested.headers.add("Accept", std::string(request.query.get("accept")));
   }
-  SKIFF_CO_TRY(auto answer, co_await cluster->stream(std::move(asked)));
+  SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(requested)));
   SKIFF_CO_TRY(auto socket, co_await http::WebSocket::accept(env, std::move(request), exchange,
                                                              std::string(kStreamProtocol)));
   http::Buffers status;
-  status.emplace_back("{\"status\":" + std::to_string(answer->status()) + "}");
+  status.emplace_back("{\"status\":" + std::to_string(response->status()) + "}");
   SKIFF_CO_CHECK(co_await socket->write(std::move(status), true));
-  auto copying = copy_stream(answer.get(), socket.get());
-  auto leaving = until_gone(socket.get());
+  auto copying = copy_stream(response.get(), socket.get());
+  auto leaving = wait_for_disconnect(socket.get());
   co_await race(std::move(copying), std::move(leaving));
   co_return Result<void>();
 }
@@ -135,15 +137,15 @@ Task<Result<void>> pass_stream(Env env, client::HttpClient* cluster, http::Reque
 
 Task<Result<void>> pass(Env env, client::HttpClient* cluster, http::Request request,
                         http::Exchange* exchange) {
-  if (http::asks_for_websocket(request) && request.path == kStream) {
-    co_return co_await pass_stream(env, cluster, std::move(request), exchange);
+  if (http::is_websocket_request(request) && request.path == kStream) {
+    co_return co_await proxy_stream(env, cluster, std::move(request), exchange);
   }
   SKIFF_CO_CHECK(check_api_path(request.path));
   if (!request.target.starts_with('/')) co_return Error{Code::bad_request, "expected a path"};
-  if (http::asks_for_upgrade(request)) {
-    co_return co_await pass_upgrade(env, cluster, std::move(request), exchange);
+  if (http::is_upgrade_request(request)) {
+    co_return co_await proxy_upgrade(env, cluster, std::move(request), exchange);
   }
-  co_return co_await pass_plain(cluster, std::move(request), exchange);
+  co_return co_await proxy_plain(cluster, std::move(request), exchange);
 }
 
 }  // namespace skiff::dashboard

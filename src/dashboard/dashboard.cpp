@@ -52,7 +52,7 @@ http::Response json(int status, const Value& document) {
 }
 
 // In the form of the API's own refusals, so that the page reads one kind of them.
-http::Response refusal(const Error& e) {
+http::Response rejection(const Error& e) {
   const int status = status_of(e);
   return json(status, Value::object({{"kind", "Status"},
                                      {"apiVersion", "v1"},
@@ -61,7 +61,7 @@ http::Response refusal(const Error& e) {
                                      {"code", std::int64_t{status}}}));
 }
 
-void protect(http::Response& response) {
+void add_security_headers(http::Response& response) {
   response.headers.set("X-Content-Type-Options", "nosniff");
   response.headers.set("Referrer-Policy", "no-referrer");
   response.headers.set("Cross-Origin-Opener-Policy", "same-origin");
@@ -90,9 +90,9 @@ http::Response asset_response(const Asset& asset) {
 
 }  // namespace
 
-struct Page::Impl {
-  Impl(Env e, PageOptions o, http::Handler& handler)
-      : env(e), options(std::move(o)), sessions(e, kLinkLife) {
+struct Dashboard::Impl {
+  Impl(Env e, DashboardOptions o, http::Handler& handler)
+      : env(e), options(std::move(o)), sessions(e, kLinkTtl) {
     http::ServerOptions server_options;
     server_options.address = options.address;
     server_options.port = options.port;
@@ -102,24 +102,24 @@ struct Page::Impl {
   }
 
   // POST /page/NAME with a document.
-  Task<Result<Value>> ask(http::Request request) {
+  Task<Result<Value>> send_request(http::Request request) {
     const std::string name = request.path.substr(std::string_view("/page/").size());
     if (request.method != http::Method::post) {
       co_return Error{Code::bad_request, "only POST is allowed"};
     }
-    SKIFF_CO_TRY(Value question, api::parse_json(request.body));
+    SKIFF_CO_TRY(Value query, api::parse_json(request.body));
     if (name == "session") {
-      SKIFF_CO_TRY(const std::string token, sessions.begin(question["key"].as_string()));
+      SKIFF_CO_TRY(const std::string token, sessions.begin(query["key"].as_string()));
       co_return Value::object({{"token", token}});
     }
-    if (!sessions.knows(token_of(request.headers))) co_return no_session();
+    if (!sessions.is_valid(token_of(request.headers))) co_return no_session();
     if (name == "cluster") {
       const client::ClusterAccess& access = options.cluster->access();
       co_return Value::object(
           {{"context", access.context}, {"server", access.server}, {"namespace", access.ns}});
     }
     if (!options.answer) co_return Error{Code::not_found, "dashboard path not found"};
-    co_return co_await options.answer(name, std::move(question));
+    co_return co_await options.answer(name, std::move(query));
   }
 
   static Error no_session() {
@@ -127,18 +127,18 @@ struct Page::Impl {
   }
 
   Env env;
-  PageOptions options;
+  DashboardOptions options;
   Sessions sessions;
   std::unique_ptr<http::Server> server;
 };
 
-bool has_page() noexcept { return !assets().empty(); }
+bool has_dashboard() noexcept { return !assets().empty(); }
 
-Page::Page(Env env, PageOptions options)
+Dashboard::Dashboard(Env env, DashboardOptions options)
     : impl_(std::make_unique<Impl>(env, std::move(options), static_cast<http::Handler&>(*this))) {}
-Page::~Page() = default;
+Dashboard::~Dashboard() = default;
 
-Result<void> Page::listen() {
+Result<void> Dashboard::listen() {
   boost::system::error_code bad;
   const auto address = asio::ip::make_address(impl_->options.address, bad);
   if (bad || !address.is_loopback()) {
@@ -150,7 +150,7 @@ Result<void> Page::listen() {
   return impl_->server->listen();
 }
 
-std::string Page::new_link() {
+std::string Dashboard::new_link() {
   const std::string& address = impl_->options.address;
   const bool v6 = address.find(':') != std::string::npos;
   // What follows '#' stays in the browser: it is in no request, log or Referer.
@@ -158,28 +158,28 @@ std::string Page::new_link() {
          std::to_string(impl_->server->port()) + "/#key=" + impl_->sessions.new_key();
 }
 
-Task<void> Page::stop() { co_await impl_->server->stop(0s); }
+Task<void> Dashboard::stop() { co_await impl_->server->stop(0s); }
 
-Task<void> Page::handle(http::Request request, http::Exchange& exchange) {
+Task<void> Dashboard::handle(http::Request request, http::Exchange& exchange) {
   Result<void> allowed = check_origin(request);
   http::Response response;
   const Asset* asset = find_asset(request.path);
   if (!allowed) {
-    response = refusal(allowed.error());
+    response = rejection(allowed.error());
   } else if (asset != nullptr && request.method == http::Method::get) {
     response = asset_response(*asset);
-  } else if (request.path.starts_with("/page/") && !http::asks_for_upgrade(request)) {
-    auto answered = co_await impl_->ask(std::move(request));
-    response = answered ? json(200, *answered) : refusal(answered.error());
-  } else if (!impl_->sessions.knows(token_of(request.headers))) {
-    response = refusal(Impl::no_session());
+  } else if (request.path.starts_with("/page/") && !http::is_upgrade_request(request)) {
+    auto answered = co_await impl_->send_request(std::move(request));
+    response = answered ? json(200, *answered) : rejection(answered.error());
+  } else if (!impl_->sessions.is_valid(token_of(request.headers))) {
+    response = rejection(Impl::no_session());
   } else {
     const Result<void> passed =
         co_await pass(impl_->env, impl_->options.cluster, std::move(request), &exchange);
     if (passed || exchange.answered()) co_return;
-    response = refusal(passed.error());
+    response = rejection(passed.error());
   }
-  protect(response);
+  add_security_headers(response);
   exchange.respond(std::move(response));
 }
 

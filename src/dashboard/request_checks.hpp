@@ -20,6 +20,6 @@ Result<void> check_api_path(std::string_view path);
 std::string_view token_of(const http::Headers& headers);
 
 // Constant-time comparison.
-bool same_secret(std::string_view one, std::string_view other) noexcept;
+bool secrets_equal(std::string_view one, std::string_view other) noexcept;
 
 }  // namespace skiff::dashboard

@@ -20,14 +20,14 @@ std::string Sessions::secret() {
 std::string Sessions::new_key() {
   const TimePoint now = env_.clock->now();
   std::erase_if(keys_, [&](const Key& key) { return key.end <= now; });
-  keys_.push_back({secret(), now + link_life_});
+  keys_.push_back({secret(), now + link_ttl_});
   return keys_.back().text;
 }
 
 Result<std::string> Sessions::begin(std::string_view key) {
   const TimePoint now = env_.clock->now();
   const auto found = std::find_if(keys_.begin(), keys_.end(), [&](const Key& known) {
-    return known.end > now && same_secret(known.text, key);
+    return known.end > now && secrets_equal(known.text, key);
   });
   if (found == keys_.end()) {
     return Error{Code::unauthorized,
@@ -38,9 +38,9 @@ Result<std::string> Sessions::begin(std::string_view key) {
   return tokens_.back();
 }
 
-bool Sessions::knows(std::string_view token) const noexcept {
+bool Sessions::is_valid(std::string_view token) const noexcept {
   bool known = false;
-  for (const std::string& one : tokens_) known |= same_secret(one, token);
+  for (const std::string& one : tokens_) known |= secrets_equal(one, token);
   return known;
 }
 

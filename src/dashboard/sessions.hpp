@@ -10,14 +10,14 @@ namespace skiff::dashboard {
 
 class Sessions {
  public:
-  Sessions(Env env, Duration link_life) : env_(env), link_life_(link_life) {}
+  Sessions(Env env, Duration link_ttl) : env_(env), link_ttl_(link_ttl) {}
 
   // A new key: 256 random bits as 64 hexadecimal digits, as tokens are.
   std::string new_key();
   // Consumes `key` and returns a new session token. Fails with unauthorized if it is unknown, used
   // or expired.
   Result<std::string> begin(std::string_view key);
-  bool knows(std::string_view token) const noexcept;
+  bool is_valid(std::string_view token) const noexcept;
 
  private:
   struct Key {
@@ -27,7 +27,7 @@ class Sessions {
   std::string secret();
 
   Env env_;
-  Duration link_life_;
+  Duration link_ttl_;
   std::vector<Key> keys_;
   std::vector<std::string> tokens_;
 };

@@ -5,14 +5,16 @@
 namespace skiff::dns {
 namespace {
 
-constexpr std::uint32_t kLongest = 300, kLongestNo = 30;  // seconds; moved servers are found soon
-constexpr std::size_t kMaxRecords = 100;                  // of an answer worth its memory
+constexpr std::uint32_t kMaxTtl = 300,
+                        kMaxNegativeTtl = 30;  // seconds; moved servers are found soon
+constexpr std::size_t kMaxRecords = 100;       // of an answer worth its memory
 
-std::string key_of(const Asked& asked) {
-  std::string key = lower(asked.question.name);
-  append_u16(key, asked.question.type);
-  append_u16(key, asked.question.klass);
-  key.push_back(static_cast<char>((asked.dnssec_ok ? 1 : 0) + (asked.checking_disabled ? 2 : 0)));
+std::string key_of(const QueryKey& requested) {
+  std::string key = lower(requested.question.name);
+  append_u16(key, requested.question.type);
+  append_u16(key, requested.question.klass);
+  key.push_back(
+      static_cast<char>((requested.dnssec_ok ? 1 : 0) + (requested.checking_disabled ? 2 : 0)));
   return key;
 }
 
@@ -31,21 +33,21 @@ std::uint32_t seconds_of(const Message& m) {
   }
   const bool yes = m.rcode == Rcode::ok && !m.answer.empty();
   if (yes) {
-    std::uint32_t least = kLongest;
-    for (const Record& r : m.answer) least = std::min(least, r.ttl);
-    return least;
+    std::uint32_t minimum = kMaxTtl;
+    for (const Record& r : m.answer) minimum = std::min(minimum, r.ttl);
+    return minimum;
   }
   if (m.rcode != Rcode::ok && m.rcode != Rcode::no_such_name) return 0;
   for (const Record& r : m.authority) {
-    if (r.type == type::soa) return std::min({kLongestNo, r.ttl, minimum_of(r)});
+    if (r.type == type::soa) return std::min({kMaxNegativeTtl, r.ttl, minimum_of(r)});
   }
   return 0;
 }
 
 }  // namespace
 
-std::optional<Message> Cache::find(const Asked& asked, TimePoint now) {
-  const auto it = by_key_.find(key_of(asked));
+std::optional<Message> Cache::find(const QueryKey& requested, TimePoint now) {
+  const auto it = by_key_.find(key_of(requested));
   if (it == by_key_.end() || it->second->until <= now) return std::nullopt;
   entries_.splice(entries_.begin(), entries_, it->second);
   Message answer = it->second->answer;
@@ -58,10 +60,10 @@ std::optional<Message> Cache::find(const Asked& asked, TimePoint now) {
   return answer;
 }
 
-void Cache::put(const Asked& asked, const Message& answer, TimePoint now) {
+void Cache::put(const QueryKey& requested, const Message& answer, TimePoint now) {
   const std::uint32_t seconds = seconds_of(answer);
   if (seconds == 0) return;
-  std::string key = key_of(asked);
+  std::string key = key_of(requested);
   if (const auto it = by_key_.find(key); it != by_key_.end()) {
     const auto entry = it->second;
     by_key_.erase(it);

@@ -12,7 +12,7 @@
 namespace skiff::dns {
 
 // The parameters of an upstream query.
-struct Asked {
+struct QueryKey {
   Question question;
   bool dnssec_ok = false;
   bool checking_disabled = false;
@@ -23,9 +23,9 @@ class Cache {
   explicit Cache(std::size_t capacity) : capacity_(capacity) {}
 
   // Returns the cached response, with TTLs reduced by its age.
-  std::optional<Message> find(const Asked& asked, TimePoint now);
+  std::optional<Message> find(const QueryKey& requested, TimePoint now);
   // Caches positive and negative responses, and ignores all others.
-  void put(const Asked& asked, const Message& answer, TimePoint now);
+  void put(const QueryKey& requested, const Message& answer, TimePoint now);
   std::size_t size() const noexcept { return entries_.size(); }
 
  private:

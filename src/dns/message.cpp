@@ -140,7 +140,7 @@ class Writer {
         append_u16(out_, static_cast<std::uint16_t>(0xc000U | known->second));
         return;
       }
-      if (out_.size() < 0x4000 && names_.size() < kRemembered) {
+      if (out_.size() < 0x4000 && names_.size() < kMaxEntries) {
         names_.emplace_back(name, static_cast<std::uint16_t>(out_.size()));
       }
       const auto length = static_cast<std::size_t>(static_cast<unsigned char>(name[0])) + 1;
@@ -168,7 +168,7 @@ class Writer {
   bool full() const { return full_; }
 
  private:
-  static constexpr std::size_t kRemembered = 64;  // names looked through for each one written
+  static constexpr std::size_t kMaxEntries = 64;  // names looked through for each one written
 
   void record(const Record& r) {
     name(r.name);

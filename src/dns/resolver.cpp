@@ -3,11 +3,11 @@
 namespace skiff::dns {
 namespace {
 
-constexpr std::size_t kRemembered = 4096;  // answers
+constexpr std::size_t kMaxEntries = 4096;  // answers
 constexpr int kMaxAliases = 8;
 
 // Questions that are turned away whatever the name.
-std::optional<Rcode> refusal(const Message& query) {
+std::optional<Rcode> rejection(const Message& query) {
   if (query.edns && query.edns->version != 0) return Rcode::bad_version;
   if (query.opcode != 0) return Rcode::not_implemented;
   const std::uint16_t t = query.question.type;
@@ -33,13 +33,13 @@ Message reply_to(const Message& query) {
 }
 
 Resolver::Resolver(Env env, const Zone& zone, Upstream& upstream)
-    : env_(env), zone_(zone), upstream_(upstream), cache_(kRemembered) {}
+    : env_(env), zone_(zone), upstream_(upstream), cache_(kMaxEntries) {}
 
 // Follows aliases as far as memory goes.
-Resolver::Pursuit Resolver::begin(const Message& query) {
-  Pursuit p{reply_to(query), {query.question, false, query.checking_disabled}, false};
+Resolver::Resolution Resolver::begin(const Message& query) {
+  Resolution p{reply_to(query), {query.question, false, query.checking_disabled}, false};
   p.next.dnssec_ok = query.edns && query.edns->dnssec_ok;
-  if (const auto rcode = refusal(query)) {
+  if (const auto rcode = rejection(query)) {
     p.reply.rcode = *rcode;
     p.done = true;
     return p;
@@ -64,7 +64,7 @@ Resolver::Pursuit Resolver::begin(const Message& query) {
   return p;
 }
 
-void Resolver::finish(Pursuit& p, Message found) const {
+void Resolver::finish(Resolution& p, Message found) const {
   Message& reply = p.reply;
   const bool alone = reply.answer.empty();
   reply.authoritative = false;
@@ -81,17 +81,17 @@ void Resolver::finish(Pursuit& p, Message found) const {
   p.done = true;
 }
 
-std::optional<Message> Resolver::answer_now(const Message& query) {
-  Pursuit p = begin(query);
+std::optional<Message> Resolver::resolve_local(const Message& query) {
+  Resolution p = begin(query);
   if (!p.done) return std::nullopt;
   return std::move(p.reply);
 }
 
 Task<Message> Resolver::answer(Message query) {
-  Pursuit p = begin(query);
+  Resolution p = begin(query);
   if (p.done) co_return std::move(p.reply);
-  Asked asked = p.next;
-  Result<Message> found = co_await upstream_.ask(asked);
+  QueryKey requested = p.next;
+  Result<Message> found = co_await upstream_.exchange(requested);
   if (found) {
     cache_.put(p.next, *found, env_.clock->now());
     finish(p, std::move(*found));

@@ -13,19 +13,19 @@ class Resolver {
   Resolver(Env env, const Zone& zone, Upstream& upstream);
 
   // Returns the response if no upstream query is needed.
-  std::optional<Message> answer_now(const Message& query);
+  std::optional<Message> resolve_local(const Message& query);
   // Always returns a response; SERVFAIL if resolution fails.
   Task<Message> answer(Message query);
 
  private:
   // The state of a resolution in progress.
-  struct Pursuit {
+  struct Resolution {
     Message reply;
-    Asked next;  // the next upstream query, unless `done`
+    QueryKey next;  // the next upstream query, unless `done`
     bool done = false;
   };
-  Pursuit begin(const Message& query);
-  void finish(Pursuit& pursuit, Message found) const;
+  Resolution begin(const Message& query);
+  void finish(Resolution& pursuit, Message found) const;
 
   Env env_;
   const Zone& zone_;

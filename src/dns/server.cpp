@@ -18,7 +18,7 @@ namespace {
 using boost::system::error_code;
 using Descriptor = asio::posix::stream_descriptor;
 
-constexpr std::size_t kRow = 32;
+constexpr std::size_t kBatchSize = 32;
 constexpr std::size_t kMaxQuery = 1280;    // bytes; questions are short
 constexpr std::size_t kMaxWaiting = 1000;  // questions that wait for other servers
 constexpr std::size_t kMaxStreams = 200;   // TCP connections
@@ -74,7 +74,7 @@ Result<void> hold_address(const netlink::IpAddress& address) {
 // One row of datagrams, with where each came from.
 struct Row {
   Row() {
-    for (std::size_t i = 0; i < kRow; ++i) {
+    for (std::size_t i = 0; i < kBatchSize; ++i) {
       parts[i] = {bytes[i].data(), bytes[i].size()};
       heads[i] = {};
       heads[i].msg_hdr.msg_name = &peers[i];
@@ -85,15 +85,15 @@ struct Row {
   // How many came; 0 when none waits.
   std::size_t receive(int fd) {
     for (auto& h : heads) h.msg_hdr.msg_namelen = sizeof(Endpoint);
-    const int n = ::recvmmsg(fd, heads.data(), kRow, MSG_DONTWAIT, nullptr);
+    const int n = ::recvmmsg(fd, heads.data(), kBatchSize, MSG_DONTWAIT, nullptr);
     return n < 0 ? 0 : static_cast<std::size_t>(n);
   }
   std::string_view packet(std::size_t i) const { return {bytes[i].data(), heads[i].msg_len}; }
 
-  std::array<std::array<char, kMaxQuery>, kRow> bytes;
-  std::array<Endpoint, kRow> peers{};
-  std::array<iovec, kRow> parts{};
-  std::array<mmsghdr, kRow> heads{};
+  std::array<std::array<char, kMaxQuery>, kBatchSize> bytes;
+  std::array<Endpoint, kBatchSize> peers{};
+  std::array<iovec, kBatchSize> parts{};
+  std::array<mmsghdr, kBatchSize> heads{};
 };
 
 // A batch of outgoing responses. Datagrams are dropped if the socket buffer is full.
@@ -121,10 +121,10 @@ struct Replies {
   }
 
   std::size_t count = 0;
-  std::array<std::string, kRow> packets;
-  std::array<Endpoint, kRow> peers{};
-  std::array<iovec, kRow> parts{};
-  std::array<mmsghdr, kRow> heads{};
+  std::array<std::string, kBatchSize> packets;
+  std::array<Endpoint, kBatchSize> peers{};
+  std::array<iovec, kBatchSize> parts{};
+  std::array<mmsghdr, kBatchSize> heads{};
 };
 
 std::size_t datagram_limit(const Message& query) {
@@ -133,7 +133,7 @@ std::size_t datagram_limit(const Message& query) {
 }
 
 // To what is no proper question. Empty for answers, which must never be answered.
-std::string complaint(std::string_view packet) {
+std::string error_reply(std::string_view packet) {
   if (packet.size() < kHeader || (static_cast<unsigned char>(packet[2]) & 0x80U) != 0) return "";
   std::string reply(packet.substr(0, kHeader));
   const unsigned opcode = static_cast<unsigned char>(packet[2]) >> 3U & 0xfU;
@@ -188,20 +188,20 @@ struct Server::State {
   Task<void> serve_datagrams(Descriptor* socket);
   Task<void> accept(Descriptor* listener);
   Task<void> serve_stream(int fd);
-  Task<void> answer_later(Message query, Endpoint to, int fd);
-  void take_in(std::string_view packet, const Endpoint& from, int fd, Replies& replies);
+  Task<void> resolve_async(Message query, Endpoint to, int fd);
+  void ingest(std::string_view packet, const Endpoint& from, int fd, Replies& replies);
 };
 
-void Server::State::take_in(std::string_view packet, const Endpoint& from, int fd,
-                            Replies& replies) {
+void Server::State::ingest(std::string_view packet, const Endpoint& from, int fd,
+                           Replies& replies) {
   auto query = parse_message(packet);
   if (!query) {
-    std::string reply = complaint(packet);
+    std::string reply = error_reply(packet);
     if (!reply.empty()) replies.add(from, std::move(reply));
     return;
   }
   if (query->response) return;
-  std::optional<Message> reply = resolver.answer_now(*query);
+  std::optional<Message> reply = resolver.resolve_local(*query);
   if (!reply && waiting >= kMaxWaiting) {
     reply = reply_to(*query);
     reply->rcode = Rcode::server_failure;
@@ -210,11 +210,11 @@ void Server::State::take_in(std::string_view packet, const Endpoint& from, int f
     replies.add(from, encode(*reply, datagram_limit(*query)));
   } else {
     ++waiting;
-    tasks->spawn("DNS question", answer_later(std::move(*query), from, fd));
+    tasks->spawn("DNS question", resolve_async(std::move(*query), from, fd));
   }
 }
 
-Task<void> Server::State::answer_later(Message query, Endpoint to, int fd) {
+Task<void> Server::State::resolve_async(Message query, Endpoint to, int fd) {
   const std::size_t limit = datagram_limit(query);
   const Message reply = co_await resolver.answer(std::move(query));
   const std::string packet = encode(reply, limit);
@@ -229,7 +229,7 @@ Task<void> Server::State::serve_datagrams(Descriptor* socket) {
   for (;;) {
     co_await socket->async_wait(Descriptor::wait_read, asio::use_awaitable);
     const std::size_t n = row->receive(fd);
-    for (std::size_t i = 0; i < n; ++i) take_in(row->packet(i), row->peers[i], fd, *replies);
+    for (std::size_t i = 0; i < n; ++i) ingest(row->packet(i), row->peers[i], fd, *replies);
     replies->send(fd);
     if (requests != nullptr) requests->add(static_cast<double>(n));
   }
@@ -289,7 +289,7 @@ Task<void> Server::State::serve_stream(int fd) {
     if (!packet || packet->empty()) break;
     if (requests != nullptr) requests->add();
     auto query = parse_message(*packet);
-    std::string reply = complaint(*packet);
+    std::string reply = error_reply(*packet);
     if (query) {
       if (query->response) break;
       const Message answer = co_await resolver.answer(std::move(*query));

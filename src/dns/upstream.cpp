@@ -15,9 +15,9 @@ namespace {
 
 using boost::system::error_code;
 
-constexpr Duration kPatience = 1500ms;  // for one server; stub resolvers wait 5 s
-constexpr Duration kReadAgain = 30s;
-constexpr std::size_t kMaxTries = 3;
+constexpr Duration kTimeout = 1500ms;  // for one server; stub resolvers wait 5 s
+constexpr Duration kReloadPeriod = 30s;
+constexpr std::size_t kMaxAttempts = 3;
 
 asio::ip::address address_of(const netlink::IpAddress& ip) {
   if (ip.v6) return asio::ip::address_v6(ip.bytes);
@@ -27,15 +27,15 @@ asio::ip::address address_of(const netlink::IpAddress& ip) {
 Error failed(const error_code& ec) { return {Code::unavailable, "DNS: " + ec.message()}; }
 
 // Strangers may send datagrams too: only what answers this very question counts.
-bool answers(const Message& m, const Asked& asked, std::uint16_t id) {
-  return m.response && m.id == id && m.question.type == asked.question.type &&
-         m.question.klass == asked.question.klass &&
-         same_name(m.question.name, asked.question.name);
+bool answers(const Message& m, const QueryKey& requested, std::uint16_t id) {
+  return m.response && m.id == id && m.question.type == requested.question.type &&
+         m.question.klass == requested.question.klass &&
+         same_name(m.question.name, requested.question.name);
 }
 
 // A socket for each question: its port is one more thing a forger has to guess (RFC 5452).
-Task<Result<Message>> by_udp(Executor executor, Peer peer, std::string packet, Asked asked,
-                             std::uint16_t id) {
+Task<Result<Message>> query_udp(Executor executor, Peer peer, std::string packet,
+                                QueryKey requested, std::uint16_t id) {
   asio::ip::udp::socket socket(executor);
   const asio::ip::udp::endpoint to(address_of(peer.address), peer.port);
   error_code ec;
@@ -48,13 +48,13 @@ Task<Result<Message>> by_udp(Executor executor, Peer peer, std::string packet, A
         asio::buffer(into), asio::redirect_error(asio::use_awaitable, ec));
     if (ec) break;
     auto message = parse_message(std::string_view(into).substr(0, n));
-    if (message && answers(*message, asked, id)) co_return std::move(*message);
+    if (message && answers(*message, requested, id)) co_return std::move(*message);
   }
   co_return failed(ec);
 }
 
-Task<Result<Message>> by_tcp(Executor executor, Peer peer, std::string packet, Asked asked,
-                             std::uint16_t id) {
+Task<Result<Message>> query_tcp(Executor executor, Peer peer, std::string packet,
+                                QueryKey requested, std::uint16_t id) {
   asio::ip::tcp::socket socket(executor);
   error_code ec;
   const asio::ip::tcp::endpoint to(address_of(peer.address), peer.port);
@@ -78,7 +78,7 @@ Task<Result<Message>> by_tcp(Executor executor, Peer peer, std::string packet, A
   if (ec) co_return failed(ec);
   auto message = parse_message(into);
   if (!message) co_return message.error();
-  if (!answers(*message, asked, id)) {
+  if (!answers(*message, requested, id)) {
     co_return Error{Code::unavailable, "DNS: the response does not match the query"};
   }
   co_return std::move(*message);
@@ -91,7 +91,7 @@ Upstream::Upstream(Env env, std::vector<netlink::IpAddress> own, std::string res
 
 Task<void> Upstream::refresh() {
   const TimePoint now = env_.clock->now();
-  if (read_at_ && now - *read_at_ < kReadAgain) co_return;
+  if (read_at_ && now - *read_at_ < kReloadPeriod) co_return;
   read_at_ = now;
   auto read = [path = resolv_conf_] {
     return path.empty() ? sys::read_resolv_conf() : sys::read_resolv_conf(path);
@@ -108,35 +108,35 @@ Task<void> Upstream::refresh() {
   good_ = 0;
 }
 
-Task<Result<Message>> Upstream::ask_one(Peer peer, std::string packet, Asked asked,
-                                        std::uint16_t id) {
-  Task<Result<Message>> udp = by_udp(env_.executor, peer, packet, asked, id);
-  Result<Message> answer = co_await with_timeout(*env_.clock, kPatience, "DNS", std::move(udp));
+Task<Result<Message>> Upstream::query_server(Peer peer, std::string packet, QueryKey requested,
+                                             std::uint16_t id) {
+  Task<Result<Message>> udp = query_udp(env_.executor, peer, packet, requested, id);
+  Result<Message> answer = co_await with_timeout(*env_.clock, kTimeout, "DNS", std::move(udp));
   if (!answer || !answer->truncated) co_return answer;
-  Task<Result<Message>> tcp = by_tcp(env_.executor, peer, packet, asked, id);
-  Result<Message> whole = co_await with_timeout(*env_.clock, kPatience, "DNS", std::move(tcp));
+  Task<Result<Message>> tcp = query_tcp(env_.executor, peer, packet, requested, id);
+  Result<Message> whole = co_await with_timeout(*env_.clock, kTimeout, "DNS", std::move(tcp));
   co_return whole ? std::move(whole) : std::move(answer);  // a part is better than nothing
 }
 
-Task<Result<Message>> Upstream::ask(Asked asked) {
+Task<Result<Message>> Upstream::exchange(QueryKey requested) {
   co_await refresh();
   Message query;
   query.id = static_cast<std::uint16_t>(env_.random->next());
   query.recursion_desired = true;
-  query.checking_disabled = asked.checking_disabled;
-  query.question = asked.question;
-  query.edns = Edns{kSafePayload, 0, asked.dnssec_ok};
+  query.checking_disabled = requested.checking_disabled;
+  query.question = requested.question;
+  query.edns = Edns{kSafePayload, 0, requested.dnssec_ok};
   const std::string packet = encode(query);
-  const std::vector<Peer>* stub = settings_.stub_for(asked.question.name);
+  const std::vector<Peer>* stub = settings_.stub_for(requested.question.name);
   const std::vector<Peer> peers = stub != nullptr             ? *stub
                                   : settings_.servers.empty() ? peers_
                                                               : settings_.servers;
   const bool usual = peers == peers_;
   const std::size_t first = usual ? good_ : 0;
   Result<Message> answer = Error{Code::unavailable, "DNS: no upstream server is configured"};
-  for (std::size_t i = 0; i < std::min(peers.size(), kMaxTries); ++i) {
+  for (std::size_t i = 0; i < std::min(peers.size(), kMaxAttempts); ++i) {
     const std::size_t index = (first + i) % peers.size();
-    answer = co_await ask_one(peers[index], packet, asked, query.id);
+    answer = co_await query_server(peers[index], packet, requested, query.id);
     const bool useful =
         answer && answer->rcode != Rcode::server_failure && answer->rcode != Rcode::refused;
     if (!useful) continue;

@@ -39,13 +39,14 @@ class Upstream {
 
   // Returns the first response, trying the last successful nameserver first. The list is reloaded
   // periodically, since laptops change networks. Fails with unavailable if none responds.
-  Task<Result<Message>> ask(Asked asked);
+  Task<Result<Message>> exchange(QueryKey requested);
 
   void set(Settings settings) { settings_ = std::move(settings); }
 
  private:
   Task<void> refresh();
-  Task<Result<Message>> ask_one(Peer peer, std::string packet, Asked asked, std::uint16_t id);
+  Task<Result<Message>> query_server(Peer peer, std::string packet, QueryKey requested,
+                                     std::uint16_t id);
 
   Env env_;
   std::vector<netlink::IpAddress> own_;

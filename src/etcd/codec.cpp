@@ -22,15 +22,15 @@ Envelope Codec::envelope(const store::Op& op) const {
   if (op.author) e.author = *op.author;
   e.slot = op.revision_slot;
   e.attributes = op.attributes;
-  e.sealed = sealer_ && sealer_->covers(op.key);
-  e.value = e.sealed ? sealer_->seal(op.key, op.value) : op.value;
+  e.encrypted = encryptor_ && encryptor_->covers(op.key);
+  e.value = e.encrypted ? encryptor_->encrypt(op.key, op.value) : op.value;
   return e;
 }
 
 Result<std::string> Codec::open(std::string_view key, const Envelope& e) const {
-  if (!e.sealed) return e.value;
-  if (!sealer_) return Error{Code::invalid, "it is encrypted, and no key is configured"};
-  SKIFF_TRY(std::string value, sealer_->open(key, e.value));
+  if (!e.encrypted) return e.value;
+  if (!encryptor_) return Error{Code::invalid, "it is encrypted, and no key is configured"};
+  SKIFF_TRY(std::string value, encryptor_->open(key, e.value));
   if (e.slot != store::kNoSlot && e.slot > value.size()) {
     return Error{Code::invalid, "it is corrupt"};
   }
@@ -42,9 +42,9 @@ store::Author Codec::author(const std::string& name) {
   const auto it = authors_.find(name);
   if (it != authors_.end()) return it->second;
   if (authors_.size() >= kMaxAuthors) authors_.clear();
-  auto made = std::make_shared<const std::string>(name);
-  authors_.emplace(name, made);
-  return made;
+  auto created = std::make_shared<const std::string>(name);
+  authors_.emplace(name, created);
+  return created;
 }
 
 Result<store::Record> Codec::make(std::string key, Envelope e, Revision created,
@@ -92,9 +92,9 @@ Result<store::Record> Codec::erased(const KeyValue& newest) {
   return make(std::move(key), std::move(*e), created, newest.modified);
 }
 
-Result<Folder::Folded> Folder::feed(const WatchAnswer& answer) {
+Result<Folder::Folded> Folder::feed(const WatchResponse& response) {
   Folded out;
-  for (const WatchEvent& event : answer.events) {
+  for (const WatchEvent& event : response.events) {
     if (event.kv.modified < revision_ || event.kv.modified <= finished_) {
       return Error{Code::invalid, "etcd's response is malformed: revisions decrease"};
     }
@@ -110,7 +110,7 @@ Result<Folder::Folded> Folder::feed(const WatchAnswer& answer) {
       if (changes_++ == 0) change_ = event;
     }
   }
-  if (!answer.fragment) SKIFF_CHECK(finish(out));
+  if (!response.fragment) SKIFF_CHECK(finish(out));
   return out;
 }
 

@@ -48,8 +48,8 @@ class Keys {
 
 class Codec {
  public:
-  Codec(std::string prefix, std::shared_ptr<const store::Sealer> sealer)
-      : keys(prefix), sealer_(std::move(sealer)) {}
+  Codec(std::string prefix, std::shared_ptr<const store::Encryptor> encryptor)
+      : keys(prefix), encryptor_(std::move(encryptor)) {}
 
   // The envelope of an Op without its history: value, slot, attributes, author; encrypted.
   Envelope envelope(const store::Op& op) const;
@@ -67,7 +67,7 @@ class Codec {
                              Revision modified);
   store::Author author(const std::string& name);
 
-  std::shared_ptr<const store::Sealer> sealer_;
+  std::shared_ptr<const store::Encryptor> encryptor_;
   std::unordered_map<std::string, store::Author> authors_;
 };
 
@@ -80,8 +80,8 @@ class Folder {
     std::vector<store::Record> records;
     Revision foreign = 0;  // revision of a foreign write to objects; later events are omitted
   };
-  // All whole revisions up to the end of `answer`.
-  Result<Folded> feed(const WatchAnswer& answer);
+  // All whole revisions up to the end of `response`.
+  Result<Folded> feed(const WatchResponse& response);
 
  private:
   Result<void> finish(Folded& out);

@@ -31,14 +31,14 @@ class EtcdElection final : public Election {
         tasks_(env.executor) {}
 
   Task<Result<void>> campaign() override;
-  bool leads() const override { return lease_ != 0 && env_.clock->now() < until_; }
+  bool is_leader() const override { return lease_ != 0 && env_.clock->now() < until_; }
   Task<void> lost() override;
   std::string leader() const override { return leader_; }
   Task<Result<std::vector<Candidate>>> candidates() override;
   Task<void> close() override;
 
  private:
-  Task<Result<bool>> stand();
+  Task<Result<bool>> run_campaign();
   Task<Result<Duration>> take_lease();
   Task<Result<void>> wait_for_end(Revision after);
   Task<Result<Duration>> renew(std::int64_t lease);
@@ -62,13 +62,13 @@ class EtcdElection final : public Election {
 
 Task<Result<void>> EtcdElection::campaign() {
   Duration pause = options_.backoff;
-  std::string said;
+  std::string reported;
   for (;;) {
-    if (leads()) co_return Result<void>();
+    if (is_leader()) co_return Result<void>();
     co_await tasks_.join();  // of a leadership that is over
     // Joining makes deaf to cancellation, for good; whoever stands must be able to give up.
     co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
-    auto won = co_await stand();
+    auto won = co_await run_campaign();
     if (won && *won) {
       log::info("etcd", "elected leader", {{"name", candidate_}});
       tasks_.spawn("etcd lease", keep());
@@ -84,8 +84,8 @@ Task<Result<void>> EtcdElection::campaign() {
       continue;
     }
     if (is_final(*problem)) co_return *problem;
-    if (said != problem->message) {
-      said = problem->message;
+    if (reported != problem->message) {
+      reported = problem->message;
       log::warn("etcd", "leader election failed; retrying", {{"error", *problem}});
     }
     gateway_.move_on();
@@ -98,22 +98,22 @@ Task<Result<void>> EtcdElection::campaign() {
 Task<Result<Duration>> EtcdElection::take_lease() {
   const auto seconds = std::chrono::ceil<std::chrono::seconds>(options_.lease).count();
   std::string body = "{\"TTL\":\"" + std::to_string(seconds) + "\"}";
-  auto answer = co_await gateway_.call("/v3/lease/grant", std::move(body));
-  if (!answer) co_return answer.error();
-  const auto id = read_int(*answer, "ID");
-  const auto given = read_int(*answer, "TTL");
+  auto response = co_await gateway_.call("/v3/lease/grant", std::move(body));
+  if (!response) co_return response.error();
+  const auto id = read_int(*response, "ID");
+  const auto given = read_int(*response, "TTL");
   if (!id || !given || *id == 0 || *given <= 0 || *given > 1'000'000) {
     co_return Error{Code::invalid, "etcd's response is malformed: no lease"};
   }
   body = put_body(keys_.servers + candidate_, about_, *id);
-  answer = co_await gateway_.call("/v3/kv/put", std::move(body));
-  if (!answer) co_return answer.error();
+  response = co_await gateway_.call("/v3/kv/put", std::move(body));
+  if (!response) co_return response.error();
   spare_ = *id;
   co_return Duration(std::chrono::seconds(*given));
 }
 
 // One attempt: a lease, and the key with it if it is free.
-Task<Result<bool>> EtcdElection::stand() {
+Task<Result<bool>> EtcdElection::run_campaign() {
   const TimePoint begun = env_.clock->now();
   Duration ttl{};
   if (spare_ != 0) {
@@ -128,9 +128,9 @@ Task<Result<bool>> EtcdElection::stand() {
   }
   TxnRequest txn(keys_.leader, 0);
   txn.put(keys_.leader, candidate_, spare_).otherwise({keys_.leader});
-  const auto answer = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
-  if (!answer) co_return answer.error();
-  const auto read = read_txn(*answer);
+  const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
+  if (!response) co_return response.error();
+  const auto read = read_txn(*response);
   if (!read) co_return read.error();
   seen_ = read->revision;
   bool won = read->succeeded;
@@ -141,7 +141,7 @@ Task<Result<bool>> EtcdElection::stand() {
     leader_ = candidate_;
     lease_ = std::exchange(spare_, 0);
     until_ = begun + ttl;
-    won = leads();
+    won = is_leader();
   }
   co_return won;
 }
@@ -157,10 +157,10 @@ Task<Result<void>> EtcdElection::wait_for_end(Revision after) {
     const auto line = co_await (*lines)->next(look_again - env_.clock->now());
     if (!line && line.error().code == Code::timeout) break;
     if (!line) co_return line.error();
-    const auto answer = read_watch(*line);
-    if (!answer) co_return answer.error();
-    if (answer->canceled) break;
-    for (const WatchEvent& event : answer->events) {
+    const auto response = read_watch(*line);
+    if (!response) co_return response.error();
+    if (response->canceled) break;
+    for (const WatchEvent& event : response->events) {
       if (event.erase) co_return Result<void>();
     }
   }
@@ -170,16 +170,16 @@ Task<Result<void>> EtcdElection::wait_for_end(Revision after) {
 // How long the lease now lives from before the request; zero: it is gone.
 Task<Result<Duration>> EtcdElection::renew(std::int64_t lease) {
   const std::string body = "{\"ID\":\"" + std::to_string(lease) + "\"}";
-  const auto answer = co_await gateway_.call("/v3/lease/keepalive", body);
-  if (!answer) co_return answer.error();
-  const auto ttl = read_int((*answer)["result"], "TTL");
+  const auto response = co_await gateway_.call("/v3/lease/keepalive", body);
+  if (!response) co_return response.error();
+  const auto ttl = read_int((*response)["result"], "TTL");
   if (!ttl || *ttl > 1'000'000)
     co_return Error{Code::invalid, "etcd's response is malformed: no TTL"};
   co_return Duration(std::chrono::seconds(std::max<std::int64_t>(*ttl, 0)));
 }
 
 Task<void> EtcdElection::keep() {
-  while (leads()) {
+  while (is_leader()) {
     const Duration left = until_ - env_.clock->now();
     co_await env_.clock->sleep_for(std::min(left, options_.lease / 3));
     const TimePoint begun = env_.clock->now();
@@ -200,7 +200,7 @@ Task<Result<std::vector<Candidate>>> EtcdElection::candidates() {
   RangeRequest request{keys_.leader};
   const auto leader = co_await gateway_.probe(request);
   if (!leader) co_return leader.error();
-  const std::string leads = leader->kvs.empty() ? "" : leader->kvs[0].value;
+  const std::string is_leader = leader->kvs.empty() ? "" : leader->kvs[0].value;
   request.key = keys_.servers;
   request.end = store::Range::prefix(keys_.servers).end;
   const auto all = co_await gateway_.probe(request);
@@ -209,7 +209,7 @@ Task<Result<std::vector<Candidate>>> EtcdElection::candidates() {
   for (const KeyValue& kv : all->kvs) {
     if (!kv.key.starts_with(keys_.servers)) continue;
     Candidate one{kv.key.substr(keys_.servers.size()), kv.value, false};
-    one.leads = one.name == leads;
+    one.is_leader = one.name == is_leader;
     out.push_back(std::move(one));
   }
   co_return out;
@@ -221,10 +221,10 @@ Task<void> EtcdElection::lost() {
 
 Task<void> EtcdElection::revoke(std::int64_t lease) {
   const std::string body = "{\"ID\":\"" + std::to_string(lease) + "\"}";
-  const auto answer = co_await gateway_.call("/v3/lease/revoke", body);
-  if (!answer && answer.error().code != Code::not_found) {
+  const auto response = co_await gateway_.call("/v3/lease/revoke", body);
+  if (!response && response.error().code != Code::not_found) {
     log::info("etcd", "failed to revoke the leader lease; it will expire",
-              {{"error", answer.error()}});
+              {{"error", response.error()}});
   }
 }
 

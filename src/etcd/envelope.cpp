@@ -8,7 +8,7 @@ namespace {
 constexpr char kMagic = '\xE7';  // no text begins with it
 constexpr unsigned kErase = 1;
 constexpr unsigned kVolatile = 2;
-constexpr unsigned kSealed = 4;
+constexpr unsigned kEncrypted = 4;
 constexpr unsigned kSlot = 8;
 constexpr unsigned kKnownFlags = 15;
 
@@ -102,7 +102,7 @@ std::string encode(const Envelope& e) {
   unsigned flags = 0;
   if (e.erase) flags |= kErase;
   if (e.is_volatile) flags |= kVolatile;
-  if (e.sealed) flags |= kSealed;
+  if (e.encrypted) flags |= kEncrypted;
   if (e.slot != store::kNoSlot) flags |= kSlot;
   put_number(out, flags);
   for (unsigned i = 0; i < 8; ++i) out += static_cast<char>(e.write_id >> (8 * i));
@@ -139,7 +139,7 @@ Result<Envelope> decode(std::string_view bytes) {
   Envelope e;
   e.erase = (flags & kErase) != 0;
   e.is_volatile = (flags & kVolatile) != 0;
-  e.sealed = (flags & kSealed) != 0;
+  e.encrypted = (flags & kEncrypted) != 0;
   e.write_id = in.fixed64();
   e.time = unzigzag(in.number());
   e.previous = in.positive();
@@ -155,7 +155,7 @@ Result<Envelope> decode(std::string_view bytes) {
   }
   read_attributes(in, e.attributes);
   e.value = in.rest();
-  if (!e.sealed && e.slot != store::kNoSlot && e.slot > e.value.size()) in.fail();
+  if (!e.encrypted && e.slot != store::kNoSlot && e.slot > e.value.size()) in.fail();
   if (in.failed()) return Error{Code::invalid, "it is corrupt"};
   return e;
 }

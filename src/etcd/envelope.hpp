@@ -16,7 +16,7 @@ inline constexpr unsigned kFormat = 1;
 struct Envelope {
   bool erase = false;
   bool is_volatile = false;
-  bool sealed = false;         // `value` is encrypted
+  bool encrypted = false;      // `value` is encrypted
   std::uint64_t write_id = 0;  // random: tells a writer whether a write of unknown outcome happened
   std::int64_t time = 0;       // microseconds since 1970
   store::Revision previous = 0;

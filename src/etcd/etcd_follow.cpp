@@ -8,8 +8,8 @@
 namespace skiff::etcd {
 namespace {
 
-constexpr Duration kLongestBackoff = 5s;
-constexpr Duration kShortestRetention = 250ms;
+constexpr Duration kMaxBackoff = 5s;
+constexpr Duration kMinRetention = 250ms;
 
 }  // namespace
 
@@ -23,7 +23,7 @@ void EtcdLog::set_online(bool online, const Error* problem) {
   online_ = online;
   connected_.set(online ? 1 : 0);
   if (online) log::info("etcd", "etcd is available again", {{"endpoint", gateway_.endpoint()}});
-  if (user_ != nullptr) user_->decider_changed();
+  if (user_ != nullptr) user_->leader_changed();
 }
 
 void EtcdLog::set_full(bool full) {
@@ -44,23 +44,23 @@ Task<Result<Revision>> EtcdLog::probe() {
   if (replaced_) co_return *replaced_;
   const RangeRequest request{codec_.keys.newest, "", 0, 1, true};
   const Revision known = next_ - 1;  // the watch may overtake the answer
-  const auto answer = co_await gateway_.probe(request);
-  if (!answer) co_return answer.error();
-  if (cluster_.empty()) cluster_ = answer->cluster;
-  if (answer->cluster != cluster_) co_return replaced("the cluster ID changed");
-  if (answer->revision < known) {
-    co_return replaced("it is at revision " + std::to_string(answer->revision) + ", was at " +
+  const auto response = co_await gateway_.probe(request);
+  if (!response) co_return response.error();
+  if (cluster_.empty()) cluster_ = response->cluster;
+  if (response->cluster != cluster_) co_return replaced("the cluster ID changed");
+  if (response->revision < known) {
+    co_return replaced("it is at revision " + std::to_string(response->revision) + ", was at " +
                        std::to_string(known));
   }
-  co_return answer->kvs.empty() ? Revision{1} : answer->kvs[0].modified;
+  co_return response->kvs.empty() ? Revision{1} : response->kvs[0].modified;
 }
 
 // While nothing was heard of etcd it may have been wiped, and filled beyond what is known here.
 Task<Result<void>> EtcdLog::check_instance() {
   const RangeRequest request{codec_.keys.instance};
-  const auto answer = co_await gateway_.probe(request);
-  if (!answer) co_return answer.error();
-  if (!answer->kvs.empty() && answer->kvs[0].value == instance_) co_return Result<void>();
+  const auto response = co_await gateway_.probe(request);
+  if (!response) co_return response.error();
+  if (!response->kvs.empty() && response->kvs[0].value == instance_) co_return Result<void>();
   co_return replaced("its data was deleted");
 }
 
@@ -77,10 +77,10 @@ Task<void> EtcdLog::follow() {
   for (;;) {
     followed_ = false;
     asked_ = false;
-    Error ended = co_await follow_once();
+    Error ended = co_await watch_once();
     if (ended.code == Code::expired) {
       log::warn("etcd", "reloading all state from etcd", {{"reason", ended}});
-      const auto anew = co_await start_over();
+      const auto anew = co_await resync();
       if (anew) continue;
       ended = anew.error();
     } else if (followed_) {
@@ -101,12 +101,12 @@ Task<void> EtcdLog::follow() {
     const auto jitter = static_cast<std::int64_t>(
         env_.random->below(static_cast<std::uint64_t>(pause.count() / 2 + 1)));
     co_await env_.clock->sleep_for(pause + Duration(jitter));
-    pause = std::min<Duration>(pause * 2, kLongestBackoff);
+    pause = std::min<Duration>(pause * 2, kMaxBackoff);
   }
 }
 
 // Connects, delivers, and returns why it ended.
-Task<Error> EtcdLog::follow_once() {
+Task<Error> EtcdLog::watch_once() {
   auto newest = co_await probe();
   if (!newest) co_return newest.error();
   SKIFF_CO_CHECK(co_await check_instance());
@@ -130,28 +130,28 @@ Task<Error> EtcdLog::follow_once() {
       continue;
     }
     if (!line) co_return line.error();
-    const auto answer = read_watch(*line);
-    if (!answer) co_return answer.error();
-    if (answer->canceled && answer->compacted == 0) {
-      co_return Error{Code::unavailable, "etcd ended the watch: " + answer->reason};
+    const auto response = read_watch(*line);
+    if (!response) co_return response.error();
+    if (response->canceled && response->compacted == 0) {
+      co_return Error{Code::unavailable, "etcd ended the watch: " + response->reason};
     }
-    if (answer->canceled) {
-      compacted_ = std::max(compacted_, answer->compacted);
+    if (response->canceled) {
+      compacted_ = std::max(compacted_, response->compacted);
       co_return Error{Code::expired, "etcd was compacted beyond what was delivered"};
     }
-    if (answer->created) {
+    if (response->created) {
       quick = false;
       followed_ = true;
       watches_.add();
       set_online(true, nullptr);
     }
-    const auto taken = take(*answer, folder);
+    const auto taken = take(*response, folder);
     if (!taken) co_return taken.error();
   }
 }
 
-Result<void> EtcdLog::take(const WatchAnswer& answer, Folder& folder) {
-  SKIFF_TRY(auto folded, folder.feed(answer));
+Result<void> EtcdLog::take(const WatchResponse& response, Folder& folder) {
+  SKIFF_TRY(auto folded, folder.feed(response));
   if (!folded.records.empty()) {
     if (folded.records.front().item->modified < next_) {
       return Error{Code::invalid, "etcd's response is malformed: duplicate revision"};
@@ -165,13 +165,13 @@ Result<void> EtcdLog::take(const WatchAnswer& answer, Folder& folder) {
                                     std::to_string(folded.foreign)};
   }
   // An answer without events says that there are none up to its revision.
-  if (answer.events.empty() && !answer.created && !answer.fragment) {
-    next_ = std::max(next_, answer.revision + 1);
+  if (response.events.empty() && !response.created && !response.fragment) {
+    next_ = std::max(next_, response.revision + 1);
   }
   return {};
 }
 
-Task<Result<void>> EtcdLog::start_over() {
+Task<Result<void>> EtcdLog::resync() {
   const store::Range all;
   auto listing = co_await list(all, 0, 0);
   if (!listing) co_return listing.error();
@@ -190,7 +190,7 @@ Task<Result<void>> EtcdLog::start_over() {
 // whoever saw first that a revision is old enough has etcd compact it.
 Task<void> EtcdLog::retain() {
   std::deque<std::pair<TimePoint, Revision>> seen;  // which revision was newest when
-  const Duration step = std::max<Duration>(options_.history / 8, kShortestRetention);
+  const Duration step = std::max<Duration>(options_.history / 8, kMinRetention);
   for (;;) {
     if (seen.empty() || seen.back().second != next_ - 1) {
       seen.emplace_back(env_.clock->now(), next_ - 1);
@@ -227,10 +227,10 @@ Task<Result<void>> EtcdLog::retain_from(Revision target) {
   }
   TxnRequest txn(key, expect);
   txn.put(key, std::to_string(target));
-  const auto answer = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
+  const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
   // A full database takes no note of it, and needs it all the more.
-  if (!answer) co_return co_await compact(target);
-  const auto read = read_txn(*answer);
+  if (!response) co_return co_await compact(target);
+  const auto read = read_txn(*response);
   if (!read) co_return read.error();
   if (!read->succeeded) co_return Result<void>();  // another server does it
   co_return co_await compact(target);

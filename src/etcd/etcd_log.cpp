@@ -13,7 +13,7 @@ EtcdLog::EtcdLog(Env env, EtcdOptions options)
     : env_(env),
       options_(std::move(options)),
       gateway_(env, options_),
-      codec_(options_.prefix, options_.sealer),
+      codec_(options_.prefix, options_.encryptor),
       connected_(registry_of(env, own_metrics_)
                      .gauge("skiff_etcd_connected",
                             "1 if etcd is reachable and its watch is active, otherwise 0.")),
@@ -29,13 +29,13 @@ EtcdLog::EtcdLog(Env env, EtcdOptions options)
               .counter("skiff_etcd_rereads_total", "Number of full state reloads from etcd.")),
       tasks_(env.executor) {}
 
-store::Decider EtcdLog::decider() const {
-  return online_ && !closed_ ? store::Decider::elsewhere : store::Decider::nobody;
+store::LeaderRole EtcdLog::leader_role() const {
+  return online_ && !closed_ ? store::LeaderRole::elsewhere : store::LeaderRole::nobody;
 }
 
 Error EtcdLog::offline_error() const {
-  const std::string why = closed_ ? "the store is closed" : problem_;
-  return {Code::unavailable, "nothing was sent to etcd: " + why};
+  const std::string reason = closed_ ? "the store is closed" : problem_;
+  return {Code::unavailable, "nothing was sent to etcd: " + reason};
 }
 
 Task<Result<void>> EtcdLog::append(store::Records) {
@@ -76,15 +76,15 @@ Task<Result<EtcdLog::Recovered>> EtcdLog::replay(std::function<void(store::Recor
 
 Task<Result<void>> EtcdLog::compact(Revision revision) {
   const std::string body = "{\"revision\":\"" + std::to_string(revision) + "\"}";
-  const auto answer = co_await gateway_.call("/v3/kv/compaction", body);
-  if (!answer && answer.error().code != Code::expired) co_return answer.error();
+  const auto response = co_await gateway_.call("/v3/kv/compaction", body);
+  if (!response && response.error().code != Code::expired) co_return response.error();
   compacted_ = std::max(compacted_, revision);
   co_return Result<void>();
 }
 
 // Barriers that come while a read is under way need one that begins after them: they share it.
 Task<Result<Revision>> EtcdLog::barrier() {
-  if (decider() == store::Decider::nobody) co_return offline_error();
+  if (leader_role() == store::LeaderRole::nobody) co_return offline_error();
   if (!next_round_) next_round_ = std::make_shared<Round>(env_.executor);
   const std::shared_ptr<Round> round = next_round_;
   if (!reading_) {

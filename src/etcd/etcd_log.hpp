@@ -27,8 +27,8 @@ class EtcdLog final : public store::Log {
   Task<Result<void>> sync() override { co_return Result<void>(); }  // etcd has already synced
   Task<Result<void>> close() override;
 
-  void attach(store::LogUser& user) override { user_ = &user; }
-  store::Decider decider() const override;
+  void attach(store::LogListener& user) override { user_ = &user; }
+  store::LeaderRole leader_role() const override;
   Task<std::vector<Result<Revision>>> forward(std::vector<store::Op> ops) override;
   Task<Result<Revision>> barrier() override;
   Task<Result<void>> replace(Recovered at, std::vector<store::Record> state) override;
@@ -67,7 +67,7 @@ class EtcdLog final : public store::Log {
     Result<Revision> verdict = Revision{0};
   };
   using JobPtr = std::shared_ptr<Job>;
-  struct Known {  // of a key
+  struct KeyState {  // of a key
     bool exists = false;
     Revision created = 0;
     Revision modified = 0;
@@ -75,25 +75,25 @@ class EtcdLog final : public store::Log {
   };
   struct Written {
     Revision revision = 0;  // 0: the key was not as expected
-    Known found;
+    KeyState found;
   };
   Task<void> work();
   void finish(const JobPtr& job, Result<Revision> verdict);
   void fail_waiting(const Error& error);
   Task<Result<Revision>> decide(JobPtr job);
-  Task<Result<Known>> look_at(std::string key, bool with_value);
-  Task<Result<Written>> write(JobPtr job, Known known);
+  Task<Result<KeyState>> inspect(std::string key, bool with_value);
+  Task<Result<Written>> write(JobPtr job, KeyState known);
   Task<Result<Revision>> own_write(std::string key, bool erase, std::uint64_t write_id);
-  Result<void> take_over(Envelope& tombstone, const store::Op& op, const Known& known) const;
+  Result<void> take_over(Envelope& tombstone, const store::Op& op, const KeyState& known) const;
 
   // --- etcd_follow.cpp
   Task<void> follow();
-  Task<Error> follow_once();
+  Task<Error> watch_once();
   Task<Result<Revision>> probe();
   Task<Result<void>> check_instance();
   Error replaced(const std::string& how);
-  Task<Result<void>> start_over();
-  Result<void> take(const WatchAnswer& answer, Folder& folder);
+  Task<Result<void>> resync();
+  Result<void> take(const WatchResponse& response, Folder& folder);
   void set_online(bool online, const Error* problem);
   void set_full(bool full);
   Error offline_error() const;
@@ -105,7 +105,7 @@ class EtcdLog final : public store::Log {
   const EtcdOptions options_;
   Gateway gateway_;
   Codec codec_;
-  store::LogUser* user_ = nullptr;
+  store::LogListener* user_ = nullptr;
 
   metrics::Registry own_metrics_;  // used if no registry is provided
   metrics::Gauge& connected_;

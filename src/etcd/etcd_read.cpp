@@ -8,7 +8,7 @@ namespace skiff::etcd {
 namespace {
 
 constexpr std::int64_t kFirstPage = 128;
-constexpr std::int64_t kLargestPage = 8192;
+constexpr std::int64_t kMaxPage = 8192;
 constexpr std::size_t kSmallPage = 2U << 20U;  // bytes; pages grow while they are smaller
 constexpr std::size_t kLargePage = 8U << 20U;
 
@@ -52,7 +52,7 @@ Task<Result<EtcdLog::Listing>> EtcdLog::list(store::Range range, Revision at, st
     }
     if (!page->more || (limit != 0 && out.records.size() >= limit)) break;
     if (page->kvs.empty()) co_return malformed_page();
-    if (bytes < kSmallPage) step = std::min(step * 2, kLargestPage);
+    if (bytes < kSmallPage) step = std::min(step * 2, kMaxPage);
     if (bytes > kLargePage) step = std::max<std::int64_t>(step / 2, 1);
   }
   if (out.revision == 0) co_return malformed_page();
@@ -62,9 +62,9 @@ Task<Result<EtcdLog::Listing>> EtcdLog::list(store::Range range, Revision at, st
 Task<Result<std::string>> EtcdLog::claim(std::string key, std::string value) {
   TxnRequest txn(key, 0);
   txn.put(key, value).otherwise({key});
-  auto answer = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
-  if (!answer) co_return answer.error();
-  const auto read = read_txn(*answer);
+  auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
+  if (!response) co_return response.error();
+  const auto read = read_txn(*response);
   if (!read) co_return read.error();
   if (read->succeeded) co_return value;
   if (read->ranges.empty() || read->ranges[0].kvs.empty()) co_return std::string();
@@ -99,17 +99,17 @@ Task<Result<std::string>> read_cluster(Env env, EtcdOptions options) {
   Gateway gateway(env, options);
   const Keys keys(options.prefix);
   const RangeRequest request{keys.cluster};
-  const auto answer = co_await gateway.range(request);
-  if (!answer) co_return answer.error();
-  co_return answer->kvs.empty() ? std::string() : answer->kvs[0].value;
+  const auto response = co_await gateway.range(request);
+  if (!response) co_return response.error();
+  co_return response->kvs.empty() ? std::string() : response->kvs[0].value;
 }
 
 Task<Result<bool>> EtcdLog::readable(Revision at) {
   const RangeRequest request{codec_.keys.newest, "", at, 1, true};
-  const auto answer = co_await gateway_.range(request);
-  if (answer) co_return true;
-  if (answer.error().code == Code::expired) co_return false;
-  co_return answer.error();
+  const auto response = co_await gateway_.range(request);
+  if (response) co_return true;
+  if (response.error().code == Code::expired) co_return false;
+  co_return response.error();
 }
 
 // etcd does not tell up to where it is compacted; whether a revision can be read it does.
@@ -160,14 +160,14 @@ Task<Result<std::vector<store::Record>>> EtcdLog::state(store::Range range, Revi
 // The revision of the last transaction at or before `until`; 0: none.
 Task<Result<Revision>> EtcdLog::newest_until(Revision until) {
   RangeRequest request{codec_.keys.newest, "", 0, 1, true};
-  auto answer = co_await gateway_.range(request);
-  if (!answer) co_return answer.error();
-  if (until < answer->revision) {
+  auto response = co_await gateway_.range(request);
+  if (!response) co_return response.error();
+  if (until < response->revision) {
     request.at = until;
-    answer = co_await gateway_.range(request);
-    if (!answer) co_return answer.error();
+    response = co_await gateway_.range(request);
+    if (!response) co_return response.error();
   }
-  co_return answer->kvs.empty() ? Revision{0} : answer->kvs[0].modified;
+  co_return response->kvs.empty() ? Revision{0} : response->kvs[0].modified;
 }
 
 Task<Result<std::vector<store::Record>>> EtcdLog::history(store::Range range, Revision after,
@@ -182,26 +182,26 @@ Task<Result<std::vector<store::Record>>> EtcdLog::history(store::Range range, Re
   std::string key = range.begin;
   key += '\0';
   if (range.end == key) {
-    auto told = co_await key_history(range.begin, after, *last);
-    if (told) {
-      if (limit != 0 && told->size() > limit) told->resize(limit);
-      co_return told;
+    auto notified = co_await key_history(range.begin, after, *last);
+    if (notified) {
+      if (limit != 0 && notified->size() > limit) notified->resize(limit);
+      co_return notified;
     }
-    if (told.error().code != Code::not_found) co_return co_await as_expired(told.error());
+    if (notified.error().code != Code::not_found) co_return co_await as_expired(notified.error());
   }
-  auto told = co_await range_history(std::move(range), after, *last, limit);
-  if (!told) co_return co_await as_expired(told.error());
-  co_return told;
+  auto notified = co_await range_history(std::move(range), after, *last, limit);
+  if (!notified) co_return co_await as_expired(notified.error());
+  co_return notified;
 }
 
 Task<Result<store::Record>> EtcdLog::erased_at(Revision at) {
   const RangeRequest request{codec_.keys.newest, "", at, 1, false};
-  const auto answer = co_await gateway_.range(request);
-  if (!answer) co_return answer.error();
-  if (answer->kvs.empty() || answer->kvs[0].modified != at) {
+  const auto response = co_await gateway_.range(request);
+  if (!response) co_return response.error();
+  if (response->kvs.empty() || response->kvs[0].modified != at) {
     co_return Error{Code::not_found, "not deleted by skiff"};
   }
-  co_return codec_.erased(answer->kvs[0]);
+  co_return codec_.erased(response->kvs[0]);
 }
 
 // A key that exists at `until`: a watch on it alone ends with the version it has there. not_found
@@ -221,10 +221,10 @@ Task<Result<std::vector<store::Record>>> EtcdLog::key_history(std::string key, R
   for (;;) {
     const auto line = co_await (*lines)->next(options_.request_timeout);
     if (!line) co_return line.error();
-    const auto answer = read_watch(*line);
-    if (!answer) co_return answer.error();
-    if (answer->canceled) co_return Error{Code::expired, answer->reason};
-    for (const WatchEvent& event : answer->events) {
+    const auto response = read_watch(*line);
+    if (!response) co_return response.error();
+    if (response->canceled) co_return Error{Code::expired, response->reason};
+    for (const WatchEvent& event : response->events) {
       if (event.kv.modified > last) co_return out;
       if (event.kv.key != name) co_return malformed_page();
       auto record =
@@ -252,10 +252,10 @@ Task<Result<std::vector<store::Record>>> EtcdLog::range_history(store::Range ran
   for (;;) {
     const auto line = co_await (*lines)->next(options_.request_timeout);
     if (!line) co_return line.error();
-    const auto answer = read_watch(*line);
-    if (!answer) co_return answer.error();
-    if (answer->canceled) co_return Error{Code::expired, answer->reason};
-    auto folded = folder.feed(*answer);
+    const auto response = read_watch(*line);
+    if (!response) co_return response.error();
+    if (response->canceled) co_return Error{Code::expired, response->reason};
+    auto folded = folder.feed(*response);
     if (!folded) co_return folded.error();
     for (store::Record& record : folded->records) {
       const Revision at = record.item->modified;

@@ -7,7 +7,7 @@
 namespace skiff::etcd {
 namespace {
 
-constexpr int kMaxTries = 64;  // of an Op that expects nothing and always loses the race
+constexpr int kMaxAttempts = 64;  // of an Op that expects nothing and always loses the race
 constexpr std::size_t kMaxJobs = 50'000;
 constexpr std::size_t kMaxBytes = 256U << 20U;
 
@@ -16,7 +16,7 @@ using store::Op;
 std::string quoted(const Op& op) { return "\"" + op.key + "\""; }
 
 // The verdict of Op's contract.
-std::optional<Error> refusal(const Op& op, bool exists, Revision modified) {
+std::optional<Error> rejection(const Op& op, bool exists, Revision modified) {
   const bool erase = op.type == Op::Type::erase;
   const bool wanted = op.expect ? *op.expect != 0 : erase;
   if (!exists && (wanted || erase)) return Error{Code::not_found, quoted(op) + " not found"};
@@ -34,7 +34,7 @@ Task<std::vector<Result<Revision>>> EtcdLog::forward(std::vector<Op> ops) {
   std::optional<Error> refused;
   std::size_t bytes = 0;
   for (const Op& op : ops) bytes += cost(op);
-  if (decider() == store::Decider::nobody) {
+  if (leader_role() == store::LeaderRole::nobody) {
     refused = offline_error();
   } else if (queued_jobs_ + ops.size() > kMaxJobs || queued_bytes_ + bytes > kMaxBytes) {
     refused =
@@ -107,14 +107,14 @@ void EtcdLog::fail_waiting(const Error& error) {
   }
 }
 
-Task<Result<EtcdLog::Known>> EtcdLog::look_at(std::string key, bool with_value) {
+Task<Result<EtcdLog::KeyState>> EtcdLog::inspect(std::string key, bool with_value) {
   const std::string name = codec_.keys.object(key);
   const RangeRequest request{name, "", 0, 1, !with_value};
-  const auto answer = co_await gateway_.range(request);
-  if (!answer) co_return answer.error();
-  Known known;
-  if (answer->kvs.empty()) co_return known;
-  const KeyValue& kv = answer->kvs[0];
+  const auto response = co_await gateway_.range(request);
+  if (!response) co_return response.error();
+  KeyState known;
+  if (response->kvs.empty()) co_return known;
+  const KeyValue& kv = response->kvs[0];
   known.exists = true;
   known.created = kv.created;
   known.modified = kv.modified;
@@ -137,13 +137,13 @@ Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
   }
   const bool erase = op.type == Op::Type::erase;
   const bool looks = erase || !op.expect;
-  for (int tries = 0; tries < kMaxTries; ++tries) {
-    Known known;
+  for (int tries = 0; tries < kMaxAttempts; ++tries) {
+    KeyState known;
     if (looks) {
       const bool with_value = erase && (op.value.empty() || op.attributes.empty());
-      auto seen = co_await look_at(op.key, with_value);
+      auto seen = co_await inspect(op.key, with_value);
       if (!seen) co_return seen.error();
-      if (auto no = refusal(op, seen->exists, seen->modified)) co_return *no;
+      if (auto no = rejection(op, seen->exists, seen->modified)) co_return *no;
       known = std::move(*seen);
     } else {
       known.exists = *op.expect != 0;
@@ -152,8 +152,8 @@ Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
     const auto written = co_await write(job, std::move(known));
     if (!written) co_return written.error();
     if (written->revision != 0) co_return written->revision;
-    const Known& found = written->found;
-    if (auto no = refusal(op, found.exists, found.modified)) co_return *no;
+    const KeyState& found = written->found;
+    if (auto no = rejection(op, found.exists, found.modified)) co_return *no;
     if (!looks) {
       co_return Error{Code::conflict, quoted(op) + " was modified concurrently"};
     }
@@ -162,7 +162,7 @@ Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
 }
 
 // An erase that brings no last state of its own shows the one there was.
-Result<void> EtcdLog::take_over(Envelope& tombstone, const Op& op, const Known& known) const {
+Result<void> EtcdLog::take_over(Envelope& tombstone, const Op& op, const KeyState& known) const {
   if (!known.envelope) return {};
   if (op.attributes.empty()) tombstone.attributes = known.envelope->attributes;
   if (!op.value.empty()) return {};
@@ -171,14 +171,14 @@ Result<void> EtcdLog::take_over(Envelope& tombstone, const Op& op, const Known& 
   last.type = Op::Type::erase;
   last.key = op.key;
   last.value = splice(std::move(value), known.envelope->slot, known.modified);
-  Envelope made = codec_.envelope(last);
-  tombstone.value = std::move(made.value);
-  tombstone.sealed = made.sealed;
+  Envelope created = codec_.envelope(last);
+  tombstone.value = std::move(created.value);
+  tombstone.encrypted = created.encrypted;
   tombstone.slot = store::kNoSlot;
   return {};
 }
 
-Task<Result<EtcdLog::Written>> EtcdLog::write(JobPtr job, Known known) {
+Task<Result<EtcdLog::Written>> EtcdLog::write(JobPtr job, KeyState known) {
   const Op& op = job->op;
   const bool erase = op.type == Op::Type::erase;
   Envelope envelope = codec_.envelope(op);
@@ -197,14 +197,14 @@ Task<Result<EtcdLog::Written>> EtcdLog::write(JobPtr job, Known known) {
   txn.otherwise({name, "", 0, 1, true});
   const std::uint64_t write_id = envelope.write_id;
   bool maybe_done = false;
-  const auto answer = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &maybe_done);
-  if (!answer) {
-    if (says_full(answer.error())) set_full(true);
-    Error error = annotate(answer.error(), quoted(op));
+  const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &maybe_done);
+  if (!response) {
+    if (is_no_space(response.error())) set_full(true);
+    Error error = annotate(response.error(), quoted(op));
     if (maybe_done) error.message += " (it is not known whether the write was applied)";
     co_return error;
   }
-  const auto read = read_txn(*answer);
+  const auto read = read_txn(*response);
   if (!read) co_return annotate(read.error(), quoted(op));
   Written out;
   if (read->succeeded) {
@@ -230,11 +230,11 @@ Task<Result<EtcdLog::Written>> EtcdLog::write(JobPtr job, Known known) {
 // A repetition found the key changed: by its own first attempt?
 Task<Result<Revision>> EtcdLog::own_write(std::string key, bool erase, std::uint64_t write_id) {
   const RangeRequest request{erase ? codec_.keys.newest : codec_.keys.object(key)};
-  const auto answer = co_await gateway_.range(request);
-  if (!answer) co_return answer.error();
-  if (!answer->kvs.empty()) {
-    const auto envelope = decode(answer->kvs[0].value);
-    if (envelope && envelope->write_id == write_id) co_return answer->kvs[0].modified;
+  const auto response = co_await gateway_.range(request);
+  if (!response) co_return response.error();
+  if (!response->kvs.empty()) {
+    const auto envelope = decode(response->kvs[0].value);
+    if (envelope && envelope->write_id == write_id) co_return response->kvs[0].modified;
   }
   co_return Error{Code::unavailable,
                   "\"" + key +

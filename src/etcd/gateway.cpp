@@ -5,18 +5,18 @@
 namespace skiff::etcd {
 namespace {
 
-constexpr Duration kFirstPause = 20ms;
+constexpr Duration kInitialDelay = 20ms;
 constexpr Duration kMaxRetryBackoff = 500ms;
 
 http::ClientOptions client_options(const EtcdOptions& options) {
   http::ClientOptions out;
   out.tls = options.tls;
   out.connect_timeout = options.connect_timeout;
-  out.max_kept_per_host = options.connections;
+  out.max_idle_per_host = options.connections;
   return out;
 }
 
-Refusal unreachable(const Error& error) {
+RpcError unreachable(const Error& error) {
   if (error.code == Code::too_large) return {error};
   const bool tells = error.code == Code::unauthorized;  // a certificate: trying again is no use
   return {Error{tells ? Code::unauthorized : Code::unavailable, error.message}, !tells};
@@ -114,7 +114,7 @@ Task<Result<std::string>> LineReader::next(Duration idle) {
       co_return std::move(*line);
     }
     if (ended_) co_return *ended_;
-    if (buffer_.size() > kMaxAnswer) {
+    if (buffer_.size() > kMaxResponse) {
       co_return Error{Code::too_large, "etcd's response is malformed: unterminated message"};
     }
     Task<Result<void>> filling = fill();
@@ -139,7 +139,7 @@ http::ClientRequest Gateway::request_to(const std::string& path, std::string bod
   request.headers.add("Content-Type", "application/json");
   if (!token_.empty()) request.headers.add("Authorization", token_);
   request.body = std::move(body);
-  request.max_body = kMaxAnswer;
+  request.max_body = kMaxResponse;
   return request;
 }
 
@@ -164,17 +164,17 @@ Task<Result<void>> Gateway::authenticate() {
   http::ClientRequest request = request_to("/v3/auth/authenticate", api::to_json(ask));
   request.headers.erase("Authorization");
   request.timeout = options_.request_timeout;
-  auto answer = co_await client_.request(std::move(request));
-  if (!answer) co_return unreachable(answer.error()).error;
-  if (answer->status != 200) {
-    const Refusal refusal = refusal_of(answer->status, answer->body);
-    if (refusal.error.message.find("authentication is not enabled") != std::string::npos) {
+  auto response = co_await client_.request(std::move(request));
+  if (!response) co_return unreachable(response.error()).error;
+  if (response->status != 200) {
+    const RpcError rejection = rpc_error_of(response->status, response->body);
+    if (rejection.error.message.find("authentication is not enabled") != std::string::npos) {
       no_authentication_ = true;
       co_return Result<void>{};
     }
-    co_return annotate(refusal.error, "user \"" + options_.user + "\"");
+    co_return annotate(rejection.error, "user \"" + options_.user + "\"");
   }
-  const auto value = parse_answer(answer->body);
+  const auto value = parse_reply(response->body);
   if (!value) co_return value.error();
   token_ = (*value)["token"].as_string();
   const bool usable =
@@ -201,8 +201,8 @@ Task<Gateway::Attempt> Gateway::attempt_once(std::string path, std::string body,
   if (!options_.user.empty() && token_.empty() && !no_authentication_) {
     const auto ready = co_await authenticate();
     if (!ready) {
-      out.refusal = {ready.error(), ready.error().code == Code::unavailable};
-      out.transport = out.refusal.transient;
+      out.rejection = {ready.error(), ready.error().code == Code::unavailable};
+      out.transport = out.rejection.transient;
       co_return out;
     }
   }
@@ -210,44 +210,44 @@ Task<Gateway::Attempt> Gateway::attempt_once(std::string path, std::string body,
   request.timeout = limit;
   auto answer = co_await client_.request(std::move(request));
   if (!answer) {
-    out.refusal = unreachable(answer.error());
-    out.transport = out.refusal.transient;
+    out.rejection = unreachable(answer.error());
+    out.transport = out.rejection.transient;
     co_return out;
   }
   metrics_.received.add(static_cast<double>(answer->body.size()));
   if (answer->status != 200) {
-    out.refusal = refusal_of(answer->status, answer->body);
+    out.rejection = rpc_error_of(answer->status, answer->body);
     co_return out;
   }
-  auto value = parse_answer(answer->body);
+  auto value = parse_reply(answer->body);
   if (value) {
     out.answer = std::move(*value);
   } else {
-    out.refusal = {value.error()};
+    out.rejection = {value.error()};
   }
   co_return out;
 }
 
-Task<Result<api::Value>> Gateway::call_within(Duration limit, std::string path, std::string body,
-                                              bool* maybe_done) {
+Task<Result<api::Value>> Gateway::call_with_timeout(Duration limit, std::string path,
+                                                    std::string body, bool* maybe_done) {
   const TimePoint deadline = env_.clock->now() + limit;
-  Duration pause = kFirstPause;
+  Duration pause = kInitialDelay;
   std::size_t broken = 0;  // attempts that never heard of etcd
   bool renewed = false;
   for (;;) {
-    const std::size_t asked = at_;
+    const std::size_t requested = at_;
     const Duration left = std::max<Duration>(deadline - env_.clock->now(), 1ms);
     Attempt one = co_await attempt(path, body, left);
     if (one.answer) co_return std::move(*one.answer);
-    const Error error = annotate(one.refusal.error, "etcd at " + options_.endpoints[asked]);
+    const Error error = annotate(one.rejection.error, "etcd at " + options_.endpoints[requested]);
     if (error.code == Code::unauthorized && !renewed && !token_.empty()) {
       renewed = true;
       token_.clear();
       continue;
     }
-    if (maybe_done != nullptr && (one.transport || one.refusal.transient)) *maybe_done = true;
-    if (!one.refusal.transient || env_.clock->now() >= deadline) co_return error;
-    if (at_ == asked) move_on();
+    if (maybe_done != nullptr && (one.transport || one.rejection.transient)) *maybe_done = true;
+    if (!one.rejection.transient || env_.clock->now() >= deadline) co_return error;
+    if (at_ == requested) move_on();
     if (one.transport) {
       // Every kept connection may be dead: one more round than there are endpoints, on new ones.
       client_.close_idle();
@@ -278,17 +278,17 @@ Task<Result<std::unique_ptr<LineReader>>> Gateway::open(std::string path, std::s
   if ((*stream)->status() != 200) {
     const int status = (*stream)->status();
     const auto text = co_await (*stream)->read_all(64 * 1024);
-    const Refusal refusal = refusal_of(status, text ? *text : std::string());
-    if (refusal.error.code == Code::unauthorized) token_.clear();
-    co_return annotate(refusal.error, name);
+    const RpcError rejection = rpc_error_of(status, text ? *text : std::string());
+    if (rejection.error.code == Code::unauthorized) token_.clear();
+    co_return annotate(rejection.error, name);
   }
   co_return std::make_unique<LineReader>(*env_.clock, std::move(*stream), metrics_.received);
 }
 
-Task<Result<RangeAnswer>> Gateway::range_within(Duration limit, RangeRequest request) {
-  auto answer = co_await call_within(limit, "/v3/kv/range", to_body(request), nullptr);
-  if (!answer) co_return answer.error();
-  co_return read_range(*answer);
+Task<Result<RangeResponse>> Gateway::range_with_timeout(Duration limit, RangeRequest request) {
+  auto response = co_await call_with_timeout(limit, "/v3/kv/range", to_body(request), nullptr);
+  if (!response) co_return response.error();
+  co_return read_range(*response);
 }
 
 }  // namespace skiff::etcd

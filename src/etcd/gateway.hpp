@@ -65,17 +65,18 @@ class Gateway {
   // within the request timeout. `body` must be safe to repeat. `maybe_done` reports whether an
   // earlier attempt may have been applied.
   Task<Result<api::Value>> call(std::string path, std::string body, bool* maybe_done = nullptr) {
-    return call_within(options_.request_timeout, std::move(path), std::move(body), maybe_done);
+    return call_with_timeout(options_.request_timeout, std::move(path), std::move(body),
+                             maybe_done);
   }
   // Opens a streamed response on the current endpoint, without retries.
   Task<Result<std::unique_ptr<LineReader>>> open(std::string path, std::string body);
 
-  Task<Result<RangeAnswer>> range(RangeRequest request) {
-    return range_within(options_.request_timeout, std::move(request));
+  Task<Result<RangeResponse>> range(RangeRequest request) {
+    return range_with_timeout(options_.request_timeout, std::move(request));
   }
   // A health check with half the timeout.
-  Task<Result<RangeAnswer>> probe(RangeRequest request) {
-    return range_within(options_.request_timeout / 2, std::move(request));
+  Task<Result<RangeResponse>> probe(RangeRequest request) {
+    return range_with_timeout(options_.request_timeout / 2, std::move(request));
   }
 
   // The endpoint in use failed: the next requests go to another.
@@ -85,12 +86,12 @@ class Gateway {
  private:
   struct Attempt {
     std::optional<api::Value> answer;
-    Refusal refusal;
+    RpcError rejection;
     bool transport = false;  // no response from etcd was received
   };
-  Task<Result<api::Value>> call_within(Duration limit, std::string path, std::string body,
-                                       bool* maybe_done);
-  Task<Result<RangeAnswer>> range_within(Duration limit, RangeRequest request);
+  Task<Result<api::Value>> call_with_timeout(Duration limit, std::string path, std::string body,
+                                             bool* maybe_done);
+  Task<Result<RangeResponse>> range_with_timeout(Duration limit, RangeRequest request);
   Task<Attempt> attempt(std::string path, std::string body, Duration limit);
   Task<Attempt> attempt_once(std::string path, std::string body, Duration limit);
   Task<Result<void>> authenticate();

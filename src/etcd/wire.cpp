@@ -171,14 +171,14 @@ Result<std::int64_t> read_int(const api::Value& object, std::string_view name) {
   return n;
 }
 
-Result<RangeAnswer> read_range(const api::Value& answer) {
-  if (!answer.is_object()) return malformed("it is not an object");
-  RangeAnswer out;
-  SKIFF_TRY(out.revision, read_revision(answer["header"], "revision"));
-  out.cluster = answer["header"]["cluster_id"].as_string();
-  out.more = answer["more"].as_bool();
-  out.kvs.reserve(answer["kvs"].size());
-  for (const api::Value& value : answer["kvs"].items()) {
+Result<RangeResponse> read_range(const api::Value& response) {
+  if (!response.is_object()) return malformed("it is not an object");
+  RangeResponse out;
+  SKIFF_TRY(out.revision, read_revision(response["header"], "revision"));
+  out.cluster = response["header"]["cluster_id"].as_string();
+  out.more = response["more"].as_bool();
+  out.kvs.reserve(response["kvs"].size());
+  for (const api::Value& value : response["kvs"].items()) {
     SKIFF_TRY(auto kv, read_kv(value));
     if (kv.modified == 0) return malformed("a key without a revision");
     out.kvs.push_back(std::move(kv));
@@ -186,13 +186,13 @@ Result<RangeAnswer> read_range(const api::Value& answer) {
   return out;
 }
 
-Result<TxnAnswer> read_txn(const api::Value& answer) {
-  if (!answer.is_object()) return malformed("it is not an object");
-  TxnAnswer out;
-  out.succeeded = answer["succeeded"].as_bool();
-  SKIFF_TRY(out.revision, read_revision(answer["header"], "revision"));
+Result<TxnResponse> read_txn(const api::Value& reply) {
+  if (!reply.is_object()) return malformed("it is not an object");
+  TxnResponse out;
+  out.succeeded = reply["succeeded"].as_bool();
+  SKIFF_TRY(out.revision, read_revision(reply["header"], "revision"));
   if (out.revision == 0) return malformed("it has no revision");
-  for (const api::Value& response : answer["responses"].items()) {
+  for (const api::Value& response : reply["responses"].items()) {
     const api::Value* range = response.find("response_range");
     if (range == nullptr) continue;
     SKIFF_TRY(auto one, read_range(*range));
@@ -201,25 +201,25 @@ Result<TxnAnswer> read_txn(const api::Value& answer) {
   return out;
 }
 
-Result<api::Value> parse_answer(std::string_view text) {
+Result<api::Value> parse_reply(std::string_view text) {
   api::ParseLimits limits;
-  limits.max_bytes = kMaxAnswer;
+  limits.max_bytes = kMaxResponse;
   limits.max_depth = 32;
   auto value = api::parse_json(text, limits);
   if (!value) return malformed(value.error().message);
   return value;
 }
 
-Result<WatchAnswer> read_watch(std::string_view line) {
-  SKIFF_TRY(const api::Value message, parse_answer(line));
+Result<WatchResponse> read_watch(std::string_view line) {
+  SKIFF_TRY(const api::Value message, parse_reply(line));
   if (const api::Value* error = message.find("error")) {
     std::int64_t code = (*error)["grpc_code"].as_int();
     if (code == 0) code = (*error)["code"].as_int();
-    return refusal_of_status(code, (*error)["message"].as_string()).error;
+    return rpc_error_of_status(code, (*error)["message"].as_string()).error;
   }
   const api::Value& result = message["result"];
   if (!result.is_object()) return malformed("a message of a watch without a result");
-  WatchAnswer out;
+  WatchResponse out;
   SKIFF_TRY(out.revision, read_revision(result["header"], "revision"));
   SKIFF_TRY(out.compacted, read_revision(result, "compact_revision"));
   out.created = result["created"].as_bool();
@@ -233,8 +233,8 @@ Result<WatchAnswer> read_watch(std::string_view line) {
   return out;
 }
 
-Refusal refusal_of(int http_status, std::string_view body) {
-  const auto value = parse_answer(body);
+RpcError rpc_error_of(int http_status, std::string_view body) {
+  const auto value = parse_reply(body);
   const api::Value* error = value ? value->find("error") : nullptr;
   if (error == nullptr) {
     const bool overloaded = http_status == 502 || http_status == 503 || http_status == 504;
@@ -243,16 +243,16 @@ Refusal refusal_of(int http_status, std::string_view body) {
             overloaded};
   }
   if (error->is_object()) {
-    return refusal_of_status((*error)["grpc_code"].as_int(), (*error)["message"].as_string());
+    return rpc_error_of_status((*error)["grpc_code"].as_int(), (*error)["message"].as_string());
   }
-  return refusal_of_status((*value)["code"].as_int(), error->as_string());
+  return rpc_error_of_status((*value)["code"].as_int(), error->as_string());
 }
 
-bool says_full(const Error& error) { return contains(error.message, kFull); }
+bool is_no_space(const Error& error) { return contains(error.message, kFull); }
 
 // The codes are gRPC's (google.golang.org/grpc/codes).
-Refusal refusal_of_status(std::int64_t code, std::string_view text) {
-  const std::string said = "etcd error: " + std::string(text.substr(0, 500));
+RpcError rpc_error_of_status(std::int64_t code, std::string_view text) {
+  const std::string reported = "etcd error: " + std::string(text.substr(0, 500));
   if (contains(text, "required revision has been compacted")) {
     return {Error{Code::expired, "etcd has compacted that revision"}};
   }
@@ -271,19 +271,19 @@ Refusal refusal_of_status(std::int64_t code, std::string_view text) {
   }
   if (contains(text, "invalid auth token") || contains(text, "revision in header is old") ||
       code == 16) {
-    return {Error{Code::unauthorized, said}};
+    return {Error{Code::unauthorized, reported}};
   }
   if (contains(text, "user name is empty")) {
     return {Error{Code::unauthorized, "etcd requires a user and a password"}};
   }
   if (contains(text, "authentication failed") || contains(text, "authentication is not enabled")) {
-    return {Error{Code::unauthorized, said}};
+    return {Error{Code::unauthorized, reported}};
   }
-  if (code == 7) return {Error{Code::forbidden, said}};
-  if (contains(text, "requested lease not found")) return {Error{Code::not_found, said}};
+  if (code == 7) return {Error{Code::forbidden, reported}};
+  if (contains(text, "requested lease not found")) return {Error{Code::not_found, reported}};
   const bool transient =
       code == 4 || code == 8 || code == 10 || code == 13 || code == 14 || code == 1 || code == 2;
-  return {Error{transient ? Code::unavailable : Code::internal, said}, transient};
+  return {Error{transient ? Code::unavailable : Code::internal, reported}, transient};
 }
 
 }  // namespace skiff::etcd

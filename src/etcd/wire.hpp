@@ -15,7 +15,7 @@ namespace skiff::etcd {
 
 using store::Revision;
 
-inline constexpr std::size_t kMaxAnswer = 64U << 20U;  // one answer, or one message of a stream
+inline constexpr std::size_t kMaxResponse = 64U << 20U;  // one answer, or one message of a stream
 
 struct KeyValue {
   std::string key;
@@ -55,26 +55,26 @@ std::string put_body(std::string_view key, std::string_view value, std::int64_t 
 // Events of [key, end) from `start` on, in fragments no larger than a request may be.
 std::string watch_body(std::string_view key, std::string_view end, Revision start);
 
-struct RangeAnswer {
+struct RangeResponse {
   Revision revision = 0;  // etcd's revision at response time
   std::string cluster;    // etcd's identity
   std::vector<KeyValue> kvs;
   bool more = false;
 };
-Result<RangeAnswer> read_range(const api::Value& answer);
+Result<RangeResponse> read_range(const api::Value& response);
 
-struct TxnAnswer {
+struct TxnResponse {
   bool succeeded = false;
   Revision revision = 0;
-  std::vector<RangeAnswer> ranges;
+  std::vector<RangeResponse> ranges;
 };
-Result<TxnAnswer> read_txn(const api::Value& answer);
+Result<TxnResponse> read_txn(const api::Value& response);
 
 struct WatchEvent {
   bool erase = false;
   KeyValue kv;
 };
-struct WatchAnswer {
+struct WatchResponse {
   Revision revision = 0;
   bool created = false;
   bool canceled = false;
@@ -83,24 +83,24 @@ struct WatchAnswer {
   std::string reason;
   std::vector<WatchEvent> events;
 };
-// One line of a watch's answer; the error of an `{"error":...}` line is what refusal_of() says.
-Result<WatchAnswer> read_watch(std::string_view line);
+// One line of a watch's answer; the error of an `{"error":...}` line is what rpc_error_of() says.
+Result<WatchResponse> read_watch(std::string_view line);
 
-struct Refusal {
+struct RpcError {
   Error error;
   bool transient = false;  // worth another try
 };
 // Parses a non-200 response.
-Refusal refusal_of(int http_status, std::string_view body);
+RpcError rpc_error_of(int http_status, std::string_view body);
 // The same for gRPC's status code and text.
-Refusal refusal_of_status(std::int64_t grpc_code, std::string_view message);
+RpcError rpc_error_of_status(std::int64_t grpc_code, std::string_view message);
 // Whether one of those says that etcd's database is full.
-bool says_full(const Error& error);
+bool is_no_space(const Error& error);
 
 // A member that holds a 64-bit number, as string or number; absent: 0. invalid otherwise.
 Result<std::int64_t> read_int(const api::Value& object, std::string_view name);
 
 // parse_json with this module's limits.
-Result<api::Value> parse_answer(std::string_view text);
+Result<api::Value> parse_reply(std::string_view text);
 
 }  // namespace skiff::etcd

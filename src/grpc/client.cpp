@@ -1,8 +1,8 @@
 // The gRPC client.
 #include <charconv>
 
-#include "link.hpp"
 #include "skiff/grpc/grpc.hpp"
+#include "transport.hpp"
 
 namespace skiff::grpc {
 namespace {
@@ -57,8 +57,9 @@ std::string timeout_text(Duration timeout) {
 
 class ClientCall final : public Stream, private StreamEvents {
  public:
-  ClientCall(Link::Socket socket, std::string request)
-      : request_(frame_message(request)), link_(std::move(socket), Link::Side::client, *this) {}
+  ClientCall(Transport::Socket socket, std::string request)
+      : request_(frame_message(request)),
+        link_(std::move(socket), Transport::Side::client, *this) {}
 
   Result<void> begin(const std::string& method, Duration timeout, const CallHeaders& given) {
     const std::string limit = timeout_text(timeout);
@@ -121,13 +122,13 @@ class ClientCall final : public Stream, private StreamEvents {
   std::string message_;
   std::string why_ = "no gRPC status received";
   bool over_ = false;
-  Link link_;
+  Transport link_;
 };
 
 Task<Result<std::unique_ptr<ClientCall>>> begin(Env env, std::string path, std::string method,
                                                 std::string request, Duration timeout) {
-  constexpr std::size_t kLongest = 107;  // sockaddr_un
-  if (path.size() > kLongest) {
+  constexpr std::size_t kMax = 107;  // sockaddr_un
+  if (path.size() > kMax) {
     co_return Error{Code::bad_request, path + ": the socket path exceeds 107 bytes"};
   }
   asio::local::stream_protocol::socket socket(env.executor);
@@ -142,12 +143,12 @@ Task<Result<std::unique_ptr<ClientCall>>> begin(Env env, std::string path, std::
 }
 
 Task<Result<std::string>> unary_response(ClientCall* call) {
-  SKIFF_CO_TRY(auto answer, co_await call->next());
-  if (!answer) co_return error_of(13, "no response message received before the status");
+  SKIFF_CO_TRY(auto response, co_await call->next());
+  if (!response) co_return error_of(13, "no response message received before the status");
   // What the status says comes after the message.
   SKIFF_CO_TRY(const auto more, co_await call->next());
   if (more) co_return error_of(13, "more than one response message received");
-  co_return std::move(*answer);
+  co_return std::move(*response);
 }
 
 Task<Result<std::string>> call_once(Env env, std::string socket, std::string method,
@@ -163,11 +164,11 @@ Task<Result<std::string>> call(Env env, std::string socket, std::string method, 
                                Duration timeout) {
   const std::string what = method;
   auto calling = call_once(env, std::move(socket), std::move(method), std::move(request), timeout);
-  auto answer = co_await with_timeout(*env.clock, timeout, what, std::move(calling));
-  if (!answer && answer.error().code == Code::timeout) {
+  auto response = co_await with_timeout(*env.clock, timeout, what, std::move(calling));
+  if (!response && response.error().code == Code::timeout) {
     co_return error_of(4, "context deadline exceeded");
   }
-  co_return answer;
+  co_return response;
 }
 
 Task<Result<std::string>> call_over_tcp(asio::ip::tcp::socket socket, CallHeaders headers,

@@ -8,7 +8,7 @@
 namespace skiff::grpc {
 namespace {
 
-constexpr std::size_t kMostFields = 100'000;
+constexpr std::size_t kMaxFields = 100'000;
 
 }  // namespace
 
@@ -37,7 +37,7 @@ Result<Fields> Fields::read(std::string_view bytes) {
   Fields out;
   for (ProtobufReader reader(bytes); !reader.done();) {
     const auto field = reader.next();
-    if (!field || out.fields_.size() == kMostFields) {
+    if (!field || out.fields_.size() == kMaxFields) {
       return Error{Code::invalid, "the response is not a valid protobuf message"};
     }
     out.fields_.push_back({field->number, field->integer, field->bytes});

@@ -4,13 +4,13 @@
 
 #include <deque>
 
-#include "link.hpp"
 #include "skiff/grpc/grpc.hpp"
+#include "transport.hpp"
 
 namespace skiff::grpc {
 namespace {
 
-constexpr std::size_t kMostWaiting = 100;  // calls of one connection
+constexpr std::size_t kMaxWaiting = 100;  // calls of one connection
 
 // gRPC's number of what the error resembles most.
 const char* status_of(Code code) {
@@ -50,10 +50,10 @@ std::string encode_percent(std::string_view text) {
 }
 
 // The calls that came over one connection, answered one after the other.
-class Conversation final : private StreamEvents {
+class ServerConnection final : private StreamEvents {
  public:
-  Conversation(Link::Socket socket, const std::map<std::string, Server::Method>& methods)
-      : methods_(methods), link_(std::move(socket), Link::Side::server, *this) {}
+  ServerConnection(Transport::Socket socket, const std::map<std::string, Server::Method>& methods)
+      : methods_(methods), link_(std::move(socket), Transport::Side::server, *this) {}
 
   Task<void> run() {
     for (;;) {
@@ -92,14 +92,14 @@ class Conversation final : private StreamEvents {
     if (found == calls_.end()) co_return;
     Call& call = found->second;
     const Result<std::string> result = co_await perform(&call);
-    const std::string why = result ? "" : encode_percent(result.error().message);
+    const std::string reason = result ? "" : encode_percent(result.error().message);
     std::vector<Header> headers = {{":status", "200"}, {"content-type", "application/grpc"}};
     if (result) {
       call.output = frame_message(*result);
       link_.respond(stream, headers, &call.output, {{"grpc-status", "0"}});
     } else {
       headers.push_back({"grpc-status", status_of(result.error().code)});
-      headers.push_back({"grpc-message", why});
+      headers.push_back({"grpc-message", reason});
       link_.respond(stream, headers, nullptr, {});
     }
   }
@@ -113,14 +113,14 @@ class Conversation final : private StreamEvents {
     return input.size() <= kMaxMessage + 64;
   }
   void on_end(std::int32_t stream) override {
-    if (ready_.size() < kMostWaiting) ready_.push_back(stream);
+    if (ready_.size() < kMaxWaiting) ready_.push_back(stream);
   }
   void on_close(std::int32_t stream, std::uint32_t /*error*/) override { calls_.erase(stream); }
 
   const std::map<std::string, Server::Method>& methods_;
   std::map<std::int32_t, Call> calls_;
   std::deque<std::int32_t> ready_;
-  Link link_;
+  Transport link_;
 };
 
 }  // namespace
@@ -130,8 +130,8 @@ struct Server::Impl {
   Impl(Env e, std::map<std::string, Method> m)
       : env(e), methods(std::move(m)), acceptor(env.executor), tasks(env.executor) {}
 
-  Task<void> converse(Link::Socket socket) {
-    Conversation conversation(std::move(socket), methods);
+  Task<void> serve_connection(Transport::Socket socket) {
+    ServerConnection conversation(std::move(socket), methods);
     co_await conversation.run();
   }
   Task<void> accept_all() {
@@ -143,7 +143,7 @@ struct Server::Impl {
         co_await env.clock->sleep_for(100ms);
         continue;
       }
-      auto conversation = converse(std::move(socket));
+      auto conversation = serve_connection(std::move(socket));
       tasks.spawn("grpc connection", std::move(conversation));
     }
   }

@@ -117,7 +117,7 @@ bool Headers::has_token(std::string_view name, std::string_view token) const noe
     if (!iequals(f.name, name)) continue;
     std::string_view rest = f.value;
     while (!rest.empty()) {
-      if (iequals(trim(take_part(rest, ',')), token)) return true;
+      if (iequals(trim(next_token(rest, ',')), token)) return true;
     }
   }
   return false;
@@ -204,9 +204,9 @@ std::string percent_encode(std::string_view text, std::string_view also_keep) {
 Result<Query> Query::parse(std::string_view text) {
   Query query;
   while (!text.empty()) {
-    std::string_view value = take_part(text, '&');
+    std::string_view value = next_token(text, '&');
     if (value.empty()) continue;
-    const std::string_view key = take_part(value, '=');
+    const std::string_view key = next_token(value, '=');
     SKIFF_TRY(std::string decoded_key, percent_decode(key, true));
     SKIFF_TRY(std::string decoded_value, percent_decode(value, true));
     query.add(std::move(decoded_key), std::move(decoded_value));
@@ -251,9 +251,9 @@ std::string Query::to_string() const {
 }
 
 Result<Url> Url::parse(std::string_view text) {
-  const auto refuse = [&](std::string_view why) {
+  const auto refuse = [&](std::string_view reason) {
     return Error{Code::bad_request,
-                 "\"" + std::string(text) + "\" is not a valid URL: " + std::string(why)};
+                 "\"" + std::string(text) + "\" is not a valid URL: " + std::string(reason)};
   };
   Url url;
   std::string_view rest = text;

@@ -14,7 +14,7 @@ using ErrorCode = boost::beast::error_code;
 
 std::string_view std_view(string_view text) noexcept { return {text.data(), text.size()}; }
 
-// A refused message stops Beast with this code; the reason stands in `refusal`.
+// A refused message stops Beast with this code; the reason stands in `rejection`.
 ErrorCode stop() { return beast::make_error_code(beast::error::bad_value); }
 
 // Bodies grow as they arrive: a length that is only announced must not cost memory.
@@ -25,15 +25,15 @@ constexpr std::size_t kMaxChunkHeader = 16 * 1024;
 
 // The shortest end of a chunked body is "0" and two line ends. Shown less than that twice, Beast's
 // parser fails an assertion of its own: what may become such an end waits here.
-constexpr std::size_t kShortestChunkEnd = 5;
+constexpr std::size_t kMinChunkEnd = 5;
 
 template <class Message>
 bool too_short(const Message& m, std::string_view input) {
   return m.is_header_done() && !m.is_done() && m.chunked() && input.starts_with('0') &&
-         input.size() < kShortestChunkEnd;
+         input.size() < kMinChunkEnd;
 }
 
-Refusal refusal_of(const ErrorCode& ec) {
+Rejection rejection_of(const ErrorCode& ec) {
   if (ec == beast::error::header_limit) return {431, "the request header is too large"};
   if (ec == beast::error::body_limit) return {413, "Request entity too large: limit exceeded"};
   if (ec == beast::error::bad_content_length || ec == beast::error::multiple_content_length ||
@@ -56,7 +56,7 @@ class RequestMessage final : public beast::basic_parser<true> {
   }
 
   Request request;
-  Refusal refusal{0, ""};
+  Rejection rejection{0, ""};
   std::size_t header_bytes = 0;
   std::size_t body_bytes = 0;
   std::size_t body_section_bytes = 0;  // with framing
@@ -64,8 +64,8 @@ class RequestMessage final : public beast::basic_parser<true> {
   bool streamed = false;
 
  private:
-  void refuse(int status, std::string message, ErrorCode& ec) {
-    refusal = {status, std::move(message)};
+  void reject(int status, std::string message, ErrorCode& ec) {
+    rejection = {status, std::move(message)};
     ec = stop();
   }
 
@@ -82,7 +82,7 @@ class RequestMessage final : public beast::basic_parser<true> {
     // Trailers must not pass for header fields (RFC 9110 section 6.5.1): they are dropped.
     if (header_complete_) return;
     if (request.headers.size() >= limits_.header_fields) {
-      return refuse(431, "the request has too many header fields", ec);
+      return reject(431, "the request has too many header fields", ec);
     }
     request.headers.add(std::string(std_view(name)), std::string(std_view(value)));
   }
@@ -92,7 +92,7 @@ class RequestMessage final : public beast::basic_parser<true> {
     check_framing(ec);
     if (!ec) check_host(ec);
     if (ec) return;
-    if (auto bad = split_target(request)) return refuse(bad->status, std::move(bad->message), ec);
+    if (auto bad = split_target(request)) return reject(bad->status, std::move(bad->message), ec);
     if (request.minor_version > 0) {
       expects_continue = iequals(request.headers.get("Expect"), "100-continue");
     }
@@ -107,18 +107,18 @@ class RequestMessage final : public beast::basic_parser<true> {
     const auto codings = request.headers.all("Transfer-Encoding");
     if (codings.empty()) return;
     if (codings.size() > 1 || request.minor_version == 0) {
-      return refuse(400, "the request has more than one Transfer-Encoding, or has it in HTTP/1.0",
+      return reject(400, "the request has more than one Transfer-Encoding, or has it in HTTP/1.0",
                     ec);
     }
     if (!iequals(codings.front(), "chunked")) {
-      return refuse(501, "only the transfer encoding \"chunked\" is supported", ec);
+      return reject(501, "only the transfer encoding \"chunked\" is supported", ec);
     }
   }
 
   void check_host(ErrorCode& ec) {
     const std::size_t hosts = request.headers.all("Host").size();
     if (hosts > 1 || (hosts == 0 && request.minor_version > 0)) {
-      refuse(400, "the request must have one Host header", ec);
+      reject(400, "the request must have one Host header", ec);
     }
   }
 
@@ -198,7 +198,7 @@ class ResponseMessage final : public beast::basic_parser<false> {
 
 }  // namespace
 
-std::optional<Refusal> split_target(Request& request) {
+std::optional<Rejection> split_target(Request& request) {
   std::string_view rest = request.target;
   if (!rest.starts_with('/')) {
     if (request.method == Method::connect || (rest == "*" && request.method == Method::options)) {
@@ -206,17 +206,17 @@ std::optional<Refusal> split_target(Request& request) {
       return std::nullopt;
     }
     const std::size_t scheme = rest.find("://");
-    if (scheme == std::string_view::npos) return Refusal{400, "the request target is not a path"};
+    if (scheme == std::string_view::npos) return Rejection{400, "the request target is not a path"};
     rest.remove_prefix(scheme + 3);
     rest.remove_prefix(std::min(rest.find_first_of("/?"), rest.size()));
   }
   const std::size_t question = std::min(rest.find('?'), rest.size());
   auto path = percent_decode(rest.substr(0, question));
-  if (!path) return Refusal{400, path.error().message};
+  if (!path) return Rejection{400, path.error().message};
   request.path = path->empty() ? "/" : std::move(*path);
   if (question == rest.size()) return std::nullopt;
   auto query = Query::parse(rest.substr(question + 1));
-  if (!query) return Refusal{400, query.error().message};
+  if (!query) return Rejection{400, query.error().message};
   request.query = std::move(*query);
   return std::nullopt;
 }
@@ -229,8 +229,8 @@ struct RequestParser::Impl {
   Streams streams;
   std::optional<RequestMessage> message;  // Beast's parsers serve one message each
 
-  ParseStep fail(std::size_t consumed, Refusal refusal) {
-    message->refusal = std::move(refusal);
+  ParseStep fail(std::size_t consumed, Rejection rejection) {
+    message->rejection = std::move(rejection);
     return {consumed, ParseStatus::failed};
   }
 };
@@ -248,7 +248,7 @@ ParseStep RequestParser::feed(std::string_view input) {
   const std::size_t used = m.put(boost::asio::const_buffer(input.data(), input.size()), ec);
   const std::size_t left = input.size() - used;
   if (ec && ec != beast::error::need_more) {
-    return impl_->fail(used, m.refusal.status != 0 ? m.refusal : refusal_of(ec));
+    return impl_->fail(used, m.rejection.status != 0 ? m.rejection : rejection_of(ec));
   }
   const std::size_t body_grown = m.body_bytes - body_before;
   if (in_header) m.header_bytes += used - std::min(used, body_grown);
@@ -274,7 +274,7 @@ bool RequestParser::keep_alive() const noexcept { return impl_->message->keep_al
 bool RequestParser::complete() const noexcept { return impl_->message->is_done(); }
 bool RequestParser::streams() const noexcept { return impl_->message->streamed; }
 const Request& RequestParser::request() const noexcept { return impl_->message->request; }
-const Refusal& RequestParser::refusal() const noexcept { return impl_->message->refusal; }
+const Rejection& RequestParser::rejection() const noexcept { return impl_->message->rejection; }
 
 Request RequestParser::take() {
   Request request = std::move(impl_->message->request);

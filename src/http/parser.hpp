@@ -22,7 +22,7 @@ struct ParseStep {
 
 // Finds `path` and `query` in the target of a request whose method is known (RFC 9112 section 3.2:
 // a path, an absolute URL, "*" for OPTIONS, host:port for CONNECT).
-std::optional<Refusal> split_target(Request& request);
+std::optional<Rejection> split_target(Request& request);
 
 class RequestParser {
  public:
@@ -46,7 +46,7 @@ class RequestParser {
   // call.
   Request take_header();
   std::string take_body();
-  const Refusal& refusal() const noexcept;  // once failed
+  const Rejection& rejection() const noexcept;  // once failed
 
  private:
   struct Impl;

@@ -28,7 +28,7 @@ void set_option(int fd, int level, int name, int value) noexcept {
 }
 
 // Small messages leave at once; a peer that vanished without a word is noticed within two minutes.
-void tune(int fd) noexcept {
+void set_socket_options(int fd) noexcept {
   set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
   set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
   set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, 60);
@@ -128,7 +128,7 @@ Result<Listener> taken_over(int fd) {
 int accept_one(int listener) noexcept {
   const int fd = ::accept4(listener, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
   if (fd < 0) return fd;
-  tune(fd);
+  set_socket_options(fd);
   // Otherwise the kernel queues megabytes for each client that does not read.
   set_option(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, kMaxUnsentBytes);
   return fd;
@@ -189,7 +189,7 @@ Result<int> start_connect(const Endpoint& endpoint) {
   const int fd =
       ::socket(address.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, IPPROTO_TCP);
   if (fd < 0) return errno_error(errno, "failed to open a socket");
-  tune(fd);
+  set_socket_options(fd);
   const auto size = static_cast<socklen_t>(endpoint.bytes.size());
   if (::connect(fd, &address.any, size) == 0 || errno == EINPROGRESS) return fd;
   const int number = errno;

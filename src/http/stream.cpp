@@ -14,10 +14,10 @@
 namespace skiff::http {
 namespace {
 
-constexpr std::size_t kBatch = 128 * 1024;     // plain bytes encrypted before they are sent
-constexpr std::size_t kRecord = 16 * 1024;     // the most one TLS record holds
-constexpr std::size_t kWorthACopy = 4 * 1024;  // shorter pieces are joined into a record
-constexpr std::size_t kPieces = 64;            // of one sendmsg
+constexpr std::size_t kBatch = 128 * 1024;        // plain bytes encrypted before they are sent
+constexpr std::size_t kRecord = 16 * 1024;        // the most one TLS record holds
+constexpr std::size_t kCopyThreshold = 4 * 1024;  // shorter pieces are joined into a record
+constexpr std::size_t kMaxChunks = 64;            // of one sendmsg
 
 // OpenSSL writes its records here; flush() sends them together.
 int sink_write(BIO* bio, const char* data, int size) {
@@ -122,15 +122,15 @@ std::size_t Stream::memory() const noexcept {
   if (!ssl_) return 0;
   constexpr std::size_t kSession = 16 * 1024, kHandshake = 40 * 1024;
   // OpenSSL allocates the announced length of these two messages before it receives them.
-  constexpr std::size_t kLargestMessage = 176 * 1024;
+  constexpr std::size_t kMaxMessage = 176 * 1024;
   // Parsed certificates are much larger than their encoding, and are kept even when untrusted.
-  constexpr std::size_t kUsualHandshakeBytes = 4096, kCertificateExpansion = 16;
+  constexpr std::size_t kTypicalHandshakeBytes = 4096, kCertificateExpansion = 16;
   std::size_t bytes = kSession + unsent_.capacity();
   if (has_buffered()) bytes += kRecord;
   if (SSL_is_init_finished(ssl_.get()) == 0) bytes += kHandshake;
   const OSSL_HANDSHAKE_STATE state = SSL_get_state(ssl_.get());
-  if (state == TLS_ST_SR_CLNT_HELLO || state == TLS_ST_SR_CERT) bytes += kLargestMessage;
-  if (handshake_bytes_ > kUsualHandshakeBytes) bytes += handshake_bytes_ * kCertificateExpansion;
+  if (state == TLS_ST_SR_CLNT_HELLO || state == TLS_ST_SR_CERT) bytes += kMaxMessage;
+  if (handshake_bytes_ > kTypicalHandshakeBytes) bytes += handshake_bytes_ * kCertificateExpansion;
   return bytes;
 }
 
@@ -204,7 +204,7 @@ IoResult Stream::read_session(std::span<char> into) {
   if (error == SSL_ERROR_WANT_READ) return {IoStatus::would_block, 0};
   if (error == SSL_ERROR_ZERO_RETURN) return {IoStatus::closed, 0};
   if (error == SSL_ERROR_SSL && cut) {
-    ended_properly_ = false;
+    closed_cleanly_ = false;
     return {IoStatus::closed, 0};
   }
   certificate_refused_ = is_certificate_error(reason);
@@ -273,7 +273,7 @@ bool Stream::encrypt(Outgoing& out) {
   while (batch < kBatch) {
     std::string_view bytes = out.front();
     if (out.done()) break;
-    if (bytes.size() < kWorthACopy && out.pieces_left() > 1) {
+    if (bytes.size() < kCopyThreshold && out.pieces_left() > 1) {
       std::string& plain = scratch_.plain;
       plain.clear();
       while (!out.done() && plain.size() < kRecord) {
@@ -321,8 +321,8 @@ IoStatus Stream::write_tls(Outgoing& out) {
 
 IoStatus Stream::write_plain(Outgoing& out) {
   for (out.front(); !out.done(); out.front()) {
-    std::array<iovec, kPieces> vector;  // NOLINT: filled below
-    const std::size_t count = std::min(out.pieces_left(), kPieces);
+    std::array<iovec, kMaxChunks> vector;  // NOLINT: filled below
+    const std::size_t count = std::min(out.pieces_left(), kMaxChunks);
     for (std::size_t i = 0; i < count; ++i) {
       const std::string_view piece = out.piece(i);
       vector[i] = {const_cast<char*>(piece.data()), piece.size()};  // NOLINT: sendmsg only reads

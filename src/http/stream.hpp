@@ -100,7 +100,7 @@ class Stream {
   bool is_open() const noexcept { return socket_.is_open(); }
   int native() noexcept { return socket_.native_handle(); }
   // After closed: true if the peer sent close_notify.
-  bool ended_properly() const noexcept { return ended_properly_; }
+  bool closed_cleanly() const noexcept { return closed_cleanly_; }
   // After failed: true if the peer rejected or required this side's certificate. TLS 1.3 reports
   // that only after the handshake.
   bool certificate_refused() const noexcept { return certificate_refused_; }
@@ -126,7 +126,7 @@ class Stream {
   std::function<void()> before_wait_;
   std::size_t handshake_bytes_ = 0;  // received
   std::uint32_t interrupts_ = 0;
-  bool ended_properly_ = true;
+  bool closed_cleanly_ = true;
   bool certificate_refused_ = false;
 };
 

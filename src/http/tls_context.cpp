@@ -15,7 +15,7 @@ namespace {
 // The protocols of RFC 7301 that servers and clients here speak, the best first.
 constexpr unsigned char kServerAlpn[] = "\x02h2\x08http/1.1";
 constexpr unsigned char kClientAlpn[] = "\x08http/1.1";
-constexpr long kResumeFor = 3600;  // seconds a session ticket is good for
+constexpr long kSessionLifetime = 3600;  // seconds a session ticket is good for
 
 // Where distributions keep the CAs they trust; the first that exists is used.
 constexpr const char* kSystemRoots[] = {
@@ -172,7 +172,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServer
   // Resumption by tickets alone: the server keeps no state per client.
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
   SSL_CTX_set_num_tickets(context, 1);
-  SSL_CTX_set_timeout(context, kResumeFor);
+  SSL_CTX_set_timeout(context, kSessionLifetime);
   static constexpr unsigned char kSessionContext[] = "skiff";
   SSL_CTX_set_session_id_context(context, kSessionContext, sizeof kSessionContext - 1);
   SSL_CTX_set_alpn_select_cb(context, select_alpn, nullptr);

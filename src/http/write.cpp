@@ -9,7 +9,7 @@ namespace {
 
 // The level kube-apiserver uses: the wire gets several times shorter for little time.
 constexpr int kGzipLevel = 1;
-constexpr std::size_t kWorthCompressing = 128 * 1024;  // as kube-apiserver
+constexpr std::size_t kMinGzipBytes = 128 * 1024;  // as kube-apiserver
 
 bool is_framing(std::string_view name) noexcept {
   return iequals(name, "Content-Length") || iequals(name, "Transfer-Encoding") ||
@@ -102,8 +102,8 @@ bool accepts_gzip(const Headers& headers) noexcept {
     if (!iequals(f.name, "Accept-Encoding")) continue;
     std::string_view rest = f.value;
     while (!rest.empty()) {
-      std::string_view weight = take_part(rest, ',');
-      if (!iequals(trim(take_part(weight, ';')), "gzip")) continue;
+      std::string_view weight = next_token(rest, ',');
+      if (!iequals(trim(next_token(weight, ';')), "gzip")) continue;
       weight = trim(weight);
       // "q=0", "q=0.0" and so on refuse the coding.
       const bool refused = (weight.starts_with("q=0") || weight.starts_with("Q=0")) &&
@@ -148,8 +148,8 @@ std::string gzip(const Buffers& body) {
   return out;
 }
 
-bool worth_compressing(const Response& response) noexcept {
-  return response.compressible && total_size(response.body) > kWorthCompressing &&
+bool should_compress(const Response& response) noexcept {
+  return response.compressible && total_size(response.body) > kMinGzipBytes &&
          !response.headers.has("Content-Encoding");
 }
 

@@ -35,7 +35,7 @@ std::string http_date(WallTime time);
 // Whether Accept-Encoding allows gzip (RFC 9110 section 12.5.3).
 bool accepts_gzip(const Headers& headers) noexcept;
 std::string gzip(const Buffers& body);
-bool worth_compressing(const Response& response) noexcept;
+bool should_compress(const Response& response) noexcept;
 // Compresses off the event loop. `response` must outlive the call.
 Task<void> compress(BlockingPool* pool, Response* response);
 

@@ -5,29 +5,29 @@
 
 namespace skiff::http {
 
-class Turns {
+class WriteLock {
  public:
-  explicit Turns(Executor executor) : free_(std::move(executor)) {}
+  explicit WriteLock(Executor executor) : free_(std::move(executor)) {}
 
   // Holds the lock until destroyed.
-  class Turn {
+  class Guard {
    public:
-    explicit Turn(Turns* owner) noexcept : owner_(owner) {}
-    Turn(Turn&& other) noexcept : owner_(std::exchange(other.owner_, nullptr)) {}
-    Turn& operator=(Turn&&) = delete;
-    ~Turn() {
+    explicit Guard(WriteLock* owner) noexcept : owner_(owner) {}
+    Guard(Guard&& other) noexcept : owner_(std::exchange(other.owner_, nullptr)) {}
+    Guard& operator=(Guard&&) = delete;
+    ~Guard() {
       if (owner_ == nullptr) return;
       owner_->taken_ = false;
       owner_->free_.notify_all();
     }
 
    private:
-    Turns* owner_;
+    WriteLock* owner_;
   };
-  Task<Turn> wait() {
+  Task<Guard> wait() {
     while (taken_) co_await free_.wait();
     taken_ = true;
-    co_return Turn(this);
+    co_return Guard(this);
   }
 
  private:

@@ -20,7 +20,7 @@ constexpr const char* kByService = "ingress-service";
 constexpr const char* kServiceName = "kubernetes.io/service-name";
 
 // Writing its status changes nothing about an Ingress.
-bool concerns_routes(const ObjectPtr& before, const ObjectPtr& now) {
+bool affects_routes(const ObjectPtr& before, const ObjectPtr& now) {
   return !before || !now || before->uid() != now->uid() || (*before)["spec"] != (*now)["spec"] ||
          before->annotations() != now->annotations();
 }
@@ -47,28 +47,28 @@ Catalog::Catalog(Env env, client::Client& client, client::InformerFactory& infor
       slices_(informers.get(resources::kEndpointSlices)),
       secrets_(env, client,
                [this] {
-                 identities_old_ = true;
+                 identities_stale_ = true;
                  moved_();
                }),
       gateways_(env, client, services_, [this] {
-        routes_old_ = true;
+        routes_stale_ = true;
         moved_();
       }) {
   slices_.add_index(kByService, [](const api::Object& slice) {
     return std::vector<std::string>{service_of(slice).to_string()};
   });
   const auto routes = [this](const ObjectPtr& before, const ObjectPtr& now) {
-    if (!concerns_routes(before, now)) return;
-    routes_old_ = true;
+    if (!affects_routes(before, now)) return;
+    routes_stale_ = true;
     moved_();
   };
   ingresses_.add_handler(routes);
   classes_.add_handler(routes);
   services_.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-    note_service((now ? now : before)->key());
+    record_service((now ? now : before)->key());
   });
   slices_.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-    note_service(service_of(now ? *now : *before));
+    record_service(service_of(now ? *now : *before));
   });
 }
 
@@ -78,10 +78,10 @@ Task<void> Catalog::wait_synced() {
   }
 }
 
-void Catalog::note_service(const NamespacedName& service) {
+void Catalog::record_service(const NamespacedName& service) {
   const auto found = pools_of_.find(service);
   if (found == pools_of_.end()) return;
-  pools_old_.insert(found->second.begin(), found->second.end());
+  pools_stale_.insert(found->second.begin(), found->second.end());
   moved_();
 }
 
@@ -103,8 +103,8 @@ std::vector<ObjectPtr> Catalog::served_ingresses() const {
 }
 
 void Catalog::refresh(TaskGroup& group) {
-  if (std::exchange(routes_old_, false)) refresh_routes(group);
-  if (std::exchange(identities_old_, false)) refresh_identities();
+  if (std::exchange(routes_stale_, false)) refresh_routes(group);
+  if (std::exchange(identities_stale_, false)) refresh_identities();
   refresh_pools();
 }
 
@@ -129,10 +129,10 @@ void Catalog::refresh_routes(TaskGroup& group) {
   std::set<NamespacedName> secrets;
   for (const Certificate& c : certificates_) secrets.insert(c.use.secret);
   secrets_.follow(secrets, group);
-  identities_old_ = true;
+  identities_stale_ = true;
   pools_of_.clear();
   for (const Route& route : routes_) {
-    for (const Share& share : route.shares) {
+    for (const WeightedBackend& share : route.shares) {
       pools_of_[PoolSource::parse(share.pool).service].insert(share.pool);
     }
     for (const Mirror& mirror : route.mirrors) {
@@ -140,12 +140,12 @@ void Catalog::refresh_routes(TaskGroup& group) {
     }
   }
   // A pool may have lost its last route, or have won its first.
-  for (const auto& [name, endpoints] : pools_) pools_old_.insert(name);
-  for (const auto& [service, names] : pools_of_) pools_old_.insert(names.begin(), names.end());
+  for (const auto& [name, endpoints] : pools_) pools_stale_.insert(name);
+  for (const auto& [service, names] : pools_of_) pools_stale_.insert(names.begin(), names.end());
 }
 
 void Catalog::refresh_pools() {
-  for (const std::string& name : std::exchange(pools_old_, {})) {
+  for (const std::string& name : std::exchange(pools_stale_, {})) {
     const PoolSource source = PoolSource::parse(name);
     const auto used = pools_of_.find(source.service);
     if (used == pools_of_.end() || !used->second.contains(name)) {
@@ -173,12 +173,12 @@ std::optional<Identity> Catalog::identity_for(const Certificate& certificate) {
     const auto usable = http::check_identity({identity.certificate_pem, identity.key_pem});
     if (!usable) problem = usable.error().message;
   }
-  std::string& said = complaints_[use.secret];
-  if (problem != said && !problem.empty()) {
+  std::string& reported = error_messages_[use.secret];
+  if (problem != reported && !problem.empty()) {
     log::warn("ingress", "failed to load TLS Secret; using the default certificate",
               {{"secret", use.secret.to_string()}, {"error", problem}});
   }
-  said = problem;
+  reported = problem;
   if (!secret || !problem.empty()) return std::nullopt;
   if (!identity.names.empty() || certificate.for_all) return identity;
   const auto read = pki::Certificate::from_pem(identity.certificate_pem);
@@ -213,39 +213,39 @@ Identity Catalog::default_identity() const {
 
 std::vector<Value> Catalog::take() {
   std::vector<Value> frames;
-  if (told_identities_ != identities_) {
+  if (sent_identities_ != identities_) {
     Value list = Value::array();
     for (const Identity& i : identities_) list.push_back(to_value(i));
     frames.push_back(Value::object({{"identities", std::move(list)}}));
-    told_identities_ = identities_;
+    sent_identities_ = identities_;
   }
   Value fresh = Value::object(), gone = Value::object();
   for (const auto& [name, endpoints] : pools_) {
-    const auto told = told_pools_.find(name);
-    if (told != told_pools_.end() && told->second == endpoints) continue;
+    const auto notified = sent_pools_.find(name);
+    if (notified != sent_pools_.end() && notified->second == endpoints) continue;
     Value list = Value::array();
     for (const std::string& endpoint : endpoints) list.push_back(endpoint);
     fresh.set(name, std::move(list));
   }
-  for (const auto& [name, endpoints] : told_pools_) {
+  for (const auto& [name, endpoints] : sent_pools_) {
     if (!pools_.contains(name)) gone.set(name, Value());
   }
-  told_pools_ = pools_;
+  sent_pools_ = pools_;
   if (!fresh.empty()) frames.push_back(Value::object({{"pools", std::move(fresh)}}));
-  if (told_routes_ != routes_) {
+  if (sent_routes_ != routes_) {
     Value list = Value::array();
     for (const Route& r : routes_) list.push_back(to_value(r));
     frames.push_back(Value::object({{"routes", std::move(list)}}));
-    told_routes_ = routes_;
+    sent_routes_ = routes_;
   }
   if (!gone.empty()) frames.push_back(Value::object({{"pools", std::move(gone)}}));
   return frames;
 }
 
 void Catalog::forget_taken() {
-  told_routes_.reset();
-  told_identities_.reset();
-  told_pools_.clear();
+  sent_routes_.reset();
+  sent_identities_.reset();
+  sent_pools_.clear();
 }
 
 }  // namespace skiff::ingress

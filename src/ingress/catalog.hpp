@@ -22,7 +22,9 @@ class Catalog {
           std::function<void()> moved);
 
   Task<void> wait_synced();
-  bool changed() const noexcept { return routes_old_ || identities_old_ || !pools_old_.empty(); }
+  bool changed() const noexcept {
+    return routes_stale_ || identities_stale_ || !pools_stale_.empty();
+  }
   // Processes changes, and watches the required Secrets in `group`.
   void refresh(TaskGroup& group);
 
@@ -30,7 +32,7 @@ class Catalog {
   // The ports to open, and whether each uses TLS.
   const std::map<std::uint16_t, bool>& ports() const noexcept { return ports_; }
   // Follows the Gateway API from when the cluster has it; runs until cancelled.
-  Task<void> follow_gateways(TaskGroup* group) { return gateways_.run(group); }
+  Task<void> watch_gateways(TaskGroup* group) { return gateways_.run(group); }
 
   // Returns the frames (frames.hpp) for changes since the last call, ordered so that every request
   // stays routable.
@@ -50,7 +52,7 @@ class Catalog {
   void refresh_identities();
   void refresh_pools();
   Identity default_identity() const;
-  void note_service(const NamespacedName& service);
+  void record_service(const NamespacedName& service);
   std::vector<api::ObjectPtr> served_ingresses() const;
   std::optional<Identity> identity_for(const Certificate& certificate);
 
@@ -65,9 +67,9 @@ class Catalog {
   Gateways gateways_;
   Identity default_;  // used when no certificate matches the SNI name
 
-  bool routes_old_ = true;
-  bool identities_old_ = true;
-  std::set<std::string> pools_old_;
+  bool routes_stale_ = true;
+  bool identities_stale_ = true;
+  std::set<std::string> pools_stale_;
 
   std::vector<Route> routes_;
   std::vector<Certificate> certificates_;
@@ -75,11 +77,11 @@ class Catalog {
   std::vector<Identity> identities_;
   Pools pools_;
   std::map<NamespacedName, std::set<std::string>> pools_of_;  // by Service
-  std::map<NamespacedName, std::string> complaints_;          // Secret errors already logged
+  std::map<NamespacedName, std::string> error_messages_;      // Secret errors already logged
 
-  std::optional<std::vector<Route>> told_routes_;
-  std::optional<std::vector<Identity>> told_identities_;
-  Pools told_pools_;
+  std::optional<std::vector<Route>> sent_routes_;
+  std::optional<std::vector<Identity>> sent_identities_;
+  Pools sent_pools_;
 };
 
 }  // namespace skiff::ingress

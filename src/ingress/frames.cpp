@@ -9,7 +9,7 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr std::size_t kLongest = 512 * 1024 * 1024;
+constexpr std::size_t kMax = 512 * 1024 * 1024;
 constexpr std::size_t kPart = 64 * 1024;
 
 Error gone() { return {Code::unavailable, "the peer process has exited"}; }
@@ -104,12 +104,12 @@ Task<Result<FrameSocket::Frame>> FrameSocket::receive() {
   if (!begun) co_return begun.error();
   std::uint32_t size = 0;
   std::memcpy(&size, head.data(), sizeof size);
-  if (size > kLongest) co_return Error{Code::too_large, "a frame is too long"};
+  if (size > kMax) co_return Error{Code::too_large, "a frame is too long"};
   std::string text;
   const Result<void> whole = co_await read(&text, size, &frame.fd);
   if (!whole) co_return whole.error();
   api::ParseLimits limits;
-  limits.max_bytes = kLongest;
+  limits.max_bytes = kMax;
   auto value = api::parse_json(text, limits);
   if (!value) co_return value.error();
   frame.value = std::move(*value);

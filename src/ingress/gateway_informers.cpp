@@ -28,8 +28,8 @@ GatewayInformers GatewayInformers::get(client::InformerFactory& own, client::Inf
           services};
 }
 
-GatewayWorld GatewayInformers::world() const {
-  GatewayWorld world;
+GatewayInputs GatewayInformers::world() const {
+  GatewayInputs world;
   world.classes = oldest_first(classes);
   world.gateways = oldest_first(gateways);
   world.routes = oldest_first(routes);

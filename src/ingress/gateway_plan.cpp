@@ -17,7 +17,7 @@ struct Listener {
   std::set<std::string> routes;  // attached ones
   bool serves = false;
   bool refuses = false;  // its port is open, and its routes answer 403
-  ListenerVerdict verdict;
+  ListenerResult verdict;
 
   const std::string& host() const { return (*spec)["hostname"].as_string(); }
 };
@@ -30,7 +30,7 @@ bool is_kind(const Value& ref, std::string_view group, std::string_view kind) {
 
 class Planner {
  public:
-  Planner(const GatewayWorld& world, const WebPorts& web) : world_(world), web_(web) {}
+  Planner(const GatewayInputs& world, const WebPorts& web) : world_(world), web_(web) {}
 
   GatewayPlan run() {
     for (const ObjectPtr& gateway : world_.gateways) {
@@ -84,11 +84,11 @@ class Planner {
       l.gateway = &gateway;
       l.spec = &spec;
       l.verdict.name = spec["name"].as_string();
-      judge_listener(l);
+      evaluate_listener(l);
       any = any || l.serves;
       all = all && l.serves;
     }
-    GatewayVerdict& verdict = plan_.verdicts.gateways[gateway.key()];
+    GatewayResult& verdict = plan_.verdicts.gateways[gateway.key()];
     verdict.conditions = {
         {"Accepted", any, all ? "Accepted" : "ListenersNotValid",
          all ? "The Gateway is accepted" : "Some listeners are invalid; see their conditions"},
@@ -96,19 +96,19 @@ class Planner {
          any ? "Programmed in the ingress proxy on every node" : "No listener is valid"}};
   }
 
-  void judge_listener(Listener& l) {
+  void evaluate_listener(Listener& l) {
     const Value& spec = *l.spec;
     const std::string& protocol = spec["protocol"].as_string();
     const std::int64_t port = spec["port"].as_int();
     l.tls = protocol == "HTTPS";
     l.port = port == 80 ? web_.http : port == 443 ? web_.https : static_cast<std::uint16_t>(port);
-    Verdict accepted{"Accepted", true, "Accepted", "The listener is accepted"};
+    Condition accepted{"Accepted", true, "Accepted", "The listener is accepted"};
     if (protocol != "HTTP" && !l.tls) {
       accepted = {"Accepted", false, "UnsupportedProtocol", "Only HTTP and HTTPS are supported"};
     } else if (l.tls && spec["tls"]["mode"].as_string_or("Terminate") != "Terminate") {
       accepted = {"Accepted", false, "UnsupportedValue", "Only TLS mode Terminate is supported"};
     }
-    const Verdict refs = judge_references(l);
+    const Condition refs = evaluate_references(l);
     const auto known = plan_.ports.find(l.port);
     const bool conflict = known != plan_.ports.end() && known->second != l.tls;
     if (conflict)
@@ -116,10 +116,10 @@ class Planner {
                   "The port is in use with a different protocol"};
     l.serves = accepted.good && refs.good;
     if (l.serves) plan_.ports.emplace(l.port, l.tls);
-    const std::string refusal =
-        api::unsupported_in_listener(l.gateway->root(), spec).refusal_message();
-    if (l.serves && !refusal.empty()) {
-      accepted = {"Accepted", false, "UnsupportedValue", refusal};
+    const std::string rejection =
+        api::unsupported_in_listener(l.gateway->root(), spec).rejection_message();
+    if (l.serves && !rejection.empty()) {
+      accepted = {"Accepted", false, "UnsupportedValue", rejection};
       refuse_listener(l);
     }
     l.verdict.conditions = {
@@ -143,9 +143,9 @@ class Planner {
     rest.deep = rest.refused = true;
   }
 
-  Verdict judge_references(Listener& l) {
+  Condition evaluate_references(Listener& l) {
     const Value& kinds = (*l.spec)["allowedRoutes"]["kinds"];
-    Verdict out{"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
+    Condition out{"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
     if (kinds.empty()) l.verdict.kinds = {"HTTPRoute"};
     for (const Value& kind : kinds.items()) {
       if (is_kind(kind, kGatewayGroup, "HTTPRoute") && kind["kind"].is_string()) {
@@ -181,7 +181,7 @@ class Planner {
     return out;
   }
 
-  bool lets_in(const Listener& l, const api::Object& route) const {
+  bool allows_route(const Listener& l, const api::Object& route) const {
     const Value& from = (*l.spec)["allowedRoutes"]["namespaces"];
     const std::string_view which = from["from"].as_string_or("Same");
     if (l.verdict.kinds.empty()) return false;
@@ -193,18 +193,18 @@ class Planner {
   }
 
   void add_route(const api::Object& route) {
-    const Verdict refs = judge_backends(route);
+    const Condition refs = evaluate_backends(route);
     for (const Value& parent : route["spec"]["parentRefs"].items()) {
       if (!is_kind(parent, kGatewayGroup, "Gateway")) continue;
       const std::string& ns = parent["namespace"].as_string();
       const NamespacedName key{ns.empty() ? route.ns() : ns, parent["name"].as_string()};
       if (!plan_.verdicts.gateways.contains(key)) continue;
-      const Verdict accepted = attach(route, parent, key);
+      const Condition accepted = attach(route, parent, key);
       plan_.verdicts.routes[route.key()].push_back({parent, {accepted, refs}});
     }
   }
 
-  Verdict attach(const api::Object& route, const Value& parent, const NamespacedName& gateway) {
+  Condition attach(const api::Object& route, const Value& parent, const NamespacedName& gateway) {
     bool named = false, allowed = false, hosted = false;
     for (Listener& l : listeners_) {
       const Value& section = parent["sectionName"];
@@ -215,7 +215,7 @@ class Planner {
         continue;
       }
       named = true;
-      if (!lets_in(l, route)) continue;
+      if (!allows_route(l, route)) continue;
       allowed = true;
       const std::vector<std::string> hosts = hosts_of(l, route);
       if (hosts.empty()) continue;
@@ -223,9 +223,9 @@ class Planner {
       l.routes.insert(route.key().to_string());
       if (!l.serves && !l.refuses) continue;
       const auto usable = [&](const Value& b) { return backend_problem(route, b).good; };
-      for (Route& made : ingress::routes_of(route, hosts, l.port, usable)) {
-        made.refused = made.refused || l.refuses;
-        plan_.routes.push_back(std::move(made));
+      for (Route& created : ingress::routes_of(route, hosts, l.port, usable)) {
+        created.refused = created.refused || l.refuses;
+        plan_.routes.push_back(std::move(created));
       }
     }
     if (hosted) return {"Accepted", true, "Accepted", "The route is accepted"};
@@ -248,7 +248,7 @@ class Planner {
     return hosts;
   }
 
-  Verdict backend_problem(const api::Object& route, const Value& backend) const {
+  Condition backend_problem(const api::Object& route, const Value& backend) const {
     const std::string& ns = backend["namespace"].as_string();
     const NamespacedName service{ns.empty() ? route.ns() : ns, backend["name"].as_string()};
     if (!is_kind(backend, "", "Service")) {
@@ -265,24 +265,24 @@ class Planner {
     return {"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
   }
 
-  Verdict judge_backends(const api::Object& route) const {
-    const std::string refusal = api::unsupported_in_http_route(route.root()).refusal_message();
-    if (!refusal.empty()) return {"ResolvedRefs", false, "InvalidKind", refusal};
+  Condition evaluate_backends(const api::Object& route) const {
+    const std::string rejection = api::unsupported_in_http_route(route.root()).rejection_message();
+    if (!rejection.empty()) return {"ResolvedRefs", false, "InvalidKind", rejection};
     for (const Value& rule : route["spec"]["rules"].items()) {
       for (const Value& backend : rule["backendRefs"].items()) {
-        Verdict verdict = backend_problem(route, backend);
+        Condition verdict = backend_problem(route, backend);
         if (!verdict.good) return verdict;
       }
       for (const Value& filter : rule["filters"].items()) {
         if (filter["type"].as_string() != "RequestMirror") continue;
-        Verdict verdict = backend_problem(route, filter["requestMirror"]["backendRef"]);
+        Condition verdict = backend_problem(route, filter["requestMirror"]["backendRef"]);
         if (!verdict.good) return verdict;
       }
     }
     return {"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
   }
 
-  const GatewayWorld& world_;
+  const GatewayInputs& world_;
   const WebPorts& web_;
   std::vector<Listener> listeners_;
   GatewayPlan plan_;
@@ -303,11 +303,11 @@ std::optional<std::string> common_host(const std::string& listener, const std::s
   return std::nullopt;
 }
 
-GatewayPlan plan_gateways(const GatewayWorld& world, const WebPorts& web) {
+GatewayPlan plan_gateways(const GatewayInputs& world, const WebPorts& web) {
   return Planner(world, web).run();
 }
 
-GatewayVerdicts judge_gateways(const GatewayWorld& world) {
+GatewayResults evaluate_gateways(const GatewayInputs& world) {
   return plan_gateways(world, {}).verdicts;
 }
 

@@ -14,11 +14,11 @@ struct GatewayPlan {
     CertificateUse use;  // without hosts, it is the port's default
   };
   std::vector<Certificate> certificates;
-  GatewayVerdicts verdicts;
+  GatewayResults verdicts;
 };
 
 // `web`: where the listeners of ports 80 and 443 are served on this node.
-GatewayPlan plan_gateways(const GatewayWorld& world, const WebPorts& web);
+GatewayPlan plan_gateways(const GatewayInputs& world, const WebPorts& web);
 
 // Returns the intersection of a listener's and a route's hostname, or nullopt. "" matches every
 // host.

@@ -76,11 +76,11 @@ void apply_filters(const Value& filters, const std::string& ns, Route& route,
   }
 }
 
-Share share_of(const Value& backend, const std::string& route_ns) {
+WeightedBackend backend_of(const Value& backend, const std::string& route_ns) {
   const std::string& ns = backend["namespace"].as_string();
   const PoolSource pool{{ns.empty() ? route_ns : ns, backend["name"].as_string()},
                         std::to_string(backend["port"].as_int())};
-  Share share;
+  WeightedBackend share;
   share.pool = pool.name();
   for (const Value& filter : backend["filters"].items()) {
     const std::string& type = filter["type"].as_string();
@@ -111,7 +111,7 @@ void apply_match(const Value& match, Route& route) {
   add_matches(match["queryParams"], false, route.query, route.query_patterns);
 }
 
-std::uint32_t patience_of(const Value& timeouts) {
+std::uint32_t timeout_of(const Value& timeouts) {
   // That of one try is never the longer of the two.
   auto limit = api::parse_go_duration(timeouts["backendRequest"].as_string());
   if (!limit || limit->count() == 0)
@@ -133,10 +133,10 @@ std::vector<Route> routes_of(const api::Object& http_route, const std::vector<st
     base.ports = {port};
     base.deep = true;
     base.refused = !api::unsupported_in_route_rule(rule).restricting.empty();
-    base.patience = patience_of(rule["timeouts"]);
+    base.timeout = timeout_of(rule["timeouts"]);
     apply_filters(rule["filters"], http_route.ns(), base, usable);
     for (const Value& backend : rule["backendRefs"].items()) {
-      Share share = share_of(backend, http_route.ns());
+      WeightedBackend share = backend_of(backend, http_route.ns());
       if (!usable(backend)) share.pool.clear();
       share.weight = static_cast<std::uint32_t>(backend["weight"].as_int(1));
       base.shares.push_back(std::move(share));

@@ -17,7 +17,7 @@ namespace {
 
 constexpr Duration kGather = 10ms;  // changes come in flocks
 constexpr Duration kRetry = 1s;
-constexpr Duration kLogLook = 60s;
+constexpr Duration kLogCheckPeriod = 60s;
 constexpr off_t kLogSize = 64 * 1024 * 1024;
 
 // Opens the access log, rotating it first if it is full. Returns -1 if there is none.
@@ -45,26 +45,27 @@ struct Ingress::State {
   Task<void> run(TaskGroup* tasks) {
     group = tasks;
     co_await catalog.wait_synced();
-    group->spawn("gateways", catalog.follow_gateways(group));
+    group->spawn("gateways", catalog.watch_gateways(group));
     for (;;) {
       catalog.refresh(*group);
-      const Result<void> told = co_await tell();
-      if (!told) {
-        if (told.error().message != trouble) {
-          log::warn("ingress", "failed to serve Ingresses on this node", {{"error", told.error()}});
+      const Result<void> notified = co_await report();
+      if (!notified) {
+        if (notified.error().message != failure) {
+          log::warn("ingress", "failed to serve Ingresses on this node",
+                    {{"error", notified.error()}});
         }
-        trouble = told.error().message;
+        failure = notified.error().message;
         co_await env.clock->sleep_for(kRetry);
         continue;
       }
-      trouble.clear();
+      failure.clear();
       while (!lost && !log_old && !catalog.changed()) co_await moved.wait();
       co_await env.clock->sleep_for(kGather);
     }
   }
 
   // Brings the proxy up to date, and into being with the first route.
-  Task<Result<void>> tell() {
+  Task<Result<void>> report() {
     if (catalog.ports().empty()) {
       process.reset();
       lost = log_old = false;
@@ -142,7 +143,7 @@ struct Ingress::State {
 
   Task<void> rotate_log() {
     for (;;) {
-      co_await env.clock->sleep_for(kLogLook);
+      co_await env.clock->sleep_for(kLogCheckPeriod);
       struct stat state {};
       // Also reopen the log if it was moved away.
       const bool there = ::stat(options.log_file.c_str(), &state) == 0;
@@ -162,7 +163,7 @@ struct Ingress::State {
   bool lost = false;                     // the process has ended
   bool log_old = false;                  // the file is to be opened again
   std::map<std::uint16_t, bool> served;  // port -> over TLS
-  std::string trouble;
+  std::string failure;
 };
 
 Ingress::Ingress(Env env, client::Client& client, client::InformerFactory& informers,

@@ -25,14 +25,14 @@ const std::string* port_name(const Value& service, const std::string& wanted) {
   return nullptr;
 }
 
-std::vector<Share> shares_of(const Value& backend, const std::string& ns) {
+std::vector<WeightedBackend> backends_of(const Value& backend, const std::string& ns) {
   const Value& service = backend["service"];
   if (service.is_null()) return {};  // resource backends are not supported
   const Value& port = service["port"];
   const std::int64_t number = port["number"].as_int();
   const PoolSource pool{{ns, service["name"].as_string()},
                         number > 0 ? std::to_string(number) : port["name"].as_string()};
-  Share share;
+  WeightedBackend share;
   share.pool = pool.name();
   return {std::move(share)};
 }
@@ -118,7 +118,7 @@ std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports) 
       route.host = rule["host"].as_string();
       route.exact = path["pathType"].as_string() == "Exact";
       if (const std::string& text = path["path"].as_string(); !text.empty()) route.path = text;
-      route.shares = shares_of(path["backend"], ns);
+      route.shares = backends_of(path["backend"], ns);
       if (route.refused && !route.exact &&
           (regex_paths || path["pathType"].as_string() != "Prefix")) {
         routes.push_back(widest_match(route));
@@ -134,13 +134,13 @@ std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports) 
   }
   if (!spec["defaultBackend"].is_null()) {
     Route route = base;
-    route.last_resort = true;
-    route.shares = shares_of(spec["defaultBackend"], ns);
+    route.is_default_backend = true;
+    route.shares = backends_of(spec["defaultBackend"], ns);
     // What no rule matches on the Ingress' own hosts is surely its own.
     for (const Value& rule : spec["rules"].items()) {
       Route own = route;
       own.host = rule["host"].as_string();
-      own.last_resort = false;
+      own.is_default_backend = false;
       if (!own.host.empty()) routes.push_back(std::move(own));
     }
     routes.push_back(std::move(route));

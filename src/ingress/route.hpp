@@ -25,11 +25,11 @@ struct HeaderChanges {
 };
 
 // Where requests go: endpoints of one port of a Service, by the name the pool has in Pools.
-struct Share {
+struct WeightedBackend {
   std::string pool;
   std::uint32_t weight = 1;
   HeaderChanges request, response;
-  bool operator==(const Share&) const = default;
+  bool operator==(const WeightedBackend&) const = default;
 };
 
 // A backend that gets a copy of `part` out of every `whole` requests. Its responses are ignored.
@@ -69,15 +69,15 @@ struct Route {
   Fields headers, query;  // that a request must have; names of headers in lower case
   // The same, with regular expressions for whole values.
   Fields header_patterns, query_patterns;
-  std::vector<Share> shares;
+  std::vector<WeightedBackend> shares;
   std::vector<Mirror> mirrors;
   HeaderChanges request, response;
   std::optional<Redirect> redirect;
   std::optional<PathChange> rewrite;
-  std::string new_host;        // Host header for the backend; "": the client's
-  std::uint32_t patience = 0;  // response timeout in milliseconds; 0: none
-  bool last_resort = false;    // default backend, used if no other route matches
-  bool refused = false;        // answers 403: it has access restrictions that are not implemented
+  std::string new_host;             // Host header for the backend; "": the client's
+  std::uint32_t timeout = 0;        // response timeout in milliseconds; 0: none
+  bool is_default_backend = false;  // default backend, used if no other route matches
+  bool refused = false;  // answers 403: it has access restrictions that are not implemented
   bool operator==(const Route&) const = default;
 };
 

@@ -57,14 +57,14 @@ std::optional<PathChange> path_from(const Value& value) {
   return PathChange{value["prefix"].as_bool(), value["text"].as_string()};
 }
 
-Value to_value(const Share& share) {
+Value to_value(const WeightedBackend& share) {
   return Value::object({{"pool", share.pool},
                         {"weight", share.weight},
                         {"request", to_value(share.request)},
                         {"response", to_value(share.response)}});
 }
 
-Share share_from(const Value& value) {
+WeightedBackend backend_from(const Value& value) {
   return {value["pool"].as_string(), static_cast<std::uint32_t>(value["weight"].as_int()),
           changes_from(value["request"]), changes_from(value["response"])};
 }
@@ -102,11 +102,11 @@ Value to_value(const Route& route) {
                              {"response", to_value(route.response)},
                              {"rewrite", to_value(route.rewrite)},
                              {"newHost", route.new_host},
-                             {"patience", route.patience},
+                             {"patience", route.timeout},
                              {"refused", route.refused},
-                             {"lastResort", route.last_resort}});
+                             {"lastResort", route.is_default_backend}});
   Value shares = Value::array();
-  for (const Share& share : route.shares) shares.push_back(to_value(share));
+  for (const WeightedBackend& share : route.shares) shares.push_back(to_value(share));
   out.set("shares", std::move(shares));
   Value mirrors = Value::array();
   for (const Mirror& m : route.mirrors) {
@@ -135,15 +135,15 @@ Route route_from(const Value& value) {
     route.mirrors.push_back({m["pool"].as_string(), static_cast<std::uint32_t>(m["part"].as_int()),
                              static_cast<std::uint32_t>(m["whole"].as_int())});
   }
-  for (const Value& share : value["shares"].items()) route.shares.push_back(share_from(share));
+  for (const Value& share : value["shares"].items()) route.shares.push_back(backend_from(share));
   route.request = changes_from(value["request"]);
   route.response = changes_from(value["response"]);
   if (value.has("redirect")) route.redirect = redirect_from(value["redirect"]);
   route.rewrite = path_from(value["rewrite"]);
   route.new_host = value["newHost"].as_string();
-  route.patience = static_cast<std::uint32_t>(value["patience"].as_int());
+  route.timeout = static_cast<std::uint32_t>(value["patience"].as_int());
   route.refused = value["refused"].as_bool();
-  route.last_resort = value["lastResort"].as_bool();
+  route.is_default_backend = value["lastResort"].as_bool();
   return route;
 }
 

@@ -36,7 +36,7 @@ std::string lenient_path(std::string_view path) {
   return plain_path(out);
 }
 
-bool more_telling(const Route* a, const Route* b) {
+bool more_specific(const Route* a, const Route* b) {
   const auto weight = [](const Route* r) {
     return std::tuple(r->exact, path_length(*r), !r->method.empty(),
                       r->headers.size() + r->header_patterns.size(),
@@ -89,8 +89,8 @@ struct Router::Patterns {
     options.set_dot_nl(true);  // a decoded path may contain line breaks
     options.set_log_errors(false);
     options.set_max_mem(kMemory);
-    auto made = std::make_unique<const re2::RE2>(text, options);
-    return made->ok() ? std::move(made) : nullptr;
+    auto created = std::make_unique<const re2::RE2>(text, options);
+    return created->ok() ? std::move(created) : nullptr;
   }
   static bool covers(const Pattern& pattern, std::string_view text) {
     return pattern && re2::RE2::FullMatch(re2::StringPiece(text.data(), text.size()), *pattern);
@@ -115,12 +115,12 @@ Router::Router(std::vector<Route> routes) : routes_(std::move(routes)) {
   for (const Route& route : routes_) {
     for (const std::uint16_t port : route.ports) {
       Port& at = ports_[port];
-      (route.last_resort ? at.last_resort : at.hosts[route.host]).push_back(&route);
+      (route.is_default_backend ? at.is_default_backend : at.hosts[route.host]).push_back(&route);
     }
   }
   for (auto& [number, port] : ports_) {
-    for (auto& [host, list] : port.hosts) std::ranges::stable_sort(list, more_telling);
-    std::ranges::stable_sort(port.last_resort, more_telling);
+    for (auto& [host, list] : port.hosts) std::ranges::stable_sort(list, more_specific);
+    std::ranges::stable_sort(port.is_default_backend, more_specific);
   }
 }
 
@@ -193,7 +193,7 @@ const Route* Router::find_path(const Port& port, std::string_view path,
     deep = true;
   }
   if (route == nullptr) route = look("", false);
-  if (route == nullptr) route = first_match(port.last_resort, path, request, false);
+  if (route == nullptr) route = first_match(port.is_default_backend, path, request, false);
   return route;
 }
 

@@ -36,7 +36,7 @@ class Router {
   using Hosts = std::map<std::string, std::vector<const Route*>, std::less<>>;
   struct Port {
     Hosts hosts;
-    std::vector<const Route*> last_resort;
+    std::vector<const Route*> is_default_backend;
   };
 
   struct Patterns;  // a route's regular expressions

@@ -4,8 +4,8 @@
 
 namespace skiff::ingress {
 
-struct Secrets::One final : client::WatchSink {
-  One(const Executor& executor, api::NamespacedName k, std::function<void()> c)
+struct Secrets::WatchedSecret final : client::WatchSink {
+  WatchedSecret(const Executor& executor, api::NamespacedName k, std::function<void()> c)
       : key(std::move(k)), changed(std::move(c)), dropped(executor) {}
 
   void list_begin() override { listed = nullptr; }
@@ -46,7 +46,7 @@ Secrets::Secrets(Env env, client::Client& client, std::function<void()> changed)
 
 Secrets::~Secrets() = default;
 
-Task<void> Secrets::run(Env env, client::Client* client, std::shared_ptr<One> one) {
+Task<void> Secrets::run(Env env, client::Client* client, std::shared_ptr<WatchedSecret> one) {
   client::ListOptions options;
   options.field_selector = "metadata.name=" + one->key.name;
   client::Ref ref = client::resources::kSecrets.in(one->key.ns);
@@ -64,7 +64,7 @@ void Secrets::follow(const std::set<api::NamespacedName>& wanted, TaskGroup& gro
   });
   for (const api::NamespacedName& key : wanted) {
     if (followed_.contains(key)) continue;
-    const auto one = std::make_shared<One>(env_.executor, key, changed_);
+    const auto one = std::make_shared<WatchedSecret>(env_.executor, key, changed_);
     followed_.emplace(key, one);
     group.spawn("secret " + key.to_string(), run(env_, &client_, one));
   }

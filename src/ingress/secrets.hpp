@@ -22,13 +22,13 @@ class Secrets {
   api::ObjectPtr get(const api::NamespacedName& key, bool* known) const;
 
  private:
-  struct One;
-  static Task<void> run(Env env, client::Client* client, std::shared_ptr<One> one);
+  struct WatchedSecret;
+  static Task<void> run(Env env, client::Client* client, std::shared_ptr<WatchedSecret> one);
 
   Env env_;
   client::Client& client_;
   std::function<void()> changed_;
-  std::map<api::NamespacedName, std::shared_ptr<One>> followed_;
+  std::map<api::NamespacedName, std::shared_ptr<WatchedSecret>> followed_;
 };
 
 }  // namespace skiff::ingress

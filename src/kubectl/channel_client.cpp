@@ -11,10 +11,10 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> request_upgrade(Session* s, 
   request.url = std::move(path);
   request.headers = std::move(headers);
   request.timeout = 60s;
-  SKIFF_CO_TRY(auto answer, co_await s->client.stream(std::move(request)));
-  if (answer->status() == 101) co_return std::move(answer);
-  SKIFF_CO_TRY(const std::string body, co_await answer->read_all(1U << 20U));
-  co_return client::error_from_answer(answer->status(), body);
+  SKIFF_CO_TRY(auto response, co_await s->client.stream(std::move(request)));
+  if (response->status() == 101) co_return std::move(response);
+  SKIFF_CO_TRY(const std::string body, co_await response->read_all(1U << 20U));
+  co_return client::error_from_response(response->status(), body);
 }
 
 }  // namespace

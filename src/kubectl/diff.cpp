@@ -11,7 +11,7 @@ using api::Value;
 constexpr std::array<std::string_view, 10> kIdentifying = {
     "name", "key",         "containerPort", "port", "mountPath",
     "type", "topologyKey", "uid",           "ip",   "host"};
-constexpr std::size_t kMostText = 120;
+constexpr std::size_t kMaxText = 120;
 
 // Returns the value of `field` that identifies `element` in its list, or "" if it has none.
 std::string identity(const Value& element, std::string_view field) {
@@ -111,8 +111,8 @@ std::string shown(const Value& v, bool hidden) {
            " characters, not shown)";
   }
   std::string text = api::to_json(v);
-  if (text.size() <= kMostText) return text;
-  std::size_t end = kMostText;
+  if (text.size() <= kMaxText) return text;
+  std::size_t end = kMaxText;
   while (end > 0 && (static_cast<unsigned char>(text[end]) & 0xC0U) == 0x80U) --end;
   return text.substr(0, end) + "... (" + std::to_string(text.size()) + " characters)";
 }
@@ -143,7 +143,7 @@ std::string diff_text(const std::vector<Difference>& differences, bool secret) {
   return out;
 }
 
-Value without_noise(Value document) {
+Value strip_volatile(Value document) {
   document.erase("status");
   Value& metadata = document.member("metadata");
   for (const std::string_view name :

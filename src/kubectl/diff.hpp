@@ -27,6 +27,6 @@ std::string diff_text(const std::vector<Difference>& differences, bool secret);
 
 // `document` without server-managed fields: managedFields, resourceVersion, generation, selfLink,
 // and status.
-api::Value without_noise(api::Value document);
+api::Value strip_volatile(api::Value document);
 
 }  // namespace skiff::kubectl

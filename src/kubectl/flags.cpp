@@ -45,14 +45,14 @@ std::string text_of(const api::Value& v) {
 }  // namespace
 
 std::string nearest(std::string_view word, const std::vector<std::string>& known) {
-  const std::size_t most = word.size() < 4 ? 1 : 2;
+  const std::size_t limit = word.size() < 4 ? 1 : 2;
   std::string best;
-  std::size_t least = most + 1;
+  std::size_t minimum = limit + 1;
   for (const std::string& k : known) {
     const std::size_t d = distance(k, word);
-    if (d >= least) continue;
+    if (d >= minimum) continue;
     best = k;
-    least = d;
+    minimum = d;
   }
   return best;
 }

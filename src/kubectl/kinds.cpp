@@ -21,14 +21,14 @@ struct Words {
   }
 };
 
-struct Learned {
+struct DiscoveryCache {
   Words words;
   std::deque<Resource> kinds;
   bool asked = false;
 };
 
-Learned& learned() {
-  static Learned all;
+DiscoveryCache& learned() {
+  static DiscoveryCache all;
   return all;
 }
 
@@ -48,7 +48,7 @@ std::uint16_t verbs_of(const Value& list) {
 }
 
 void learn(const Value& group, const Value& version, const Value& found) {
-  Learned& all = learned();
+  DiscoveryCache& all = learned();
   Resource r;
   r.group = all.words.keep(group["metadata"]["name"]);
   r.version = all.words.keep(version["version"]);
@@ -73,7 +73,7 @@ std::vector<std::string> known_words() {
     for (const std::string_view word : r.short_names) out.emplace_back(word);
   };
   for (const Resource& r : api::resources()) add(r);
-  for (const Resource& r : learned_kinds()) add(r);
+  for (const Resource& r : discovered_kinds()) add(r);
   return out;
 }
 
@@ -90,15 +90,15 @@ Error guess(Error error) {
 
 }  // namespace
 
-const std::deque<Resource>& learned_kinds() { return learned().kinds; }
+const std::deque<Resource>& discovered_kinds() { return learned().kinds; }
 
-Task<Result<void>> learn_kinds(Session* s) {
+Task<Result<void>> discover_kinds(Session* s) {
   if (learned().asked) co_return Result<void>();
   learned().asked = true;
   const std::string accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
-  SKIFF_CO_TRY(const auto answer, co_await s->get("/apis", accept));
-  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
-  SKIFF_CO_TRY(const Value groups, api::parse_json(answer.body, {1U << 28U, 1000}));
+  SKIFF_CO_TRY(const auto response, co_await s->get("/apis", accept));
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  SKIFF_CO_TRY(const Value groups, api::parse_json(response.body, {1U << 28U, 1000}));
   for (const Value& group : groups["items"].items()) {
     for (const Value& version : group["versions"].items()) {
       for (const Value& found : version["resources"].items()) learn(group, version, found);
@@ -111,7 +111,7 @@ Task<Result<std::vector<Named>>> find_names(Session* s, std::vector<std::string>
   auto names = parse_names(words);
   const bool unknown = !names && names.error().message.find("resource type") != std::string::npos;
   if (!unknown) co_return names;
-  SKIFF_CO_CHECK(co_await learn_kinds(s));
+  SKIFF_CO_CHECK(co_await discover_kinds(s));
   names = parse_names(words);
   if (!names) co_return guess(names.error());
   co_return names;
@@ -125,7 +125,7 @@ Task<Result<std::vector<Value>>> find_manifests(Session* s) {
   SKIFF_CO_TRY(auto documents, read_manifests(s->request.files, s->request.recursive));
   for (const Value& document : documents) {
     if (resource_of(document) != nullptr) continue;
-    SKIFF_CO_CHECK(co_await learn_kinds(s));
+    SKIFF_CO_CHECK(co_await discover_kinds(s));
     if (resource_of(document) != nullptr) continue;
     co_return Error{
         Code::bad_request,

@@ -161,7 +161,7 @@ int kubectl_main(std::vector<std::string> args) {
 
 int run_verb(Request request, Verb verb) {
   int exit_code = 1;
-  run_alone([&](Env env) { return run(env, std::move(request), verb, &exit_code); });
+  run_standalone([&](Env env) { return run(env, std::move(request), verb, &exit_code); });
   return exit_code;
 }
 

@@ -78,7 +78,7 @@ bool has_address(const Value& service) {
 
 // Both documents as far as an undo cares.
 Value comparable(const Resource& r, const Value& doc) {
-  Value out = without_noise(doc);
+  Value out = strip_volatile(doc);
   keep_controllers_annotations(out, Value::object());
   Value& metadata = out.member("metadata");
   for (const std::string_view name : {"uid", "creationTimestamp", "deletionTimestamp",
@@ -109,7 +109,7 @@ RestoreStep step_for(RestoreStep::Type type, const Dated& d) {
 }  // namespace
 
 Value restored(const Resource& r, const Value& was, const Value& now) {
-  Value doc = without_noise(was);
+  Value doc = strip_volatile(was);
   Value& metadata = doc.member("metadata");
   metadata.erase("deletionTimestamp");
   metadata.erase("deletionGracePeriodSeconds");
@@ -128,7 +128,7 @@ Value restored(const Resource& r, const Value& was, const Value& now) {
 }
 
 Value recreated(const Resource& r, const Value& was) {
-  Value doc = without_noise(was);
+  Value doc = strip_volatile(was);
   Value& metadata = doc.member("metadata");
   for (const std::string_view name :
        {"uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds",
@@ -142,7 +142,7 @@ Value recreated(const Resource& r, const Value& was) {
   return doc;
 }
 
-bool same_but_noise(const Resource& r, const Value& was, const Value& now) {
+bool equal_ignoring_volatile(const Resource& r, const Value& was, const Value& now) {
   return comparable(r, was) == comparable(r, now);
 }
 
@@ -156,7 +156,7 @@ bool is_controlled(const Resource& r, const Value& object) {
 namespace {
 
 // A Job that has run its course: created anew it would do its work a second time.
-bool has_ended(const Dated& d) {
+bool is_finished(const Dated& d) {
   return is(*d.resource, "batch", "jobs") && (api::is_condition_true(d.object, "Complete") ||
                                               api::is_condition_true(d.object, "Failed"));
 }
@@ -204,12 +204,12 @@ std::vector<RestoreStep> plan_restore(const std::vector<Dated>& was,
     const bool exists = there != current.end();
     const Dated* here = exists ? there->second : nullptr;
     if (exists) current.erase(there);
-    if (left_alone(d) || (!exists && has_ended(d))) continue;
+    if (left_alone(d) || (!exists && is_finished(d))) continue;
     if (!exists) {
       RestoreStep s = step_for(RestoreStep::Type::create, d);
       s.document = recreated(*d.resource, d.object);
       creates.push_back(std::move(s));
-    } else if (!same_but_noise(*d.resource, d.object, here->object)) {
+    } else if (!equal_ignoring_volatile(*d.resource, d.object, here->object)) {
       RestoreStep s = step_for(RestoreStep::Type::update, d);
       s.document = restored(*d.resource, d.object, here->object);
       s.before = here->object;

@@ -30,7 +30,8 @@ api::Value restored(const api::Resource& resource, const api::Value& was, const 
 api::Value recreated(const api::Resource& resource, const api::Value& was);
 
 // Whether writing `was` over `now` would change anything but noise.
-bool same_but_noise(const api::Resource& resource, const api::Value& was, const api::Value& now);
+bool equal_ignoring_volatile(const api::Resource& resource, const api::Value& was,
+                             const api::Value& now);
 
 // Returns true if a controller manages the object. Such objects are left to follow their owner.
 bool is_controlled(const api::Resource& resource, const api::Value& object);

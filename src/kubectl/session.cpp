@@ -35,9 +35,9 @@ bool is_meant(const Resource& r, const std::string& word) {
          std::find(shorts.begin(), shorts.end(), first) != shorts.end();
 }
 
-const Resource* find_meant(const std::string& word) {
+const Resource* resolve_kind(const std::string& word) {
   const Resource* found = nullptr;
-  for (const Resource& r : learned_kinds()) {
+  for (const Resource& r : discovered_kinds()) {
     if (is_meant(r, word)) return &r;
   }
   for (const Resource& r : api::resources()) {
@@ -65,7 +65,7 @@ Result<void> add_resources(const std::string& list, const std::string& name,
       }
       continue;
     }
-    const Resource* r = find_meant(word);
+    const Resource* r = resolve_kind(word);
     if (r == nullptr) {
       return bad_request("the server doesn't have a resource type \"" + word + "\"");
     }
@@ -193,7 +193,7 @@ const Resource* resource_of(const Value& object) {
   const auto gv = api::GroupVersion::parse(object["apiVersion"].as_string());
   if (!gv) return nullptr;
   const std::string& kind = object["kind"].as_string();
-  for (const Resource& r : learned_kinds()) {
+  for (const Resource& r : discovered_kinds()) {
     if (r.group == gv->group && r.version == gv->version && r.kind == kind) return &r;
   }
   return api::find_kind(gv->group, gv->version, kind);

@@ -117,10 +117,10 @@ const api::Resource* resource_of(const api::Value& object);
 client::Ref ref_for(const Session& session, const api::Resource& resource,
                     const api::Value& object);
 
-// Kinds found by discovery (learn_kinds), with static lifetime.
-const std::deque<api::Resource>& learned_kinds();
+// Kinds found by discovery (discover_kinds), with static lifetime.
+const std::deque<api::Resource>& discovered_kinds();
 // Asks the server for all kinds it has, once.
-Task<Result<void>> learn_kinds(Session* session);
+Task<Result<void>> discover_kinds(Session* session);
 
 // An object that a command is to do something with.
 struct Target {
@@ -131,18 +131,18 @@ struct Target {
 // The objects that `words`, files, --all and the selectors name, as they are now.
 Task<Result<std::vector<Target>>> find_targets(Session* session, std::vector<std::string> words);
 // Patches, honoring --dry-run, and prints the result: "pod/x labeled", or the object with -o.
-Task<Result<void>> patch_and_tell(Session* session, Target target, api::PatchType type,
-                                  api::Value patch, std::string done);
+Task<Result<void>> patch_and_print(Session* session, Target target, api::PatchType type,
+                                   api::Value patch, std::string done);
 // Creates, honoring --dry-run, and prints the result.
-Task<Result<void>> create_and_tell(Session* session, api::Value object, std::string done);
+Task<Result<void>> create_and_print(Session* session, api::Value object, std::string done);
 // What became of one document that was applied: created, configured, unchanged.
 struct Applied {
   std::string what;
   api::Value object;
 };
 Task<Result<Applied>> apply_one(Session* session, api::Value object);
-void tell(const Session& session, const api::Resource& resource, const api::Value& object,
-          const std::string& done);
+void report(const Session& session, const api::Resource& resource, const api::Value& object,
+            const std::string& done);
 client::WriteOptions write_options(const Session& session);
 // "30s", "5m", "1h30m".
 Result<Duration> parse_duration(std::string_view text);

@@ -10,7 +10,7 @@ namespace {
 using api::ObjectPtr;
 using api::Value;
 
-bool on_paper(const Session& s) { return s.request.dry_run == "client"; }
+bool is_client_dry_run(const Session& s) { return s.request.dry_run == "client"; }
 
 }  // namespace
 
@@ -94,7 +94,8 @@ Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::stri
   co_return out;
 }
 
-void tell(const Session& s, const api::Resource& r, const Value& object, const std::string& done) {
+void report(const Session& s, const api::Resource& r, const Value& object,
+            const std::string& done) {
   const std::string& format = s.request.output;
   if (!format.empty()) {
     const auto text = render(format, object, s.request.options.on("show-managed-fields"));
@@ -114,10 +115,10 @@ void tell(const Session& s, const api::Resource& r, const Value& object, const s
   std::fflush(stdout);
 }
 
-Task<Result<void>> patch_and_tell(Session* s, Target target, api::PatchType type, Value patch,
-                                  std::string done) {
+Task<Result<void>> patch_and_print(Session* s, Target target, api::PatchType type, Value patch,
+                                   std::string done) {
   Value after;
-  if (on_paper(*s)) {
+  if (is_client_dry_run(*s)) {
     after = target.object->root();
     if (type == api::PatchType::strategic && target.resource->type != nullptr) {
       SKIFF_CO_CHECK(api::strategic_merge_patch(*target.resource->type, after, patch));
@@ -130,25 +131,26 @@ Task<Result<void>> patch_and_tell(Session* s, Target target, api::PatchType type
                  co_await s->client.patch(target.ref, type, std::move(patch), options));
     after = now->root();
   }
-  tell(*s, *target.resource, after, done);
+  report(*s, *target.resource, after, done);
   co_return Result<void>();
 }
 
-Task<Result<void>> create_and_tell(Session* s, Value object, std::string done) {
+Task<Result<void>> create_and_print(Session* s, Value object, std::string done) {
   const api::Resource& r = *resource_of(object);
   if (r.namespaced && !s->request.ns.empty() &&
       object["metadata"]["namespace"].as_string().empty()) {
     object.member("metadata").set("namespace", s->request.ns);
   }
-  if (!on_paper(*s)) {
+  if (!is_client_dry_run(*s)) {
     client::Ref ref = ref_for(*s, r, object);
     ref.name.clear();
     client::WriteOptions options = write_options(*s);
     if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl-create";
-    SKIFF_CO_TRY(const ObjectPtr made, co_await s->client.create(ref, std::move(object), options));
-    object = made->root();
+    SKIFF_CO_TRY(const ObjectPtr created,
+                 co_await s->client.create(ref, std::move(object), options));
+    object = created->root();
   }
-  tell(*s, r, object, done);
+  report(*s, r, object, done);
   co_return Result<void>();
 }
 

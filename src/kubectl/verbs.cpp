@@ -280,10 +280,10 @@ Task<Result<int>> run_complete(Session* s) {
   }
   const bool pods = has("logs exec attach port-forward cp ", words[0]);
   if (words.size() == 1 && !pods) {
-    SKIFF_CO_CHECK(co_await learn_kinds(s));
+    SKIFF_CO_CHECK(co_await discover_kinds(s));
     for (const api::Resource& r : api::resources())
       std::printf("%s\n", std::string(r.plural).c_str());
-    for (const api::Resource& r : learned_kinds())
+    for (const api::Resource& r : discovered_kinds())
       std::printf("%s\n", std::string(r.plural).c_str());
     co_return 0;
   }

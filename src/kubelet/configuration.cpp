@@ -12,15 +12,15 @@ namespace {
 
 using api::Value;
 
-Error bad(std::string_view field, const std::string& why) {
-  return {Code::bad_request, std::string(field) + ": " + why};
+Error bad(std::string_view field, const std::string& reason) {
+  return {Code::bad_request, std::string(field) + ": " + reason};
 }
 
-Result<std::int64_t> whole(std::string_view field, const Value& value, std::int64_t least,
-                           std::int64_t most) {
-  if (value.is_int() && value.as_int() >= least && value.as_int() <= most) return value.as_int();
+Result<std::int64_t> whole(std::string_view field, const Value& value, std::int64_t minimum,
+                           std::int64_t limit) {
+  if (value.is_int() && value.as_int() >= minimum && value.as_int() <= limit) return value.as_int();
   return bad(field,
-             "expected a number from " + std::to_string(least) + " to " + std::to_string(most));
+             "expected a number from " + std::to_string(minimum) + " to " + std::to_string(limit));
 }
 
 // {"memory.available": "100Mi"} -> "memory.available<100Mi"

@@ -27,18 +27,18 @@ struct Context {
   runtime::Runtime& runtime;
   network::PodNetwork* network;
   const Options& options;
-  ObjectWatches& objects;
-  Volumes& volumes;
+  ObjectCache& objects;
+  VolumeManager& volumes;
   ImagePuller& puller;
   StatusWriter& statuses;
   client::EventRecorder& events;
   http::Client& probes;  // does not verify certificates, keeps no connections
   client::Informer& services;
   const std::map<std::string, std::string>& allocatable;
-  Ledger& ledger;
+  AllocationManager& allocations;
   const PressureSet& pressures;
-  Devices* devices = nullptr;  // null: no device plugins
-  ResourceClaims* claims = nullptr;
+  DeviceManager* devices = nullptr;  // null: no device plugins
+  DraManager* claims = nullptr;
 
   EnvironmentSources sources(const std::string& pod_ip, const std::string& second_pod_ip) const {
     EnvironmentSources out;

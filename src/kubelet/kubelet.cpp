@@ -2,7 +2,7 @@
 #include "skiff/kubelet/kubelet.hpp"
 
 #include "devices/device_plugins.hpp"
-#include "eviction/evictor.hpp"
+#include "eviction/eviction_manager.hpp"
 #include "images/peer_mirror.hpp"
 #include "node.hpp"
 #include "plugin_watcher.hpp"
@@ -19,7 +19,7 @@ namespace resources = client::resources;
 
 namespace {
 
-constexpr Duration kNetworkPatience = 5s;
+constexpr Duration kNetworkTimeout = 5s;
 
 client::ListOptions on_node(const std::string& node) {
   client::ListOptions options;
@@ -30,7 +30,7 @@ client::ListOptions on_node(const std::string& node) {
 http::ClientOptions probe_options() {
   http::ClientOptions options;
   options.tls.insecure_skip_verify = true;  // as upstream: a probe asks whether it answers, not who
-  options.max_kept_per_host = 0;
+  options.max_idle_per_host = 0;
   options.user_agent = "kube-probe/1.36";
   return options;
 }
@@ -58,11 +58,11 @@ class Kubelet::Impl {
         puller_(env, client, images, objects_, events_, options_),
         statuses_(env, client),
         node_(env, client, runtime, images, options_),
-        ledger_(node_.allocatable()),
+        allocations_(node_.allocatable()),
         evictor_(env, options_, runtime, images, node_, pressures_, [this] { return workers(); }),
         probes_(env, probe_options()),
         services_(informers.get(resources::kServices)),
-        neighbours_(std::make_shared<Neighbours>(env, informers.get(resources::kNodes), options_)),
+        peers_(std::make_shared<PeerImageMirror>(env, informers.get(resources::kNodes), options_)),
         pods_(env, client, resources::kPods, on_node(options_.node_name)),
         static_pods_(env, client, pods_, options_),
         context_{env,
@@ -78,7 +78,7 @@ class Kubelet::Impl {
                  probes_,
                  services_,
                  node_.allocatable(),
-                 ledger_,
+                 allocations_,
                  pressures_,
                  &devices_,
                  &claims_},
@@ -89,20 +89,20 @@ class Kubelet::Impl {
         server_(env, api_, server_options()),
         worker_tasks_(env.executor) {
     if (!options_.as_client.empty()) {
-      images.set_neighbours([all = std::weak_ptr(neighbours_)](
-                                std::string image, runtime::LayerName layer, std::uint64_t from) {
-        return Neighbours::ask(all.lock(), std::move(image), std::move(layer), from);
+      images.set_peers([all = std::weak_ptr(peers_)](std::string image, runtime::LayerName layer,
+                                                     std::uint64_t from) {
+        return PeerImageMirror::try_allocate(all.lock(), std::move(image), std::move(layer), from);
       });
     }
     volumes_.set_drivers(&csi_);
     csi_.on_use([this] { return node_.report(); });
     devices_.on_change([this] {
       worker_tasks_.spawn("node's devices", node_.report());
-      for (const auto& [uid, w] : workers_) w->poke();
+      for (const auto& [uid, w] : workers_) w->request_sync();
     });
     claims_.on_health([this](const std::string& uid) {
       const auto it = workers_.find(uid);
-      if (it != workers_.end()) it->second->poke();
+      if (it != workers_.end()) it->second->request_sync();
     });
     node_.set_extras([this] { return NodeReporter::Extras{devices_.counts(), csi_.in_use()}; });
   }
@@ -118,15 +118,15 @@ class Kubelet::Impl {
     }
     objects_.on_change([this](const std::string& uid) {
       const auto it = workers_.find(uid);
-      if (it != workers_.end()) it->second->poke();
+      if (it != workers_.end()) it->second->request_sync();
     });
-    ledger_.on_room([this](const std::string& uid) {
+    allocations_.on_capacity([this](const std::string& uid) {
       const auto it = workers_.find(uid);
       if (it != workers_.end()) it->second->try_resize();
     });
     // Without a network pods on the host's still run.
     if (network_ != nullptr && !network_->ready()) {
-      node_.set_network_ready(false, network_->why_not_ready());
+      node_.set_network_ready(false, network_->not_ready_reason());
       network_is_late_ = true;
     }
     events_.start(group);
@@ -146,24 +146,24 @@ class Kubelet::Impl {
   }
 
   Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity as_client) {
-    SKIFF_CHECK(neighbours_->set_identity(std::move(as_client)));
+    SKIFF_CHECK(peers_->set_identity(std::move(as_client)));
     return server_.set_tls(std::move(tls));
   }
 
   // KEP-2000. Critical pods run on until the others had their time.
-  Task<void> end_pods() {
+  Task<void> kill_pods() {
     if (options_.shutdown_grace <= Duration::zero()) co_return;
     log::info("kubelet", "node is shutting down; terminating pods");
     node_.set_network_ready(false, "node is shutting down");
     worker_tasks_.spawn("node status", node_.report());
     const Duration others = options_.shutdown_grace - options_.shutdown_grace_critical;
-    co_await end_some(false, others);
-    co_await end_some(true, options_.shutdown_grace_critical);
+    co_await shut_down_pods(false, others);
+    co_await shut_down_pods(true, options_.shutdown_grace_critical);
     co_await env_.clock->sleep_for(1s);  // what became of them is still told
   }
 
  private:
-  Task<void> end_some(bool critical, Duration grace) {
+  Task<void> shut_down_pods(bool critical, Duration grace) {
     constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
     std::vector<std::shared_ptr<PodWorker>> ending;
     for (const auto& worker : workers()) {
@@ -179,15 +179,15 @@ class Kubelet::Impl {
     }
   }
 
-  std::map<std::string, Plugins::Handler> plugin_handlers() {
-    Plugins::Handler storage;
+  std::map<std::string, PluginWatcher::Handler> plugin_handlers() {
+    PluginWatcher::Handler storage;
     storage.added = [this](Plugin p) { return drivers_.add(p.name, p.endpoint); };
     storage.removed = [this](Plugin p) -> Task<void> {
-      const Result<void> told = co_await drivers_.remove(p.name);
-      if (!told)
-        log::warn("kubelet", "failed to remove driver from CSINode", {{"error", told.error()}});
+      const Result<void> notified = co_await drivers_.remove(p.name);
+      if (!notified)
+        log::warn("kubelet", "failed to remove driver from CSINode", {{"error", notified.error()}});
     };
-    Plugins::Handler devices;
+    PluginWatcher::Handler devices;
     devices.added = [this](Plugin p) { return claims_.add(std::move(p)); };
     devices.removed = [this](Plugin p) -> Task<void> {
       claims_.remove(p);
@@ -197,7 +197,7 @@ class Kubelet::Impl {
   }
 
   // Volumes of a pod that is long gone: their driver may have to come first.
-  Task<void> tear_down_at_last(std::string uid) {
+  Task<void> retry_teardown(std::string uid) {
     for (;;) {
       const Result<void> done = co_await volumes_.tear_down(uid);
       if (done) co_return;
@@ -208,7 +208,7 @@ class Kubelet::Impl {
   }
 
   // The same for devices.
-  Task<void> give_devices_back(std::string uid) {
+  Task<void> release_devices(std::string uid) {
     for (;;) {
       const Result<void> done = co_await claims_.unprepare(uid);
       if (done) co_return;
@@ -237,7 +237,7 @@ class Kubelet::Impl {
     co_await claims_.start();
     group->spawn("drivers of devices", claims_.run());
     group->spawn("plug-ins", plugins_.run());
-    group->spawn("runtime events", follow_runtime());
+    group->spawn("runtime events", watch_runtime());
     pods_.start(*group);
     co_await pods_.wait_synced();
     while (!services_.synced()) co_await services_.wait_synced();
@@ -251,9 +251,10 @@ class Kubelet::Impl {
   // is not ready, and has a taint put on it.
   Task<void> await_network() {
     const auto soon =
-        co_await with_timeout(*env_.clock, kNetworkPatience, "pod network", network_->wait_ready());
+        co_await with_timeout(*env_.clock, kNetworkTimeout, "pod network", network_->wait_ready());
     if (!soon) {
-      log::warn("kubelet", "waiting for the pod network", {{"reason", network_->why_not_ready()}});
+      log::warn("kubelet", "waiting for the pod network",
+                {{"reason", network_->not_ready_reason()}});
       co_await node_.report();
       co_await network_->wait_ready();
     }
@@ -287,10 +288,10 @@ class Kubelet::Impl {
     }
     const std::vector<std::string> on_disk = co_await volumes_.pods_on_disk();
     for (const std::string& uid : on_disk) {
-      if (!known.contains(uid)) worker_tasks_.spawn("volumes of " + uid, tear_down_at_last(uid));
+      if (!known.contains(uid)) worker_tasks_.spawn("volumes of " + uid, retry_teardown(uid));
     }
     for (const std::string& uid : claims_.pods()) {
-      if (!known.contains(uid)) worker_tasks_.spawn("devices of " + uid, give_devices_back(uid));
+      if (!known.contains(uid)) worker_tasks_.spawn("devices of " + uid, release_devices(uid));
     }
     std::set<std::string> uids;
     for (const auto& [uid, pod] : known) uids.insert(uid);
@@ -326,14 +327,14 @@ class Kubelet::Impl {
     workers_.erase(uid);
   }
 
-  Task<void> follow_runtime() {
+  Task<void> watch_runtime() {
     while (const auto event = co_await runtime_.next_event()) {
       if (event->type == runtime::RuntimeEvent::Type::resync) {
-        for (const auto& [uid, w] : workers_) w->poke();
+        for (const auto& [uid, w] : workers_) w->request_sync();
         continue;
       }
       const auto it = workers_.find(event->pod_uid);
-      if (it != workers_.end()) it->second->poke();
+      if (it != workers_.end()) it->second->request_sync();
     }
   }
 
@@ -359,24 +360,24 @@ class Kubelet::Impl {
   Options options_;
   runtime::Runtime& runtime_;
   network::PodNetwork* network_;
-  ObjectWatches objects_;
+  ObjectCache objects_;
   CsiDrivers drivers_;
   CsiVolumes csi_;
-  Devices devices_;
-  ResourceClaims claims_;
-  Plugins plugins_;
-  Volumes volumes_;
+  DeviceManager devices_;
+  DraManager claims_;
+  PluginWatcher plugins_;
+  VolumeManager volumes_;
   LocalVolumes local_volumes_;
   client::EventRecorder events_;
   ImagePuller puller_;
   StatusWriter statuses_;
   NodeReporter node_;
-  Ledger ledger_;
+  AllocationManager allocations_;
   PressureSet pressures_;
-  Evictor evictor_;
+  EvictionManager evictor_;
   http::Client probes_;
   client::Informer& services_;
-  std::shared_ptr<Neighbours> neighbours_;
+  std::shared_ptr<PeerImageMirror> peers_;
   client::Informer pods_;
   StaticPods static_pods_;
   Context context_;
@@ -400,7 +401,7 @@ Kubelet::~Kubelet() = default;
 
 Task<Result<void>> Kubelet::start(TaskGroup& group) { return impl_->start(group); }
 
-Task<void> Kubelet::end_pods() { return impl_->end_pods(); }
+Task<void> Kubelet::kill_pods() { return impl_->kill_pods(); }
 
 Task<void> Kubelet::stop() { return impl_->stop(); }
 

@@ -84,8 +84,8 @@ bool is_thought_silent(const api::Object& node) {
 
 }  // namespace
 
-Machine read_machine(const std::string& data_dir) {
-  Machine m;
+MachineInfo read_machine(const std::string& data_dir) {
+  MachineInfo m;
   m.cpus = ::sysconf(_SC_NPROCESSORS_ONLN);
   m.memory_bytes = static_cast<std::int64_t>(::sysconf(_SC_PHYS_PAGES)) * ::sysconf(_SC_PAGESIZE);
   struct statvfs fs {};
@@ -265,7 +265,7 @@ Task<void> NodeReporter::register_node() {
     changed.set(k, v.empty() ? Value() : Value(v));
   }
   Value metadata = Value::object({{"labels", labels}, {"annotations", std::move(notes)}});
-  const Value said =
+  const Value reported =
       Value::object({{"labels", std::move(labels)}, {"annotations", std::move(changed)}});
   metadata.set("name", options_.node_name);
   node.set("metadata", std::move(metadata));
@@ -281,7 +281,7 @@ Task<void> NodeReporter::register_node() {
       if (!network_ready_) fresh.member("status").erase("conditions");
       known = co_await client_.create(kNodes, std::move(fresh));
     } else if (known) {
-      Value patch = Value::object({{"metadata", said}});
+      Value patch = Value::object({{"metadata", reported}});
       known = co_await client_.patch(ref, api::PatchType::merge, std::move(patch));
     }
     if (known && !network_ready_) co_return;

@@ -12,7 +12,7 @@
 namespace skiff::kubelet {
 
 // Machine information, read once.
-struct Machine {
+struct MachineInfo {
   std::int64_t cpus = 0;
   std::int64_t memory_bytes = 0;
   std::int64_t disk_bytes = 0;
@@ -23,7 +23,7 @@ struct Machine {
   std::string os_image;
   std::string architecture;  // as Go names it: amd64, arm64
 };
-Machine read_machine(const std::string& data_dir);
+MachineInfo read_machine(const std::string& data_dir);
 
 class NodeReporter {
  public:
@@ -45,7 +45,7 @@ class NodeReporter {
   void set_pressures(const std::set<std::string>* pressures) { pressures_ = pressures; }
   // Status from other components, fetched for each report.
   struct Extras {
-    std::map<std::string, Devices::Count> devices;  // by resource
+    std::map<std::string, DeviceManager::Count> devices;  // by resource
     std::vector<std::string> volumes_in_use;
   };
   void set_extras(std::function<Extras()> read) { read_extras_ = std::move(read); }
@@ -66,7 +66,7 @@ class NodeReporter {
   const Options& options_;
   Signal written_;
   bool writing_ = false;
-  Machine machine_;
+  MachineInfo machine_;
   std::map<std::string, std::string> capacity_;
   std::map<std::string, std::string> allocatable_;
   std::function<Extras()> read_extras_;

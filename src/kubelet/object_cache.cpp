@@ -4,7 +4,7 @@
 
 namespace skiff::kubelet {
 
-struct ObjectWatches::Watched {
+struct ObjectCache::Watched {
   Watched(Env env, client::Client& client, const client::Ref& ref)
       : key{ref.ns, ref.name},
         informer(env, client, ref.at(ref.ns, ""), by_name(ref.name)),
@@ -22,20 +22,20 @@ struct ObjectWatches::Watched {
   std::set<std::string> users;
 };
 
-ObjectWatches::ObjectWatches(Env env, client::Client& client)
+ObjectCache::ObjectCache(Env env, client::Client& client)
     : env_(env), client_(client), retiring_(env.executor) {}
 
-ObjectWatches::~ObjectWatches() = default;
+ObjectCache::~ObjectCache() = default;
 
-void ObjectWatches::on_change(std::function<void(const std::string&)> callback) {
+void ObjectCache::on_change(std::function<void(const std::string&)> callback) {
   callback_ = std::move(callback);
 }
 
-std::string ObjectWatches::key_of(const client::Ref& ref) {
+std::string ObjectCache::key_of(const client::Ref& ref) {
   return ref.resource + "/" + ref.ns + "/" + ref.name;
 }
 
-void ObjectWatches::use(const std::string& user, const client::Ref& ref) {
+void ObjectCache::use(const std::string& user, const client::Ref& ref) {
   auto& watched = watched_[key_of(ref)];
   if (!watched) {
     watched = std::make_shared<Watched>(env_, client_, ref);
@@ -51,7 +51,7 @@ void ObjectWatches::use(const std::string& user, const client::Ref& ref) {
   watched->users.insert(user);
 }
 
-void ObjectWatches::release(const std::string& user) {
+void ObjectCache::release(const std::string& user) {
   for (auto it = watched_.begin(); it != watched_.end();) {
     it->second->users.erase(user);
     if (it->second->users.empty()) {
@@ -63,16 +63,16 @@ void ObjectWatches::release(const std::string& user) {
   }
 }
 
-void ObjectWatches::retire(std::shared_ptr<Watched> watched) {
+void ObjectCache::retire(std::shared_ptr<Watched> watched) {
   watched->group.cancel();
-  retiring_.spawn("retire watch", wind_down(std::move(watched)));
+  retiring_.spawn("retire watch", shut_down(std::move(watched)));
 }
 
-Task<void> ObjectWatches::wind_down(std::shared_ptr<Watched> watched) {
+Task<void> ObjectCache::shut_down(std::shared_ptr<Watched> watched) {
   co_await watched->group.join();
 }
 
-Task<Result<api::ObjectPtr>> ObjectWatches::get(client::Ref ref) {
+Task<Result<api::ObjectPtr>> ObjectCache::get(client::Ref ref) {
   const auto it = watched_.find(key_of(ref));
   if (it == watched_.end()) co_return co_await client_.get(ref);
   const std::shared_ptr<Watched> watched = it->second;
@@ -82,7 +82,7 @@ Task<Result<api::ObjectPtr>> ObjectWatches::get(client::Ref ref) {
   co_return Error{Code::not_found, kind + " \"" + ref.name + "\" not found"};
 }
 
-Task<void> ObjectWatches::stop() {
+Task<void> ObjectCache::stop() {
   for (auto& [key, watched] : watched_) retire(std::move(watched));
   watched_.clear();
   co_await retiring_.join();

@@ -11,10 +11,10 @@
 
 namespace skiff::kubelet {
 
-class ObjectWatches {
+class ObjectCache {
  public:
-  ObjectWatches(Env env, client::Client& client);
-  ~ObjectWatches();
+  ObjectCache(Env env, client::Client& client);
+  ~ObjectCache();
 
   // Called with the user's id when an object it holds has changed.
   void on_change(std::function<void(const std::string& user)> callback);
@@ -33,7 +33,7 @@ class ObjectWatches {
   struct Watched;
   static std::string key_of(const client::Ref& ref);
   void retire(std::shared_ptr<Watched> watched);
-  static Task<void> wind_down(std::shared_ptr<Watched> watched);
+  static Task<void> shut_down(std::shared_ptr<Watched> watched);
 
   Env env_;
   client::Client& client_;

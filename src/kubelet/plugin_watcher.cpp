@@ -14,9 +14,9 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr Duration kSettle = 50ms;  // between bind and listen
+constexpr Duration kSettleDelay = 50ms;  // between bind and listen
 constexpr Duration kRetry = 5s;
-constexpr Duration kPatience = 5s;
+constexpr Duration kTimeout = 5s;
 
 // Sockets below the directory, and what tells each from a later one of the same name.
 std::map<std::string, std::string> sockets_in(const std::string& directory) {
@@ -35,10 +35,10 @@ std::map<std::string, std::string> sockets_in(const std::string& directory) {
 
 }  // namespace
 
-Task<Result<void>> Plugins::introduce(std::string socket, Known* known) {
-  auto asking = grpc::call(env_, socket, "/pluginregistration.Registration/GetInfo", "", kPatience);
-  SKIFF_CO_TRY(const std::string answer, co_await std::move(asking));
-  SKIFF_CO_TRY(const auto info, grpc::Fields::read(answer));
+Task<Result<void>> PluginWatcher::introduce(std::string socket, PluginEntry* known) {
+  auto asking = grpc::call(env_, socket, "/pluginregistration.Registration/GetInfo", "", kTimeout);
+  SKIFF_CO_TRY(const std::string response, co_await std::move(asking));
+  SKIFF_CO_TRY(const auto info, grpc::Fields::read(response));
   Plugin plugin{info.text(1), info.text(2), info.text(3), info.texts(4)};
   if (plugin.endpoint.empty()) plugin.endpoint = socket;
   const auto handler = handlers_.find(plugin.type);
@@ -51,16 +51,16 @@ Task<Result<void>> Plugins::introduce(std::string socket, Known* known) {
   verdict.number(1, taken ? 1 : 0).text(2, taken ? "" : taken.error().message);
   auto telling =
       grpc::call(env_, socket, "/pluginregistration.Registration/NotifyRegistrationStatus",
-                 verdict.take(), kPatience);
-  const auto told = co_await std::move(telling);
-  if (!told)
+                 verdict.take(), kTimeout);
+  const auto notified = co_await std::move(telling);
+  if (!notified)
     log::debug("kubelet", "failed to notify plugin of its registration status",
-               {{"error", told.error()}});
+               {{"error", notified.error()}});
   known->plugin = std::move(plugin);
   co_return taken;
 }
 
-Task<TimePoint> Plugins::reconcile() {
+Task<TimePoint> PluginWatcher::reconcile() {
   auto look = [directory = directory_] { return sockets_in(directory); };
   const std::map<std::string, std::string> there = co_await env_.blocking->run(std::move(look));
   for (auto it = known_.begin(); it != known_.end();) {
@@ -69,7 +69,7 @@ Task<TimePoint> Plugins::reconcile() {
       ++it;
       continue;
     }
-    const Known gone = it->second;
+    const PluginEntry gone = it->second;
     it = known_.erase(it);
     if (!gone.registered) continue;
     auto removing = handlers_.at(gone.plugin.type).removed(gone.plugin);
@@ -77,7 +77,7 @@ Task<TimePoint> Plugins::reconcile() {
   }
   TimePoint next = TimePoint::max();
   for (const auto& [socket, identity] : there) {
-    Known& known = known_[socket];
+    PluginEntry& known = known_[socket];
     known.identity = identity;
     if (known.registered) continue;
     if (known.again <= env_.clock->now()) {
@@ -94,18 +94,19 @@ Task<TimePoint> Plugins::reconcile() {
   co_return next;
 }
 
-Task<void> Plugins::run() {
+Task<void> PluginWatcher::run() {
   std::error_code ec;
   fs::create_directories(directory_, ec);
-  sys::DirectoryNotices notices(env_);
+  sys::DirectoryWatcher notices(env_);
   const bool watched = notices.watch({directory_});
   for (;;) {
     const TimePoint next = co_await reconcile();
     // Subdirectories are not watched, so poll periodically.
-    const Duration most = watched ? Duration(1min) : kRetry;
-    const Duration limit = std::clamp<Duration>(next - env_.clock->now(), Duration::zero(), most);
+    const Duration maximum = watched ? Duration(1min) : kRetry;
+    const Duration limit =
+        std::clamp<Duration>(next - env_.clock->now(), Duration::zero(), maximum);
     co_await notices.changed(limit);
-    co_await env_.clock->sleep_for(kSettle);
+    co_await env_.clock->sleep_for(kSettleDelay);
   }
 }
 

@@ -17,34 +17,34 @@ struct Plugin {
   std::vector<std::string> versions;
 };
 
-class Plugins {
+class PluginWatcher {
  public:
   struct Handler {
     std::function<Task<Result<void>>(Plugin plugin)> added;  // errors go to the plugin
     std::function<Task<void>(Plugin plugin)> removed;
   };
   // `handlers` by Plugin::type.
-  Plugins(Env env, std::string directory, std::map<std::string, Handler> handlers)
+  PluginWatcher(Env env, std::string directory, std::map<std::string, Handler> handlers)
       : env_(env), directory_(std::move(directory)), handlers_(std::move(handlers)) {}
 
   // Follows the directory until cancelled.
   Task<void> run();
 
  private:
-  struct Known {
+  struct PluginEntry {
     std::string identity;  // identifies the socket, which a restarted plugin recreates
     Plugin plugin;
     bool registered = false;
     TimePoint again{};  // when to try once more, if it is not registered
   };
-  // Soonest Known::again.
+  // Soonest PluginEntry::again.
   Task<TimePoint> reconcile();
-  Task<Result<void>> introduce(std::string socket, Known* known);
+  Task<Result<void>> introduce(std::string socket, PluginEntry* known);
 
   Env env_;
   std::string directory_;
   std::map<std::string, Handler> handlers_;
-  std::map<std::string, Known> known_;  // by socket
+  std::map<std::string, PluginEntry> known_;  // by socket
 };
 
 }  // namespace skiff::kubelet

@@ -27,7 +27,7 @@ namespace {
 // Runs `attempt` in a forked child, which may change its namespaces freely; 0 or an errno.
 // Everything in the child is plain system calls: other threads may hold the allocator's lock.
 template <class F>
-int in_child(F attempt) {
+int run_in_child(F attempt) {
   pid_t pid = ::fork();
   if (pid < 0) return errno;
   if (pid == 0) ::_exit(attempt() & 0xff);
@@ -48,7 +48,7 @@ Finding finding(std::string what, int error, std::string good, std::string advic
 }
 
 Finding check_namespaces() {
-  int error = in_child([] {
+  int error = run_in_child([] {
     int flags = CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS;
     return ::unshare(flags | CLONE_NEWCGROUP) == 0 ? 0 : errno;
   });
@@ -59,7 +59,7 @@ Finding check_namespaces() {
 }
 
 Finding check_user_namespaces() {
-  int error = in_child([] { return ::unshare(CLONE_NEWUSER) == 0 ? 0 : errno; });
+  int error = run_in_child([] { return ::unshare(CLONE_NEWUSER) == 0 ? 0 : errno; });
   return finding("user namespaces", error, "can be created",
                  "pods with hostUsers: false cannot run; set sysctl user.max_user_namespaces "
                  "above 0 and kernel.unprivileged_userns_clone to 1 where it exists");
@@ -87,7 +87,7 @@ int try_overlay_on_tmpfs() {
 }
 
 Finding check_overlay() {
-  return finding("overlayfs", in_child(try_overlay_on_tmpfs), "mounted and written to",
+  return finding("overlayfs", run_in_child(try_overlay_on_tmpfs), "mounted and written to",
                  "each container gets a full copy of its image instead: slower starts, more disk; "
                  "load the overlay module, or use a data directory that overlayfs accepts");
 }
@@ -95,7 +95,7 @@ Finding check_overlay() {
 // `ip netns exec` puts a fresh /sys over the one that shows the hierarchies. skiff mounts them
 // elsewhere then; tried here in a mount namespace that ends with the child.
 bool mountable_cgroups() {
-  return in_child([] {
+  return run_in_child([] {
            if (::unshare(CLONE_NEWNS) != 0) return errno;
            if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
            if (::mount("tmpfs", "/tmp", "tmpfs", 0, nullptr) != 0) return errno;
@@ -148,7 +148,7 @@ Finding check_cgroups() {
 }
 
 Finding check_seccomp() {
-  int error = in_child([] {
+  int error = run_in_child([] {
     // An empty filter: allow everything.
     sock_filter allow = BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW);
     sock_fprog program{1, &allow};
@@ -162,7 +162,7 @@ Finding check_seccomp() {
 }
 
 Finding check_nftables() {
-  int error = in_child([] {
+  int error = run_in_child([] {
     int fd = ::socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
     if (fd < 0) return errno;
     // NFT_MSG_GETGEN (type 0x0a10): answered by any kernel with nf_tables.
@@ -204,7 +204,7 @@ Finding check_forwarding() {
 }
 
 Finding check_mount_calls() {
-  int error = in_child([] {
+  int error = run_in_child([] {
     int fd = real_system().open_tree(AT_FDCWD, "/proc", 1 /* OPEN_TREE_CLONE */);
     return fd < 0 ? -fd : 0;
   });
@@ -237,7 +237,7 @@ Result<void> probe_overlay(const std::string& directory) {
   std::error_code ignored;
   std::filesystem::remove_all(probe, ignored);
   if (::mkdir(probe.c_str(), 0700) != 0) return errno_error(errno, "failed to create " + probe);
-  int error = in_child([&probe] { return try_overlay(probe.c_str()); });
+  int error = run_in_child([&probe] { return try_overlay(probe.c_str()); });
   std::filesystem::remove_all(probe, ignored);
   if (error) return errno_error(error, "failed to mount an overlay below " + directory);
   return {};

@@ -18,12 +18,12 @@ Task<void> read_notices(asio::posix::stream_descriptor* from, bool* changed) {
 
 }  // namespace
 
-DirectoryNotices::DirectoryNotices(Env env) : env_(env), notices_(env.executor) {
+DirectoryWatcher::DirectoryWatcher(Env env) : env_(env), notices_(env.executor) {
   const int fd = ::inotify_init1(IN_CLOEXEC | IN_NONBLOCK);
   if (fd >= 0) notices_.assign(fd);
 }
 
-bool DirectoryNotices::watch(const std::vector<std::string>& directories) {
+bool DirectoryWatcher::watch(const std::vector<std::string>& directories) {
   bool all = notices_.is_open();
   for (const std::string& directory : directories) {
     if (!notices_.is_open()) break;
@@ -32,7 +32,7 @@ bool DirectoryNotices::watch(const std::vector<std::string>& directories) {
   return all;
 }
 
-Task<bool> DirectoryNotices::changed(std::optional<Duration> limit) {
+Task<bool> DirectoryWatcher::changed(std::optional<Duration> limit) {
   bool changed = false;
   if (!notices_.is_open()) {
     co_await env_.clock->sleep_for(limit.value_or(10s));

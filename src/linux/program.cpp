@@ -107,7 +107,7 @@ Result<pid_t> start(const Program& program, int input, int output, int errors) {
 
 // Reads both until they end. An error: the program has to be killed.
 Result<void> collect(const Program& program, const Pipe& output, const Pipe& errors,
-                     ProgramEnd* end) {
+                     ProgramResult* end) {
   const RealClock clock;
   const TimePoint last = clock.now() + program.limit;
   pollfd wait[] = {{output.out.get(), POLLIN, 0}, {errors.out.get(), POLLIN, 0}};
@@ -133,14 +133,14 @@ Result<void> collect(const Program& program, const Pipe& output, const Pipe& err
 
 }  // namespace
 
-Result<ProgramEnd> run_program(const Program& program) {
+Result<ProgramResult> run_program(const Program& program) {
   SKIFF_TRY(const Descriptor input, file_with(program.input));
   SKIFF_TRY(Pipe output, make_pipe());
   SKIFF_TRY(Pipe errors, make_pipe());
   SKIFF_TRY(const pid_t pid, start(program, input.get(), output.in.get(), errors.in.get()));
   output.in.reset();
   errors.in.reset();
-  ProgramEnd end;
+  ProgramResult end;
   const Result<void> collected = collect(program, output, errors, &end);
   if (!collected) ::kill(-pid, SIGKILL);
   int status = 0;

@@ -10,10 +10,10 @@
 namespace skiff::sys {
 namespace {
 
-constexpr const char* kBehindStub = "/run/systemd/resolve/resolv.conf";
+constexpr const char* kSystemdResolvConf = "/run/systemd/resolve/resolv.conf";
 constexpr std::size_t kMaxBytes = 64U << 10U;
 
-std::vector<std::string> words_of(std::string_view line) {
+std::vector<std::string> split_fields(std::string_view line) {
   std::vector<std::string> words;
   std::istringstream in{std::string(line)};
   for (std::string word; in >> word && word[0] != '#' && word[0] != ';';)
@@ -29,7 +29,7 @@ std::string read_text(const std::string& path) {
   return text;
 }
 
-bool only_this_machine(const ResolvConf& conf) {
+bool only_loopback(const ResolvConf& conf) {
   return std::all_of(conf.servers.begin(), conf.servers.end(), [](const std::string& server) {
     const auto address = netlink::IpAddress::parse(server);
     return address && address->loopback();
@@ -42,7 +42,7 @@ ResolvConf parse_resolv_conf(std::string_view text) {
   ResolvConf conf;
   while (!text.empty()) {
     const std::size_t end = std::min(text.find('\n'), text.size());
-    std::vector<std::string> words = words_of(text.substr(0, end));
+    std::vector<std::string> words = split_fields(text.substr(0, end));
     text.remove_prefix(std::min(end + 1, text.size()));
     if (words.size() < 2) continue;
     if (words[0] == "nameserver") {
@@ -64,8 +64,8 @@ ResolvConf parse_resolv_conf(std::string_view text) {
 
 ResolvConf read_resolv_conf(const std::string& path) {
   ResolvConf conf = parse_resolv_conf(read_text(path));
-  if (!only_this_machine(conf)) return conf;
-  ResolvConf behind = parse_resolv_conf(read_text(kBehindStub));
+  if (!only_loopback(conf)) return conf;
+  ResolvConf behind = parse_resolv_conf(read_text(kSystemdResolvConf));
   return behind.servers.empty() ? conf : behind;
 }
 

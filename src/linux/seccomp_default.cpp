@@ -98,7 +98,7 @@ constexpr Grant with_capability[] = {
 };
 
 // Execution domains that change nothing but how addresses are laid out or `uname` answers.
-constexpr std::uint64_t harmless_personalities[] = {0x0, 0x8, 0x20000, 0x20008, 0xffffffff};
+constexpr std::uint64_t allowed_personalities[] = {0x0, 0x8, 0x20000, 0x20008, 0xffffffff};
 // The namespace flags of clone(2): a new user namespace would hand out every capability.
 constexpr std::uint64_t namespace_flags = 0x7e020000;
 constexpr std::uint64_t vsock_family = 40;
@@ -139,7 +139,7 @@ SeccompProfile default_profile_on(std::uint32_t native, CapabilitySet capabiliti
   if (native == SCMP_ARCH_X86_64) profile.architectures = {"SCMP_ARCH_X86", "SCMP_ARCH_X32"};
   if (native == SCMP_ARCH_AARCH64) profile.architectures = {"SCMP_ARCH_ARM"};
   profile.rules.push_back(allow(words(always_allowed)));
-  for (auto value : harmless_personalities) {
+  for (auto value : allowed_personalities) {
     profile.rules.push_back(allow({"personality"}, {{0, value, 0, "SCMP_CMP_EQ"}}));
   }
   profile.rules.push_back(allow({"socket"}, {{0, vsock_family, 0, "SCMP_CMP_NE"}}));

@@ -57,7 +57,7 @@ std::string level_of(std::string_view pod) {
 
 // By descriptors: another container of the pod may put a link where a directory was a moment ago.
 // An errno, or 0.
-int relabel_below(const std::string& path, const std::string& label, int depth) {
+int relabel_recursive(const std::string& path, const std::string& label, int depth) {
   constexpr int kDeepest = 256;
   if (depth > kDeepest) return ELOOP;
   const int fd = ::open(path.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
@@ -71,7 +71,7 @@ int relabel_below(const std::string& path, const std::string& label, int depth) 
     std::error_code ec;
     for (std::filesystem::directory_iterator at(held, ec), end; at != end && error == 0;
          at.increment(ec)) {
-      error = relabel_below(at->path(), label, depth + 1);
+      error = relabel_recursive(at->path(), label, depth + 1);
     }
     if (error == 0) error = ec.value();
   }
@@ -125,7 +125,7 @@ Result<SelinuxLabels> selinux_labels(const SelinuxOptions& options, std::string_
 }
 
 Result<void> relabel(const std::string& path, const std::string& label) {
-  const int error = relabel_below(path, label, 0);
+  const int error = relabel_recursive(path, label, 0);
   if (error == 0 || error == EOPNOTSUPP || error == EROFS) return {};
   if (error != EINVAL)
     return errno_error(error, "failed to give " + path + " the SELinux label " + label);

@@ -9,7 +9,7 @@ namespace skiff::network {
 using netlink::IpAddress;
 
 Result<AddressPool> AddressPool::create(const netlink::Prefix& prefix) {
-  constexpr std::uint8_t kMost = 32;  // bits of numbers: more pods than any node has
+  constexpr std::uint8_t kMax = 32;  // bits of numbers: more pods than any node has
   const bool v6 = prefix.address.v6;
   if (v6 ? prefix.length > 126 : prefix.length > 30 || prefix.length < 8) {
     return Error{Code::invalid,
@@ -18,7 +18,7 @@ Result<AddressPool> AddressPool::create(const netlink::Prefix& prefix) {
                              "is {}",
                              prefix.to_string())};
   }
-  const int bits = std::min<int>((v6 ? 128 : 32) - prefix.length, kMost);
+  const int bits = std::min<int>((v6 ? 128 : 32) - prefix.length, kMax);
   const std::uint64_t count = std::uint64_t{1} << static_cast<unsigned>(bits);
   return AddressPool(netlink::network_of(prefix), count - (v6 ? 1 : 2));
 }

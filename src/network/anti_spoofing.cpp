@@ -136,7 +136,7 @@ Result<void> commit(nft::Batch batch) {
 
 }  // namespace
 
-Result<void> guard_all(const std::vector<Port>& ports) {
+Result<void> enable_anti_spoofing_all(const std::vector<Port>& ports) {
   nft::Batch batch(nft::Family::bridge, kTable);
   write_skeleton(batch);
   for (const Port& port : ports) write_port(batch, port, true);
@@ -149,7 +149,7 @@ Result<void> guard(const Port& port) {
   return commit(std::move(batch));
 }
 
-Result<void> unguard(const Port& port) {
+Result<void> disable_anti_spoofing(const Port& port) {
   nft::Batch batch(nft::Family::bridge, kTable);
   write_port(batch, port, false);
   return commit(std::move(batch));

@@ -16,8 +16,8 @@ struct Port {
 };
 
 // Replaces the table. Code::unavailable when the kernel has no filter for bridges.
-Result<void> guard_all(const std::vector<Port>& ports);
+Result<void> enable_anti_spoofing_all(const std::vector<Port>& ports);
 Result<void> guard(const Port& port);
-Result<void> unguard(const Port& port);
+Result<void> disable_anti_spoofing(const Port& port);
 
 }  // namespace skiff::network

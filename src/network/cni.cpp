@@ -17,7 +17,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::size_t kAtOnce = 4;  // concurrent plugin processes
+constexpr std::size_t kMaxConcurrent = 4;  // concurrent plugin processes
 constexpr Duration kLookAgain = 250ms, kCniRetryDelay = 5s;
 
 // Sorted; none when there is no such directory.
@@ -61,8 +61,8 @@ class Chain {
     SKIFF_CHECK(save());
     Value result;
     for (const Value& plugin : config["plugins"].items()) {
-      SKIFF_TRY(const std::string answer, call("ADD", plugin, result));
-      auto parsed = api::parse_json(answer);
+      SKIFF_TRY(const std::string response, call("ADD", plugin, result));
+      auto parsed = api::parse_json(response);
       if (!parsed)
         return annotate(parsed.error(), "invalid result from " + plugin["type"].as_string());
       result = std::move(*parsed);
@@ -133,10 +133,10 @@ class Chain {
     program.limit = 2min;
     auto end = sys::run_program(program);
     if (end && end->status == 0) return std::move(end->output);
-    return Error{Code::unavailable,
-                 fmt::format("plugin type=\"{}\" failed ({}): {}", plugin["type"].as_string(),
-                             lower(command),
-                             end ? cni::complaint(end->output, end->errors) : end.error().message)};
+    return Error{Code::unavailable, fmt::format("plugin type=\"{}\" failed ({}): {}",
+                                                plugin["type"].as_string(), lower(command),
+                                                end ? cni::error_message(end->output, end->errors)
+                                                    : end.error().message)};
   }
 
   const CniOptions& options_;
@@ -150,10 +150,10 @@ class Chain {
 struct CniNetwork::State {
   State(Env e, CniOptions o) : env(e), options(std::move(o)), abandoned_one(env.executor) {}
 
-  Task<void> look_for_config() {
+  Task<void> poll_config() {
     auto load = [this] { return load_config(options.config_dir); };
     const Result<Value> config = co_await threads.run(std::move(load));
-    trouble = config ? "" : config.error().message;
+    failure = config ? "" : config.error().message;
   }
 
   Task<Result<void>> detach(std::string id) {
@@ -182,11 +182,11 @@ struct CniNetwork::State {
 
   Env env;
   const CniOptions options;
-  std::string trouble;  // with the configuration
+  std::string failure;  // with the configuration
   std::set<std::string> busy;
   std::set<std::string> abandoned;  // attached, and wanted by nobody
   Signal abandoned_one;
-  BlockingPool threads{kAtOnce};
+  BlockingPool threads{kMaxConcurrent};
 };
 
 CniNetwork::CniNetwork(Env env, CniOptions options)
@@ -200,20 +200,20 @@ Task<void> CniNetwork::open(std::set<std::string> live) {
     const bool half_written = id.find('.') != std::string::npos;
     if (!half_written && !live.contains(id)) state_->abandoned.insert(id);
   }
-  co_await state_->look_for_config();
+  co_await state_->poll_config();
 }
 
 void CniNetwork::start(TaskGroup& group) { group.spawn("abandoned sandboxes", state_->sweep()); }
 
-bool CniNetwork::ready() const noexcept { return state_->trouble.empty(); }
+bool CniNetwork::ready() const noexcept { return state_->failure.empty(); }
 
-std::string CniNetwork::why_not_ready() const { return state_->trouble; }
+std::string CniNetwork::not_ready_reason() const { return state_->failure; }
 
 // Polls, because the directory may not exist until a plugin is installed.
 Task<Result<void>> CniNetwork::wait_ready() {
   while (!ready()) {
     co_await state_->env.clock->sleep_for(kLookAgain);
-    co_await state_->look_for_config();
+    co_await state_->poll_config();
   }
   co_return Result<void>();
 }

@@ -42,9 +42,9 @@ Value rates(const Bandwidth& bandwidth) {
        {std::pair("ingress", bandwidth.ingress), std::pair("egress", bandwidth.egress)}) {
     if (rate == 0) continue;
     // In bits: a tenth of a second's worth, and no less than the largest packet of a veth.
-    constexpr std::uint64_t kLeastBurst = 1U << 20U, kMostBurst = INT32_MAX;
+    constexpr std::uint64_t kMinBurst = 1U << 20U, kMaxBurst = INT32_MAX;
     out.set(std::string(way) + "Rate", rate);
-    out.set(std::string(way) + "Burst", std::clamp(rate / 10, kLeastBurst, kMostBurst));
+    out.set(std::string(way) + "Burst", std::clamp(rate / 10, kMinBurst, kMaxBurst));
   }
   return out;
 }
@@ -88,11 +88,11 @@ Value request(const Value& config, const Value& plugin, const Value& capabilitie
   out.set("cniVersion", config["cniVersion"]);
   out.set("name", config["name"]);
   if (!previous.is_null()) out.set("prevResult", previous);
-  Value told;
+  Value notified;
   for (const auto& [name, wanted] : plugin["capabilities"].members()) {
-    if (wanted.as_bool() && !capabilities[name].is_null()) told.set(name, capabilities[name]);
+    if (wanted.as_bool() && !capabilities[name].is_null()) notified.set(name, capabilities[name]);
   }
-  if (!told.is_null()) out.set("runtimeConfig", std::move(told));
+  if (!notified.is_null()) out.set("runtimeConfig", std::move(notified));
   return out;
 }
 
@@ -115,14 +115,14 @@ Result<PodAddress> address_of(const Value& result, bool v6_first) {
   return PodAddress{*first, second, ""};
 }
 
-std::string complaint(std::string_view output, std::string_view errors) {
-  constexpr std::size_t kLongest = 800;  // it has to fit into an event
+std::string error_message(std::string_view output, std::string_view errors) {
+  constexpr std::size_t kMax = 800;  // it has to fit into an event
   std::string out(trim(errors.empty() ? output : errors));
-  if (const auto said = api::parse_json(output); said && said->has("msg")) {
-    const std::string& details = (*said)["details"].as_string();
-    out = (*said)["msg"].as_string() + (details.empty() ? "" : "; " + details);
+  if (const auto reported = api::parse_json(output); reported && reported->has("msg")) {
+    const std::string& details = (*reported)["details"].as_string();
+    out = (*reported)["msg"].as_string() + (details.empty() ? "" : "; " + details);
   }
-  out.resize(std::min(out.size(), kLongest));
+  out.resize(std::min(out.size(), kMax));
   while (!api::is_utf8(out)) out.pop_back();
   return out.empty() ? "no error message" : out;
 }

@@ -25,6 +25,6 @@ Value request(const Value& config, const Value& plugin, const Value& capabilitie
 // The first address of each family that a result gives to eth0; invalid when there is none.
 Result<PodAddress> address_of(const Value& result, bool v6_first);
 // Extracts a failed plugin's error message from its standard output and standard error.
-std::string complaint(std::string_view output, std::string_view errors);
+std::string error_message(std::string_view output, std::string_view errors);
 
 }  // namespace skiff::network::cni

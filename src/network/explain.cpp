@@ -39,7 +39,7 @@ bool covers(const PolicyPort& port, const Connection& c, const PolicyPod* target
 }
 
 // The policies that close `own` in this direction, when none of them lets the connection through.
-std::string closed_by(const api::Object& own, const PolicyPeer& other, const PolicyPod* target,
+std::string denied_by(const api::Object& own, const PolicyPeer& other, const PolicyPod* target,
                       bool ingress, const Connection& c, std::span<const ObjectPtr> policies,
                       const NamespaceLabels& labels_of) {
   std::string names;
@@ -73,21 +73,21 @@ PolicyPeer peer_of(const api::Object* pod) {
 
 }  // namespace
 
-std::string why_closed(const Connection& c, std::span<const ObjectPtr> policies,
-                       const NamespaceLabels& labels_of) {
+std::string denial_reason(const Connection& c, std::span<const ObjectPtr> policies,
+                          const NamespaceLabels& labels_of) {
   const PolicyPeer from = peer_of(c.from);
   const PolicyPeer to = peer_of(c.to);
   const PolicyPod* target = to.pod ? &*to.pod : nullptr;
   const std::string port = "port " + std::to_string(c.port);
   if (c.from != nullptr) {
-    const std::string names = closed_by(*c.from, to, target, false, c, policies, labels_of);
+    const std::string names = denied_by(*c.from, to, target, false, c, policies, labels_of);
     if (!names.empty()) {
       return "egress from " + c.from->key().to_string() + " is limited by NetworkPolicy " + names +
              ", and no egress rule allows " + port + " to the destination";
     }
   }
   if (c.to != nullptr) {
-    const std::string names = closed_by(*c.to, from, target, true, c, policies, labels_of);
+    const std::string names = denied_by(*c.to, from, target, true, c, policies, labels_of);
     if (!names.empty()) {
       return "ingress to " + c.to->key().to_string() + " is limited by NetworkPolicy " + names +
              ", and no ingress rule allows " + port + " from the source";

@@ -103,7 +103,7 @@ Result<void> route_services(netlink::Route& route, int bridge, const Prefix& ser
   return route.add_route(wanted);
 }
 
-Result<std::vector<Owner>> take_stock(netlink::Route& route) {
+Result<std::vector<Owner>> list_attachments(netlink::Route& route) {
   SKIFF_TRY(const auto links, route.links());
   std::vector<Owner> pods;
   for (const auto& l : links) {
@@ -121,10 +121,10 @@ Result<std::vector<Owner>> take_stock(netlink::Route& route) {
 }
 
 // Whether pods are kept from sending in another's name.
-bool guard_present(const std::vector<Owner>& pods) {
+bool protect_existing(const std::vector<Owner>& pods) {
   std::vector<Port> ports;
   for (const Owner& pod : pods) ports.push_back({pod.link, pod.addresses});
-  const Result<void> guarded = guard_all(ports);
+  const Result<void> guarded = enable_anti_spoofing_all(ports);
   if (guarded) return true;
   log::warn("network", "failed to install anti-spoofing rules; pods can spoof source addresses",
             {{"error", guarded.error()}});
@@ -191,7 +191,7 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs) {
   SKIFF_TRY(const auto link,
             bridge_link(route, options, netlink::nth_address(pod_cidrs.list.front(), 1)));
   if (pod_cidrs.of(true) != nullptr) SKIFF_CHECK(prepare_v6(options.bridge));
-  SKIFF_TRY(auto pods, take_stock(route));
+  SKIFF_TRY(auto pods, list_attachments(route));
   std::vector<Prefix> addresses;
   for (const Prefix& range : pod_cidrs.list) {
     addresses.push_back({netlink::nth_address(range, 1), range.length});
@@ -215,15 +215,15 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs) {
     }
     if (options.nftables) SKIFF_CHECK(masquerade_outbound(options, range));
   }
-  const bool guarded = options.nftables && guard_present(pods);
+  const bool guarded = options.nftables && protect_existing(pods);
   return Bridge{link.index, change.mtu.value_or(link.mtu), std::move(pods), guarded};
 }
 
 namespace {
 
-Port port_of(const Plug& p, int link) { return {link, p.owner.addresses}; }
+Port port_of(const VethConfig& p, int link) { return {link, p.owner.addresses}; }
 
-Result<void> plug_host(netlink::Route& route, const Plug& p) {
+Result<void> set_up_host_veth(netlink::Route& route, const VethConfig& p) {
   SKIFF_TRY(const auto link, route.link(p.host_interface));
   if (p.guarded) SKIFF_CHECK(guard(port_of(p, link.index)));
   LinkChange change;
@@ -234,7 +234,7 @@ Result<void> plug_host(netlink::Route& route, const Plug& p) {
   return route.set_hairpin(link.index, true);
 }
 
-Result<void> plug_pod(const Plug& p) {
+Result<void> set_up_pod_veth(const VethConfig& p) {
   SKIFF_TRY(auto route, netlink::Route::open(p.netns_path));
   LinkChange up;
   up.up = true;
@@ -276,7 +276,7 @@ Result<void> limit(const std::string& netns_path, std::string_view link, std::ui
 
 }  // namespace
 
-Result<void> plug(const Plug& p) {
+Result<void> attach_veth(const VethConfig& p) {
   SKIFF_TRY(auto route, netlink::Route::open());
   netlink::VethPair pair;
   pair.name = p.host_interface;
@@ -289,16 +289,16 @@ Result<void> plug(const Plug& p) {
   auto result = route.add_veth(pair);
   ::close(pair.peer_netns);
   if (!result) return result;
-  result = plug_host(route, p);
-  if (result) result = plug_pod(p);
+  result = set_up_host_veth(route, p);
+  if (result) result = set_up_pod_veth(p);
   if (result) result = limit("", p.host_interface, p.bandwidth.ingress);
   if (result) result = limit(p.netns_path, kPodInterface, p.bandwidth.egress);
   // Undoing is best effort: the first failure is what the caller must hear.
-  if (!result) (void)unplug(p);
+  if (!result) (void)detach_veth(p);
   return result;
 }
 
-bool plugged(const Plug& p) {
+bool is_attached(const VethConfig& p) {
   auto host = netlink::Route::open();
   if (!host || !host->link(p.host_interface)) return false;
   auto pod = netlink::Route::open(p.netns_path);
@@ -333,7 +333,7 @@ bool none_tentative(std::string_view link) {
 
 }  // namespace
 
-bool settled(const Plug& p) {
+bool settled(const VethConfig& p) {
   const bool v6 = std::ranges::any_of(p.owner.addresses, &IpAddress::v6);
   if (!v6) return true;
   const auto look = [] {
@@ -342,7 +342,7 @@ bool settled(const Plug& p) {
   return none_tentative(p.bridge_name) && netlink::in_netns(p.netns_path, look).has_value();
 }
 
-Result<void> unplug(const Plug& p) {
+Result<void> detach_veth(const VethConfig& p) {
   SKIFF_TRY(auto route, netlink::Route::open());
   const auto link = route.link(p.host_interface);
   if (!link) {
@@ -351,7 +351,7 @@ Result<void> unplug(const Plug& p) {
   }
   auto gone = route.delete_link(link->index);
   // What stays behind is of no use to anybody: links' numbers do not come again.
-  if (p.guarded) (void)unguard(port_of(p, link->index));
+  if (p.guarded) (void)disable_anti_spoofing(port_of(p, link->index));
   return gone;
 }
 

@@ -26,7 +26,7 @@ struct Bridge {
 // alias).
 Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs);
 
-struct Plug {
+struct VethConfig {
   Owner owner;
   std::vector<IpAddress> gateways;  // of the bridge, one a family
   std::string host_interface;
@@ -39,15 +39,15 @@ struct Plug {
 };
 
 // Connects a pod. Leaves nothing behind when it fails.
-Result<void> plug(const Plug& plug);
+Result<void> attach_veth(const VethConfig& attach_veth);
 // Whether the namespace holds the address on eth0 and the host's end is there.
-bool plugged(const Plug& plug);
+bool is_attached(const VethConfig& plug);
 // Returns true once the host-side veth forwards packets. The kernel enables a bridge port
 // asynchronously.
 bool passes(const std::string& host_interface);
 // Returns true once the IPv6 addresses of the pod and its gateway are usable. Neighbor discovery
 // before then fails and costs a one-second delay.
-bool settled(const Plug& plug);
-Result<void> unplug(const Plug& plug);
+bool settled(const VethConfig& plug);
+Result<void> detach_veth(const VethConfig& plug);
 
 }  // namespace skiff::network

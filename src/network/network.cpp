@@ -31,8 +31,9 @@ struct Network::State {
     return out;
   }
 
-  Plug plug_for(const std::string& pod_id, const PodAddress& address, std::string netns) const {
-    Plug plug;
+  VethConfig veth_config_for(const std::string& pod_id, const PodAddress& address,
+                             std::string netns) const {
+    VethConfig plug;
     plug.owner = {address.all(), pod_id, 0};
     for (const AddressPool& pool : pools) plug.gateways.push_back(pool.gateway());
     plug.host_interface = address.host_interface;
@@ -91,8 +92,8 @@ struct Network::State {
 
 namespace {
 
-constexpr Duration kPatience = 10s;
-constexpr Duration kLinkPatience = 3s, kLinkPause = 2ms;
+constexpr Duration kTimeout = 10s;
+constexpr Duration kLinkTimeout = 3s, kLinkDelay = 2ms;
 
 }  // namespace
 
@@ -107,7 +108,7 @@ IpAddress Network::gateway() const {
 
 bool Network::ready() const noexcept { return !state_->pools.empty(); }
 
-std::string Network::why_not_ready() const { return "this node has no pod CIDR yet"; }
+std::string Network::not_ready_reason() const { return "this node has no pod CIDR yet"; }
 
 Task<Result<void>> Network::wait_ready() {
   const auto state = state_;
@@ -171,7 +172,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
   const auto state = state_;
   if (state->pools.empty()) {
     const Result<void> ready =
-        co_await with_timeout(*state->env.clock, kPatience, "pod network", wait_ready());
+        co_await with_timeout(*state->env.clock, kTimeout, "pod network", wait_ready());
     if (!ready) {
       co_return Error{Code::unavailable,
                       "the pod network is not ready: this node has no pod CIDR yet"};
@@ -183,11 +184,11 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
   const auto known = state->pods.find(pod_id);
   if (known != state->pods.end()) {
     const PodAddress address = known->second;
-    const Plug p = state->plug_for(pod_id, address, sandbox.netns_path);
-    auto look = [p] { return plugged(p); };
+    const VethConfig p = state->veth_config_for(pod_id, address, sandbox.netns_path);
+    auto look = [p] { return is_attached(p); };
     if (co_await state->env.blocking->run(std::move(look))) co_return address;
     // Half-made, or the pair of a namespace that is gone.
-    auto remove = [p] { return unplug(p); };
+    auto remove = [p] { return detach_veth(p); };
     auto removed = co_await state->env.blocking->run(std::move(remove));
     if (!removed) co_return removed.error();
   } else {
@@ -198,18 +199,18 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
   }
 
   const PodAddress address = state->pods.at(pod_id);
-  Plug p = state->plug_for(pod_id, address, sandbox.netns_path);
+  VethConfig p = state->veth_config_for(pod_id, address, sandbox.netns_path);
   p.bandwidth = sandbox.bandwidth;
-  auto connect = [p] { return plug(p); };
+  auto connect = [p] { return attach_veth(p); };
   auto result = co_await state->env.blocking->run(std::move(connect));
   if (!result) {
     state->forget(pod_id);
     co_return annotate(result.error(), "failed to attach pod " + pod_id);
   }
   auto look = [p] { return passes(p.host_interface) && settled(p); };
-  for (Duration waited{}; waited < kLinkPatience; waited += kLinkPause) {
+  for (Duration waited{}; waited < kLinkTimeout; waited += kLinkDelay) {
     if (co_await state->env.blocking->run(look)) break;
-    co_await state->env.clock->sleep_for(kLinkPause);
+    co_await state->env.clock->sleep_for(kLinkDelay);
   }
   co_return address;
 }
@@ -219,8 +220,8 @@ Task<Result<void>> Network::detach(std::string pod_id) {
   const Busy busy(state->busy, pod_id);
   if (!busy.ours()) co_return busy_error(pod_id);
   if (!state->pods.contains(pod_id)) co_return Result<void>{};
-  const Plug p = state->plug_for(pod_id, state->pods.at(pod_id), "");
-  auto remove = [p] { return unplug(p); };
+  const VethConfig p = state->veth_config_for(pod_id, state->pods.at(pod_id), "");
+  auto remove = [p] { return detach_veth(p); };
   auto removed = co_await state->env.blocking->run(std::move(remove));
   if (!removed) co_return annotate(removed.error(), "failed to detach pod " + pod_id);
   state->forget(pod_id);

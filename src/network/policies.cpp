@@ -15,7 +15,7 @@ namespace resources = client::resources;
 namespace {
 
 const client::Ref kPolicies{"networking.k8s.io", "v1", "networkpolicies"};
-constexpr Duration kFirstRetry = 1s, kLastRetry = 1min, kPolicySyncTimeout = 10s;
+constexpr Duration kInitialRetry = 1s, kLastRetry = 1min, kPolicySyncTimeout = 10s;
 
 client::ListOptions of_node(const std::string& name) {
   client::ListOptions options;
@@ -71,13 +71,13 @@ struct Kernel {
 
 }  // namespace
 
-struct Policies::State {
+struct PolicyController::State {
   State(Env e, client::InformerFactory& f, PolicyOptions o)
       : env(e),
         factory(f),
         options(std::move(o)),
         policies(f.get(kPolicies)),
-        pods_here(f.get(resources::kPods, of_node(options.node_name))),
+        local_pods(f.get(resources::kPods, of_node(options.node_name))),
         tables(tables_for(options.cluster_cidr)),
         changed(e.executor),
         applied(e.executor) {}
@@ -86,7 +86,7 @@ struct Policies::State {
   client::InformerFactory& factory;
   PolicyOptions options;
   client::Informer& policies;
-  client::Informer& pods_here;
+  client::Informer& local_pods;
   TaskGroup* group = nullptr;
   std::vector<PolicyTable> tables;  // one a family
   std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
@@ -96,7 +96,7 @@ struct Policies::State {
   bool dirty = true, rebuild = true;
   std::uint64_t wanted = 1, done = 0;  // changes counted, and those in the kernel
   Signal changed, applied;
-  std::string trouble;
+  std::string failure;
 
   void touch() {
     dirty = true;
@@ -111,7 +111,7 @@ struct Policies::State {
     });
   }
 
-  void take_in_here(const NamespacedName& key, const ObjectPtr& pod) {
+  void update_local(const NamespacedName& key, const ObjectPtr& pod) {
     const auto given = addresses.find(key);
     for (PolicyTable& table : tables) {
       std::optional<PolicyPod> known;
@@ -139,10 +139,10 @@ struct Policies::State {
       }
       touch();
     });
-    pods_here.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
+    local_pods.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
       const NamespacedName key = (now ? now : before)->key();
       if (!now) addresses.erase(key);
-      take_in_here(key, now);
+      update_local(key, now);
     });
     for (const IpAddress& address : options.cluster_dns) {
       set_address({"kube-system", "the node's DNS server"}, address, dns_server(address));
@@ -150,7 +150,7 @@ struct Policies::State {
   }
 
   // Requests of Ingresses come from the nodes' proxies.
-  void take_in_proxy(const ObjectPtr& before, const ObjectPtr& now) {
+  void update_proxy(const ObjectPtr& before, const ObjectPtr& now) {
     const auto old = before ? node_source_addresses(*before) : std::vector<IpAddress>();
     const auto fresh = now ? node_source_addresses(*now) : std::vector<IpAddress>();
     if (old == fresh) return;
@@ -185,7 +185,7 @@ struct Policies::State {
     });
     client::Informer& nodes = factory.get(resources::kNodes);
     nodes.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-      if ((now ? now : before)->name() != options.node_name) take_in_proxy(before, now);
+      if ((now ? now : before)->name() != options.node_name) update_proxy(before, now);
     });
     factory.start(*group);
     co_await nodes.wait_synced();
@@ -195,7 +195,7 @@ struct Policies::State {
   }
 
   // Without nftables: a pod that is to be closed does not start open.
-  Task<Result<void>> unconcerned(ObjectPtr pod) {
+  Task<Result<void>> require_no_policy(ObjectPtr pod) {
     co_await policies.wait_synced();
     if (!tables.front().selects(pod->ns(), pod->labels())) co_return Result<void>();
     co_return Error{Code::unavailable,
@@ -203,7 +203,7 @@ struct Policies::State {
                     "it; load nf_tables, or run the pod on another node"};
   }
 
-  Task<Result<void>> in_force(std::uint64_t turn) {
+  Task<Result<void>> in_effect(std::uint64_t turn) {
     while (done < turn) co_await applied.wait();
     co_return Result<void>();
   }
@@ -227,28 +227,28 @@ struct Policies::State {
   Task<bool> apply(nft::Batch batch);
 };
 
-Task<bool> Policies::State::apply(nft::Batch batch) {
+Task<bool> PolicyController::State::apply(nft::Batch batch) {
   auto work = [kernel = kernel, batch = std::move(batch)]() mutable {
     return kernel->apply(std::move(batch));
   };
   const Result<void> ok = co_await env.blocking->run(std::move(work));
   if (ok) co_return true;
-  if (trouble != ok.error().message) {
+  if (failure != ok.error().message) {
     log::error("network", "failed to enforce network policies", {{"error", ok.error()}});
   }
-  trouble = ok.error().message;
+  failure = ok.error().message;
   rebuild = dirty = true;
   co_return false;
 }
 
-Task<bool> Policies::State::sync() {
+Task<bool> PolicyController::State::sync() {
   const std::uint64_t up_to = wanted;
   dirty = false;
   if (!active && tables.front().policies() > 0) co_await activate();
   const bool whole = std::exchange(rebuild, false);
   std::vector<nft::Batch> batches;
   for (PolicyTable& table : tables) batches.push_back(batch_for(table, whole));
-  bool said = false;
+  bool reported = false;
   for (std::size_t i = 0; i < batches.size(); ++i) {
     if (batches[i].empty()) continue;
     bool ok = co_await apply(std::move(batches[i]));
@@ -258,28 +258,28 @@ Task<bool> Policies::State::sync() {
       ok = co_await apply(std::move(smaller));
     }
     if (!ok) co_return false;
-    said = true;
+    reported = true;
   }
-  if (said && !trouble.empty()) {
+  if (reported && !failure.empty()) {
     log::info("network", "network policy enforcement recovered");
-    trouble.clear();
+    failure.clear();
   }
   done = up_to;
   applied.notify_all();
   co_return true;
 }
 
-Task<void> Policies::State::run() {
+Task<void> PolicyController::State::run() {
   co_await policies.wait_synced();
-  co_await pods_here.wait_synced();
+  co_await local_pods.wait_synced();
   if (!options.nftables) co_return;
-  Duration retry = kFirstRetry;
+  Duration retry = kInitialRetry;
   bool first_failure = true;
   for (;;) {
     if (!dirty) co_await changed.wait();
     co_await yield();  // the rest of this turn's events belong to the same transaction
     if (co_await sync()) {
-      retry = kFirstRetry;
+      retry = kInitialRetry;
       first_failure = true;
       continue;
     }
@@ -290,20 +290,21 @@ Task<void> Policies::State::run() {
   }
 }
 
-Policies::Policies(Env env, client::InformerFactory& informers, PolicyOptions options)
+PolicyController::PolicyController(Env env, client::InformerFactory& informers,
+                                   PolicyOptions options)
     : state_(std::make_unique<State>(env, informers, std::move(options))) {
   state_->watch();
 }
-Policies::~Policies() = default;
+PolicyController::~PolicyController() = default;
 
-void Policies::start(TaskGroup& group) {
+void PolicyController::start(TaskGroup& group) {
   state_->group = &group;
   group.spawn("network policies", state_->run());
 }
 
-Task<Result<void>> Policies::protect(ObjectPtr pod, std::vector<IpAddress> addresses) {
+Task<Result<void>> PolicyController::protect(ObjectPtr pod, std::vector<IpAddress> addresses) {
   State& s = *state_;
-  if (!s.options.nftables) co_return co_await s.unconcerned(std::move(pod));
+  if (!s.options.nftables) co_return co_await s.require_no_policy(std::move(pod));
   for (auto it = s.addresses.begin(); it != s.addresses.end();) {
     const bool former = it->first != pod->key() &&
                         std::ranges::find_first_of(it->second, addresses) != it->second.end();
@@ -313,14 +314,14 @@ Task<Result<void>> Policies::protect(ObjectPtr pod, std::vector<IpAddress> addre
     it = former ? s.addresses.erase(it) : std::next(it);
   }
   s.addresses[pod->key()] = std::move(addresses);
-  s.take_in_here(pod->key(), pod);
+  s.update_local(pod->key(), pod);
   const std::uint64_t turn = s.wanted;
-  Task<Result<void>> waiting = s.in_force(turn);
+  Task<Result<void>> waiting = s.in_effect(turn);
   const Result<void> ok = co_await with_timeout(*s.env.clock, kPolicySyncTimeout,
                                                 "network policies", std::move(waiting));
   if (ok) co_return ok;
   co_return Error{Code::unavailable, "failed to enforce network policies" +
-                                         (s.trouble.empty() ? "" : ": " + s.trouble)};
+                                         (s.failure.empty() ? "" : ": " + s.failure)};
 }
 
 }  // namespace skiff::network

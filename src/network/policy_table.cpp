@@ -95,7 +95,7 @@ std::string chain_name(std::string_view direction, const std::string& ns,
 namespace {
 
 // Without these a pod that may send nothing would not even find its gateway (RFC 4861).
-void let_neighbours_speak(nft::Batch& batch) {
+void allow_ndp(nft::Batch& batch) {
   constexpr std::uint8_t kFirst = 133, kLast = 137;
   Rule rule;
   match_protocol(rule, IPPROTO_ICMPV6);
@@ -133,7 +133,7 @@ void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip) {
         .verdict(kPass)
         .comment("established and related connections");
     batch.add_rule(name, known);
-    if (ip.v6 && hook == nft::Hook::input) let_neighbours_speak(batch);
+    if (ip.v6 && hook == nft::Hook::input) allow_ndp(batch);
     Rule self;
     self.payload(Base::network, ip.source, ip.size, Reg{0})
         .payload(Base::network, ip.destination, ip.size, ip.behind(Reg{0}))
@@ -384,9 +384,9 @@ void PolicyTable::close(const NamespacedName& key, const PolicyPod& pod, Directi
   if (names.empty()) return;
   rules.push_back(Rule().verdict({nft::Verdict::Type::drop, ""}));
   const std::string name = chain_name(direction == Direction::in ? "in" : "out", key.ns, names);
-  nft::RulesPtr& made = chains_[name];
-  if (!made) made = std::make_shared<const std::vector<Rule>>(std::move(rules));
-  items.chains[name] = made;
+  nft::RulesPtr& created = chains_[name];
+  if (!created) created = std::make_shared<const std::vector<Rule>>(std::move(rules));
+  items.chains[name] = created;
   Slot slot{direction == Direction::in ? "ingress" : "egress", {}};
   nft::append_part(slot.key, pod.address);
   items.elements[std::move(slot)] = {{}, nft::Verdict{nft::Verdict::Type::jump, name}};

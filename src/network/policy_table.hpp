@@ -96,7 +96,7 @@ class PolicyTable {
   std::map<std::string, nft::RulesPtr> chains_;  // made since the last change of a policy
   std::set<api::NamespacedName> dirty_;
   std::uint32_t next_id_ = 1;
-  nft::Ledger ledger_;
+  nft::RulesetState ledger_;
 };
 
 }  // namespace skiff::network

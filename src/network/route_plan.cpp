@@ -40,7 +40,7 @@ std::vector<IpAddress> addresses_of(const api::Object& node, bool v6) {
 }
 
 // The link whose network the address is in; of several, that with the narrowest.
-std::optional<int> link_to(const IpAddress& address, const Surroundings& now,
+std::optional<int> link_to(const IpAddress& address, const KernelState& now,
                            const std::string& bridge) {
   const LinkAddress* best = nullptr;
   for (const LinkAddress& a : now.addresses) {
@@ -56,13 +56,13 @@ std::optional<int> link_to(const IpAddress& address, const Surroundings& now,
   return best->link;
 }
 
-bool holds(const Surroundings& now, const IpAddress& address) {
+bool holds(const KernelState& now, const IpAddress& address) {
   return std::any_of(now.addresses.begin(), now.addresses.end(),
                      [&](const LinkAddress& a) { return a.prefix.address == address; });
 }
 
 // Whether this machine has an address of the family that others may know.
-bool reaches_out(const Surroundings& now, bool v6) {
+bool reaches_out(const KernelState& now, bool v6) {
   return std::ranges::any_of(now.addresses, [&](const LinkAddress& a) {
     const IpAddress& ip = a.prefix.address;
     const bool link_local = ip.v6 && ip.bytes[0] == 0xfe && (ip.bytes[1] & 0xc0U) == 0x80;
@@ -72,8 +72,8 @@ bool reaches_out(const Surroundings& now, bool v6) {
 
 // The node's address that is on a link of ours, and that link. A route leads through a gateway of
 // its own family.
-std::optional<std::pair<IpAddress, int>> neighbour(const Peer& peer, const Surroundings& now,
-                                                   const Here& here) {
+std::optional<std::pair<IpAddress, int>> neighbour(const Peer& peer, const KernelState& now,
+                                                   const LocalNode& here) {
   for (const IpAddress& address : peer.addresses) {
     if (address.v6 != peer.range.address.v6) continue;
     if (const auto link = link_to(address, now, here.bridge)) return std::pair(address, *link);
@@ -83,7 +83,8 @@ std::optional<std::pair<IpAddress, int>> neighbour(const Peer& peer, const Surro
 
 // Into the tunnel, as long as the address is another machine's. Packets of one family may travel in
 // those of the other.
-std::optional<RouteEntry> tunnel_to(const Peer& peer, const Surroundings& now, const Here& here) {
+std::optional<RouteEntry> tunnel_to(const Peer& peer, const KernelState& now,
+                                    const LocalNode& here) {
   const auto link = std::find_if(now.links.begin(), now.links.end(), [&](const netlink::Link& l) {
     return l.name == here.tunnel && l.up;
   });
@@ -106,17 +107,17 @@ std::optional<RouteEntry> tunnel_to(const Peer& peer, const Surroundings& now, c
   return std::nullopt;
 }
 
-bool same_way(const RouteEntry& a, const RouteEntry& b) {
+bool same_route(const RouteEntry& a, const RouteEntry& b) {
   return a.destination == b.destination && a.gateway == b.gateway && a.interface == b.interface &&
          a.tunnel == b.tunnel && a.source == b.source;
 }
 
 bool has(const std::vector<RouteEntry>& list, const RouteEntry& route) {
   return std::any_of(list.begin(), list.end(),
-                     [&](const RouteEntry& r) { return same_way(r, route); });
+                     [&](const RouteEntry& r) { return same_route(r, route); });
 }
 
-void compare(const std::vector<RouteEntry>& wanted, const Surroundings& now, RouteWork& work) {
+void compare(const std::vector<RouteEntry>& wanted, const KernelState& now, RouteChanges& work) {
   std::vector<RouteEntry> ours;
   for (const RouteEntry& r : now.routes) {
     if (r.protocol == kRouteProtocol) ours.push_back(r);
@@ -140,7 +141,7 @@ std::optional<netlink::WireGuard::Key> key_of(const api::Object& node) {
 }  // namespace
 
 std::vector<Peer> peers_of(std::span<const api::ObjectPtr> nodes, const RouteOptions& options) {
-  std::vector<Prefix> seen = own_ranges(nodes, options).list;
+  std::vector<Prefix> seen = local_cidrs(nodes, options).list;
   const auto outside = [&](const Prefix& range) {
     if (options.cluster_cidr.empty()) return false;
     const Prefix* cluster = options.cluster_cidr.of(range.address.v6);
@@ -165,7 +166,7 @@ std::vector<Peer> peers_of(std::span<const api::ObjectPtr> nodes, const RouteOpt
   return peers;
 }
 
-netlink::Ranges own_ranges(std::span<const api::ObjectPtr> nodes, const RouteOptions& options) {
+netlink::Ranges local_cidrs(std::span<const api::ObjectPtr> nodes, const RouteOptions& options) {
   for (const api::ObjectPtr& node : nodes) {
     if (node->name() == options.node_name) return ranges_of(*node);
   }
@@ -179,8 +180,9 @@ netlink::MacAddress tunnel_mac(const Prefix& range) {
   return {0x0a, 0x5b, b[4], b[5], b[6], b[7]};
 }
 
-RouteWork plan_routes(std::span<const Peer> peers, const Surroundings& now, const Here& here) {
-  RouteWork work;
+RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& now,
+                         const LocalNode& here) {
+  RouteChanges work;
   std::vector<RouteEntry> wanted;
   const auto routed_by_others = [&](const Prefix& range) {
     return std::any_of(now.routes.begin(), now.routes.end(), [&](const RouteEntry& r) {
@@ -218,8 +220,8 @@ WireGuardPeers wireguard_peers(std::span<const Peer> peers) {
   return out;
 }
 
-RouteWork plan_wireguard_routes(const netlink::Ranges& cluster, int link, const Surroundings& now,
-                                const Here& here) {
+RouteChanges plan_wireguard_routes(const netlink::Ranges& cluster, int link, const KernelState& now,
+                                   const LocalNode& here) {
   std::vector<RouteEntry> wanted;
   for (const Prefix& range : cluster.list) {
     const Prefix* own = here.ranges.of(range.address.v6);
@@ -234,7 +236,7 @@ RouteWork plan_wireguard_routes(const netlink::Ranges& cluster, int link, const 
       route.source = netlink::nth_address(*own, 1);
     wanted.push_back(route);
   }
-  RouteWork work;
+  RouteChanges work;
   compare(wanted, now, work);
   // Adding replaces: between a removal and an addition packets would take the default route.
   std::erase_if(work.remove, [&](const RouteEntry& r) {

@@ -27,33 +27,34 @@ struct Peer {
 std::vector<Peer> peers_of(std::span<const api::ObjectPtr> nodes, const RouteOptions& options);
 
 // This node's own ranges; empty until its Node has one.
-netlink::Ranges own_ranges(std::span<const api::ObjectPtr> nodes, const RouteOptions& options);
+netlink::Ranges local_cidrs(std::span<const api::ObjectPtr> nodes, const RouteOptions& options);
 // The address of a node's end of the tunnel, from the first of its ranges.
 netlink::MacAddress tunnel_mac(const netlink::Prefix& range);
 
 // The kernel's current network state.
-struct Surroundings {
+struct KernelState {
   std::vector<netlink::Link> links;
   std::vector<netlink::LinkAddress> addresses;
   std::vector<netlink::RouteEntry> routes;
 };
 
-struct RouteWork {
+struct RouteChanges {
   std::vector<netlink::RouteEntry> remove, add;  // in this order
   std::vector<std::string> far;                  // unreachable nodes: not on-link, and no tunnel
   std::vector<netlink::Prefix> tunnelled;        // ranges behind the tunnel
-  bool operator==(const RouteWork&) const = default;
+  bool operator==(const RouteChanges&) const = default;
 };
 
 // How to get to this node's pods, and its tunnel if it has one.
-struct Here {
+struct LocalNode {
   std::string bridge;
   std::string tunnel;
   netlink::Ranges ranges;
 };
 
 // CIDRs that have a foreign route are left alone.
-RouteWork plan_routes(std::span<const Peer> peers, const Surroundings& now, const Here& here);
+RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& now,
+                         const LocalNode& here);
 
 inline constexpr std::uint16_t kWireGuardPort = 51820;
 using WireGuardPeers = std::map<netlink::WireGuard::Key, netlink::WireGuard::Peer>;
@@ -61,7 +62,7 @@ using WireGuardPeers = std::map<netlink::WireGuard::Key, netlink::WireGuard::Pee
 // Those that have a key.
 WireGuardPeers wireguard_peers(std::span<const Peer> peers);
 // One route for each family, of the cluster's whole range into the WireGuard link.
-RouteWork plan_wireguard_routes(const netlink::Ranges& cluster, int link, const Surroundings& now,
-                                const Here& here);
+RouteChanges plan_wireguard_routes(const netlink::Ranges& cluster, int link, const KernelState& now,
+                                   const LocalNode& here);
 
 }  // namespace skiff::network

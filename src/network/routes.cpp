@@ -26,8 +26,8 @@ bool concerns_routes(const ObjectPtr& before, const ObjectPtr& now) {
          (*before)["status"]["addresses"] != (*now)["status"]["addresses"];
 }
 
-Result<Surroundings> look_around(netlink::Route& route) {
-  Surroundings now;
+Result<KernelState> read_kernel_state(netlink::Route& route) {
+  KernelState now;
   SKIFF_TRY(now.links, route.links());
   SKIFF_TRY(now.addresses, route.addresses());
   SKIFF_TRY(now.routes, route.routes());
@@ -43,10 +43,11 @@ std::uint32_t tunnel_mtu(netlink::Route& route, const std::vector<Peer>& peers) 
   return uplink_mtu(route) - (v6 ? kAroundV6 : kAroundV4);
 }
 
-Result<void> make_tunnel(netlink::Route& route, const Here& here, const std::vector<Peer>& peers) {
+Result<void> make_tunnel(netlink::Route& route, const LocalNode& here,
+                         const std::vector<Peer>& peers) {
   const netlink::MacAddress mac = tunnel_mac(here.ranges.list.front());
-  auto made = route.add_vxlan(here.tunnel, mac, kTunnelPort, tunnel_mtu(route, peers));
-  if (!made && made.error().code != Code::already_exists) return made;
+  auto created = route.add_vxlan(here.tunnel, mac, kTunnelPort, tunnel_mtu(route, peers));
+  if (!created && created.error().code != Code::already_exists) return created;
   SKIFF_TRY(const auto link, route.link(here.tunnel));
   netlink::LinkChange change;
   change.up = true;
@@ -54,7 +55,7 @@ Result<void> make_tunnel(netlink::Route& route, const Here& here, const std::vec
   return route.change_link(link.index, change);
 }
 
-Result<void> remove_routes(netlink::Route& route, const RouteWork& work) {
+Result<void> remove_routes(netlink::Route& route, const RouteChanges& work) {
   for (const netlink::RouteEntry& r : work.remove) {
     const Result<void> gone = route.delete_route(r);
     // A link takes its routes along.
@@ -70,12 +71,12 @@ Result<void> remove_link(netlink::Route& route, std::string_view name) {
 }
 
 // `peers` is null while the Nodes are not known: those of the last run stay.
-Result<RouteWork> bring_about_encrypted(WireGuardLink& wireguard, const std::vector<Peer>* peers,
-                                        const Here& here, const netlink::Ranges& cluster) {
+Result<RouteChanges> sync_wireguard(WireGuardLink& wireguard, const std::vector<Peer>* peers,
+                                    const LocalNode& here, const netlink::Ranges& cluster) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const int link, wireguard.set_up(route, here.ranges));
-  SKIFF_TRY(const Surroundings now, look_around(route));
-  RouteWork work = plan_wireguard_routes(cluster, link, now, here);
+  SKIFF_TRY(const KernelState now, read_kernel_state(route));
+  RouteChanges work = plan_wireguard_routes(cluster, link, now, here);
   for (const netlink::RouteEntry& r : work.add)
     SKIFF_CHECK(peers != nullptr ? route.replace_route(r) : route.add_route(r));
   SKIFF_CHECK(remove_routes(route, work));
@@ -84,17 +85,17 @@ Result<RouteWork> bring_about_encrypted(WireGuardLink& wireguard, const std::vec
   return work;
 }
 
-Result<RouteWork> bring_about(const std::vector<Peer>& peers, const Here& here) {
+Result<RouteChanges> sync_routes(const std::vector<Peer>& peers, const LocalNode& here) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_CHECK(remove_link(route, WireGuardLink::kName));
-  SKIFF_TRY(Surroundings now, look_around(route));
-  RouteWork work = plan_routes(peers, now, here);
+  SKIFF_TRY(KernelState now, read_kernel_state(route));
+  RouteChanges work = plan_routes(peers, now, here);
   if (!work.far.empty() && !here.ranges.empty()) {
-    if (const auto made = make_tunnel(route, here, peers); !made) {
+    if (const auto created = make_tunnel(route, here, peers); !created) {
       log::warn("network", "failed to create the overlay tunnel to nodes in other subnets",
-                {{"error", made.error()}});
+                {{"error", created.error()}});
     }
-    SKIFF_TRY(now, look_around(route));
+    SKIFF_TRY(now, read_kernel_state(route));
     work = plan_routes(peers, now, here);
   }
   if (!work.tunnelled.empty()) {
@@ -111,7 +112,7 @@ Result<RouteWork> bring_about(const std::vector<Peer>& peers, const Here& here) 
 
 }  // namespace
 
-struct Routes::State {
+struct RouteController::State {
   State(Env e, client::Client& c, client::InformerFactory& informers, RouteOptions o)
       : env(e),
         client(c),
@@ -125,7 +126,7 @@ struct Routes::State {
   }
 
   Task<void> listen() {
-    auto notices = netlink::RouteNotices::open(env.executor);
+    auto notices = netlink::RouteMonitor::open(env.executor);
     if (!notices) {
       log::warn("network", "failed to watch for route changes", {{"error", notices.error()}});
       co_return;
@@ -153,31 +154,31 @@ struct Routes::State {
   Task<bool> look() {
     std::vector<ObjectPtr> all;
     for (const auto& [key, node] : nodes.all()) all.push_back(node);
-    const Here here{options.bridge, options.tunnel, own_ranges(all, options)};
+    const LocalNode here{options.bridge, options.tunnel, local_cidrs(all, options)};
     const std::vector<Peer> peers = peers_of(all, options);
     auto work = [this, &peers, &here] {
-      if (!options.wireguard) return bring_about(peers, here);
-      return bring_about_encrypted(wireguard, &peers, here, options.cluster_cidr);
+      if (!options.wireguard) return sync_routes(peers, here);
+      return sync_wireguard(wireguard, &peers, here, options.cluster_cidr);
     };
-    Result<RouteWork> done = co_await env.blocking->run(std::move(work));
-    const Result<void> shown = co_await show_key();
+    Result<RouteChanges> done = co_await env.blocking->run(std::move(work));
+    const Result<void> shown = co_await publish_key();
     if (done && !shown) done = shown.error();
     if (!done) {
       const std::string& message = done.error().message;
-      if (message != trouble) {
+      if (message != failure) {
         log::warn("network", "failed to sync routes; pods on other nodes may be unreachable",
                   {{"error", done.error()}});
       }
-      trouble = message;
+      failure = message;
       co_return false;
     }
-    trouble.clear();
-    tell(*done);
+    failure.clear();
+    report(*done);
     co_return true;
   }
 
   // In this node's Node, where the others find it.
-  Task<Result<void>> show_key() {
+  Task<Result<void>> publish_key() {
     const ObjectPtr own = nodes.get("", options.node_name);
     const std::string& key = wireguard.public_key();
     if (!own || own->annotations()[kKeyAnnotation].as_string() == key) co_return Result<void>();
@@ -190,7 +191,7 @@ struct Routes::State {
     co_return Result<void>();
   }
 
-  void tell(const RouteWork& work) {
+  void report(const RouteChanges& work) {
     for (const auto& r : work.remove) {
       log::info("network", "route removed", {{"to", r.destination->to_string()}});
     }
@@ -213,12 +214,12 @@ struct Routes::State {
   Signal moved;
   WireGuardLink wireguard;
   bool changed = true;
-  std::string trouble;
+  std::string failure;
   std::vector<std::string> far;
 };
 
-Routes::Routes(Env env, client::Client& client, client::InformerFactory& informers,
-               RouteOptions options)
+RouteController::RouteController(Env env, client::Client& client,
+                                 client::InformerFactory& informers, RouteOptions options)
     : state_(std::make_unique<State>(env, client, informers, std::move(options))) {
   State* state = state_.get();
   state->nodes.add_handler([state](const ObjectPtr& before, const ObjectPtr& now) {
@@ -226,20 +227,20 @@ Routes::Routes(Env env, client::Client& client, client::InformerFactory& informe
   });
 }
 
-Routes::~Routes() = default;
+RouteController::~RouteController() = default;
 
-Task<Result<void>> Routes::open() {
+Task<Result<void>> RouteController::open() {
   const RouteOptions& options = state_->options;
   if (!options.wireguard) co_return Result<void>();
   auto work = [this, &options] {
-    return bring_about_encrypted(state_->wireguard, nullptr, {options.bridge, options.tunnel, {}},
-                                 options.cluster_cidr);
+    return sync_wireguard(state_->wireguard, nullptr, {options.bridge, options.tunnel, {}},
+                          options.cluster_cidr);
   };
   SKIFF_CO_CHECK(co_await state_->env.blocking->run(std::move(work)));
   co_return Result<void>();
 }
 
-void Routes::start(TaskGroup& group) {
+void RouteController::start(TaskGroup& group) {
   group.spawn("routes", state_->follow());
   group.spawn("changes of routes", state_->listen());
 }

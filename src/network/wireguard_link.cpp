@@ -24,9 +24,9 @@ Result<WireGuard::Key> key_of(int link) {
 }  // namespace
 
 Result<int> WireGuardLink::set_up(netlink::Route& route, const netlink::Ranges& own) {
-  const Result<void> made = route.add_wireguard(kName);
-  if (!made && made.error().code != Code::already_exists) {
-    return annotate(made.error(),
+  const Result<void> created = route.add_wireguard(kName);
+  if (!created && created.error().code != Code::already_exists) {
+    return annotate(created.error(),
                     "kernel WireGuard support is required (Linux 5.6, CONFIG_WIREGUARD)");
   }
   SKIFF_TRY(const auto link, route.link(kName));

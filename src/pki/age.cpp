@@ -16,13 +16,13 @@
 namespace skiff::pki {
 namespace {
 
-constexpr std::size_t kPiece = 64 * 1024;
+constexpr std::size_t kChunkBytes = 64 * 1024;
 constexpr std::size_t kTag = 16;
 constexpr std::size_t kNonce = 12;
 constexpr std::size_t kSalt = 16;
 constexpr std::size_t kFileKey = 16;
 constexpr std::size_t kPayloadNonce = 16;
-constexpr std::size_t kLongestHeader = 1024;
+constexpr std::size_t kMaxHeaderLength = 1024;
 constexpr std::string_view kSaltLabel = "age-encryption.org/v1/scrypt";
 constexpr std::string_view kStanza = "-> scrypt ";
 constexpr std::string_view kFooter = "---";
@@ -82,7 +82,7 @@ std::string derive(const Secret& key, std::string_view salt, std::string_view in
   return out;
 }
 
-std::string stretch(std::string_view passphrase, std::string_view salt, int work) {
+std::string derive_scrypt(std::string_view passphrase, std::string_view salt, int work) {
   init_openssl();  // this comes before all else here
   const std::string full = std::string(kSaltLabel) + std::string(salt);
   std::string out(32, '\0');
@@ -104,7 +104,7 @@ class Cipher {
          "initialize a cipher");
   }
 
-  std::string seal(const Nonce& nonce, std::string_view text) {
+  std::string encrypt(const Nonce& nonce, std::string_view text) {
     std::string out(text.size() + kTag, '\0');
     SKIFF_ENSURE(seals_ && run(nonce, text, out), "encryption failed");
     must(EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_GET_TAG, kTag, raw(out) + text.size()) ==
@@ -114,10 +114,10 @@ class Cipher {
   }
 
   // False when it is not authentic.
-  bool open(const Nonce& nonce, std::string_view sealed, std::string& out) {
-    if (sealed.size() < kTag) return false;
-    const std::string_view text = sealed.substr(0, sealed.size() - kTag);
-    std::string tag(sealed.substr(text.size()));
+  bool open(const Nonce& nonce, std::string_view encrypted, std::string& out) {
+    if (encrypted.size() < kTag) return false;
+    const std::string_view text = encrypted.substr(0, encrypted.size() - kTag);
+    std::string tag(encrypted.substr(text.size()));
     out.assign(text.size(), '\0');
     must(EVP_CipherInit_ex(context_.get(), nullptr, nullptr, nullptr, nonce.data(), -1) == 1 &&
              EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_SET_TAG, kTag, raw(tag)) == 1,
@@ -158,17 +158,17 @@ Nonce piece_nonce(std::uint64_t number, bool last) {
 }
 
 // Base64 as age writes it: without padding, and one text only for the same bytes.
-std::string bare_base64(std::string_view bytes) {
+std::string unpadded_base64(std::string_view bytes) {
   std::string out = base64_encode(bytes);
   out.resize(std::min(out.size(), out.find('=')));
   return out;
 }
 
-Result<std::string> from_bare_base64(std::string_view text, std::size_t size) {
+Result<std::string> from_unpadded_base64(std::string_view text, std::size_t size) {
   std::string padded(text);
   padded.append((4 - padded.size() % 4) % 4, '=');
   const auto out = base64_decode(padded);
-  if (out && out->size() == size && bare_base64(*out) == text) return out;
+  if (out && out->size() == size && unpadded_base64(*out) == text) return out;
   return Error{Code::invalid, "the encrypted file's header is corrupt"};
 }
 
@@ -192,79 +192,79 @@ Result<Header> parse_header(std::string_view text) {
   h.signed_by.remove_prefix(1);
   std::string_view rest = text.substr(0, end);
   rest.remove_prefix(std::min(rest.size(), kAgeMagic.size()));
-  std::string_view stanza = take_part(rest, '\n');
+  std::string_view stanza = next_token(rest, '\n');
   if (!stanza.starts_with(kStanza)) {
     return Error{Code::invalid,
                  "the file is encrypted to a key instead of a passphrase; decrypt it with age"};
   }
   stanza.remove_prefix(kStanza.size());
-  SKIFF_TRY(h.salt, from_bare_base64(take_part(stanza, ' '), kSalt));
+  SKIFF_TRY(h.salt, from_unpadded_base64(next_token(stanza, ' '), kSalt));
   const bool number = !stanza.empty() && stanza.size() <= 2 && stanza.front() != '0' &&
                       stanza.find_first_not_of("0123456789") == std::string_view::npos;
   if (!number) return damaged;
   for (const char digit : stanza) h.work = h.work * 10 + (digit - '0');
-  if (h.work > kMostAgeWork) {
+  if (h.work > kMaxAgeWork) {
     return Error{Code::invalid, "decrypting the file would require more than 1 GiB of memory"};
   }
-  SKIFF_TRY(h.wrapped, from_bare_base64(rest, kFileKey + kTag));
+  SKIFF_TRY(h.wrapped, from_unpadded_base64(rest, kFileKey + kTag));
   return h;
 }
 
 }  // namespace
 
-struct AgeSealer::Stream {
+struct AgeEncryptor::Stream {
   Cipher cipher;
   std::uint64_t number = 0;
 };
 
-AgeSealer::AgeSealer(Random& random, std::string_view passphrase, int work) {
+AgeEncryptor::AgeEncryptor(Random& random, std::string_view passphrase, int work) {
   // All at once: short pieces would come out of a stock that is kept for identifiers.
   const Secret fresh(random_bytes(random, kFileKey + kSalt + kPayloadNonce));
   const Secret file_key(fresh.text.substr(0, kFileKey));
   const std::string salt = fresh.text.substr(kFileKey, kSalt);
   const std::string nonce = fresh.text.substr(kFileKey + kSalt);
-  const Secret wrapping(stretch(passphrase, salt, work));
-  const std::string wrapped = Cipher(wrapping, true).seal(Nonce{}, file_key.text);
-  ready_ = std::string(kAgeMagic) + std::string(kStanza) + bare_base64(salt) + " " +
-           std::to_string(work) + "\n" + bare_base64(wrapped) + "\n" + std::string(kFooter);
+  const Secret wrapping(derive_scrypt(passphrase, salt, work));
+  const std::string wrapped = Cipher(wrapping, true).encrypt(Nonce{}, file_key.text);
+  ready_ = std::string(kAgeMagic) + std::string(kStanza) + unpadded_base64(salt) + " " +
+           std::to_string(work) + "\n" + unpadded_base64(wrapped) + "\n" + std::string(kFooter);
   const Secret mac_key(derive(file_key, "", "header"));
-  ready_ += " " + bare_base64(hmac(mac_key.text, ready_)) + "\n" + nonce;
+  ready_ += " " + unpadded_base64(hmac(mac_key.text, ready_)) + "\n" + nonce;
   const Secret payload(derive(file_key, nonce, "payload"));
   stream_ = std::make_unique<Stream>(Stream{Cipher(payload, true)});
 }
 
-AgeSealer::~AgeSealer() { OPENSSL_cleanse(piece_.data(), piece_.size()); }
+AgeEncryptor::~AgeEncryptor() { OPENSSL_cleanse(piece_.data(), piece_.size()); }
 
-std::string AgeSealer::add(std::string_view bytes) {
+std::string AgeEncryptor::add(std::string_view bytes) {
   std::string out = std::exchange(ready_, "");
   while (!bytes.empty()) {
     // Which piece is the last shows only when more comes, or nothing.
-    if (piece_.size() == kPiece) {
-      out += stream_->cipher.seal(piece_nonce(stream_->number++, false), piece_);
+    if (piece_.size() == kChunkBytes) {
+      out += stream_->cipher.encrypt(piece_nonce(stream_->number++, false), piece_);
       piece_.clear();
     }
-    const std::size_t n = std::min(kPiece - piece_.size(), bytes.size());
+    const std::size_t n = std::min(kChunkBytes - piece_.size(), bytes.size());
     piece_ += bytes.substr(0, n);
     bytes.remove_prefix(n);
   }
   return out;
 }
 
-std::string AgeSealer::finish() {
+std::string AgeEncryptor::finish() {
   return std::exchange(ready_, "") +
-         stream_->cipher.seal(piece_nonce(stream_->number, true), piece_);
+         stream_->cipher.encrypt(piece_nonce(stream_->number, true), piece_);
 }
 
-struct AgeOpener::Stream {
+struct AgeDecryptor::Stream {
   Cipher cipher;
   std::uint64_t number = 0;
 };
 
-AgeOpener::AgeOpener(std::string passphrase) : passphrase_(std::move(passphrase)) {}
+AgeDecryptor::AgeDecryptor(std::string passphrase) : passphrase_(std::move(passphrase)) {}
 
-AgeOpener::~AgeOpener() { OPENSSL_cleanse(passphrase_.data(), passphrase_.size()); }
+AgeDecryptor::~AgeDecryptor() { OPENSSL_cleanse(passphrase_.data(), passphrase_.size()); }
 
-Result<bool> AgeOpener::read_header() {
+Result<bool> AgeDecryptor::read_header() {
   const std::string_view begin = std::string_view(rest_).substr(0, kAgeMagic.size());
   if (begin != kAgeMagic.substr(0, begin.size())) {
     return Error{Code::invalid, "not a passphrase-encrypted age file"};
@@ -272,17 +272,17 @@ Result<bool> AgeOpener::read_header() {
   const std::size_t footer = rest_.find("\n" + std::string(kFooter));
   const std::size_t end = footer == std::string::npos ? footer : rest_.find('\n', footer + 1);
   if (end == std::string::npos || rest_.size() < end + 1 + kPayloadNonce) {
-    if (rest_.size() <= kLongestHeader) return false;
+    if (rest_.size() <= kMaxHeaderLength) return false;
     return Error{Code::invalid, "the encrypted file's header is corrupt"};
   }
   SKIFF_TRY(const Header header, parse_header(std::string_view(rest_).substr(0, end)));
-  const Secret wrapping(stretch(passphrase_, header.salt, header.work));
+  const Secret wrapping(derive_scrypt(passphrase_, header.salt, header.work));
   Secret file_key("");
   if (!Cipher(wrapping, false).open(Nonce{}, header.wrapped, file_key.text)) {
     return Error{Code::unauthorized, "incorrect passphrase"};
   }
   const Secret mac_key(derive(file_key, "", "header"));
-  const std::string mac = bare_base64(hmac(mac_key.text, header.covered));
+  const std::string mac = unpadded_base64(hmac(mac_key.text, header.covered));
   if (mac.size() != header.signed_by.size() ||
       CRYPTO_memcmp(mac.data(), header.signed_by.data(), mac.size()) != 0) {
     return Error{Code::invalid, "the encrypted file's header was altered"};
@@ -293,31 +293,31 @@ Result<bool> AgeOpener::read_header() {
   return true;
 }
 
-Result<std::string> AgeOpener::add(std::string_view bytes) {
+Result<std::string> AgeDecryptor::add(std::string_view bytes) {
   std::string out;
   while (!bytes.empty()) {
     // Never more than a piece is held, whatever comes at once.
-    const std::size_t n = std::min(bytes.size(), kPiece);
+    const std::size_t n = std::min(bytes.size(), kChunkBytes);
     rest_ += bytes.substr(0, n);
     bytes.remove_prefix(n);
     if (!stream_) {
       SKIFF_TRY(const bool ready, read_header());
       if (!ready) continue;
     }
-    while (rest_.size() > kPiece + kTag) {
+    while (rest_.size() > kChunkBytes + kTag) {
       std::string text;
-      const std::string_view piece = std::string_view(rest_).substr(0, kPiece + kTag);
+      const std::string_view piece = std::string_view(rest_).substr(0, kChunkBytes + kTag);
       if (!stream_->cipher.open(piece_nonce(stream_->number++, false), piece, text)) {
         return Error{Code::invalid, "the encrypted file was altered or is corrupt"};
       }
       out += text;
-      rest_.erase(0, kPiece + kTag);
+      rest_.erase(0, kChunkBytes + kTag);
     }
   }
   return out;
 }
 
-Result<std::string> AgeOpener::finish() {
+Result<std::string> AgeDecryptor::finish() {
   const Error cut{Code::invalid,
                   "the encrypted file is truncated: copy it again, or use another one"};
   if (!stream_) {

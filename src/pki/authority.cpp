@@ -9,7 +9,7 @@ namespace {
 
 // A clock that stands before skiff was written is wrong, and what it would make valid would be
 // expired once it is set right.
-constexpr WallTime kWritten{std::chrono::sys_days{std::chrono::year(2025) / 12 / 1}};
+constexpr WallTime kMinPlausibleTime{std::chrono::sys_days{std::chrono::year(2025) / 12 / 1}};
 constexpr Duration kBackdate = 1h;
 constexpr std::size_t kSerialBytes = 16;
 
@@ -77,14 +77,14 @@ void set_serial(X509* x509, Random& random) {
   must(BN_to_ASN1_INTEGER(number.get(), X509_get_serialNumber(x509)) != nullptr, "number");
 }
 
-WallTime believed(WallTime clock) { return std::max(clock, kWritten); }
+WallTime clamp_time(WallTime clock) { return std::max(clock, kMinPlausibleTime); }
 
 void set_validity(X509* x509, WallTime clock, Duration lifetime, WallTime at_most) {
   const auto micros = [](Duration d) {
     return std::chrono::duration_cast<std::chrono::microseconds>(d);
   };
   const WallTime start = clock - micros(kBackdate);
-  const WallTime end = std::min(believed(clock) + micros(lifetime), at_most);
+  const WallTime end = std::min(clamp_time(clock) + micros(lifetime), at_most);
   ASN1_TIME_set(X509_getm_notBefore(x509), to_time_t(start));
   ASN1_TIME_set(X509_getm_notAfter(x509), to_time_t(end));
 }

@@ -14,8 +14,8 @@
 namespace skiff::pki {
 namespace {
 
-constexpr int kLeastBits = 2048;
-constexpr int kMostBits = 16384;
+constexpr int kMinBits = 2048;
+constexpr int kMaxBits = 16384;
 
 using SignaturePtr = std::unique_ptr<ECDSA_SIG, OpensslFree<ECDSA_SIG_free>>;
 using ParamBuildPtr = std::unique_ptr<OSSL_PARAM_BLD, OpensslFree<OSSL_PARAM_BLD_free>>;
@@ -86,12 +86,12 @@ bool is_signing_algorithm(std::string_view name) noexcept { return algorithm_of(
 
 Result<VerificationKey> VerificationKey::rsa(std::string_view modulus, std::string_view exponent) {
   init_openssl();
-  if (modulus.size() > kMostBits / 8 + 1 || exponent.size() > 8) {
+  if (modulus.size() > kMaxBits / 8 + 1 || exponent.size() > 8) {
     return Error{Code::invalid, "the RSA key is too large"};
   }
   const BnPtr n = number(modulus);
   const BnPtr e = number(exponent);
-  if (BN_num_bits(n.get()) < kLeastBits || BN_is_odd(e.get()) == 0 || BN_is_one(e.get()) == 1) {
+  if (BN_num_bits(n.get()) < kMinBits || BN_is_odd(e.get()) == 0 || BN_is_one(e.get()) == 1) {
     return Error{Code::invalid, "the RSA key is too weak"};
   }
   const ParamBuildPtr builder(OSSL_PARAM_BLD_new());

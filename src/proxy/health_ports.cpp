@@ -59,14 +59,14 @@ Task<void> HealthPorts::follow(HealthMap wanted) {
   for (const auto& [service, health] : wanted) {
     auto& port = ports_[service];
     if (!port) {
-      auto made = std::make_unique<Port>(env_, address_, service, health.port);
-      if (const auto open = made->listen(); !open) {
+      auto created = std::make_unique<Port>(env_, address_, service, health.port);
+      if (const auto open = created->listen(); !open) {
         log::warn("proxy", "failed to open the health check NodePort of a Service",
                   {{"service", service.to_string()}, {"error", open.error()}});
         ports_.erase(service);
         continue;
       }
-      port = std::move(made);
+      port = std::move(created);
     }
     port->set_endpoints(health.endpoints);
   }

@@ -123,7 +123,7 @@ std::vector<std::string> hint_names(const Value& hints) {
 }
 
 std::optional<Endpoint> endpoint_of(const Value& item, const ServicePort& service,
-                                    std::uint16_t port, const Place& place) {
+                                    std::uint16_t port, const NodeTopology& place) {
   const auto address = address_of(item["addresses"][std::size_t{0}], service.cluster_ip.v6);
   if (!address) return std::nullopt;
   const Value& conditions = item["conditions"];
@@ -142,7 +142,7 @@ std::optional<Endpoint> endpoint_of(const Value& item, const ServicePort& servic
 }  // namespace
 
 std::vector<Endpoint> endpoints_of(const ServicePort& port, const std::vector<const Value*>& slices,
-                                   const Place& place) {
+                                   const NodeTopology& place) {
   std::map<Target, Endpoint> found;
   const std::string_view type = port.cluster_ip.v6 ? "IPv6" : "IPv4";
   for (const Value* slice : slices) {
@@ -186,8 +186,8 @@ bool hints_apply(const std::vector<const Endpoint*>& ready,
   return ours;
 }
 
-std::vector<const Endpoint*> narrowed(const std::vector<const Endpoint*>& ready,
-                                      const Place& place) {
+std::vector<const Endpoint*> filter_by_hints(const std::vector<const Endpoint*>& ready,
+                                             const NodeTopology& place) {
   const auto keep = [&](std::vector<std::string> Endpoint::*hints, const std::string& name) {
     std::vector<const Endpoint*> kept;
     for (const auto* e : ready) {
@@ -212,7 +212,7 @@ std::vector<Target> targets(const std::vector<const Endpoint*>& endpoints) {
 
 }  // namespace
 
-Backends choose(const std::vector<Endpoint>& endpoints, const Place& place) {
+Backends choose(const std::vector<Endpoint>& endpoints, const NodeTopology& place) {
   std::vector<const Endpoint*> ready, leaving, local_ready, local_leaving;
   for (const auto& e : endpoints) {
     if (e.ready) {
@@ -225,7 +225,7 @@ Backends choose(const std::vector<Endpoint>& endpoints, const Place& place) {
   }
   Backends b;
   b.any = !ready.empty() || !leaving.empty();
-  b.cluster = targets(ready.empty() ? leaving : narrowed(ready, place));
+  b.cluster = targets(ready.empty() ? leaving : filter_by_hints(ready, place));
   b.local = targets(local_ready.empty() ? local_leaving : local_ready);
   return b;
 }

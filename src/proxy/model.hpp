@@ -66,14 +66,14 @@ struct Endpoint {
 std::vector<ServicePort> service_ports(const api::Value& service, bool v6 = false);
 
 // A node's topology.
-struct Place {
+struct NodeTopology {
   std::string node, zone;
 };
 
 // The endpoints of one service port in these slices, without duplicates, in order of address.
 std::vector<Endpoint> endpoints_of(const ServicePort& port,
                                    const std::vector<const api::Value*>& slices,
-                                   const Place& place);
+                                   const NodeTopology& place);
 
 // Where traffic goes under the policies of a service port.
 struct Backends {
@@ -90,6 +90,6 @@ struct Backends {
 };
 // Ready endpoints; where there is none, those that serve while terminating (KEP-1669); narrowed by
 // hints when every ready endpoint has them (KEP-2433, KEP-3015).
-Backends choose(const std::vector<Endpoint>& endpoints, const Place& place);
+Backends choose(const std::vector<Endpoint>& endpoints, const NodeTopology& place);
 
 }  // namespace skiff::proxy

@@ -21,7 +21,7 @@ namespace {
 constexpr const char* kZoneLabel = "topology.kubernetes.io/zone";
 constexpr const char* kServiceLabel = "kubernetes.io/service-name";
 constexpr const char* kIndex = "service-name";  // DNS has the same
-constexpr Duration kFirstRetry = 1s, kLastRetry = 1min;
+constexpr Duration kInitialRetry = 1s, kLastRetry = 1min;
 
 // A packet that the kernel takes for none of its connection's is not translated back, and whoever
 // gets it resets the connection: so with one outside the window, and a minute after one side has
@@ -75,7 +75,7 @@ struct Kernel {
     }
   }
 
-  Result<std::size_t> forget_flows(bool v6, const std::vector<UdpFronts>& fronts) {
+  Result<std::size_t> clear_conntrack(bool v6, const std::vector<UdpFrontends>& fronts) {
     if (!conntrack) {
       SKIFF_TRY(conntrack, netlink::Conntrack::open());
     }
@@ -115,7 +115,7 @@ struct Proxy::State {
         changed(e.executor),
         idle(e.executor) {
     if (!options.userspace) return;
-    balancer = std::make_unique<Balancer>(e, options.cluster_cidr);
+    balancer = std::make_unique<UserspaceProxy>(e, options.cluster_cidr);
     nodes = &factory.get(client::resources::kNodes);
   }
 
@@ -128,14 +128,14 @@ struct Proxy::State {
   HealthPorts health;
   std::vector<Table> tables;  // one a family
   std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
-  std::unique_ptr<Balancer> balancer;  // in the kernel's stead
-  client::Informer* nodes = nullptr;   // all of them, for the balancer
+  std::unique_ptr<UserspaceProxy> balancer;  // in the kernel's stead
+  client::Informer* nodes = nullptr;         // all of them, for the balancer
   std::set<NamespacedName> dirty, dirty_pods;
   bool rebuild = true;
   bool working = true;
   Signal changed, idle;
   Statistics statistics;
-  std::string trouble;
+  std::string failure;
   metrics::Histogram* seconds = nullptr;
   metrics::Counter* failures = nullptr;
 
@@ -145,7 +145,7 @@ struct Proxy::State {
     changed.notify_all();
   }
 
-  void take_in() {
+  void ingest() {
     for (const auto& key : std::exchange(dirty, {})) {
       const ObjectPtr service = services.get(key);
       std::vector<const api::Value*> documents;
@@ -206,13 +206,13 @@ struct Proxy::State {
   Task<bool> write(Table* table, bool whole);
   Task<bool> write_without_largest(Table* table);
   Task<bool> apply(nft::Batch batch, bool whole, bool v6);
-  Task<void> forget_flows(bool v6, std::vector<UdpFronts> fronts);
+  Task<void> clear_conntrack(bool v6, std::vector<UdpFrontends> fronts);
   HealthMap health_of_all() const;
 };
 
 // One transaction a family for everything dirty; false when the kernel refused one.
 Task<bool> Proxy::State::sync() {
-  take_in();
+  ingest();
   const bool whole = std::exchange(rebuild, false);
   statistics.service_ports = statistics.endpoints = 0;
   for (const Table& t : tables) {
@@ -252,17 +252,17 @@ Task<bool> Proxy::State::write_without_largest(Table* table) {
 
 // What the tables say, by sockets.
 Task<void> Proxy::State::balance() {
-  Doors doors;
+  Frontends frontends;
   for (Table& t : tables) {
     (void)t.take_changes();
     (void)t.take_udp();
-    t.add_doors(doors);
+    t.add_frontends(frontends);
   }
   std::set<IpAddress> others;
   for (const auto& [key, object] : nodes->all()) {
     if (object->name() != options.node_name) others.merge(addresses_of(object));
   }
-  co_await balancer->follow(std::move(doors), std::move(others));
+  co_await balancer->follow(std::move(frontends), std::move(others));
 }
 
 // An endpoint has an address in each family, and counts once.
@@ -292,7 +292,7 @@ Task<bool> Proxy::State::write(Table* table, bool whole) {
     }
     if (!done) co_return false;
   }
-  if (!udp.empty()) co_await forget_flows(ip.v6, std::move(udp));
+  if (!udp.empty()) co_await clear_conntrack(ip.v6, std::move(udp));
   co_return true;
 }
 
@@ -316,25 +316,25 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool whole, bool v6) {
     if (whole) ++statistics.rebuilds;
     statistics.last_bytes = *done;
     statistics.last_operations = operations;
-    if (!trouble.empty()) log::info("proxy", "Service rule sync recovered");
-    trouble.clear();
+    if (!failure.empty()) log::info("proxy", "Service rule sync recovered");
+    failure.clear();
     co_return true;
   }
   ++statistics.failures;
   if (failures != nullptr) failures->add();
   // Another program flushed the table. An immediate rebuild repairs it.
   const auto level = whole ? log::Level::error : log::Level::warn;
-  if (trouble != done.error().message && log::enabled(level)) {
+  if (failure != done.error().message && log::enabled(level)) {
     log::write(level, "proxy", "failed to sync Service rules", {{"error", done.error()}});
   }
-  trouble = done.error().message;
+  failure = done.error().message;
   rebuild = true;
   co_return false;
 }
 
-Task<void> Proxy::State::forget_flows(bool v6, std::vector<UdpFronts> fronts) {
+Task<void> Proxy::State::clear_conntrack(bool v6, std::vector<UdpFrontends> fronts) {
   auto work = [kernel = kernel, v6, fronts = std::move(fronts)] {
-    return kernel->forget_flows(v6, fronts);
+    return kernel->clear_conntrack(v6, fronts);
   };
   auto done = co_await env.blocking->run(std::move(work));
   // A kernel without ctnetlink: such flows end by their own timeout.
@@ -366,7 +366,7 @@ Task<void> Proxy::State::follow() {
     co_await env.blocking->run(std::move(work));
   }
   for (const auto& [key, object] : services.all()) dirty.insert(key);
-  Duration retry = kFirstRetry;
+  Duration retry = kInitialRetry;
   bool first_failure = true;
   for (;;) {
     if (dirty.empty() && dirty_pods.empty() && !rebuild) {
@@ -377,7 +377,7 @@ Task<void> Proxy::State::follow() {
     }
     co_await yield();  // the rest of this turn's events belong to the same transaction
     if (co_await sync()) {
-      retry = kFirstRetry;
+      retry = kInitialRetry;
       first_failure = true;
       continue;
     }
@@ -408,7 +408,7 @@ Task<void> Proxy::wait_idle() {
 }
 
 const Statistics& Proxy::statistics() const noexcept { return state_->statistics; }
-const std::string& Proxy::trouble() const noexcept { return state_->trouble; }
+const std::string& Proxy::failure() const noexcept { return state_->failure; }
 
 Result<void> check() {
   SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));

@@ -102,8 +102,8 @@ Result<CoreMessage> decode_core(std::string_view payload) {
   m.commit = in.number();
   m.rejected = in.number();
   const std::size_t n = in.count();
-  constexpr std::uint64_t kMost = 1ULL << 62U;  // sums of these do not wrap
-  if (m.term > kMost || m.index > kMost || m.commit > kMost || m.rejected > kMost) in.fail();
+  constexpr std::uint64_t kMax = 1ULL << 62U;  // sums of these do not wrap
+  if (m.term > kMax || m.index > kMax || m.commit > kMax || m.rejected > kMax) in.fail();
   for (std::size_t i = 0; i < n && in.ok(); ++i) {
     Entry entry;
     entry.term = in.number();

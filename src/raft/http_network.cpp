@@ -113,7 +113,7 @@ class Impl final : public HttpNetwork, public http::Handler {
       : env_(env),
         options_(std::move(options)),
         client_(env, client_options(options_)),
-        complaints_(*env.clock),
+        throttled_log_(*env.clock),
         tasks_(env.executor) {}
 
   bool send(const Server& to, std::string frame) override {
@@ -161,7 +161,7 @@ class Impl final : public HttpNetwork, public http::Handler {
     }
     const std::string peer =
         request.connection ? request.connection->peer_address : std::string("somebody");
-    complaints_(peer, "rejected Raft request", refused);
+    throttled_log_(peer, "rejected Raft request", refused);
     const int status = refused.code == Code::not_found            ? 404
                        : refused.code == Code::forbidden          ? 403
                        : refused.code == Code::method_not_allowed ? 405
@@ -196,7 +196,7 @@ class Impl final : public HttpNetwork, public http::Handler {
         outcome = co_await post(peer, encode_frames(frames));
       }
       if (outcome) continue;
-      complaints_(peer->address, "failed to reach Raft peer", outcome.error());
+      throttled_log_(peer->address, "failed to reach Raft peer", outcome.error());
       // By the time it can be, what waits here is old.
       peer->queue.clear();
       peer->bytes = 0;
@@ -215,10 +215,10 @@ class Impl final : public HttpNetwork, public http::Handler {
   Task<Result<void>> send_pieces(std::shared_ptr<Peer> peer, std::string frame) {
     Piece piece;
     piece.id = env_.random->next();
-    const std::size_t most = options_.max_post_bytes;
-    piece.count = static_cast<std::uint32_t>((frame.size() + most - 1) / most);
+    const std::size_t limit = options_.max_post_bytes;
+    piece.count = static_cast<std::uint32_t>((frame.size() + limit - 1) / limit);
     for (; piece.number < piece.count; ++piece.number) {
-      piece.bytes = std::string_view(frame).substr(piece.number * most, most);
+      piece.bytes = std::string_view(frame).substr(piece.number * limit, limit);
       SKIFF_CO_CHECK(co_await post(peer, encode_piece(piece)));
     }
     co_return Result<void>();
@@ -235,10 +235,10 @@ class Impl final : public HttpNetwork, public http::Handler {
     const auto response = co_await client_.request(std::move(request));
     if (!response) co_return response.error();
     if (response->status == 204) co_return Result<void>();
-    std::string said = response->body.substr(0, 200);
-    while (!said.empty() && said.back() == '\n') said.pop_back();
+    std::string reported = response->body.substr(0, 200);
+    while (!reported.empty() && reported.back() == '\n') reported.pop_back();
     co_return Error{Code::unavailable,
-                    "the peer returned " + std::to_string(response->status) + ": " + said};
+                    "the peer returned " + std::to_string(response->status) + ": " + reported};
   }
 
   // An empty message: all is well.
@@ -247,10 +247,10 @@ class Impl final : public HttpNetwork, public http::Handler {
     const auto& certificate = request.connection ? request.connection->client_certificate
                                                  : std::optional<http::ClientCertificate>();
     if (!certificate) {
-      const std::string why =
+      const std::string reason =
           request.connection ? request.connection->client_certificate_error : std::string();
       return {Code::forbidden, "a server's client certificate is required" +
-                                   (why.empty() ? std::string() : ": " + why)};
+                                   (reason.empty() ? std::string() : ": " + reason)};
     }
     const auto& groups = certificate->organizations;
     if (std::find(groups.begin(), groups.end(), options_.organization) == groups.end()) {
@@ -282,7 +282,7 @@ class Impl final : public HttpNetwork, public http::Handler {
   Receiver receiver_;
   std::map<Id, std::shared_ptr<Peer>> peers_;
   Assembly assembly_;
-  Complaints complaints_;
+  ThrottledLog throttled_log_;
   bool stopped_ = false;
   TaskGroup tasks_;
 };

@@ -33,14 +33,14 @@ bool LeadershipRounds::confirm(std::uint64_t round, Id voter, std::size_t voters
   return true;
 }
 
-bool LeadershipRounds::give_up(TimePoint now, Duration patience) {
-  if (!open_ || now - begun_ < patience) return false;
+bool LeadershipRounds::give_up(TimePoint now, Duration timeout) {
+  if (!open_ || now - begun_ < timeout) return false;
   open_ = false;
   return true;
 }
 
-void LeadershipRounds::fail_all(const Error& why) {
-  for (Read& read : reads_) read.waiter->finish(why);
+void LeadershipRounds::fail_all(const Error& reason) {
+  for (Read& read : reads_) read.waiter->finish(reason);
   reads_.clear();
   open_ = false;
 }

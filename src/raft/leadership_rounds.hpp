@@ -27,11 +27,11 @@ class LeadershipRounds {
   bool begin(TimePoint now, std::set<Id> voters);
   // A voter says that it knows of no later leader. True when that made the majority.
   bool confirm(std::uint64_t round, Id voter, std::size_t voters);
-  // Abandons a round that is still open after `patience`, as when a message was lost. Returns true
+  // Abandons a round that is still open after `timeout`, as when a message was lost. Returns true
   // if it did.
-  bool give_up(TimePoint now, Duration patience);
+  bool give_up(TimePoint now, Duration timeout);
   // Fails all waiters on loss of leadership or shutdown.
-  void fail_all(const Error& why);
+  void fail_all(const Error& reason);
 
  private:
   struct Read {

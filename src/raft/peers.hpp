@@ -13,8 +13,8 @@ struct Peer {
   std::optional<TimePoint> contact;  // when it was last heard
   int snapshots = 0;                 // sent since it last had everything
   int lost = 0;                      // consecutive responses that contradict what it acknowledged
-  std::string trouble;
-  std::optional<TimePoint> told_stranger;  // when it was told that it is not a member
+  std::string failure;
+  std::optional<TimePoint> notified_non_member;  // when it was told that it is not a member
 };
 
 class Peers {
@@ -23,7 +23,7 @@ class Peers {
     peers_[from].contact = now;
     if (!is_address(address)) return;
     // Servers that still exist repeat their address with their next message.
-    if (addresses_.size() >= kMostAddresses && !addresses_.contains(from)) addresses_.clear();
+    if (addresses_.size() >= kMaxAddresses && !addresses_.contains(from)) addresses_.clear();
     addresses_[from] = address;
   }
   Peer& operator[](Id id) { return peers_[id]; }
@@ -31,7 +31,7 @@ class Peers {
     const auto it = peers_.find(id);
     return it == peers_.end() ? nullptr : &it->second;
   }
-  bool heard_within(Id id, TimePoint now, Duration d) const {
+  bool contacted_within(Id id, TimePoint now, Duration d) const {
     const Peer* peer = find(id);
     return peer != nullptr && peer->contact && now - *peer->contact < d;
   }
@@ -55,17 +55,17 @@ class Peers {
   // which `behind` is true. Such followers need more entries retained.
   template <class F>
   int repeated_snapshots(F behind) {
-    int most = 0;
+    int limit = 0;
     for (auto& [id, peer] : peers_) {
       if (!behind(id)) peer.snapshots = 0;
-      most = std::max(most, peer.snapshots - 1);
+      limit = std::max(limit, peer.snapshots - 1);
     }
-    return most;
+    return limit;
   }
 
  private:
   // Bounded, since any sender can report an address.
-  static constexpr std::size_t kMostAddresses = 64;
+  static constexpr std::size_t kMaxAddresses = 64;
 
   std::map<Id, Peer> peers_;
   std::map<Id, std::string> addresses_;

@@ -10,7 +10,7 @@ using store::Record;
 namespace {
 
 constexpr Duration kRetryInner = std::chrono::seconds(2);
-constexpr int kEntriesATurn = 64;
+constexpr int kEntriesPerIteration = 64;
 
 }  // namespace
 
@@ -21,12 +21,12 @@ Task<void> RaftLogImpl::apply_loop() {
     const bool applied = co_await apply_one();
     if (applied) {
       start_flush();
-      if (++turn % kEntriesATurn == 0) co_await yield();
+      if (++turn % kEntriesPerIteration == 0) co_await yield();
       continue;
     }
     settle();
     start_flush();
-    forget_when_due();
+    compact_when_due();
     co_await apply_signal_.wait();
   }
 }
@@ -68,12 +68,12 @@ void RaftLogImpl::apply_servers(Index index) {
   applied_ = index;
   const Entry entry = entries_.at(index);
   skiff_update update;
-  if (core_.servers_committed(index, entry, update) == 0) absorb(update);
+  if (core_.servers_committed(index, entry, update) == 0) process_update(update);
   members_changed();
 }
 
 // The store knows what it appended, and publishes it when it hears that it is committed.
-void RaftLogImpl::apply_own(OwnAppends::Span span) {
+void RaftLogImpl::apply_own(LocalAppends::Span span) {
   SKIFF_ASSERT(span.first == applied_ + 1, "the append was already partially applied");
   for (Index i = span.first; i <= span.last; ++i) {
     const store::Records records = entries_.take_records(i);
@@ -87,10 +87,10 @@ void RaftLogImpl::apply_own(OwnAppends::Span span) {
 
 // What this store does not know yet.
 Task<Result<void>> RaftLogImpl::apply_records(Index index) {
-  auto decoded = decode_records(*entries_.at(index).data, options_.sealer.get());
+  auto decoded = decode_records(*entries_.at(index).data, options_.encryptor.get());
   if (!decoded) co_return decoded.error();
   // The store publishes its own records when append() resumes: they come first.
-  co_await appends_.all_gone_on();
+  co_await appends_.all_submitted();
   if (transfers_.installing() || applied_ + 1 != index) co_return Result<void>();
   std::vector<Record> fresh;
   for (Record& record : *decoded) {
@@ -127,44 +127,44 @@ Task<void> RaftLogImpl::flush_when_due() {
 }
 
 // By size; and when those for whom more was kept have caught up, or are gone.
-void RaftLogImpl::forget_when_due() {
+void RaftLogImpl::compact_when_due() {
   if (forgetting_ || closed_) return;
-  const bool much = entries_.bytes() > 2 * options_.keep_bytes + kept_for_behind_;
-  const bool idle =
-      kept_for_behind_ == 0 || applied_ <= core_.snapshot_index() || known_to_all() < applied_;
+  const bool much = entries_.bytes() > 2 * options_.keep_bytes + retained_for_lagging_;
+  const bool idle = retained_for_lagging_ == 0 || applied_ <= core_.snapshot_index() ||
+                    min_match_index() < applied_;
   if (!much && idle) return;
   forgetting_ = true;
-  tasks_.spawn("raft entries", forget_entries());
+  tasks_.spawn("raft entries", compact_entries());
 }
 
 // What the servers that have answered lately all have.
-Index RaftLogImpl::known_to_all() const {
-  Index least = entries_.last();
-  if (!leading()) return least;
+Index RaftLogImpl::min_match_index() const {
+  Index minimum = entries_.last();
+  if (!leading()) return minimum;
   for (const Server& s : core_.servers()) {
-    if (s.id == options_.id || !heard_lately(s.id)) continue;
+    if (s.id == options_.id || !recently_active(s.id)) continue;
     const auto out = transfers_.to(s.id);
     const Index has = out ? out->index() : core_.matched(s.id);
-    least = std::min(least, has);  // to go on from there, the core looks at its term
+    minimum = std::min(minimum, has);  // to go on from there, the core looks at its term
   }
-  return least;
+  return minimum;
 }
 
 // How many entries up to `index` are worth keeping.
 unsigned RaftLogImpl::trailing_entries(Index index) {
-  const Index known = known_to_all();
+  const Index known = min_match_index();
   const int again = peers_.repeated_snapshots(
       [this](Id id) { return transfers_.to(id) || core_.matched(id) < applied_; });
   // Whoever lacks more than a snapshot has is better off with one, unless that is for ever so.
-  const std::size_t most = std::max(options_.keep_behind_bytes, transfers_.size())
-                           << static_cast<unsigned>(std::min(again, 3));
-  const auto trail = entries_.trail(index, known, options_.keep_bytes, most);
-  kept_for_behind_ = trail.bytes > options_.keep_bytes ? trail.bytes - options_.keep_bytes : 0;
+  const std::size_t limit = std::max(options_.lagging_retain_bytes, transfers_.size())
+                            << static_cast<unsigned>(std::min(again, 3));
+  const auto trail = entries_.trail(index, known, options_.keep_bytes, limit);
+  retained_for_lagging_ = trail.bytes > options_.keep_bytes ? trail.bytes - options_.keep_bytes : 0;
   return trail.entries;
 }
 
 // Once the inner log has them on disk, entries are only of use to servers that are behind.
-Task<void> RaftLogImpl::forget_entries() {
+Task<void> RaftLogImpl::compact_entries() {
   SnapshotMark mark;
   mark.index = std::min<Index>(applied_, core_.stored());
   mark.servers = encode_servers(core_.committed_servers());
@@ -178,7 +178,7 @@ Task<void> RaftLogImpl::forget_entries() {
     const unsigned trailing = trailing_entries(mark.index);
     skiff_update update;
     if (core_.snapshot(mark.index, trailing, update) == 0) {
-      absorb(update);
+      process_update(update);
       entries_.forget_before(core_.first());
       disk_.put_snapshot(std::move(mark), entries_.first());
     }

@@ -6,7 +6,7 @@
 
 namespace skiff::raft {
 
-using store::Decider;
+using store::LeaderRole;
 using store::Record;
 using store::Records;
 using store::Revision;
@@ -17,7 +17,7 @@ namespace {
 // entry 1 first, and must then find that there is none.
 constexpr Index kFirstSnapshot = 2;
 
-bool has_nothing(const Entries::Loaded& loaded) {
+bool is_empty_state(const Entries::Loaded& loaded) {
   return loaded.state.term == 0 && loaded.snapshot.index == 0 && loaded.entries.empty();
 }
 
@@ -29,13 +29,13 @@ RaftLogImpl::RaftLogImpl(Env env, RaftOptions options)
       apply_signal_(env.executor),
       change_signal_(env.executor),
       status_signal_(env.executor),
-      complaints_(*env.clock),
+      throttled_log_(*env.clock),
       core_(*env.clock),
       disk_(env.executor),
       outbox_(*options_.network),
       appends_(env.executor, [this] { apply_signal_.notify_all(); }),
       inner_(env, std::move(options_.inner),
-             InnerLog::Options{options_.apply_bytes, options_.apply_interval}, complaints_,
+             InnerLog::Options{options_.apply_bytes, options_.apply_interval}, throttled_log_,
              [this] { apply_signal_.notify_all(); }),
       requests_(env.executor, env.random->next()),
       rounds_(env.executor),
@@ -47,7 +47,7 @@ RaftLogImpl::~RaftLogImpl() { options_.network->receive({}); }
 // --- Start.
 
 Result<void> RaftLogImpl::make_reset(Entries::Loaded& loaded, Entries::Batch& batch) {
-  if (has_nothing(loaded)) {
+  if (is_empty_state(loaded)) {
     return Error{Code::invalid,
                  "failed to reset the cluster: this server has no cluster state; start a new "
                  "cluster instead"};
@@ -86,7 +86,7 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
   Entries::Batch batch;
   if (options_.start == Start::reset) {
     SKIFF_CO_CHECK(make_reset(loaded, batch));
-  } else if (options_.start == Start::bootstrap && has_nothing(loaded)) {
+  } else if (options_.start == Start::bootstrap && is_empty_state(loaded)) {
     Server self;
     self.id = options_.id;
     self.address = options_.address;
@@ -121,7 +121,7 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay_inner(
   for (Index i = entries_.first(); i <= applied_; ++i) {
     const Entry& entry = entries_.at(i);
     if (entry.kind != Entry::Kind::records) continue;
-    auto records = decode_records(*entry.data, options_.sealer.get());
+    auto records = decode_records(*entry.data, options_.encryptor.get());
     if (!records) co_return records.error();
     for (Record& r : *records) {
       newer.insert_or_assign(r.item->key, r);
@@ -155,13 +155,13 @@ Result<void> RaftLogImpl::start_core() {
   self.heartbeat = options_.heartbeat;
   skiff_update update;
   SKIFF_CHECK(core_.start(self, disk_.state(), disk_.snapshot(), entries_, update));
-  absorb(update);
+  process_update(update);
   // The core does not know how far we have got.
   for (Index i = std::max(entries_.first(), disk_.snapshot().index + 1); i <= applied_; ++i) {
     const Entry entry = entries_.at(i);
     if (entry.kind != Entry::Kind::servers) continue;
     core_.servers_committed(i, entry, update);
-    absorb(update);
+    process_update(update);
   }
   return {};
 }
@@ -181,20 +181,20 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
   tasks_.spawn("raft apply", apply_loop());
   started_ = true;
   options_.network->receive([this](std::string frame) { receive(std::move(frame)); });
-  told_.decider = decider();
+  told_.leader_role = leader_role();
   settle();
   co_return *recovered;
 }
 
 // --- Writing.
 
-Error RaftLogImpl::not_here() const {
+Error RaftLogImpl::not_leader_error() const {
   if (closing_) return {Code::unavailable, "the server is stopping; nothing was written"};
   if (!broken_.empty()) return {Code::unavailable, broken_};
-  if (!disk_.trouble().empty()) return {Code::unavailable, disk_.trouble()};
+  if (!disk_.failure().empty()) return {Code::unavailable, disk_.failure()};
   if (leading())
     return {Code::unavailable, "this server is still becoming the leader; nothing was written"};
-  if (decider() == Decider::elsewhere) {
+  if (leader_role() == LeaderRole::elsewhere) {
     return {Code::unavailable, "another server is the leader; nothing was written"};
   }
   return {Code::unavailable,
@@ -204,27 +204,28 @@ Error RaftLogImpl::not_here() const {
 Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Records whole) {
   Entry entry;
   entry.term = core_.term();
-  entry.data = std::make_shared<const std::string>(encode_records(records, options_.sealer.get()));
+  entry.data =
+      std::make_shared<const std::string>(encode_records(records, options_.encryptor.get()));
   skiff_update update;
-  if (core_.submit(entry, update) != 0) return not_here();
+  if (core_.submit(entry, update) != 0) return not_leader_error();
   const Index index = update.first;
-  absorb(update, {&entry, 1}, index);
+  process_update(update, {&entry, 1}, index);
   entries_.keep_records(index, std::move(whole));
   appends_.submit(records.back().item->modified);
   return index;
 }
 
 Task<Result<void>> RaftLogImpl::append(Records records) {
-  if (decider() != Decider::here) co_return not_here();
+  if (leader_role() != LeaderRole::here) co_return not_leader_error();
   if (appends_.bytes() > options_.max_pending_bytes) {
     co_return Error{Code::too_many_requests, "the Raft replication queue is full"};
   }
-  const Revision least = std::max(appends_.submitted(), applied_revision_);
-  if (records->front().item->modified <= least) {
+  const Revision minimum = std::max(appends_.submitted(), applied_revision_);
+  if (records->front().item->modified <= minimum) {
     co_return Error{Code::unavailable, "another server has written since; nothing was written"};
   }
   const std::span<const Record> all(*records);
-  OwnAppends::Span span;
+  LocalAppends::Span span;
   std::size_t total = 0;
   for (std::size_t at = 0; at < all.size();) {
     std::size_t bytes = 0;
@@ -246,23 +247,23 @@ Task<Result<void>> RaftLogImpl::append(Records records) {
     total += bytes;
     at = end;
   }
-  const OwnAppends::Ticket ticket = appends_.add(span, total);
+  const LocalAppends::Ticket ticket = appends_.add(span, total);
   settle();
   co_return co_await ticket.outcome();
 }
 
-Decider RaftLogImpl::decider() const {
-  if (!started_ || closing_ || !broken_.empty() || removed_) return Decider::nobody;
+LeaderRole RaftLogImpl::leader_role() const {
+  if (!started_ || closing_ || !broken_.empty() || removed_) return LeaderRole::nobody;
   if (leading()) {
     const bool ready = applied_ >= term_first_ && !appends_.failing() && core_.transferee() == 0 &&
-                       disk_.trouble().empty();
-    return ready ? Decider::here : Decider::nobody;
+                       disk_.failure().empty();
+    return ready ? LeaderRole::here : LeaderRole::nobody;
   }
   const Id leader = core_.leader();
-  if (leader == 0 || leader == options_.id || !leader_contact_) return Decider::nobody;
+  if (leader == 0 || leader == options_.id || !leader_contact_) return LeaderRole::nobody;
   // Who is in no list keeps a dead leader for ever.
   const bool recent = env_.clock->now() - *leader_contact_ < 2 * options_.election_timeout;
-  return recent ? Decider::elsewhere : Decider::nobody;
+  return recent ? LeaderRole::elsewhere : LeaderRole::nobody;
 }
 
 // --- What the inner log knows.
@@ -298,7 +299,7 @@ Task<Result<void>> RaftLogImpl::replace(Recovered, std::vector<Record>) {
 // --- Stop.
 
 Task<Result<void>> RaftLogImpl::close() {
-  if (started_ && leading() && core_.voters() > 1 && disk_.trouble().empty()) {
+  if (started_ && leading() && core_.voters() > 1 && disk_.failure().empty()) {
     const auto outcome = co_await hand_over(0);
     if (!outcome) log::warn("raft", "failed to transfer leadership", {{"error", outcome.error()}});
   }

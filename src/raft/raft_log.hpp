@@ -2,7 +2,7 @@
 //   Core              consensus                                    core.hpp
 //   EntryWindow       entries in memory                            storage/entry_window.hpp
 //   DiskQueue, Outbox pending writes, messages that wait for them  storage/disk_queue.hpp
-//   OwnAppends        the local store's pending appends            own_appends.hpp
+//   LocalAppends        the local store's pending appends            local_appends.hpp
 //   InnerLog          applies committed records to the database    storage/inner_log.hpp
 //   Requests          requests to and from other servers           requests.hpp
 //   LeadershipRounds  linearizable reads                           leadership_rounds.hpp
@@ -20,7 +20,7 @@
 #include "core.hpp"
 #include "frames.hpp"
 #include "leadership_rounds.hpp"
-#include "own_appends.hpp"
+#include "local_appends.hpp"
 #include "peers.hpp"
 #include "requests.hpp"
 #include "storage/disk_queue.hpp"
@@ -47,8 +47,8 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<void>> compact(store::Revision revision) override;
   Task<Result<void>> sync() override;
   Task<Result<void>> close() override;
-  void attach(store::LogUser& user) override { user_ = &user; }
-  store::Decider decider() const override;
+  void attach(store::LogListener& user) override { user_ = &user; }
+  store::LeaderRole leader_role() const override;
   Task<std::vector<Result<store::Revision>>> forward(std::vector<store::Op> ops) override;
   Task<Result<store::Revision>> barrier() override;
   Task<Result<void>> replace(Recovered at, std::vector<store::Record> state) override;
@@ -59,7 +59,7 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<void>> promote(Id id) override;
   Task<Result<void>> remove(Id id) override;
   Task<Result<void>> transfer_leadership(Id to) override;
-  Task<Result<void>> reset_to_lone_survivor() override;
+  Task<Result<void>> force_new_cluster() override;
   Task<void> status_changed() override { co_await status_signal_.wait(); }
 
  private:
@@ -71,11 +71,12 @@ class RaftLogImpl final : public RaftLog {
   Result<void> make_reset(Entries::Loaded& loaded, Entries::Batch& batch);
   Result<void> start_core();
   Result<Index> submit_records(std::span<const store::Record> records, store::Records whole);
-  Error not_here() const;
+  Error not_leader_error() const;
 
   // raft_steps.cpp
-  void absorb(skiff_update& update, std::span<const Entry> given = {}, Index given_first = 0);
-  void absorb_entries(const skiff_update& update, std::span<const Entry> given, Index given_first);
+  void process_update(skiff_update& update, std::span<const Entry> given = {},
+                      Index given_first = 0);
+  void process_entries(const skiff_update& update, std::span<const Entry> given, Index given_first);
   void truncate(Index from);
   void promise(const HardState& state);
   void send_core(const skiff_message& message);
@@ -94,46 +95,46 @@ class RaftLogImpl final : public RaftLog {
   void receive_frame(const FrameHeader& header, std::string_view payload);
   bool accept(const FrameHeader& header);
   void receive_core(const FrameHeader& header, std::string_view payload);
-  void receive_stranger(const FrameHeader& header, std::string_view payload);
+  void receive_non_member(const FrameHeader& header, std::string_view payload);
   std::optional<Server> find(Id id) const;
   bool leading() const { return core_.leading(); }
 
   // raft_apply.cpp
   Task<void> apply_loop();
   Task<bool> apply_one();
-  void apply_own(OwnAppends::Span span);
+  void apply_own(LocalAppends::Span span);
   void apply_servers(Index index);
   Task<Result<void>> apply_records(Index index);
   void start_flush();
   Task<void> flush_when_due();
-  void forget_when_due();
-  Task<void> forget_entries();
-  Index known_to_all() const;
+  void compact_when_due();
+  Task<void> compact_entries();
+  Index min_match_index() const;
   unsigned trailing_entries(Index index);
 
   // raft_requests.cpp
-  Task<Result<Verdicts>> ask(FrameType type, std::string payload);
-  Task<Result<Verdicts>> forward_some(std::vector<store::Op> ops);
+  Task<Result<OpResults>> pending_batch(FrameType type, std::string payload);
+  Task<Result<OpResults>> forward_some(std::vector<store::Op> ops);
   Task<Result<store::Revision>> confirm_leadership();
   void next_round();
   void receive_request(FrameHeader header, std::string_view payload);
-  Task<void> answer_forward(FrameHeader header, std::uint64_t request, std::vector<store::Op> ops);
-  Task<void> answer_read(FrameHeader header, std::uint64_t request);
-  Task<void> answer_change(FrameHeader header, std::uint64_t request, Verb verb, Server server);
-  void receive_answer(std::string_view payload);
+  Task<void> handle_forward(FrameHeader header, std::uint64_t request, std::vector<store::Op> ops);
+  Task<void> handle_read(FrameHeader header, std::uint64_t request);
+  Task<void> handle_change(FrameHeader header, std::uint64_t request, Verb verb, Server server);
+  void receive_response(std::string_view payload);
   void receive_confirm(const FrameHeader& header, std::string_view payload);
   void receive_confirmed(const FrameHeader& header, std::string_view payload);
   // Returns true if this server is leader but has not yet applied all earlier entries.
-  bool warming() const { return leading() && !closing_ && applied_ < term_first_; }
+  bool is_catching_up() const { return leading() && !closing_ && applied_ < term_first_; }
   Task<bool> ready();
-  void answer(FrameType type, Id to, std::uint64_t request, const Verdicts& verdicts);
+  void answer(FrameType type, Id to, std::uint64_t request, const OpResults& verdicts);
 
   // raft_members.cpp
   Task<Result<void>> change(Verb verb, Server server);
-  Task<Result<void>> change_here(Verb verb, Server server);
+  Task<Result<void>> change_as_leader(Verb verb, Server server);
   Task<Result<void>> add_here(Server server);
-  Task<Result<void>> promote_here(Id id);
-  Task<Result<void>> remove_here(Id id);
+  Task<Result<void>> promote_as_leader(Id id);
+  Task<Result<void>> remove_as_leader(Id id);
   Task<Result<void>> submit_servers(Servers servers);
   Task<Result<void>> catch_up(Id id);
   Task<Result<void>> hand_over(Id to);
@@ -144,7 +145,7 @@ class RaftLogImpl final : public RaftLog {
   // raft_snapshots.cpp
   void start_snapshot(Id to);
   Task<void> send_snapshot(Id to, Transfers::Outgoing out);
-  bool heard_lately(Id id) const;
+  bool recently_active(Id id) const;
   Task<Result<void>> send_state(Id to, Transfers::Outgoing out);
   Task<Result<void>> send_part(Id to, Transfers::Outgoing out, SnapshotPart part);
   Task<Result<void>> wait_acked(Id to, Transfers::Outgoing out, std::size_t at_most);
@@ -157,17 +158,17 @@ class RaftLogImpl final : public RaftLog {
 
   Env env_;
   RaftOptions options_;
-  store::LogUser* user_ = nullptr;
+  store::LogListener* user_ = nullptr;
   Signal apply_signal_;   // something may be applied now
   Signal change_signal_;  // anything of the core may have changed
   Signal status_signal_;
 
-  Complaints complaints_;
+  ThrottledLog throttled_log_;
   Core core_;
   EntryWindow entries_;
   DiskQueue disk_;
   Outbox outbox_;
-  OwnAppends appends_;
+  LocalAppends appends_;
   InnerLog inner_;
   Requests requests_;
   SeenRequests seen_;
@@ -181,7 +182,7 @@ class RaftLogImpl final : public RaftLog {
   store::Revision applied_revision_ = 0;
   bool flushing_ = false;
   bool forgetting_ = false;
-  std::size_t kept_for_behind_ = 0;  // bytes of entries over `keep_bytes`
+  std::size_t retained_for_lagging_ = 0;  // bytes of entries over `keep_bytes`
 
   // Leadership.
   bool was_leading_ = false;
@@ -189,11 +190,11 @@ class RaftLogImpl final : public RaftLog {
   std::optional<TimePoint> leader_contact_;
   bool removed_ = false;
   bool changing_ = false;  // a membership change is in progress
-  struct Told {            // what settle() made known last
+  struct PublishedState {  // what settle() made known last
     Id leader = 0;
     Term term = 0;
-    store::Decider decider = store::Decider::nobody;
-    bool operator==(const Told&) const = default;
+    store::LeaderRole leader_role = store::LeaderRole::nobody;
+    bool operator==(const PublishedState&) const = default;
   } told_;
 
   bool started_ = false;

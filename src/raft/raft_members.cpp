@@ -4,11 +4,11 @@
 
 namespace skiff::raft {
 
-using store::Decider;
+using store::LeaderRole;
 
 namespace {
 
-constexpr Duration kHandOver = std::chrono::seconds(2);
+constexpr Duration kTransferTimeout = std::chrono::seconds(2);
 
 Server* find_in(Servers& servers, Id id) {
   const auto it =
@@ -48,36 +48,37 @@ Task<Result<void>> RaftLogImpl::remove(Id id) {
 }
 
 Task<Result<void>> RaftLogImpl::change(Verb verb, Server server) {
-  if (decider() == Decider::here && verb == Verb::remove && server.id == options_.id &&
+  if (leader_role() == LeaderRole::here && verb == Verb::remove && server.id == options_.id &&
       core_.voters() > 1) {
     // Let the next leader perform the change.
     SKIFF_CO_CHECK(co_await hand_over(0));
   }
-  if (decider() == Decider::here) co_return co_await change_here(verb, std::move(server));
+  if (leader_role() == LeaderRole::here)
+    co_return co_await change_as_leader(verb, std::move(server));
   std::string payload;
   put_number(payload, static_cast<std::uint64_t>(verb));
   put_number(payload, server.id);
   put_bytes(payload, server.address);
-  const auto answer = co_await ask(FrameType::change, std::move(payload));
-  if (!answer) co_return answer.error();
-  if (answer->size() != 1) co_return Error{Code::unavailable, "the leader's response is corrupt"};
-  if (!answer->front()) co_return answer->front().error();
+  const auto response = co_await pending_batch(FrameType::change, std::move(payload));
+  if (!response) co_return response.error();
+  if (response->size() != 1) co_return Error{Code::unavailable, "the leader's response is corrupt"};
+  if (!response->front()) co_return response->front().error();
   co_return Result<void>();
 }
 
-Task<void> RaftLogImpl::answer_change(FrameHeader header, std::uint64_t request, Verb verb,
+Task<void> RaftLogImpl::handle_change(FrameHeader header, std::uint64_t request, Verb verb,
                                       Server server) {
   ++answering_;
-  Result<void> outcome = not_here();
+  Result<void> outcome = not_leader_error();
   if (co_await ready()) {
     if (verb == Verb::remove && server.id == options_.id) {
       outcome = co_await change(verb, server);
     } else {
-      outcome = co_await change_here(verb, server);
+      outcome = co_await change_as_leader(verb, server);
     }
   }
   --answering_;
-  Verdicts verdicts;
+  OpResults verdicts;
   if (outcome) {
     verdicts.emplace_back(store::Revision{0});
   } else {
@@ -86,7 +87,7 @@ Task<void> RaftLogImpl::answer_change(FrameHeader header, std::uint64_t request,
   answer(FrameType::changed, header.from, request, verdicts);
 }
 
-Task<Result<void>> RaftLogImpl::change_here(Verb verb, Server server) {
+Task<Result<void>> RaftLogImpl::change_as_leader(Verb verb, Server server) {
   if (changing_) co_return Error{Code::conflict, "another membership change is in progress"};
   struct Flag {
     bool& flag;
@@ -100,9 +101,9 @@ Task<Result<void>> RaftLogImpl::change_here(Verb verb, Server server) {
     case Verb::add:
       co_return co_await add_here(std::move(server));
     case Verb::promote:
-      co_return co_await promote_here(server.id);
+      co_return co_await promote_as_leader(server.id);
     default:
-      co_return co_await remove_here(server.id);
+      co_return co_await remove_as_leader(server.id);
   }
 }
 
@@ -125,7 +126,7 @@ Task<Result<void>> RaftLogImpl::add_here(Server server) {
   co_return co_await submit_servers(std::move(all));
 }
 
-Task<Result<void>> RaftLogImpl::promote_here(Id id) {
+Task<Result<void>> RaftLogImpl::promote_as_leader(Id id) {
   Servers all = core_.servers();
   const Server* found = find_in(all, id);
   if (found == nullptr) co_return Error{Code::not_found, named(id) + " is not a member"};
@@ -145,7 +146,7 @@ Task<Result<void>> RaftLogImpl::catch_up(Id id) {
   if (core_.catch_up(id, update) != 0) {
     co_return Error{Code::conflict, "another membership change is in progress"};
   }
-  absorb(update);
+  process_update(update);
   settle();
   auto wait = [](RaftLogImpl* log, Id server) -> Task<Result<void>> {
     for (;;) {
@@ -162,7 +163,7 @@ Task<Result<void>> RaftLogImpl::catch_up(Id id) {
                                   named(id) + " catching up", std::move(waiting));
 }
 
-Task<Result<void>> RaftLogImpl::remove_here(Id id) {
+Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
   Servers all = core_.servers();
   const Server* server = find_in(all, id);
   if (server == nullptr) co_return Result<void>();
@@ -177,9 +178,9 @@ Task<Result<void>> RaftLogImpl::remove_here(Id id) {
   std::erase_if(all, [&](const Server& s) { return s.id == id; });
   const auto outcome = co_await submit_servers(std::move(all));
   if (outcome) {
-    std::string told;
-    put_number(told, core_.term());
-    send_frame_to(FrameType::stranger, gone, told);
+    std::string notified;
+    put_number(notified, core_.term());
+    send_frame_to(FrameType::stranger, gone, notified);
   }
   co_return outcome;
 }
@@ -194,9 +195,9 @@ Task<Result<void>> RaftLogImpl::submit_servers(Servers all) {
   if (rv == SKIFF_CONFLICT) {
     co_return Error{Code::conflict, "another membership change is in progress"};
   }
-  if (rv != 0) co_return not_here();
+  if (rv != 0) co_return not_leader_error();
   const Index index = update.first;
-  absorb(update, {&entry, 1}, index);
+  process_update(update, {&entry, 1}, index);
   // Peers must be reachable before the change is committed.
   members_changed();
   settle();
@@ -238,7 +239,7 @@ Task<Result<void>> RaftLogImpl::hand_over(Id to) {
   if (rv == SKIFF_NOT_LEADER)
     co_return Error{Code::conflict, "a leadership transfer is in progress"};
   if (rv != 0) co_return Error{Code::invalid, "no matching voter to transfer leadership to"};
-  absorb(update);
+  process_update(update);
   settle();
   auto wait = [](RaftLogImpl* log, Term before) -> Task<Result<void>> {
     for (;;) {
@@ -255,13 +256,13 @@ Task<Result<void>> RaftLogImpl::hand_over(Id to) {
   };
   // Who was to take over may have ended since, and a majority with it: then nobody ever leads.
   auto waiting = wait(this, term);
-  co_return co_await with_timeout(*env_.clock, kHandOver, "leadership transfer",
+  co_return co_await with_timeout(*env_.clock, kTransferTimeout, "leadership transfer",
                                   std::move(waiting));
 }
 
-Task<Result<void>> RaftLogImpl::reset_to_lone_survivor() {
-  if (!started_ || closing_) co_return not_here();
-  if (leading() || decider() == Decider::elsewhere) {
+Task<Result<void>> RaftLogImpl::force_new_cluster() {
+  if (!started_ || closing_) co_return not_leader_error();
+  if (leading() || leader_role() == LeaderRole::elsewhere) {
     co_return Error{Code::conflict,
                     "the cluster still has a leader; remove the other servers instead"};
   }
@@ -306,8 +307,8 @@ PeerStatus RaftLogImpl::peer_status(const Server& server) const {
   out.leader = server.id == core_.leader();
   if (out.self) {
     out.matched = core_.stored();
-    out.healthy = broken_.empty() && disk_.trouble().empty() && !removed_;
-    out.trouble = !broken_.empty() ? broken_ : disk_.trouble();
+    out.healthy = broken_.empty() && disk_.failure().empty() && !removed_;
+    out.failure = !broken_.empty() ? broken_ : disk_.failure();
     return out;
   }
   const Peer* peer = peers_.find(server.id);
@@ -318,15 +319,15 @@ PeerStatus RaftLogImpl::peer_status(const Server& server) const {
     out.lag = last > out.matched ? last - out.matched : 0;
     out.receiving_snapshot = transfers_.to(server.id) != nullptr;
   }
-  const Duration patience = 2 * options_.election_timeout;
-  if (peer != nullptr && !peer->trouble.empty()) {
-    out.trouble = peer->trouble;
-  } else if ((leading() || out.leader) && (!out.last_contact || *out.last_contact > patience)) {
-    out.trouble = out.last_contact ? "not responding" : "no response yet";
+  const Duration timeout = 2 * options_.election_timeout;
+  if (peer != nullptr && !peer->failure.empty()) {
+    out.failure = peer->failure;
+  } else if ((leading() || out.leader) && (!out.last_contact || *out.last_contact > timeout)) {
+    out.failure = out.last_contact ? "not responding" : "no response yet";
   } else if (out.receiving_snapshot) {
-    out.trouble = "receiving a snapshot";
+    out.failure = "receiving a snapshot";
   }
-  out.healthy = out.trouble.empty();
+  out.healthy = out.failure.empty();
   return out;
 }
 
@@ -355,13 +356,13 @@ RaftStatus RaftLogImpl::status() const {
   out.snapshot = core_.snapshot_index();
   out.revision = applied_revision_;
   out.entry_bytes = entries_.bytes();
-  out.quorum = decider() != Decider::nobody;
-  out.trouble = !broken_.empty()           ? broken_
-                : !disk_.trouble().empty() ? disk_.trouble()
-                                           : inner_.trouble();
-  if (out.trouble.empty() && removed_) out.trouble = "this server was removed from the cluster";
-  if (out.trouble.empty() && !out.quorum && out.state != "joining") {
-    out.trouble = "a majority of the servers cannot be reached: reads may be stale, writes fail";
+  out.quorum = leader_role() != LeaderRole::nobody;
+  out.failure = !broken_.empty()           ? broken_
+                : !disk_.failure().empty() ? disk_.failure()
+                                           : inner_.failure();
+  if (out.failure.empty() && removed_) out.failure = "this server was removed from the cluster";
+  if (out.failure.empty() && !out.quorum && out.state != "joining") {
+    out.failure = "a majority of the servers cannot be reached: reads may be stale, writes fail";
   }
   for (const Server& server : core_.servers()) out.servers.push_back(peer_status(server));
   return out;

@@ -4,7 +4,7 @@
 
 namespace skiff::raft {
 
-using store::Decider;
+using store::LeaderRole;
 using store::Op;
 using store::Revision;
 
@@ -12,9 +12,9 @@ namespace {
 
 constexpr std::size_t kForwardBytes = 4U << 20U;
 
-Error unknown(std::string_view why) {
+Error unknown(std::string_view reason) {
   return {Code::unavailable,
-          std::string(why) + "; it is not known whether the request was applied"};
+          std::string(reason) + "; it is not known whether the request was applied"};
 }
 
 }  // namespace
@@ -22,37 +22,38 @@ Error unknown(std::string_view why) {
 // --- Asking.
 
 // Fails with a sentence that says when nothing was sent.
-Task<Result<Verdicts>> RaftLogImpl::ask(FrameType type, std::string payload) {
+Task<Result<OpResults>> RaftLogImpl::pending_batch(FrameType type, std::string payload) {
   const auto to = find(core_.leader());
-  if (decider() != Decider::elsewhere || !to) co_return not_here();
+  if (leader_role() != LeaderRole::elsewhere || !to) co_return not_leader_error();
   if (requests_.size() >= options_.max_requests) {
     co_return Error{Code::too_many_requests,
                     "request not sent: the queue to the Raft leader is full"};
   }
-  Requests::Question question = requests_.ask();
+  Requests::PendingRequest request = requests_.pending_batch();
   std::string body;
-  put_fixed64(body, question.number());
+  put_fixed64(body, request.number());
   body += payload;
   send_frame_to(type, *to, body);
-  auto waiting = question.answered();
+  auto waiting = request.answered();
   const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout,
                                              "request to the leader", std::move(waiting));
-  if (outcome) co_return question.take_verdicts();
+  if (outcome) co_return request.take_results();
   if (outcome.error().code == Code::timeout) co_return unknown("the leader does not respond");
   co_return outcome.error();
 }
 
-Task<Result<Verdicts>> RaftLogImpl::forward_some(std::vector<Op> ops) {
+Task<Result<OpResults>> RaftLogImpl::forward_some(std::vector<Op> ops) {
   std::string payload;
   put_ops(payload, ops);
-  auto answer = co_await ask(FrameType::forward, std::move(payload));
-  if (answer && answer->size() != ops.size()) co_return unknown("the leader's response is corrupt");
-  co_return answer;
+  auto response = co_await pending_batch(FrameType::forward, std::move(payload));
+  if (response && response->size() != ops.size())
+    co_return unknown("the leader's response is corrupt");
+  co_return response;
 }
 
-Task<Verdicts> RaftLogImpl::forward(std::vector<Op> ops) {
-  Verdicts out;
-  if (decider() == Decider::here && user_ != nullptr)
+Task<OpResults> RaftLogImpl::forward(std::vector<Op> ops) {
+  OpResults out;
+  if (leader_role() == LeaderRole::here && user_ != nullptr)
     co_return co_await user_->decide(std::move(ops));
   for (std::size_t at = 0; at < ops.size();) {
     std::vector<Op> some;
@@ -62,21 +63,21 @@ Task<Verdicts> RaftLogImpl::forward(std::vector<Op> ops) {
       some.push_back(std::move(ops[at++]));
     }
     const std::size_t count = some.size();
-    auto answer = co_await forward_some(std::move(some));
-    if (!answer) {
-      out.insert(out.end(), count, answer.error());
+    auto response = co_await forward_some(std::move(some));
+    if (!response) {
+      out.insert(out.end(), count, response.error());
       continue;
     }
-    for (auto& verdict : *answer) out.push_back(std::move(verdict));
+    for (auto& verdict : *response) out.push_back(std::move(verdict));
   }
   co_return out;
 }
 
-void RaftLogImpl::receive_answer(std::string_view payload) {
+void RaftLogImpl::receive_response(std::string_view payload) {
   WireReader in(payload);
   const std::uint64_t number = in.fixed(8);
-  Verdicts verdicts;
-  if (get_verdicts(in, verdicts) && in.done()) {
+  OpResults verdicts;
+  if (get_results(in, verdicts) && in.done()) {
     requests_.answer(number, std::move(verdicts));
   } else {
     requests_.answer(number, unknown("the leader's response is corrupt"));
@@ -85,16 +86,16 @@ void RaftLogImpl::receive_answer(std::string_view payload) {
 
 // --- Being asked.
 
-void RaftLogImpl::answer(FrameType type, Id to, std::uint64_t request, const Verdicts& verdicts) {
+void RaftLogImpl::answer(FrameType type, Id to, std::uint64_t request, const OpResults& verdicts) {
   std::string body;
   put_fixed64(body, request);
-  put_verdicts(body, verdicts);
+  put_results(body, verdicts);
   send_frame(type, to, body);
 }
 
 Task<bool> RaftLogImpl::ready() {
-  while (warming()) co_await change_signal_.wait();
-  co_return decider() == Decider::here;
+  while (is_catching_up()) co_await change_signal_.wait();
+  co_return leader_role() == LeaderRole::here;
 }
 
 void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) {
@@ -102,26 +103,26 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
   const std::uint64_t number = in.fixed(8);
   if (!in.ok() || !seen_.first_time(header.from, number)) return;
   const bool busy = answering_ >= options_.max_requests;
-  const bool elsewhere = decider() != Decider::here && !warming();
-  const Error why =
+  const bool elsewhere = leader_role() != LeaderRole::here && !is_catching_up();
+  const Error reason =
       busy ? Error{Code::too_many_requests, "the leader is busy; the request was not applied"}
-           : not_here();
+           : not_leader_error();
   if (header.type == FrameType::forward) {
     auto ops = get_ops(in);
     if (!ops) {
-      complaints_(header.address, "invalid message from Raft peer", ops.error());
+      throttled_log_(header.address, "invalid message from Raft peer", ops.error());
     } else if (busy || elsewhere) {
-      answer(FrameType::verdicts, header.from, number, Verdicts(ops->size(), why));
+      answer(FrameType::verdicts, header.from, number, OpResults(ops->size(), reason));
     } else {
-      tasks_.spawn("raft forwarded", answer_forward(header, number, std::move(*ops)));
+      tasks_.spawn("raft forwarded", handle_forward(header, number, std::move(*ops)));
     }
     return;
   }
   if (header.type == FrameType::read) {
     if (busy || elsewhere) {
-      answer(FrameType::revision, header.from, number, Verdicts(1, why));
+      answer(FrameType::revision, header.from, number, OpResults(1, reason));
     } else {
-      tasks_.spawn("raft read", answer_read(header, number));
+      tasks_.spawn("raft read", handle_read(header, number));
     }
     return;
   }
@@ -131,29 +132,29 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
   server.address = in.bytes();
   if (!in.done() || verb < 1 || verb > 3) return;
   if (busy || elsewhere) {
-    answer(FrameType::changed, header.from, number, Verdicts(1, why));
+    answer(FrameType::changed, header.from, number, OpResults(1, reason));
   } else {
-    tasks_.spawn("raft change", answer_change(header, number, static_cast<Verb>(verb), server));
+    tasks_.spawn("raft change", handle_change(header, number, static_cast<Verb>(verb), server));
   }
 }
 
-Task<void> RaftLogImpl::answer_forward(FrameHeader header, std::uint64_t request,
+Task<void> RaftLogImpl::handle_forward(FrameHeader header, std::uint64_t request,
                                        std::vector<Op> ops) {
   ++answering_;
-  Verdicts verdicts;
+  OpResults verdicts;
   const std::size_t count = ops.size();
   if (user_ != nullptr && co_await ready()) {
     verdicts = co_await user_->decide(std::move(ops));
   } else {
-    verdicts.assign(count, not_here());
+    verdicts.assign(count, not_leader_error());
   }
   --answering_;
   answer(FrameType::verdicts, header.from, request, verdicts);
 }
 
-Task<void> RaftLogImpl::answer_read(FrameHeader header, std::uint64_t request) {
+Task<void> RaftLogImpl::handle_read(FrameHeader header, std::uint64_t request) {
   ++answering_;
-  Verdicts verdicts;
+  OpResults verdicts;
   (void)co_await ready();
   verdicts.push_back(co_await confirm_leadership());
   --answering_;
@@ -166,19 +167,19 @@ Task<void> RaftLogImpl::answer_read(FrameHeader header, std::uint64_t request) {
 // noted. The answer waits until that is applied.
 
 Task<Result<Revision>> RaftLogImpl::barrier() {
-  if (decider() == Decider::here) co_return co_await confirm_leadership();
-  const auto answer = co_await ask(FrameType::read, {});
-  if (decider() == Decider::nobody) {
+  if (leader_role() == LeaderRole::here) co_return co_await confirm_leadership();
+  const auto response = co_await pending_batch(FrameType::read, {});
+  if (leader_role() == LeaderRole::nobody) {
     co_return Error{Code::unavailable,
                     "a majority of the servers cannot be reached: reads may be stale"};
   }
-  if (!answer) co_return Error{Code::unavailable, answer.error().message};
-  if (answer->size() != 1) co_return Error{Code::unavailable, "the leader's response is corrupt"};
-  co_return answer->front();
+  if (!response) co_return Error{Code::unavailable, response.error().message};
+  if (response->size() != 1) co_return Error{Code::unavailable, "the leader's response is corrupt"};
+  co_return response->front();
 }
 
 Task<Result<Revision>> RaftLogImpl::confirm_leadership() {
-  if (decider() != Decider::here) co_return not_here();
+  if (leader_role() != LeaderRole::here) co_return not_leader_error();
   // What is committed others may show already; here an append of several entries is shown as one.
   const Index committed = core_.committed();
   WaiterPtr majority;

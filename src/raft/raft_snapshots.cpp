@@ -11,16 +11,16 @@ using store::Record;
 namespace {
 
 constexpr std::size_t kWindow = 4;  // parts that were not acknowledged yet
-constexpr std::size_t kRecordsARead = 1024;
+constexpr std::size_t kRecordsPerRead = 1024;
 constexpr Duration kRepeat = std::chrono::seconds(1);
-constexpr int kPatience = 15;                         // repeats without an answer
+constexpr int kTimeout = 15;                          // repeats without an answer
 constexpr int kFewer = 3;                             // of those once the server has everything
 constexpr Duration kGone = std::chrono::seconds(10);  // who has said nothing for so long
 
 }  // namespace
 
-bool RaftLogImpl::heard_lately(Id id) const {
-  return peers_.heard_within(id, env_.clock->now(), kGone);
+bool RaftLogImpl::recently_active(Id id) const {
+  return peers_.contacted_within(id, env_.clock->now(), kGone);
 }
 
 // --- To another server.
@@ -40,7 +40,7 @@ Task<void> RaftLogImpl::send_snapshot(Id to, Transfers::Outgoing out) {
               {{"server", to}, {"error", outcome.error()}});
     do {
       co_await env_.clock->sleep_for(kRepeat);
-    } while (!out->stopped() && leading() && !heard_lately(to));
+    } while (!out->stopped() && leading() && !recently_active(to));
   }
   transfers_.end(to, out);
   status_signal_.notify_all();
@@ -69,15 +69,15 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out) {
   std::size_t bytes = 0;
   const auto state = inner_.log().read_state(store::Range(), revision);
   for (bool more = true; more;) {
-    auto some = co_await state->next(kRecordsARead);
+    auto some = co_await state->next(kRecordsPerRead);
     if (!some) co_return some.error();
-    more = some->size() >= kRecordsARead;
+    more = some->size() >= kRecordsPerRead;
     for (Record& record : *some) {
       if (record.erase) continue;
       bytes += record.item->value.size() + record.item->key.size() + 128;
       records.push_back(std::move(record));
       if (bytes < options_.snapshot_chunk_bytes) continue;
-      const std::string encoded = encode_records(records, options_.sealer.get());
+      const std::string encoded = encode_records(records, options_.encryptor.get());
       part.records = encoded;
       SKIFF_CO_CHECK(co_await send_part(to, out, part));
       records.clear();
@@ -85,7 +85,7 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out) {
       ++part.seq;
     }
   }
-  const std::string encoded = encode_records(records, options_.sealer.get());
+  const std::string encoded = encode_records(records, options_.encryptor.get());
   part.records = encoded;
   part.last = true;
   SKIFF_CO_CHECK(co_await send_part(to, out, part));
@@ -103,12 +103,12 @@ Task<Result<void>> RaftLogImpl::wait_installed(Id to, Transfers::Outgoing out, s
     co_return Result<void>();
   };
   for (int silent = 0; silent < kFewer && leading(); ++silent) {
-    const std::uint64_t heard = out->answers();
+    const std::uint64_t received = out->answers();
     auto waiting = wait(this, to, out.get());
     const auto done =
         co_await with_timeout(*env_.clock, kRepeat, "snapshot installation", std::move(waiting));
     if (done) co_return Result<void>();
-    if (out->answers() != heard) silent = -1;
+    if (out->answers() != received) silent = -1;
     send_frame(FrameType::snapshot, to, last);
   }
   co_return Error{Code::unavailable, "the peer has not installed the snapshot"};
@@ -130,13 +130,13 @@ Task<Result<void>> RaftLogImpl::wait_acked(Id to, Transfers::Outgoing out, std::
       co_return Error{Code::unavailable, "this server is no longer the leader"};
     }
     auto waiting = out->wait_beyond(out->acknowledged());
-    const auto heard =
+    const auto received =
         co_await with_timeout(*env_.clock, kRepeat, "snapshot acknowledgement", std::move(waiting));
-    if (heard) {
+    if (received) {
       silent = 0;
       continue;
     }
-    if (++silent > kPatience) co_return Error{Code::unavailable, "the peer does not respond"};
+    if (++silent > kTimeout) co_return Error{Code::unavailable, "the peer does not respond"};
     for (const std::string& payload : out->unacknowledged()) {
       send_frame(FrameType::snapshot, to, payload);
     }
@@ -157,7 +157,7 @@ void RaftLogImpl::receive_ack(const FrameHeader& header, std::string_view payloa
 void RaftLogImpl::receive_part(const FrameHeader& header, std::string_view payload) {
   auto part = decode_part(payload);
   if (!part) {
-    complaints_(header.address, "invalid message from Raft peer", part.error());
+    throttled_log_(header.address, "invalid message from Raft peer", part.error());
     return;
   }
   if (leading() || part->term < core_.term()) return;
@@ -175,9 +175,9 @@ void RaftLogImpl::receive_part(const FrameHeader& header, std::string_view paylo
   IncomingSnapshot* snapshot = transfers_.incoming();
   if (snapshot == nullptr || !snapshot->is(header.from, part->transfer)) return;
   if (part->seq == snapshot->received()) {
-    auto records = decode_records(part->records, options_.sealer.get());
+    auto records = decode_records(part->records, options_.encryptor.get());
     if (!records) {
-      complaints_(header.address, "failed to decode snapshot", records.error());
+      throttled_log_(header.address, "failed to decode snapshot", records.error());
       transfers_.take_incoming();
       return;
     }
@@ -211,12 +211,12 @@ void RaftLogImpl::offer_snapshot(const FrameHeader& header) {
   skiff_update update;
   const int rv = core_.receive(m, update);
   if (rv > 0) {
-    complaints_(header.address, "failed to process snapshot",
-                {Code::internal, skiff_engine_error(rv)});
+    throttled_log_(header.address, "failed to process snapshot",
+                   {Code::internal, skiff_engine_error(rv)});
   }
   const bool wanted = update.snapshot;
   if (wanted) transfers_.begin_install(snapshot->transfer());
-  absorb(update);
+  process_update(update);
   if (wanted) tasks_.spawn("raft install", install(snapshot));
 }
 
@@ -234,7 +234,7 @@ Task<void> RaftLogImpl::install(std::shared_ptr<IncomingSnapshot> snapshot) {
   transfers_.end_install();
   if (user_ != nullptr) user_->replace(at, snapshot->take_records());
   skiff_update update;
-  if (core_.snapshot_persisted(update) == 0) absorb(update);
+  if (core_.snapshot_persisted(update) == 0) process_update(update);
   log::info("raft", "snapshot installed", {{"index", mark.index}});
   apply_signal_.notify_all();
   settle();

@@ -4,7 +4,7 @@
 
 namespace skiff::raft {
 
-using store::Decider;
+using store::LeaderRole;
 
 namespace {
 
@@ -17,14 +17,15 @@ constexpr int kLost = 2;
 
 // --- What a step asks for. `given`: the entries that it was given, from index `given_first` on.
 
-void RaftLogImpl::absorb(skiff_update& update, std::span<const Entry> given, Index given_first) {
+void RaftLogImpl::process_update(skiff_update& update, std::span<const Entry> given,
+                                 Index given_first) {
   if (update.hard_state) {
     HardState state = disk_.state();
     state.term = core_.term();
     state.vote = core_.vote();
     promise(state);
   }
-  if (update.n_entries > 0) absorb_entries(update, given, given_first);
+  if (update.n_entries > 0) process_entries(update, given, given_first);
   if (update.snapshot) {
     // The core has forgotten its entries already.
     SKIFF_ASSERT(transfers_.installing(), "Raft requested a snapshot that was not received");
@@ -46,8 +47,8 @@ void RaftLogImpl::truncate(Index from) {
                        "the leader changed; it is not known whether this write will be committed"});
 }
 
-void RaftLogImpl::absorb_entries(const skiff_update& update, std::span<const Entry> given,
-                                 Index given_first) {
+void RaftLogImpl::process_entries(const skiff_update& update, std::span<const Entry> given,
+                                  Index given_first) {
   truncate(update.first);
   std::vector<Entry> entries;
   for (std::uint32_t i = 0; i < update.n_entries; ++i) {
@@ -145,7 +146,7 @@ void RaftLogImpl::state_changed() {
 void RaftLogImpl::settle() {
   if (!core_.started() || closed_) return;
   arm();
-  const Told before = told_;
+  const PublishedState before = told_;
   told_.leader = core_.leader();
   told_.term = core_.term();
   if (told_ != before) {
@@ -153,9 +154,10 @@ void RaftLogImpl::settle() {
     requests_.fail_all(
         {Code::unavailable, "the leader changed; it is not known whether the request was applied"});
   }
-  told_.decider = decider();
+  told_.leader_role = leader_role();
   const bool changed = told_ != before;
-  if (told_.decider != before.decider && user_ != nullptr && started_) user_->decider_changed();
+  if (told_.leader_role != before.leader_role && user_ != nullptr && started_)
+    user_->leader_changed();
   if (changed) status_signal_.notify_all();
 }
 
@@ -183,14 +185,14 @@ void RaftLogImpl::tick() {
     skiff_update update;
     const int rv = core_.timeout(update);
     if (rv != 0) {
-      complaints_("timeout", "failed to process Raft timeout",
-                  {Code::internal, skiff_engine_error(rv)});
+      throttled_log_("timeout", "failed to process Raft timeout",
+                     {Code::internal, skiff_engine_error(rv)});
     }
-    absorb(update);
+    process_update(update);
   }
   // Something got lost: ask again.
   if (rounds_.give_up(env_.clock->now(), options_.heartbeat)) next_round();
-  if (kept_for_behind_ > 0) forget_when_due();
+  if (retained_for_lagging_ > 0) compact_when_due();
   settle();
 }
 
@@ -208,7 +210,7 @@ Task<void> RaftLogImpl::write_loop() {
       write_failed(outcome.error());
       co_await env_.clock->sleep_for(kRetryDisk);
     }
-    if (!disk_.trouble().empty()) {
+    if (!disk_.failure().empty()) {
       log::info("raft", "Raft log writes recovered");
       disk_.recovered();
       status_signal_.notify_all();
@@ -224,7 +226,7 @@ void RaftLogImpl::write_failed(const Error& error) {
   if (leading()) term_first_ = entries_.last();
   if (leading() && core_.voters() > 1) {
     skiff_update update;
-    if (core_.transfer(0, update) == 0) absorb(update);
+    if (core_.transfer(0, update) == 0) process_update(update);
   }
   settle();
   status_signal_.notify_all();
@@ -241,7 +243,7 @@ void RaftLogImpl::written(const DiskQueue::Write& write) {
   }
   if (left > 0) {
     skiff_update update;
-    if (core_.persisted(write.batch.first + left - 1, update) == 0) absorb(update);
+    if (core_.persisted(write.batch.first + left - 1, update) == 0) process_update(update);
   }
   settle();
 }
@@ -251,13 +253,13 @@ void RaftLogImpl::written(const DiskQueue::Write& write) {
 bool RaftLogImpl::accept(const FrameHeader& header) {
   const std::string who = "server " + std::to_string(header.from) + " at " + header.address;
   if (header.from == options_.id) {
-    complaints_(who, "another server has this server's identity",
-                {Code::conflict, "empty its data directory and rejoin it"});
+    throttled_log_(who, "another server has this server's identity",
+                   {Code::conflict, "empty its data directory and rejoin it"});
     return false;
   }
   if (header.to != options_.id) {
-    complaints_(who, "received a message addressed to another server",
-                {Code::bad_request, "is one address used by two servers?"});
+    throttled_log_(who, "received a message addressed to another server",
+                   {Code::bad_request, "is one address used by two servers?"});
     return false;
   }
   HardState state = disk_.state();
@@ -269,10 +271,11 @@ bool RaftLogImpl::accept(const FrameHeader& header) {
       promise(state);
       log::info("raft", "joining cluster", {{"leader", header.address}});
     } else {
-      complaints_(who, "received a message from a different cluster",
-                  {Code::forbidden,
-                   "the peer's cluster was reset or is a different one; empty the data directory "
-                   "of the wrong server and rejoin it"});
+      throttled_log_(
+          who, "received a message from a different cluster",
+          {Code::forbidden,
+           "the peer's cluster was reset or is a different one; empty the data directory "
+           "of the wrong server and rejoin it"});
       return false;
     }
   }
@@ -283,7 +286,7 @@ void RaftLogImpl::receive(std::string bytes) {
   if (closed_ || !started_) return;
   const auto frame = parse_frame(bytes);
   if (!frame) {
-    complaints_("frame", "received an invalid Raft frame", frame.error());
+    throttled_log_("frame", "received an invalid Raft frame", frame.error());
     return;
   }
   if (!accept(frame->header)) return;
@@ -303,7 +306,7 @@ void RaftLogImpl::receive_frame(const FrameHeader& header, std::string_view payl
     case FrameType::verdicts:
     case FrameType::revision:
     case FrameType::changed:
-      return receive_answer(payload);
+      return receive_response(payload);
     case FrameType::confirm:
       return receive_confirm(header, payload);
     case FrameType::confirmed:
@@ -313,24 +316,24 @@ void RaftLogImpl::receive_frame(const FrameHeader& header, std::string_view payl
     case FrameType::snapshot_ack:
       return receive_ack(header, payload);
     case FrameType::stranger:
-      return receive_stranger(header, payload);
+      return receive_non_member(header, payload);
   }
 }
 
 void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view payload) {
   auto message = decode_core(payload);
   if (!message) {
-    complaints_(header.address, "invalid message from Raft peer", message.error());
+    throttled_log_(header.address, "invalid message from Raft peer", message.error());
     return;
   }
   Peer& peer = peers_[header.from];
   if (leading() && !core_.find(header.from)) {
     const TimePoint now = env_.clock->now();
-    if (!peer.told_stranger || now - *peer.told_stranger > std::chrono::seconds(1)) {
-      peer.told_stranger = now;
-      std::string told;
-      put_number(told, core_.term());
-      send_frame(FrameType::stranger, header.from, told);
+    if (!peer.notified_non_member || now - *peer.notified_non_member > std::chrono::seconds(1)) {
+      peer.notified_non_member = now;
+      std::string notified;
+      put_number(notified, core_.term());
+      send_frame(FrameType::stranger, header.from, notified);
     }
     return;
   }
@@ -345,27 +348,27 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
   const int rv = core_.receive(m, update);
   // A single such result may just be old.
   if (rv == SKIFF_LOST && ++peer.lost >= kLost) {
-    peer.trouble =
+    peer.failure =
         "it lost entries that it had acknowledged: remove it, empty its data directory and rejoin "
         "it";
-    complaints_(header.address, "Raft peer lost acknowledged entries",
-                {Code::internal, peer.trouble});
+    throttled_log_(header.address, "Raft peer lost acknowledged entries",
+                   {Code::internal, peer.failure});
   } else if (rv > 0) {
-    complaints_(header.address, "failed to process message from Raft peer",
-                {Code::internal, skiff_engine_error(rv)});
+    throttled_log_(header.address, "failed to process message from Raft peer",
+                   {Code::internal, skiff_engine_error(rv)});
   }
   if (rv == 0 && m.type == SKIFF_APPEND_RESULT && m.rejected == 0) {
     peer.lost = 0;
-    peer.trouble.clear();
+    peer.failure.clear();
   }
-  absorb(update, message->entries, m.index + 1);
+  process_update(update, message->entries, m.index + 1);
   if (m.type == SKIFF_APPEND && core_.leader() == header.from) {
     leader_contact_ = env_.clock->now();
     removed_ = false;
   }
 }
 
-void RaftLogImpl::receive_stranger(const FrameHeader& header, std::string_view payload) {
+void RaftLogImpl::receive_non_member(const FrameHeader& header, std::string_view payload) {
   WireReader in(payload);
   const Term term = in.number();
   if (!in.done() || removed_ || leading() || term < core_.term()) return;

@@ -17,7 +17,7 @@ constexpr std::size_t kMaxServers = 64;
 
 constexpr std::uint64_t kErase = 1;
 constexpr std::uint64_t kVolatile = 2;
-constexpr std::uint64_t kSealed = 4;
+constexpr std::uint64_t kEncrypted = 4;
 constexpr std::uint64_t kAuthor = 8;
 
 Error damaged(std::string_view what) { return {Code::internal, std::string(what) + " is corrupt"}; }
@@ -40,11 +40,11 @@ store::Attributes get_attributes(WireReader& in) {
   return out;
 }
 
-void put_record(std::string& out, const Record& record, const store::Sealer* sealer) {
+void put_record(std::string& out, const Record& record, const store::Encryptor* encryptor) {
   const store::Item& item = *record.item;
-  const bool sealed = sealer != nullptr && sealer->covers(item.key);
+  const bool encrypted = encryptor != nullptr && encryptor->covers(item.key);
   put_number(out, (record.erase ? kErase : 0U) | (record.is_volatile ? kVolatile : 0U) |
-                      (sealed ? kSealed : 0U) | (record.author ? kAuthor : 0U));
+                      (encrypted ? kEncrypted : 0U) | (record.author ? kAuthor : 0U));
   put_bytes(out, item.key);
   put_signed(out, item.modified);
   put_signed(out, item.created);
@@ -52,10 +52,10 @@ void put_record(std::string& out, const Record& record, const store::Sealer* sea
   put_signed(out, record.time.time_since_epoch().count());
   if (record.author) put_bytes(out, *record.author);
   put_attributes(out, item.attributes);
-  put_bytes(out, sealed ? sealer->seal(item.key, item.value) : item.value);
+  put_bytes(out, encrypted ? encryptor->encrypt(item.key, item.value) : item.value);
 }
 
-Result<Record> get_record(WireReader& in, const store::Sealer* sealer) {
+Result<Record> get_record(WireReader& in, const store::Encryptor* encryptor) {
   const std::uint64_t flags = in.number();
   auto item = std::make_shared<store::Item>();
   Record record;
@@ -70,11 +70,11 @@ Result<Record> get_record(WireReader& in, const store::Sealer* sealer) {
   item->attributes = get_attributes(in);
   const std::string_view value = in.bytes();
   if (!in.ok() || flags > 15) return damaged("a record");
-  if ((flags & kSealed) != 0) {
-    if (sealer == nullptr) {
+  if ((flags & kEncrypted) != 0) {
+    if (encryptor == nullptr) {
       return Error{Code::internal, item->key + " is encrypted, and there is no key to read it"};
     }
-    SKIFF_TRY(item->value, sealer->open(item->key, value));
+    SKIFF_TRY(item->value, encryptor->open(item->key, value));
   } else {
     item->value = value;
   }
@@ -86,7 +86,7 @@ Result<Record> get_record(WireReader& in, const store::Sealer* sealer) {
 
 }  // namespace
 
-std::string encode_records(std::span<const Record> records, const store::Sealer* sealer) {
+std::string encode_records(std::span<const Record> records, const store::Encryptor* encryptor) {
   std::string body;
   std::size_t size = 16;
   for (const Record& r : records) size += r.item->key.size() + r.item->value.size() + 160;
@@ -94,14 +94,15 @@ std::string encode_records(std::span<const Record> records, const store::Sealer*
   body.push_back(kRecordsVersion);
   body.append(8, '\0');  // the checksum
   put_number(body, records.size());
-  for (const Record& record : records) put_record(body, record, sealer);
+  for (const Record& record : records) put_record(body, record, encryptor);
   const std::uint64_t sum = store::checksum(std::string_view(body).substr(9));
   for (int i = 0; i < 8; ++i)
     body[1 + static_cast<std::size_t>(i)] = static_cast<char>(sum >> (8 * i));
   return body;
 }
 
-Result<std::vector<Record>> decode_records(std::string_view bytes, const store::Sealer* sealer) {
+Result<std::vector<Record>> decode_records(std::string_view bytes,
+                                           const store::Encryptor* encryptor) {
   if (bytes.empty()) return damaged("an entry of the log");
   if (bytes.front() == 1) return store::obsolete_format("a Raft log entry");
   if (bytes.front() != kRecordsVersion) {
@@ -117,7 +118,7 @@ Result<std::vector<Record>> decode_records(std::string_view bytes, const store::
   const std::size_t n = in.count();
   out.reserve(n);
   for (std::size_t i = 0; i < n; ++i) {
-    SKIFF_TRY(auto record, get_record(in, sealer));
+    SKIFF_TRY(auto record, get_record(in, encryptor));
     if (record.item->modified <= 0) return damaged("a record");
     out.push_back(std::move(record));
   }
@@ -178,7 +179,7 @@ Error get_error(WireReader& in) {
   return {static_cast<Code>(code), std::move(message)};
 }
 
-void put_verdicts(std::string& out, const Verdicts& verdicts) {
+void put_results(std::string& out, const OpResults& verdicts) {
   put_number(out, verdicts.size());
   for (const auto& verdict : verdicts) {
     put_number(out, verdict ? 1 : 0);
@@ -190,7 +191,7 @@ void put_verdicts(std::string& out, const Verdicts& verdicts) {
   }
 }
 
-bool get_verdicts(WireReader& in, Verdicts& out) {
+bool get_results(WireReader& in, OpResults& out) {
   const std::size_t n = in.count();
   for (std::size_t i = 0; i < n && in.ok(); ++i) {
     if (in.number() != 0) {

@@ -9,20 +9,21 @@
 
 namespace skiff::raft {
 
-// Version, checksum, records. Values of keys that `sealer` covers are encrypted.
-std::string encode_records(std::span<const store::Record> records, const store::Sealer* sealer);
-// Fails with internal if corrupt, or with the `Sealer`'s error if a value cannot be decrypted.
+// Version, checksum, records. Values of keys that `encryptor` covers are encrypted.
+std::string encode_records(std::span<const store::Record> records,
+                           const store::Encryptor* encryptor);
+// Fails with internal if corrupt, or with the `Encryptor`'s error if a value cannot be decrypted.
 Result<std::vector<store::Record>> decode_records(std::string_view bytes,
-                                                  const store::Sealer* sealer);
+                                                  const store::Encryptor* encryptor);
 
 // Not encrypted here: the leader writes the revision into the values, and TLS protects them in
 // transit.
 void put_ops(std::string& out, const std::vector<store::Op>& ops);
 Result<std::vector<store::Op>> get_ops(WireReader& in);
 
-using Verdicts = std::vector<Result<store::Revision>>;
-void put_verdicts(std::string& out, const Verdicts& verdicts);
-bool get_verdicts(WireReader& in, Verdicts& out);
+using OpResults = std::vector<Result<store::Revision>>;
+void put_results(std::string& out, const OpResults& verdicts);
+bool get_results(WireReader& in, OpResults& out);
 
 void put_error(std::string& out, const Error& error);
 Error get_error(WireReader& in);

@@ -2,15 +2,15 @@
 
 namespace skiff::raft {
 
-Requests::Question Requests::ask() {
+Requests::PendingRequest Requests::pending_batch() {
   const std::uint64_t number = next_++;
   auto request = std::make_shared<Request>(executor_);
   const bool fresh = open_.emplace(number, request).second;
   SKIFF_ASSERT(fresh, "duplicate request ID");
-  return Question(*this, number, std::move(request));
+  return PendingRequest(*this, number, std::move(request));
 }
 
-void Requests::answer(std::uint64_t number, Result<Verdicts> answer) {
+void Requests::answer(std::uint64_t number, Result<OpResults> answer) {
   const auto it = open_.find(number);
   if (it == open_.end() || it->second->waiter->done) return;
   if (answer) {
@@ -21,8 +21,8 @@ void Requests::answer(std::uint64_t number, Result<Verdicts> answer) {
   }
 }
 
-void Requests::fail_all(const Error& why) {
-  for (auto& [number, request] : open_) request->waiter->finish(why);
+void Requests::fail_all(const Error& reason) {
+  for (auto& [number, request] : open_) request->waiter->finish(reason);
 }
 
 bool SeenRequests::first_time(Id from, std::uint64_t number) {

@@ -16,21 +16,21 @@ class Requests {
   struct Request {
     explicit Request(Executor executor) : waiter(std::make_shared<Waiter>(std::move(executor))) {}
     WaiterPtr waiter;
-    Verdicts verdicts;
+    OpResults verdicts;
   };
 
  public:
   // One outgoing request, alive while a task waits for its response.
-  class Question {
+  class PendingRequest {
    public:
-    Question(Requests& requests, std::uint64_t number, std::shared_ptr<Request> request)
+    PendingRequest(Requests& requests, std::uint64_t number, std::shared_ptr<Request> request)
         : requests_(requests), number_(number), request_(std::move(request)) {}
-    ~Question() { requests_.open_.erase(number_); }
-    Question(const Question&) = delete;
-    Question& operator=(const Question&) = delete;
+    ~PendingRequest() { requests_.open_.erase(number_); }
+    PendingRequest(const PendingRequest&) = delete;
+    PendingRequest& operator=(const PendingRequest&) = delete;
     std::uint64_t number() const { return number_; }
     Task<Result<void>> answered() const { return wait_for(request_->waiter); }
-    Verdicts take_verdicts() { return std::move(request_->verdicts); }  // once answered
+    OpResults take_results() { return std::move(request_->verdicts); }  // once answered
 
    private:
     Requests& requests_;
@@ -42,10 +42,10 @@ class Requests {
   Requests(Executor executor, std::uint64_t first) : executor_(std::move(executor)), next_(first) {}
 
   std::size_t size() const { return open_.size(); }
-  Question ask();
+  PendingRequest pending_batch();
   // Ignores responses to unknown or completed requests.
-  void answer(std::uint64_t number, Result<Verdicts> answer);
-  void fail_all(const Error& why);
+  void answer(std::uint64_t number, Result<OpResults> answer);
+  void fail_all(const Error& reason);
 
  private:
   Executor executor_;

@@ -10,9 +10,9 @@
 
 namespace skiff::raft {
 
-class Complaints {
+class ThrottledLog {
  public:
-  explicit Complaints(const Clock& clock) : clock_(clock) {}
+  explicit ThrottledLog(const Clock& clock) : clock_(clock) {}
 
   // Messages with the same `about` (a server's address or a topic) share a rate limit.
   void operator()(const std::string& about, std::string_view message, const Error& error) {
@@ -21,16 +21,16 @@ class Complaints {
 
   bool due(const std::string& about) {
     const TimePoint now = clock_.now();
-    if (last_.size() > kMost) last_.clear();
+    if (last_.size() > kMax) last_.clear();
     const auto [it, fresh] = last_.try_emplace(about, now);
-    if (!fresh && now - it->second < kEvery) return false;
+    if (!fresh && now - it->second < kInterval) return false;
     it->second = now;
     return true;
   }
 
  private:
-  static constexpr Duration kEvery = std::chrono::seconds(10);
-  static constexpr std::size_t kMost = 256;  // names come from outside
+  static constexpr Duration kInterval = std::chrono::seconds(10);
+  static constexpr std::size_t kMax = 256;  // names come from outside
 
   const Clock& clock_;
   std::map<std::string, TimePoint> last_;

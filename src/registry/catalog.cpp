@@ -26,7 +26,7 @@ void Catalog::apply(const store::Item& item, bool erased) {
       const auto newest = store_.get(item.key);
       api::ObjectPtr definition;
       if (newest) definition = api::Object::wrap(*newest, (*newest)->value);
-      served = api::compile_custom_kind(*parsed, definition);
+      served = api::compile_crd(*parsed, definition);
     }
   }
   if (!was_there && served.empty()) return;

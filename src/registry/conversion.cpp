@@ -31,9 +31,9 @@ constexpr std::pair<std::string_view, std::string_view> kEventNames[] = {
     {"reportingComponent", "reportingController"},
 };
 
-constexpr std::string_view kMetricsNote = "autoscaling.alpha.kubernetes.io/metrics";
-constexpr std::string_view kBehaviorNote = "autoscaling.alpha.kubernetes.io/behavior";
-constexpr std::string_view kConditionsNote = "autoscaling.alpha.kubernetes.io/conditions";
+constexpr std::string_view kMetricsAnnotation = "autoscaling.alpha.kubernetes.io/metrics";
+constexpr std::string_view kBehaviorAnnotation = "autoscaling.alpha.kubernetes.io/behavior";
+constexpr std::string_view kConditionsAnnotation = "autoscaling.alpha.kubernetes.io/conditions";
 
 struct MetricForm {
   std::string_view source;    // "pods"
@@ -129,11 +129,11 @@ void autoscaler_to_v1(Value& doc) {
     }
   }
   spec.erase("metrics");
-  if (!others.empty()) annotate(doc, kMetricsNote, others);
+  if (!others.empty()) annotate(doc, kMetricsAnnotation, others);
   if (const Value* behavior = spec.find("behavior")) {
     const Value copy = *behavior;
     spec.erase("behavior");
-    annotate(doc, kBehaviorNote, copy);
+    annotate(doc, kBehaviorAnnotation, copy);
   }
   Value* status = doc.find("status");
   if (!status) return;
@@ -147,11 +147,11 @@ void autoscaler_to_v1(Value& doc) {
   status->erase("currentMetrics");
   const Value conditions = (*status)["conditions"];
   status->erase("conditions");
-  if (!conditions.empty()) annotate(doc, kConditionsNote, conditions);
+  if (!conditions.empty()) annotate(doc, kConditionsAnnotation, conditions);
 }
 
 // Takes the annotation away and returns what it held; null when absent or unreadable.
-Value take_note(Value& doc, std::string_view name) {
+Value take_annotation(Value& doc, std::string_view name) {
   Value* metadata = doc.find("metadata");
   Value* notes = metadata ? metadata->find("annotations") : nullptr;
   if (!notes || !notes->has(name)) return {};
@@ -162,9 +162,9 @@ Value take_note(Value& doc, std::string_view name) {
 }
 
 void autoscaler_from_v1(Value& doc) {
-  const Value noted = take_note(doc, kMetricsNote);
-  Value behavior = take_note(doc, kBehaviorNote);
-  Value conditions = take_note(doc, kConditionsNote);
+  const Value noted = take_annotation(doc, kMetricsAnnotation);
+  Value behavior = take_annotation(doc, kBehaviorAnnotation);
+  Value conditions = take_annotation(doc, kConditionsAnnotation);
   Value& spec = doc.member("spec");
   Value metrics = Value::array();
   if (const Value* cpu = spec.find("targetCPUUtilizationPercentage")) {
@@ -192,7 +192,7 @@ void set_type(Value& doc, const api::Resource& resource) {
 }
 
 // Whether a custom object can be shown as it was written: in this version, and with every default.
-bool shows_as_stored(const api::Resource& served, const store::Item& item) {
+bool served_as_stored(const api::Resource& served, const store::Item& item) {
   const std::string_view written = scan::find(item.value, {"apiVersion"});
   if (!scan::equals(written, std::string(served.group) + "/" + std::string(served.version))) {
     return served.custom->conversion != nullptr;  // will, when the webhook has been asked
@@ -250,7 +250,7 @@ void convert(const api::Resource& from, const api::Resource& to, Value& doc) {
 store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& item) {
   const bool corrupt = item && served.custom && has_corrupt_top_level(item->value);
   store::ItemPtr stored = corrupt ? salvage_record(keys::stored(served), *item) : item;
-  if (!stored || (served.custom ? shows_as_stored(served, *stored) : !keys::converts(served))) {
+  if (!stored || (served.custom ? served_as_stored(served, *stored) : !keys::converts(served))) {
     return stored;
   }
   Value doc = object_of(stored)->root();

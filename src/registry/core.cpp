@@ -9,7 +9,7 @@ store::Author Authors::of(const WriteContext& context) {
   if (!context.manager.empty()) name += '/' + context.manager;
   const auto found = known_.find(name);
   if (found != known_.end()) return found->second;
-  if (known_.size() >= kMost) known_.clear();
+  if (known_.size() >= kMax) known_.clear();
   auto author = std::make_shared<const std::string>(name);
   known_.emplace(std::move(name), author);
   return author;

@@ -26,7 +26,7 @@ class Authors {
 
  private:
   // The table is cleared at this size, because clients control the names.
-  static constexpr std::size_t kMost = 1024;
+  static constexpr std::size_t kMax = 1024;
   std::unordered_map<std::string, store::Author> known_;
 };
 
@@ -40,8 +40,8 @@ struct Core {
   EventExpiry expiry;
   Authors authors;
   Admission* admission = nullptr;  // may be null
-  QuotaBook quotas;
-  EventRate event_rate;
+  QuotaUsage quotas;
+  EventRateLimiter event_rate;
   // The first objects are written in one commit, with the namespaces they live in.
   bool bootstrapping = false;
 
@@ -75,13 +75,13 @@ class Reservations {
   Reservations() = default;
   Reservations(Reservations&&) noexcept = default;
   Reservations& operator=(Reservations&&) noexcept = default;
-  void if_committed(std::function<void()> f) { committed_.push_back(std::move(f)); }
-  void if_refused(std::function<void()> f) { refused_.push_back(std::move(f)); }
+  void on_commit(std::function<void()> f) { committed_.push_back(std::move(f)); }
+  void on_abort(std::function<void()> f) { refused_.push_back(std::move(f)); }
   // Names of allocations (allocations.hpp) that this write needs, or no longer needs.
   void take(std::string name) { taken_.push_back(std::move(name)); }
-  void give_back(std::string name) { given_back_.push_back(std::move(name)); }
+  void give_back(std::string name) { released_.push_back(std::move(name)); }
   const std::vector<std::string>& taken() const noexcept { return taken_; }
-  const std::vector<std::string>& given_back() const noexcept { return given_back_; }
+  const std::vector<std::string>& released() const noexcept { return released_; }
   void settle(bool committed) {
     for (auto& f : committed ? committed_ : refused_) f();
     committed_.clear();
@@ -92,7 +92,7 @@ class Reservations {
   std::vector<std::function<void()>> committed_;
   std::vector<std::function<void()>> refused_;
   std::vector<std::string> taken_;
-  std::vector<std::string> given_back_;
+  std::vector<std::string> released_;
 };
 
 // The context of one write.

@@ -29,12 +29,12 @@ bool parse_intact_members(std::string_view json, api::Value& doc) {
 }  // namespace
 
 bool has_corrupt_top_level(std::string_view json) {
-  static constexpr std::string_view kUsual[] = {R"("kind")", R"("apiVersion")", R"("metadata")",
-                                                R"("spec")", R"("status")"};
-  const auto* next = std::begin(kUsual);
+  static constexpr std::string_view kTypical[] = {R"("kind")", R"("apiVersion")", R"("metadata")",
+                                                  R"("spec")", R"("status")"};
+  const auto* next = std::begin(kTypical);
   const bool usual = scan::members(json, [&](std::string_view name, std::string_view) {
-    next = std::find(next, std::end(kUsual), name);
-    if (next == std::end(kUsual)) return false;
+    next = std::find(next, std::end(kTypical), name);
+    if (next == std::end(kTypical)) return false;
     ++next;
     return true;
   });

@@ -38,9 +38,9 @@ Error already_exists(const api::Resource& resource, std::string_view name) {
   return {Code::already_exists, named(resource, name) + " already exists", details(resource, name)};
 }
 
-Error conflict(const api::Resource& resource, std::string_view name, std::string_view why) {
+Error conflict(const api::Resource& resource, std::string_view name, std::string_view reason) {
   std::string message = "Operation cannot be fulfilled on " + named(resource, name) + ": ";
-  message += why;
+  message += reason;
   return {Code::conflict, std::move(message), details(resource, name)};
 }
 
@@ -50,10 +50,10 @@ Error modified(const api::Resource& resource, std::string_view name) {
                   "and try again");
 }
 
-Error forbidden(const api::Resource& resource, std::string_view name, std::string_view why) {
+Error forbidden(const api::Resource& resource, std::string_view name, std::string_view reason) {
   std::string message = name.empty() ? qualified(resource) : named(resource, name);
   message += " is forbidden: ";
-  message += why;
+  message += reason;
   return {Code::forbidden, std::move(message), details(resource, name)};
 }
 
@@ -69,26 +69,26 @@ Error invalid(const api::Resource& resource, std::string_view name,
 }
 
 Error invalid_field(const api::Resource& resource, std::string_view name, std::string_view field,
-                    const api::Value& value, std::string_view why) {
+                    const api::Value& value, std::string_view reason) {
   api::FieldErrors causes;
-  causes.invalid(std::string(field), value, std::string(why));
+  causes.invalid(std::string(field), value, std::string(reason));
   return invalid(resource, name, causes);
 }
 
-Error expired(std::string_view why) { return {Code::expired, std::string(why)}; }
+Error expired(std::string_view reason) { return {Code::expired, std::string(reason)}; }
 
-Error future_revision(std::int64_t asked, std::int64_t newest) {
+Error future_revision(std::int64_t requested, std::int64_t newest) {
   auto d = std::make_shared<ErrorDetails>();
   d->retry_after_seconds = 1;
   d->causes.push_back({"ResourceVersionTooLarge", "Too large resource version", ""});
   return {Code::timeout,
-          "Too large resource version: " + std::to_string(asked) +
+          "Too large resource version: " + std::to_string(requested) +
               ", current: " + std::to_string(newest),
           std::move(d)};
 }
 
-Error internal(std::string_view why) {
-  return {Code::internal, "Internal error occurred: " + std::string(why)};
+Error internal(std::string_view reason) {
+  return {Code::internal, "Internal error occurred: " + std::string(reason)};
 }
 
 }  // namespace skiff::registry::errors

@@ -62,8 +62,8 @@ void adopt_events(Core& core, Duration at_least = Duration::zero()) {
 Task<void> write_bootstrap_later(Core* core) {
   constexpr Duration kRetry = 1s;
   for (;;) {
-    while (core->store.decider() == store::Decider::nobody) {
-      co_await core->store.decider_changed();
+    while (core->store.leader_role() == store::LeaderRole::nobody) {
+      co_await core->store.leader_changed();
     }
     const Result<void> written = co_await write_bootstrap(core);
     if (written) break;
@@ -74,14 +74,14 @@ Task<void> write_bootstrap_later(Core* core) {
 }
 
 // Events that other servers wrote are noted by nobody who is left; whoever comes to decide does.
-Task<void> adopt_events_of_others(Core* core) {
+Task<void> adopt_peer_events(Core* core) {
   for (;;) {
-    while (core->store.decider() != store::Decider::here) {
-      co_await core->store.decider_changed();
+    while (core->store.leader_role() != store::LeaderRole::here) {
+      co_await core->store.leader_changed();
     }
     adopt_events(*core);
-    while (core->store.decider() == store::Decider::here) {
-      co_await core->store.decider_changed();
+    while (core->store.leader_role() == store::LeaderRole::here) {
+      co_await core->store.leader_changed();
     }
   }
 }
@@ -99,9 +99,9 @@ Task<void> adopt_overdue_events(Core* core) {
 
 Task<Result<void>> begin(Core* core, TaskGroup* group) {
   if (!core->options.shared) co_return co_await write_bootstrap(core);
-  group->spawn("registry: services", follow_services(core));
+  group->spawn("registry: services", watch_services(core));
   group->spawn("registry: allocations", repair_allocations(core));
-  group->spawn("registry: events", adopt_events_of_others(core));
+  group->spawn("registry: events", adopt_peer_events(core));
   group->spawn("registry: overdue events", adopt_overdue_events(core));
   const Result<void> written = co_await write_bootstrap(core);
   if (!written && written.error().code != Code::unavailable) co_return written;
@@ -126,10 +126,10 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
   adopt_services(*s.core);
   adopt_events(*s.core);
   SKIFF_CO_CHECK(co_await begin(s.core.get(), &group));
-  group.spawn("registry: service ranges", follow_ranges(s.core.get()));
-  group.spawn("registry: addresses", follow_addresses(s.core.get()));
+  group.spawn("registry: service ranges", watch_ranges(s.core.get()));
+  group.spawn("registry: addresses", watch_addresses(s.core.get()));
   group.spawn("event expiry", s.core->expiry.run(&s.store));
-  group.spawn("kubernetes service", keep_kubernetes_service(s.core.get()));
+  group.spawn("kubernetes service", ensure_kubernetes_service(s.core.get()));
   co_return Result<void>();
 }
 

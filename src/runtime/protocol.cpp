@@ -5,11 +5,11 @@
 namespace skiff::runtime {
 namespace {
 
-struct StepWords {
+struct StepDescription {
   Step step;
   std::string_view words;
 };
-constexpr StepWords step_words[] = {
+constexpr StepDescription step_descriptions[] = {
     {Step::join_cgroup, "failed to join the cgroup"},
     {Step::unshare, "failed to create namespaces"},
     {Step::join_namespace, "failed to join the namespace"},
@@ -118,7 +118,7 @@ Parse parse(std::string_view input, Message& out, std::size_t& used) noexcept {
 }  // namespace protocol
 
 std::string_view describe(Step step) noexcept {
-  for (const auto& known : step_words) {
+  for (const auto& known : step_descriptions) {
     if (known.step == step) return known.words;
   }
   return "the shim is older than skiff; recreate the pod. Unknown step";

@@ -4,8 +4,8 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "error_response.hpp"
 #include "file.hpp"
-#include "refusal.hpp"
 #include "sign.hpp"
 #include "skiff/pki/keys.hpp"
 #include "xml.hpp"
@@ -15,17 +15,17 @@ namespace {
 
 constexpr std::size_t kMebibyte = 1U << 20U;
 constexpr std::uint64_t kPart = 8 * kMebibyte;
-constexpr std::uint64_t kMostParts = 9'000;  // the API's limit is 10,000
-constexpr Duration kRequestLimit = 5min;     // a part of 8 MiB passes at 30 KB/s
-constexpr Duration kSilence = 2min;          // of an answer that has begun
+constexpr std::uint64_t kMaxParts = 9'000;  // the API's limit is 10,000
+constexpr Duration kRequestLimit = 5min;    // a part of 8 MiB passes at 30 KB/s
+constexpr Duration kIdleTimeout = 2min;     // of an answer that has begun
 constexpr int kAttempts = 6;
-constexpr Duration kFirstPause = 1s;
-constexpr std::size_t kMostPages = 1'000;
-constexpr std::size_t kLongestAnswer = 8 * kMebibyte;
+constexpr Duration kInitialDelay = 1s;
+constexpr std::size_t kMaxPages = 1'000;
+constexpr std::size_t kMaxResponseBytes = 8 * kMebibyte;
 
 std::uint64_t part_size(std::uint64_t size) {
-  const std::uint64_t least = size / kMostParts / kMebibyte + 1;
-  return std::max(kPart, least * kMebibyte);
+  const std::uint64_t minimum = size / kMaxParts / kMebibyte + 1;
+  return std::max(kPart, minimum * kMebibyte);
 }
 
 struct Page {
@@ -81,7 +81,7 @@ Task<Result<http::ClientRequest>> Bucket::prepare(Call call) {
   const std::function<Result<Credentials>()> read = settings_.credentials;
   SKIFF_CO_TRY(const Credentials who, co_await env_.blocking->run(read));
   SKIFF_CO_TRY(http::Url url, http::Url::parse(settings_.endpoint));
-  ToSign what;
+  SigningInput what;
   what.path = "/" + http::percent_encode(call.key, "/");
   if (settings_.lookup_of(name_) == Lookup::dns) {
     url.host = name_ + "." + url.host;
@@ -100,14 +100,14 @@ Task<Result<http::ClientRequest>> Bucket::prepare(Call call) {
   if (!call.query.empty()) request.url += "?" + canonical_query(call.query);
   request.body = std::move(call.body);
   request.timeout = kRequestLimit;
-  request.max_body = kLongestAnswer;
+  request.max_body = kMaxResponseBytes;
   co_return request;
 }
 
 // False after the last attempt; else returns when it is time for the next.
 Task<bool> Bucket::later(int attempt) {
   if (attempt + 1 >= kAttempts) co_return false;
-  const Duration pause = kFirstPause * (1 << attempt);
+  const Duration pause = kInitialDelay * (1 << attempt);
   // Several servers that were refused together do not come back together.
   const auto more = static_cast<std::uint64_t>(pause.count() / 2);
   co_await env_.clock->sleep_for(pause + Duration(env_.random->below(more)));
@@ -115,19 +115,19 @@ Task<bool> Bucket::later(int attempt) {
 }
 
 Task<Result<http::ClientResponse>> Bucket::perform(Call call) {
-  const Place place{name_, call.key};
+  const ServiceRef place{name_, call.key};
   for (int attempt = 0;; ++attempt) {
     Call copy = call;
     SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(std::move(copy)));
     const std::string url = request.url;
-    Result<http::ClientResponse> answer = co_await client_.request(std::move(request));
-    if (answer && answer->status / 100 == 2) co_return answer;
-    if (is_passing(answer)) {
+    Result<http::ClientResponse> response = co_await client_.request(std::move(request));
+    if (response && response->status / 100 == 2) co_return response;
+    if (is_passing(response)) {
       const bool again = co_await later(attempt);
       if (again) continue;
     }
-    if (answer) co_return refusal(answer->status, answer->body, place.to_string());
-    Error error = annotate(answer.error(), place.to_string());
+    if (response) co_return rejection(response->status, response->body, place.to_string());
+    Error error = annotate(response.error(), place.to_string());
     if (error.code == Code::unauthorized) error.message += " (see --s3-endpoint-ca)";
     co_return error;
   }
@@ -136,13 +136,13 @@ Task<Result<http::ClientResponse>> Bucket::perform(Call call) {
 Task<Result<std::vector<Object>>> Bucket::list(std::string prefix) {
   std::vector<Object> out;
   std::string next;
-  for (std::size_t page = 0; page < kMostPages; ++page) {
+  for (std::size_t page = 0; page < kMaxPages; ++page) {
     Call call;
     call.query.add("list-type", "2");
     if (!prefix.empty()) call.query.add("prefix", prefix);
     if (!next.empty()) call.query.add("continuation-token", next);
-    SKIFF_CO_TRY(const http::ClientResponse answer, co_await perform(std::move(call)));
-    auto found = parse_page(answer.body, prefix);
+    SKIFF_CO_TRY(const http::ClientResponse response, co_await perform(std::move(call)));
+    auto found = parse_page(response.body, prefix);
     if (!found) co_return annotate(found.error(), "s3://" + name_);
     for (Object& o : found->objects) out.push_back(std::move(o));
     if (found->next.empty()) {
@@ -159,9 +159,9 @@ Task<Result<void>> Bucket::remove(std::string key) {
   Call call;
   call.method = http::Method::delete_;
   call.key = std::move(key);
-  const auto answer = co_await perform(std::move(call));
-  if (answer || answer.error().code == Code::not_found) co_return Result<void>();
-  co_return answer.error();
+  const auto response = co_await perform(std::move(call));
+  if (response || response.error().code == Code::not_found) co_return Result<void>();
+  co_return response.error();
 }
 
 namespace {
@@ -208,7 +208,7 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
   begin.query.add("uploads", "");
   SKIFF_CO_TRY(const http::ClientResponse begun, co_await perform(std::move(begin)));
   const auto upload = wanted(begun.body, "InitiateMultipartUploadResult/UploadId");
-  if (!upload) co_return annotate(upload.error(), Place{name_, key}.to_string());
+  if (!upload) co_return annotate(upload.error(), ServiceRef{name_, key}.to_string());
   Call end;
   end.key = key;
   end.query.add("uploadId", *upload);
@@ -223,8 +223,8 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
     // It may answer 200 before it knows whether that is true.
     const bool whole = done && wanted(done->body, "CompleteMultipartUploadResult/ETag");
     if (whole) co_return Result<void>();
-    const std::string what = Place{name_, key}.to_string();
-    problem = done ? refusal(500, done->body, what) : done.error();
+    const std::string what = ServiceRef{name_, key}.to_string();
+    problem = done ? rejection(500, done->body, what) : done.error();
   } else {
     problem = list.error();
   }
@@ -248,10 +248,11 @@ Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, 
     call.query.add("uploadId", upload);
     call.body = std::move(part.bytes);
     call.body_hash = std::move(part.hash);
-    SKIFF_CO_TRY(const http::ClientResponse answer, co_await perform(std::move(call)));
-    const std::string_view tag = answer.headers.get("ETag");
+    SKIFF_CO_TRY(const http::ClientResponse response, co_await perform(std::move(call)));
+    const std::string_view tag = response.headers.get("ETag");
     if (tag.empty()) {
-      co_return Error{Code::invalid, Place{name_, key}.to_string() + ": a response lacks its ETag"};
+      co_return Error{Code::invalid,
+                      ServiceRef{name_, key}.to_string() + ": a response lacks its ETag"};
     }
     list += "<Part><PartNumber>" + std::to_string(number) + "</PartNumber><ETag>" +
             xml_escape(tag) + "</ETag></Part>";
@@ -273,7 +274,7 @@ Task<Result<void>> Bucket::get(std::string key, std::string file) {
     std::filesystem::remove(file, ec);
     if (!whole) co_return whole.error();
     co_return Error{Code::unavailable,
-                    Place{name_, key}.to_string() + ": the connection failed repeatedly"};
+                    ServiceRef{name_, key}.to_string() + ": the connection failed repeatedly"};
   }
 }
 
@@ -291,15 +292,15 @@ Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint6
   }
   const int status = (*stream)->status();
   if (status != 200 && status != 206) {
-    const auto body = co_await (*stream)->read_all(kLongestAnswer);
-    http::ClientResponse answer;
-    answer.status = status;
-    if (is_passing(answer)) co_return false;
-    co_return refusal(status, body ? *body : "", Place{name_, key}.to_string());
+    const auto body = co_await (*stream)->read_all(kMaxResponseBytes);
+    http::ClientResponse response;
+    response.status = status;
+    if (is_passing(response)) co_return false;
+    co_return rejection(status, body ? *body : "", ServiceRef{name_, key}.to_string());
   }
-  const std::string wanted_range = "bytes " + std::to_string(*have) + "-";
+  const std::string desired_range = "bytes " + std::to_string(*have) + "-";
   if (status == 200) *have = 0;  // it knows no ranges
-  if (status == 206 && !(*stream)->headers().get("Content-Range").starts_with(wanted_range)) {
+  if (status == 206 && !(*stream)->headers().get("Content-Range").starts_with(desired_range)) {
     co_return Error{Code::invalid, "the server returned a different byte range than requested"};
   }
   co_return co_await store(stream->get(), std::move(file), have);
@@ -318,7 +319,7 @@ Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
     piece.clear();
     while (piece.size() < kMebibyte && !ended) {
       auto reading = stream->read();
-      auto part = co_await with_timeout(*env_.clock, kSilence, "reading", std::move(reading));
+      auto part = co_await with_timeout(*env_.clock, kIdleTimeout, "reading", std::move(reading));
       if (!part) {
         SKIFF_CO_CHECK(co_await env_.blocking->run(write));
         *have += piece.size();

@@ -13,8 +13,8 @@ namespace {
 
 constexpr std::string_view kScheme = "s3://";
 constexpr std::string_view kAmazon = ".amazonaws.com";
-constexpr std::size_t kLongestBucket = 63;
-constexpr std::size_t kLongestKey = 1024;
+constexpr std::size_t kMaxBucketLength = 63;
+constexpr std::size_t kMaxKeyLength = 1024;
 
 std::string first_of(const Environment& environment, std::initializer_list<const char*> names) {
   for (const char* name : names) {
@@ -23,7 +23,7 @@ std::string first_of(const Environment& environment, std::initializer_list<const
   return "";
 }
 
-constexpr std::string_view kWhatToGive =
+constexpr std::string_view kCredentialsHint =
     "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --s3-credentials FILE with "
     "aws_access_key_id and aws_secret_access_key in the [default] profile";
 
@@ -82,14 +82,14 @@ Result<Credentials> parse_credentials(std::string_view text, std::string_view pr
   Credentials out;
   bool here = false;
   while (!text.empty()) {
-    const std::string_view line = trim(take_part(text, '\n'));
+    const std::string_view line = trim(next_token(text, '\n'));
     if (line.empty() || line.front() == '#' || line.front() == ';') continue;
     if (line.front() == '[') {
       here = trim(line, "[] \t") == profile;
       continue;
     }
     std::string_view value = line;
-    const std::string name = lower(trim(take_part(value, '=')));
+    const std::string name = lower(trim(next_token(value, '=')));
     if (!here) continue;
     value = trim(value);
     if (name == "aws_access_key_id") out.key_id = value;
@@ -114,7 +114,7 @@ Result<Credentials> find_credentials(const std::string& file, const Environment&
   const auto text = files::read(path);
   if (!text && text.error().code == Code::not_found && file.empty()) {
     return Error{Code::unauthorized,
-                 "there are no credentials for S3: " + std::string(kWhatToGive)};
+                 "there are no credentials for S3: " + std::string(kCredentialsHint)};
   }
   if (!text) return annotate(text.error(), "credentials for S3");
   std::string profile = environment("AWS_PROFILE");
@@ -124,21 +124,21 @@ Result<Credentials> find_credentials(const std::string& file, const Environment&
   return found;
 }
 
-Result<Place> Place::parse(std::string_view text) {
+Result<ServiceRef> ServiceRef::parse(std::string_view text) {
   const std::string shown(text);
   if (!is_one(text)) return bad_request(shown + ": expected s3://BUCKET/NAME");
   text.remove_prefix(kScheme.size());
-  Place out;
-  out.bucket = take_part(text, '/');
+  ServiceRef out;
+  out.bucket = next_token(text, '/');
   out.key = text;
-  const bool good = out.bucket.size() >= 3 && out.bucket.size() <= kLongestBucket &&
+  const bool good = out.bucket.size() >= 3 && out.bucket.size() <= kMaxBucketLength &&
                     out.bucket.find_first_not_of(
                         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
                         "0123456789.-_") == std::string::npos;
   if (!good) return bad_request(shown + ": \"" + out.bucket + "\" is not a valid bucket name");
   const bool odd = std::any_of(out.key.begin(), out.key.end(),
                                [](char c) { return static_cast<unsigned char>(c) < ' '; });
-  if (odd || out.key.size() > kLongestKey || out.key.starts_with('/') ||
+  if (odd || out.key.size() > kMaxKeyLength || out.key.starts_with('/') ||
       out.key.find("//") != std::string::npos) {
     return bad_request(shown + ": invalid object key");
   }

@@ -39,7 +39,7 @@ std::string canonical_query(const http::Query& query) {
   return join(parts, "&");
 }
 
-http::Headers sign(const ToSign& request, const Credentials& who, const std::string& region,
+http::Headers sign(const SigningInput& request, const Credentials& who, const std::string& region,
                    WallTime now) {
   const std::string time = compact_time(now);
   const std::string day = time.substr(0, 8);

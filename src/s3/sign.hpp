@@ -8,7 +8,7 @@
 
 namespace skiff::s3 {
 
-struct ToSign {
+struct SigningInput {
   std::string method;
   std::string host;     // as in the field Host
   std::string path;     // percent-encoded
@@ -21,7 +21,7 @@ struct ToSign {
 std::string canonical_query(const http::Query& query);
 
 // Host, Authorization, X-Amz-* and those of `request.extra`.
-http::Headers sign(const ToSign& request, const Credentials& who, const std::string& region,
+http::Headers sign(const SigningInput& request, const Credentials& who, const std::string& region,
                    WallTime now);
 
 }  // namespace skiff::s3

@@ -8,8 +8,8 @@
 namespace skiff::s3 {
 namespace {
 
-constexpr std::size_t kDeepest = 32;
-constexpr std::size_t kLongestEntity = 10;
+constexpr std::size_t kMaxDepth = 32;
+constexpr std::size_t kMaxEntityLength = 10;
 
 void append_utf8(std::string& out, std::uint32_t c) {
   const auto byte = [&](std::uint32_t b) { out += static_cast<char>(b); };
@@ -81,7 +81,7 @@ class Parser {
         out += part[i];
         continue;
       }
-      const std::string_view name = part.substr(i + 1, kLongestEntity);
+      const std::string_view name = part.substr(i + 1, kMaxEntityLength);
       const std::size_t end = name.find(';');
       if (end == std::string_view::npos || !append_entity(out, name.substr(0, end))) return false;
       i += end + 1;
@@ -122,7 +122,7 @@ class Parser {
     const bool empty = inside.ends_with('/');
     if (empty) inside.remove_suffix(1);
     const std::string_view name = inside.substr(0, inside.find_first_of(" \t\r\n"));
-    if (name.empty() || open_.size() == kDeepest || over_) return false;
+    if (name.empty() || open_.size() == kMaxDepth || over_) return false;
     open_.push_back({path_.size(), ""});
     if (!path_.empty()) path_ += '/';
     path_ += name;

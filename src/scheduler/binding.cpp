@@ -15,26 +15,26 @@ Task<void> Scheduler::Impl::write(Batch batch) {
 }
 
 void Scheduler::Impl::settle(const Attempt& attempt, const Result<ObjectPtr>& result) {
-  if (attempt.what == Attempt::What::note) return;  // the informer tells
+  if (attempt.what == Attempt::Action::note) return;  // the informer tells
   const std::string& uid = attempt.pod->uid;
-  if (attempt.what == Attempt::What::refusal) {
-    queue_.failed(uid, false, attempt.helped_by);
+  if (attempt.what == Attempt::Action::rejection) {
+    queue_.failed(uid, false, attempt.retry_on);
     return;
   }
-  if (attempt.what == Attempt::What::preemption) {
+  if (attempt.what == Attempt::Action::preemption) {
     if (result || result.error().code == Code::not_found) return;
     log::warn("scheduler", "failed to delete preemption victim",
               {{"pod", attempt.pod->key.to_string()}, {"error", result.error()}});
-    snapshot_.spare(uid);
-    queue_.wake(change::pod_left);
+    snapshot_.unmark_victim(uid);
+    queue_.wake(change::pod_deleted);
     return;
   }
-  settle_binding(attempt.pod, attempt.node, result ? Result<void>() : result.error());
+  finish_binding(attempt.pod, attempt.node, result ? Result<void>() : result.error());
 }
 
-void Scheduler::Impl::settle_binding(const PodInfoPtr& pod, const std::string& node,
+void Scheduler::Impl::finish_binding(const PodInfoPtr& pod, const std::string& node,
                                      const Result<void>& result) {
-  client::EventRecorder& events = *lane_of(pod->scheduler_name)->events;
+  client::EventRecorder& events = *profile_state_of(pod->scheduler_name)->events;
   if (result) {
     scheduled_.add();
     events.event(*pod->object, "Normal", "Scheduled",
@@ -56,15 +56,15 @@ void Scheduler::Impl::settle_binding(const PodInfoPtr& pod, const std::string& n
   queue_.failed(pod->uid, true);
 }
 
-bool Scheduler::Impl::binds_alone(const Lane& lane, const PodInfo& pod) const {
+bool Scheduler::Impl::binds_individually(const ProfileState& profile, const PodInfo& pod) const {
   const bool by_extender = std::ranges::any_of(extenders_, [&](const auto& extender) {
-    return !extender->options().bind_verb.empty() && extender->cares_for(pod);
+    return !extender->options().bind_verb.empty() && extender->is_interested(pod);
   });
-  return by_extender || !lane.framework.binders(pod).empty();
+  return by_extender || !profile.framework.binders(pod).empty();
 }
 
 // Whoever says first that it has bound the pod; else the scheduler does it.
-Task<Result<void>> Scheduler::Impl::bind_by_somebody(std::vector<BindPlugin*> binders,
+Task<Result<void>> Scheduler::Impl::run_bind_plugins(std::vector<BindPlugin*> binders,
                                                      PodInfoPtr pod, std::string node) {
   for (BindPlugin* binder : binders) {
     SKIFF_CO_TRY(const bool done, co_await binder->bind(pod, node));
@@ -81,37 +81,38 @@ Task<Result<void>> Scheduler::Impl::bind_by_somebody(std::vector<BindPlugin*> bi
   co_return Result<void>();
 }
 
-Task<void> Scheduler::Impl::bind_alone(Lane* lane, PodInfoPtr pod, std::string node) {
-  const std::vector<BindPlugin*> binders = lane->framework.binders(*pod);
-  Verdict verdict;
-  Changes helped_by = change::any;
+Task<void> Scheduler::Impl::bind_individually(ProfileState* profile, PodInfoPtr pod,
+                                              std::string node) {
+  const std::vector<BindPlugin*> binders = profile->framework.binders(*pod);
+  Status status;
+  Changes retry_on = change::any;
   Result<void> bound;
   try {
     for (BindPlugin* binder : binders) {
-      verdict = co_await binder->permit(pod, node);
-      if (verdict.fits) continue;
-      helped_by = binder->helped_by();
+      status = co_await binder->permit(pod, node);
+      if (status.fits) continue;
+      retry_on = binder->retry_on();
       break;
     }
-    if (verdict.fits) bound = co_await bind_by_somebody(binders, pod, node);
+    if (status.fits) bound = co_await run_bind_plugins(binders, pod, node);
   } catch (...) {
     bound = contain_exception(env_, "scheduler", pod->key.to_string());
   }
-  const bool done = verdict.fits && bound.has_value();
+  const bool done = status.fits && bound.has_value();
   for (BindPlugin* binder : binders) binder->finished(*pod, node, done);
-  if (verdict.fits) {
-    settle_binding(pod, node, bound);
+  if (status.fits) {
+    finish_binding(pod, node, bound);
     co_return;
   }
   snapshot_.forget(pod->uid);
   unschedulable_.add();
   std::string message;
-  for (const std::string& reason : verdict.reasons)
+  for (const std::string& reason : status.reasons)
     message += (message.empty() ? "" : ", ") + reason;
-  lane->events->event(*pod->object, "Warning", "FailedScheduling", message);
+  profile->events->event(*pod->object, "Warning", "FailedScheduling", message);
   Batch batch;
   batch.add(unschedulable(*pod, message, "", env_.clock->wall()),
-            {Attempt::What::refusal, pod, "", helped_by});
+            {Attempt::Action::rejection, pod, "", retry_on});
   co_await write(std::move(batch));
 }
 

@@ -206,7 +206,7 @@ Result<ExtenderOptions> read_extender(const Value& v, const Configuration::ReadP
   if (!v["httpTimeout"].as_string().empty()) {
     SKIFF_TRY(out.timeout, api::parse_go_duration(v["httpTimeout"].as_string()));
   }
-  out.knows_nodes = v["nodeCacheCapable"].as_bool();
+  out.node_cache_capable = v["nodeCacheCapable"].as_bool();
   out.ignorable = v["ignorable"].as_bool();
   out.tls = v["enableHTTPS"].as_bool() || out.url.starts_with("https://");
   SKIFF_CHECK(read_tls(v["tlsConfig"], read, out));
@@ -260,8 +260,8 @@ Result<Configuration> Configuration::parse(const Value& document, const ReadPem&
   if (first < 1) return bad_request("podInitialBackoffSeconds: must be greater than 0");
   if (longest < first)
     return bad_request("podMaxBackoffSeconds: must not be less than podInitialBackoffSeconds");
-  out.first_backoff = std::chrono::seconds(first);
-  out.longest_backoff = std::chrono::seconds(longest);
+  out.initial_backoff = std::chrono::seconds(first);
+  out.max_backoff = std::chrono::seconds(longest);
   return out;
 }
 

@@ -3,7 +3,7 @@
 namespace skiff::scheduler {
 namespace {
 constexpr const char* kOtherNode = "node(s) didn't match Pod's node affinity/selector";
-constexpr std::size_t kMostTemplates = 16;  // each hears of every pod that comes or goes
+constexpr std::size_t kMaxTemplates = 16;  // each hears of every pod that comes or goes
 }  // namespace
 
 Cycle::Cycle(const Framework& framework, const PodInfo& pod, const Snapshot& snapshot)
@@ -23,9 +23,9 @@ void Cycle::next(const PodInfo& pod) {
     plugin.prepare(state_, pod, snapshot_);
   }
   // Reasons may name what is one pod's own, such as its claim: they must not pile up.
-  constexpr std::size_t kMostRefusals = 64;
-  if (refusals_.size() > kMostRefusals) {
-    refusals_.clear();
+  constexpr std::size_t kMaxRefusals = 64;
+  if (rejections_.size() > kMaxRefusals) {
+    rejections_.clear();
     answers_.clear();
   }
   answers_.resize(snapshot_.nodes().size(), kUnknown);
@@ -84,91 +84,92 @@ void Cycle::remove(NodeInfo& node, const PodInfo& other) {
   for (const auto& plugin : framework_.plugins_) plugin->moved(state_, *pod_, *removed, node, -1);
 }
 
-Cycle::Answer Cycle::first_refusal(const Filters& filters, const NodeInfo& node) {
+Cycle::FilterResult Cycle::first_rejection(const Filters& filters, const NodeInfo& node) {
   for (const std::size_t i : filters) {
-    Verdict verdict = framework_.filters_[i]->filter(state_, *pod_, node);
+    Status verdict = framework_.filters_[i]->filter(state_, *pod_, node);
     if (verdict.fits) continue;
     auto known = std::ranges::find_if(
-        refusals_, [&](const Refusal& r) { return r.filter == i && r.verdict == verdict; });
-    if (known == refusals_.end()) known = refusals_.insert(known, {std::move(verdict), i});
-    return static_cast<Answer>(known - refusals_.begin());
+        rejections_, [&](const Rejection& r) { return r.filter == i && r.verdict == verdict; });
+    if (known == rejections_.end()) known = rejections_.insert(known, {std::move(verdict), i});
+    return static_cast<FilterResult>(known - rejections_.begin());
   }
   return kFits;
 }
 
-Cycle::Answer Cycle::with_promises(const Filters& filters, NodeInfo& node) {
-  if (node.nominated.empty()) return first_refusal(filters, node);
+Cycle::FilterResult Cycle::with_nominated_pods(const Filters& filters, NodeInfo& node) {
+  if (node.nominated.empty()) return first_rejection(filters, node);
   std::vector<PodInfoPtr> promised;
   for (const PodInfoPtr& other : node.nominated) {
     if (other->uid != pod_->uid && other->priority >= pod_->priority) promised.push_back(other);
   }
   for (const PodInfoPtr& other : promised) add(node, other);
-  const Answer answer = first_refusal(filters, node);
+  const FilterResult result = first_rejection(filters, node);
   for (const PodInfoPtr& other : promised) remove(node, *other);
   // They may never come: the pod must not depend on them either.
-  return answer != kFits || promised.empty() ? answer : first_refusal(filters, node);
+  return result != kFits || promised.empty() ? result : first_rejection(filters, node);
 }
 
-Verdict Cycle::filter(NodeInfo& node) {
-  const Answer answer = with_promises(all_, node);
-  return answer == kFits ? Verdict::yes() : refusals_[answer].verdict;
+Status Cycle::filter(NodeInfo& node) {
+  const FilterResult result = with_nominated_pods(all_, node);
+  return result == kFits ? Status::yes() : rejections_[result].verdict;
 }
 
-Cycle::Answer Cycle::answer_for(std::size_t position) {
+Cycle::FilterResult Cycle::filter_result_for(std::size_t position) {
   NodeInfo& node = *snapshot_.nodes()[position];
-  if (kept_.empty()) return with_promises(asked_, node);
-  if (&node == promised_) return with_promises(all_, node);
-  Answer& kept = answers_[position];
-  if (kept == kUnknown) kept = with_promises(kept_, node);
+  if (kept_.empty()) return with_nominated_pods(asked_, node);
+  if (&node == promised_) return with_nominated_pods(all_, node);
+  FilterResult& kept = answers_[position];
+  if (kept == kUnknown) kept = with_nominated_pods(kept_, node);
   if (asked_.empty()) return kept;
-  if (kept == kFits) return with_promises(asked_, node);
+  if (kept == kFits) return with_nominated_pods(asked_, node);
   // The reason is that of the first filter that has one.
-  return refusals_[kept].filter < asked_.front() ? kept : with_promises(all_, node);
+  return rejections_[kept].filter < asked_.front() ? kept : with_nominated_pods(all_, node);
 }
 
 Search Cycle::search(std::uint64_t tie_breaker) {
   Search out;
   const auto& nodes = snapshot_.nodes();
   // False when no other node can help.
-  const auto look_at = [&](std::size_t position) {
-    const Answer answer = answer_for(position);
-    if (answer == kFits) {
+  const auto inspect = [&](std::size_t position) {
+    const FilterResult result = filter_result_for(position);
+    if (result == kFits) {
       out.fitting.push_back(nodes[position]);
       return true;
     }
-    Refusal& refusal = refusals_[answer];
-    ++refusal.nodes;
-    if (!refusal.verdict.lasting) out.crowded.push_back(nodes[position]);
-    return !refusal.verdict.for_all;
+    Rejection& rejection = rejections_[result];
+    ++rejection.nodes;
+    if (!rejection.verdict.lasting) out.crowded.push_back(nodes[position]);
+    return !rejection.verdict.for_all;
   };
-  for (Refusal& refusal : refusals_) refusal.nodes = 0;
+  for (Rejection& rejection : rejections_) rejection.nodes = 0;
   if (pod_->pinned_nodes.empty() && !nodes.empty()) {
     const std::size_t enough = framework_.enough(nodes.size());
     // Start at a varying place, so that sampling in large clusters does not always see the same
     // nodes.
     const std::size_t start = tie_breaker % nodes.size();
     for (std::size_t i = start; i < start + nodes.size() && out.fitting.size() < enough; ++i) {
-      if (!look_at(i < nodes.size() ? i : i - nodes.size())) break;
+      if (!inspect(i < nodes.size() ? i : i - nodes.size())) break;
     }
   } else {
     std::size_t seen = 0;
     for (const std::string& name : pod_->pinned_nodes) {
       const NodeInfo* node = snapshot_.find(name);
-      if (node == nullptr || node->position == NodeInfo::kNowhere) continue;
+      if (node == nullptr || node->position == NodeInfo::kNoDomain) continue;
       ++seen;
-      if (!look_at(node->position)) break;
+      if (!inspect(node->position)) break;
     }
     if (nodes.size() > seen) out.reasons[kOtherNode] += nodes.size() - seen;
-    out.helped_by = change::node_came;
+    out.retry_on = change::node_added;
   }
-  for (const Refusal& refusal : refusals_) {
-    if (refusal.nodes == 0) continue;
-    const Changes helped_by = framework_.filters_[refusal.filter]->helped_by();
-    if (refusal.verdict.for_all) {
-      return {{}, {}, {{refusal.verdict.reasons.front(), nodes.size()}}, helped_by};
+  for (const Rejection& rejection : rejections_) {
+    if (rejection.nodes == 0) continue;
+    const Changes retry_on = framework_.filters_[rejection.filter]->retry_on();
+    if (rejection.verdict.for_all) {
+      return {{}, {}, {{rejection.verdict.reasons.front(), nodes.size()}}, retry_on};
     }
-    out.helped_by |= helped_by;
-    for (const std::string& reason : refusal.verdict.reasons) out.reasons[reason] += refusal.nodes;
+    out.retry_on |= retry_on;
+    for (const std::string& reason : rejection.verdict.reasons)
+      out.reasons[reason] += rejection.nodes;
   }
   return out;
 }
@@ -204,13 +205,13 @@ std::vector<std::int64_t> Cycle::totals(const std::vector<NodeInfo*>& nodes) {
 Placement Cycle::place(std::uint64_t tie_breaker) {
   // Where others went away for it.
   NodeInfo* own = pod_->nominated_node.empty() ? nullptr : snapshot_.find(pod_->nominated_node);
-  if (own != nullptr && own->position != NodeInfo::kNowhere && filter(*own).fits) {
+  if (own != nullptr && own->position != NodeInfo::kNoDomain && filter(*own).fits) {
     return {own, {}, {}};
   }
   Search found = search(tie_breaker);
   if (found.fitting.empty()) {
     return {nullptr, unschedulable_message(snapshot_.nodes().size(), found.reasons),
-            std::move(found.crowded), found.helped_by};
+            std::move(found.crowded), found.retry_on};
   }
   if (found.fitting.size() == 1) return {found.fitting.front(), {}, {}};
   return {found.fitting[pick(totals(found.fitting), tie_breaker)], {}, {}};
@@ -229,7 +230,7 @@ Cycle& Templates::cycle_for(const PodInfoPtr& pod) {
     known->cycle.next(*pod);
     known->pod = pod;
   } else {
-    if (recent_.size() == kMostTemplates) recent_.pop_back();
+    if (recent_.size() == kMaxTemplates) recent_.pop_back();
     recent_.push_front({pod, Cycle(framework_, *pod, snapshot_)});
   }
   return recent_.front().cycle;

@@ -15,7 +15,7 @@ struct Search {
   std::vector<NodeInfo*> fitting;
   std::vector<NodeInfo*> crowded;
   std::map<std::string, std::size_t> reasons;
-  Changes helped_by = 0;
+  Changes retry_on = 0;
 };
 
 // Refers to the framework, the pod and the snapshot. Invalid after a snapshot change that was not
@@ -38,7 +38,7 @@ class Cycle {
   void add(NodeInfo& node, const PodInfoPtr& other);
   void remove(NodeInfo& node, const PodInfo& other);
   // Reruns every filter. Nominated pods of equal or higher priority count as present.
-  Verdict filter(NodeInfo& node);
+  Status filter(NodeInfo& node);
   // Returns the cache slot for the victims on `node`, valid until the node changes. Null if they
   // depend on more than the node and the template.
   std::shared_ptr<const Eviction>* eviction(const NodeInfo& node);
@@ -51,20 +51,20 @@ class Cycle {
 
  private:
   using Filters = std::vector<std::size_t>;  // places in the framework's order
-  struct Refusal {
-    Verdict verdict;
+  struct Rejection {
+    Status verdict;
     std::size_t filter = 0;
     std::size_t nodes = 0;  // in the present search
   };
-  using Answer = std::uint32_t;  // a place in refusals_, or:
-  static constexpr Answer kFits = UINT32_MAX;
-  static constexpr Answer kUnknown = kFits - 1;
+  using FilterResult = std::uint32_t;  // a place in rejections_, or:
+  static constexpr FilterResult kFits = UINT32_MAX;
+  static constexpr FilterResult kUnknown = kFits - 1;
 
   void choose_filters();
   bool keeps(const Plugin& plugin) const;
-  Answer first_refusal(const Filters& filters, const NodeInfo& node);
-  Answer with_promises(const Filters& filters, NodeInfo& node);
-  Answer answer_for(std::size_t position);
+  FilterResult first_rejection(const Filters& filters, const NodeInfo& node);
+  FilterResult with_nominated_pods(const Filters& filters, NodeInfo& node);
+  FilterResult filter_result_for(std::size_t position);
 
   const Framework& framework_;
   const Snapshot& snapshot_;
@@ -72,12 +72,12 @@ class Cycle {
   const NodeInfo* promised_ = nullptr;  // the node nominated for this pod
   CycleState state_;
   Filters all_;
-  Filters kept_;                   // filters whose results are cached in answers_
-  Filters asked_;                  // the other filters that are not skipped
-  std::vector<Refusal> refusals_;  // distinct rejections
+  Filters kept_;                       // filters whose results are cached in answers_
+  Filters asked_;                      // the other filters that are not skipped
+  std::vector<Rejection> rejections_;  // distinct rejections
 
   // By NodeInfo::position; empty until a second pod comes.
-  std::vector<Answer> answers_;
+  std::vector<FilterResult> answers_;
   std::vector<std::uint8_t> scored_;
   std::vector<std::vector<std::int64_t>> scores_;  // an array for each scorer, not normalized
   std::vector<std::shared_ptr<const Eviction>> evictions_;

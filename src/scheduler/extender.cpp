@@ -11,7 +11,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::int64_t kMostPoints = 10;  // that an extender gives
+constexpr std::int64_t kMaxExtenderScore = 10;  // that an extender gives
 
 http::ClientOptions client_options(const ExtenderOptions& o) {
   http::ClientOptions out;
@@ -51,33 +51,33 @@ Value described(const VictimsByNode& ways, const Snapshot& snapshot, bool only_u
 Extender::Extender(Env env, ExtenderOptions options)
     : options_(std::move(options)), client_(env, client_options(options_)) {}
 
-bool Extender::cares_for(const PodInfo& pod) const {
+bool Extender::is_interested(const PodInfo& pod) const {
   return options_.resources.empty() ||
          std::ranges::any_of(options_.resources, [&](const std::string& name) {
            return pod.requests.extended.contains(name);
          });
 }
 
-Task<Result<Value>> Extender::ask(std::string verb, Value body) {
+Task<Result<Value>> Extender::send_request(std::string verb, Value body) {
   http::ClientRequest request;
   request.method = http::Method::post;
   request.url = options_.url + "/" + verb;
   request.headers.add("Content-Type", "application/json");
   request.body = api::to_json(body);
   request.timeout = options_.timeout;
-  auto answer = co_await client_.request(std::move(request));
-  if (!answer) co_return annotate(answer.error(), options_.url);
-  if (answer->status != 200) {
+  auto result = co_await client_.request(std::move(request));
+  if (!result) co_return annotate(result.error(), options_.url);
+  if (result->status != 200) {
     co_return Error{Code::unavailable, "failed " + verb + " with extender at URL " + options_.url +
-                                           ", code " + std::to_string(answer->status)};
+                                           ", code " + std::to_string(result->status)};
   }
-  co_return api::parse_json(answer->body);
+  co_return api::parse_json(result->body);
 }
 
 Value Extender::arguments(const PodInfo& pod, const std::vector<Candidate>& nodes) const {
   Value out = Value::object({{"Pod", pod.object->root()}});
   Value list = Value::array();
-  if (options_.knows_nodes) {
+  if (options_.node_cache_capable) {
     for (const Candidate& node : nodes) list.push_back(node.name);
     out.set("Nodes", nullptr);
     out.set("NodeNames", std::move(list));
@@ -95,28 +95,28 @@ Task<Result<Extender::Filtered>> Extender::filter(PodInfoPtr pod, std::vector<Ca
   if (options_.filter_verb.empty() || nodes.empty()) co_return out;
   Value body = arguments(*pod, nodes);
   std::string verb = options_.filter_verb;
-  const auto answer = co_await ask(std::move(verb), std::move(body));
-  std::string complaint;
-  if (!answer) complaint = answer.error().message;
-  if (answer) complaint = field(*answer, "Error").as_string();
-  if (!complaint.empty()) {
-    if (!options_.ignorable) co_return Error{Code::unavailable, std::move(complaint)};
+  const auto result = co_await send_request(std::move(verb), std::move(body));
+  std::string error_message;
+  if (!result) error_message = result.error().message;
+  if (result) error_message = field(*result, "Error").as_string();
+  if (!error_message.empty()) {
+    if (!options_.ignorable) co_return Error{Code::unavailable, std::move(error_message)};
     log::warn("scheduler", "skipping ignorable extender after an error",
-              {{"url", options_.url}, {"error", complaint}});
+              {{"url", options_.url}, {"error", error_message}});
     co_return out;
   }
   out.nodes.clear();
-  if (options_.knows_nodes) {
-    for (const Value& name : field(*answer, "NodeNames").items()) {
+  if (options_.node_cache_capable) {
+    for (const Value& name : field(*result, "NodeNames").items()) {
       out.nodes.push_back(name.as_string());
     }
   } else {
-    for (const Value& node : field(field(*answer, "Nodes"), "items").items()) {
+    for (const Value& node : field(field(*result, "Nodes"), "items").items()) {
       out.nodes.push_back(node["metadata"]["name"].as_string());
     }
   }
   for (const char* list : {"FailedNodes", "FailedAndUnresolvableNodes"}) {
-    for (const api::Member& m : field(*answer, list).members()) ++out.reasons[m.value.as_string()];
+    for (const api::Member& m : field(*result, list).members()) ++out.reasons[m.value.as_string()];
   }
   co_return out;
 }
@@ -127,31 +127,31 @@ Task<std::map<std::string, std::int64_t>> Extender::prioritize(PodInfoPtr pod,
   if (options_.prioritize_verb.empty() || nodes.empty()) co_return out;
   Value body = arguments(*pod, nodes);
   std::string verb = options_.prioritize_verb;
-  const auto answer = co_await ask(std::move(verb), std::move(body));
-  if (!answer) {
+  const auto result = co_await send_request(std::move(verb), std::move(body));
+  if (!result) {
     log::warn("scheduler", "failed to get scores from extender",
-              {{"url", options_.url}, {"error", answer.error()}});
+              {{"url", options_.url}, {"error", result.error()}});
     co_return out;
   }
-  for (const Value& item : answer->items()) {
+  for (const Value& item : result->items()) {
     out[field(item, "Host").as_string()] =
-        field(item, "Score").as_int() * options_.weight * (kMaxNodeScore / kMostPoints);
+        field(item, "Score").as_int() * options_.weight * (kMaxNodeScore / kMaxExtenderScore);
   }
   co_return out;
 }
 
 Task<Result<VictimsByNode>> Extender::preempt(PodInfoPtr pod, VictimsByNode ways,
                                               const Snapshot* snapshot) {
-  if (options_.preempt_verb.empty() || ways.empty() || !cares_for(*pod)) co_return ways;
+  if (options_.preempt_verb.empty() || ways.empty() || !is_interested(*pod)) co_return ways;
   Value body = Value::object({{"Pod", pod->object->root()}});
-  body.set(options_.knows_nodes ? "NodeNameToMetaVictims" : "NodeNameToVictims",
-           described(ways, *snapshot, options_.knows_nodes));
+  body.set(options_.node_cache_capable ? "NodeNameToMetaVictims" : "NodeNameToVictims",
+           described(ways, *snapshot, options_.node_cache_capable));
   std::string verb = options_.preempt_verb;
-  const auto answer = co_await ask(std::move(verb), std::move(body));
-  if (!answer && options_.ignorable) co_return ways;
-  if (!answer) co_return answer.error();
+  const auto result = co_await send_request(std::move(verb), std::move(body));
+  if (!result && options_.ignorable) co_return ways;
+  if (!result) co_return result.error();
   VictimsByNode agreed;
-  for (const api::Member& node : field(*answer, "NodeNameToMetaVictims").members()) {
+  for (const api::Member& node : field(*result, "NodeNameToMetaVictims").members()) {
     if (!ways.contains(node.name)) continue;
     std::vector<std::string>& uids = agreed[node.name];
     for (const Value& victim : field(node.value, "Pods").items())
@@ -161,15 +161,15 @@ Task<Result<VictimsByNode>> Extender::preempt(PodInfoPtr pod, VictimsByNode ways
 }
 
 Task<Result<bool>> Extender::bind(PodInfoPtr pod, std::string node) {
-  if (options_.bind_verb.empty() || !cares_for(*pod)) co_return false;
+  if (options_.bind_verb.empty() || !is_interested(*pod)) co_return false;
   Value body = Value::object({{"PodName", pod->key.name},
                               {"PodNamespace", pod->key.ns},
                               {"PodUID", pod->uid},
                               {"Node", std::move(node)}});
   std::string verb = options_.bind_verb;
-  SKIFF_CO_TRY(const Value answer, co_await ask(std::move(verb), std::move(body)));
-  const std::string& complaint = field(answer, "Error").as_string();
-  if (!complaint.empty()) co_return Error{Code::unavailable, complaint};
+  SKIFF_CO_TRY(const Value result, co_await send_request(std::move(verb), std::move(body)));
+  const std::string& error_message = field(result, "Error").as_string();
+  if (!error_message.empty()) co_return Error{Code::unavailable, error_message};
   co_return true;
 }
 

@@ -23,7 +23,7 @@ class Extender {
  public:
   Extender(Env env, ExtenderOptions options);
 
-  bool cares_for(const PodInfo& pod) const;
+  bool is_interested(const PodInfo& pod) const;
   const ExtenderOptions& options() const noexcept { return options_; }
 
   struct Filtered {
@@ -42,7 +42,7 @@ class Extender {
   Task<Result<bool>> bind(PodInfoPtr pod, std::string node);
 
  private:
-  Task<Result<api::Value>> ask(std::string verb, api::Value body);
+  Task<Result<api::Value>> send_request(std::string verb, api::Value body);
   api::Value arguments(const PodInfo& pod, const std::vector<Candidate>& nodes) const;
 
   ExtenderOptions options_;

@@ -8,7 +8,7 @@
 
 namespace skiff::scheduler {
 namespace {
-constexpr std::size_t kFewNodes = 100;
+constexpr std::size_t kMinFeasibleNodes = 100;
 // Beyond the sizes that upstream is made for, a larger sample finds no better node.
 constexpr std::size_t kManyNodes = 10'000;
 }  // namespace
@@ -40,10 +40,10 @@ void normalize_by_max(std::vector<std::int64_t>& scores, bool reverse) {
 }
 
 std::size_t nodes_to_find(std::size_t all_nodes) {
-  if (all_nodes <= kFewNodes) return all_nodes;
+  if (all_nodes <= kMinFeasibleNodes) return all_nodes;
   const std::size_t drop = all_nodes / 125;
   const std::size_t percent = drop >= 45 ? 5 : 50 - drop;
-  return std::max(std::min(all_nodes, kManyNodes) * percent / 100, kFewNodes);
+  return std::max(std::min(all_nodes, kManyNodes) * percent / 100, kMinFeasibleNodes);
 }
 
 std::size_t pick(const std::vector<std::int64_t>& totals, std::uint64_t tie_breaker) {
@@ -63,10 +63,10 @@ Result<Framework> Framework::make(const Profile& profile, const Storage* storage
   Framework out{Empty()};
   out.percentage_ = profile.percentage_of_nodes;
   out.preempts_ = profile.uses("postFilter", "DefaultPreemption");
-  std::set<std::string> made;
+  std::set<std::string> created;
   for (const auto& [point, uses] : profile.plugins) {
     for (const PluginUse& use : uses) {
-      if (!made.insert(use.name).second) continue;
+      if (!created.insert(use.name).second) continue;
       const auto args = profile.args.find(use.name);
       const api::Value none;
       const api::Value& configured = args != profile.args.end() ? args->second : none;
@@ -81,7 +81,7 @@ Result<Framework> Framework::make(const Profile& profile, const Storage* storage
   }
   int orders = profile.uses("queueSort", "PrioritySort") ? 1 : 0;
   for (const auto& plugin : out.plugins_) {
-    out.enlist(profile, plugin.get());
+    out.register_plugin(profile, plugin.get());
     if (out.order_ == plugin.get()) ++orders;
   }
   if (orders != 1) {
@@ -98,7 +98,7 @@ Result<Framework> Framework::make(const Profile& profile, const Storage* storage
   return out;
 }
 
-void Framework::enlist(const Profile& profile, Plugin* plugin) {
+void Framework::register_plugin(const Profile& profile, Plugin* plugin) {
   const std::string_view name = plugin->name();
   if (const auto* gate = dynamic_cast<GatePlugin*>(plugin);
       gate && profile.uses("preEnqueue", name)) {
@@ -125,15 +125,16 @@ void Framework::enlist(const Profile& profile, Plugin* plugin) {
 
 std::string Framework::holds(const PodInfo& pod) const {
   for (const GatePlugin* gate : gates_) {
-    std::string why = gate->holds(pod);
-    if (!why.empty()) return why;
+    std::string reason = gate->holds(pod);
+    if (!reason.empty()) return reason;
   }
   return "";
 }
 
-std::optional<std::string> Framework::remedy(const PodInfo& pod, const Snapshot& snapshot) const {
+std::optional<std::string> Framework::post_filter(const PodInfo& pod,
+                                                  const Snapshot& snapshot) const {
   for (PostFilterPlugin* plugin : post_filters_) {
-    if (auto node = plugin->remedy(pod, snapshot)) return node;
+    if (auto node = plugin->post_filter(pod, snapshot)) return node;
   }
   return std::nullopt;
 }
@@ -141,7 +142,7 @@ std::optional<std::string> Framework::remedy(const PodInfo& pod, const Snapshot&
 std::vector<BindPlugin*> Framework::binders(const PodInfo& pod) const {
   std::vector<BindPlugin*> out;
   for (BindPlugin* binder : binders_) {
-    if (binder->cares_for(pod)) out.push_back(binder);
+    if (binder->is_interested(pod)) out.push_back(binder);
   }
   return out;
 }
@@ -149,7 +150,7 @@ std::vector<BindPlugin*> Framework::binders(const PodInfo& pod) const {
 std::size_t Framework::enough(std::size_t nodes) const {
   if (percentage_ == 0) return nodes_to_find(nodes);
   const std::size_t share = nodes * static_cast<std::size_t>(percentage_) / 100;
-  return std::min(nodes, std::max(share, kFewNodes));
+  return std::min(nodes, std::max(share, kMinFeasibleNodes));
 }
 
 Placement Framework::place(const PodInfo& pod, const Snapshot& snapshot,
@@ -167,12 +168,12 @@ std::vector<NodeReport> Framework::explain(const PodInfo& pod, const Snapshot& s
     const NodeInfo& node = *snapshot.nodes()[i];
     out[i].node = node.name;
     for (const FilterPlugin* plugin : filters_) {
-      Verdict verdict = plugin->filter(state, pod, node);
-      if (verdict.fits) continue;
-      out[i].refusals.push_back({std::string(plugin->name()), std::move(verdict.reasons),
-                                 plugin->advice(state, pod, node)});
+      Status status = plugin->filter(state, pod, node);
+      if (status.fits) continue;
+      out[i].rejections.push_back({std::string(plugin->name()), std::move(status.reasons),
+                                   plugin->advice(state, pod, node)});
     }
-    if (!out[i].refusals.empty()) continue;
+    if (!out[i].rejections.empty()) continue;
     fitting.push_back(&node);
     reports.push_back(&out[i]);
   }

@@ -23,7 +23,7 @@ struct Placement {
   // Nodes where it might fit if some of their pods went away.
   std::vector<NodeInfo*> crowded;
   // The cluster events that may make it schedulable.
-  Changes helped_by = change::any;
+  Changes retry_on = change::any;
   // Set if extenders were called. Preemption is then limited to these candidates.
   std::optional<VictimsByNode> agreed = {};
 };
@@ -55,7 +55,7 @@ class Framework {
   std::string holds(const PodInfo& pod) const;
   const QueueSortPlugin* order() const noexcept { return order_; }  // null: PrioritySort
   // That of the first PostFilterPlugin that has one.
-  std::optional<std::string> remedy(const PodInfo& pod, const Snapshot& snapshot) const;
+  std::optional<std::string> post_filter(const PodInfo& pod, const Snapshot& snapshot) const;
   bool preempts() const noexcept { return preempts_; }
   // Returns the bind plugins that apply to the pod.
   std::vector<BindPlugin*> binders(const PodInfo& pod) const;
@@ -68,7 +68,7 @@ class Framework {
   };
   struct Empty {};
   explicit Framework(Empty /*nothing yet*/) {}
-  void enlist(const Profile& profile, Plugin* plugin);
+  void register_plugin(const Profile& profile, Plugin* plugin);
   std::size_t enough(std::size_t nodes) const;
 
   std::vector<std::unique_ptr<Plugin>> plugins_;

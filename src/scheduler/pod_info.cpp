@@ -49,7 +49,7 @@ std::vector<PodAffinityTerm> affinity_terms(const Value& list, const PodInfo& po
   return out;
 }
 
-Resources to_resources(const api::Amounts& amounts) {
+Resources to_resources(const api::ResourceList& amounts) {
   Resources r;
   for (const auto& [name, amount] : amounts) {
     if (name == "cpu") {

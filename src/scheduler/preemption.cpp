@@ -3,11 +3,11 @@
 namespace skiff::scheduler {
 namespace {
 
-constexpr const char* kNobody = "No preemption victims found for incoming pod";
-constexpr const char* kNoHelp = "Preemption is not helpful for scheduling";
+constexpr const char* kNoVictims = "No preemption victims found for incoming pod";
+constexpr const char* kNotHelpful = "Preemption is not helpful for scheduling";
 // In large clusters a good node among some is better than the best after long.
-constexpr std::size_t kFewCandidates = 100;
-constexpr std::size_t kCandidateShare = 10;  // of the nodes, in percent
+constexpr std::size_t kMinCandidates = 100;
+constexpr std::size_t kCandidatePercent = 10;  // of the nodes, in percent
 
 // Priorities count from here when they are summed: two pods always weigh more than one.
 constexpr std::int64_t kPriorityBase = 1LL << 31;
@@ -24,7 +24,7 @@ bool more_important(const PodInfoPtr& a, const PodInfoPtr& b) {
 // Who would have to leave one node.
 struct Eviction {
   NodeInfo* node = nullptr;
-  Verdict verdict = {};  // a refusal: the pod would not fit without any of them either
+  Status verdict = {};  // a refusal: the pod would not fit without any of them either
   std::vector<PodInfoPtr> victims = {};  // most important first
   // Compared one after another; less is better.
   std::tuple<std::int64_t, std::int64_t, std::int64_t, std::size_t> cost = {};
@@ -70,39 +70,39 @@ std::vector<PodInfoPtr> take_violating(std::vector<PodInfoPtr>& pods, const Budg
 }
 
 // Finds the fewest and least important pods of a node that have to go.
-class Trial {
+class DryRun {
  public:
-  Trial(Cycle& cycle, const PodInfo& pod, const Snapshot& snapshot, NodeInfo& node)
+  DryRun(Cycle& cycle, const PodInfo& pod, const Snapshot& snapshot, NodeInfo& node)
       : cycle_(cycle), node_(node) {
     for (const PodInfoPtr& other : node.pods) {
       if (other->priority >= pod.priority) continue;
-      (snapshot.leaving(*other) ? leaving_ : staying_).push_back(other);
+      (snapshot.is_terminating(*other) ? is_terminating_ : staying_).push_back(other);
     }
   }
 
   Eviction run(const Budgets& budgets) {
-    if (leaving_.empty() && staying_.empty()) return {&node_, Verdict::never(kNobody)};
-    for (const PodInfoPtr& pod : leaving_) cycle_.remove(node_, *pod);
+    if (is_terminating_.empty() && staying_.empty()) return {&node_, Status::never(kNoVictims)};
+    for (const PodInfoPtr& pod : is_terminating_) cycle_.remove(node_, *pod);
     for (const PodInfoPtr& pod : staying_) cycle_.remove(node_, *pod);
     Eviction out{&node_, cycle_.filter(node_)};
     if (out.verdict.fits) {
       std::sort(staying_.begin(), staying_.end(), more_important);
       // Those whose leaving would break a budget are the first that may stay.
-      const std::int64_t violations = let_stay(take_violating(staying_, budgets), out.victims);
-      let_stay(staying_, out.victims);
+      const std::int64_t violations = reprieve(take_violating(staying_, budgets), out.victims);
+      reprieve(staying_, out.victims);
       out.weigh(violations);
       for (const PodInfoPtr& pod : out.victims) cycle_.add(node_, pod);
     } else {
       for (const PodInfoPtr& pod : staying_) cycle_.add(node_, pod);
     }
-    for (const PodInfoPtr& pod : leaving_) cycle_.add(node_, pod);
+    for (const PodInfoPtr& pod : is_terminating_) cycle_.add(node_, pod);
     return out;
   }
 
  private:
   // Reprieves each pod that still lets the preemptor fit. The others become victims; returns how
   // many.
-  std::int64_t let_stay(const std::vector<PodInfoPtr>& pods, std::vector<PodInfoPtr>& victims) {
+  std::int64_t reprieve(const std::vector<PodInfoPtr>& pods, std::vector<PodInfoPtr>& victims) {
     std::int64_t gone = 0;
     for (const PodInfoPtr& pod : pods) {
       cycle_.add(node_, pod);
@@ -116,7 +116,8 @@ class Trial {
 
   Cycle& cycle_;
   NodeInfo& node_;
-  std::vector<PodInfoPtr> leaving_;  // already terminating, so their resources are freed at no cost
+  std::vector<PodInfoPtr>
+      is_terminating_;  // already terminating, so their resources are freed at no cost
   std::vector<PodInfoPtr> staying_;
 };
 
@@ -131,13 +132,13 @@ Candidates find_candidates(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
   const Snapshot& snapshot = cycle.snapshot();
   Candidates out;
   const std::size_t all = snapshot.nodes().size();
-  if (all > crowded.size()) out.reasons[kNoHelp] = all - crowded.size();
+  if (all > crowded.size()) out.reasons[kNotHelpful] = all - crowded.size();
   if (crowded.empty()) return out;
   if (!snapshot.has_below(pod.priority)) {
-    out.reasons[kNobody] = crowded.size();
+    out.reasons[kNoVictims] = crowded.size();
     return out;
   }
-  const std::size_t enough = std::max(kFewCandidates, crowded.size() * kCandidateShare / 100);
+  const std::size_t enough = std::max(kMinCandidates, crowded.size() * kCandidatePercent / 100);
   bool within_budgets = false;
   for (std::size_t i = 0; i < crowded.size(); ++i) {
     NodeInfo& node = *crowded[(tie_breaker + i) % crowded.size()];
@@ -145,7 +146,7 @@ Candidates find_candidates(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
     auto* kept = budgets.empty() ? cycle.eviction(node) : nullptr;
     std::shared_ptr<const Eviction> way = kept != nullptr ? *kept : nullptr;
     if (!way) {
-      way = std::make_shared<const Eviction>(Trial(cycle, pod, snapshot, node).run(budgets));
+      way = std::make_shared<const Eviction>(DryRun(cycle, pod, snapshot, node).run(budgets));
       if (kept != nullptr) *kept = way;
     }
     if (!way->verdict.fits) {
@@ -187,8 +188,8 @@ Preemption make_room(Cycle& cycle, const std::vector<NodeInfo*>& crowded, const 
   return best_of(find_candidates(cycle, crowded, budgets, tie_breaker), cycle.snapshot());
 }
 
-VictimsByNode ways_to_make_room(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
-                                const Budgets& budgets, std::uint64_t tie_breaker) {
+VictimsByNode preemption_candidates(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
+                                    const Budgets& budgets, std::uint64_t tie_breaker) {
   VictimsByNode out;
   const Candidates candidates = find_candidates(cycle, crowded, budgets, tie_breaker);
   for (const auto& candidate : candidates.found) {
@@ -198,12 +199,13 @@ VictimsByNode ways_to_make_room(Cycle& cycle, const std::vector<NodeInfo*>& crow
   return out;
 }
 
-Preemption cheapest(const VictimsByNode& ways, const Snapshot& snapshot, const Budgets& budgets) {
+Preemption select_candidate(const VictimsByNode& ways, const Snapshot& snapshot,
+                            const Budgets& budgets) {
   Candidates candidates;
   candidates.reasons["No victims that the extenders agree to"] = snapshot.nodes().size();
   for (const auto& [name, uids] : ways) {
     Eviction way{snapshot.find(name)};
-    if (way.node == nullptr || way.node->position == NodeInfo::kNowhere) continue;
+    if (way.node == nullptr || way.node->position == NodeInfo::kNoDomain) continue;
     for (const PodInfoPtr& pod : way.node->pods) {
       if (std::ranges::find(uids, pod->uid) != uids.end()) way.victims.push_back(pod);
     }

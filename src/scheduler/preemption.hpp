@@ -36,8 +36,9 @@ Preemption make_room(Cycle& cycle, const std::vector<NodeInfo*>& crowded, const 
 
 // The two phases of make_room(), for calling extenders in between. Nodes and pods deleted meanwhile
 // are skipped.
-VictimsByNode ways_to_make_room(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
-                                const Budgets& budgets, std::uint64_t tie_breaker);
-Preemption cheapest(const VictimsByNode& ways, const Snapshot& snapshot, const Budgets& budgets);
+VictimsByNode preemption_candidates(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
+                                    const Budgets& budgets, std::uint64_t tie_breaker);
+Preemption select_candidate(const VictimsByNode& ways, const Snapshot& snapshot,
+                            const Budgets& budgets);
 
 }  // namespace skiff::scheduler

@@ -12,49 +12,49 @@ bool same_for_scheduling(const PodInfo& a, const PodInfo& b) {
 
 }  // namespace
 
-Queue::Queue(Env env, Duration first_backoff, Duration longest_backoff)
+SchedulingQueue::SchedulingQueue(Env env, Duration initial_backoff, Duration max_backoff)
     : env_(env),
-      first_backoff_(first_backoff),
-      longest_backoff_(longest_backoff),
+      initial_backoff_(initial_backoff),
+      max_backoff_(max_backoff),
       changed_(env.executor) {}
 
-bool Queue::Order::operator()(const Entry* one, const Entry* other) const {
+bool SchedulingQueue::Order::operator()(const Entry* one, const Entry* other) const {
   const auto before = [this](const Entry* a, const Entry* b) {
     return plugin ? plugin->before(*a->pod, *b->pod) : a->pod->priority > b->pod->priority;
   };
   return before(one, other) || (!before(other, one) && one->arrival < other->arrival);
 }
 
-void Queue::leave(Entry& e) {
-  if (e.place == Place::active) active_.erase(&e);
-  if (e.place == Place::backoff) backoff_.erase({e.ready_at, e.pod->uid});
-  if (e.place != Place::unschedulable) return;
+void SchedulingQueue::leave(Entry& e) {
+  if (e.place == SubQueue::active) active_.erase(&e);
+  if (e.place == SubQueue::backoff) backoff_.erase({e.ready_at, e.pod->uid});
+  if (e.place != SubQueue::unschedulable) return;
   for (std::size_t kind = 0; kind < kKinds; ++kind) {
-    if (has(e.helped_by, kind)) waiting_[kind].erase(e.pod->uid);
+    if (has(e.retry_on, kind)) waiting_[kind].erase(e.pod->uid);
   }
 }
 
-void Queue::activate(Entry& e) {
+void SchedulingQueue::activate(Entry& e) {
   leave(e);
-  e.place = Place::active;
+  e.place = SubQueue::active;
   active_.insert(&e);
   changed_.notify_all();
 }
 
-void Queue::back_off(Entry& e) {
+void SchedulingQueue::back_off(Entry& e) {
   leave(e);
   // It is in no list any more: activate() must not look for it there.
-  e.place = Place::in_flight;
+  e.place = SubQueue::in_flight;
   if (e.ready_at <= env_.clock->now()) {
     activate(e);
     return;
   }
-  e.place = Place::backoff;
+  e.place = SubQueue::backoff;
   backoff_.insert({e.ready_at, e.pod->uid});
   changed_.notify_all();
 }
 
-void Queue::set(PodInfoPtr pod) {
+void SchedulingQueue::set(PodInfoPtr pod) {
   const auto it = entries_.find(pod->uid);
   if (it == entries_.end()) {
     if (pod->gated) return;
@@ -66,31 +66,31 @@ void Queue::set(PodInfoPtr pod) {
   }
   Entry& e = it->second;
   const bool same = same_for_scheduling(*e.pod, *pod);
-  if (e.place == Place::active) active_.erase(&e);
+  if (e.place == SubQueue::active) active_.erase(&e);
   e.pod = std::move(pod);
-  if (e.place == Place::active) {
+  if (e.place == SubQueue::active) {
     active_.insert(&e);
-  } else if (!same && e.place == Place::unschedulable) {
+  } else if (!same && e.place == SubQueue::unschedulable) {
     back_off(e);
   } else if (!same) {
     e.woken = true;
   }
 }
 
-void Queue::remove(const std::string& uid) {
+void SchedulingQueue::remove(const std::string& uid) {
   const auto it = entries_.find(uid);
   if (it == entries_.end()) return;
   leave(it->second);
   entries_.erase(it);
 }
 
-std::vector<PodInfoPtr> Queue::pop(std::size_t limit) {
+std::vector<PodInfoPtr> SchedulingQueue::pop(std::size_t limit) {
   promote_due();
   std::vector<PodInfoPtr> out;
   while (out.size() < limit && !active_.empty()) {
     Entry& e = **active_.begin();
     active_.erase(active_.begin());
-    e.place = Place::in_flight;
+    e.place = SubQueue::in_flight;
     e.woken = false;
     e.taken_at = changes_;
     out.push_back(e.pod);
@@ -98,39 +98,39 @@ std::vector<PodInfoPtr> Queue::pop(std::size_t limit) {
   return out;
 }
 
-void Queue::done(const std::string& uid) {
+void SchedulingQueue::done(const std::string& uid) {
   const auto it = entries_.find(uid);
-  if (it != entries_.end() && it->second.place == Place::in_flight) entries_.erase(it);
+  if (it != entries_.end() && it->second.place == SubQueue::in_flight) entries_.erase(it);
 }
 
-bool Queue::missed_a_change(const Entry& e, Changes helped_by) const {
+bool SchedulingQueue::missed_event(const Entry& e, Changes retry_on) const {
   for (std::size_t kind = 0; kind < kKinds; ++kind) {
-    if (has(helped_by, kind) && last_change_[kind] > e.taken_at) return true;
+    if (has(retry_on, kind) && last_change_[kind] > e.taken_at) return true;
   }
   return false;
 }
 
-void Queue::failed(const std::string& uid, bool retry, Changes helped_by) {
+void SchedulingQueue::failed(const std::string& uid, bool retry, Changes retry_on) {
   const auto it = entries_.find(uid);
-  if (it == entries_.end() || it->second.place != Place::in_flight) return;
+  if (it == entries_.end() || it->second.place != SubQueue::in_flight) return;
   Entry& e = it->second;
-  constexpr int kMostDoublings = 20;
-  const int doublings = std::min(e.attempts++, kMostDoublings);
-  e.ready_at = env_.clock->now() + std::min(first_backoff_ * (1 << doublings), longest_backoff_);
+  constexpr int kMaxDoublings = 20;
+  const int doublings = std::min(e.attempts++, kMaxDoublings);
+  e.ready_at = env_.clock->now() + std::min(initial_backoff_ * (1 << doublings), max_backoff_);
   // Nobody knows what would help: anything may.
-  if (helped_by == 0) helped_by = change::any;
-  if (retry || e.woken || missed_a_change(e, helped_by)) {
+  if (retry_on == 0) retry_on = change::any;
+  if (retry || e.woken || missed_event(e, retry_on)) {
     back_off(e);
     return;
   }
-  e.place = Place::unschedulable;
-  e.helped_by = helped_by;
+  e.place = SubQueue::unschedulable;
+  e.retry_on = retry_on;
   for (std::size_t kind = 0; kind < kKinds; ++kind) {
-    if (has(helped_by, kind)) waiting_[kind].insert(uid);
+    if (has(retry_on, kind)) waiting_[kind].insert(uid);
   }
 }
 
-void Queue::wake(Changes what, const std::function<bool(const PodInfo&)>& may_fit) {
+void SchedulingQueue::wake(Changes what, const std::function<bool(const PodInfo&)>& may_fit) {
   ++changes_;
   for (std::size_t kind = 0; kind < kKinds; ++kind) {
     if (!has(what, kind)) continue;
@@ -143,24 +143,24 @@ void Queue::wake(Changes what, const std::function<bool(const PodInfo&)>& may_fi
   }
 }
 
-void Queue::wake_pod(const std::string& uid) {
+void SchedulingQueue::requeue_pod(const std::string& uid) {
   const auto it = entries_.find(uid);
   if (it == entries_.end()) return;
-  if (it->second.place == Place::unschedulable) {
+  if (it->second.place == SubQueue::unschedulable) {
     back_off(it->second);
-  } else if (it->second.place == Place::in_flight) {
+  } else if (it->second.place == SubQueue::in_flight) {
     it->second.woken = true;
   }
 }
 
-void Queue::promote_due() {
+void SchedulingQueue::promote_due() {
   const TimePoint now = env_.clock->now();
   while (!backoff_.empty() && backoff_.begin()->first <= now) {
     activate(entries_.at(backoff_.begin()->second));
   }
 }
 
-Task<void> Queue::wait() {
+Task<void> SchedulingQueue::wait() {
   for (;;) {
     promote_due();
     if (!active_.empty()) co_return;

@@ -15,11 +15,11 @@
 
 namespace skiff::scheduler {
 
-class Queue {
+class SchedulingQueue {
  public:
-  // Back-off grows from `first_backoff` to `longest_backoff`, doubling.
-  explicit Queue(Env env, Duration first_backoff = std::chrono::seconds(1),
-                 Duration longest_backoff = std::chrono::seconds(10));
+  // Back-off grows from `initial_backoff` to `max_backoff`, doubling.
+  explicit SchedulingQueue(Env env, Duration initial_backoff = std::chrono::seconds(1),
+                           Duration max_backoff = std::chrono::seconds(10));
 
   // Before the first pod comes. Null: by priority.
   void sort_by(const QueueSortPlugin* plugin) { active_ = Active(Order{plugin}); }
@@ -33,16 +33,16 @@ class Queue {
   std::vector<PodInfoPtr> pop(std::size_t limit);
   void done(const std::string& uid);
   // Requeues a pod that did not fit or could not be bound. It waits for its backoff and an event in
-  // `helped_by`, which may have occurred while it was in flight. With `retry` (a transient error),
+  // `retry_on`, which may have occurred while it was in flight. With `retry` (a transient error),
   // the backoff is enough.
-  void failed(const std::string& uid, bool retry, Changes helped_by = change::any);
+  void failed(const std::string& uid, bool retry, Changes retry_on = change::any);
 
   // Requeues the pods that this cluster event may help, filtered by `may_fit` if set. The cost is
   // proportional to their number.
   void wake(Changes what, const std::function<bool(const PodInfo&)>& may_fit = {});
-  void wake_all() { wake(change::any); }
+  void requeue_all() { wake(change::any); }
   // One pod, whatever it waits for.
-  void wake_pod(const std::string& uid);
+  void requeue_pod(const std::string& uid);
 
   // Waits until pop() has something. Ends only by cancellation.
   Task<void> wait();
@@ -51,14 +51,14 @@ class Queue {
   bool holds(const std::string& uid) const { return entries_.contains(uid); }
 
  private:
-  enum class Place : std::uint8_t { active, backoff, unschedulable, in_flight };
+  enum class SubQueue : std::uint8_t { active, backoff, unschedulable, in_flight };
   struct Entry {
     PodInfoPtr pod;
-    Place place = Place::active;
+    SubQueue place = SubQueue::active;
     int attempts = 0;
     TimePoint ready_at{};
     std::uint64_t arrival = 0;
-    Changes helped_by = 0;       // unschedulable: it stands in these lists of waiting_
+    Changes retry_on = 0;        // unschedulable: it stands in these lists of waiting_
     std::uint64_t taken_at = 0;  // in flight: number of the last change before it was taken
     bool woken = false;          // in flight: it changed itself
   };
@@ -72,11 +72,11 @@ class Queue {
   void activate(Entry& e);
   void back_off(Entry& e);
   void promote_due();
-  bool missed_a_change(const Entry& e, Changes helped_by) const;
+  bool missed_event(const Entry& e, Changes retry_on) const;
 
   Env env_;
-  Duration first_backoff_;
-  Duration longest_backoff_;
+  Duration initial_backoff_;
+  Duration max_backoff_;
   std::unordered_map<std::string, Entry> entries_;  // by uid
   Active active_{Order{nullptr}};
   std::set<std::pair<TimePoint, std::string>> backoff_;

@@ -14,8 +14,8 @@ using api::ObjectPtr;
 using api::Value;
 namespace resources = client::resources;
 
-constexpr Duration kLongestTurn = std::chrono::milliseconds(5);  // requests wait for it
-constexpr const char* kPodsByDeviceClaim = "scheduler: device claim";
+constexpr Duration kMaxTimeSlice = std::chrono::milliseconds(5);  // requests wait for it
+constexpr const char* kPodsByResourceClaim = "scheduler: device claim";
 
 // What an update of a Node changed that pods may wait for. Heartbeats change nothing.
 Changes changes_of(const api::Object& old, const api::Object& now) {
@@ -56,8 +56,8 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
       storage_(informers,
                [this](const std::string& ns, const std::string& claim) { on_claim(ns, claim); }),
       devices_(env, client, informers,
-               [this](const ObjectPtr& old, const ObjectPtr& now) { on_device_claim(old, now); }),
-      queue_(env, options_.configuration.first_backoff, options_.configuration.longest_backoff),
+               [this](const ObjectPtr& old, const ObjectPtr& now) { on_resource_claim(old, now); }),
+      queue_(env, options_.configuration.initial_backoff, options_.configuration.max_backoff),
       latency_(env.metrics->histogram("scheduler_scheduling_algorithm_duration_seconds",
                                       "Time in seconds to schedule one pod, excluding binding.",
                                       {1e-5, 1e-4, 1e-3, 1e-2, 1e-1, 1})),
@@ -70,18 +70,19 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
     extenders_.push_back(std::make_unique<Extender>(env, extender));
   }
   options_.plugins.try_emplace("DynamicResources", [this](const Value& args) -> Result<PluginPtr> {
-    SKIFF_TRY(const Duration patience, plugins::DynamicResources::patience(args));
-    devices_.set_patience(patience);
+    SKIFF_TRY(const Duration wait_timeout, plugins::DynamicResources::wait_timeout(args));
+    devices_.set_timeout(wait_timeout);
     return PluginPtr(std::make_unique<plugins::DynamicResources>(devices_));
   });
   for (Profile profile : options_.configuration.profiles) {
     leave_to_extenders(options_.configuration.extenders, profile);
-    lanes_.push_back(std::make_unique<Lane>(
-        Lane{profile.scheduler_name, Framework::make(profile, &storage_, options_.plugins).value(),
-             std::make_unique<client::EventRecorder>(env, client, profile.scheduler_name)}));
-    lanes_.back()->templates = std::make_unique<Templates>(lanes_.back()->framework, snapshot_);
+    profile_states_.push_back(std::make_unique<ProfileState>(ProfileState{
+        profile.scheduler_name, Framework::make(profile, &storage_, options_.plugins).value(),
+        std::make_unique<client::EventRecorder>(env, client, profile.scheduler_name)}));
+    profile_states_.back()->templates =
+        std::make_unique<Templates>(profile_states_.back()->framework, snapshot_);
   }
-  if (!lanes_.empty()) queue_.sort_by(lanes_.front()->framework.order());
+  if (!profile_states_.empty()) queue_.sort_by(profile_states_.front()->framework.order());
   add_handlers();
 }
 
@@ -105,7 +106,7 @@ void Scheduler::Impl::add_handlers() {
           snapshot_.remove_service(old->key());
         }
       });
-  pods_.add_index(kPodsByDeviceClaim, [](const api::Object& pod) {
+  pods_.add_index(kPodsByResourceClaim, [](const api::Object& pod) {
     std::vector<std::string> keys;
     if (!Devices::asks(pod)) return keys;
     for (const std::string& claim : Devices::claims_of(pod)) keys.push_back(pod.ns() + "/" + claim);
@@ -125,10 +126,10 @@ metrics::Counter& Scheduler::Impl::attempts(std::string result) {
 void Scheduler::Impl::on_node(const ObjectPtr& old, const ObjectPtr& now) {
   if (!now) {
     snapshot_.remove_node(old->name());
-    queue_.wake(change::node_left);
+    queue_.wake(change::node_deleted);
     return;
   }
-  const Changes changes = old ? changes_of(*old, *now) : change::node_came;
+  const Changes changes = old ? changes_of(*old, *now) : change::node_added;
   if (changes == 0 && (*old)["status"]["images"] == (*now)["status"]["images"]) return;
   snapshot_.set_node(*now);
   if (changes != 0) queue_.wake(changes);
@@ -152,7 +153,7 @@ void Scheduler::Impl::on_claim(const std::string& ns, const std::string& claim) 
 }
 
 // Without any claim: what drivers offer has changed.
-void Scheduler::Impl::on_device_claim(const ObjectPtr& old, const ObjectPtr& now) {
+void Scheduler::Impl::on_resource_claim(const ObjectPtr& old, const ObjectPtr& now) {
   if (!old && !now) {
     std::set<std::string, std::less<>> claimable;
     for (const auto& [resource, device_class] : devices_.resources()) claimable.insert(resource);
@@ -160,7 +161,7 @@ void Scheduler::Impl::on_device_claim(const ObjectPtr& old, const ObjectPtr& now
     return queue_.wake(change::devices);
   }
   const std::string claim = (now ? now : old)->key().to_string();
-  const std::vector<ObjectPtr> users = pods_.by_index(kPodsByDeviceClaim, claim);
+  const std::vector<ObjectPtr> users = pods_.by_index(kPodsByResourceClaim, claim);
   for (const ObjectPtr& pod : users) {
     // It may have been held back until this claim is there.
     if (!old && !is_placed(pod)) on_pod(pod, pod);
@@ -175,17 +176,18 @@ void Scheduler::Impl::on_device_claim(const ObjectPtr& old, const ObjectPtr& now
   });
 }
 
-Lane* Scheduler::Impl::lane_of(const std::string& scheduler_name) {
-  const auto at = std::ranges::find(lanes_, scheduler_name, [](const auto& l) { return l->name; });
-  return at != lanes_.end() ? at->get() : nullptr;
+ProfileState* Scheduler::Impl::profile_state_of(const std::string& scheduler_name) {
+  const auto at =
+      std::ranges::find(profile_states_, scheduler_name, [](const auto& l) { return l->name; });
+  return at != profile_states_.end() ? at->get() : nullptr;
 }
 
 void Scheduler::Impl::on_pod(const ObjectPtr& old, const ObjectPtr& now) {
   if (!now) {
     queue_.remove(old->uid());
     snapshot_.remove_pod(old->uid());
-    snapshot_.spare(old->uid());
-    if (is_placed(old)) queue_.wake(change::pod_left);
+    snapshot_.unmark_victim(old->uid());
+    if (is_placed(old)) queue_.wake(change::pod_deleted);
     return;
   }
   if (old && old->uid() != now->uid()) {
@@ -194,7 +196,8 @@ void Scheduler::Impl::on_pod(const ObjectPtr& old, const ObjectPtr& now) {
   }
   auto pod = std::make_shared<const PodInfo>(now);
   const bool pending = pod->node_name.empty() && !pod->terminal && !pod->deleting;
-  if (pending && lane_of(pod->scheduler_name) != nullptr) return on_pending(old, std::move(pod));
+  if (pending && profile_state_of(pod->scheduler_name) != nullptr)
+    return on_pending(old, std::move(pod));
   queue_.remove(pod->uid);
   const bool was_placed = is_placed(old);
   const bool ended = pod->terminal && (!old || !api::is_pod_terminal(old->root()));
@@ -206,9 +209,9 @@ void Scheduler::Impl::on_pod(const ObjectPtr& old, const ObjectPtr& now) {
       !was_placed || old->labels() != now->labels() || old->deleting() != now->deleting();
   snapshot_.set_pod(std::move(pod));
   if (ended || resized) {
-    queue_.wake(change::pod_left);
+    queue_.wake(change::pod_deleted);
   } else if (moved) {
-    queue_.wake(change::pod_came);
+    queue_.wake(change::pod_added);
   }
 }
 
@@ -218,14 +221,15 @@ void Scheduler::Impl::on_pending(const ObjectPtr& old, PodInfoPtr pod) {
   if (!pod->nominated_node.empty()) {
     snapshot_.nominate(pod, pod->nominated_node);
   } else if (old && !(*old)["status"]["nominatedNodeName"].is_null()) {
-    snapshot_.withdraw(pod->uid);
+    snapshot_.clear_nomination(pod->uid);
   }
-  if (lane_of(pod->scheduler_name)->framework.holds(*pod).empty()) queue_.set(std::move(pod));
+  if (profile_state_of(pod->scheduler_name)->framework.holds(*pod).empty())
+    queue_.set(std::move(pod));
 }
 
 void Scheduler::Impl::start(TaskGroup& group) {
   tasks_ = &group;
-  for (const auto& lane : lanes_) lane->events->start(group);
+  for (const auto& profile : profile_states_) profile->events->start(group);
   group.spawn("scheduler", run());
 }
 
@@ -237,36 +241,36 @@ Task<void> Scheduler::Impl::run() {
     Batch batch;
     TimePoint turn_began = env_.clock->now();
     for (const PodInfoPtr& pod : pods) {
-      if (env_.clock->now() - turn_began > kLongestTurn) {
+      if (env_.clock->now() - turn_began > kMaxTimeSlice) {
         co_await yield();
         turn_began = env_.clock->now();
       }
       if (!queue_.holds(pod->uid)) continue;  // deleted or bound concurrently
-      Lane* lane = lane_of(pod->scheduler_name);
+      ProfileState* profile = profile_state_of(pod->scheduler_name);
       try {
-        if (!asks_extenders(*pod)) {
+        if (!uses_extenders(*pod)) {
           const TimePoint start = env_.clock->now();
-          Placement placement = lane->templates->cycle_for(pod).place(env_.random->next());
+          Placement placement = profile->templates->cycle_for(pod).place(env_.random->next());
           latency_.observe(std::chrono::duration<double>(env_.clock->now() - start).count());
-          decide(*lane, pod, std::move(placement), batch);
+          decide(*profile, pod, std::move(placement), batch);
           continue;
         }
         // Those before it need not wait until an extender has answered.
         Batch ready = std::exchange(batch, Batch());
         co_await write(std::move(ready));
-        auto placement = co_await place_asking(lane, pod);
+        auto placement = co_await schedule_with_extenders(profile, pod);
         if (placement) {
-          decide(*lane, pod, std::move(*placement), batch);
+          decide(*profile, pod, std::move(*placement), batch);
         } else {
           failed_.add();
-          lane->events->event(*pod->object, "Warning", "FailedScheduling",
-                              placement.error().message);
+          profile->events->event(*pod->object, "Warning", "FailedScheduling",
+                                 placement.error().message);
           queue_.failed(pod->uid, true);
         }
       } catch (...) {
         const Error error = contain_exception(env_, "scheduler", pod->key.to_string());
-        lane->templates->changed();  // a cached cycle may be partly updated
-        settle_binding(pod, "", error);
+        profile->templates->changed();  // a cached cycle may be partly updated
+        finish_binding(pod, "", error);
       }
     }
     co_await write(std::move(batch));
@@ -281,8 +285,8 @@ Result<Explanation> Scheduler::Impl::explain(const api::NamespacedName& key) {
   Explanation out;
   out.scheduler = (*object)["spec"]["schedulerName"].as_string();
   out.node = (*object)["spec"]["nodeName"].as_string();
-  const Lane* lane = lane_of(out.scheduler);
-  if (lane == nullptr) {
+  const ProfileState* profile = profile_state_of(out.scheduler);
+  if (profile == nullptr) {
     return Error{Code::not_found, "the pod uses another scheduler, " + out.scheduler};
   }
   // As if it were not there yet.
@@ -290,8 +294,8 @@ Result<Explanation> Scheduler::Impl::explain(const api::NamespacedName& key) {
   root.member("spec").erase("nodeName");
   const PodInfo pod(api::Object::make(std::move(root)));
   snapshot_.remove_pod(pod.uid);
-  out.held_by = lane->framework.holds(pod);
-  out.nodes = lane->framework.explain(pod, snapshot_);
+  out.held_by = profile->framework.holds(pod);
+  out.nodes = profile->framework.explain(pod, snapshot_);
   snapshot_.set_pod(std::make_shared<const PodInfo>(object));
   return out;
 }

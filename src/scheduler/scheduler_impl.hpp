@@ -1,5 +1,5 @@
 // The scheduler's internal state. Events update the snapshot and wake the queue (scheduler.cpp);
-// pods are placed (placing.cpp) and bound (binding.cpp).
+// pods are placed (schedule_one.cpp) and bound (binding.cpp).
 #pragma once
 
 #include "cycle.hpp"
@@ -14,7 +14,7 @@
 namespace skiff::scheduler {
 
 // An instantiated profile.
-struct Lane {
+struct ProfileState {
   std::string name;  // of the scheduler that its pods ask for
   Framework framework;
   std::unique_ptr<client::EventRecorder> events;
@@ -31,11 +31,11 @@ class Scheduler::Impl {
  private:
   // What a write of a batch is about.
   struct Attempt {
-    enum class What : std::uint8_t { binding, refusal, preemption, note };
-    What what = What::note;
+    enum class Action : std::uint8_t { binding, rejection, preemption, note };
+    Action what = Action::note;
     PodInfoPtr pod;    // for preemption, the victim
     std::string node;  // binding
-    Changes helped_by = change::any;
+    Changes retry_on = change::any;
   };
   struct Batch {
     std::vector<client::Write> writes;
@@ -52,30 +52,31 @@ class Scheduler::Impl {
   void on_node(const api::ObjectPtr& old, const api::ObjectPtr& now);
   void on_namespace(const api::ObjectPtr& old, const api::ObjectPtr& now);
   void on_claim(const std::string& ns, const std::string& claim);
-  void on_device_claim(const api::ObjectPtr& old, const api::ObjectPtr& now);
+  void on_resource_claim(const api::ObjectPtr& old, const api::ObjectPtr& now);
   void on_pod(const api::ObjectPtr& old, const api::ObjectPtr& now);
   void on_pending(const api::ObjectPtr& old, PodInfoPtr pod);
-  Lane* lane_of(const std::string& scheduler_name);
+  ProfileState* profile_state_of(const std::string& scheduler_name);
   Task<void> run();
 
-  // placing.cpp
-  bool asks_extenders(const PodInfo& pod) const;
-  Task<Result<Placement>> place_asking(Lane* lane, PodInfoPtr pod);
-  Task<Result<Placement>> ask_about_victims(Lane* lane, PodInfoPtr pod, Placement none);
-  void decide(Lane& lane, const PodInfoPtr& pod, Placement placement, Batch& batch);
-  bool tell_claims(const PodInfoPtr& pod, const std::string& node, Batch& batch);
-  std::string preempt(Lane& lane, const PodInfoPtr& pod, const Placement& placement,
+  // schedule_one.cpp
+  bool uses_extenders(const PodInfo& pod) const;
+  Task<Result<Placement>> schedule_with_extenders(ProfileState* profile, PodInfoPtr pod);
+  Task<Result<Placement>> preempt_with_extenders(ProfileState* profile, PodInfoPtr pod,
+                                                 Placement none);
+  void decide(ProfileState& profile, const PodInfoPtr& pod, Placement placement, Batch& batch);
+  bool set_selected_node(const PodInfoPtr& pod, const std::string& node, Batch& batch);
+  std::string preempt(ProfileState& profile, const PodInfoPtr& pod, const Placement& placement,
                       std::string& message, Batch& batch);
   bool waits_for_victims(const PodInfo& pod) const;
 
   // binding.cpp
   Task<void> write(Batch batch);
-  bool binds_alone(const Lane& lane, const PodInfo& pod) const;
-  Task<void> bind_alone(Lane* lane, PodInfoPtr pod, std::string node);
-  Task<Result<void>> bind_by_somebody(std::vector<BindPlugin*> binders, PodInfoPtr pod,
+  bool binds_individually(const ProfileState& profile, const PodInfo& pod) const;
+  Task<void> bind_individually(ProfileState* profile, PodInfoPtr pod, std::string node);
+  Task<Result<void>> run_bind_plugins(std::vector<BindPlugin*> binders, PodInfoPtr pod,
                                       std::string node);
   void settle(const Attempt& attempt, const Result<api::ObjectPtr>& result);
-  void settle_binding(const PodInfoPtr& pod, const std::string& node, const Result<void>& result);
+  void finish_binding(const PodInfoPtr& pod, const std::string& node, const Result<void>& result);
 
   Env env_;
   client::Client& client_;
@@ -85,11 +86,11 @@ class Scheduler::Impl {
   client::Informer& pods_;
   Storage storage_;
   Devices devices_;
-  std::vector<std::unique_ptr<Lane>> lanes_;
+  std::vector<std::unique_ptr<ProfileState>> profile_states_;
   std::vector<std::unique_ptr<Extender>> extenders_;
   Snapshot snapshot_;
   Budgets budgets_;
-  Queue queue_;
+  SchedulingQueue queue_;
   TaskGroup* tasks_ = nullptr;
   metrics::Histogram& latency_;
   metrics::Gauge& pending_;

@@ -67,15 +67,15 @@ void Topology::set(const NodeInfo& node, const std::string* value) {
 
 std::shared_ptr<const Topology> Snapshot::topology(const std::string& label) const {
   if (const auto known = topologies_.find(label); known != topologies_.end()) return known->second;
-  constexpr std::size_t kMostLabels = 64;  // pods may name any
-  if (topologies_.size() == kMostLabels) topologies_.clear();
-  auto made = std::make_shared<Topology>();
-  for (const NodeInfo* node : order_) made->set(*node, node->label(label));
-  return topologies_[label] = std::move(made);
+  constexpr std::size_t kMaxLabels = 64;  // pods may name any
+  if (topologies_.size() == kMaxLabels) topologies_.clear();
+  auto created = std::make_shared<Topology>();
+  for (const NodeInfo* node : order_) created->set(*node, node->label(label));
+  return topologies_[label] = std::move(created);
 }
 
 void Snapshot::touched(const NodeInfo* node) {
-  if (node == nullptr || node->position == NodeInfo::kNowhere) return;
+  if (node == nullptr || node->position == NodeInfo::kNoDomain) return;
   for (Observer* observer : observers_) observer->touched(*node);
 }
 
@@ -83,13 +83,13 @@ void Snapshot::changed() {
   for (Observer* observer : observers_) observer->changed();
 }
 
-void Snapshot::doom(const std::string& uid) {
-  doomed_.insert(uid);
+void Snapshot::mark_victim(const std::string& uid) {
+  victims_.insert(uid);
   if (const auto at = pod_node_.find(uid); at != pod_node_.end()) touched(find(at->second));
 }
 
-void Snapshot::spare(const std::string& uid) {
-  doomed_.erase(uid);
+void Snapshot::unmark_victim(const std::string& uid) {
+  victims_.erase(uid);
   if (const auto at = pod_node_.find(uid); at != pod_node_.end()) touched(find(at->second));
 }
 
@@ -101,7 +101,7 @@ NodeInfo* Snapshot::find(const std::string& name) const {
 void Snapshot::set_node(const api::Object& node) {
   auto& info = by_name_[node.name()];
   if (!info) info = std::make_unique<NodeInfo>();
-  if (info->position == NodeInfo::kNowhere) {
+  if (info->position == NodeInfo::kNoDomain) {
     info->position = order_.size();
     order_.push_back(info.get());
   } else {
@@ -122,7 +122,7 @@ void Snapshot::remove_node(const std::string& name) {
   const auto it = by_name_.find(name);
   if (it == by_name_.end()) return;
   NodeInfo& node = *it->second;
-  if (node.position == NodeInfo::kNowhere) return;
+  if (node.position == NodeInfo::kNoDomain) return;
   count_node(node, -1);
   topologies_.clear();
   changed();
@@ -130,7 +130,7 @@ void Snapshot::remove_node(const std::string& name) {
   order_[node.position] = order_.back();
   order_[node.position]->position = node.position;
   order_.pop_back();
-  node.position = NodeInfo::kNowhere;
+  node.position = NodeInfo::kNoDomain;
   if (node.pods.empty()) by_name_.erase(it);
 }
 
@@ -147,7 +147,7 @@ void Snapshot::place(PodInfoPtr pod, const std::string& node) {
 }
 
 void Snapshot::count(const PodInfo& pod, const NodeInfo& node, int change) {
-  if (node.position != NodeInfo::kNowhere) {
+  if (node.position != NodeInfo::kNoDomain) {
     for (Observer* observer : observers_) observer->moved(pod, node, change);
   }
   if (pod.has_affinity()) affinity_pods_ = change > 0 ? affinity_pods_ + 1 : affinity_pods_ - 1;
@@ -161,7 +161,7 @@ void Snapshot::count(const PodInfo& pod, const NodeInfo& node, int change) {
 
 void Snapshot::remove_pod(const std::string& uid) {
   assumed_.erase(uid);
-  withdraw(uid);
+  clear_nomination(uid);
   const auto it = pod_node_.find(uid);
   if (it == pod_node_.end()) return;
   const auto node = by_name_.find(it->second);
@@ -171,7 +171,7 @@ void Snapshot::remove_pod(const std::string& uid) {
       if (--at->second == 0) priorities_.erase(at);
       count(*removed, *node->second, -1);
     }
-    const bool exists = node->second->position != NodeInfo::kNowhere;
+    const bool exists = node->second->position != NodeInfo::kNoDomain;
     if (node->second->pods.empty() && !exists) by_name_.erase(node);
   }
   pod_node_.erase(it);
@@ -187,7 +187,7 @@ void Snapshot::set_pod(PodInfoPtr pod) {
 }
 
 void Snapshot::nominate(PodInfoPtr pod, const std::string& node) {
-  withdraw(pod->uid);
+  clear_nomination(pod->uid);
   NodeInfo* info = find(node);
   if (info == nullptr) return;
   nominated_[pod->uid] = node;
@@ -201,7 +201,7 @@ const NodeInfo* Snapshot::promised_to(const std::string& uid) const {
   return at != nominated_.end() ? find(at->second) : nullptr;
 }
 
-void Snapshot::withdraw(const std::string& uid) {
+void Snapshot::clear_nomination(const std::string& uid) {
   const auto at = nominated_.find(uid);
   if (at == nominated_.end()) return;
   if (NodeInfo* node = find(at->second)) {
@@ -257,8 +257,8 @@ api::LabelSelector Snapshot::services_of(const PodInfo& pod) const {
   return out;
 }
 
-const Siblings& Snapshot::siblings(const std::string& controller_uid) const {
-  static const Siblings kNone;
+const PodCountsByNode& Snapshot::siblings(const std::string& controller_uid) const {
+  static const PodCountsByNode kNone;
   const auto it = siblings_.find(controller_uid);
   return it != siblings_.end() ? it->second : kNone;
 }

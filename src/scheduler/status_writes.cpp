@@ -49,8 +49,8 @@ client::Write binding(const PodInfo& pod, const std::string& node) {
   return w;
 }
 
-bool said_unschedulable(const PodInfo& pod, const std::string& message,
-                        const std::string& nominated_node) {
+bool marked_unschedulable(const PodInfo& pod, const std::string& message,
+                          const std::string& nominated_node) {
   const Value& c = condition_of(pod, "PodScheduled");
   return c["status"].as_string() == "False" && c["reason"].as_string() == "Unschedulable" &&
          c["message"].as_string() == message && pod.nominated_node == nominated_node;

@@ -13,8 +13,8 @@ client::Write binding(const PodInfo& pod, const std::string& node);
 client::Write unschedulable(const PodInfo& pod, const std::string& message,
                             const std::string& nominated_node, WallTime now);
 // Whether its status says so already.
-bool said_unschedulable(const PodInfo& pod, const std::string& message,
-                        const std::string& nominated_node);
+bool marked_unschedulable(const PodInfo& pod, const std::string& message,
+                          const std::string& nominated_node);
 // Clears the pod's nominated node.
 client::Write no_nomination(const PodInfo& pod);
 

@@ -18,7 +18,7 @@ const client::Ref kDrivers{"storage.k8s.io", "v1", "csidrivers"};
 const client::Ref kCapacities{"storage.k8s.io", "v1", "csistoragecapacities"};
 constexpr const char* kSelectedNode = "volume.kubernetes.io/selected-node";
 constexpr const char* kByClass = "scheduler: free volumes of a class";
-constexpr const char* kRoomByClass = "scheduler: room for a class";
+constexpr const char* kCapacityByClass = "scheduler: room for a class";
 
 // allowedTopologies of a storage class: one term has to hold, and all labels of it.
 bool is_allowed(const Value& terms, const NodeInfo& node) {
@@ -38,7 +38,7 @@ bool volume_fits(const api::Object& volume, const NodeInfo& node) {
   return api::volume_allows_node(volume.root(), node.labels, node.name);
 }
 
-client::Write tell_node(const api::Object& claim, const std::string& node) {
+client::Write notify_node(const api::Object& claim, const std::string& node) {
   client::Write w;
   w.type = client::Write::Type::patch;
   w.ref = resources::kPersistentVolumeClaims.at(claim.key());
@@ -56,7 +56,7 @@ Storage::Storage(client::InformerFactory& informers,
       nodes_(informers.get(kCsiNodes)),
       drivers_(informers.get(kDrivers)),
       capacities_(informers.get(kCapacities)) {
-  capacities_.add_index(kRoomByClass, [](const api::Object& c) {
+  capacities_.add_index(kCapacityByClass, [](const api::Object& c) {
     return std::vector<std::string>{c["storageClassName"].as_string()};
   });
   capacities_.add_handler([changed](const ObjectPtr&, const ObjectPtr& current) {
@@ -114,11 +114,12 @@ StorageDemand Storage::demand_of(const PodInfo& pod) const {
   return out;
 }
 
-std::string_view Storage::obstacle(const api::Object& claim, const NodeInfo& node) const {
+std::string_view Storage::conflict_reason(const api::Object& claim, const NodeInfo& node) const {
   constexpr std::string_view kNothing = "node(s) didn't find available persistent volumes to bind";
   const std::string name = api::storage_class_of(claim.root());
   for (const ObjectPtr& volume : volumes_.by_index(kByClass, name)) {
-    if (api::volume_serves(volume->root(), claim.root()) && volume_fits(*volume, node)) return "";
+    if (api::volume_matches_claim(volume->root(), claim.root()) && volume_fits(*volume, node))
+      return "";
   }
   const ObjectPtr storage_class = classes_.get("", name);
   if (!storage_class) return kNothing;
@@ -133,10 +134,11 @@ bool Storage::has_room(const api::Object& claim, const api::Object& storage_clas
   const ObjectPtr driver = drivers_.get("", storage_class["provisioner"].as_string());
   if (!driver || !(*driver)["spec"]["storageCapacity"].as_bool()) return true;
   const api::Quantity size = api::storage_size(claim["spec"]["resources"]["requests"]);
-  const auto all = capacities_.by_index(kRoomByClass, storage_class.name());
+  const auto all = capacities_.by_index(kCapacityByClass, storage_class.name());
   return std::ranges::any_of(all, [&](const ObjectPtr& c) {
-    const Value& most = (*c)["maximumVolumeSize"];
-    const auto room = api::Quantity::parse((most.is_null() ? (*c)["capacity"] : most).as_string());
+    const Value& limit = (*c)["maximumVolumeSize"];
+    const auto room =
+        api::Quantity::parse((limit.is_null() ? (*c)["capacity"] : limit).as_string());
     const auto near = api::LabelSelector::from((*c)["nodeTopology"]);
     return room && *room >= size && near && near->matches(node.labels);
   });

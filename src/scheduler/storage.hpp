@@ -37,7 +37,7 @@ class Storage {
 
   StorageDemand demand_of(const PodInfo& pod) const;
   // Returns why neither a static PV nor a provisioner can satisfy the PVC on this node, or "".
-  std::string_view obstacle(const api::Object& claim, const NodeInfo& node) const;
+  std::string_view conflict_reason(const api::Object& claim, const NodeInfo& node) const;
   // A claim of the access mode ReadWriteOncePod.
   bool is_for_one_pod(const std::string& ns, const std::string& claim) const;
   // The volumes of CSI drivers that a pod has or will have.
@@ -59,7 +59,7 @@ class Storage {
 };
 
 // Sets the PVC's selected node, which triggers provisioning.
-client::Write tell_node(const api::Object& claim, const std::string& node);
+client::Write notify_node(const api::Object& claim, const std::string& node);
 
 // Whether the volume can be used on the node.
 bool volume_fits(const api::Object& volume, const NodeInfo& node);

@@ -18,12 +18,12 @@ using api::Value;
 using client::Write;
 
 constexpr const char* kPodsByNode = "spec.nodeName";
-constexpr const char* kMadeAtStart = "skiff.io/simulated-at-start";  // a label
+constexpr const char* kCreatedAtStart = "skiff.io/simulated-at-start";  // a label
 constexpr std::size_t kBatch = 512;
-constexpr Duration kTryAgain = 1s;
+constexpr Duration kRetryDelay = 1s;
 
 // What the largest common machines have; whoever wants others applies Nodes of his own.
-Value usual_resources() {
+Value default_resources() {
   return Value::object(
       {{"cpu", "32"}, {"memory", "256Gi"}, {"ephemeral-storage", "1Ti"}, {"pods", "110"}});
 }
@@ -45,7 +45,7 @@ Value conditions(const std::string& now) {
 // Adds to a node's status what it lacks to be used.
 Value complete_status(const Value& status, const std::string& now) {
   Value out = status.is_null() ? Value::object() : status;
-  if (out["capacity"].empty()) out.set("capacity", usual_resources());
+  if (out["capacity"].empty()) out.set("capacity", default_resources());
   if (out["allocatable"].empty()) out.set("allocatable", out["capacity"]);
   out.set("conditions", conditions(now));
   return out;
@@ -56,7 +56,7 @@ Value new_node(const std::string& name, std::int64_t number, const std::string& 
   Value labels = Value::object({{"kubernetes.io/hostname", name},
                                 {"kubernetes.io/os", "linux"},
                                 {"kubernetes.io/arch", "amd64"},
-                                {kMadeAtStart, "true"}});
+                                {kCreatedAtStart, "true"}});
   labels.set("topology.kubernetes.io/region", "sim");
   labels.set("topology.kubernetes.io/zone", "sim-" + std::string(1, "abc"[number % kZones]));
   Value metadata = Value::object({{"name", name}, {"labels", std::move(labels)}});
@@ -97,7 +97,7 @@ struct Nodes::State {
         [this](const ObjectPtr& before, const ObjectPtr& now) { pod_changed(before, now); });
   }
 
-  bool plays(const std::string& node) const {
+  bool is_simulated(const std::string& node) const {
     const ObjectPtr found = node.empty() ? nullptr : nodes.get("", node);
     return found && api::is_simulated(found->root());
   }
@@ -116,7 +116,7 @@ struct Nodes::State {
     const api::Object& pod = now ? *now : *before;
     const std::string& address = pod["status"]["podIP"].as_string();
     if (!address.empty()) addresses.set(address, now && !api::is_pod_terminal(now->root()));
-    if (now && plays(pod["spec"]["nodeName"].as_string())) plan(pod);
+    if (now && is_simulated(pod["spec"]["nodeName"].as_string())) plan(pod);
   }
 
   void plan(const api::Object& pod) {
@@ -130,7 +130,7 @@ struct Nodes::State {
   std::optional<Write> carry_out(const Due& next) {
     const ObjectPtr pod = pods.get(next.pod);
     if (!pod || pod->resource_version() != next.revision) return std::nullopt;
-    if (!plays((*pod)["spec"]["nodeName"].as_string())) return std::nullopt;
+    if (!is_simulated((*pod)["spec"]["nodeName"].as_string())) return std::nullopt;
     const bool starts = (*pod)["status"]["startTime"].is_null() && !pod->deleting();
     const std::string address = starts ? addresses.take() : "";
     auto step = next_step(*pod, rule_for(options.rules, *pod), address, env.clock->wall());
@@ -167,7 +167,7 @@ struct Nodes::State {
       if (results[i]) continue;
       const Code code = results[i].error().code;
       if (code == Code::not_found || code == Code::conflict) continue;  // it has changed: see there
-      steps[i].when = env.clock->now() + kTryAgain;
+      steps[i].when = env.clock->now() + kRetryDelay;
       due.push(steps[i]);
     }
   }
@@ -213,7 +213,7 @@ struct Nodes::State {
   }
 
   // The nodes that the options ask for, and no others of an earlier start.
-  Task<void> settle_count() {
+  Task<void> reconcile_count() {
     co_await nodes.wait_synced();
     std::vector<Write> writes;
     const std::string now = format_time(env.clock->wall());
@@ -226,7 +226,7 @@ struct Nodes::State {
       writes.push_back(std::move(write));
     }
     for (const auto& [key, node] : nodes.all()) {
-      if (!node->labels().has(kMadeAtStart)) continue;
+      if (!node->labels().has(kCreatedAtStart)) continue;
       const std::string number = key.name.substr(key.name.rfind('-') + 1);
       if (std::atoll(number.c_str()) < options.nodes) continue;
       Write write;
@@ -265,7 +265,7 @@ Nodes::~Nodes() = default;
 
 void Nodes::start(TaskGroup& group) {
   group.spawn("simulated nodes", state_->play());
-  group.spawn("number of simulated nodes", state_->settle_count());
+  group.spawn("number of simulated nodes", state_->reconcile_count());
 }
 
 }  // namespace skiff::simulated

@@ -10,8 +10,8 @@ namespace {
 using api::Value;
 
 constexpr Duration kJobRuns = 1s;
-constexpr Duration kFirstBackOff = 10s;  // as a kubelet's, doubling
-constexpr Duration kLongestBackOff = 5min;
+constexpr Duration kInitialBackOff = 10s;  // as a kubelet's, doubling
+constexpr Duration kMaxBackOff = 5min;
 constexpr int kTerminated = 143;  // ended by SIGTERM
 
 // FNV-1a: a number that belongs to this pod and this purpose.
@@ -29,7 +29,7 @@ std::string text_of(WallTime now, Duration after) {
   return format_time(now + std::chrono::duration_cast<WallTime::duration>(after));
 }
 
-Duration pick(const Between& span, const api::Object& pod, std::string_view purpose,
+Duration pick(const DurationRange& span, const api::Object& pod, std::string_view purpose,
               std::int64_t round) {
   const auto width = static_cast<std::uint64_t>((span.most - span.least).count());
   if (width == 0) return span.least;
@@ -164,9 +164,9 @@ Value over(const api::Object& pod, int code, const std::string& now) {
 }
 
 Duration back_off(std::int64_t restarted) {
-  Duration out = kFirstBackOff;
-  for (std::int64_t i = 0; i < restarted && out < kLongestBackOff; ++i) out *= 2;
-  return std::min(out, kLongestBackOff);
+  Duration out = kInitialBackOff;
+  for (std::int64_t i = 0; i < restarted && out < kMaxBackOff; ++i) out *= 2;
+  return std::min(out, kMaxBackOff);
 }
 
 // What is left of `span` since `begin`.
@@ -178,8 +178,8 @@ Duration left_of(Duration span, const Value& begin, WallTime now) {
 
 std::optional<Step> end_of_run(const api::Object& pod, const Rule& rule, const Value& running_since,
                                WallTime now) {
-  std::optional<Between> runs = rule.runs;
-  if (!runs && of_job(pod)) runs = Between{kJobRuns, kJobRuns};
+  std::optional<DurationRange> runs = rule.runs;
+  if (!runs && of_job(pod)) runs = DurationRange{kJobRuns, kJobRuns};
   if (!runs) return std::nullopt;
   const std::int64_t round = restarts(pod);
   const Duration after = left_of(pick(*runs, pod, "runs", round), running_since, now);

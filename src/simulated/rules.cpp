@@ -10,13 +10,13 @@ namespace {
 using api::Value;
 
 // "2s" or "1s-3s"
-Result<Between> parse_between(const std::string& text) {
+Result<DurationRange> parse_between(const std::string& text) {
   const std::size_t dash = text.find('-');
-  SKIFF_TRY(const Duration least, api::parse_go_duration(text.substr(0, dash)));
-  if (dash == std::string::npos) return Between{least, least};
-  SKIFF_TRY(const Duration most, api::parse_go_duration(text.substr(dash + 1)));
-  if (most < least) return bad_request(text + ": the shorter duration must come first");
-  return Between{least, most};
+  SKIFF_TRY(const Duration minimum, api::parse_go_duration(text.substr(0, dash)));
+  if (dash == std::string::npos) return DurationRange{minimum, minimum};
+  SKIFF_TRY(const Duration limit, api::parse_go_duration(text.substr(dash + 1)));
+  if (limit < minimum) return bad_request(text + ": the shorter duration must come first");
+  return DurationRange{minimum, limit};
 }
 
 // "10%"

@@ -12,10 +12,10 @@ class MemoryLog final : public Log {
     co_return Result<void>();
   }
   Task<Result<std::vector<Record>>> history(Range, Revision, Revision, std::size_t) override {
-    co_return nothing_kept();
+    co_return no_history();
   }
   Task<Result<std::vector<Record>>> state(Range, Revision, std::size_t) override {
-    co_return nothing_kept();
+    co_return no_history();
   }
   Revision compacted() const override { return newest_; }
   Task<Result<void>> sync() override { co_return Result<void>(); }
@@ -23,7 +23,7 @@ class MemoryLog final : public Log {
   Task<Result<void>> close() override { co_return Result<void>(); }
 
  private:
-  static Error nothing_kept() { return {Code::expired, "this store keeps no history on disk"}; }
+  static Error no_history() { return {Code::expired, "this store keeps no history on disk"}; }
   Revision newest_ = 0;
 };
 
@@ -71,9 +71,9 @@ Task<Result<std::vector<Record>>> Log::superseded_by(std::vector<Record> records
 // What a log of one server answers to what only shared ones are asked.
 
 Task<std::vector<Result<Revision>>> Log::forward(std::vector<Op> ops) {
-  const Result<Revision> refusal =
+  const Result<Revision> rejection =
       Error{Code::internal, "this log does not support forwarding writes"};
-  co_return std::vector<Result<Revision>>(ops.size(), refusal);
+  co_return std::vector<Result<Revision>>(ops.size(), rejection);
 }
 
 Task<Result<Revision>> Log::barrier() { co_return Revision{0}; }

@@ -52,13 +52,13 @@ MvccStore::MvccStore(Env env, std::unique_ptr<Log> log, StoreOptions options)
       log_(std::move(log)),
       options_(options),
       metrics_(env.metrics != nullptr ? *env.metrics : own_metrics_),
-      hub_(std::make_shared<WatchHub>(env.executor, history_)),
-      decider_signal_(env.executor),
+      dispatcher_(std::make_shared<WatchDispatcher>(env.executor, history_)),
+      leader_signal_(env.executor),
       settled_signal_(env.executor),
       tasks_(env.executor) {}
 
 MvccStore::~MvccStore() {
-  if (!closed_) hub_->close(closed_error());
+  if (!closed_) dispatcher_->close(closed_error());
 }
 
 Task<Result<void>> MvccStore::replay() {
@@ -72,15 +72,15 @@ Task<Result<void>> MvccStore::replay() {
   if (!recovered) co_return recovered.error();
   if (generation_ == generation) {
     revision_ = std::max(revision_, recovered->revision);
-    last_given_ = std::max(last_given_, revision_);
+    last_assigned_ = std::max(last_assigned_, revision_);
     resumable_ = recovered->resumable;
     window_ = recovered->revision;
     loadable_ = window_;
   }
   opened_ = true;
   release_held();
-  note_time();
-  show_metrics();
+  record_time();
+  update_metrics();
   co_return Result<void>();
 }
 
@@ -193,7 +193,7 @@ Result<ItemPtr> MvccStore::accept(Op&& op, Batch& batch) {
   const Item* before = slot != nullptr && !slot->erased ? slot->item.get() : nullptr;
   const bool erase = op.type == Op::Type::erase;
   auto item = std::make_shared<Item>();
-  item->modified = ++last_given_;
+  item->modified = ++last_assigned_;
   item->created = before != nullptr ? before->created : item->modified;
   item->key = std::move(op.key);
   if (erase && op.value.empty()) {
@@ -222,22 +222,22 @@ Result<ItemPtr> MvccStore::accept(Op&& op, Batch& batch) {
 
 // Not a coroutine itself: every write passes here, and a frame is an allocation.
 Task<std::vector<Result<ItemPtr>>> MvccStore::commit(std::vector<Op> ops) {
-  if (log_->decider() == Decider::elsewhere && !closed_) return forward(std::move(ops));
+  if (log_->leader_role() == LeaderRole::elsewhere && !closed_) return forward(std::move(ops));
   return decide(std::move(ops));
 }
 
-std::optional<Error> MvccStore::cannot_decide() const {
+std::optional<Error> MvccStore::not_leader_error() const {
   if (closed_) return closed_error();
   if (waiting_bytes_ > options_.max_waiting_bytes) {
     return Error{Code::too_many_requests,
                  "the disk cannot keep up with the writes; try again later"};
   }
-  switch (log_->decider()) {
-    case Decider::here:
+  switch (log_->leader_role()) {
+    case LeaderRole::here:
       return std::nullopt;
-    case Decider::elsewhere:
+    case LeaderRole::elsewhere:
       return Error{Code::unavailable, "another server has become the leader: nothing was written"};
-    case Decider::nobody:
+    case LeaderRole::nobody:
       break;
   }
   return Error{Code::unavailable,
@@ -248,13 +248,13 @@ std::optional<Error> MvccStore::cannot_decide() const {
 Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
   std::vector<Result<ItemPtr>> verdicts;
   verdicts.reserve(ops.size());
-  std::optional<Error> refusal = cannot_decide();
-  while (!refusal && !settled()) {
+  std::optional<Error> rejection = not_leader_error();
+  while (!rejection && !settled()) {
     co_await settled_signal_.wait();
-    refusal = cannot_decide();
+    rejection = not_leader_error();
   }
-  if (refusal) {
-    verdicts.assign(ops.size(), *refusal);
+  if (rejection) {
+    verdicts.assign(ops.size(), *rejection);
     co_return verdicts;
   }
   if (!gathering_) gathering_ = std::make_shared<Batch>(env_.executor);
@@ -282,7 +282,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
   while (!batch->done) co_await batch->finished.wait();
   if (batch->error) {
     for (auto& v : verdicts) {
-      if (v || refused_by != 0 || log_->decider() != Decider::here) v = *batch->error;
+      if (v || refused_by != 0 || log_->leader_role() != LeaderRole::here) v = *batch->error;
     }
   }
   co_return verdicts;
@@ -292,7 +292,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
 // may decide by now. So a refusal is told once nothing newer is known to those who would know.
 Task<std::vector<Result<ItemPtr>>> MvccStore::confirm(std::vector<Op> ops,
                                                       std::vector<Result<ItemPtr>> verdicts) {
-  const Revision known = last_given_;
+  const Revision known = last_assigned_;
   const auto reached = co_await log_->barrier();
   if (reached && *reached <= known) co_return verdicts;
   if (reached) co_return co_await commit(std::move(ops));
@@ -322,18 +322,18 @@ Task<void> MvccStore::write_batches() {
 }
 
 void MvccStore::fail(Batch& batch, const Error& error) {
-  const Error told{Code::unavailable, error.message, error.details};
+  const Error notified{Code::unavailable, error.message, error.details};
   if (!failing_) {
     log::error("store",
                "failed to write to the datastore; reads continue and the next write retries",
-               {{"error", told.message}});
+               {{"error", notified.message}});
   }
-  failing_ = told;
+  failing_ = notified;
   metrics_.failures.add();
   pending_.clear();
-  finish(batch, told);
+  finish(batch, notified);
   // What has gathered meanwhile was checked against what is now undone.
-  if (const auto later = std::exchange(gathering_, nullptr)) finish(*later, told);
+  if (const auto later = std::exchange(gathering_, nullptr)) finish(*later, notified);
 }
 
 void MvccStore::finish(Batch& batch, std::optional<Error> error) {
@@ -350,16 +350,16 @@ void MvccStore::publish(const std::vector<Record>& records) {
     const auto it = pending_.find(record.item->key);
     if (it != pending_.end() && it->second.item == record.item) pending_.erase(it);
     apply(record);
-    hub_->publish(history_[history_.size() - 1]);
+    dispatcher_->publish(history_[history_.size() - 1]);
     ++published;
   }
   if (published == 0) return;
   revision_ = records.back().item->modified;
-  last_given_ = std::max(last_given_, revision_);
-  hub_->settle(revision_);
+  last_assigned_ = std::max(last_assigned_, revision_);
+  dispatcher_->settle(revision_);
   wake_readers();
   metrics_.commits.add(static_cast<double>(published));
-  show_metrics();
+  update_metrics();
 }
 
 void MvccStore::apply(const Record& record) {
@@ -375,17 +375,17 @@ void MvccStore::apply(const Record& record) {
   history_.push(std::move(change));
 }
 
-void MvccStore::show_metrics() {
+void MvccStore::update_metrics() {
   metrics_.revision.set(static_cast<double>(revision_));
   metrics_.compacted.set(static_cast<double>(compacted()));
   metrics_.window.set(static_cast<double>(window_));
   metrics_.keys.set(static_cast<double>(index_.live()));
-  metrics_.watchers.set(static_cast<double>(hub_->size()));
+  metrics_.watchers.set(static_cast<double>(dispatcher_->size()));
   metrics_.history_bytes.set(static_cast<double>(history_.bytes()));
-  metrics_.events.add(static_cast<double>(hub_->events() - shown_events_));
-  metrics_.expired.add(static_cast<double>(hub_->expired() - shown_expired_));
-  shown_events_ = hub_->events();
-  shown_expired_ = hub_->expired();
+  metrics_.events.add(static_cast<double>(dispatcher_->events() - reported_events_));
+  metrics_.expired.add(static_cast<double>(dispatcher_->expired() - reported_expired_));
+  reported_events_ = dispatcher_->events();
+  reported_expired_ = dispatcher_->expired();
 }
 
 Result<std::unique_ptr<Watch>> MvccStore::watch(WatchOptions options) {
@@ -406,22 +406,22 @@ Result<std::unique_ptr<Watch>> MvccStore::watch(WatchOptions options) {
     load_to_ = std::min(load_to_ == 0 ? options.after : load_to_, options.after);
     if (!loading_) {
       loading_ = true;
-      tasks_.spawn("store history", load_past());
+      tasks_.spawn("store history", load_history());
     }
   }
   options.max_pending = std::max<std::size_t>(options.max_pending, 1);
-  return hub_->add(std::move(options), revision_, wait);
+  return dispatcher_->add(std::move(options), revision_, wait);
 }
 
 Task<Result<void>> MvccStore::close() {
   if (closed_) co_return Result<void>();
   closed_ = true;
   wake_readers();
-  decider_signal_.notify_all();
+  leader_signal_.notify_all();
   settled_signal_.notify_all();
   co_await tasks_.join();
-  hub_->close(closed_error());
-  show_metrics();
+  dispatcher_->close(closed_error());
+  update_metrics();
   co_return co_await log_->close();
 }
 

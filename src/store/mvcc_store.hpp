@@ -13,7 +13,7 @@
 #include "history.hpp"
 #include "index.hpp"
 #include "skiff/store/store.hpp"
-#include "watch_hub.hpp"
+#include "watch_dispatcher.hpp"
 
 namespace skiff::store {
 
@@ -40,7 +40,7 @@ struct StoreMetrics {
 // deliver() and goes straight to publish().
 //
 // mvcc_store.cpp has reads and writes, mvcc_store_shared.cpp what several servers need, and
-// mvcc_store_past.cpp what is about the past: the window, the log's history, compaction.
+// mvcc_store_history.cpp what is about the past: the window, the log's history, compaction.
 class MvccStore final : public Store {
  public:
   MvccStore(Env env, std::unique_ptr<Log> log, StoreOptions options);
@@ -56,8 +56,8 @@ class MvccStore final : public Store {
   Task<Result<std::vector<Record>>> history(Range range, Revision after, Revision until,
                                             std::size_t limit) override;
   Task<Result<Revision>> barrier() override;
-  Decider decider() const override { return log_->decider(); }
-  Task<void> decider_changed() override;
+  LeaderRole leader_role() const override { return log_->leader_role(); }
+  Task<void> leader_changed() override;
   Result<ItemPtr> get(std::string_view key, Revision at) const override;
   Result<Page> range(const Range& range, std::size_t limit, Revision at) const override;
   Task<std::vector<Result<ItemPtr>>> commit(std::vector<Op> ops) override;
@@ -68,8 +68,8 @@ class MvccStore final : public Store {
 
  private:
   // Callbacks from a shared log. A separate class, because both interfaces have a
-  // decider_changed().
-  class FromLog final : public LogUser {
+  // leader_changed().
+  class FromLog final : public LogListener {
    public:
     explicit FromLog(MvccStore& store) : store_(store) {}
     void deliver(Records records) override { store_.deliver(std::move(records)); }
@@ -77,9 +77,9 @@ class MvccStore final : public Store {
       store_.replace(at, std::move(state));
     }
     Task<std::vector<Result<Revision>>> decide(std::vector<Op> ops) override {
-      return store_.decide_for_another(std::move(ops));
+      return store_.commit_forwarded(std::move(ops));
     }
-    void decider_changed() override { store_.decider_moved(); }
+    void leader_changed() override { store_.leader_moved(); }
 
    private:
     MvccStore& store_;
@@ -106,40 +106,40 @@ class MvccStore final : public Store {
   Task<std::vector<Result<ItemPtr>>> decide(std::vector<Op> ops);
   Task<std::vector<Result<ItemPtr>>> confirm(std::vector<Op> ops,
                                              std::vector<Result<ItemPtr>> verdicts);
-  std::optional<Error> cannot_decide() const;
+  std::optional<Error> not_leader_error() const;
   Task<void> write_batches();
   void publish(const std::vector<Record>& records);
   void apply(const Record& record);
   void place(Record record);  // inserts a current version without history
   void fail(Batch& batch, const Error& error);
   void finish(Batch& batch, std::optional<Error> error);
-  void show_metrics();
+  void update_metrics();
 
   // Shared log support.
   void deliver(Records records);
   void release_held();
   void replace(Recovered at, std::vector<Record> state);
-  void decider_moved();
+  void leader_moved();
   void give_up();
   bool settled() const { return held_.empty() && !(in_flight_ && in_flight_->done); }
-  Task<std::vector<Result<Revision>>> decide_for_another(std::vector<Op> ops);
+  Task<std::vector<Result<Revision>>> commit_forwarded(std::vector<Op> ops);
   Task<std::vector<Result<ItemPtr>>> forward(std::vector<Op> ops);
-  Task<Result<void>> until_shown(Revision revision);
+  Task<Result<void>> wait_visible(Revision revision);
   Task<Result<ItemPtr>> find_version(std::string key, Revision revision);
   void wake_readers();
 
   // History.
   std::size_t window_bound() const;
-  void note_time();
+  void record_time();
   void trim_when_due();
   Task<void> trim_by_policy(Revision old_enough);
   Task<void> trim(Revision revision);
   void drop_front();
   bool can_load(Revision after) const;
-  Task<void> load_past();
+  Task<void> load_history();
   Task<bool> load_back_to(Revision target);
   Task<bool> read_past(Revision target, Revision from, std::vector<Record>* out);
-  Task<bool> link_past(std::vector<Record> records, std::vector<Change>* out);
+  Task<bool> link_history(std::vector<Record> records, std::vector<Change>* out);
   // Records what each key's first record replaced. Keys in `seen` are skipped.
   using Replaced = std::unordered_map<std::string_view, ItemPtr>;
   Task<Result<void>> find_replaced(std::span<const Record> records,
@@ -157,15 +157,15 @@ class MvccStore final : public Store {
 
   Index index_;
   History history_;
-  std::shared_ptr<WatchHub> hub_;
+  std::shared_ptr<WatchDispatcher> dispatcher_;
   Revision revision_ = 1;
-  Revision window_ = 0;      // every change after it is in `history_`
-  Revision resumable_ = 0;   // no watch may resume from before it
-  Revision last_given_ = 1;  // to an accepted Op; at least `revision_`
+  Revision window_ = 0;         // every change after it is in `history_`
+  Revision resumable_ = 0;      // no watch may resume from before it
+  Revision last_assigned_ = 1;  // to an accepted Op; at least `revision_`
   std::size_t live_bytes_ = 0;
   std::optional<Error> failing_;
-  std::uint64_t shown_events_ = 0;
-  std::uint64_t shown_expired_ = 0;
+  std::uint64_t reported_events_ = 0;
+  std::uint64_t reported_expired_ = 0;
 
   // The newest accepted version of each key with Ops in flight. The keys point into the items.
   std::unordered_map<std::string_view, Slot> pending_;
@@ -179,7 +179,7 @@ class MvccStore final : public Store {
 
   std::deque<Records> held_;  // delivered while an older append's outcome is unknown
   std::map<Revision, std::shared_ptr<Signal>> until_;  // waiters by revision
-  Signal decider_signal_;
+  Signal leader_signal_;
   Signal settled_signal_;
   int generation_ = 0;  // counts replaced states
 

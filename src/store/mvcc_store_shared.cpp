@@ -21,7 +21,7 @@ class Counted {
 };
 
 // A refusal tells of a state that the caller will want to read.
-bool tells_of_state(const Error& error) {
+bool depends_on_state(const Error& error) {
   return error.code == Code::conflict || error.code == Code::already_exists ||
          error.code == Code::not_found;
 }
@@ -65,15 +65,15 @@ void MvccStore::give_up() {
   }
 }
 
-void MvccStore::decider_moved() {
-  if (log_->decider() != Decider::here) give_up();
+void MvccStore::leader_moved() {
+  if (log_->leader_role() != LeaderRole::here) give_up();
   settled_signal_.notify_all();
-  decider_signal_.notify_all();
+  leader_signal_.notify_all();
   // Who waits for a revision to show waits in vain when there is no connection.
   for (const auto& [revision, signal] : until_) signal->notify_all();
 }
 
-Task<void> MvccStore::decider_changed() { co_await decider_signal_.wait(); }
+Task<void> MvccStore::leader_changed() { co_await leader_signal_.wait(); }
 
 void MvccStore::replace(Recovered at, std::vector<Record> state) {
   ++generation_;
@@ -83,26 +83,27 @@ void MvccStore::replace(Recovered at, std::vector<Record> state) {
               {{"revision", std::to_string(at.revision)},
                {"previous_revision", std::to_string(revision_)}});
   }
-  hub_->end_all(Error{Code::expired,
-                      "this server's state was replaced by another server's: list again and watch "
-                      "from there"});
+  dispatcher_->end_all(
+      Error{Code::expired,
+            "this server's state was replaced by another server's: list again and watch "
+            "from there"});
   history_ = History();
   index_ = Index();
   live_bytes_ = 0;
   times_.clear();
   for (Record& record : state) place(std::move(record));
   revision_ = std::max<Revision>(at.revision, 1);
-  last_given_ = std::max(last_given_, revision_);
+  last_assigned_ = std::max(last_assigned_, revision_);
   resumable_ = at.resumable;
   window_ = revision_;
   loadable_ = window_;
-  note_time();
-  hub_->settle(revision_);
+  record_time();
+  dispatcher_->settle(revision_);
   wake_readers();
-  show_metrics();
+  update_metrics();
 }
 
-Task<std::vector<Result<Revision>>> MvccStore::decide_for_another(std::vector<Op> ops) {
+Task<std::vector<Result<Revision>>> MvccStore::commit_forwarded(std::vector<Op> ops) {
   const auto verdicts = co_await decide(std::move(ops));
   std::vector<Result<Revision>> out;
   out.reserve(verdicts.size());
@@ -135,7 +136,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
   bool refused = false;
   for (const auto& v : verdicts) {
     if (v) needed = std::max(needed, *v);
-    if (!v && tells_of_state(v.error())) refused = true;
+    if (!v && depends_on_state(v.error())) refused = true;
   }
   std::optional<Error> behind;  // this server cannot show what a refusal was about
   if (refused) {
@@ -143,13 +144,13 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
     if (newest) needed = std::max(needed, *newest);
     if (!newest) behind = newest.error();
   }
-  const auto shown = co_await until_shown(needed);
+  const auto shown = co_await wait_visible(needed);
   if (!shown) behind = shown.error();
   for (std::size_t i = 0; i < count; ++i) {
     const auto& v = verdicts[i];
     if (v && shown) {
       out.push_back(co_await find_version(std::move(keys[i]), *v));
-    } else if (v || (behind && tells_of_state(v.error()))) {
+    } else if (v || (behind && depends_on_state(v.error()))) {
       out.push_back(
           annotate(*behind, v ? "written, but not yet replicated to this server"
                               : "rejected at a revision not yet replicated to this server"));
@@ -178,14 +179,14 @@ Task<Result<ItemPtr>> MvccStore::find_version(std::string key, Revision revision
 Task<Result<Revision>> MvccStore::barrier() {
   const auto reached = co_await log_->barrier();
   if (!reached) co_return reached.error();
-  SKIFF_CO_CHECK(co_await until_shown(*reached));
+  SKIFF_CO_CHECK(co_await wait_visible(*reached));
   co_return revision_;
 }
 
-Task<Result<void>> MvccStore::until_shown(Revision revision) {
+Task<Result<void>> MvccStore::wait_visible(Revision revision) {
   while (revision_ < revision) {
     if (closed_) co_return Error{Code::unavailable, "the store is closed"};
-    if (log_->decider() == Decider::nobody) {
+    if (log_->leader_role() == LeaderRole::nobody) {
       co_return Error{Code::unavailable, "the connection to the other servers was lost"};
     }
     std::shared_ptr<Signal>& signal = until_[revision];

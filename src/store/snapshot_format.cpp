@@ -6,7 +6,7 @@
 namespace skiff::store {
 namespace {
 
-constexpr unsigned char kIsSealed = 1;
+constexpr unsigned char kIsEncrypted = 1;
 
 bool take_number(std::string_view& in, std::size_t bytes, std::uint64_t& out) {
   if (in.size() < bytes) return false;
@@ -48,17 +48,17 @@ BlockHead decode_block_head(std::string_view bytes) {
           get_number(bytes.substr(8, 8))};
 }
 
-void put_record(std::string& out, const Item& item, const Sealer* sealer) {
-  const bool sealed = sealer != nullptr && sealer->covers(item.key);
-  out += static_cast<char>(sealed ? kIsSealed : 0);
+void put_record(std::string& out, const Item& item, const Encryptor* encryptor) {
+  const bool encrypted = encryptor != nullptr && encryptor->covers(item.key);
+  out += static_cast<char>(encrypted ? kIsEncrypted : 0);
   put_number(out, static_cast<std::uint64_t>(item.created), 8);
   put_number(out, static_cast<std::uint64_t>(item.modified), 8);
   put_text(out, item.key);
   put_text(out, encode_attributes(item.attributes));
-  put_text(out, sealed ? sealer->seal(item.key, item.value) : item.value);
+  put_text(out, encrypted ? encryptor->encrypt(item.key, item.value) : item.value);
 }
 
-Result<Record> get_record(std::string_view& in, const Sealer* sealer) {
+Result<Record> get_record(std::string_view& in, const Encryptor* encryptor) {
   const Error bad{Code::invalid, "an unreadable record"};
   std::uint64_t flags = 0;
   std::uint64_t created = 0;
@@ -69,7 +69,7 @@ Result<Record> get_record(std::string_view& in, const Sealer* sealer) {
   const bool whole = take_number(in, 1, flags) && take_number(in, 8, created) &&
                      take_number(in, 8, modified) && get_text(in, key) &&
                      get_text(in, attributes) && get_text(in, value);
-  if (!whole || flags > kIsSealed) return bad;
+  if (!whole || flags > kIsEncrypted) return bad;
   auto item = std::make_shared<Item>();
   item->key = key;
   item->created = static_cast<Revision>(created);
@@ -77,12 +77,12 @@ Result<Record> get_record(std::string_view& in, const Sealer* sealer) {
   if (!decode_attributes(attributes, item->attributes)) return bad;
   if (flags == 0) {
     item->value = value;
-  } else if (sealer == nullptr) {
+  } else if (encryptor == nullptr) {
     return Error{
         Code::invalid,
         "encrypted values and no key was given; provide the key that was in use when it was taken"};
   } else {
-    auto opened = sealer->open(key, value);
+    auto opened = encryptor->open(key, value);
     if (!opened) return annotate(opened.error(), item->key);
     item->value = std::move(*opened);
   }
@@ -91,7 +91,7 @@ Result<Record> get_record(std::string_view& in, const Sealer* sealer) {
   return record;
 }
 
-std::string encode_about(const SnapshotInfo& info) {
+std::string encode_metadata(const SnapshotInfo& info) {
   std::string out;
   put_text(out, info.cluster);
   put_number(out, static_cast<std::uint64_t>(info.revision), 8);
@@ -99,7 +99,7 @@ std::string encode_about(const SnapshotInfo& info) {
   return out;
 }
 
-bool decode_about(std::string_view bytes, SnapshotInfo& info) {
+bool decode_metadata(std::string_view bytes, SnapshotInfo& info) {
   std::string_view cluster;
   std::uint64_t revision = 0;
   std::uint64_t time = 0;

@@ -31,11 +31,11 @@ std::string encode_block(BlockType type, std::uint64_t index, std::string_view b
 BlockHead decode_block_head(std::string_view bytes);
 std::uint64_t block_checksum(std::uint32_t type, std::uint64_t index, std::string_view body);
 
-void put_record(std::string& out, const Item& item, const Sealer* sealer);
+void put_record(std::string& out, const Item& item, const Encryptor* encryptor);
 // Fails with a sentence about the record; `in` moves on.
-Result<Record> get_record(std::string_view& in, const Sealer* sealer);
+Result<Record> get_record(std::string_view& in, const Encryptor* encryptor);
 
-std::string encode_about(const SnapshotInfo& info);
-bool decode_about(std::string_view bytes, SnapshotInfo& info);
+std::string encode_metadata(const SnapshotInfo& info);
+bool decode_metadata(std::string_view bytes, SnapshotInfo& info);
 
 }  // namespace skiff::store

@@ -14,22 +14,22 @@ class Reader {
   explicit Reader(const std::string& path) : in_(path, std::ios::binary) { info_.path = path; }
 
   // Reads to the end; `each` may be null. Only without it records are not opened.
-  Result<SnapshotInfo> run(const Sealer* sealer, const std::function<void(Record)>& each) {
+  Result<SnapshotInfo> run(const Encryptor* encryptor, const std::function<void(Record)>& each) {
     SKIFF_CHECK(head());
     for (std::uint64_t index = 0;; ++index) {
       const std::uint64_t at = info_.bytes;
       SKIFF_TRY(const BlockHead block, next_block(index));
       const auto type = static_cast<BlockType>(block.type);
-      if ((index == 0) != (type == BlockType::about)) return altered("block out of order");
+      if ((index == 0) != (type == BlockType::about)) return corrupt_error("block out of order");
       if (type == BlockType::about) {
-        if (!decode_about(body_, info_)) return altered("invalid first block");
+        if (!decode_metadata(body_, info_)) return corrupt_error("invalid first block");
       } else if (type == BlockType::records) {
-        SKIFF_CHECK(records(sealer, each));
+        SKIFF_CHECK(records(encryptor, each));
       } else if (type == BlockType::end) {
         SKIFF_CHECK(end(at));
         return info_;
       } else {
-        return altered("block of unknown type");
+        return corrupt_error("block of unknown type");
       }
     }
   }
@@ -38,7 +38,7 @@ class Reader {
   Error about(std::string_view what) const {
     return {Code::invalid, "the snapshot " + info_.path + " " + std::string(what)};
   }
-  Error altered(std::string_view what) const {
+  Error corrupt_error(std::string_view what) const {
     return about("was altered or is corrupt (" + std::string(what) + " near byte " +
                  std::to_string(info_.bytes) + "): use another one");
   }
@@ -71,7 +71,7 @@ class Reader {
                    "; this one reads up to " + std::to_string(kSnapshotFormat) +
                    "): use that version");
     }
-    if (format == 0) return altered("format 0");
+    if (format == 0) return corrupt_error("format 0");
     if (format < kSnapshotFormat) return obsolete_format(info_.path);
     return {};
   }
@@ -80,7 +80,7 @@ class Reader {
     std::string bytes;
     if (!read(bytes, kSnapshotBlockHead)) return cut();
     const BlockHead block = decode_block_head(bytes);
-    if (block.length > kSnapshotBlock) return altered("oversized block");
+    if (block.length > kSnapshotBlock) return corrupt_error("oversized block");
     // In pieces: a length that lies about a short file must not cost its memory.
     body_.clear();
     while (body_.size() < block.length) {
@@ -89,20 +89,21 @@ class Reader {
       body_ += piece;
     }
     if (block_checksum(block.type, index, body_) != block.checksum) {
-      return altered("a block that does not match its checksum");
+      return corrupt_error("a block that does not match its checksum");
     }
     return block;
   }
 
-  Result<void> records(const Sealer* sealer, const std::function<void(Record)>& each) {
+  Result<void> records(const Encryptor* encryptor, const std::function<void(Record)>& each) {
     std::string_view rest = body_;
-    const KeepSealed keep;
+    const KeepEncrypted keep;
     while (!rest.empty()) {
-      auto record = get_record(rest, each ? sealer : &keep);
+      auto record = get_record(rest, each ? encryptor : &keep);
       if (!record) return annotate(record.error(), "the snapshot " + info_.path + " has");
-      if (record->item->key <= last_key_ && info_.keys != 0) return altered("keys out of order");
+      if (record->item->key <= last_key_ && info_.keys != 0)
+        return corrupt_error("keys out of order");
       if (record->item->modified > info_.revision)
-        return altered("record newer than the snapshot revision");
+        return corrupt_error("record newer than the snapshot revision");
       last_key_ = record->item->key;
       ++info_.keys;
       if (each) each(std::move(*record));
@@ -114,19 +115,20 @@ class Reader {
     const bool right = body_.size() == 16 &&
                        get_number(std::string_view(body_).substr(0, 8)) == info_.keys &&
                        get_number(std::string_view(body_).substr(8, 8)) == at;
-    if (!right) return altered("totals do not match");
-    return in_.peek() == std::ifstream::traits_type::eof() ? Result<void>()
-                                                           : Result<void>(altered("trailing data"));
+    if (!right) return corrupt_error("totals do not match");
+    return in_.peek() == std::ifstream::traits_type::eof()
+               ? Result<void>()
+               : Result<void>(corrupt_error("trailing data"));
   }
 
   // Checking needs no keys.
-  struct KeepSealed final : Sealer {
+  struct KeepEncrypted final : Encryptor {
     bool covers(std::string_view) const override { return false; }
-    std::string seal(std::string_view, std::string_view value) const override {
+    std::string encrypt(std::string_view, std::string_view value) const override {
       return std::string(value);
     }
-    Result<std::string> open(std::string_view, std::string_view sealed) const override {
-      return std::string(sealed);
+    Result<std::string> open(std::string_view, std::string_view encrypted) const override {
+      return std::string(encrypted);
     }
   };
 
@@ -145,7 +147,7 @@ Result<SnapshotInfo> check_snapshot(const std::string& path) {
 Result<SnapshotInfo> load_snapshot(const std::string& path, const SnapshotOptions& options,
                                    const std::function<void(Record)>& each) {
   SKIFF_CHECK(check_snapshot(path));
-  return Reader(path).run(options.sealer.get(), each);
+  return Reader(path).run(options.encryptor.get(), each);
 }
 
 }  // namespace skiff::store

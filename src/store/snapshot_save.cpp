@@ -13,8 +13,8 @@
 namespace skiff::store {
 namespace {
 
-constexpr std::size_t kKeysPerTurn = 1000;      // keys gathered in one turn of the loop
-constexpr std::size_t kBlockBytes = 1U << 20U;  // a block is closed once it is this large
+constexpr std::size_t kKeysPerIteration = 1000;  // keys gathered in one turn of the loop
+constexpr std::size_t kBlockBytes = 1U << 20U;   // a block is closed once it is this large
 
 // A file that is removed again unless it was finished.
 class NewFile {
@@ -72,17 +72,17 @@ class NewFile {
 };
 
 Result<SnapshotInfo> write_snapshot(SnapshotInfo info, const std::vector<ItemPtr>& items,
-                                    const Sealer* sealer) {
+                                    const Encryptor* encryptor) {
   NewFile file(info.path);
   SKIFF_CHECK(file.create());
   std::string head(kSnapshotMagic);
   put_number(head, kSnapshotFormat, 4);
   SKIFF_CHECK(file.write(head));
   std::uint64_t index = 0;
-  SKIFF_CHECK(file.write(encode_block(BlockType::about, index++, encode_about(info))));
+  SKIFF_CHECK(file.write(encode_block(BlockType::about, index++, encode_metadata(info))));
   std::string body;
   for (const ItemPtr& item : items) {
-    put_record(body, *item, sealer);
+    put_record(body, *item, encryptor);
     if (body.size() < kBlockBytes) continue;
     SKIFF_CHECK(file.write(encode_block(BlockType::records, index++, body)));
     body.clear();
@@ -111,7 +111,7 @@ Task<Result<SnapshotInfo>> save_snapshot(Env env, const Store& store, std::strin
   std::vector<ItemPtr> items;
   Range rest;
   for (bool more = true; more;) {
-    auto page = store.range(rest, kKeysPerTurn, info.revision);
+    auto page = store.range(rest, kKeysPerIteration, info.revision);
     if (!page) {
       co_return annotate(page.error(), "the snapshot could not keep up with the writes: try again");
     }
@@ -121,8 +121,8 @@ Task<Result<SnapshotInfo>> save_snapshot(Env env, const Store& store, std::strin
                  std::make_move_iterator(page->items.end()));
     if (more) co_await yield();
   }
-  auto work = [info = std::move(info), items = std::move(items), sealer = options.sealer] {
-    return write_snapshot(info, items, sealer.get());
+  auto work = [info = std::move(info), items = std::move(items), encryptor = options.encryptor] {
+    return write_snapshot(info, items, encryptor.get());
   };
   if (env.blocking == nullptr) co_return work();
   co_return co_await env.blocking->run(std::move(work));

@@ -83,13 +83,13 @@ void put(Connection& c, std::size_t number) {
 }
 
 // A whole answer: its head and as many bytes as that says.
-bool whole(const std::string& answer) {
-  const std::size_t head = answer.find("\r\n\r\n");
+bool whole(const std::string& response) {
+  const std::size_t head = response.find("\r\n\r\n");
   if (head == std::string::npos) return false;
-  const std::size_t length = answer.find("Content-Length: ");
+  const std::size_t length = response.find("Content-Length: ");
   if (length == std::string::npos || length > head) return true;
-  return answer.size() >=
-         head + 4 + static_cast<std::size_t>(std::atoi(answer.c_str() + length + 16));
+  return response.size() >=
+         head + 4 + static_cast<std::size_t>(std::atoi(response.c_str() + length + 16));
 }
 
 }  // namespace

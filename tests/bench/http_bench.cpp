@@ -127,13 +127,14 @@ struct Counter {
   std::size_t watching = 0;
 };
 
-Task<void> ask(Client& client, Clock& clock, std::string url, TimePoint end, Counter& counter) {
+Task<void> send_request(Client& client, Clock& clock, std::string url, TimePoint end,
+                        Counter& counter) {
   while (clock.now() < end) {
     ClientRequest request;
     request.url = url;
     request.timeout = Duration::zero();
-    auto answer = co_await client.request(std::move(request));
-    ++(answer ? counter.answers : counter.failures);
+    auto response = co_await client.request(std::move(request));
+    ++(response ? counter.answers : counter.failures);
   }
 }
 
@@ -173,15 +174,16 @@ double seconds_since(const Clock& clock, TimePoint start) {
 Task<void> small_requests(Loop& loop, std::string base, int connections, int seconds, pid_t pid) {
   ClientOptions options;
   options.tls.insecure_skip_verify = true;
-  options.max_kept_per_host = 1000;
+  options.max_idle_per_host = 1000;
   Client client(loop.env, options);
   TaskGroup group(loop.env.executor);
   Counter counter;
   const double cpu = cpu_of(pid);
   const TimePoint start = loop.clock.now();
   for (int i = 0; i < connections; ++i) {
-    group.spawn("ask", ask(client, loop.clock, base + "/api/v1/namespaces/default/pods/web-1",
-                           start + std::chrono::seconds(seconds), counter));
+    group.spawn("ask",
+                send_request(client, loop.clock, base + "/api/v1/namespaces/default/pods/web-1",
+                             start + std::chrono::seconds(seconds), counter));
   }
   co_await group.join();
   const double took = seconds_since(loop.clock, start);
@@ -196,9 +198,9 @@ Task<void> small_requests(Loop& loop, std::string base, int connections, int sec
 Task<Result<std::string>> fetch(Client& client, std::string url) {
   ClientRequest request;
   request.url = url;
-  auto answer = co_await client.request(std::move(request));
-  if (!answer) co_return answer.error();
-  co_return std::move(answer->body);
+  auto response = co_await client.request(std::move(request));
+  if (!response) co_return response.error();
+  co_return std::move(response->body);
 }
 
 Task<void> watchers(Loop& loop, std::string base, int count, pid_t pid) {

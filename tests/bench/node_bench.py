@@ -16,13 +16,13 @@ from harness import wait_for  # noqa: E402
 
 harness.fetch_kubectl()
 harness.enter_namespace()
-from multinode import Lab  # noqa: E402
+from multinode import TestCluster  # noqa: E402
 
 PODS = "/api/v1/namespaces/default/pods"
 SIZE = 300  # MB of logs, and through port-forward
 KUBELET = "{kind: KubeletConfiguration, containerLogMaxSize: 1Gi, maxPods: 250}"
-lab = Lab(agents="b")
-a, b = lab.servers["a"], lab.servers["b"]
+testbed = TestCluster(agents="b")
+a, b = testbed.servers["a"], testbed.servers["b"]
 
 
 def tell(what, value, unit, goal):
@@ -53,21 +53,21 @@ def median(values):
 
 
 def start():
-    (lab.directory / "kubelet.yaml").write_text(KUBELET)
-    a.start("--kubelet-config", str(lab.directory / "kubelet.yaml"))
-    token = lab.command("token", "create", "--agent").stdout.strip()
+    (testbed.directory / "kubelet.yaml").write_text(KUBELET)
+    a.start("--kubelet-config", str(testbed.directory / "kubelet.yaml"))
+    token = testbed.command("token", "create", "--agent").stdout.strip()
     b.begin("--server", f"https://{a.ip}:6443", "--token", token)
     wait_for("two nodes", lambda: a.kubectl("get", "nodes", "--no-headers").stdout.count(" Ready ") == 2, 40)
-    archive = lab.directory / "busybox.tar"
+    archive = testbed.directory / "busybox.tar"
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
-    lab.command("image", "import", str(archive))
+    testbed.command("image", "import", str(archive))
     create(pod("box", "cd /tmp; httpd -p 8000 -h /tmp; sleep 100000"))
     wait_for("a pod", lambda: ready_count() == 1)
 
 
 def exec_once():
     """From an open connection to the end of a command that does nothing."""
-    wire = lab.tls().wrap_socket(socket.create_connection((a.ip, 6443)), server_hostname=a.ip)
+    wire = testbed.tls().wrap_socket(socket.create_connection((a.ip, 6443)), server_hostname=a.ip)
     began = time.monotonic()
     wire.sendall((f"GET {PODS}/box/exec?stdout=1&stderr=1&command=true HTTP/1.1\r\nHost: {a.ip}\r\nConnection: Upgrade\r\n"
                   f"Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: v5.channel.k8s.io\r\n"
@@ -162,4 +162,4 @@ def main():
 try:
     main()
 finally:
-    lab.remove()
+    testbed.remove()

@@ -22,8 +22,8 @@ namespace {
 using namespace skiff;  // NOLINT: a program of one file
 namespace fs = std::filesystem;
 
-[[noreturn]] void give_up(const std::string& why) {
-  std::fprintf(stderr, "%s\n", why.c_str());
+[[noreturn]] void give_up(const std::string& reason) {
+  std::fprintf(stderr, "%s\n", reason.c_str());
   std::exit(1);
 }
 
@@ -170,11 +170,11 @@ void run_alone(Member& m) {
 }
 
 void fill(Member& m, std::size_t objects) {
-  for (std::size_t made = 0; made < objects;) {
+  for (std::size_t created = 0; created < objects;) {
     std::vector<store::Op> ops;
-    for (int i = 0; i < 1000; ++i, ++made) {
+    for (int i = 0; i < 1000; ++i, ++created) {
       store::Op op;
-      op.key = "/filled/" + std::to_string(made);
+      op.key = "/filled/" + std::to_string(created);
       op.value.assign(1024, 'x');
       ops.push_back(std::move(op));
     }
@@ -230,7 +230,7 @@ void join_under_load(Member* members, std::size_t writers, Put put) {
   }
   Member& first = members[0];
   for (std::size_t i = 1; i < 3; ++i) run_alone(members[i]);
-  while (first.log->decider() != store::Decider::here) first.loop.io.run_one();
+  while (first.log->leader_role() != store::LeaderRole::here) first.loop.io.run_one();
   for (std::size_t i = 1; i < 3; ++i) {
     raft::Server server;
     server.id = i + 1;
@@ -327,7 +327,7 @@ double etcd_rate(const fs::path& directory, int seconds, std::size_t writers) {
   const auto pids = start_etcd(directory, port);
   Loop loop;
   http::ClientOptions options;
-  options.max_kept_per_host = writers + 1;
+  options.max_idle_per_host = writers + 1;
   http::Client client(loop.env, options);
   std::string leader;
   for (int tries = 0; leader.empty() && tries < 100; ++tries) {

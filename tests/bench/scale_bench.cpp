@@ -33,7 +33,7 @@ constexpr Kind kKinds[] = {
      "{nodeSelectorTerms: [{matchExpressions: [{key: topology.kubernetes.io/zone, operator: In, "
      "values: [sim-a, sim-b]}]}]}}},"},
 };
-constexpr Duration kPatience = 5min;
+constexpr Duration kTimeout = 5min;
 
 std::string deployment(std::int64_t pods, const char* spec) {
   return fmt::format(
@@ -78,7 +78,7 @@ struct Counts {
 };
 
 // Asks the API for something small a hundred times a second; the longest that it had to wait.
-Task<void> ask(app::Cluster* cluster, Duration* longest) {
+Task<void> send_request(app::Cluster* cluster, Duration* longest) {
   Clock& clock = *cluster->env().clock;
   for (TimePoint next = clock.now();;) {
     next = std::max(next + 10ms, clock.now());
@@ -93,8 +93,8 @@ struct Measured {
   double node_us = 0;  // CPU time to register one node
   double pod_us = 0;   // until one runs and is counted
   double pods_a_second = 0;
-  double silence_s = 0;   // CPU time until all nodes and pods are marked unreachable
-  double longest_ms = 0;  // that an answer took meanwhile
+  double silence_s = 0;  // CPU time until all nodes and pods are marked unreachable
+  double max_ms = 0;     // that an answer took meanwhile
 };
 
 // All nodes at once, as when a switch dies.
@@ -109,11 +109,11 @@ void fall_silent(app::Cluster& cluster, Counts& counts, std::int64_t nodes, Meas
     w.object.member("metadata").member("annotations").set("skiff.io/simulated", "silent");
   }
   cluster.run(cluster.client().batch(std::move(writes)));
-  counts.tasks.spawn("asks", ask(&cluster, &counts.longest));
+  counts.tasks.spawn("asks", send_request(&cluster, &counts.longest));
   const auto all = [&] { return counts.nodes == 0 && counts.pods == 0; };
-  if (!cluster.run_until(all, kPatience)) std::fprintf(stderr, "some nodes seem to live on\n");
+  if (!cluster.run_until(all, kTimeout)) std::fprintf(stderr, "some nodes seem to live on\n");
   out.silence_s = processor_seconds() - start;
-  out.longest_ms = std::chrono::duration<double, std::milli>(counts.longest).count();
+  out.max_ms = std::chrono::duration<double, std::milli>(counts.longest).count();
 }
 
 Measured measure(std::int64_t nodes, std::int64_t pods, const Kind& kind) {
@@ -125,12 +125,12 @@ Measured measure(std::int64_t nodes, std::int64_t pods, const Kind& kind) {
   options.controllers.node_grace = 1s;  // so that nobody waits for silence to be noticed
   app::Cluster cluster(std::move(options));
   Counts counts(cluster);
-  cluster.run_until([&] { return counts.nodes == nodes; }, kPatience);
+  cluster.run_until([&] { return counts.nodes == nodes; }, kTimeout);
   const double there = processor_seconds();
   out.node_us = (there - begin) * 1e6 / static_cast<double>(nodes);
   const TimePoint start = cluster.env().clock->now();
   cluster.apply(deployment(pods, kind.spec)).value();
-  if (!cluster.run_until([&] { return counts.pods == pods; }, kPatience)) {
+  if (!cluster.run_until([&] { return counts.pods == pods; }, kTimeout)) {
     std::fprintf(stderr, "%s: only %lld pods run\n", kind.name,
                  static_cast<long long>(counts.pods));
   }
@@ -164,7 +164,7 @@ Panel sweep(const Sizes& sizes, bool by_nodes) {
     if (by_nodes) panel.curves.back().points.emplace_back(x, all[0].node_us);
     fmt::print("| {} | {} | {:.0f} | {:.0f} | {:.0f} | {:.0f} | {:.0f} | {:.1f} s | {:.0f} ms |\n",
                nodes, pods, all[0].node_us, all[0].pod_us, all[1].pod_us, all[2].pod_us,
-               all[0].pods_a_second, all[0].silence_s, all[0].longest_ms);
+               all[0].pods_a_second, all[0].silence_s, all[0].max_ms);
     std::fflush(stdout);
   }
   return panel;
@@ -177,7 +177,7 @@ int run_one(std::int64_t nodes, std::int64_t pods) {
   fmt::print(
       "{:.0f} us a node, {:.0f} us a pod, {:.0f} pods/s; all silent {:.1f} s, longest answer "
       "{:.0f} ms\n",
-      m.node_us, m.pod_us, m.pods_a_second, m.silence_s, m.longest_ms);
+      m.node_us, m.pod_us, m.pods_a_second, m.silence_s, m.max_ms);
   return 0;
 }
 

@@ -66,16 +66,16 @@ std::string draw(const Panel& panel, double top) {
 
 std::string plot(const std::string& y_title, const std::vector<Panel>& panels) {
   double top = 1;
-  const Panel* most = &panels.front();  // its curves have the names of all
+  const Panel* limit = &panels.front();  // its curves have the names of all
   for (const Panel& panel : panels) {
-    if (panel.curves.size() > most->curves.size()) most = &panel;
+    if (panel.curves.size() > limit->curves.size()) limit = &panel;
     for (const Curve& curve : panel.curves) {
       for (const auto& [x, y] : curve.points) top = std::max(top, y);
     }
   }
   top = rounded_up(top);
   const double bottom = kHeight + 50;
-  const double height = 40 + bottom + kLegend * static_cast<double>(most->curves.size());
+  const double height = 40 + bottom + kLegend * static_cast<double>(limit->curves.size());
   const double width = 70 + kStep * static_cast<double>(panels.size());
   std::string out = fmt::format(
       "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"-50 -30 {0:.0f} {1:.0f}\" "
@@ -87,11 +87,11 @@ std::string plot(const std::string& y_title, const std::vector<Panel>& panels) {
     out += fmt::format("<g transform=\"translate({:.0f} 0)\">\n", kStep * static_cast<double>(i));
     out += draw(panels[i], top) + "</g>\n";
   }
-  for (std::size_t i = 0; i < most->curves.size(); ++i) {
+  for (std::size_t i = 0; i < limit->curves.size(); ++i) {
     const double y = bottom + kLegend * static_cast<double>(i);
     out += fmt::format("<path d=\"M0 {0:.0f}h20\" stroke=\"{1}\" stroke-width=\"2\"/>\n", y,
                        kColours[i]);
-    out += text(26, y + 4, "start", most->curves[i].name);
+    out += text(26, y + 4, "start", limit->curves[i].name);
   }
   return out + "</svg>\n";
 }

@@ -80,7 +80,7 @@ int TimedVfs::open(sqlite3_vfs* vfs, const char* path, sqlite3_file* file, int f
   return code;
 }
 
-TimedVfs::TimedVfs(std::size_t most) : calls_(most), real_(sqlite3_vfs_find(nullptr)) {
+TimedVfs::TimedVfs(std::size_t limit) : calls_(limit), real_(sqlite3_vfs_find(nullptr)) {
   vfs_ = *real_;
   vfs_.pNext = nullptr;
   vfs_.zName = kName;

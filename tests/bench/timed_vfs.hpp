@@ -22,11 +22,11 @@ struct DiskCall {
 };
 
 // Registers itself with SQLite under `kName`; one at a time, and it must outlive what was opened by
-// it. Notes the first `most` calls since forget().
+// it. Notes the first `limit` calls since forget().
 class TimedVfs {
  public:
   static constexpr const char* kName = "timed";
-  explicit TimedVfs(std::size_t most);
+  explicit TimedVfs(std::size_t limit);
   TimedVfs(const TimedVfs&) = delete;
   TimedVfs& operator=(const TimedVfs&) = delete;
   ~TimedVfs();

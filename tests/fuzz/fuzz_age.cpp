@@ -12,16 +12,16 @@ constexpr std::string_view kText = "what was sealed";
 
 std::string good_file() {
   SeededRandom random(1);
-  AgeSealer sealer(random, "passphrase", kLight);
-  std::string out = sealer.add(kText);
-  return out + sealer.finish();
+  AgeEncryptor encryptor(random, "passphrase", kLight);
+  std::string out = encryptor.add(kText);
+  return out + encryptor.finish();
 }
 
-Result<std::string> open(std::string_view sealed, std::size_t step) {
-  AgeOpener opener("passphrase");
+Result<std::string> open(std::string_view encrypted, std::size_t step) {
+  AgeDecryptor opener("passphrase");
   std::string out;
-  for (std::size_t at = 0; at < sealed.size(); at += step) {
-    SKIFF_TRY(const std::string part, opener.add(sealed.substr(at, step)));
+  for (std::size_t at = 0; at < encrypted.size(); at += step) {
+    SKIFF_TRY(const std::string part, opener.add(encrypted.substr(at, step)));
     out += part;
   }
   SKIFF_TRY(const std::string rest, opener.finish());

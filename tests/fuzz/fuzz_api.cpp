@@ -13,8 +13,8 @@ namespace {
 test::Cluster& cluster() {
   constexpr int requests_each = 3000;
   static std::unique_ptr<test::Cluster> current;
-  static int asked = 0;
-  if (!current || ++asked % requests_each == 0) {
+  static int requested = 0;
+  if (!current || ++requested % requests_each == 0) {
     current.reset();
     current = std::make_unique<test::Cluster>();
   }
@@ -43,12 +43,12 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   if (!target.starts_with('/') || !http::percent_decode(target.substr(0, question))) return 0;
   if (question < target.size() && !http::Query::parse(target.substr(question + 1))) return 0;
   if (target.find("watch") != std::string_view::npos) return 0;
-  test::Recorder answer = cluster().send(std::string(first.substr(0, space)), std::string(target),
-                                         std::string(rest), std::string(type));
-  SKIFF_ASSERT(answer.status >= 200 && answer.status < 600, "every request is answered");
-  SKIFF_ASSERT(answer.status != 500, "no request makes the server fail");
-  if (answer.status >= 400 && answer.headers.get("Content-Type") == "application/json") {
-    const auto status = api::parse_json(answer.body);
+  test::Recorder response = cluster().send(std::string(first.substr(0, space)), std::string(target),
+                                           std::string(rest), std::string(type));
+  SKIFF_ASSERT(response.status >= 200 && response.status < 600, "every request is answered");
+  SKIFF_ASSERT(response.status != 500, "no request makes the server fail");
+  if (response.status >= 400 && response.headers.get("Content-Type") == "application/json") {
+    const auto status = api::parse_json(response.body);
     SKIFF_ASSERT(status && (*status)["kind"].as_string() == "Status", "a refusal is a Status");
     SKIFF_ASSERT(!(*status)["message"].as_string().empty(), "that says why");
   }

@@ -7,15 +7,16 @@ using namespace skiff::network;
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);
-  const std::string why = cni::complaint(text, "");
-  SKIFF_ASSERT(!why.empty() && why.size() < 1000 && api::is_utf8(why), "it fits into an event");
+  const std::string reason = cni::error_message(text, "");
+  SKIFF_ASSERT(!reason.empty() && reason.size() < 1000 && api::is_utf8(reason),
+               "it fits into an event");
   const auto document = api::parse_json(text);
   if (!document) return 0;
   if (const auto config = cni::parse_config(text)) {
     for (const api::Value& plugin : (*config)["plugins"].items()) {
-      const api::Value told = cni::request(*config, plugin, *document, *document);
-      SKIFF_ASSERT(told["type"].as_string().find('/') == std::string::npos, "no path is run");
-      SKIFF_ASSERT(told["name"] == (*document)["name"], "all plug-ins are of one network");
+      const api::Value notified = cni::request(*config, plugin, *document, *document);
+      SKIFF_ASSERT(notified["type"].as_string().find('/') == std::string::npos, "no path is run");
+      SKIFF_ASSERT(notified["name"] == (*document)["name"], "all plug-ins are of one network");
     }
   }
   if (const auto address = cni::address_of(*document, true); address && address->second) {

@@ -19,12 +19,12 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   kv.modified = 9;
   (void)codec.record(kv);
   (void)codec.erased(kv);
-  if (const auto answer = parse_answer(text)) {
-    (void)read_range(*answer);
-    (void)read_txn(*answer);
+  if (const auto response = parse_reply(text)) {
+    (void)read_range(*response);
+    (void)read_txn(*response);
   }
   for (const int status : {400, 503}) {
-    SKIFF_ASSERT(!refusal_of(status, text).error.message.empty(), "a refusal says something");
+    SKIFF_ASSERT(!rpc_error_of(status, text).error.message.empty(), "a refusal says something");
   }
   if (const auto watch = read_watch(text)) {
     Folder folder(codec);

@@ -24,9 +24,9 @@ std::vector<std::string> parse_requests(std::string_view text, std::size_t piece
     SKIFF_ASSERT(step.consumed <= shown - from, "a parser takes no more than it is shown");
     from += step.consumed;
     if (step.status == ParseStatus::failed) {
-      const int status = parser.refusal().status;
+      const int status = parser.rejection().status;
       SKIFF_ASSERT(status >= 400 && status < 600, "a refusal has a status");
-      SKIFF_ASSERT(!parser.refusal().message.empty(), "a refusal says why");
+      SKIFF_ASSERT(!parser.rejection().message.empty(), "a refusal says why");
       return out;
     }
     if (step.status == ParseStatus::complete) {

@@ -35,8 +35,8 @@ void payloads(std::string_view bytes) {
     }
   }
   WireReader verdicts_in(bytes);
-  Verdicts verdicts;
-  (void)get_verdicts(verdicts_in, verdicts);
+  OpResults verdicts;
+  (void)get_results(verdicts_in, verdicts);
   if (auto batch = decode_batch(bytes)) {
     Entries::Loaded loaded;
     (void)apply_batch(loaded, std::move(*batch));

@@ -1,6 +1,6 @@
 // Fuzzes S3 responses and settings.
+#include "error_response.hpp"
 #include "fuzz.hpp"
-#include "refusal.hpp"
 #include "skiff/s3/settings.hpp"
 #include "xml.hpp"
 
@@ -9,24 +9,24 @@ using namespace skiff::s3;
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);
-  std::size_t told = 0;
+  std::size_t notified = 0;
   const XmlVisitor each = [&](std::string_view path, const std::string& inside) {
     SKIFF_ASSERT(!path.empty(), "an element has a name");
-    told += inside.size();
+    notified += inside.size();
   };
   const auto read = read_xml(text, each);
-  SKIFF_ASSERT(told <= size, "an answer does not grow");
+  SKIFF_ASSERT(notified <= size, "an answer does not grow");
   SKIFF_ASSERT(read || !read.error().message.empty(), "an error says what is wrong");
   std::string back;
   const XmlVisitor take = [&](std::string_view, const std::string& inside) { back = inside; };
   SKIFF_ASSERT(read_xml("<a>" + xml_escape(text) + "</a>", take) && back == text,
                "what is escaped comes back");
-  const Error error = refusal(403, std::string(text), "s3://bucket");
+  const Error error = rejection(403, std::string(text), "s3://bucket");
   for (const char c : error.message) {
     SKIFF_ASSERT(static_cast<unsigned char>(c) >= ' ', "a terminal can show it");
   }
   SKIFF_ASSERT(error.message.size() < 1000, "and it is not long");
-  if (const auto place = Place::parse(text)) {
+  if (const auto place = ServiceRef::parse(text)) {
     SKIFF_ASSERT(!place->bucket.empty() && place->bucket.find('/') == std::string::npos,
                  "a bucket");
   }

@@ -1,23 +1,23 @@
 // Fuzzes the envelope and key file of encryption at rest.
 #include "fuzz.hpp"
-#include "skiff/pki/seal.hpp"
+#include "skiff/pki/encryption.hpp"
 
 using namespace skiff;
 using namespace skiff::pki;
 
 namespace {
 
-const SealKeys& ring() {
-  static const SealKeys keys = [] {
+const EncryptionKeys& ring() {
+  static const EncryptionKeys keys = [] {
     SeededRandom random(1);
-    return SealKeys::generate(random).with_new_key(random);
+    return EncryptionKeys::generate(random).with_new_key(random);
   }();
   return keys;
 }
 
 std::string good_envelope(std::uint64_t seed) {
   SeededRandom random(seed);
-  return ring().seal(random, "name", "some value");
+  return ring().encrypt(random, "name", "some value");
 }
 
 }  // namespace
@@ -27,14 +27,14 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const auto opened = ring().open("name", text);
   SKIFF_ASSERT(!opened || *opened == "some value", "nothing opens that was not sealed");
   SKIFF_ASSERT(opened || !opened.error().message.empty(), "an error says what is wrong");
-  SKIFF_ASSERT(!opened || sealed_with(text), "what opens names its key");
-  if (const auto keys = SealKeys::parse(text)) {
-    const auto again = SealKeys::parse(keys->to_text());
+  SKIFF_ASSERT(!opened || encrypted_with(text), "what opens names its key");
+  if (const auto keys = EncryptionKeys::parse(text)) {
+    const auto again = EncryptionKeys::parse(keys->to_text());
     SKIFF_ASSERT(again && again->ids() == keys->ids(), "keys survive their text form");
   }
   SeededRandom random(size);
-  const std::string sealed = ring().seal(random, text, text);
-  const auto back = ring().open(text, sealed);
+  const std::string encrypted = ring().encrypt(random, text, text);
+  const auto back = ring().open(text, encrypted);
   SKIFF_ASSERT(back && *back == text, "what is sealed opens again");
   return 0;
 }

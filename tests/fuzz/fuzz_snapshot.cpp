@@ -40,7 +40,7 @@ std::string snapshot(int keys) {
   info.revision = 100;
   std::string out(kSnapshotMagic);
   put_number(out, kSnapshotFormat, 4);
-  out += encode_block(BlockType::about, 0, encode_about(info));
+  out += encode_block(BlockType::about, 0, encode_metadata(info));
   std::string body;
   for (int i = 0; i < keys; ++i) {
     Item item;

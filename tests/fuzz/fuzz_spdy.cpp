@@ -24,7 +24,7 @@ std::string describe(std::string_view bytes, std::size_t piece) {
       if (!frame) return out + "!";
       if (!*frame) break;
       const spdy::Frame& f = **frame;
-      SKIFF_ASSERT(f.headers.size() <= spdy::Decoder::kLongestControl, "headers are bounded");
+      SKIFF_ASSERT(f.headers.size() <= spdy::Decoder::kMaxControl, "headers are bounded");
       if (f.type == spdy::FrameType::data) {
         out += f.data;
         if (f.last) out += '|';
@@ -34,7 +34,7 @@ std::string describe(std::string_view bytes, std::size_t piece) {
       for (const Headers::Field& h : f.headers) out += ' ' + h.name + '=' + h.value;
       out += ']';
     }
-    SKIFF_ASSERT(shown - from <= spdy::Decoder::kLongestControl + 8, "what waits is bounded");
+    SKIFF_ASSERT(shown - from <= spdy::Decoder::kMaxControl + 8, "what waits is bounded");
   }
   return out;
 }

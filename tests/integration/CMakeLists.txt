@@ -11,7 +11,7 @@ set_tests_properties(integration.runtime PROPERTIES LABELS integration)
 
 add_executable(integration_network network_test.cpp routes_test.cpp dns_test.cpp policy_test.cpp
                dual_stack_test.cpp
-               network_lab.cpp)
+               network_fixture.cpp)
 target_link_libraries(integration_network PRIVATE skiff_network skiff_proxy skiff_dns skiff_test_support
                       Catch2::Catch2WithMain)
 target_include_directories(integration_network PRIVATE ${CMAKE_SOURCE_DIR}/tests ${CMAKE_SOURCE_DIR}/src/dns)
@@ -19,7 +19,7 @@ target_precompile_headers(integration_network REUSE_FROM skiff_test_pch)
 add_test(NAME integration.network COMMAND integration_network)
 set_tests_properties(integration.network PROPERTIES LABELS integration)
 
-add_executable(integration_images images_test.cpp network_lab.cpp)
+add_executable(integration_images images_test.cpp network_fixture.cpp)
 target_link_libraries(integration_images PRIVATE skiff_runtime Catch2::Catch2WithMain)
 target_include_directories(integration_images PRIVATE ${CMAKE_SOURCE_DIR}/tests ${CMAKE_SOURCE_DIR}/src/runtime)
 target_precompile_headers(integration_images REUSE_FROM skiff_test_pch)

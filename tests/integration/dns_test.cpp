@@ -157,7 +157,8 @@ struct Names : lab::Cluster {
   }
 
   // One question from a namespace, while the loop runs.
-  Message ask(const Namespace& from, std::string_view name, bool stream, bool edns = true) {
+  Message send_request(const Namespace& from, std::string_view name, bool stream,
+                       bool edns = true) {
     Message query;
     query.id = 77;
     query.recursion_desired = true;
@@ -196,11 +197,12 @@ TEST_CASE("pods and the node resolve names") {
   for (const Namespace* from : {&names.client, &names.home}) {
     for (const bool stream : {false, true}) {
       INFO((from == &names.home ? "node" : "pod") << (stream ? ", TCP" : ", UDP"));
-      const Message own = names.ask(*from, "dns.d.svc.cluster.local", stream);
+      const Message own = names.send_request(*from, "dns.d.svc.cluster.local", stream);
       CHECK(own.rcode == Rcode::ok);
       REQUIRE(own.answer.size() == 1);
       CHECK(own.answer[0].data == std::string("\x0a\x2b\0\x0a", 4));
-      CHECK(names.ask(*from, "nobody.d.svc.cluster.local", stream).rcode == Rcode::no_such_name);
+      CHECK(names.send_request(*from, "nobody.d.svc.cluster.local", stream).rcode ==
+            Rcode::no_such_name);
     }
   }
 }
@@ -208,13 +210,13 @@ TEST_CASE("pods and the node resolve names") {
 TEST_CASE("other names are asked of other servers, by TCP where the answer is long") {
   SKIP_UNLESS_ABLE();
   Names names;
-  const Message part = names.ask(names.client, "big.example", false, false);
+  const Message part = names.send_request(names.client, "big.example", false, false);
   CHECK(part.truncated);
-  CHECK(names.ask(names.client, "big.example", true).answer.size() == 50);
+  CHECK(names.send_request(names.client, "big.example", true).answer.size() == 50);
   CHECK(names.other.asked() == 1);  // remembered since
-  const Message alias = names.ask(names.client, "mail.d.svc.cluster.local", true);
+  const Message alias = names.send_request(names.client, "mail.d.svc.cluster.local", true);
   REQUIRE(alias.answer.size() == 51);
   CHECK(alias.answer[0].type == type::cname);
   CHECK(names.other.asked() == 1);
-  CHECK(names.ask(names.client, "no.example", false).rcode == Rcode::no_such_name);
+  CHECK(names.send_request(names.client, "no.example", false).rcode == Rcode::no_such_name);
 }

@@ -24,7 +24,7 @@ struct World {
   test::FakeClient api{world.env};
   client::InformerFactory informers{world.env, api};
   proxy::Proxy proxy{world.env, informers, proxy_options()};
-  network::Policies policies{world.env, informers, policy_options()};
+  network::PolicyController policies{world.env, informers, policy_options()};
   TaskGroup group{world.io.get_executor()};
   struct Pod {
     Namespace space = Namespace::make();
@@ -76,14 +76,14 @@ struct World {
     pod.address = *attached;
     std::string ips;
     for (const auto& a : attached->all()) ips += "{ip: \"" + a.to_string() + "\"},";
-    const auto made = api.create_now(
+    const auto created = api.create_now(
         client::resources::kPods.in("d"),
         *api::parse_yaml(fmt::format(
             "{{metadata: {{namespace: d, name: {0}, labels: {{app: {0}}}}}, spec: {{nodeName: "
             "node}}, status: {{phase: Running, podIP: \"{1}\", podIPs: [{2}]}}}}",
             name, attached->address.to_string(), ips)));
-    REQUIRE(made.has_value());
-    const auto safe = world.run(policies.protect(*made, attached->all()));
+    REQUIRE(created.has_value());
+    const auto safe = world.run(policies.protect(*created, attached->all()));
     INFO((safe ? "" : safe.error().message));
     REQUIRE(safe.has_value());
     pod.server = std::make_unique<lab::Server>(pod.space, name, std::uint16_t{8080});
@@ -91,9 +91,9 @@ struct World {
   }
 
   void put(const client::Ref& ref, const std::string& yaml) {
-    const auto made = api.create_now(ref, *api::parse_yaml(yaml));
-    INFO((made ? "" : made.error().message));
-    REQUIRE(made.has_value());
+    const auto created = api.create_now(ref, *api::parse_yaml(yaml));
+    INFO((created ? "" : created.error().message));
+    REQUIRE(created.has_value());
   }
   // A service with the first `count` pods behind it, in both families.
   void put_service(const std::string& name, const std::string& spec, int count) {
@@ -118,16 +118,16 @@ struct World {
     world.io.restart();
     world.io.run_for(std::chrono::milliseconds(60));
     world.run(proxy.wait_idle());
-    INFO(proxy.trouble());
-    REQUIRE(proxy.trouble().empty());
+    INFO(proxy.failure());
+    REQUIRE(proxy.failure().empty());
   }
 
   // Who is reached from a pod: "abcd", by their addresses of a family.
   std::string reached(std::size_t from, bool v6) const {
     std::string out;
     for (const Pod& to : pods) {
-      const lab::Answer answer = lab::ask(pods[from].space, to.ip(v6), 8080, 300);
-      if (answer.number == 0) out += answer.name;
+      const lab::Answer response = lab::send_request(pods[from].space, to.ip(v6), 8080, 300);
+      if (response.number == 0) out += response.name;
     }
     return out;
   }
@@ -147,8 +147,9 @@ TEST_CASE("pods with an address of each family") {
     INFO((v6 ? "IPv6" : "IPv4"));
     CHECK(w.reached(0, v6) == "abcd");
     // Pods see each other's own addresses; the node comes with that of the bridge.
-    CHECK(lab::ask(w.pods[0].space, w.pods[1].ip(v6), 8080).client == w.pods[0].ip(v6));
-    CHECK(lab::ask(w.home, w.pods[1].ip(v6), 8080).client == (v6 ? "fd00:42::1" : "10.42.0.1"));
+    CHECK(lab::send_request(w.pods[0].space, w.pods[1].ip(v6), 8080).client == w.pods[0].ip(v6));
+    CHECK(lab::send_request(w.home, w.pods[1].ip(v6), 8080).client ==
+          (v6 ? "fd00:42::1" : "10.42.0.1"));
   }
   // A skiff that starts again knows both.
   network::Network again(w.world.env, w.options);
@@ -185,10 +186,11 @@ TEST_CASE("services in both families", "[services]") {
         for (const auto& [name, times] : counts) CHECK(name.size() == 1);
       }
       CHECK(lab::spread(w.pods[3].space, gateway, 30080, 60).size() == 3);
-      CHECK(lab::UdpClient(w.pods[3].space).ask(ip, 80).number == 0);
+      CHECK(lab::UdpClient(w.pods[3].space).send_request(ip, 80).number == 0);
       // The pod that is asked sees who asks; another port is refused.
-      CHECK(lab::ask(w.pods[3].space, ip, 80).client == lab::seen_as(w.pods[3].ip(v6), gateway));
-      CHECK(lab::ask(w.pods[3].space, ip, 81).number == ECONNREFUSED);
+      CHECK(lab::send_request(w.pods[3].space, ip, 80).client ==
+            lab::seen_as(w.pods[3].ip(v6), gateway));
+      CHECK(lab::send_request(w.pods[3].space, ip, 81).number == ECONNREFUSED);
     }
   }
   SECTION("clients stay with their pod") {
@@ -200,7 +202,7 @@ TEST_CASE("services in both families", "[services]") {
   SECTION("without endpoints clients are refused") {
     w.put_service("web", both + kPorts, 0);
     for (const std::string& ip : cluster_ips) {
-      CHECK(lab::ask(w.pods[3].space, ip, 80).number == ECONNREFUSED);
+      CHECK(lab::send_request(w.pods[3].space, ip, 80).number == ECONNREFUSED);
     }
   }
 }
@@ -220,7 +222,7 @@ TEST_CASE("policies close both families") {
     for (const bool v6 : {false, true}) {
       CHECK(w.reached(0, v6) == "acd");
       CHECK(w.reached(2, v6) == "abcd");
-      CHECK(lab::ask(w.home, w.pods[1].ip(v6), 8080).name == "b");
+      CHECK(lab::send_request(w.home, w.pods[1].ip(v6), 8080).name == "b");
     }
   }
   SECTION("where to, by blocks of one family") {
@@ -244,6 +246,6 @@ TEST_CASE("pods cannot claim each other's IPv6 addresses") {
   const auto eth0 = route->link("eth0");
   REQUIRE(eth0.has_value());
   REQUIRE(route->add_address(eth0->index, *netlink::Prefix::parse(stolen + "/128")).has_value());
-  CHECK(lab::ask(w.pods[2].space, stolen, 8080, 300).number != 0);
-  CHECK(lab::ask(w.pods[2].space, w.pods[0].ip(true), 8080).name == "a");
+  CHECK(lab::send_request(w.pods[2].space, stolen, 8080, 300).number != 0);
+  CHECK(lab::send_request(w.pods[2].space, w.pods[0].ip(true), 8080).name == "a");
 }

@@ -79,17 +79,17 @@ void EtcdProcess::kill() {
   pid_ = -1;
 }
 
-Lab::Lab() {
+TestNetwork::TestNetwork() {
   if (!EtcdProcess::installed()) SKIP("etcd-server is not installed");
   etcd.start();
 }
 
-Server& Lab::add(EtcdOptions options) {
+Server& TestNetwork::add(EtcdOptions options) {
   servers_.push_back(std::make_unique<Server>(loop, std::move(options)));
   return *servers_.back();
 }
 
-Task<void> Lab::begin(Server& server) {
+Task<void> TestNetwork::begin(Server& server) {
   for (int i = 0; i < 200; ++i) {
     const auto begun = co_await server.begin();
     if (begun) co_return;
@@ -99,7 +99,7 @@ Task<void> Lab::begin(Server& server) {
   }
 }
 
-Task<void> Lab::all(std::function<Task<void>()> body) {
+Task<void> TestNetwork::all(std::function<Task<void>()> body) {
   co_await body();
   for (const auto& server : servers_) {
     const auto closed = co_await server->log->close();
@@ -107,6 +107,6 @@ Task<void> Lab::all(std::function<Task<void>()> body) {
   }
 }
 
-void Lab::run(std::function<Task<void>()> body) { loop.run(all(std::move(body))); }
+void TestNetwork::run(std::function<Task<void>()> body) { loop.run(all(std::move(body))); }
 
 }  // namespace skiff::etcd::test

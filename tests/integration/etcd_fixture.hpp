@@ -28,9 +28,9 @@ class EtcdProcess {
 };
 
 // A fresh etcd and what stands over it. Everything is closed when the test is over.
-class Lab {
+class TestNetwork {
  public:
-  Lab();  // skips the test where etcd is not installed
+  TestNetwork();  // skips the test where etcd is not installed
 
   EtcdOptions options() const { return options_for(etcd.url()); }
   Server& add() { return add(options()); }

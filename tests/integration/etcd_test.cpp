@@ -7,19 +7,19 @@ using namespace skiff::etcd;
 using namespace skiff::etcd::test;
 
 TEST_CASE("two servers write and see the same") {
-  Lab lab;
+  TestNetwork lab;
   Server& a = lab.add();
   Server& b = lab.add();
   auto body = [&]() -> Task<void> {
     co_await lab.begin(a);
     co_await lab.begin(b);
-    CHECK(a.log->decider() == store::Decider::elsewhere);
+    CHECK(a.log->leader_role() == store::LeaderRole::elsewhere);
     store::Op first = put("/core/pods/x/a", R"({"v":""})", 0);
     first.revision_slot = 6;
     first.attributes = {{"spec.nodeName", "n1"}};
     first.author = std::make_shared<const std::string>("alice/kubectl");
-    const auto made = co_await a.write(first);
-    REQUIRE(made.has_value());
+    const auto created = co_await a.write(first);
+    REQUIRE(created.has_value());
     const auto r1 = co_await b.write(first);
     CHECK(r1.error().code == Code::already_exists);
     const auto r2 = co_await b.write(put("/core/pods/x/a", "2", 1));
@@ -32,7 +32,7 @@ TEST_CASE("two servers write and see the same") {
     CHECK(r5.error().code == Code::conflict);
     const auto r6 = co_await b.write(erase("/core/pods/x/a", 0));
     CHECK(r6.error().code == Code::already_exists);
-    const auto changed = co_await b.write(put("/core/pods/x/a", "second", *made));
+    const auto changed = co_await b.write(put("/core/pods/x/a", "second", *created));
     REQUIRE(changed.has_value());
     const auto blind = co_await a.write(put("/core/pods/x/a", "third"));
     REQUIRE(blind.has_value());
@@ -46,28 +46,29 @@ TEST_CASE("two servers write and see the same") {
     co_await a.mirror.reach(*gone);
     co_await b.mirror.reach(*gone);
     for (const Server* server : {&a, &b}) {
-      const auto& told = server->mirror.delivered;
-      REQUIRE(told.size() == 4);
-      CHECK(told[0].item->value == R"({"v":")" + std::to_string(*made) + R"("})");
-      CHECK(told[0].item->attributes == first.attributes);
-      CHECK(*told[0].author == "alice/kubectl");
-      CHECK(told[0].previous == 0);
-      CHECK(told[2].previous == *changed);
-      CHECK(told[2].item->created == *made);
-      CHECK(told[3].erase);
-      CHECK(told[3].item->value == "gone at " + std::to_string(*gone));
-      CHECK(told[3].item->created == *made);
-      CHECK(told[3].item->modified == *gone);
-      CHECK(told[3].previous == *blind);
+      const auto& notified = server->mirror.delivered;
+      REQUIRE(notified.size() == 4);
+      CHECK(notified[0].item->value == R"({"v":")" + std::to_string(*created) + R"("})");
+      CHECK(notified[0].item->attributes == first.attributes);
+      CHECK(*notified[0].author == "alice/kubectl");
+      CHECK(notified[0].previous == 0);
+      CHECK(notified[2].previous == *changed);
+      CHECK(notified[2].item->created == *created);
+      CHECK(notified[3].erase);
+      CHECK(notified[3].item->value == "gone at " + std::to_string(*gone));
+      CHECK(notified[3].item->created == *created);
+      CHECK(notified[3].item->modified == *gone);
+      CHECK(notified[3].previous == *blind);
       CHECK(server->mirror.items.empty());
     }
-    auto told = co_await a.log->history(store::Range::key("/core/pods/x/a"), *made - 1, *gone, 0);
-    REQUIRE(told.has_value());
-    CHECK(told->size() == 4);
-    told = co_await a.log->history(store::Range::key("/core/pods/x/a"), *made, *blind, 0);
-    REQUIRE(told.has_value());
-    REQUIRE(told->size() == 2);
-    CHECK((*told)[0].item->value == "second");
+    auto notified =
+        co_await a.log->history(store::Range::key("/core/pods/x/a"), *created - 1, *gone, 0);
+    REQUIRE(notified.has_value());
+    CHECK(notified->size() == 4);
+    notified = co_await a.log->history(store::Range::key("/core/pods/x/a"), *created, *blind, 0);
+    REQUIRE(notified.has_value());
+    REQUIRE(notified->size() == 2);
+    CHECK((*notified)[0].item->value == "second");
     auto state = co_await a.log->state(store::Range::prefix("/core/"), *changed, 0);
     REQUIRE(state.has_value());
     REQUIRE(state->size() == 1);
@@ -77,7 +78,7 @@ TEST_CASE("two servers write and see the same") {
 }
 
 TEST_CASE("a counter that two servers raise loses nothing") {
-  Lab lab;
+  TestNetwork lab;
   Server& a = lab.add();
   Server& b = lab.add();
   auto raise = [](Server* server, int times) -> Task<void> {
@@ -107,7 +108,7 @@ TEST_CASE("a counter that two servers raise loses nothing") {
 }
 
 TEST_CASE("etcd is killed and comes back: the watch goes on without gap or repeat") {
-  Lab lab;
+  TestNetwork lab;
   Server& a = lab.add();
   Server& b = lab.add();
   auto body = [&]() -> Task<void> {
@@ -121,28 +122,29 @@ TEST_CASE("etcd is killed and comes back: the watch goes on without gap or repea
         acknowledged.push_back(*done);
       }
       lab.etcd.kill();
-      while (a.log->decider() != store::Decider::nobody) co_await a.mirror.changed.wait();
+      while (a.log->leader_role() != store::LeaderRole::nobody) co_await a.mirror.changed.wait();
       const auto refused = co_await a.write(put("/x", "y"));
       CHECK(refused.error().code == Code::unavailable);
       CHECK(refused.error().message.find("nothing was sent") != std::string::npos);
       const auto r12 = co_await a.log->barrier();
       CHECK(r12.error().code == Code::unavailable);
       lab.etcd.start();
-      while (a.log->decider() != store::Decider::elsewhere) co_await a.mirror.changed.wait();
+      while (a.log->leader_role() != store::LeaderRole::elsewhere) co_await a.mirror.changed.wait();
     }
     const auto newest = co_await b.log->barrier();
     if (newest) co_await b.mirror.reach(*newest);
     co_await b.mirror.reach(acknowledged.back());
-    std::vector<store::Revision> told;
-    for (const store::Record& record : b.mirror.delivered) told.push_back(record.item->modified);
-    CHECK(told == acknowledged);
+    std::vector<store::Revision> notified;
+    for (const store::Record& record : b.mirror.delivered)
+      notified.push_back(record.item->modified);
+    CHECK(notified == acknowledged);
     CHECK(b.mirror.replaced == 0);
   };
   lab.run(body);
 }
 
 TEST_CASE("values up to etcd's limit") {
-  Lab lab;
+  TestNetwork lab;
   Server& a = lab.add();
   auto body = [&]() -> Task<void> {
     co_await lab.begin(a);
@@ -161,9 +163,9 @@ TEST_CASE("values up to etcd's limit") {
       CHECK(refused.error().code == Code::too_large);
       CHECK(refused.error().message.find("--max-request-bytes") != std::string::npos);
     }
-    auto told = co_await a.log->history(store::Range::prefix("/big"), 2, newest, 0);
-    REQUIRE(told.has_value());
-    CHECK(told->size() == 12);
+    auto notified = co_await a.log->history(store::Range::prefix("/big"), 2, newest, 0);
+    REQUIRE(notified.has_value());
+    CHECK(notified->size() == 12);
     Server& again = lab.add();
     const auto r15 = co_await again.begin();
     REQUIRE(r15.has_value());
@@ -173,7 +175,7 @@ TEST_CASE("values up to etcd's limit") {
 }
 
 TEST_CASE("compaction: history ends, and who was away too long reads anew") {
-  Lab lab;
+  TestNetwork lab;
   Server& a = lab.add();
   EtcdOptions slow = lab.options();
   slow.history = 2s;
@@ -207,7 +209,7 @@ TEST_CASE("compaction: history ends, and who was away too long reads anew") {
 }
 
 TEST_CASE("endpoints that are dead or wrong") {
-  Lab lab;
+  TestNetwork lab;
   Server& ready = lab.add();
   EtcdOptions one_dead = lab.options();
   one_dead.endpoints.insert(one_dead.endpoints.begin(), "http://127.0.0.1:1");
@@ -232,7 +234,7 @@ TEST_CASE("endpoints that are dead or wrong") {
 }
 
 TEST_CASE("one server leads; another follows when it goes") {
-  Lab lab;
+  TestNetwork lab;
   Server& ready = lab.add();
   auto first = open_election(lab.loop.env, lab.options(), "one", "at home");
   auto second = open_election(lab.loop.env, lab.options(), "two");
@@ -246,38 +248,38 @@ TEST_CASE("one server leads; another follows when it goes") {
     co_await lab.begin(ready);
     const auto r26 = co_await (*first)->campaign();
     REQUIRE(r26.has_value());
-    CHECK((*first)->leads());
+    CHECK((*first)->is_leader());
     TaskGroup group(lab.loop.env.executor);
     group.spawn("second", stand(second->get(), &won));
     co_await lab.loop.clock.sleep_for(5s);  // twice the lease: it is kept alive
     CHECK_FALSE(won);
-    CHECK((*first)->leads());
+    CHECK((*first)->is_leader());
     CHECK((*second)->leader() == "one");
     const auto both = co_await (*second)->candidates();
     REQUIRE(both.has_value());
     REQUIRE(both->size() == 2);
     CHECK((*both)[0].name == "one");
     CHECK((*both)[0].about == "at home");
-    CHECK((*both)[0].leads);
-    CHECK_FALSE((*both)[1].leads);
+    CHECK((*both)[0].is_leader);
+    CHECK_FALSE((*both)[1].is_leader);
     co_await (*first)->close();
-    CHECK_FALSE((*first)->leads());
+    CHECK_FALSE((*first)->is_leader());
     co_await group.join();
     const auto one = co_await (*second)->candidates();
     REQUIRE(one.has_value());
     CHECK(one->size() == 1);
     CHECK(won);
-    CHECK((*second)->leads());
+    CHECK((*second)->is_leader());
     lab.etcd.kill();
     co_await (*second)->lost();
-    CHECK_FALSE((*second)->leads());
+    CHECK_FALSE((*second)->is_leader());
     co_await (*second)->close();
   };
   lab.run(body);
 }
 
 TEST_CASE("names and passwords") {
-  Lab lab;
+  TestNetwork lab;
   EtcdOptions named = lab.options();
   named.user = "root";
   named.password = "secret";
@@ -293,9 +295,9 @@ TEST_CASE("names and passwords") {
     request.method = http::Method::post;
     request.url = std::move(url);
     request.body = std::move(body);
-    const auto answer = co_await client->request(std::move(request));
-    REQUIRE(answer.has_value());
-    REQUIRE(answer->status == 200);
+    const auto response = co_await client->request(std::move(request));
+    REQUIRE(response.has_value());
+    REQUIRE(response->status == 200);
   };
   auto body = [&]() -> Task<void> {
     co_await lab.begin(ready);

@@ -10,7 +10,7 @@
 #include <catch2/catch_test_macros.hpp>
 #include <fstream>
 
-#include "network_lab.hpp"
+#include "network_fixture.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/runtime/images.hpp"
 #include "unit/runtime/image/fixture.hpp"
@@ -63,8 +63,8 @@ class Registry {
         target.starts_with("http") ? target : fmt::format("http://127.0.0.1:{}{}", kPort, target);
     if (!type.empty()) request.headers.add("Content-Type", type);
     request.body = std::move(body);
-    auto answer = world_.run(http_.request(std::move(request)));
-    return answer ? *answer : http::ClientResponse{};
+    auto response = world_.run(http_.request(std::move(request)));
+    return response ? *response : http::ClientResponse{};
   }
 
   std::string push_blob(const std::string& name, const std::string& blob) {
@@ -114,7 +114,7 @@ class Registry {
 }  // namespace
 
 TEST_CASE("pulled from a registry, stacked by overlayfs") {
-  if (const auto why = lab::missing(); !why.empty()) SKIP(why);
+  if (const auto reason = lab::missing(); !reason.empty()) SKIP(reason);
   if (::access(kRegistry, X_OK) != 0) SKIP("needs Debian's docker-registry");
   const auto home = lab::Namespace::enter_fresh();
   REQUIRE(::unshare(CLONE_NEWNS) == 0);

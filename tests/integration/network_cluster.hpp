@@ -5,14 +5,14 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "network_lab.hpp"
+#include "network_fixture.hpp"
 #include "skiff/client/informer.hpp"
 #include "skiff/network/network.hpp"
 #include "skiff/proxy/proxy.hpp"
 #include "support/fake_client.hpp"
 
 #define SKIP_UNLESS_ABLE() \
-  if (const auto why = lab::missing(); !why.empty()) SKIP(why)
+  if (const auto reason = lab::missing(); !reason.empty()) SKIP(reason)
 
 namespace skiff::lab {
 
@@ -123,8 +123,8 @@ struct Cluster : Node {
     world.io.restart();
     for (int i = 0; i < 20; ++i) world.io.poll();  // watch events reach the informers
     world.run(proxy.wait_idle());
-    INFO(proxy.trouble());
-    REQUIRE(proxy.trouble().empty());
+    INFO(proxy.failure());
+    REQUIRE(proxy.failure().empty());
   }
 };
 

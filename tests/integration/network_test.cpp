@@ -29,18 +29,18 @@ TEST_CASE("pods of a node reach each other, the node and themselves") {
   CHECK(at_a == "10.42.0.2");
   CHECK(at_b == "10.42.0.3");
   const lab::Server server_a(a, "a", 80), server_b(b, "b", 80), on_node(node.home, "node", 81);
-  CHECK(lab::ask(a, at_b, 80).client == at_a);
-  CHECK(lab::ask(b, at_a, 80).client == at_b);
-  CHECK(lab::ask(a, at_a, 80).name == "a");
-  CHECK(lab::ask(node.home, at_b, 80).name == "b");
-  CHECK(lab::ask(a, node.network.gateway().to_string(), 81).client == at_a);
+  CHECK(lab::send_request(a, at_b, 80).client == at_a);
+  CHECK(lab::send_request(b, at_a, 80).client == at_b);
+  CHECK(lab::send_request(a, at_a, 80).name == "a");
+  CHECK(lab::send_request(node.home, at_b, 80).name == "b");
+  CHECK(lab::send_request(a, node.network.gateway().to_string(), 81).client == at_a);
 
   // Attached twice keeps the address; a restarted skiff knows who is there.
   CHECK(node.attach("a", a) == at_a);
   network::Network again(node.world.env, network_options());
   REQUIRE(node.world.run(again.start(kRange)).has_value());
   REQUIRE(again.attachments().size() == 2);
-  CHECK(lab::ask(a, at_b, 80).name == "b");
+  CHECK(lab::send_request(a, at_b, 80).name == "b");
   const auto c = Namespace::make();
   const auto at_c = node.world.run(again.attach({"c", c.path()}));
   REQUIRE(at_c.has_value());
@@ -48,7 +48,7 @@ TEST_CASE("pods of a node reach each other, the node and themselves") {
   const auto left = node.world.run(again.recover({"b", "c"}));
   REQUIRE(left.has_value());
   CHECK(left->size() == 2);
-  CHECK(lab::ask(b, at_a, 80, 300).number != 0);
+  CHECK(lab::send_request(b, at_a, 80, 300).number != 0);
   REQUIRE(node.world.run(again.detach("b")).has_value());
   REQUIRE(node.world.run(again.detach("b")).has_value());
   // A pod's second life is in another namespace, with the address it had.
@@ -57,7 +57,7 @@ TEST_CASE("pods of a node reach each other, the node and themselves") {
   REQUIRE(moved.has_value());
   CHECK(moved->address == at_c->address);
   const lab::Server server_c(c2, "c", 80);
-  CHECK(lab::ask(node.home, "10.42.0.4", 80).name == "c");
+  CHECK(lab::send_request(node.home, "10.42.0.4", 80).name == "c");
 }
 
 TEST_CASE("a node that is given another range keeps its pods") {
@@ -70,7 +70,7 @@ TEST_CASE("a node that is given another range keeps its pods") {
   const auto at_b = node.attach("b", b);
   CHECK(at_b == "10.42.7.2");
   CHECK(node.attach("a", a) == at_a);
-  CHECK(lab::ask(b, at_a, 80).client == at_b);
+  CHECK(lab::send_request(b, at_a, 80).client == at_b);
   // Without pods of the former range its address goes, and services are reached with the new one.
   REQUIRE(node.world.run(node.network.detach("a")).has_value());
   REQUIRE(node.world.run(node.network.detach("b")).has_value());
@@ -150,7 +150,7 @@ TEST_CASE("a service spreads over its endpoints", "[services]") {
   // A pod of the service reaches all three, itself too.
   CHECK(even(lab::spread(c.pods[0], "10.43.0.10", 80, 120)));
   // Pods see whom they talk to.
-  CHECK(lab::ask(c.client, "10.43.0.10", 80).client == lab::seen_as("10.42.0.2"));
+  CHECK(lab::send_request(c.client, "10.43.0.10", 80).client == lab::seen_as("10.42.0.2"));
 
   SECTION("with one endpoint, a pod reaches itself") {
     c.put_slice("web", {1});
@@ -159,19 +159,19 @@ TEST_CASE("a service spreads over its endpoints", "[services]") {
   }
   SECTION("without endpoints, or at another port, connections are refused") {
     for (int i = 0; i < 20; ++i) {
-      CHECK(lab::ask(c.client, "10.43.0.10", 81).number == ECONNREFUSED);
+      CHECK(lab::send_request(c.client, "10.43.0.10", 81).number == ECONNREFUSED);
     }
     lab::UdpClient udp(c.home);
     // Refused a hop away, the kernel does not tell a socket that is not connected.
-    if (!lab::userspace()) CHECK(udp.ask("10.43.0.10", 81).number != ETIMEDOUT);
+    if (!lab::userspace()) CHECK(udp.send_request("10.43.0.10", 81).number != ETIMEDOUT);
     c.put_slice("web", {});
     c.settle();
-    CHECK(lab::ask(c.client, "10.43.0.10", 80).number == ECONNREFUSED);
-    CHECK(lab::ask(c.home, "10.43.0.10", 80).number == ECONNREFUSED);
-    CHECK(lab::ask(c.home, "127.0.0.1", 30080).number == ECONNREFUSED);
+    CHECK(lab::send_request(c.client, "10.43.0.10", 80).number == ECONNREFUSED);
+    CHECK(lab::send_request(c.home, "10.43.0.10", 80).number == ECONNREFUSED);
+    CHECK(lab::send_request(c.home, "127.0.0.1", 30080).number == ECONNREFUSED);
     c.put_slice("web", {2});
     c.settle();
-    CHECK(lab::ask(c.client, "10.43.0.10", 80).name == "s2");
+    CHECK(lab::send_request(c.client, "10.43.0.10", 80).name == "s2");
   }
   SECTION("an endpoint that leaves under load costs no connection") {
     std::atomic<bool> stop = false;
@@ -198,8 +198,8 @@ TEST_CASE("a service spreads over its endpoints", "[services]") {
   SECTION("a service that goes is gone") {
     REQUIRE(c.api.remove_now(client::resources::kServices.at("d", "web")).has_value());
     c.settle();
-    CHECK(lab::ask(c.client, "10.43.0.10", 80, 300).number != 0);
-    CHECK(lab::ask(c.home, "127.0.0.1", 30080).number == ECONNREFUSED);
+    CHECK(lab::send_request(c.client, "10.43.0.10", 80, 300).number != 0);
+    CHECK(lab::send_request(c.home, "127.0.0.1", 30080).number == ECONNREFUSED);
     CHECK(c.proxy.statistics().service_ports == 0);
   }
 }
@@ -210,13 +210,13 @@ TEST_CASE("a table somebody flushed is built again; a restart leaves no gap") {
   c.put_service("web", "clusterIP: 10.43.0.10, ports: [{port: 80}]");
   c.put_slice("web", {0, 1});
   c.settle();
-  CHECK(lab::ask(c.client, "10.43.0.10", 80).number == 0);
+  CHECK(lab::send_request(c.client, "10.43.0.10", 80).number == 0);
   auto socket = netlink::open_socket(netlink::Protocol::netfilter);
   REQUIRE(socket.has_value());
   nft::Batch flush(nft::Family::ipv4, "skiff-proxy");
   flush.delete_table();
   REQUIRE(nft::commit(**socket, std::move(flush)).has_value());
-  CHECK(lab::ask(c.client, "10.43.0.10", 80, 300).number != 0);
+  CHECK(lab::send_request(c.client, "10.43.0.10", 80, 300).number != 0);
   c.put_slice("web", {0, 1, 2});
   c.settle();
   CHECK(lab::spread(c.client, "10.43.0.10", 80, 60).size() == 3);
@@ -275,10 +275,10 @@ TEST_CASE("UDP clients are led away from an endpoint that left", "[services]") {
   c.put_slice("dns", {0}, "UDP");
   c.settle();
   lab::UdpClient client(c.client);
-  CHECK(client.ask("10.43.0.53", 53).name == "s0");
+  CHECK(client.send_request("10.43.0.53", 53).name == "s0");
   c.put_slice("dns", {1}, "UDP");
   c.settle();
-  CHECK(client.ask("10.43.0.53", 53).name == "s1");
+  CHECK(client.send_request("10.43.0.53", 53).name == "s1");
 }
 
 TEST_CASE("traffic from outside, policies and source ranges", "[services]") {
@@ -319,20 +319,20 @@ TEST_CASE("traffic from outside, policies and source ranges", "[services]") {
   c.put_slice("web", {0, 1, 2});
   c.settle();
   SECTION("policy Cluster masquerades") {
-    CHECK(lab::ask(outside, "192.0.2.1", 30080).client == "10.42.0.1");
-    CHECK(lab::ask(outside, "198.51.100.7", 80).client == "10.42.0.1");
+    CHECK(lab::send_request(outside, "192.0.2.1", 30080).client == "10.42.0.1");
+    CHECK(lab::send_request(outside, "198.51.100.7", 80).client == "10.42.0.1");
     // External clients may use cluster IPs if they have a route to the node.
-    CHECK(lab::ask(outside, "10.43.0.10", 80).client == "10.42.0.1");
+    CHECK(lab::send_request(outside, "10.43.0.10", 80).client == "10.42.0.1");
   }
   SECTION("source ranges guard the balancer's address") {
-    CHECK(lab::ask(outside, "198.51.100.9", 80, 300).number == ETIMEDOUT);
+    CHECK(lab::send_request(outside, "198.51.100.9", 80, 300).number == ETIMEDOUT);
     c.put_service(
         "web",
         "type: LoadBalancer, clusterIP: 10.43.0.10, ports: [{port: 80, nodePort: 30080}], "
         "loadBalancerSourceRanges: [192.0.2.0/24]",
         "{loadBalancer: {ingress: [{ip: 198.51.100.9}]}}");
     c.settle();
-    CHECK(lab::ask(outside, "198.51.100.9", 80).number == 0);
+    CHECK(lab::send_request(outside, "198.51.100.9", 80).number == 0);
   }
   SECTION("policy Local keeps the client's address, and drops where there is none") {
     const std::string local =
@@ -340,25 +340,25 @@ TEST_CASE("traffic from outside, policies and source ranges", "[services]") {
         "ports: [{port: 80, nodePort: 30080}]";
     c.put_service("web", local);
     c.settle();
-    CHECK(lab::ask(outside, "192.0.2.1", 30080).client == lab::seen_as("192.0.2.2"));
+    CHECK(lab::send_request(outside, "192.0.2.1", 30080).client == lab::seen_as("192.0.2.2"));
     c.put_slice("web", {0, 1}, "TCP", "nodeName: other");
     c.settle();
-    CHECK(lab::ask(outside, "192.0.2.1", 30080, 300).number == ETIMEDOUT);
-    CHECK(lab::ask(c.client, "10.42.0.1", 30080).number == 0);  // pods are inside
-    CHECK(lab::ask(c.home, "192.0.2.1", 30080).number == 0);    // and so is the node
-    CHECK(lab::ask(c.client, "10.43.0.10", 80).number == 0);
+    CHECK(lab::send_request(outside, "192.0.2.1", 30080, 300).number == ETIMEDOUT);
+    CHECK(lab::send_request(c.client, "10.42.0.1", 30080).number == 0);  // pods are inside
+    CHECK(lab::send_request(c.home, "192.0.2.1", 30080).number == 0);    // and so is the node
+    CHECK(lab::send_request(c.client, "10.43.0.10", 80).number == 0);
   }
   SECTION("loopback is not for strangers") {
     const lab::Server on_node(c.home, "node", 9999);
-    CHECK(lab::ask(c.home, "127.0.0.1", 9999).name == "node");
+    CHECK(lab::send_request(c.home, "127.0.0.1", 9999).name == "node");
     // A stranger that routes 127.0.0.0/8 to us instead of to itself.
     REQUIRE(there->add_address(eth1->index, *Prefix::parse("192.0.2.3/24")).has_value());
-    CHECK(lab::ask(outside, "192.0.2.1", 9999).name == "node");
+    CHECK(lab::send_request(outside, "192.0.2.1", 9999).name == "node");
     outside.run([] { (void)netlink::write_sysctl("net/ipv4/conf/all/route_localnet", "1"); });
     netlink::RouteEntry loopback = everything;
     loopback.destination = *Prefix::parse("127.0.0.1/32");
     REQUIRE(there->add_route(loopback).has_value());
-    CHECK(lab::ask(outside, "127.0.0.1", 9999, 300).number != 0);
+    CHECK(lab::send_request(outside, "127.0.0.1", 9999, 300).number != 0);
   }
 }
 
@@ -368,7 +368,7 @@ TEST_CASE("endpoints that are leaving serve while nobody else does", "[services]
   c.put_service("web", "clusterIP: 10.43.0.10, ports: [{port: 80}]");
   c.put_slice("web", {0}, "TCP", "conditions: {ready: false, serving: true, terminating: true}");
   c.settle();
-  CHECK(lab::ask(c.client, "10.43.0.10", 80).name == "s0");
+  CHECK(lab::send_request(c.client, "10.43.0.10", 80).name == "s0");
 }
 
 TEST_CASE("a change costs the same among a thousand services") {
@@ -393,8 +393,9 @@ TEST_CASE("a change costs the same among a thousand services") {
                   << " bytes for one change, "
                   << std::chrono::duration_cast<std::chrono::microseconds>(took).count() << " us");
     CHECK(lab::spread(c.client, "10.43.0.1", 80, 60).size() == 3);
-    CHECK(lab::ask(c.client,
-                   fmt::format("10.43.{}.{}", (services - 1) / 250, (services - 1) % 250 + 1), 80)
+    CHECK(lab::send_request(
+              c.client, fmt::format("10.43.{}.{}", (services - 1) / 250, (services - 1) % 250 + 1),
+              80)
               .number == 0);
   }
   CHECK(bytes[0] == bytes[1]);
@@ -416,18 +417,18 @@ TEST_CASE("figures", "[.figures]") {
   }
   const Milliseconds detach = c.world.clock.now() - begun;
   WARN("attach " << attach.count() / 50 << " ms, detach " << detach.count() / 50 << " ms a pod");
-  int made = 0;
+  int created = 0;
   for (const int services : {1000, 10'000}) {
-    for (; made < services; ++made) {
-      c.put_service(
-          fmt::format("web-{:05}", made),
-          fmt::format("clusterIP: 10.43.{}.{}, ports: [{{port: 80}}]", made / 250, made % 250 + 1));
-      c.put_slice(fmt::format("web-{:05}", made), {0, 1});
+    for (; created < services; ++created) {
+      c.put_service(fmt::format("web-{:05}", created),
+                    fmt::format("clusterIP: 10.43.{}.{}, ports: [{{port: 80}}]", created / 250,
+                                created % 250 + 1));
+      c.put_slice(fmt::format("web-{:05}", created), {0, 1});
     }
     begun = c.world.clock.now();
     c.settle();
     const Milliseconds all = c.world.clock.now() - begun;
-    double least = 1e9;
+    double minimum = 1e9;
     for (int i = 0; i < 10; ++i) {
       if (i % 2 == 0) {
         c.put_slice("web-00000", {0, 1, 2});
@@ -436,9 +437,9 @@ TEST_CASE("figures", "[.figures]") {
       }
       begun = c.world.clock.now();
       c.settle();
-      least = std::min(least, Milliseconds(c.world.clock.now() - begun).count());
+      minimum = std::min(minimum, Milliseconds(c.world.clock.now() - begun).count());
     }
-    WARN(services << " services: " << all.count() << " ms to add, " << least
+    WARN(services << " services: " << all.count() << " ms to add, " << minimum
                   << " ms for one change (" << c.proxy.statistics().last_bytes << " bytes)");
   }
 }
@@ -487,15 +488,15 @@ TEST_CASE("ports of the node that lead to one pod", "[services]") {
   put_pod(2, "hostPort: 5000, protocol: UDP");
   c.settle();
   const std::string node = c.network.gateway().to_string();
-  CHECK(lab::ask(c.home, "127.0.0.1", 5000).name == "s0");
-  CHECK(lab::ask(c.home, node, 5000).name == "s1");
-  CHECK(lab::ask(c.client, node, 5000).name == "s1");
-  CHECK(lab::UdpClient(c.client).ask(node, 5000).name == "s2");
+  CHECK(lab::send_request(c.home, "127.0.0.1", 5000).name == "s0");
+  CHECK(lab::send_request(c.home, node, 5000).name == "s1");
+  CHECK(lab::send_request(c.client, node, 5000).name == "s1");
+  CHECK(lab::UdpClient(c.client).send_request(node, 5000).name == "s2");
   client::DeleteOptions now;
   now.grace_period_seconds = 0;
   REQUIRE(c.api.remove_now(client::resources::kPods.at("d", "p1"), now).has_value());
   c.settle();
-  CHECK(lab::ask(c.client, node, 5000, 300).number == ECONNREFUSED);
+  CHECK(lab::send_request(c.client, node, 5000, 300).number == ECONNREFUSED);
 }
 
 namespace {

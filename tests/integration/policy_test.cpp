@@ -19,7 +19,7 @@ struct Guarded : lab::Node {
   };
   test::FakeClient api{world.env};
   client::InformerFactory informers{world.env, api};
-  network::Policies policies{world.env, informers, options()};
+  network::PolicyController policies{world.env, informers, options()};
   TaskGroup group{world.io.get_executor()};
   std::vector<Pod> pods;
 
@@ -49,9 +49,9 @@ struct Guarded : lab::Node {
   client::ObjectPtr create(const client::Ref& ref, const std::string& yaml) {
     const api::Value document = api::parse_yaml(yaml).value();
     const client::Ref at = ref.in(document["metadata"]["namespace"].as_string());
-    const auto made = api.create_now(at, document);
-    REQUIRE(made.has_value());
-    return *made;
+    const auto created = api.create_now(at, document);
+    REQUIRE(created.has_value());
+    return *created;
   }
 
   // As the kubelet does it: the address first, the policies, then the pod's programs.
@@ -91,7 +91,7 @@ struct Guarded : lab::Node {
     return *std::find_if(pods.begin(), pods.end(), [&](const Pod& p) { return p.name == name; });
   }
   bool reaches(std::string_view from, std::string_view to, std::uint16_t port = 80) const {
-    return lab::ask(pod(from).space, pod(to).address, port, 150).number == 0;
+    return lab::send_request(pod(from).space, pod(to).address, port, 150).number == 0;
   }
   // Who is let in by each pod: "a: abcd, b: ab, ...".
   std::string table() const {
@@ -114,7 +114,7 @@ TEST_CASE("policies decide who reaches whom") {
   SECTION("closed to everyone but themselves and the node") {
     g.apply("red", "deny", "podSelector: {}, policyTypes: [Ingress]");
     CHECK(g.table() == "a: a, b: b, c: abcd, d: abcd");
-    CHECK(lab::ask(g.home, g.pod("a").address, 80).name == "a");
+    CHECK(lab::send_request(g.home, g.pod("a").address, 80).name == "a");
     // Policies add up.
     g.apply("red", "some",
             "podSelector: {matchLabels: {app: a}}, policyTypes: [Ingress], ingress: "
@@ -134,7 +134,8 @@ TEST_CASE("policies decide who reaches whom") {
   SECTION("closed inside") {
     g.apply("blue", "deny", "podSelector: {matchLabels: {app: c}}, policyTypes: [Egress]");
     CHECK(g.table() == "a: abd, b: abd, c: abcd, d: abd");
-    CHECK(lab::ask(g.pod("c").space, g.network.gateway().to_string(), 80, 150).number == ETIMEDOUT);
+    CHECK(lab::send_request(g.pod("c").space, g.network.gateway().to_string(), 80, 150).number ==
+          ETIMEDOUT);
     g.apply("blue", "block",
             fmt::format("podSelector: {{}}, policyTypes: [Egress], egress: [{{to: [{{ipBlock: "
                         "{{cidr: 10.42.0.0/16, except: [{}/32]}}}}]}}]",
@@ -235,6 +236,6 @@ TEST_CASE("a large Service does not affect others") {
   c.put_slice("web", {0});
   c.settle();
   CHECK(c.proxy.statistics().service_ports == 1);
-  CHECK(lab::ask(c.pods[1], "198.51.100.9", 80).name == "s0");
-  CHECK(lab::ask(c.pods[2], "198.51.100.9", 80, 150).name.empty());
+  CHECK(lab::send_request(c.pods[1], "198.51.100.9", 80).name == "s0");
+  CHECK(lab::send_request(c.pods[2], "198.51.100.9", 80, 150).name.empty());
 }

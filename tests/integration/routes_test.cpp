@@ -5,7 +5,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "network_lab.hpp"
+#include "network_fixture.hpp"
 #include "skiff/client/informer.hpp"
 #include "skiff/linux/netlink.hpp"
 #include "skiff/network/routes.hpp"
@@ -16,7 +16,7 @@ using lab::Namespace;
 using netlink::Prefix;
 
 TEST_CASE("routes lead to the pods of other nodes, and come back") {
-  if (const auto why = lab::missing(); !why.empty()) SKIP(why);
+  if (const auto reason = lab::missing(); !reason.empty()) SKIP(reason);
   const auto home = Namespace::enter_fresh();
   lab::World world;
   auto route = netlink::Route::open();
@@ -49,7 +49,7 @@ TEST_CASE("routes lead to the pods of other nodes, and come back") {
   network::RouteOptions options;
   options.node_name = "me";
   options.cluster_cidr = *Prefix::parse("10.42.0.0/16");
-  network::Routes routes(world.env, api, informers, options);
+  network::RouteController routes(world.env, api, informers, options);
   TaskGroup group{world.io.get_executor()};
   routes.start(group);
   informers.start(group);
@@ -104,7 +104,7 @@ TEST_CASE("routes lead to the pods of other nodes, and come back") {
 
 // Two nodes, each with its own network, and a router between them.
 TEST_CASE("a tunnel leads to the pods of nodes behind a router") {
-  if (const auto why = lab::missing(); !why.empty()) SKIP(why);
+  if (const auto reason = lab::missing(); !reason.empty()) SKIP(reason);
   const auto home = Namespace::enter_fresh();
   const auto router = Namespace::make(), far = Namespace::make();
   lab::World world;
@@ -162,7 +162,7 @@ TEST_CASE("a tunnel leads to the pods of nodes behind a router") {
       client::InformerFactory nodes{there.env, same};
       network::RouteOptions o;
       o.node_name = "node1";
-      network::Routes r(there.env, same, nodes, o);
+      network::RouteController r(there.env, same, nodes, o);
       TaskGroup tasks{there.io.get_executor()};
       r.start(tasks);
       nodes.start(tasks);
@@ -174,18 +174,18 @@ TEST_CASE("a tunnel leads to the pods of nodes behind a router") {
   client::InformerFactory nodes{world.env, api};
   network::RouteOptions o;
   o.node_name = "node0";
-  network::Routes here(world.env, api, nodes, o);
+  network::RouteController here(world.env, api, nodes, o);
   here.start(group);
   nodes.start(group);
   const lab::Server pod(far, "far", 80);
-  lab::Answer answer;
-  for (int i = 0; i < 100 && answer.name != "far"; ++i) {
+  lab::Answer response;
+  for (int i = 0; i < 100 && response.name != "far"; ++i) {
     world.io.restart();
     world.io.run_for(50ms);
-    answer = lab::ask(home, "10.42.1.1", 80, 200);
+    response = lab::send_request(home, "10.42.1.1", 80, 200);
   }
-  CHECK(answer.name == "far");
-  CHECK(answer.client == "10.42.0.1");
+  CHECK(response.name == "far");
+  CHECK(response.client == "10.42.0.1");
   done = true;
   other.join();
   group.cancel();

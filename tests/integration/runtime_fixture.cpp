@@ -66,7 +66,7 @@ void make_image(const std::string& dir) {
 }  // namespace
 
 RuntimeFixture::RuntimeFixture() {
-  if (auto why = missing_privilege(); !why.empty()) SKIP(why);
+  if (auto reason = missing_privilege(); !reason.empty()) SKIP(reason);
   char name[] = "/tmp/skiff-runtime-XXXXXX";
   dir_ = ::mkdtemp(name);
   make_image(dir_ + "/image");
@@ -96,9 +96,9 @@ runtime::RuntimeOptions RuntimeFixture::options() const {
 }
 
 void RuntimeFixture::open() {
-  auto made = runtime::make_runtime(env_, options());
-  if (!made) FAIL(made.error().message);
-  runtime_ = std::move(*made);
+  auto created = runtime::make_runtime(env_, options());
+  if (!created) FAIL(created.error().message);
+  runtime_ = std::move(*created);
   must(runtime_->recover());
 }
 
@@ -256,8 +256,8 @@ int victim_main(int argc, char** argv) {
   o.data_dir = dir + "/data";
   o.shim_command = {"skiff-test", "shim"};
   o.cgroup_parent = "skiff-test-" + fs::path(dir).filename().string();
-  auto made = runtime::make_runtime(env, o);
-  if (!made) return 3;
+  auto created = runtime::make_runtime(env, o);
+  if (!created) return 3;
   auto life = [](runtime::Runtime* rt, std::string d, Clock* c) -> Task<void> {
     auto recovered = co_await rt->recover();
     if (!recovered) std::_Exit(4);
@@ -287,7 +287,7 @@ int victim_main(int argc, char** argv) {
     std::cout << *sid << " " << *cid << " " << *second << std::endl;
     co_await c->sleep_for(1h);
   };
-  asio::co_spawn(io, life(made->get(), dir, &clock), [](std::exception_ptr) {});
+  asio::co_spawn(io, life(created->get(), dir, &clock), [](std::exception_ptr) {});
   io.run();
   return 0;
 }

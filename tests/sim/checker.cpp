@@ -77,9 +77,9 @@ void Checker::acknowledged(int client, const Op& op, const store::ItemPtr& got, 
 }
 
 void Checker::refused(int client, const Op& op, Code code, Revision floor) {
-  world_.count(Count::refusals);
+  world_.count(Count::rejections);
   if (lazy(op.key)) return;
-  refusals_.push_back({client, op.key, op.type, op.expect, code, floor, newest()});
+  rejections_.push_back({client, op.key, op.type, op.expect, code, floor, newest()});
 }
 
 void Checker::read(Read read, Begun begun) {
@@ -122,10 +122,10 @@ void Checker::fold() {
                                    "before it is {}",
                                    key, revision, version.previous, previous));
     }
-    const Revision made = before == state.end() ? revision : before->second->item->created;
-    if (version.item->created != made && !lazy(key)) {
+    const Revision created = before == state.end() ? revision : before->second->item->created;
+    if (version.item->created != created && !lazy(key)) {
       world_.violation("created", fmt::format("{} at revision {} says it was created at {}, not {}",
-                                              key, revision, version.item->created, made));
+                                              key, revision, version.item->created, created));
     }
     if (version.erase) {
       state.erase(key);
@@ -170,24 +170,24 @@ void Checker::check_read(const Read& read, const std::map<std::string, const Ver
 
 // Somewhere between what was acknowledged before the call and what existed when it was answered,
 // the key must have been as the refusal says.
-void Checker::check_refusal(const Refusal& refusal) {
+void Checker::check_rejection(const Rejection& rejection) {
   const auto suits = [&](const Version* version) {
     const bool exists = version != nullptr && !version->erase;
-    switch (refusal.code) {
+    switch (rejection.code) {
       case Code::not_found:
         return !exists;
       case Code::already_exists:
         return exists;
       default:
-        return exists && refusal.expect && version->item->modified != *refusal.expect;
+        return exists && rejection.expect && version->item->modified != *rejection.expect;
     }
   };
-  const auto versions = by_key_.find(refusal.key);
+  const auto versions = by_key_.find(rejection.key);
   const Version* current = nullptr;
   if (versions != by_key_.end()) {
     for (const Version* v : versions->second) {
-      if (v->item->modified > refusal.high) break;
-      if (v->item->modified > refusal.low && suits(current)) return;
+      if (v->item->modified > rejection.high) break;
+      if (v->item->modified > rejection.low && suits(current)) return;
       current = v;
     }
   }
@@ -195,9 +195,9 @@ void Checker::check_refusal(const Refusal& refusal) {
   world_.violation("stale-refusal",
                    fmt::format("client {}: {} (expected at {}) was refused with {}, which was true "
                                "at no revision from {} to {}",
-                               refusal.client, refusal.key,
-                               refusal.expect ? std::to_string(*refusal.expect) : "any",
-                               name_of(refusal.code), refusal.low, refusal.high));
+                               rejection.client, rejection.key,
+                               rejection.expect ? std::to_string(*rejection.expect) : "any",
+                               name_of(rejection.code), rejection.low, rejection.high));
 }
 
 // Linearizability of one key. Its versions have an order already, their revisions; so what is left
@@ -217,16 +217,16 @@ void Checker::check_key(const std::string& key, std::vector<Seen>& seen) {
   std::stable_sort(seen.begin(), seen.end(), [](const Seen& a, const Seen& b) {
     return a.revision != b.revision ? a.revision < b.revision : a.write && !b.write;
   });
-  Duration made{};  // of the version at hand: it cannot have been made earlier
+  Duration created{};  // of the version at hand: it cannot have been made earlier
   Duration latest{};
   Revision current = 0;
   for (const Seen& s : seen) {
     if (s.revision != current) {
       current = s.revision;
-      made = latest;
+      created = latest;
     }
-    const Duration at = std::max(made, s.called);
-    if (s.write) made = at;
+    const Duration at = std::max(created, s.called);
+    if (s.write) created = at;
     latest = std::max(latest, at);
     if (at <= s.answered) continue;
     world_.violation("linearizability",
@@ -282,7 +282,7 @@ void Checker::check_segment(const Segment& segment) {
 
 void Checker::finish() {
   fold();
-  for (const Refusal& refusal : refusals_) check_refusal(refusal);
+  for (const Rejection& rejection : rejections_) check_rejection(rejection);
   for (auto& [key, seen] : seen_) check_key(key, seen);
   for (const Segment& segment : segments_) check_segment(segment);
 }

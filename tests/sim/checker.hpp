@@ -66,7 +66,7 @@ class Checker {
     store::Revision previous = 0;
     bool erase = false;
   };
-  struct Refusal {
+  struct Rejection {
     int client = 0;
     std::string key;
     store::Op::Type type = store::Op::Type::put;
@@ -88,7 +88,7 @@ class Checker {
   void add(int host, Version version);
   void fold();
   void check_read(const Read& read, const std::map<std::string, const Version*>& state);
-  void check_refusal(const Refusal& refusal);
+  void check_rejection(const Rejection& rejection);
   void check_key(const std::string& key, std::vector<Seen>& seen);
   void check_segment(const Segment& segment);
 
@@ -99,7 +99,7 @@ class Checker {
   std::map<std::string, std::vector<Seen>> seen_;
   store::Revision floor_ = 1;
   std::vector<Read> reads_;
-  std::vector<Refusal> refusals_;
+  std::vector<Rejection> rejections_;
   std::vector<Segment> segments_;
 };
 

@@ -23,10 +23,10 @@ struct Call {
 };
 
 Answer not_sent() {
-  Answer answer;
-  answer.error = Error{Code::unavailable, "no route"};
-  answer.refused = true;
-  return answer;
+  Answer response;
+  response.error = Error{Code::unavailable, "no route"};
+  response.refused = true;
+  return response;
 }
 
 }  // namespace
@@ -34,7 +34,7 @@ Answer not_sent() {
 Client::Client(Field& field, int host)
     : field_(field), host_(host), dice_(field.world.dice("client" + std::to_string(host))) {
   pace_ = dice_.between(5ms, 120ms);
-  patience_ = dice_.between(1s, 6s);
+  timeout_ = dice_.between(1s, 6s);
   favourite_ = static_cast<int>(dice_.below(8));
 }
 
@@ -57,7 +57,7 @@ Task<std::optional<Answer>> Client::call(Node& node, std::function<void(Node&, R
     co_await field_.world.sleep(20ms);
     co_return not_sent();
   }
-  field_.world.after(patience_, [state] {
+  field_.world.after(timeout_, [state] {
     state->over = true;
     state->changed.notify_all();
   });
@@ -105,7 +105,7 @@ void Client::learn(const ItemPtr& item, bool erased) {
   seen = erased ? 0 : std::max(seen, item->modified);
 }
 
-Client::Fate Client::judge(const Op& op, const Result<ItemPtr>& verdict, Checker::Begun begun) {
+Client::Fate Client::evaluate(const Op& op, const Result<ItemPtr>& verdict, Checker::Begun begun) {
   if (verdict) {
     field_.checker.acknowledged(host_, op, *verdict, begun);
     learn(*verdict, op.type == Op::Type::erase);
@@ -135,12 +135,12 @@ Task<Client::Fate> Client::attempt(std::vector<Op> ops) {
   std::function<void(Node&, Reply)> request = [ops](Node& n, Reply reply) {
     n.commit(ops, std::move(reply));
   };
-  const auto answer = co_await call(node, std::move(request));
+  const auto response = co_await call(node, std::move(request));
   Fate fate = Fate::unknown;
   for (std::size_t i = 0; i < ops.size(); ++i) {
-    if (answer && !answer->error) {
-      fate = judge(ops[i], answer->verdicts[i], {floor, called});
-    } else if (answer && answer->refused) {
+    if (response && !response->error) {
+      fate = evaluate(ops[i], response->verdicts[i], {floor, called});
+    } else if (response && response->refused) {
       fate = Fate::unsent;
     } else {
       fate = Fate::unknown;
@@ -181,9 +181,9 @@ Task<void> Client::read() {
   std::function<void(Node&, Reply)> request = [range, linearizable](Node& n, Reply reply) {
     n.read(range, linearizable, 0, std::move(reply));
   };
-  const auto answer = co_await call(node, std::move(request));
-  if (!answer || answer->error) co_return;
-  const store::Page& page = answer->page;
+  const auto response = co_await call(node, std::move(request));
+  if (!response || response->error) co_return;
+  const store::Page& page = response->page;
   field_.world.note("read", host_, page.revision, static_cast<std::int64_t>(page.items.size()),
                     range.begin);
   for (const ItemPtr& item : page.items) learn(item, false);

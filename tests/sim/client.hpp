@@ -37,7 +37,7 @@ class Client {
   void vary(store::Op& op);
   Task<void> write();
   Task<Fate> attempt(std::vector<store::Op> ops);
-  Fate judge(const store::Op& op, const Result<store::ItemPtr>& verdict, Checker::Begun begun);
+  Fate evaluate(const store::Op& op, const Result<store::ItemPtr>& verdict, Checker::Begun begun);
   Task<void> read();
   void learn(const store::ItemPtr& item, bool erased);
 
@@ -47,7 +47,7 @@ class Client {
   std::uint64_t made_ = 0;
   std::map<std::string, store::Revision> seen_;  // newest known version of a key; 0: none
   Duration pace_;
-  Duration patience_;
+  Duration timeout_;
   int favourite_ = 0;
 };
 

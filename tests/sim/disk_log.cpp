@@ -20,12 +20,12 @@ Error too_old(Revision at) {
 class Queue {
  public:
   explicit Queue(Executor executor) : changed_(std::move(executor)) {}
-  class Turn {
+  class ClaimLock {
    public:
-    Turn(Queue& queue, std::uint64_t ticket) : queue_(queue), ticket_(ticket) {}
-    Turn(const Turn&) = delete;
-    Turn& operator=(const Turn&) = delete;
-    ~Turn() {
+    ClaimLock(Queue& queue, std::uint64_t ticket) : queue_(queue), ticket_(ticket) {}
+    ClaimLock(const ClaimLock&) = delete;
+    ClaimLock& operator=(const ClaimLock&) = delete;
+    ~ClaimLock() {
       std::erase(queue_.waiting_, ticket_);
       queue_.changed_.notify_all();
     }
@@ -75,7 +75,7 @@ class DiskLog final : public store::Log {
   Task<Result<void>> put(LogWrite write);  // in its turn
   Task<Result<void>> settle();
   LogWrite gather(const store::Records& records, bool all);
-  void take_in(const store::Records& records, const LogWrite& write);
+  void ingest(const store::Records& records, const LogWrite& write);
   void settled();
 
   Disk& disk_;
@@ -140,7 +140,7 @@ LogWrite DiskLog::gather(const store::Records& records, bool all) {
 }
 
 // After the write: what this process has.
-void DiskLog::take_in(const store::Records& records, const LogWrite& write) {
+void DiskLog::ingest(const store::Records& records, const LogWrite& write) {
   if (records) {
     last_ = records->back().item->modified;
     for (const Record& r : *records) {
@@ -189,18 +189,18 @@ void DiskLog::settled() {
 }
 
 Task<Result<void>> DiskLog::append(store::Records records) {
-  const Queue::Turn turn(queue_, queue_.take());
+  const Queue::ClaimLock turn(queue_, queue_.take());
   while (!turn.ready()) co_await queue_.changed();
   const LogWrite write = gather(records, false);
   auto outcome = co_await put(write);
   if (!outcome) co_return outcome;
-  take_in(records, write);
+  ingest(records, write);
   if (options_.appended) options_.appended(*records);
   co_return outcome;
 }
 
 Task<Result<void>> DiskLog::compact(Revision revision) {
-  const Queue::Turn turn(queue_, queue_.take());
+  const Queue::ClaimLock turn(queue_, queue_.take());
   while (!turn.ready()) co_await queue_.changed();
   if (revision <= view_.compacted) co_return Result<void>();
   disk_.world().count(Count::compactions);
@@ -214,20 +214,20 @@ Task<Result<void>> DiskLog::settle() {
   const LogWrite rest = gather(nullptr, true);
   auto outcome = co_await put(rest);
   if (!outcome) co_return outcome;
-  take_in(nullptr, rest);
+  ingest(nullptr, rest);
   outcome = co_await disk_.write(life_, true);
   if (outcome) settled();
   co_return outcome;
 }
 
 Task<Result<void>> DiskLog::sync() {
-  const Queue::Turn turn(queue_, queue_.take());
+  const Queue::ClaimLock turn(queue_, queue_.take());
   while (!turn.ready()) co_await queue_.changed();
   co_return co_await settle();
 }
 
 Task<Result<void>> DiskLog::close() {
-  const Queue::Turn turn(queue_, queue_.take());
+  const Queue::ClaimLock turn(queue_, queue_.take());
   while (!turn.ready()) co_await queue_.changed();
   auto outcome = co_await settle();
   if (!outcome) co_return outcome;
@@ -240,7 +240,7 @@ Task<Result<void>> DiskLog::close() {
 }
 
 Task<Result<void>> DiskLog::replace(Recovered at, std::vector<Record> state) {
-  const Queue::Turn turn(queue_, queue_.take());
+  const Queue::ClaimLock turn(queue_, queue_.take());
   while (!turn.ready()) co_await queue_.changed();
   LogWrite write;
   write.replaced = at;

@@ -62,7 +62,7 @@ void Nemesis::later(Duration d, std::function<void()> f) {
 
 Node* Nemesis::leader() {
   for (const auto& node : nodes_) {
-    if (node->store() != nullptr && node->store()->decider() == store::Decider::here) {
+    if (node->store() != nullptr && node->store()->leader_role() == store::LeaderRole::here) {
       return node.get();
     }
   }
@@ -109,7 +109,7 @@ void Nemesis::partition(bool one_way) {
   });
 }
 
-void Nemesis::disk_trouble(Fault fault) {
+void Nemesis::disk_failure(Fault fault) {
   Node& node = target();
   field_.world.note("disk", node.host(), static_cast<int>(fault));
   Disk& disk = node.disk;
@@ -168,7 +168,7 @@ void Nemesis::act(Fault fault) {
     case Fault::disk_error:
     case Fault::disk_full:
     case Fault::disk_slow:
-      return disk_trouble(fault);
+      return disk_failure(fault);
     case Fault::clock_rate: {
       world.count(Count::clock_faults);
       Node& node = any();

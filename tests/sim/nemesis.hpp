@@ -27,7 +27,7 @@ class Nemesis {
   void later(Duration d, std::function<void()> f);
   void crash(Node& node);
   void partition(bool one_way);
-  void disk_trouble(Fault fault);
+  void disk_failure(Fault fault);
   void set_network();
   void transfer();
   void change_members();

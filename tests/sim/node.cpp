@@ -52,11 +52,11 @@ std::string Node::describe() const {
   const auto s = log->status();
   out += fmt::format(", {} id {} term {} leader {} last {} committed {} applied {} snapshot {} {}",
                      s.state, s.id, s.term, s.leader, s.last, s.committed, s.applied, s.snapshot,
-                     s.trouble);
+                     s.failure);
   for (const auto& p : s.servers) {
     out += fmt::format(" [{} {} {} matched {} {}]", p.server.id, p.server.address,
                        raft::name_of(p.server.role), p.matched,
-                       p.receiving_snapshot ? "gets a snapshot" : p.trouble);
+                       p.receiving_snapshot ? "gets a snapshot" : p.failure);
   }
   return out;
 }
@@ -99,7 +99,7 @@ std::unique_ptr<store::Log> Node::make_log(const ProcessPtr& p, raft::Start star
   p->entries = plant_in(tuning_.plant, make_disk_entries(disk, entries_file_, p->life), world_);
   o.entries = p->entries.get();
   o.keep_bytes = tuning_.keep_bytes;
-  o.keep_behind_bytes = tuning_.keep_behind_bytes;
+  o.lagging_retain_bytes = tuning_.lagging_retain_bytes;
   o.apply_bytes = tuning_.apply_bytes;
   o.apply_interval = tuning_.apply_interval;
   o.max_entry_bytes = tuning_.max_entry_bytes;

@@ -26,7 +26,7 @@ enum class Plant : std::uint8_t {
   skip_on_resume,  // a watch that resumes leaves out an event
   reuse_revision,  // after a restart, numbering begins too low
   stale_read,      // a linearizable read asks nobody
-  two_deciders,    // a follower decides for itself when it cannot reach the leader
+  two_leaders,     // a follower decides for itself when it cannot reach the leader
   snapshot_hole,   // a state handed over lacks a key
   false_bookmark,  // a bookmark runs ahead of the events
   last
@@ -47,7 +47,7 @@ struct Tuning {
   Plant plant = Plant::none;
   store::StoreOptions store;
   std::size_t keep_bytes = 64U << 10U;
-  std::size_t keep_behind_bytes = 64U << 10U;
+  std::size_t lagging_retain_bytes = 64U << 10U;
   std::size_t apply_bytes = 16U << 10U;
   Duration apply_interval = 5s;
   std::size_t max_entry_bytes = 16U << 10U;

@@ -13,10 +13,10 @@ namespace {
 constexpr std::size_t kStreamWindow = 16;  // messages on their way to a client that does not read
 
 Answer failed(Error error, bool refused) {
-  Answer answer;
-  answer.error = std::move(error);
-  answer.refused = refused;
-  return answer;
+  Answer response;
+  response.error = std::move(error);
+  response.refused = refused;
+  return response;
 }
 
 Answer gone() { return failed({Code::unavailable, "connection refused"}, true); }
@@ -54,10 +54,10 @@ void Node::compact(Revision back) {
 }
 
 Task<void> Node::serve_commit(ProcessPtr p, std::vector<store::Op> ops, Reply reply) {
-  Answer answer;
-  answer.verdicts = co_await p->store->commit(std::move(ops));
+  Answer response;
+  response.verdicts = co_await p->store->commit(std::move(ops));
   if (!p->life->alive) co_return;
-  reply(std::move(answer));
+  reply(std::move(response));
 }
 
 Task<void> Node::serve_read(ProcessPtr p, Range range, bool linearizable, Revision at,
@@ -70,11 +70,11 @@ Task<void> Node::serve_read(ProcessPtr p, Range range, bool linearizable, Revisi
       co_return;
     }
   }
-  Answer answer;
+  Answer response;
   if (at == 0) {
     auto page = p->store->range(range);
     SKIFF_ASSERT(page.has_value(), "the newest state is always readable");
-    answer.page = std::move(*page);
+    response.page = std::move(*page);
   } else {
     auto page = co_await p->store->range_at(std::move(range), 0, at);
     if (!p->life->alive) co_return;
@@ -82,9 +82,9 @@ Task<void> Node::serve_read(ProcessPtr p, Range range, bool linearizable, Revisi
       reply(failed(page.error(), true));
       co_return;
     }
-    answer.page = std::move(*page);
+    response.page = std::move(*page);
   }
-  reply(std::move(answer));
+  reply(std::move(response));
 }
 
 void Node::push(const ProcessPtr& p, int client, const StreamPtr& stream, Stream::Message message) {
@@ -154,10 +154,10 @@ Task<void> Node::serve_watch(ProcessPtr p, int client, store::WatchOptions optio
       if (stream->abandoned || stream->over || !p->life->alive) co_return;
       if (!events) {
         // Told in order, after what is still under way.
-        const Error why = events.error();
+        const Error reason = events.error();
         const Duration wait = std::max(stream->last_arrival - world_.clock.now(), Duration{});
         co_await world_.sleep(wait + 1ms);
-        end(why);
+        end(reason);
         co_return;
       }
       Stream::Message message;

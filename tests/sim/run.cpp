@@ -22,7 +22,7 @@ Tuning draw_tuning(World& world, const RunOptions& options) {
   t.max_entry_bytes = (1U + dice.below(16)) << 10U;
   t.chunk_bytes = 512U << dice.below(6);
   t.request_timeout = dice.between(1s, 10s);
-  t.keep_behind_bytes = t.keep_bytes << dice.below(3);
+  t.lagging_retain_bytes = t.keep_bytes << dice.below(3);
   return t;
 }
 
@@ -107,7 +107,7 @@ Task<void> Run::admin() {
     Node* first = nullptr;
     for (const auto& node : nodes_) {
       const bool decides =
-          node->store() != nullptr && node->store()->decider() == store::Decider::here;
+          node->store() != nullptr && node->store()->leader_role() == store::LeaderRole::here;
       if (decides && node->raft() != nullptr) first = node.get();
     }
     if (first == nullptr || tending_) continue;
@@ -194,7 +194,7 @@ bool Run::recovered() {
     if (at == 0) at = node->store()->revision();
     if (node->store()->revision() != at) return false;
     if (!options_.shared) continue;
-    if (node->store()->decider() == store::Decider::nobody) return false;
+    if (node->store()->leader_role() == store::LeaderRole::nobody) return false;
   }
   return true;
 }

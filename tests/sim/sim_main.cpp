@@ -157,11 +157,11 @@ Outcome run_one(const Flags& flags, std::uint64_t seed) {
                v.text);
   }
   if (broken && flags.minimise) {
-    const RunOptions least = minimise(options, outcome.violations.front().rule,
-                                      [](std::string_view line) { fmt::print("  {}\n", line); });
+    const RunOptions minimum = minimise(options, outcome.violations.front().rule,
+                                        [](std::string_view line) { fmt::print("  {}\n", line); });
     fmt::print("  again: sim --seed {} --without {} --virtual {:.0f} --shared {}\n", seed,
-               least.without, std::chrono::duration<double>(least.length).count(),
-               least.shared ? 1 : 0);
+               minimum.without, std::chrono::duration<double>(minimum.length).count(),
+               minimum.shared ? 1 : 0);
   }
   std::fflush(stdout);
   return outcome;

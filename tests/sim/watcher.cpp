@@ -32,9 +32,9 @@ Task<bool> Watcher::list() {
   std::function<void(Node&, Reply)> request = [range = range_](Node& n, Reply reply) {
     n.read(range, true, 0, std::move(reply));
   };
-  const auto answer = co_await caller_.call(node, std::move(request));
-  if (!answer || answer->error) co_return false;
-  const store::Page& page = answer->page;
+  const auto response = co_await caller_.call(node, std::move(request));
+  if (!response || response->error) co_return false;
+  const store::Page& page = response->page;
   field_.checker.read({host_, node.host(), range_, page.revision, page.items, true}, begun);
   field_.world.note("list", host_, page.revision, static_cast<std::int64_t>(page.items.size()));
   reached_ = page.revision;

@@ -40,7 +40,7 @@ class Dice {
 // What happened in a run, counted for the report.
 enum class Count : std::uint8_t {
   writes,       // acknowledged
-  refusals,     // verdicts other than success
+  rejections,   // verdicts other than success
   unknown,      // writes whose fate the client never learnt
   reads,        // linearizable
   stale_reads,  // of whatever the server had

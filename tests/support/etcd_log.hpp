@@ -32,7 +32,7 @@ struct Loop {
 };
 
 // What a store would know: keys and values as they were delivered.
-class Mirror final : public store::LogUser {
+class Mirror final : public store::LogListener {
  public:
   explicit Mirror(Executor executor) : changed(std::move(executor)) {}
 
@@ -57,8 +57,8 @@ class Mirror final : public store::LogUser {
     REQUIRE(false);
     co_return std::vector<Result<store::Revision>>();
   }
-  void decider_changed() override {
-    ++decider_changes;
+  void leader_changed() override {
+    ++leader_changes;
     changed.notify_all();
   }
 
@@ -78,7 +78,7 @@ class Mirror final : public store::LogUser {
   std::vector<store::Record> delivered;
   store::Revision revision = 0;
   int replaced = 0;
-  int decider_changes = 0;
+  int leader_changes = 0;
   Signal changed;
 };
 

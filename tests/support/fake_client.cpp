@@ -162,8 +162,8 @@ Result<ObjectPtr> FakeClient::bind(const Ref& ref, const Value& binding) {
 }
 
 Result<ObjectPtr> FakeClient::create_now(const Ref& ref, Value object) {
-  if (refuse) {
-    if (auto error = refuse("create", ref)) return *error;
+  if (check_admission) {
+    if (auto error = check_admission("create", ref)) return *error;
   }
   if (ref.subresource == "binding") return bind(ref, object);
   if (ref.subresource == "token") {
@@ -218,8 +218,8 @@ Result<ObjectPtr> FakeClient::replace(const Ref& ref, Value object, const Object
 }
 
 Result<ObjectPtr> FakeClient::update_now(const Ref& ref, Value object) {
-  if (refuse) {
-    if (auto error = refuse("update", ref)) return *error;
+  if (check_admission) {
+    if (auto error = check_admission("update", ref)) return *error;
   }
   Ref at = ref;
   if (at.name.empty())
@@ -229,8 +229,8 @@ Result<ObjectPtr> FakeClient::update_now(const Ref& ref, Value object) {
 }
 
 Result<ObjectPtr> FakeClient::patch_now(const Ref& ref, const Value& patch) {
-  if (refuse) {
-    if (auto error = refuse("patch", ref)) return *error;
+  if (check_admission) {
+    if (auto error = check_admission("patch", ref)) return *error;
   }
   SKIFF_TRY(ObjectPtr old, current(ref));
   const std::string& uid = patch["metadata"]["uid"].as_string();
@@ -242,8 +242,8 @@ Result<ObjectPtr> FakeClient::patch_now(const Ref& ref, const Value& patch) {
 }
 
 Result<ObjectPtr> FakeClient::remove_now(const Ref& ref, DeleteOptions options) {
-  if (refuse) {
-    if (auto error = refuse("remove", ref)) return *error;
+  if (check_admission) {
+    if (auto error = check_admission("remove", ref)) return *error;
   }
   SKIFF_TRY(ObjectPtr old, current(ref));
   if (!options.uid.empty() && options.uid != old->uid()) {

@@ -52,7 +52,7 @@ class FakeClient final : public client::Client {
   void break_watches(Error error, bool forget_history);
 
   // Asked before every write ("create", "update", "patch", "remove"); an Error refuses it.
-  std::function<std::optional<Error>(std::string_view verb, const Ref& ref)> refuse;
+  std::function<std::optional<Error>(std::string_view verb, const Ref& ref)> check_admission;
 
   std::int64_t revision = 0;
   std::size_t writes = 0;   // accepted

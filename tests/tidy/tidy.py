@@ -16,7 +16,7 @@ MAX_TEST_FUNCTION = 120  # tables
 MAX_LINE = 100
 
 
-def arrows():
+def module_dependencies():
     """module -> modules it may see, directly or through others."""
     text = (ROOT / "CMakeLists.txt").read_text()
     direct = {}
@@ -101,7 +101,7 @@ def check_functions(path, lines, out):
 
 
 def main():
-    reach = arrows()
+    reach = module_dependencies()
     schema = fields.Schema(ROOT / "src/api/schema")
     breaches = definitions.twice_defined(ROOT)
     count = 0

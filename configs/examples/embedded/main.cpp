@@ -11,10 +11,10 @@ using client::resources::kPods;
 class Even final : public scheduler::FilterPlugin {
  public:
   std::string_view name() const override { return "Even"; }
-  scheduler::Verdict filter(const scheduler::CycleState&, const scheduler::PodInfo&,
-                            const scheduler::NodeInfo& node) const override {
+  scheduler::Status filter(const scheduler::CycleState&, const scheduler::PodInfo&,
+                           const scheduler::NodeInfo& node) const override {
     const bool even = (node.name.back() - '0') % 2 == 0;
-    return even ? scheduler::Verdict::yes() : scheduler::Verdict::never("node(s) were odd");
+    return even ? scheduler::Status::yes() : scheduler::Status::never("node(s) were odd");
   }
 };
 
@@ -35,8 +35,8 @@ class Diary final : public client::Reconciler {
     api::Value entry = api::Value::object();
     entry.member("metadata").set("name", key.name);
     entry.member("data").set("node", (*pod)["spec"]["nodeName"]);
-    const auto made = co_await api_.create(kConfigMaps.in(key.ns), std::move(entry));
-    if (!made && made.error().code != Code::already_exists) co_return made.error();
+    const auto created = co_await api_.create(kConfigMaps.in(key.ns), std::move(entry));
+    if (!created && created.error().code != Code::already_exists) co_return created.error();
     co_return client::Outcome{};
   }
 

@@ -64,6 +64,6 @@ Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
                                     bool force);
 
 // Returns true if two managedFields lists differ at most in timestamps, as after a no-op apply.
-bool same_but_times(std::string_view managed_fields, std::string_view other);
+bool equal_ignoring_timestamps(std::string_view managed_fields, std::string_view other);
 
 }  // namespace skiff::api

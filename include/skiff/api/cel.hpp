@@ -25,7 +25,7 @@ struct Variable;
 struct KnownVariables;
 
 // The attributes of an authorization check made through the `authorizer` variable.
-struct AccessQuestion {
+struct AccessRequest {
   std::string verb;
   std::string path;  // non-resource URL; "" otherwise
   std::string group;
@@ -38,7 +38,7 @@ struct AccessQuestion {
   // "system:serviceaccount:NS:NAME" to check a ServiceAccount; "" to check the requesting user.
   std::string user;
 };
-using Authorizer = std::function<bool(const AccessQuestion&)>;
+using Authorizer = std::function<bool(const AccessRequest&)>;
 
 // The variables an expression is evaluated with. Documents must outlive the evaluation.
 struct Bindings {
@@ -52,7 +52,7 @@ struct Bindings {
   mutable std::shared_ptr<KnownVariables> known;  // cached values; reset when a document changes
   Authorizer authorizer;  // implements `authorizer`; if empty, the variable is undefined
   // The request's resource, for `authorizer.requestResource`.
-  AccessQuestion request;
+  AccessRequest request;
 };
 
 // Upstream's cost limit for one expression. One unit is about one operation.
@@ -87,7 +87,7 @@ class Program {
 };
 
 // Returns the result of a messageExpression, or "" unless it is a single line of at most 5 KB.
-std::string as_message(const Result<Value>& said);
+std::string as_message(const Result<Value>& reported);
 
 struct Variable {
   std::string name;

@@ -48,7 +48,7 @@ struct Type {
   // minimum JSON size in bytes.
   bool measured = false;
   std::uint64_t most = 0;
-  std::uint64_t least_bytes = 0;
+  std::uint64_t min_bytes = 0;
 
   std::string text() const;  // "list(string)"
 };

@@ -14,7 +14,7 @@
 
 namespace skiff::api {
 
-struct CustomKind {
+struct CompiledCrd {
   // The storage version of the same CRD. Valid as long as this object.
   const Resource* stored = nullptr;
   std::string_view list_kind;
@@ -48,7 +48,7 @@ struct CustomKind {
 
 // Returns the served versions of a valid CRD, in the CRD's order. `document` is the parsed content
 // of `definition`.
-std::vector<ResourcePtr> compile_custom_kind(const Value& document, const ObjectPtr& definition);
+std::vector<ResourcePtr> compile_crd(const Value& document, const ObjectPtr& definition);
 
 // Parses a CRD's schema again, including its descriptions, for publishing.
 Value described_schema(const Resource& custom);

@@ -43,7 +43,7 @@ struct UnsupportedSettings {
   std::set<std::string> ignored;
 
   // Messages that name them; "" if there are none.
-  std::string refusal_message() const;
+  std::string rejection_message() const;
   std::string ignored_message() const;
   std::vector<std::string> warnings() const;  // those that are not empty
 };

@@ -13,12 +13,12 @@
 namespace skiff::api {
 
 // By resource name: "cpu", "memory", "hugepages-2Mi", "example.com/gpu".
-using Amounts = std::map<std::string, Quantity, std::less<>>;
+using ResourceList = std::map<std::string, Quantity, std::less<>>;
 
 // Parses a ResourceList, skipping members that are not quantities.
-Amounts amounts_of(const Value& list);
-void add(Amounts& to, const Amounts& more);
-void raise(Amounts& to, const Amounts& other);  // per-resource maximum
+ResourceList amounts_of(const Value& list);
+void add(ResourceList& to, const ResourceList& more);
+void raise(ResourceList& to, const ResourceList& other);  // per-resource maximum
 
 // Empty for null and for anything that is not a quantity.
 std::optional<Quantity> read_quantity(const Value& value);
@@ -27,12 +27,12 @@ struct ResourceOptions {
   // Count what the status says that containers still hold during an in-place resize.
   bool use_status = true;
   // Assumed for each container that does not name the resource.
-  Amounts container_defaults;
+  ResourceList container_defaults;
 };
 
-Amounts pod_requests(const Value& pod, const ResourceOptions& options = {});
-Amounts pod_limits(const Value& pod, const ResourceOptions& options = {});
+ResourceList pod_requests(const Value& pod, const ResourceOptions& options = {});
+ResourceList pod_limits(const Value& pod, const ResourceOptions& options = {});
 // Returns the aggregate requests of a PodSpec's containers, ignoring pod-level resources.
-Amounts container_requests(const Value& spec);
+ResourceList container_requests(const Value& spec);
 
 }  // namespace skiff::api

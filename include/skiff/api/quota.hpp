@@ -18,7 +18,7 @@ namespace skiff::api {
 std::optional<GroupResource> quota_kind(std::string_view resource);
 
 // Returns the quota usage of `object`, keyed like spec.hard.
-Amounts quota_usage(const GroupResource& kind, const Value& object);
+ResourceList quota_usage(const GroupResource& kind, const Value& object);
 
 // The total usage of one ResourceQuota in a namespace. Updated incrementally on each change,
 // without rescanning other objects.
@@ -36,11 +36,11 @@ class QuotaTally {
   bool change(const GroupResource& kind, const Value* before, const Value* after);
   // Returns the usage that a change would add, without recording it. Omits resources that would not
   // increase.
-  Amounts increase(const GroupResource& kind, const Value* before, const Value* after) const;
+  ResourceList increase(const GroupResource& kind, const Value* before, const Value* after) const;
 
   // A CPU or memory quota requires every container to specify that resource. Returns the missing
   // entries, as "limits.cpu for: log,web; requests.memory for: log", or "" if there are none.
-  std::string unsaid(const Value& pod) const;
+  std::string missing_constraints(const Value& pod) const;
 
   // Stops counting pods that are stuck terminating (their node is gone), so that they do not block
   // new pods. Returns true if used() changed.
@@ -49,21 +49,21 @@ class QuotaTally {
   std::optional<WallTime> next_stuck() const;
 
   // One entry for each recognized key of spec.hard.
-  const Amounts& used() const noexcept { return used_; }
+  const ResourceList& used() const noexcept { return used_; }
 
  private:
-  struct Leaving {
+  struct TerminatingPod {
     WallTime stuck_from;
-    Amounts taken;
+    ResourceList taken;
   };
   // Returns the usage of `object` under this quota; empty if the scopes exclude it.
-  Amounts share(const GroupResource& kind, const Value& object) const;
-  bool apply(const Amounts& less, const Amounts& more);
+  ResourceList share(const GroupResource& kind, const Value& object) const;
+  bool apply(const ResourceList& less, const ResourceList& more);
 
   Value spec_;
   std::set<GroupResource> kinds_;
-  Amounts used_;
-  std::map<std::string, Leaving> leaving_;  // by UID: pods that are being deleted
+  ResourceList used_;
+  std::map<std::string, TerminatingPod> leaving_;  // by UID: pods that are being deleted
 };
 
 }  // namespace skiff::api

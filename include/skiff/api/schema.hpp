@@ -14,7 +14,7 @@
 
 namespace skiff::api {
 
-struct CustomKind;  // crd.hpp
+struct CompiledCrd;  // crd.hpp
 struct Type;
 
 enum class Kind : std::uint8_t {
@@ -124,7 +124,7 @@ struct Resource {
   bool is_volatile = false;        // Lease, Event: logged lazily
   std::string_view storage_group;  // set if served in two groups (Event, HPA)
   std::string_view storage_version;
-  const CustomKind* custom = nullptr;  // CRD data; null for built-in kinds
+  const CompiledCrd* custom = nullptr;  // CRD data; null for built-in kinds
   const Subresource* subresource(std::string_view name) const noexcept;
   // Compares the group too, because a CRD may define "pods" in its own group.
   bool is(std::string_view of_group, std::string_view called) const noexcept {

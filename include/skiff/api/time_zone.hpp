@@ -44,7 +44,7 @@ class TimeZone {
     std::chrono::seconds time{};  // local time of day; may be negative or exceed 24 h
     std::chrono::sys_seconds in(int year) const;  // as if local time were UTC
   };
-  struct Summer {
+  struct DstRule {
     std::chrono::seconds offset{};
     Rule begins;
     Rule ends;
@@ -57,7 +57,7 @@ class TimeZone {
   std::vector<Transition> transitions_;
   std::chrono::seconds first_{};     // before all transitions
   std::chrono::seconds standard_{};  // standard time after the last transition
-  std::optional<Summer> summer_;
+  std::optional<DstRule> summer_;
 };
 
 }  // namespace skiff::api

@@ -16,6 +16,6 @@ std::string storage_class_of(const Value& object);
 Quantity storage_size(const Value& resources);
 
 // Returns true if the PV, assuming it is available, satisfies the PVC.
-bool volume_serves(const Value& volume, const Value& claim);
+bool volume_matches_claim(const Value& volume, const Value& claim);
 
 }  // namespace skiff::api

@@ -33,7 +33,7 @@ struct AuthenticationSettings {
   std::vector<std::string> algorithms = {"RS256"};
   std::string webhook_config;  // kubeconfig of the token authentication webhook
   std::string webhook_version = "v1beta1";
-  Duration webhook_keep = std::chrono::minutes(2);
+  Duration webhook_cache_ttl = std::chrono::minutes(2);
 };
 
 struct AuthorizationSettings {
@@ -41,8 +41,8 @@ struct AuthorizationSettings {
   std::vector<std::string> modes = {"Node", "RBAC"};  // used if there is no config file
   std::string webhook_config;  // kubeconfig of the authorization webhook (mode Webhook)
   std::string webhook_version = "v1beta1";
-  Duration webhook_keep_allowed = std::chrono::minutes(5);
-  Duration webhook_keep_refused = std::chrono::seconds(30);
+  Duration webhook_authorized_ttl = std::chrono::minutes(5);
+  Duration webhook_unauthorized_ttl = std::chrono::seconds(30);
 };
 
 struct AccessSettings {

@@ -9,7 +9,7 @@
 //   registry_options.tokens = &tokens;  registry::Registry registry(env, *store, registry_options);
 //   co_await registry.start(group);
 //   apiserver::ApiServer api(env, registry, &tokens, {...});
-//   server_options.format_refusal = apiserver::ApiServer::format_refusal;
+//   server_options.format_rejection = apiserver::ApiServer::format_rejection;
 //   http::Server server(env, api, server_options);  server.listen();  api.set_ready();
 //
 // It also serves skiff-specific endpoints (docs/guides/backup-and-restore.md):
@@ -76,7 +76,7 @@ class ServiceAccountTokens final : public registry::TokenIssuer {
   // must check that the ServiceAccount still exists. Fails with Code::unauthorized.
   Result<Verified> verify(std::string_view token, const std::vector<std::string>& audiences) const;
   // True if the token claims to come from this issuer.
-  bool concerns(std::string_view token) const;
+  bool applies_to(std::string_view token) const;
 
   const std::string& issuer() const noexcept;
   // JSON Web Key Set of all verification keys (OpenID Connect discovery).
@@ -168,7 +168,7 @@ class ApiServer final : public http::Handler {
   void set_ready(bool ready = true) noexcept;
 
   // Formats a rejection by the HTTP server as a Kubernetes Status.
-  static http::Response format_refusal(const http::Refusal& refusal);
+  static http::Response format_rejection(const http::Rejection& rejection);
 
  private:
   struct State;

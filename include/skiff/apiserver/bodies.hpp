@@ -7,6 +7,6 @@ namespace skiff::apiserver {
 
 // Returns true for requests to pods/proxy, services/proxy and nodes/proxy. ApiServer::handle()
 // expects a BodyReader for them.
-bool passes_body_on(const http::Request& header);
+bool streams_request_body(const http::Request& header);
 
 }  // namespace skiff::apiserver

@@ -8,19 +8,20 @@
 
 namespace skiff {
 
-class SteeredClock final : public Clock {
+class OffsetClock final : public Clock {
  public:
   // `clock` outlives this.
-  explicit SteeredClock(Clock& clock) : clock_(clock) {}
+  explicit OffsetClock(Clock& clock) : clock_(clock) {}
 
   TimePoint now() const noexcept override { return clock_.now(); }
   // Returns the system time or, if corrected, the reported time plus the time elapsed since.
   WallTime wall() const noexcept override;
   Task<void> sleep_until(TimePoint when) override { return clock_.sleep_until(when); }
 
-  // Records that another machine reports the time `told`. If the system clock is within `tolerance`
-  // of it, any earlier correction is dropped. Returns true if a correction is in effect.
-  bool hear(WallTime told, Duration tolerance);
+  // Records that another machine reports the time `notified`. If the system clock is within
+  // `tolerance` of it, any earlier correction is dropped. Returns true if a correction is in
+  // effect.
+  bool observe_time(WallTime notified, Duration tolerance);
 
  private:
   Clock& clock_;

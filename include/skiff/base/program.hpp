@@ -9,9 +9,9 @@
 namespace skiff {
 
 // Runs `task` and everything it spawns to completion. Rethrows its exceptions.
-void run_to_end(asio::io_context& loop, Task<void> task);
+void run_to_completion(asio::io_context& loop, Task<void> task);
 
-// Like run_to_end(), on a new event loop with the system clock and random source.
-void run_alone(const std::function<Task<void>(Env)>& program);
+// Like run_to_completion(), on a new event loop with the system clock and random source.
+void run_standalone(const std::function<Task<void>(Env)>& program);
 
 }  // namespace skiff

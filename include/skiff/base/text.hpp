@@ -16,7 +16,7 @@ bool iequals(std::string_view a, std::string_view b) noexcept;  // case-insensit
 // Strips the characters in `blank` from both ends.
 std::string_view trim(std::string_view text, std::string_view blank = " \t\r\n") noexcept;
 // Removes and returns the prefix of `rest` up to the first `separator`, or all of `rest`.
-std::string_view take_part(std::string_view& rest, char separator) noexcept;
+std::string_view next_token(std::string_view& rest, char separator) noexcept;
 std::string join(std::span<const std::string> parts, std::string_view separator);
 
 std::string to_hex(std::string_view bytes);  // lower-case digits

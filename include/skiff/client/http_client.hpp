@@ -25,7 +25,7 @@ struct ClusterAccess {
 Task<Result<ClusterAccess>> load_kubeconfig(Env env, std::string path, std::string context = "");
 
 // Converts a non-2xx response to an Error, using its Status body or else the HTTP status code.
-Error error_from_answer(int status, std::string_view body);
+Error error_from_response(int status, std::string_view body);
 // Converts a Status document to an Error.
 Error error_from_status(const Value& status);
 

@@ -39,7 +39,7 @@ class WorkQueue {
 // upstream's controller expectations.
 class Outcome {
  public:
-  std::optional<Duration> again_after;
+  std::optional<Duration> requeue_after;
   // An error that occurred after some writes succeeded. The key is retried with backoff once those
   // writes are visible. Returning the Error instead of an Outcome would lose that guarantee.
   std::optional<Error> retry;

@@ -20,32 +20,32 @@
 
 namespace skiff::dashboard {
 
-struct PageOptions {
+struct DashboardOptions {
   std::string address = "127.0.0.1";  // must be loopback, because there is no TLS
   std::uint16_t port = 0;             // 0: any free port
   // An API client with the user's credentials. Must outlive the dashboard.
   client::HttpClient* cluster = nullptr;
   // Handles POST /page/NAME with a JSON body, for queries that the API does not offer. Returns
   // not_found for unknown names.
-  std::function<Task<Result<api::Value>>(std::string name, api::Value question)> answer;
+  std::function<Task<Result<api::Value>>(std::string name, api::Value request)> answer;
 };
 
 // Returns true if this binary was built with the dashboard's assets.
-bool has_page() noexcept;
+bool has_dashboard() noexcept;
 
 // The dashboard server. Use only on the event loop.
-class Page final : private http::Handler {
+class Dashboard final : private http::Handler {
  public:
-  Page(Env env, PageOptions options);
-  ~Page() override;  // after stop(), or if listen() failed
+  Dashboard(Env env, DashboardOptions options);
+  ~Dashboard() override;  // after stop(), or if listen() failed
 
   // Fails with bad_request if the address is reachable from other machines.
   Result<void> listen();
-  // Returns a single-use login link, valid for kLinkLife. Earlier unused links remain valid.
+  // Returns a single-use login link, valid for kLinkTtl. Earlier unused links remain valid.
   std::string new_link();
   Task<void> stop();
 
-  static constexpr Duration kLinkLife = 10min;
+  static constexpr Duration kLinkTtl = 10min;
 
  private:
   struct Impl;

@@ -31,8 +31,8 @@ struct EtcdOptions {
   // Superseded versions older than this are compacted away, by one of the servers. 0: only when
   // compact() asks; then etcd's own --auto-compaction settings should be used.
   Duration history = 1h;
-  Duration lease = 10s;                         // TTL of the leader election lease
-  std::shared_ptr<const store::Sealer> sealer;  // null: no encryption at rest
+  Duration lease = 10s;                               // TTL of the leader election lease
+  std::shared_ptr<const store::Encryptor> encryptor;  // null: no encryption at rest
 };
 
 // Opens a shared log, without connecting yet. Fails with bad_request on invalid options. replay()
@@ -51,11 +51,11 @@ Task<Result<std::string>> read_cluster(Env env, EtcdOptions options);
 struct Candidate {
   std::string name;
   std::string about;
-  bool leads = false;
+  bool is_leader = false;
 };
 
 // Leader election among servers that share an etcd, to choose which runs the controllers and the
-// scheduler; no server's `Decider` is `here`. The leader holds a key attached to an etcd lease.
+// scheduler; no server's `LeaderRole` is `here`. The leader holds a key attached to an etcd lease.
 class Election {
  public:
   virtual ~Election() = default;
@@ -64,8 +64,8 @@ class Election {
   virtual Task<Result<void>> campaign() = 0;
   // Returns false as soon as the lease may have expired by the local monotonic clock, which is
   // before another server can become leader. Cheap.
-  virtual bool leads() const = 0;
-  // Resolves when leads() has become false.
+  virtual bool is_leader() const = 0;
+  // Resolves when is_leader() has become false.
   virtual Task<void> lost() = 0;
   // Name of the newest leader that campaign() saw; "" when none.
   virtual std::string leader() const = 0;

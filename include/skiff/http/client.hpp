@@ -60,7 +60,7 @@ struct ClientOptions {
   TlsClientOptions tls;
   Duration connect_timeout = 10s;      // name lookup, TCP and TLS together
   Duration keep = 90s;                 // idle connection timeout
-  std::size_t max_kept_per_host = 32;  // idle connections only
+  std::size_t max_idle_per_host = 32;  // idle connections only
   std::size_t max_header_bytes = 256 * 1024;
   std::string user_agent = "skiff";  // default User-Agent; "" sends none
 };

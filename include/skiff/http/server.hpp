@@ -102,7 +102,7 @@ struct Limits {
 };
 
 // A rejection by the HTTP server itself rather than by the handler.
-struct Refusal {
+struct Rejection {
   int status = 400;     // 400, 401, 408, 413, 429, 431, 500 or 501
   std::string message;  // one sentence
 };
@@ -119,7 +119,7 @@ struct ServerOptions {
   std::shared_ptr<MemoryBudget> budget;  // null: 32 MiB for this server alone
   // Formats the server's own rejections, e.g. as a Kubernetes Status. If unset, they are plain
   // text.
-  std::function<Response(const Refusal&)> format_refusal;
+  std::function<Response(const Rejection&)> format_rejection;
   std::string name = "server";  // label of the metrics
 };
 

@@ -14,8 +14,8 @@ namespace skiff::http {
 class ResponseStream;
 
 // Returns true if the client requests a protocol upgrade.
-bool asks_for_upgrade(const Request& request) noexcept;
-bool asks_for_websocket(const Request& request) noexcept;
+bool is_upgrade_request(const Request& request) noexcept;
+bool is_websocket_request(const Request& request) noexcept;
 
 // One reader and one writer at a time. Ping and close frames are answered only during a read.
 class WebSocket {

@@ -20,7 +20,7 @@ using api::kGatewayController;
 inline constexpr const char* kGatewayClass = "skiff";
 
 // All inputs of the evaluation, with objects ordered oldest first.
-struct GatewayWorld {
+struct GatewayInputs {
   std::vector<api::ObjectPtr> classes, gateways, routes, grants;
   std::function<const api::Value&(const std::string& ns)> namespace_labels;
   std::function<bool(const api::NamespacedName& service)> has_service;
@@ -29,38 +29,38 @@ struct GatewayWorld {
 };
 
 // A status condition without timestamps.
-struct Verdict {
+struct Condition {
   std::string type;
   bool good = true;  // the condition's status; for Conflicted, true means a problem
   std::string reason, message;
-  bool operator==(const Verdict&) const = default;
+  bool operator==(const Condition&) const = default;
 };
-using Verdicts = std::vector<Verdict>;
+using Conditions = std::vector<Condition>;
 
-struct ListenerVerdict {
+struct ListenerResult {
   std::string name;
   std::vector<std::string> kinds;  // supported route kinds
   std::size_t routes = 0;          // number of attached routes
-  Verdicts conditions;
+  Conditions conditions;
 };
 
-struct GatewayVerdict {
-  Verdicts conditions;
-  std::vector<ListenerVerdict> listeners;
+struct GatewayResult {
+  Conditions conditions;
+  std::vector<ListenerResult> listeners;
 };
 
-struct ParentVerdict {
+struct ParentResult {
   api::Value parent;  // the route's own parentRef
-  Verdicts conditions;
+  Conditions conditions;
 };
 
-struct GatewayVerdicts {
-  std::map<api::NamespacedName, GatewayVerdict> gateways;
-  std::map<api::NamespacedName, std::vector<ParentVerdict>> routes;
+struct GatewayResults {
+  std::map<api::NamespacedName, GatewayResult> gateways;
+  std::map<api::NamespacedName, std::vector<ParentResult>> routes;
 };
 
 // Evaluates all Gateways of skiff's classes and the HTTPRoutes that refer to them.
-GatewayVerdicts judge_gateways(const GatewayWorld& world);
+GatewayResults evaluate_gateways(const GatewayInputs& world);
 
 // The CustomResourceDefinitions of the kinds above.
 std::vector<api::Value> gateway_definitions();

@@ -28,7 +28,7 @@ struct GatewayInformers {
                               client::Informer& services);
   // Returns the current cache contents, valid as long as the informers. Treats all certificates as
   // valid.
-  GatewayWorld world() const;
+  GatewayInputs world() const;
 };
 
 }  // namespace skiff::ingress

@@ -12,7 +12,7 @@ namespace skiff::kubectl {
 int history_main(std::vector<std::string> args);
 int undo_main(std::vector<std::string> args);
 
-struct UndoQuestion {
+struct UndoRequest {
   std::string resource;  // "deployments.apps"; "" for everything in the namespace
   std::string name;
   std::string ns;
@@ -22,9 +22,9 @@ struct UndoQuestion {
 struct UndoReport {
   std::string text;  // human-readable summary of the changes
   std::int64_t changes = 0;
-  std::vector<std::string> refusals;  // per-object errors when undoing a namespace
+  std::vector<std::string> rejections;  // per-object errors when undoing a namespace
 };
 // Programmatic form of `skiff undo`. Connects using `access`.
-Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoQuestion question);
+Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest request);
 
 }  // namespace skiff::kubectl

@@ -61,7 +61,7 @@ struct Options {
   std::string cluster_dns;
   std::string cluster_domain = "cluster.local";
   // Applied before a pod sends any packet; must outlive the kubelet.
-  network::Policies* policies = nullptr;
+  network::PolicyController* policies = nullptr;
   std::string version;  // NodeInfo.kubeletVersion
   std::string default_registry;
   std::map<std::string, std::string> node_labels;
@@ -117,7 +117,7 @@ class Kubelet {
   // Fails with a message for the user (busy port).
   Task<Result<void>> start(TaskGroup& group);
   // Terminates all pods for node shutdown, within Options::shutdown_grace. Call before stop().
-  Task<void> end_pods();
+  Task<void> kill_pods();
   // Closes the port and ends all workers; pods keep running. Call before the group is cancelled.
   Task<void> stop();
 

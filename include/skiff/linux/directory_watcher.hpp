@@ -10,9 +10,9 @@
 
 namespace skiff::sys {
 
-class DirectoryNotices {
+class DirectoryWatcher {
  public:
-  explicit DirectoryNotices(Env env);
+  explicit DirectoryWatcher(Env env);
 
   // Adds directories to the watched set. Returns false if the system is out of inotify watches; the
   // caller should then poll.

@@ -2,7 +2,7 @@
 // protocols skiff uses: rtnetlink (links, addresses, routes), nf_tables (nftables.hpp) and
 // conntrack.
 //
-// Threading: every call but RouteNotices' is synchronous. The kernel handles a netlink request
+// Threading: every call but RouteMonitor' is synchronous. The kernel handles a netlink request
 // inside sendmsg(), so most calls cost microseconds, but creating or deleting links waits for RCU
 // grace periods (tens of milliseconds) and big nftables batches are slow: callers on the event loop
 // must use env.blocking. A socket is used by one thread at a time.
@@ -109,7 +109,7 @@ struct Message {
 };
 
 // An error from the kernel, with the sequence number of the rejected message.
-struct Refusal {
+struct KernelError {
   std::uint32_t sequence = 0;
   int number = 0;       // errno
   std::string message;  // extended ack text, may be empty
@@ -117,7 +117,7 @@ struct Refusal {
 
 struct Reply {
   std::vector<Message> messages;
-  std::vector<Refusal> refusals;
+  std::vector<KernelError> rejections;
 };
 
 // What ends an exchange.
@@ -143,7 +143,7 @@ enum class Protocol : std::uint8_t { route, netfilter, generic };
 Result<std::unique_ptr<Socket>> open_socket(Protocol protocol, const std::string& netns_path = "");
 
 // Converts a kernel error to an Error: "what: text (extended ack)".
-Error refusal_error(const Refusal& refusal, std::string_view what);
+Error kernel_error(const KernelError& rejection, std::string_view what);
 
 // Runs `function` on the calling thread inside the network namespace at `path`, then returns to the
 // thread's own: for /proc/sys/net, which shows the namespace of the reader.
@@ -240,18 +240,18 @@ class Route {
 
 // Reports any address or route change in the network namespace it was opened in. Use only on the
 // event loop.
-class RouteNotices {
+class RouteMonitor {
  public:
-  static Result<std::unique_ptr<RouteNotices>> open(Executor executor);
-  RouteNotices(const RouteNotices&) = delete;
-  RouteNotices& operator=(const RouteNotices&) = delete;
-  ~RouteNotices();
+  static Result<std::unique_ptr<RouteMonitor>> open(Executor executor);
+  RouteMonitor(const RouteMonitor&) = delete;
+  RouteMonitor& operator=(const RouteMonitor&) = delete;
+  ~RouteMonitor();
   // Returns once something has changed since it was opened or last returned.
   Task<void> next();
 
  private:
   struct State;
-  explicit RouteNotices(std::unique_ptr<State> state);
+  explicit RouteMonitor(std::unique_ptr<State> state);
   std::unique_ptr<State> state_;
 };
 

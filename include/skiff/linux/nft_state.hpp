@@ -59,7 +59,7 @@ struct Changes {
   void write(Batch& batch) const;
 };
 
-class Ledger {
+class RulesetState {
  public:
   // Replaces the entries of `owner`; empty `items` removes the owner. If owners disagree about a
   // slot, the first by name wins.

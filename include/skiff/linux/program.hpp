@@ -18,7 +18,7 @@ struct Program {
   std::size_t most = 1 << 20;            // output limit in bytes; it is killed if it prints more
 };
 
-struct ProgramEnd {
+struct ProgramResult {
   int status = 0;      // exit code, or 128 + signal number
   std::string output;  // standard output
   std::string errors;  // standard error, without the trailing newline
@@ -26,6 +26,6 @@ struct ProgramEnd {
 
 // Runs the program and waits for it to exit. Blocks; thread-safe. Fails with Code::not_found if it
 // does not exist, and with Code::timeout or Code::too_large if it was killed for exceeding a limit.
-Result<ProgramEnd> run_program(const Program& program);
+Result<ProgramResult> run_program(const Program& program);
 
 }  // namespace skiff::sys

@@ -125,7 +125,7 @@ Result<pid_t> spawn_self(const std::vector<std::string>& argv, const int (&stdio
 // Drops the executable's clean code and constant pages from the resident set; otherwise pages used
 // only at startup would count forever. Pages still needed fault back in from the page cache, at
 // about a microsecond each. Thread-safe.
-void forget_program_pages() noexcept;
+void drop_program_pages() noexcept;
 
 // Checks that directories below `directory` work as overlayfs layers, with a test mount in a
 // child's private mount namespace.

@@ -41,7 +41,7 @@ class CniNetwork final : public PodNetwork {
 
   bool ready() const noexcept override;  // a configuration has been seen
   Task<Result<void>> wait_ready() override;
-  std::string why_not_ready() const override;
+  std::string not_ready_reason() const override;
   // Fails with unavailable and the plugin's message. detach() cleans up after a failure.
   Task<Result<PodAddress>> attach(Sandbox sandbox) override;
   Task<Result<void>> detach(std::string sandbox_id) override;

@@ -19,7 +19,7 @@ struct Connection {
 using NamespaceLabels = std::function<const api::Value&(const std::string& ns)>;
 
 // Returns a message that names the NetworkPolicy blocking the connection, or "" if it is allowed.
-std::string why_closed(const Connection& connection, std::span<const api::ObjectPtr> policies,
-                       const NamespaceLabels& labels_of);
+std::string denial_reason(const Connection& connection, std::span<const api::ObjectPtr> policies,
+                          const NamespaceLabels& labels_of);
 
 }  // namespace skiff::network

@@ -61,7 +61,7 @@ class Network final : public PodNetwork {
   Task<Result<void>> start(Ranges pod_cidrs);
   bool ready() const noexcept override;  // start() has succeeded
   Task<Result<void>> wait_ready() override;
-  std::string why_not_ready() const override;
+  std::string not_ready_reason() const override;
 
   // Returns the current attachments, including those discovered by start().
   std::vector<Attachment> attachments() const;

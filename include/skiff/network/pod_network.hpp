@@ -44,7 +44,7 @@ class PodNetwork {
   virtual bool ready() const noexcept = 0;
   virtual Task<Result<void>> wait_ready() = 0;
   // Returns the reason for not being ready, for the Node's Ready condition.
-  virtual std::string why_not_ready() const = 0;
+  virtual std::string not_ready_reason() const = 0;
 
   // Gives the sandbox's namespace an eth0 with addresses and routes, and brings lo up. An already
   // attached sandbox keeps its addresses. Fails with conflict while another call for it is in

@@ -31,11 +31,11 @@ struct PolicyOptions {
   bool nftables = true;                         // false if the host lacks nftables
 };
 
-class Policies {
+class PolicyController {
  public:
   // Gets informers, so construct before the factory's start().
-  Policies(Env env, client::InformerFactory& informers, PolicyOptions options);
-  ~Policies();
+  PolicyController(Env env, client::InformerFactory& informers, PolicyOptions options);
+  ~PolicyController();
 
   // Spawns the sync task, which ends when the group is cancelled. *this must outlive the group.
   void start(TaskGroup& group);

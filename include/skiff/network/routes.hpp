@@ -35,12 +35,13 @@ struct RouteOptions {
   bool wireguard = false;              // needs cluster_cidr
 };
 
-class Routes {
+class RouteController {
  public:
   // Gets the Node informer, so construct before the factory's start(). `client` has this node's
   // identity and must outlive this object.
-  Routes(Env env, client::Client& client, client::InformerFactory& informers, RouteOptions options);
-  ~Routes();
+  RouteController(Env env, client::Client& client, client::InformerFactory& informers,
+                  RouteOptions options);
+  ~RouteController();
 
   // Creates the WireGuard link, if enabled. Call before the first pod starts. Errors name what the
   // host lacks.

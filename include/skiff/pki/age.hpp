@@ -20,17 +20,17 @@ namespace skiff::pki {
 inline constexpr std::string_view kAgeMagic = "age-encryption.org/v1\n";
 
 // log2 of scrypt's N: each step doubles time and memory (1 KiB for each of N).
-inline constexpr int kAgeWork = 16;
-inline constexpr int kMostAgeWork = 20;  // limit when decrypting: 1 GiB
+inline constexpr int kAgeWorkFactor = 16;
+inline constexpr int kMaxAgeWork = 20;  // limit when decrypting: 1 GiB
 
 // A streaming encryptor. The caller must write all returned bytes in order.
-class AgeSealer {
+class AgeEncryptor {
  public:
   // Blocks during key derivation.
-  AgeSealer(Random& random, std::string_view passphrase, int work = kAgeWork);
-  ~AgeSealer();
-  AgeSealer(const AgeSealer&) = delete;
-  AgeSealer& operator=(const AgeSealer&) = delete;
+  AgeEncryptor(Random& random, std::string_view passphrase, int work = kAgeWorkFactor);
+  ~AgeEncryptor();
+  AgeEncryptor(const AgeEncryptor&) = delete;
+  AgeEncryptor& operator=(const AgeEncryptor&) = delete;
 
   std::string add(std::string_view bytes);  // may be empty
   std::string finish();                     // returns the final bytes; call once
@@ -44,12 +44,12 @@ class AgeSealer {
 
 // A streaming decryptor. It returns only authenticated bytes, but truncation is detected by
 // finish(), so do not rely on the output before then.
-class AgeOpener {
+class AgeDecryptor {
  public:
-  explicit AgeOpener(std::string passphrase);
-  ~AgeOpener();
-  AgeOpener(const AgeOpener&) = delete;
-  AgeOpener& operator=(const AgeOpener&) = delete;
+  explicit AgeDecryptor(std::string passphrase);
+  ~AgeDecryptor();
+  AgeDecryptor(const AgeDecryptor&) = delete;
+  AgeDecryptor& operator=(const AgeDecryptor&) = delete;
 
   // Fails with unauthorized for a wrong passphrase, and with invalid if the file is modified or not
   // in age format. Blocks for key derivation when the header is complete. Do not call again after a

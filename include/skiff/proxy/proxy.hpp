@@ -71,7 +71,7 @@ class Proxy {
 
   const Statistics& statistics() const noexcept;
   // Returns the last transaction's error, or "" if it succeeded.
-  const std::string& trouble() const noexcept;
+  const std::string& failure() const noexcept;
 
  private:
   struct State;

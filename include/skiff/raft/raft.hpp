@@ -141,10 +141,10 @@ struct RaftOptions {
   Id id = 0;
   std::string address;
   Start start = Start::bootstrap;
-  std::unique_ptr<store::Log> inner;            // for example SQLite with Durability::relaxed
-  Network* network = nullptr;                   // outlives the log
-  Entries* entries = nullptr;                   // outlives the log, which closes it
-  std::shared_ptr<const store::Sealer> sealer;  // encrypts values in entries and in transit
+  std::unique_ptr<store::Log> inner;                  // for example SQLite with Durability::relaxed
+  Network* network = nullptr;                         // outlives the log
+  Entries* entries = nullptr;                         // outlives the log, which closes it
+  std::shared_ptr<const store::Encryptor> encryptor;  // encrypts values in entries and in transit
 
   // A follower starts an election after one to two timeouts without a leader's message. A leader
   // steps down after one timeout without contact to a majority. Failover takes two to four
@@ -159,7 +159,7 @@ struct RaftOptions {
   // limit or the snapshot's size applies instead. That doubles with each further snapshot it needs
   // (2x, 4x, 8x), or it might never catch up with a busy cluster.
   std::size_t keep_bytes = 8U << 20U;
-  std::size_t keep_behind_bytes = 64U << 20U;
+  std::size_t lagging_retain_bytes = 64U << 20U;
   // Records are buffered for the inner log until they reach this size or age. Meanwhile they are
   // durable in the Raft entries.
   std::size_t apply_bytes = 1U << 20U;
@@ -181,7 +181,7 @@ struct PeerStatus {
   std::optional<Duration> last_contact;  // empty: never
   bool receiving_snapshot = false;
   bool healthy = false;
-  std::string trouble;  // the reason, if unhealthy
+  std::string failure;  // the reason, if unhealthy
 };
 
 struct RaftStatus {
@@ -197,7 +197,7 @@ struct RaftStatus {
   store::Revision revision = 0;  // applied
   std::size_t entry_bytes = 0;   // in memory
   bool quorum = false;           // writes are possible as far as this server knows
-  std::string trouble;           // the current problem, for example a full disk
+  std::string failure;           // the current problem, for example a full disk
   std::vector<PeerStatus> servers;
 };
 
@@ -227,7 +227,7 @@ class RaftLog : public store::Log {
   virtual Task<Result<void>> transfer_leadership(Id to) = 0;
   // Start::reset at run time, after permanent quorum loss. Commits all local entries. Fails with
   // conflict while there is a leader.
-  virtual Task<Result<void>> reset_to_lone_survivor() = 0;
+  virtual Task<Result<void>> force_new_cluster() = 0;
 
   // Waits for the next change of leader, membership or health.
   virtual Task<void> status_changed() = 0;

@@ -50,7 +50,7 @@ class Admission {
 
   // Returns true if dynamic admission applies to such a write. mutate() and validate() are called
   // only then.
-  virtual bool asks(Operation operation, const Target& target) = 0;
+  virtual bool has_hooks(Operation operation, const Target& target) = 0;
   // May change request.object, and leaves it decoded and defaulted.
   virtual Task<Result<void>> mutate(AdmissionRequest request) = 0;
   // Converts documents to the version `to` with the CRD's conversion webhook.

@@ -6,6 +6,6 @@
 namespace skiff::registry {
 
 // Returns true if DELETE responds with the deleted object rather than a Status.
-bool answers_with_object(const api::Resource& resource);
+bool returns_object(const api::Resource& resource);
 
 }  // namespace skiff::registry

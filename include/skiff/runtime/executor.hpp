@@ -51,7 +51,7 @@ struct LaunchContext {
   std::vector<std::string> canonical_sources;
   // bind-mount the node's devices, since this user namespace forbids mknod.
   bool borrow_devices = false;
-  bool one_user = false;  // only UID and GID 0 are mapped
+  bool single_uid = false;  // only UID and GID 0 are mapped
 };
 
 class OciExecutor {

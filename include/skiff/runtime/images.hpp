@@ -162,7 +162,7 @@ struct LayerName {
 // Fetches a compressed layer from peer nodes, before the registry is tried. The response starts at
 // `offset`, or at the beginning if its status is 200. `image` is the name without a tag. The data
 // is verified like data from a registry.
-using Neighbours = std::function<Task<Result<std::unique_ptr<http::ResponseStream>>>(
+using PeerImageMirror = std::function<Task<Result<std::unique_ptr<http::ResponseStream>>>(
     std::string image, LayerName layer, std::uint64_t offset)>;
 
 // Progress of a pull, in compressed bytes of the missing layers. `total` is 0 until the manifest
@@ -200,7 +200,7 @@ class ImageStore {
   Task<Result<Image>> pull(std::string ref, Keyring keyring = {});
   std::vector<PullProgress> pulls() const;
 
-  void set_neighbours(Neighbours neighbours);
+  void set_peers(PeerImageMirror peers);
   // Opens a compressed layer to serve to a peer. The caller must close the descriptor. Fails with
   // not_found.
   Task<Result<int>> open_packed(LayerName layer);

@@ -72,7 +72,7 @@ struct SandboxConfig {
   bool share_process_namespace = false;
   // Gives the pod a user namespace that maps IDs 0 to 65535 to host IDs starting at `user_base`,
   // which the Runtime allocates.
-  bool own_users = false;
+  bool user_namespace = false;
   std::int64_t user_base = 0;
   static constexpr std::int64_t user_count = 65536;
   StringMap sysctls;  // "net.ipv4.ip_local_port_range" -> "1024 65000"
@@ -101,7 +101,7 @@ struct Device {
 };
 
 enum class SeccompType : std::uint8_t { runtime_default, unconfined, localhost };
-struct SeccompChoice {
+struct SeccompConfig {
   SeccompType type = SeccompType::runtime_default;
   std::string localhost_path;  // a profile in the containers/common JSON form
 };
@@ -117,7 +117,7 @@ struct SecurityContext {
   std::string run_as_username;  // used when run_as_user is absent; "": the image's user
   std::vector<std::int64_t> supplemental_groups;
   bool strict_supplemental_groups = false;  // KEP-3619: do not merge /etc/group's memberships
-  SeccompChoice seccomp;
+  SeccompConfig seccomp;
   std::string apparmor;  // see sys::apparmor_profile
   StringMap selinux;     // sys::SelinuxOptions
   // Absent: the default lists; empty: none (procMount: Unmasked).

@@ -51,12 +51,12 @@ Result<Credentials> find_credentials(const std::string& file, const Environment&
 Result<Credentials> parse_credentials(std::string_view text, std::string_view profile);
 
 // "s3://BUCKET/KEY"; the key may be empty.
-struct Place {
+struct ServiceRef {
   std::string bucket;
   std::string key;
 
   static bool is_one(std::string_view text) { return text.starts_with("s3://"); }
-  static Result<Place> parse(std::string_view text);
+  static Result<ServiceRef> parse(std::string_view text);
   std::string to_string() const { return "s3://" + bucket + "/" + key; }
 };
 

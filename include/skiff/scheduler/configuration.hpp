@@ -42,8 +42,8 @@ struct ExtenderOptions {
   std::string preempt_verb;
   std::int64_t weight = 1;
   Duration timeout = std::chrono::seconds(30);
-  bool knows_nodes = false;  // nodeCacheCapable: send only node names
-  bool ignorable = false;    // if it is unreachable, pods are scheduled without it
+  bool node_cache_capable = false;  // nodeCacheCapable: send only node names
+  bool ignorable = false;           // if it is unreachable, pods are scheduled without it
   // managedResources: it is called only for pods that request one of these. Empty: for all pods.
   std::vector<std::string> resources;
   std::vector<std::string> ignored_resources;  // accounted for only by the extender
@@ -58,8 +58,8 @@ struct ExtenderOptions {
 struct Configuration {
   std::vector<Profile> profiles = {Profile()};
   std::vector<ExtenderOptions> extenders;
-  Duration first_backoff = std::chrono::seconds(1);
-  Duration longest_backoff = std::chrono::seconds(10);
+  Duration initial_backoff = std::chrono::seconds(1);
+  Duration max_backoff = std::chrono::seconds(10);
 
   // Returns PEM text given inline as base64 or as a file name; one of the two is "".
   using ReadPem = std::function<Result<std::string>(const std::string& base64, std::string file)>;

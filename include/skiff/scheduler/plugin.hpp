@@ -5,11 +5,11 @@
 //   QueueSort                   QueueSortPlugin::before
 //   PreFilter, PreScore         Plugin::prepare, Plugin::skips, Plugin::moved
 //   Filter                      FilterPlugin::filter
-//   PostFilter                  PostFilterPlugin::remedy
+//   PostFilter                  PostFilterPlugin::post_filter
 //   Score, NormalizeScore       ScorePlugin::score, ScorePlugin::normalize
 //   Permit, PreBind, Bind       BindPlugin::permit, BindPlugin::bind
 //   Reserve, PostBind           BindPlugin::reserved, BindPlugin::finished
-//   EnqueueExtensions           Plugin::helped_by
+//   EnqueueExtensions           Plugin::retry_on
 //
 // A custom plugin is a class plus a factory in Options::plugins (scheduler.hpp); profiles then name
 // it like any other:
@@ -37,13 +37,13 @@ namespace skiff::scheduler {
 // A bit set of cluster events that can make a pending pod schedulable.
 using Changes = std::uint32_t;
 namespace change {
-inline constexpr Changes node_came = 1U << 0U;
-inline constexpr Changes node_left = 1U << 1U;
+inline constexpr Changes node_added = 1U << 0U;
+inline constexpr Changes node_deleted = 1U << 1U;
 inline constexpr Changes node_resources = 1U << 2U;
 inline constexpr Changes node_labels = 1U << 3U;
 inline constexpr Changes node_taints = 1U << 4U;  // and cordons
-inline constexpr Changes pod_left = 1U << 5U;     // terminated, deleted, or requests reduced
-inline constexpr Changes pod_came = 1U << 6U;     // scheduled or relabeled
+inline constexpr Changes pod_deleted = 1U << 5U;  // terminated, deleted, or requests reduced
+inline constexpr Changes pod_added = 1U << 6U;    // scheduled or relabeled
 inline constexpr Changes storage = 1U << 7U;
 inline constexpr Changes namespaces = 1U << 8U;
 inline constexpr Changes devices = 1U << 9U;  // including ResourceClaims
@@ -51,7 +51,7 @@ inline constexpr Changes any = ~Changes{0};
 }  // namespace change
 
 // A plugin's result for one pod on one node.
-struct Verdict {
+struct Status {
   bool fits = true;
   // Grouped in the pod's message: "1 Insufficient cpu, 2 node(s) were unschedulable".
   std::vector<std::string> reasons;
@@ -59,11 +59,11 @@ struct Verdict {
   bool lasting = false;
   // The pod itself has a problem and must not be scheduled, even if other nodes would accept it.
   bool for_all = false;
-  bool operator==(const Verdict&) const = default;
-  static Verdict yes() { return {}; }
-  static Verdict no(std::string reason) { return {false, {std::move(reason)}, false}; }
-  static Verdict never(std::string reason) { return {false, {std::move(reason)}, true}; }
-  static Verdict wrong(std::string reason) { return {false, {std::move(reason)}, true, true}; }
+  bool operator==(const Status&) const = default;
+  static Status yes() { return {}; }
+  static Status no(std::string reason) { return {false, {std::move(reason)}, false}; }
+  static Status never(std::string reason) { return {false, {std::move(reason)}, true}; }
+  static Status wrong(std::string reason) { return {false, {std::move(reason)}, true, true}; }
 };
 
 inline constexpr std::int64_t kMaxNodeScore = 100;
@@ -108,7 +108,7 @@ class Plugin {
   // The name used in profiles.
   virtual std::string_view name() const = 0;
   // The events after which pods rejected by this plugin are retried.
-  virtual Changes helped_by() const { return change::any; }
+  virtual Changes retry_on() const { return change::any; }
   // Runs once per pod, before any node is evaluated.
   virtual void prepare(CycleState&, const PodInfo&, const Snapshot&) const {}
   // Called after prepare(). Returns true if the plugin would accept and score all nodes equally,
@@ -149,7 +149,7 @@ class QueueSortPlugin : public virtual Plugin {
 
 class FilterPlugin : public virtual Plugin {
  public:
-  virtual Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const = 0;
+  virtual Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const = 0;
 };
 
 // Called for unschedulable pods, before DefaultPreemption.
@@ -157,7 +157,7 @@ class PostFilterPlugin : public virtual Plugin {
  public:
   // Returns nullopt to defer to the next plugin. Otherwise the plugin has taken action and
   // preemption is skipped; the result is the nominated node, or "".
-  virtual std::optional<std::string> remedy(const PodInfo&, const Snapshot&) = 0;
+  virtual std::optional<std::string> post_filter(const PodInfo&, const Snapshot&) = 0;
 };
 
 class ScorePlugin : public virtual Plugin {
@@ -173,12 +173,12 @@ class BindPlugin : public virtual Plugin {
  public:
   // Returns true if the plugin applies to the pod. Pods to which none applies are bound in one
   // batch.
-  virtual bool cares_for(const PodInfo&) const { return true; }
+  virtual bool is_interested(const PodInfo&) const { return true; }
   // Called after the resources are reserved, before permit().
   virtual void reserved(const PodInfo&, const std::string& /*node*/) {}
   // Returns when the pod may be bound, which can take long (e.g. until its whole group is scheduled
   // or a device is attached). A rejection requeues the pod.
-  virtual Task<Verdict> permit(PodInfoPtr, std::string /*node*/) { co_return Verdict::yes(); }
+  virtual Task<Status> permit(PodInfoPtr, std::string /*node*/) { co_return Status::yes(); }
   // Returns true if the plugin has bound the pod itself.
   virtual Task<Result<bool>> bind(PodInfoPtr, std::string /*node*/) { co_return false; }
   // Called when the pod is bound or its reservation is released. Always follows reserved().

@@ -28,13 +28,13 @@ struct Options {
 
 // The plugins' results for one node.
 struct NodeReport {
-  struct Refusal {
+  struct Rejection {
     std::string plugin;
     std::vector<std::string> reasons;
     std::string advice;  // a remedy; "" if the reasons are enough
   };
   std::string node;
-  std::vector<Refusal> refusals;                             // none: the pod fits
+  std::vector<Rejection> rejections;                         // none: the pod fits
   std::vector<std::pair<std::string, std::int64_t>> scores;  // weighted scores by plugin
   std::int64_t total = 0;
 };

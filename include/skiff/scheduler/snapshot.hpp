@@ -17,11 +17,11 @@
 namespace skiff::scheduler {
 
 struct NodeInfo {
-  static constexpr std::size_t kNowhere = static_cast<std::size_t>(-1);
+  static constexpr std::size_t kNoDomain = static_cast<std::size_t>(-1);
 
   std::string name;
-  // Index among existing nodes; kNowhere if only its pods are known.
-  std::size_t position = kNowhere;
+  // Index among existing nodes; kNoDomain if only its pods are known.
+  std::size_t position = kNoDomain;
   api::Value labels;
   std::vector<Taint> taints;
   bool unschedulable = false;
@@ -41,7 +41,7 @@ struct NodeInfo {
 };
 
 // The number of one controller's pods on each node, excluding terminating pods.
-using Siblings = std::unordered_map<const NodeInfo*, std::int64_t>;
+using PodCountsByNode = std::unordered_map<const NodeInfo*, std::int64_t>;
 
 // The values of one topology label for all nodes. Each distinct value is a domain, numbered from 0.
 class Topology {
@@ -85,13 +85,16 @@ class Snapshot {
 
   // Nominates a pending pod to `node`, reserving resources until withdrawn or the pod is scheduled.
   void nominate(PodInfoPtr pod, const std::string& node);
-  void withdraw(const std::string& uid);
+  void clear_nomination(const std::string& uid);
   const NodeInfo* promised_to(const std::string& uid) const;  // null: none
   bool nominates_anti_affinity() const noexcept { return !repelling_.empty(); }
-  // Marks a preemption victim as terminating before the caches show it. spare() reverts this.
-  void doom(const std::string& uid);
-  void spare(const std::string& uid);
-  bool leaving(const PodInfo& pod) const { return pod.deleting || doomed_.contains(pod.uid); }
+  // Marks a preemption victim as terminating before the caches show it. unmark_victim() reverts
+  // this.
+  void mark_victim(const std::string& uid);
+  void unmark_victim(const std::string& uid);
+  bool is_terminating(const PodInfo& pod) const {
+    return pod.deleting || victims_.contains(pod.uid);
+  }
   // Returns true if any scheduled pod has a lower priority.
   bool has_below(std::int64_t priority) const {
     return !priorities_.empty() && priorities_.begin()->first < priority;
@@ -114,7 +117,7 @@ class Snapshot {
   void remove_service(const api::NamespacedName& key) { set_service(key, {}); }
   // Returns the merged selectors of all Services that match the pod; empty if none does.
   api::LabelSelector services_of(const PodInfo& pod) const;
-  const Siblings& siblings(const std::string& controller_uid) const;
+  const PodCountsByNode& siblings(const std::string& controller_uid) const;
   std::size_t zones() const noexcept { return zones_.size(); }
 
   const std::vector<NodeInfo*>& nodes() const noexcept { return order_; }
@@ -139,13 +142,13 @@ class Snapshot {
   std::unordered_map<std::string, std::string> assumed_;    // pod uid -> node name
   std::unordered_map<std::string, std::string> nominated_;  // pod uid -> node name
   std::unordered_set<std::string> repelling_;               // nominated pods with anti-affinity
-  std::unordered_set<std::string> doomed_;                  // pod uids
+  std::unordered_set<std::string> victims_;                 // pod uids
   std::map<std::int64_t, std::size_t> priorities_;          // priority -> number of scheduled pods
   std::set<std::string, std::less<>> claimable_;
   std::map<std::string, api::Value> namespaces_;
   std::unordered_map<std::string, std::size_t> image_nodes_;
-  std::unordered_map<std::string, std::size_t> zones_;  // zone -> number of nodes
-  std::unordered_map<std::string, Siblings> siblings_;  // by the controller's uid
+  std::unordered_map<std::string, std::size_t> zones_;         // zone -> number of nodes
+  std::unordered_map<std::string, PodCountsByNode> siblings_;  // by the controller's uid
   std::map<api::NamespacedName, api::LabelSelector> services_;
   std::size_t affinity_pods_ = 0;
   mutable std::map<std::string, std::shared_ptr<Topology>> topologies_;  // built lazily

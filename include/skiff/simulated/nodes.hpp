@@ -17,7 +17,7 @@
 namespace skiff::simulated {
 
 // A range of durations. Each pod gets a deterministic value in it.
-struct Between {
+struct DurationRange {
   Duration least{};
   Duration most{};
 };
@@ -26,9 +26,9 @@ struct Between {
 struct Rule {
   std::string ns;  // "": all namespaces
   api::LabelSelector selector;
-  Between starts;  // from being bound to being ready
+  DurationRange starts;  // from being bound to being ready
   // From ready to exit; if unset, one second for Job pods and forever for others.
-  std::optional<Between> runs;
+  std::optional<DurationRange> runs;
   int exit_code = 0;
   double fails = 0;  // fraction of runs that exit with code 1 instead
 };

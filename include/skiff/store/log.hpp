@@ -29,7 +29,7 @@ struct Record {
 using Records = std::shared_ptr<const std::vector<Record>>;
 
 // Where Ops are checked and given their revisions.
-enum class Decider : std::uint8_t {
+enum class LeaderRole : std::uint8_t {
   here,       // by the local store
   elsewhere,  // by the leader or an external datastore, through forward()
   nobody,     // no quorum or no connection: writes fail immediately, reads may be stale
@@ -44,9 +44,9 @@ struct Recovered {
 };
 
 // Callbacks from a shared log to its store. Called on the event loop.
-class LogUser {
+class LogListener {
  public:
-  virtual ~LogUser() = default;
+  virtual ~LogListener() = default;
   // Durable records that were not appended by this store (or whose append was already given up), in
   // revision order, newer than all before. Published at once.
   virtual void deliver(Records records) = 0;
@@ -54,9 +54,9 @@ class LogUser {
   virtual void replace(Recovered at, std::vector<Record> state) = 0;
   // Commits Ops forwarded by another server. Like commit(), but returns only revisions.
   virtual Task<std::vector<Result<Revision>>> decide(std::vector<Op> ops) = 0;
-  // Called when decider() may have changed. When it becomes Decider::here, all earlier records have
-  // been delivered.
-  virtual void decider_changed() = 0;
+  // Called when leader_role() may have changed. When it becomes LeaderRole::here, all earlier
+  // records have been delivered.
+  virtual void leader_changed() = 0;
 };
 
 // Reads a key range at one revision page by page, reusing lookups between pages. Must be destroyed
@@ -117,11 +117,11 @@ class Log {
   // Flushes buffered records and closes the log. No call may follow.
   virtual Task<Result<void>> close() = 0;
 
-  // --- Shared logs only. A single-server log is always Decider::here and never forwards or
+  // --- Shared logs only. A single-server log is always LeaderRole::here and never forwards or
   // delivers.
 
-  virtual void attach(LogUser& /*user*/) {}  // before replay; the user outlives the log
-  virtual Decider decider() const { return Decider::here; }
+  virtual void attach(LogListener& /*user*/) {}  // before replay; the user outlives the log
+  virtual LeaderRole leader_role() const { return LeaderRole::here; }
   // Sends Ops, in order, to the leader or external datastore and returns a result for each. The
   // records arrive through deliver(), possibly later. With unavailable, the outcome is unknown
   // unless the message says that nothing was sent.
@@ -142,13 +142,13 @@ enum class Durability : std::uint8_t {
 };
 
 // Encryption at rest of some keys' values. Thread-safe: logs call it on their own threads.
-class Sealer {
+class Encryptor {
  public:
-  virtual ~Sealer() = default;
+  virtual ~Encryptor() = default;
   virtual bool covers(std::string_view key) const = 0;
-  virtual std::string seal(std::string_view key, std::string_view value) const = 0;
+  virtual std::string encrypt(std::string_view key, std::string_view value) const = 0;
   // Decrypts a value. Fails with a user-facing message if no known key can.
-  virtual Result<std::string> open(std::string_view key, std::string_view sealed) const = 0;
+  virtual Result<std::string> open(std::string_view key, std::string_view encrypted) const = 0;
 };
 
 struct SqliteOptions {
@@ -165,8 +165,9 @@ struct SqliteOptions {
   std::size_t history_bytes = 256U << 20U;
   // A paginated state read scans all current versions, so each scan collects this many keys (at
   // most twice as many), at about 150 bytes each.
-  std::size_t noted_keys = 256U << 10U;
-  std::shared_ptr<const Sealer> sealer;  // null: no encryption, and encrypted values cannot be read
+  std::size_t tracked_keys = 256U << 10U;
+  std::shared_ptr<const Encryptor>
+      encryptor;  // null: no encryption, and encrypted values cannot be read
 };
 
 // Opens a SQLite database in WAL mode with its own thread. Blocks the caller for some milliseconds:

@@ -24,8 +24,8 @@ struct SnapshotInfo {
 };
 
 struct SnapshotOptions {
-  std::string cluster;                   // cluster ID to write into the file
-  std::shared_ptr<const Sealer> sealer;  // encrypts on save and decrypts on load; may be null
+  std::string cluster;                         // cluster ID to write into the file
+  std::shared_ptr<const Encryptor> encryptor;  // encrypts on save and decrypts on load; may be null
 };
 
 // Atomically writes the current state to `path` (mode 0600), using a temporary file, rename and

@@ -110,10 +110,10 @@ class Store {
   // makes a following read linearizable. Returns immediately on a single server. Fails with
   // unavailable without quorum.
   virtual Task<Result<Revision>> barrier() = 0;
-  // Gets, or waits for a change of, where Ops are validated. Always Decider::here on a single
+  // Gets, or waits for a change of, where Ops are validated. Always LeaderRole::here on a single
   // server.
-  virtual Decider decider() const = 0;
-  virtual Task<void> decider_changed() = 0;
+  virtual LeaderRole leader_role() const = 0;
+  virtual Task<void> leader_changed() = 0;
 
   // Checks each Op against all previously accepted Ops (durable or in flight), gives it its own
   // result and revision, and persists all in one append. A rejected Op (conflict, not_found,
@@ -126,7 +126,7 @@ class Store {
   // With a shared log, Ops are forwarded, and this returns once their outcome, even a rejection, is
   // visible in this store, so later reads are at least as new. If the leader or datastore is lost
   // meanwhile, the result is unavailable, and the outcome is unknown unless the message says that
-  // nothing was written. With Decider::nobody, fails immediately with unavailable.
+  // nothing was written. With LeaderRole::nobody, fails immediately with unavailable.
   virtual Task<std::vector<Result<ItemPtr>>> commit(std::vector<Op> ops) = 0;
 
   // Returns the last append's error, if it failed. For readiness checks.

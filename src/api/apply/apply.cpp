@@ -45,10 +45,11 @@ class Changes {
 
   // Null when the kind is not served in that version any more.
   const Difference* in(std::string_view api_version) {
-    for (const Seen& s : seen_) {
+    for (const VersionedObject& s : seen_) {
       if (s.api_version == api_version) return s.difference ? &*s.difference : nullptr;
     }
-    Seen& s = seen_.emplace_back(Seen{std::string(api_version), std::nullopt});
+    VersionedObject& s =
+        seen_.emplace_back(VersionedObject{std::string(api_version), std::nullopt});
     if (api_version == write_.api_version) {
       s.difference = compare(live_, now_, Shape::of(*write_.type));
     } else if (const Type* type = write_.versions ? write_.versions->type(api_version) : nullptr) {
@@ -64,13 +65,14 @@ class Changes {
   // What is new or different, for good: the last question about that version.
   FieldSet take(std::string_view api_version) {
     in(api_version);
-    const auto seen = std::find_if(seen_.begin(), seen_.end(),
-                                   [&](const Seen& s) { return s.api_version == api_version; });
+    const auto seen = std::find_if(seen_.begin(), seen_.end(), [&](const VersionedObject& s) {
+      return s.api_version == api_version;
+    });
     return std::move(seen->difference->changed);
   }
 
  private:
-  struct Seen {
+  struct VersionedObject {
     std::string api_version;
     std::optional<Difference> difference;
   };
@@ -78,7 +80,7 @@ class Changes {
   const Value& live_;
   const Value& now_;
   FieldSet ignored_;
-  std::vector<Seen> seen_;
+  std::vector<VersionedObject> seen_;
 };
 
 Manager writer(const FieldWrite& write, bool applies) {
@@ -91,7 +93,7 @@ Manager writer(const FieldWrite& write, bool applies) {
 }
 
 // An update: whatever changed is the writer's now and nobody else's.
-void take_over(Manager who, std::string_view now, Changes& changes, Managers& managers) {
+void take_ownership(Manager who, std::string_view now, Changes& changes, Managers& managers) {
   std::size_t kept = 0;
   for (std::size_t i = 0; i < managers.size(); ++i) {
     const Difference* difference = changes.in(managers[i].api_version);
@@ -146,16 +148,16 @@ std::optional<std::string> track_fields(const FieldWrite& write, const Value* li
     Result<Managers> before = read_managers(managed_fields);
     managers = before ? std::move(*before) : Managers();
   }
-  take_over(writer(write, false), write.now, changes, *managers);
+  take_ownership(writer(write, false), write.now, changes, *managers);
   return write_managers(std::move(*managers));
 }
 
 namespace {
 
 // One apply, from a checked configuration to the managers that come out of it.
-class Application {
+class Applier {
  public:
-  Application(const FieldWrite& write, const Value& live, const Value& config, Managers managers)
+  Applier(const FieldWrite& write, const Value& live, const Value& config, Managers managers)
       : write_(write), live_(live), config_(config), managers_(std::move(managers)) {
     for (Manager& m : managers_) {
       if (const Type* type = type_in(m.api_version)) fit(m.fields, Shape::of(*type));
@@ -235,8 +237,8 @@ class Application {
     remove(pruned, was, shape);
     std::string_view version = last.api_version;
     for (const std::string_view v : versions_of_managers(last.api_version)) {
-      pruned = put_back_owned(in_version(merged, last.api_version, v),
-                              in_version(pruned, version, v), v);
+      pruned = add_back_owned_items(in_version(merged, last.api_version, v),
+                                    in_version(pruned, version, v), v);
       version = v;
     }
     pruned = in_version(pruned, version, last.api_version);
@@ -271,7 +273,8 @@ class Application {
     return out;
   }
 
-  Value put_back_owned(Value merged, const Value& pruned, std::string_view api_version) const {
+  Value add_back_owned_items(Value merged, const Value& pruned,
+                             std::string_view api_version) const {
     const Shape shape = Shape::of(*type_in(api_version));
     FieldSet owned;
     for (const Manager& m : managers_) {
@@ -295,7 +298,7 @@ Error conflict_error(Managers conflicts) {
   auto details = std::make_shared<ErrorDetails>();
   std::string list;
   for (const Manager& m : conflicts) {
-    const std::string who = shown_manager(m);
+    const std::string who = format_manager(m);
     list += (list.empty() ? "conflicts with " : "\nconflicts with ") + who + ":";
     for (const std::string& path : m.fields.paths()) {
       details->causes.push_back({"FieldManagerConflict", "conflict with " + who, path});
@@ -310,7 +313,7 @@ Error conflict_error(Managers conflicts) {
   return Error{Code::conflict, std::move(message), std::move(details)};
 }
 
-std::string shown_kind(std::string_view api_version, std::string_view kind) {
+std::string display_kind(std::string_view api_version, std::string_view kind) {
   const std::string group = api_version.find('/') == std::string_view::npos ? "/" : "";
   return group + std::string(api_version) + ", Kind=" + std::string(kind);
 }
@@ -319,17 +322,17 @@ Result<void> check_configuration(const FieldWrite& write, const Value& config) {
   const std::string& api_version = config["apiVersion"].as_string();
   const std::string& kind = config["kind"].as_string();
   if (api_version != write.api_version || kind != write.kind) {
-    return Error{Code::bad_request, "invalid object type: " + shown_kind(api_version, kind)};
+    return Error{Code::bad_request, "invalid object type: " + display_kind(api_version, kind)};
   }
   if (config["metadata"].has("managedFields")) {
     return Error{Code::bad_request, "metadata.managedFields must be nil"};
   }
-  const std::vector<std::string> problems = find_problems(config, *write.type);
+  const std::vector<std::string> problems = validate_typed(config, *write.type);
   if (problems.empty()) return {};
   const Value& metadata = config["metadata"];
   std::string message = "failed to create typed patch object (" +
                         metadata["namespace"].as_string() + "/" + metadata["name"].as_string() +
-                        "; " + shown_kind(api_version, kind) + "): ";
+                        "; " + display_kind(api_version, kind) + "): ";
   if (problems.size() == 1) return Error{Code::internal, message + problems.front()};
   message += "errors:";
   for (const std::string& problem : problems) message += "\n  " + problem;
@@ -341,7 +344,7 @@ Result<void> check_configuration(const FieldWrite& write, const Value& config) {
 FieldSet applied_by_client(const FieldWrite& write, const Value& live) {
   const Result<Value> last = parse_json(live["metadata"]["annotations"][kLastApplied].as_string());
   if (!last || (*last)["apiVersion"].as_string() != write.api_version) return {};
-  if (!find_problems(*last, *write.type).empty()) return {};
+  if (!validate_typed(*last, *write.type).empty()) return {};
   const Shape shape = Shape::of(*write.type);
   const Difference difference = compare(*last, live, shape);
   FieldSet out = fields_of(*last, shape);
@@ -385,7 +388,7 @@ Managers managers_of_untracked(const FieldWrite& write, const Value& live) {
   FieldWrite before = write;
   before.manager = "before-first-apply";
   Changes changes(before, nothing, live);
-  take_over(writer(before, false), write.now, changes, managers);
+  take_ownership(writer(before, false), write.now, changes, managers);
   return managers;
 }
 
@@ -401,7 +404,7 @@ Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
   if (!managers) return annotate(managers.error(), "failed to decode managed fields");
   if (managers->empty()) *managers = managers_of_untracked(write, before);
   const bool is_kubectl = write.manager == "kubectl";
-  std::optional<Application> application(std::in_place, write, before, config, *managers);
+  std::optional<Applier> application(std::in_place, write, before, config, *managers);
   Managers conflicts = application->run(force);
   if (!conflicts.empty() && is_kubectl) {
     const FieldSet allowed = applied_by_client(write, before);
@@ -419,7 +422,7 @@ Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
   return out;
 }
 
-bool same_but_times(std::string_view managed_fields, std::string_view other) {
+bool equal_ignoring_timestamps(std::string_view managed_fields, std::string_view other) {
   const auto a = read_managers(managed_fields);
   const auto b = read_managers(other);
   if (!a || !b) return false;

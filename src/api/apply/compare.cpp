@@ -96,7 +96,7 @@ void note(Difference& out, Name step, Mark mark) {
   }
 }
 
-void note_field(Difference& out, std::string_view name, Mark mark) {
+void record_field(Difference& out, std::string_view name, Mark mark) {
   if (!mark.changed && !mark.removed && mark.below.empty()) return;
   note(out, field_step(name), std::move(mark));
 }
@@ -107,7 +107,7 @@ void differ_in_fields(const Value* before, const Value* after, const Type& type,
   for (const Field& f : type.fields) {
     const Value* b = was.next(f);
     const Value* a = is.next(f);
-    if (b != a) note_field(out, f.name, differ(b, a, Shape::of(f)));
+    if (b != a) record_field(out, f.name, differ(b, a, Shape::of(f)));
   }
 }
 
@@ -127,7 +127,7 @@ void differ_in_members(const Value* before, const Value* after, const Shape& sha
     const std::string_view name = order <= 0 ? was[b]->name : is[a]->name;
     const Value* old = order <= 0 ? &was[b++]->value : nullptr;
     const Value* now = order >= 0 ? &is[a++]->value : nullptr;
-    note_field(out, name, differ(old, now, shape.member(name)));
+    record_field(out, name, differ(old, now, shape.member(name)));
   }
 }
 

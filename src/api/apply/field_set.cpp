@@ -11,13 +11,13 @@ namespace {
 
 using Node = FieldSet::Node;
 
-constexpr std::size_t kUsualNodes = 8;
+constexpr std::size_t kTypicalNodes = 8;
 
 // Fields come first, then items by key, by value and by position.
-int sort_of_step(char letter) { return static_cast<int>(std::string_view("fkvi").find(letter)); }
+int step_kind(char letter) { return static_cast<int>(std::string_view("fkvi").find(letter)); }
 
 // Numbers before strings, before booleans, before null.
-int sort_of_scalar(char first) {
+int scalar_kind(char first) {
   if (first == '"') return 1;
   if (first == 't' || first == 'f') return 2;
   return first == 'n' ? 3 : 0;
@@ -50,10 +50,10 @@ int compare_json(std::string_view a, std::string_view b) {
   }
   if (i == shared) return a.size() < b.size() ? -1 : 1;
   if (!quoted) {
-    const int sort = sort_of_scalar(a[value]) - sort_of_scalar(b[value]);
+    const int sort = scalar_kind(a[value]) - scalar_kind(b[value]);
     if (sort != 0) return sort;
     const double difference = number_at(a, value) - number_at(b, value);
-    if (sort_of_scalar(a[value]) == 0 && difference != 0) return difference < 0 ? -1 : 1;
+    if (scalar_kind(a[value]) == 0 && difference != 0) return difference < 0 ? -1 : 1;
   }
   const char end = quoted && !escaped ? '"' : '}';
   if (a[i] == end || b[i] == end) return a[i] == end ? -1 : 1;
@@ -61,7 +61,7 @@ int compare_json(std::string_view a, std::string_view b) {
 }
 
 int compare_steps(std::string_view a, std::string_view b) {
-  if (a[0] != b[0]) return sort_of_step(a[0]) - sort_of_step(b[0]);
+  if (a[0] != b[0]) return step_kind(a[0]) - step_kind(b[0]);
   if (a[0] == 'f') return a.compare(b);
   return a == b ? 0 : compare_json(a.substr(2), b.substr(2));
 }
@@ -119,7 +119,7 @@ Name field_step(std::string_view name) {
   return Name(std::string_view(usual, name.size() + 2));
 }
 
-std::string shown_step(std::string_view step) {
+std::string format_step(std::string_view step) {
   const std::string_view rest = step.substr(2);
   if (step[0] == 'f') return "." + std::string(rest);
   if (step[0] == 'i') return "[" + std::string(rest) + "]";
@@ -199,7 +199,7 @@ FieldSet FieldSet::of(std::span<const std::string_view> dotted) {
 }
 
 void FieldSet::append(Name step, bool member, FieldSet below) {
-  if (nodes_.empty()) nodes_.reserve(kUsualNodes);
+  if (nodes_.empty()) nodes_.reserve(kTypicalNodes);
   nodes_.push_back({std::move(step), member, std::move(below)});
 }
 
@@ -296,10 +296,10 @@ std::vector<std::string> FieldSet::paths() const {
 
 void FieldSet::list_paths(const std::string& prefix, std::vector<std::string>& out) const {
   for (const Node& n : nodes_) {
-    if (n.member) out.push_back(prefix + shown_step(n.step));
+    if (n.member) out.push_back(prefix + format_step(n.step));
   }
   for (const Node& n : nodes_) {
-    if (!n.below.empty()) n.below.list_paths(prefix + shown_step(n.step), out);
+    if (!n.below.empty()) n.below.list_paths(prefix + format_step(n.step), out);
   }
 }
 

@@ -63,6 +63,6 @@ inline std::span<const FieldSet::Node> FieldSet::nodes() const noexcept { return
 // "f:" and the name.
 Name field_step(std::string_view name);
 // How a step is shown in a path: `.spec`, `[name="web"]`.
-std::string shown_step(std::string_view step);
+std::string format_step(std::string_view step);
 
 }  // namespace skiff::api

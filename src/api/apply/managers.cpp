@@ -130,7 +130,7 @@ void cap_updaters(Managers& managers) {
   std::erase_if(managers, [&](const Manager&) { return gone[at++]; });
 }
 
-std::string shown_manager(const Manager& manager) {
+std::string format_manager(const Manager& manager) {
   std::string out = to_json(Value(manager.name));
   if (!manager.subresource.empty()) {
     out += " with subresource " + to_json(Value(manager.subresource));

@@ -40,6 +40,6 @@ Manager* find_manager(Managers& managers, const Manager& like);
 void cap_updaters(Managers& managers);
 
 // `"kubectl" with subresource "status" using v1`
-std::string shown_manager(const Manager& manager);
+std::string format_manager(const Manager& manager);
 
 }  // namespace skiff::api

@@ -8,18 +8,18 @@ namespace skiff::api {
 namespace {
 
 // Where the check is: stack frames, made into text only when something is wrong.
-struct Place {
-  const Place* up;
+struct PathFrame {
+  const PathFrame* up;
   std::string_view step;
 };
 
-std::string path_to(const Place* place) {
-  return place ? path_to(place->up) + shown_step(place->step) : "";
+std::string path_to(const PathFrame* place) {
+  return place ? path_to(place->up) + format_step(place->step) : "";
 }
 
 class Checker {
  public:
-  void check(const Value& v, const Shape& shape, const Place* place) {
+  void check(const Value& v, const Shape& shape, const PathFrame* place) {
     if (v.is_null()) return;
     switch (shape.kind) {
       case Kind::any:
@@ -27,33 +27,33 @@ class Checker {
       case Kind::object:
       case Kind::map:
         if (!v.is_object())
-          return complain(place, "expected map, got &{" + go_text(v, false) + "}");
+          return add_error(place, "expected map, got &{" + go_text(v, false) + "}");
         return check_members(v, shape, place);
       case Kind::list:
         if (!v.is_array())
-          return complain(place, "expected list, got &{" + go_text(v, false) + "}");
+          return add_error(place, "expected list, got &{" + go_text(v, false) + "}");
         return check_items(v, shape, place);
       case Kind::boolean:
-        if (!v.is_bool()) complain(place, "expected boolean, got &{" + go_text(v, false) + "}");
+        if (!v.is_bool()) add_error(place, "expected boolean, got &{" + go_text(v, false) + "}");
         return;
       case Kind::int32:
       case Kind::int64:
       case Kind::number:
         if (!v.is_number()) {
-          complain(place, "expected numeric (int or float), got " + std::string(go_type(v)));
+          add_error(place, "expected numeric (int or float), got " + std::string(go_type(v)));
         }
         return;
       case Kind::string:
       case Kind::bytes:
       case Kind::duration:
         if (!v.is_string()) {
-          complain(place,
-                   "expected string, got &value.valueUnstructured{Value:" + go_text(v, true) + "}");
+          add_error(place, "expected string, got &value.valueUnstructured{Value:" +
+                               go_text(v, true) + "}");
         }
         return;
       default:  // quantities, times: strings or numbers, read later
         if (v.is_object() || v.is_array()) {
-          complain(place, "expected any scalar, got &{" + go_text(v, false) + "}");
+          add_error(place, "expected any scalar, got &{" + go_text(v, false) + "}");
         }
     }
   }
@@ -61,24 +61,24 @@ class Checker {
   std::vector<std::string> take() { return std::move(problems_); }
 
  private:
-  void complain(const Place* place, std::string_view what) {
+  void add_error(const PathFrame* place, std::string_view what) {
     const std::string path = path_to(place);
     problems_.push_back((path.empty() ? "" : path + ": ") + std::string(what));
   }
 
-  void check_members(const Value& v, const Shape& shape, const Place* place) {
+  void check_members(const Value& v, const Shape& shape, const PathFrame* place) {
     for (const Member& m : v.members()) {
       const Name step = field_step(m.name);
-      const Place here{place, step};
+      const PathFrame here{place, step};
       if (!shape.allows(m.name)) {
-        complain(&here, "field not declared in schema");
+        add_error(&here, "field not declared in schema");
       } else {
         check(m.value, shape.member(m.name), &here);
       }
     }
   }
 
-  void check_items(const Value& v, const Shape& shape, const Place* place) {
+  void check_items(const Value& v, const Shape& shape, const PathFrame* place) {
     const std::vector<std::string_view> keys = shape.keys();
     std::set<std::string, std::less<>> seen;
     std::size_t index = 0;
@@ -87,14 +87,14 @@ class Checker {
       if (!shape.whole) {
         Result<Name> own = item_step(shape, keys, item);
         if (!own) {
-          return complain(place, "element " + std::to_string(index) + ": " + own.error().message);
+          return add_error(place, "element " + std::to_string(index) + ": " + own.error().message);
         }
         if (!seen.emplace(*own).second) {
-          complain(place, "duplicate entries for key " + shown_step(*own));
+          add_error(place, "duplicate entries for key " + format_step(*own));
         }
         step = std::move(*own);
       }
-      const Place here{place, step};
+      const PathFrame here{place, step};
       check(item, shape.item(), &here);
       ++index;
     }
@@ -105,7 +105,7 @@ class Checker {
 
 }  // namespace
 
-std::vector<std::string> find_problems(const Value& config, const Type& type) {
+std::vector<std::string> validate_typed(const Value& config, const Type& type) {
   Checker checker;
   checker.check(config, Shape::of(type), nullptr);
   return checker.take();

@@ -38,6 +38,6 @@ void fit(FieldSet& set, const Shape& shape);
 
 // Returns an applied configuration's schema violations in upstream's wording: `.spec.foo: field not
 // declared in schema`.
-std::vector<std::string> find_problems(const Value& config, const Type& type);
+std::vector<std::string> validate_typed(const Value& config, const Type& type);
 
 }  // namespace skiff::api

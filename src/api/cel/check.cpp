@@ -13,7 +13,7 @@ constexpr std::uint64_t kList = 10;  // what making one costs
 constexpr std::uint64_t kMap = 30;
 constexpr std::uint64_t kStructure = 40;
 
-std::string shown(std::string_view function) {
+std::string display_name(std::string_view function) {
   if (function == "in") return "@in";
   if (function == "[]") return "_[_]";
   if (function == "?:") return "_?_:_";
@@ -75,8 +75,8 @@ class Checker {
         return map(n);
       case T::structure:
         return structure(n);
-      case T::both:
-      case T::either:
+      case T::logical_and:
+      case T::logical_or:
         return logic(n);
       case T::choice:
         return choice(n);
@@ -117,17 +117,17 @@ class Checker {
     return path;
   }
 
-  Error bad(const Node& n, std::string_view why) const { return error_at(text_, n.at, why); }
-  static Part made(TypePtr type, Range cost) {
+  Error bad(const Node& n, std::string_view reason) const { return error_at(text_, n.at, reason); }
+  static Part make_type(TypePtr type, Range cost) {
     Part out;
     out.type = std::move(type);
     out.cost = cost;
     return out;
   }
-  static Part made(Kind kind, Range cost) { return made(plain_type(kind), cost); }
+  static Part make_type(Kind kind, Range cost) { return make_type(plain_type(kind), cost); }
 
   Result<Part> literal(const Node& n) const {
-    Part out = made(kind_of(n.literal), {});
+    Part out = make_type(kind_of(n.literal), {});
     const bool sized = n.literal.is<std::string>() || n.literal.is<Bytes>();
     out.size = Range::exactly(sized ? size_of(n.literal) : 1);
     if (const auto* i = n.literal.get<std::int64_t>()) out.number = *i;
@@ -143,7 +143,7 @@ class Checker {
     }
     const auto variable = variables_.find(n.text);
     const bool known = variable != variables_.end();
-    Part out = made(known ? variable->second : plain_type(Kind::type), Range::exactly(1));
+    Part out = make_type(known ? variable->second : plain_type(Kind::type), Range::exactly(1));
     out.path.push_back(n.text);
     return out;
   }
@@ -175,13 +175,13 @@ class Checker {
   Result<Part> select(const Node& n) {
     SKIFF_TRY(const Part from, run(*n.children[0]));
     SKIFF_TRY(TypePtr type, field(n, from.type));
-    if (n.type == Node::Type::has) return made(Kind::boolean, from.cost);
+    if (n.type == Node::Type::has) return make_type(Kind::boolean, from.cost);
     if (n.optional) {
       if (from.type->kind != Kind::optional) type = optional_type(std::move(type));
-      return made(std::move(type), from.cost + Range::exactly(1));
+      return make_type(std::move(type), from.cost + Range::exactly(1));
     }
     const bool pays = from.type->kind == Kind::map || from.type->kind == Kind::object;
-    Part out = made(std::move(type), from.cost + Range::exactly(pays ? 1 : 0));
+    Part out = make_type(std::move(type), from.cost + Range::exactly(pays ? 1 : 0));
     out.path = below(from.path, n.text);
     return out;
   }
@@ -192,7 +192,7 @@ class Checker {
     const Call call = cost_of_call(function, method, arguments);
     Range cost = call.cost;
     for (const Part& a : arguments) cost = cost + a.cost;
-    Part out = made(std::move(type), cost);
+    Part out = make_type(std::move(type), cost);
     out.size = call.size;
     return out;
   }
@@ -225,7 +225,7 @@ class Checker {
     const std::string operation =
         arguments.size() == 1 && !method && (function == "-" || function == "!")
             ? std::string(function) + "_"
-            : shown(function);
+            : display_name(function);
     return bad(n, "found no matching overload for '" + operation + "' applied to '" + given + ")'");
   }
 
@@ -278,7 +278,7 @@ class Checker {
   }
 
   Result<Part> list(const Node& n) {
-    Part out = made(Kind::list, Range::exactly(kList));
+    Part out = make_type(Kind::list, Range::exactly(kList));
     TypePtr elements;
     std::optional<Range> size;
     for (std::size_t i = 0; i < n.children.size(); ++i) {
@@ -295,7 +295,7 @@ class Checker {
   }
 
   Result<Part> map(const Node& n) {
-    Part out = made(Kind::map, Range::exactly(kMap));
+    Part out = make_type(Kind::map, Range::exactly(kMap));
     TypePtr keys;
     TypePtr values;
     std::optional<Range> size;
@@ -325,7 +325,7 @@ class Checker {
 
   // Apply configurations and patches: what they may have is checked when they are applied.
   Result<Part> structure(const Node& n) {
-    Part out = made(Kind::dyn, Range::exactly(kStructure));
+    Part out = make_type(Kind::dyn, Range::exactly(kStructure));
     for (std::size_t i = 1; i < n.children.size(); i += 2) {
       SKIFF_TRY(const Part value, run(*n.children[i]));
       out.cost = out.cost + value.cost;
@@ -336,10 +336,10 @@ class Checker {
   Result<Part> logic(const Node& n) {
     SKIFF_TRY(const Part left, run(*n.children[0]));
     SKIFF_TRY(const Part right, run(*n.children[1]));
-    const char* operation = n.type == Node::Type::both ? "&&" : "||";
+    const char* operation = n.type == Node::Type::logical_and ? "&&" : "||";
     SKIFF_TRY(TypePtr type, result_of(n, operation, false, {left, right}));
     const Range cost{left.cost.least, Range::sum(left.cost.most, right.cost.most)};
-    return made(std::move(type), cost);
+    return make_type(std::move(type), cost);
   }
 
   Result<Part> choice(const Node& n) {
@@ -347,7 +347,7 @@ class Checker {
     SKIFF_TRY(const Part yes, run(*n.children[1]));
     SKIFF_TRY(const Part no, run(*n.children[2]));
     SKIFF_TRY(TypePtr type, result_of(n, "?:", false, {condition, yes, no}));
-    Part out = made(std::move(type), condition.cost + (yes.cost | no.cost));
+    Part out = make_type(std::move(type), condition.cost + (yes.cost | no.cost));
     out.size = yes.measure() | no.measure();
     if (yes.element && no.element) out.element = *yes.element | *no.element;
     return out;
@@ -383,10 +383,10 @@ class Checker {
     }
     locals_.resize(before);
     const bool condition_first = n.text == "filter" || bodies.size() == 2;
-    const bool question = n.text == "all" || n.text.starts_with("exists");
-    if (question || condition_first) {
-      const Kind answer = bodies.front().type->kind;
-      if (answer != Kind::boolean && answer != Kind::dyn) {
+    const bool request = n.text == "all" || n.text.starts_with("exists");
+    if (request || condition_first) {
+      const Kind response = bodies.front().type->kind;
+      if (response != Kind::boolean && response != Kind::dyn) {
         const char* operation = n.text == "all" ? "_&&_" : n.text == "exists" ? "_||_" : "_?_:_";
         return bad(*n.children[1], std::string("found no matching overload for '") + operation +
                                        "' applied to '(bool, " + bodies.front().type->text() +
@@ -422,11 +422,11 @@ class Checker {
                          : type.inner.empty() ? any
                                               : type.inner.front();
     // Their size is that of their place; what was made here tells it only where no schema does.
-    Part value = made(values, {});
+    Part value = make_type(values, {});
     value.path = below(range.path, is_list ? "@items" : "@values");
     value.size = size_at(value.path);
     if (!value.size && !is_scalar(*values)) value.size = range.element;
-    Part key = made(keys, {});
+    Part key = make_type(keys, {});
     key.path = below(range.path, is_list ? "@indices" : "@keys");
     if (n.names.size() == 2) {
       locals_.emplace_back(n.names[0], key);
@@ -445,17 +445,17 @@ class Checker {
     };
     if (n.text == "all" || n.text == "exists") {
       const Range turn{n.text == "all" ? 3U : 4U, Range::sum(n.text == "all" ? 3 : 4, body.most)};
-      return made(Kind::boolean, over(0, turn, 1));
+      return make_type(Kind::boolean, over(0, turn, 1));
     }
     if (n.text.starts_with("exists")) {
-      return made(Kind::boolean, over(0, body + Range{1, 2}, 2));
+      return make_type(Kind::boolean, over(0, body + Range{1, 2}, 2));
     }
     const bool to_map = n.text.starts_with("transformMap");
     Range turn = to_map ? body + Range::exactly(n.text == "transformMap" ? 3 : 2)
                         : body + Range::exactly(2 + kList);
     if (n.text == "filter") turn = body + Range{1, 3 + kList};
     if (bodies.size() == 2) turn = bodies.front().cost + (turn | Range::exactly(1));
-    Part out = made(to_map ? Kind::map : Kind::list, over(to_map ? kMap : kList, turn, 1));
+    Part out = make_type(to_map ? Kind::map : Kind::list, over(to_map ? kMap : kList, turn, 1));
     out.size = turns;
     const TypePtr any = plain_type(Kind::dyn);
     const Type& from = *range.type;

@@ -63,7 +63,7 @@ Data by_format(const std::string& text, const std::string& format) {
     if (const auto span = parse_span(text)) return Data(*span);
   } else if (format == "date-time" || format == "date") {
     if (const auto time = parse_time(format == "date" ? text + "T00:00:00Z" : text))
-      return Data(Moment{*time});
+      return Data(Timestamp{*time});
   } else if (format == "byte") {
     if (auto bytes = base64_decode(text)) return Data(Bytes{std::move(*bytes)});
   }
@@ -135,11 +135,11 @@ Value to_json_value(const Data& d) {
   if (const auto* s = d.get<std::string>()) return *s;
   if (const auto* s = d.get<Bytes>()) return s->value;
   if (const auto* s = d.get<Span>()) return format_span(*s);
-  if (const auto* m = d.get<Moment>()) return format_time(m->value);
+  if (const auto* m = d.get<Timestamp>()) return format_time(m->value);
   if (const auto* t = d.get<TypeName>()) return t->value;
   if (const auto* o = d.get<Optional>()) return o->value ? to_json_value(*o->value) : Value();
   if (const auto* j = d.get<Json>()) return *j->value;
-  if (const auto* t = d.get<std::shared_ptr<const Thing>>()) return (*t)->text;
+  if (const auto* t = d.get<std::shared_ptr<const Opaque>>()) return (*t)->text;
   if (is_list(d)) {
     Value out = Value::array();
     for (const Data& item : items_of(d)) out.push_back(to_json_value(item));
@@ -163,10 +163,10 @@ Data make_map(std::vector<Entry> entries) {
   return Data(Map{std::make_shared<const std::vector<Entry>>(std::move(entries))});
 }
 Data make_optional(Data value) { return Data(Optional{share(std::move(value))}); }
-Data make_thing(Thing thing) { return Data(std::make_shared<const Thing>(std::move(thing))); }
+Data make_thing(Opaque item) { return Data(std::make_shared<const Opaque>(std::move(item))); }
 
-const Thing* thing_of(const Data& data, Thing::Kind kind) {
-  const auto* t = data.get<std::shared_ptr<const Thing>>();
+const Opaque* opaque_of(const Data& data, Opaque::Kind kind) {
+  const auto* t = data.get<std::shared_ptr<const Opaque>>();
   return t && (*t)->kind == kind ? t->get() : nullptr;
 }
 
@@ -302,8 +302,8 @@ bool equal(const Data& a, const Data& b) {
     return x->value && y ? equal(*x->value, *y) : !x->value == !y;
   }
   if (const auto c = compare(a, b)) return *c == 0;
-  if (const auto* x = a.get<std::shared_ptr<const Thing>>()) {
-    const Thing& y = **b.get<std::shared_ptr<const Thing>>();
+  if (const auto* x = a.get<std::shared_ptr<const Opaque>>()) {
+    const Opaque& y = **b.get<std::shared_ptr<const Opaque>>();
     return (*x)->kind == y.kind && (*x)->text == y.text;
   }
   return false;
@@ -319,9 +319,9 @@ std::optional<int> compare(const Data& a, const Data& b) {
   if (const auto* x = a.get<std::string>()) return order(*x, *b.get<std::string>());
   if (const auto* x = a.get<Bytes>()) return order(x->value, b.get<Bytes>()->value);
   if (const auto* x = a.get<Span>()) return order(x->value, b.get<Span>()->value);
-  if (const auto* x = a.get<Moment>()) return order(x->value, b.get<Moment>()->value);
-  const Thing* x = thing_of(a, Thing::Kind::quantity);
-  const Thing* y = thing_of(b, Thing::Kind::quantity);
+  if (const auto* x = a.get<Timestamp>()) return order(x->value, b.get<Timestamp>()->value);
+  const Opaque* x = opaque_of(a, Opaque::Kind::quantity);
+  const Opaque* y = opaque_of(b, Opaque::Kind::quantity);
   if (x && y) {
     const auto left = Quantity::parse(x->text);
     const auto right = Quantity::parse(y->text);
@@ -339,23 +339,23 @@ std::string type_name(const Data& d) {
   if (d.is<std::string>()) return "string";
   if (d.is<Bytes>()) return "bytes";
   if (d.is<Span>()) return "google.protobuf.Duration";
-  if (d.is<Moment>()) return "google.protobuf.Timestamp";
+  if (d.is<Timestamp>()) return "google.protobuf.Timestamp";
   if (d.is<TypeName>()) return "type";
   if (d.is<Optional>()) return "optional_type";
   if (is_list(d)) return "list";
   if (is_map(d)) return "map";
-  switch ((*d.get<std::shared_ptr<const Thing>>())->kind) {
-    case Thing::Kind::quantity:
+  switch ((*d.get<std::shared_ptr<const Opaque>>())->kind) {
+    case Opaque::Kind::quantity:
       return "kubernetes.Quantity";
-    case Thing::Kind::url:
+    case Opaque::Kind::url:
       return "kubernetes.URL";
-    case Thing::Kind::ip:
+    case Opaque::Kind::ip:
       return "net.IP";
-    case Thing::Kind::cidr:
+    case Opaque::Kind::cidr:
       return "net.CIDR";
-    case Thing::Kind::semver:
+    case Opaque::Kind::semver:
       return "kubernetes.Semver";
-    case Thing::Kind::format:
+    case Opaque::Kind::format:
       return "kubernetes.NamedFormat";
     default:
       return "kubernetes.authorization.Authorizer";

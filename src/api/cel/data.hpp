@@ -27,7 +27,7 @@ struct Bytes {
 struct Span {  // a duration
   std::chrono::nanoseconds value{};
 };
-struct Moment {
+struct Timestamp {
   WallTime value{};
 };
 struct TypeName {
@@ -51,7 +51,7 @@ struct Optional {
   std::shared_ptr<const Data> value;  // null: none
 };
 // An opaque value of a Kubernetes CEL library: its type and data.
-struct Thing {
+struct Opaque {
   enum class Kind : std::uint8_t { quantity, url, ip, cidr, semver, format, authorizer, decision };
   Kind kind = Kind::quantity;
   std::string text;
@@ -61,7 +61,7 @@ struct Thing {
 struct Data {
   using Variant =
       std::variant<std::monostate, bool, std::int64_t, Unsigned, double, std::string, Bytes, Span,
-                   Moment, TypeName, Json, List, Map, Optional, std::shared_ptr<const Thing>>;
+                   Timestamp, TypeName, Json, List, Map, Optional, std::shared_ptr<const Opaque>>;
   Variant v;
 
   Data() = default;
@@ -88,8 +88,8 @@ Value to_json_value(const Data& data);
 Data make_list(std::vector<Data> items);
 Data make_map(std::vector<Entry> entries);
 Data make_optional(Data value);
-Data make_thing(Thing thing);
-const Thing* thing_of(const Data& data, Thing::Kind kind);
+Data make_thing(Opaque item);
+const Opaque* opaque_of(const Data& data, Opaque::Kind kind);
 
 // Lists and maps of either sort.
 bool is_list(const Data& data);

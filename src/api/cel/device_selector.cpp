@@ -20,7 +20,7 @@ constexpr std::uint64_t kDomain = 63;
 constexpr std::uint64_t kMaxNameLength = 32;
 constexpr std::uint64_t kText = 64;
 constexpr std::uint64_t kEntries = 32;
-constexpr std::uint64_t kMostCost = 1'000'000;
+constexpr std::uint64_t kMaxCost = 1'000'000;
 
 TypePtr sized(Is kind, std::uint64_t most, std::vector<TypePtr> inner = {}) {
   auto out = std::make_shared<Type>();
@@ -53,13 +53,13 @@ const cel::Variables& variables() {
   return all;
 }
 
-Data thing(cel::Thing::Kind kind, const std::string& text) {
+Data opaque(cel::Opaque::Kind kind, const std::string& text) {
   return cel::make_thing({kind, text, {}});
 }
 
 Data attribute_value(const Value& attribute) {
   const Value& version = attribute["version"];
-  if (version.is_string()) return thing(cel::Thing::Kind::semver, version.as_string());
+  if (version.is_string()) return opaque(cel::Opaque::Kind::semver, version.as_string());
   for (const char* type : {"int", "bool", "string"}) {
     if (attribute.has(type)) return cel::from_json(attribute[type]);
   }
@@ -99,7 +99,7 @@ Result<void> DeviceSelector::check(std::string_view expression) {
     return Error{Code::bad_request,
                  "must evaluate to bool or the unknown type, not " + checked->type->text()};
   }
-  if (checked->most > kMostCost) return Error{Code::forbidden, "too complex, exceeds cost limit"};
+  if (checked->most > kMaxCost) return Error{Code::forbidden, "too complex, exceeds cost limit"};
   return {};
 }
 
@@ -113,14 +113,14 @@ Result<DeviceSelector> DeviceSelector::compile(std::string_view expression) {
 Result<bool> DeviceSelector::matches(const std::string& driver, const Value& device) const {
   const bool shared = device["allowMultipleAllocations"].as_bool();
   const auto amount = [](const Value& capacity) {
-    return thing(cel::Thing::Kind::quantity, capacity["value"].as_string());
+    return opaque(cel::Opaque::Kind::quantity, capacity["value"].as_string());
   };
   Data value = cel::make_map(
       {{Data(std::string("driver")), Data(driver)},
        {Data(std::string("allowMultipleAllocations")), Data(shared)},
        {Data(std::string("attributes")), grouped(driver, device["attributes"], attribute_value)},
        {Data(std::string("capacity")), grouped(driver, device["capacity"], amount)}});
-  std::uint64_t budget = kMostCost;
+  std::uint64_t budget = kMaxCost;
   SKIFF_TRY(const Data result, cel::evaluate_with(*root_, kVariable, std::move(value), budget));
   if (const bool* yes = result.get<bool>()) return *yes;
   return Error{Code::bad_request,

@@ -10,7 +10,7 @@ using Kind = Type::Kind;
 constexpr double kTraversal = 0.1;  // for each character
 constexpr double kPattern = 0.25;   // for each character of a regular expression
 constexpr std::uint64_t kAccessCheck = 350'000;
-constexpr double kLongestFormat = 128;
+constexpr double kMaxFormatLength = 128;
 
 Range traversal(const Range& size) { return size.times(kTraversal); }
 
@@ -108,8 +108,8 @@ Call elements(const Part& range) {
 Call comparison(std::string_view function, const Part& a, const Part& b) {
   const bool text = a.type->kind == Kind::string || a.type->kind == Kind::bytes;
   const bool equality = function == "==" || function == "!=";
-  const bool thing = a.type->kind == Kind::object && a.type->fields.empty();
-  if ((!equality && !text) || thing) return {Range::exactly(1), {}};
+  const bool item = a.type->kind == Kind::object && a.type->fields.empty();
+  if ((!equality && !text) || item) return {Range::exactly(1), {}};
   const std::uint64_t shorter = std::min(a.measure().most, b.measure().most);
   return {traversal({shorter > 0 ? 1U : 0U, shorter}), {}};
 }
@@ -264,15 +264,15 @@ Call cost_of_call(std::string_view function, bool method, std::span<const Part> 
     case Cost::join:
       return estimate_join(a);
     case Cost::format:
-      return {traversal(a[1].measure()).times(kLongestFormat * kPattern), {}};
+      return {traversal(a[1].measure()).times(kMaxFormatLength * kPattern), {}};
     case Cost::list_part:
       if (kind == Kind::string) break;
       return list_part(function, a);
     case Cost::list_deep:
       return new_list(first,
-                      static_cast<double>(a.size() > 1 ? number_or(a, 1, Range::kEndless) : 1));
+                      static_cast<double>(a.size() > 1 ? number_or(a, 1, Range::kUnbounded) : 1));
     case Cost::list_numbers:
-      return new_list(Range::exactly(number_or(a, 0, Range::kEndless)), 1);
+      return new_list(Range::exactly(number_or(a, 0, Range::kUnbounded)), 1);
     case Cost::list_pairs:
       return list_pairs(a[0]);
     case Cost::addresses:

@@ -22,19 +22,19 @@ struct Range {
   std::uint64_t least = 0;
   std::uint64_t most = 0;
 
-  static constexpr std::uint64_t kEndless = std::numeric_limits<std::uint64_t>::max();
+  static constexpr std::uint64_t kUnbounded = std::numeric_limits<std::uint64_t>::max();
   static Range exactly(std::uint64_t n) { return {n, n}; }
-  static Range unknown() { return {0, kEndless}; }
+  static Range unknown() { return {0, kUnbounded}; }
 
   static std::uint64_t sum(std::uint64_t a, std::uint64_t b) {
-    return a > kEndless - b ? kEndless : a + b;
+    return a > kUnbounded - b ? kUnbounded : a + b;
   }
   static std::uint64_t product(std::uint64_t a, std::uint64_t b) {
-    return b != 0 && a > kEndless / b ? kEndless : a * b;
+    return b != 0 && a > kUnbounded / b ? kUnbounded : a * b;
   }
   static std::uint64_t share(std::uint64_t a, double factor) {
     const double out = std::ceil(static_cast<double>(a) * factor);
-    return out >= 18446744073709551615.0 ? kEndless : static_cast<std::uint64_t>(out);
+    return out >= 18446744073709551615.0 ? kUnbounded : static_cast<std::uint64_t>(out);
   }
   Range operator+(const Range& o) const { return {sum(least, o.least), sum(most, o.most)}; }
   Range operator*(const Range& o) const { return {product(least, o.least), product(most, o.most)}; }

@@ -50,7 +50,8 @@ bool pay_for_traversal(Scope& scope, const Data& d) {
   if (!d.is<List>() && !d.is<Map>()) return true;
   std::size_t bytes = 0;
   add_expanded_size(d, bytes);
-  return scope.pay(bytes > kMaxValueBytes ? scope.budget + 1 : bytes / kTraversedBytesPerCost);
+  return scope.charge_cost(bytes > kMaxValueBytes ? scope.budget + 1
+                                                  : bytes / kTraversedBytesPerCost);
 }
 
 class Evaluator {
@@ -64,20 +65,20 @@ class Evaluator {
   // For a result that may be compared or serialized.
   Result<Data> run_traversed(const Node& n) {
     Result<Data> result = run(n);
-    if (result && !pay_for_traversal(scope_, *result)) return too_costly();
+    if (result && !pay_for_traversal(scope_, *result)) return cost_limit_error();
     return result;
   }
 
   // For a result that is kept in a list or map, which holds its own copy of a string.
   Result<Data> run_stored(const Node& n) {
     Result<Data> result = run(n);
-    if (result && !scope_.pay(text_bytes(*result) / kNodeBytes)) return too_costly();
+    if (result && !scope_.charge_cost(text_bytes(*result) / kNodeBytes)) return cost_limit_error();
     return result;
   }
 
   Result<Data> run(const Node& n) {
     using Type = Node::Type;
-    if (!scope_.pay(1)) return too_costly();
+    if (!scope_.charge_cost(1)) return cost_limit_error();
     switch (n.type) {
       case Type::literal:
         return n.literal;
@@ -96,9 +97,9 @@ class Evaluator {
       case Type::map:
       case Type::structure:
         return map(n);
-      case Type::both:
+      case Type::logical_and:
         return logic(n, false);
-      case Type::either:
+      case Type::logical_or:
         return logic(n, true);
       case Type::choice: {
         SKIFF_TRY(const Data condition, run(*n.children[0]));
@@ -138,12 +139,12 @@ class Evaluator {
       return value ? make_optional(from_json(*value, scope_.bindings.schema)) : Data(Optional{});
     }
     if (text == "authorizer" && scope_.bindings.authorizer) {
-      return make_thing({Thing::Kind::authorizer, "", {}});
+      return make_thing({Opaque::Kind::authorizer, "", {}});
     }
     return Data(TypeName{text});
   }
 
-  bool means_variables(const Node& n) const {
+  bool is_variables_ref(const Node& n) const {
     if (n.type != Node::Type::name || n.text != "variables") return false;
     return std::ranges::none_of(locals_, [&](const auto& local) { return local.first == n.text; });
   }
@@ -169,7 +170,7 @@ class Evaluator {
 
   // An optional passes through: its inside is selected from, and the result is optional again.
   Result<Data> select(const Node& n) {
-    if (means_variables(*n.children[0])) {
+    if (is_variables_ref(*n.children[0])) {
       SKIFF_TRY(Data value, variable(n.text));
       return n.optional ? make_optional(std::move(value)) : value;
     }
@@ -179,9 +180,9 @@ class Evaluator {
       if (!o->value) return from;
       from = Data(*o->value);
     }
-    if (thing_of(from, Thing::Kind::authorizer) && n.text == "requestResource") {
-      const AccessQuestion& r = scope_.bindings.request;
-      return make_thing({Thing::Kind::authorizer,
+    if (opaque_of(from, Opaque::Kind::authorizer) && n.text == "requestResource") {
+      const AccessRequest& r = scope_.bindings.request;
+      return make_thing({Opaque::Kind::authorizer,
                          "",
                          {{"group", r.group},
                           {"resource", r.resource},
@@ -197,7 +198,7 @@ class Evaluator {
   }
 
   Result<Data> has(const Node& n) {
-    if (means_variables(*n.children[0])) {
+    if (is_variables_ref(*n.children[0])) {
       SKIFF_CHECK(variable(n.text));
       return Data(true);
     }
@@ -324,7 +325,7 @@ class Evaluator {
     return {};
   }
 
-  Result<bool> truth(const Node& n) {
+  Result<bool> evaluate_bool(const Node& n) {
     SKIFF_TRY(const Data d, run(n));
     const bool* b = d.get<bool>();
     if (!b) return no_overload();
@@ -339,7 +340,7 @@ class Evaluator {
     bool decided = false;
     std::optional<Error> failure;  // forgiven when another element decides
     SKIFF_CHECK(for_each(n, range, [&](const Entry&) -> Result<bool> {
-      const auto value = truth(body);
+      const auto value = evaluate_bool(body);
       if (!value) {
         if (value.error().code == Code::too_large || (!all && !exists)) return value.error();
         failure = value.error();
@@ -363,7 +364,7 @@ class Evaluator {
     std::vector<Entry> entries;
     SKIFF_CHECK(for_each(n, range, [&](const Entry& e) -> Result<bool> {
       if (has_condition || filter) {
-        SKIFF_TRY(const bool wanted, truth(*n.children[1]));
+        SKIFF_TRY(const bool wanted, evaluate_bool(*n.children[1]));
         if (!wanted) return true;
       }
       if (filter) {
@@ -372,7 +373,7 @@ class Evaluator {
       }
       SKIFF_TRY(Data value, run_stored(*n.children.back()));
       if (n.text == "transformMapEntry") {
-        for (Entry& made : entries_of(value)) entries.push_back(std::move(made));
+        for (Entry& created : entries_of(value)) entries.push_back(std::move(created));
       } else if (to_map) {
         entries.push_back({e.key, std::move(value)});
       } else {
@@ -386,7 +387,7 @@ class Evaluator {
   Result<Data> sort_by(const Node& n, const Data& range) {
     if (!is_list(range)) return no_overload();
     std::vector<Data> items = items_of(range);
-    if (!pay_for_pairs(scope_, items)) return too_costly();
+    if (!charge_pairs(scope_, items)) return cost_limit_error();
     std::vector<Data> keys;
     SKIFF_CHECK(for_each(n, range, [&](const Entry&) -> Result<bool> {
       SKIFF_TRY(keys.emplace_back(), run_stored(*n.children[1]));
@@ -410,8 +411,8 @@ class Evaluator {
     }
     if (n.text == "sortBy") return sort_by(n, range);
     if (!is_list(range) && !is_map(range)) return no_overload();
-    const bool question = n.text == "all" || n.text.starts_with("exists");
-    return question ? quantifier(n, range) : transform(n, range);
+    const bool request = n.text == "all" || n.text.starts_with("exists");
+    return request ? quantifier(n, range) : transform(n, range);
   }
 
   Scope scope_;
@@ -468,11 +469,10 @@ Result<Data> evaluate_with(const Node& root, const std::string& name, Data value
   return evaluator.run(root);
 }
 
-std::string as_message(const Result<Value>& said) {
-  constexpr std::size_t kLongest = 5 * 1024;
-  const std::string_view text = said ? trim(said->as_string()) : "";
-  return text.size() > kLongest || text.find('\n') != std::string_view::npos ? ""
-                                                                             : std::string(text);
+std::string as_message(const Result<Value>& reported) {
+  constexpr std::size_t kMax = 5 * 1024;
+  const std::string_view text = reported ? trim(reported->as_string()) : "";
+  return text.size() > kMax || text.find('\n') != std::string_view::npos ? "" : std::string(text);
 }
 
 bool Program::uses(std::string_view variable) const { return used_.contains(variable); }

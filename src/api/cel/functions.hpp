@@ -16,7 +16,7 @@ struct Scope {
   std::uint64_t& budget;
 
   // Charges a data-dependent cost. Returns false if the budget is exhausted.
-  bool pay(std::size_t cost) {
+  bool charge_cost(std::size_t cost) {
     const bool enough = cost <= budget;
     budget -= std::min<std::uint64_t>(cost, budget);
     return enough;
@@ -48,13 +48,13 @@ Result<Data> evaluate_with(const Node& root, const std::string& name, Data value
 Function find_function(std::string_view name, bool method, std::size_t arguments);
 
 inline Error no_overload() { return {Code::bad_request, "no such overload"}; }
-inline Error too_costly() {
+inline Error cost_limit_error() {
   return {Code::too_large, "operation cancelled: actual cost limit exceeded"};
 }
 // Charges the cost of sorting or pairwise comparison. Returns false if it exceeds the budget.
-bool pay_for_pairs(Scope& scope, const std::vector<Data>& items);
+bool charge_pairs(Scope& scope, const std::vector<Data>& items);
 // The items in the order of their keys. Keys must be of one type that has an order.
 Result<std::vector<Data>> sorted_by(std::vector<Data> items, const std::vector<Data>& keys);
-inline Error failed(std::string why) { return {Code::bad_request, std::move(why)}; }
+inline Error failed(std::string reason) { return {Code::bad_request, std::move(reason)}; }
 
 }  // namespace skiff::api::cel

@@ -10,10 +10,10 @@ using Arguments = std::span<const Data>;
 // The question so far, with one more word in it.
 template <const char* part>
 Result<Data> with(Scope&, Arguments a) {
-  const Thing* asked = thing_of(a[0], Thing::Kind::authorizer);
+  const Opaque* requested = opaque_of(a[0], Opaque::Kind::authorizer);
   const auto* text = a[1].get<std::string>();
-  if (!asked || !text) return no_overload();
-  Thing next = *asked;
+  if (!requested || !text) return no_overload();
+  Opaque next = *requested;
   next.parts[part] = *text;
   return make_thing(std::move(next));
 }
@@ -28,54 +28,54 @@ constexpr char kFields[] = "fieldSelector";
 constexpr char kLabels[] = "labelSelector";
 
 Result<Data> service_account(Scope&, Arguments a) {
-  const Thing* asked = thing_of(a[0], Thing::Kind::authorizer);
+  const Opaque* requested = opaque_of(a[0], Opaque::Kind::authorizer);
   const auto* ns = a[1].get<std::string>();
   const auto* name = a[2].get<std::string>();
-  if (!asked || !ns || !name) return no_overload();
-  Thing next = *asked;
+  if (!requested || !ns || !name) return no_overload();
+  Opaque next = *requested;
   next.parts["user"] = "system:serviceaccount:" + *ns + ":" + *name;
   return make_thing(std::move(next));
 }
 
 Result<Data> check_access(Scope& scope, Arguments a) {
-  const Thing* asked = thing_of(a[0], Thing::Kind::authorizer);
+  const Opaque* requested = opaque_of(a[0], Opaque::Kind::authorizer);
   const auto* verb = a[1].get<std::string>();
-  if (!asked || !verb || !scope.bindings.authorizer) return no_overload();
+  if (!requested || !verb || !scope.bindings.authorizer) return no_overload();
   // Upstream counts a question to the authorizer as much as 350,000 steps.
   constexpr std::size_t kQuestion = 350'000;
-  if (!scope.pay(kQuestion)) return too_costly();
+  if (!scope.charge_cost(kQuestion)) return cost_limit_error();
   const auto part = [&](const char* name) {
-    const auto at = asked->parts.find(name);
-    return at == asked->parts.end() ? std::string() : at->second;
+    const auto at = requested->parts.find(name);
+    return at == requested->parts.end() ? std::string() : at->second;
   };
-  AccessQuestion question;
-  question.verb = *verb;
-  question.path = part(kPath);
-  question.group = part(kGroup);
-  question.resource = part(kResource);
-  question.subresource = part(kSubresource);
-  question.ns = part(kNamespace);
-  question.name = part(kName);
-  question.field_selector = part(kFields);
-  question.label_selector = part(kLabels);
-  question.user = part("user");
-  const bool allowed = scope.bindings.authorizer(question);
-  return make_thing({Thing::Kind::decision, allowed ? "allowed" : "denied", {}});
+  AccessRequest request;
+  request.verb = *verb;
+  request.path = part(kPath);
+  request.group = part(kGroup);
+  request.resource = part(kResource);
+  request.subresource = part(kSubresource);
+  request.ns = part(kNamespace);
+  request.name = part(kName);
+  request.field_selector = part(kFields);
+  request.label_selector = part(kLabels);
+  request.user = part("user");
+  const bool allowed = scope.bindings.authorizer(request);
+  return make_thing({Opaque::Kind::decision, allowed ? "allowed" : "denied", {}});
 }
 
 Result<Data> allowed(Scope&, Arguments a) {
-  const Thing* decision = thing_of(a[0], Thing::Kind::decision);
+  const Opaque* decision = opaque_of(a[0], Opaque::Kind::decision);
   if (!decision) return no_overload();
   return Data(decision->text == "allowed");
 }
 
-Result<Data> nothing_said(Scope&, Arguments a) {
-  if (!thing_of(a[0], Thing::Kind::decision)) return no_overload();
+Result<Data> empty_reason(Scope&, Arguments a) {
+  if (!opaque_of(a[0], Opaque::Kind::decision)) return no_overload();
   return Data(std::string());
 }
 
 Result<Data> errored(Scope&, Arguments a) {
-  if (!thing_of(a[0], Thing::Kind::decision)) return no_overload();
+  if (!opaque_of(a[0], Opaque::Kind::decision)) return no_overload();
   return Data(false);
 }
 
@@ -91,8 +91,8 @@ constexpr FunctionRow kAccessTable[] = {
     {"serviceAccount", true, 2, 2, service_account},
     {"check", true, 1, 1, check_access},
     {"allowed", true, 0, 0, allowed},
-    {"reason", true, 0, 0, nothing_said},
-    {"error", true, 0, 0, nothing_said},
+    {"reason", true, 0, 0, empty_reason},
+    {"error", true, 0, 0, empty_reason},
     {"errored", true, 0, 0, errored},
 };
 

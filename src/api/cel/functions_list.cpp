@@ -15,7 +15,7 @@ template <bool last>
 Result<Data> list_index_of(Scope& scope, Arguments a) {
   if (!is_list(a[0])) return text_index_of(scope, a, last);
   const std::vector<Data> items = items_of(a[0]);
-  scope.pay(items.size());
+  scope.charge_cost(items.size());
   std::int64_t found = -1;
   for (std::size_t i = 0; i < items.size() && (last || found < 0); ++i) {
     if (equal(items[i], a[1])) found = static_cast<std::int64_t>(i);
@@ -26,7 +26,7 @@ Result<Data> list_index_of(Scope& scope, Arguments a) {
 Result<Data> is_sorted(Scope& scope, Arguments a) {
   if (!is_list(a[0])) return no_overload();
   const std::vector<Data> items = items_of(a[0]);
-  scope.pay(items.size());
+  scope.charge_cost(items.size());
   for (std::size_t i = 1; i < items.size(); ++i) {
     const auto order = compare(items[i - 1], items[i]);
     if (!order) return no_overload();
@@ -40,7 +40,7 @@ Result<Data> sum(Scope& scope, Arguments a) {
   const Function plus = find_function("+", false, 2);
   std::optional<Data> total;
   for (const Data& d : items_of(a[0])) {
-    if (!scope.pay(1)) break;
+    if (!scope.charge_cost(1)) break;
     if (!total) {
       total = d;
       continue;
@@ -53,12 +53,12 @@ Result<Data> sum(Scope& scope, Arguments a) {
 
 // Of a list, or of several arguments.
 template <bool greatest>
-Result<Data> extreme(Scope& scope, Arguments a) {
+Result<Data> min_or_max(Scope& scope, Arguments a) {
   std::vector<Data> items =
       a.size() == 1 && is_list(a[0]) ? items_of(a[0]) : std::vector<Data>(a.begin(), a.end());
   if (items.empty())
     return failed(greatest ? "max called on empty list" : "min called on empty list");
-  scope.pay(items.size());
+  scope.charge_cost(items.size());
   Data best = items.front();
   for (const Data& d : items) {
     const auto order = compare(d, best);
@@ -71,7 +71,7 @@ Result<Data> extreme(Scope& scope, Arguments a) {
 Result<Data> distinct(Scope& scope, Arguments a) {
   if (!is_list(a[0])) return no_overload();
   const std::vector<Data> items = items_of(a[0]);
-  if (!pay_for_pairs(scope, items)) return too_costly();
+  if (!charge_pairs(scope, items)) return cost_limit_error();
   std::vector<Data> out;
   for (const Data& d : items) {
     const bool known =
@@ -84,7 +84,7 @@ Result<Data> distinct(Scope& scope, Arguments a) {
 // Documents are no deeper than their limits allow.
 bool flatten_into(Scope& scope, std::vector<Data>& out, const Data& list, std::int64_t depth) {
   for (Data& d : items_of(list)) {
-    if (!scope.pay(1)) return false;
+    if (!scope.charge_cost(1)) return false;
     if (depth == 0 || !is_list(d)) {
       out.push_back(std::move(d));
     } else if (!flatten_into(scope, out, d, depth - 1)) {
@@ -99,14 +99,14 @@ Result<Data> flatten(Scope& scope, Arguments a) {
   if (!is_list(a[0]) || (a.size() > 1 && !depth)) return no_overload();
   if (depth && *depth < 0) return failed("level must be non-negative");
   std::vector<Data> out;
-  if (!flatten_into(scope, out, a[0], depth ? *depth : 1)) return too_costly();
+  if (!flatten_into(scope, out, a[0], depth ? *depth : 1)) return cost_limit_error();
   return make_list(std::move(out));
 }
 
 Result<Data> range(Scope& scope, Arguments a) {
   const auto* end = a[0].get<std::int64_t>();
   if (!end) return no_overload();
-  if (*end > 0 && !scope.pay(static_cast<std::size_t>(*end))) return too_costly();
+  if (*end > 0 && !scope.charge_cost(static_cast<std::size_t>(*end))) return cost_limit_error();
   std::vector<Data> out;
   for (std::int64_t i = 0; i < *end; ++i) out.emplace_back(i);
   return make_list(std::move(out));
@@ -127,7 +127,7 @@ Result<Data> unwrap(Scope& scope, Arguments a) {
   for (const Data& d : items_of(a[0])) {
     const auto* o = d.get<Optional>();
     if (!o) return no_overload();
-    if (!scope.pay(1)) return too_costly();
+    if (!scope.charge_cost(1)) return cost_limit_error();
     if (o->value) out.push_back(*o->value);
   }
   return make_list(std::move(out));
@@ -148,7 +148,7 @@ Result<Data> slice(Scope&, Arguments a) {
 Result<Data> sort(Scope& scope, Arguments a) {
   if (!is_list(a[0])) return no_overload();
   std::vector<Data> items = items_of(a[0]);
-  if (!pay_for_pairs(scope, items)) return too_costly();
+  if (!charge_pairs(scope, items)) return cost_limit_error();
   SKIFF_TRY(std::vector<Data> sorted, sorted_by(items, items));
   return make_list(std::move(sorted));
 }
@@ -158,7 +158,7 @@ Result<bool> contains_all(Scope& scope, const Data& whole, const Data& part) {
   if (!is_list(whole) || !is_list(part)) return no_overload();
   const std::vector<Data> items = items_of(whole);
   const std::vector<Data> wanted = items_of(part);
-  if (!scope.pay(items.size() * wanted.size())) return too_costly();
+  if (!scope.charge_cost(items.size() * wanted.size())) return cost_limit_error();
   return std::all_of(wanted.begin(), wanted.end(), [&](const Data& w) {
     return std::any_of(items.begin(), items.end(), [&](const Data& d) { return equal(d, w); });
   });
@@ -179,7 +179,7 @@ Result<Data> sets_intersects(Scope& scope, Arguments a) {
   if (!is_list(a[0]) || !is_list(a[1])) return no_overload();
   const std::vector<Data> x = items_of(a[0]);
   const std::vector<Data> y = items_of(a[1]);
-  if (!scope.pay(x.size() * y.size())) return too_costly();
+  if (!scope.charge_cost(x.size() * y.size())) return cost_limit_error();
   return Data(std::any_of(x.begin(), x.end(), [&](const Data& d) {
     return std::any_of(y.begin(), y.end(), [&](const Data& e) { return equal(d, e); });
   }));
@@ -242,8 +242,8 @@ constexpr FunctionRow kListTable[] = {
     {"lastIndexOf", true, 1, 2, list_index_of<true>},
     {"isSorted", true, 0, 0, is_sorted},
     {"sum", true, 0, 0, sum},
-    {"min", true, 0, 0, extreme<false>},
-    {"max", true, 0, 0, extreme<true>},
+    {"min", true, 0, 0, min_or_max<false>},
+    {"max", true, 0, 0, min_or_max<true>},
     {"distinct", true, 0, 0, distinct},
     {"flatten", true, 0, 1, flatten},
     {"lists.range", false, 1, 1, range},
@@ -263,8 +263,8 @@ constexpr FunctionRow kListTable[] = {
     {"value", true, 0, 0, value},
     {"orValue", true, 1, 1, or_value},
     {"or", true, 1, 1, or_},
-    {"math.greatest", false, 1, 16, extreme<true>},
-    {"math.least", false, 1, 16, extreme<false>},
+    {"math.greatest", false, 1, 16, min_or_max<true>},
+    {"math.least", false, 1, 16, min_or_max<false>},
     {"math.ceil", false, 1, 1, rounded<std::ceil>},
     {"math.floor", false, 1, 1, rounded<std::floor>},
     {"math.round", false, 1, 1, rounded<std::round>},
@@ -274,9 +274,9 @@ constexpr FunctionRow kListTable[] = {
 
 }  // namespace
 
-bool pay_for_pairs(Scope& scope, const std::vector<Data>& items) {
+bool charge_pairs(Scope& scope, const std::vector<Data>& items) {
   constexpr std::size_t kCall = 11;  // the call, and the list that is made
-  return scope.pay(kCall) && scope.pay(2 * items.size() * items.size());
+  return scope.charge_cost(kCall) && scope.charge_cost(2 * items.size() * items.size());
 }
 
 Result<std::vector<Data>> sorted_by(std::vector<Data> items, const std::vector<Data>& keys) {

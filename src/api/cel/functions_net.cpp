@@ -16,12 +16,12 @@ using Arguments = std::span<const Data>;
 // Quantities
 
 Result<Quantity> amount(const Data& d) {
-  const Thing* t = thing_of(d, Thing::Kind::quantity);
+  const Opaque* t = opaque_of(d, Opaque::Kind::quantity);
   if (!t) return no_overload();
   return Quantity::parse(t->text);
 }
 Data quantity_of(const Quantity& q) {
-  return make_thing({Thing::Kind::quantity, q.to_string(), {}});
+  return make_thing({Opaque::Kind::quantity, q.to_string(), {}});
 }
 
 Result<Data> quantity(Scope&, Arguments a) {
@@ -151,7 +151,7 @@ Result<std::string> version_text(Arguments a) {
 Result<Data> semver(Scope&, Arguments a) {
   SKIFF_TRY(std::string text, version_text(a));
   if (!parse_version(text)) return failed("invalid semantic version \"" + text + "\"");
-  return make_thing({Thing::Kind::semver, std::move(text), {}});
+  return make_thing({Opaque::Kind::semver, std::move(text), {}});
 }
 
 Result<Data> is_semver(Scope&, Arguments a) {
@@ -161,15 +161,15 @@ Result<Data> is_semver(Scope&, Arguments a) {
 
 template <int index>
 Result<Data> version_number(Scope&, Arguments a) {
-  const Thing* t = thing_of(a[0], Thing::Kind::semver);
+  const Opaque* t = opaque_of(a[0], Opaque::Kind::semver);
   if (!t) return no_overload();
   return Data(parse_version(t->text)->numbers[index]);
 }
 
 // Quantities and versions are compared by the same names.
 Result<int> order_of(const Data& a, const Data& b) {
-  const Thing* x = thing_of(a, Thing::Kind::semver);
-  const Thing* y = thing_of(b, Thing::Kind::semver);
+  const Opaque* x = opaque_of(a, Opaque::Kind::semver);
+  const Opaque* y = opaque_of(b, Opaque::Kind::semver);
   if (x && y) return compare_versions(*parse_version(x->text), *parse_version(y->text));
   SKIFF_TRY(const Quantity p, amount(a));
   SKIFF_TRY(const Quantity q, amount(b));
@@ -239,15 +239,15 @@ bool covers(const std::pair<Address, int>& range, const Address& a) {
 }
 
 Result<Data> ip(Scope&, Arguments a) {
-  if (const Thing* range = thing_of(a[0], Thing::Kind::cidr)) {
-    return make_thing({Thing::Kind::ip, range->text.substr(0, range->text.find('/')), {}});
+  if (const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr)) {
+    return make_thing({Opaque::Kind::ip, range->text.substr(0, range->text.find('/')), {}});
   }
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   const auto address = parse_address(*s);
   if (!address)
     return failed("IP Address \"" + *s + "\" parse error during conversion from string");
-  return make_thing({Thing::Kind::ip, address_text(*address), {}});
+  return make_thing({Opaque::Kind::ip, address_text(*address), {}});
 }
 
 Result<Data> is_ip(Scope&, Arguments a) {
@@ -266,31 +266,38 @@ Result<Data> is_canonical(Scope&, Arguments a) {
 }
 
 Result<Data> family(Scope&, Arguments a) {
-  const Thing* t = thing_of(a[0], Thing::Kind::ip);
+  const Opaque* t = opaque_of(a[0], Opaque::Kind::ip);
   if (!t) return no_overload();
   return Data(std::int64_t{parse_address(t->text)->size == 4 ? 4 : 6});
 }
 
-enum class Reach : std::uint8_t { unspecified, loopback, link_multicast, link_unicast, global };
+enum class AddressScope : std::uint8_t {
+  unspecified,
+  loopback,
+  link_multicast,
+  link_unicast,
+  global
+};
 
-Reach reach_of(const Address& a) {
+AddressScope address_scope(const Address& a) {
   const auto in = [&](const char* range) { return covers(*parse_range(range), a); };
-  if (in("0.0.0.0/32") || in("::/128")) return Reach::unspecified;
-  if (in("127.0.0.0/8") || in("::1/128")) return Reach::loopback;
-  if (in("224.0.0.0/24") || in("ff02::/16")) return Reach::link_multicast;
-  if (in("169.254.0.0/16") || in("fe80::/10")) return Reach::link_unicast;
-  return Reach::global;
+  if (in("0.0.0.0/32") || in("::/128")) return AddressScope::unspecified;
+  if (in("127.0.0.0/8") || in("::1/128")) return AddressScope::loopback;
+  if (in("224.0.0.0/24") || in("ff02::/16")) return AddressScope::link_multicast;
+  if (in("169.254.0.0/16") || in("fe80::/10")) return AddressScope::link_unicast;
+  return AddressScope::global;
 }
 
-template <Reach reach>
-Result<Data> reaches(Scope&, Arguments a) {
-  const Thing* t = thing_of(a[0], Thing::Kind::ip);
+template <AddressScope reach>
+Result<Data> has_scope(Scope&, Arguments a) {
+  const Opaque* t = opaque_of(a[0], Opaque::Kind::ip);
   if (!t) return no_overload();
   const Address address = *parse_address(t->text);
   const bool multicast =
       address.size == 4 ? (address.bytes[0] & 0xf0U) == 0xe0 : address.bytes[0] == 0xff;
-  if (reach == Reach::global && (multicast || t->text == "255.255.255.255")) return Data(false);
-  return Data(reach_of(address) == reach);
+  if (reach == AddressScope::global && (multicast || t->text == "255.255.255.255"))
+    return Data(false);
+  return Data(address_scope(address) == reach);
 }
 
 Result<Data> cidr(Scope&, Arguments a) {
@@ -298,7 +305,7 @@ Result<Data> cidr(Scope&, Arguments a) {
   if (!s) return no_overload();
   if (!parse_range(*s))
     return failed("network address parse error during conversion from string: " + *s);
-  return make_thing({Thing::Kind::cidr, *s, {}});
+  return make_thing({Opaque::Kind::cidr, *s, {}});
 }
 
 Result<Data> is_cidr(Scope&, Arguments a) {
@@ -307,49 +314,49 @@ Result<Data> is_cidr(Scope&, Arguments a) {
   return Data(parse_range(*s).has_value());
 }
 
-std::string text_or(const Data& d, Thing::Kind kind) {
+std::string text_or(const Data& d, Opaque::Kind kind) {
   if (const auto* s = d.get<std::string>()) return *s;
-  const Thing* t = thing_of(d, kind);
+  const Opaque* t = opaque_of(d, kind);
   return t ? t->text : std::string();
 }
 
 Result<Data> contains_ip(Scope&, Arguments a) {
-  const Thing* range = thing_of(a[0], Thing::Kind::cidr);
-  const auto address = parse_address(text_or(a[1], Thing::Kind::ip));
+  const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
+  const auto address = parse_address(text_or(a[1], Opaque::Kind::ip));
   if (!range || !address) return no_overload();
   return Data(covers(*parse_range(range->text), *address));
 }
 
 Result<Data> contains_cidr(Scope&, Arguments a) {
-  const Thing* range = thing_of(a[0], Thing::Kind::cidr);
-  const auto inner = parse_range(text_or(a[1], Thing::Kind::cidr));
+  const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
+  const auto inner = parse_range(text_or(a[1], Opaque::Kind::cidr));
   if (!range || !inner) return no_overload();
   const auto outer = *parse_range(range->text);
   return Data(outer.second <= inner->second && covers(outer, inner->first));
 }
 
 Result<Data> prefix_length(Scope&, Arguments a) {
-  const Thing* range = thing_of(a[0], Thing::Kind::cidr);
+  const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
   if (!range) return no_overload();
   return Data(std::int64_t{parse_range(range->text)->second});
 }
 
 Result<Data> masked(Scope&, Arguments a) {
-  const Thing* range = thing_of(a[0], Thing::Kind::cidr);
+  const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
   if (!range) return no_overload();
   auto [address, length] = *parse_range(range->text);
   for (int bit = length; bit < address.size * 8; ++bit) {
     address.bytes[bit / 8] &=
         static_cast<unsigned char>(~(0x80U >> static_cast<unsigned>(bit % 8)));
   }
-  return make_thing({Thing::Kind::cidr, address_text(address) + "/" + std::to_string(length), {}});
+  return make_thing({Opaque::Kind::cidr, address_text(address) + "/" + std::to_string(length), {}});
 }
 
 // URLs
 
-std::optional<Thing> parse_url(const std::string& text) {
+std::optional<Opaque> parse_url(const std::string& text) {
   if (!custom::has_format("uri", text)) return std::nullopt;
-  Thing out{Thing::Kind::url, text, {}};
+  Opaque out{Opaque::Kind::url, text, {}};
   std::string_view rest = text;
   const auto colon = rest.find("://");
   if (colon != std::string_view::npos) {
@@ -367,9 +374,9 @@ std::optional<Thing> parse_url(const std::string& text) {
     if (port != std::string_view::npos) out.parts["port"] = host.substr(port + 1);
   }
   rest = rest.substr(0, rest.find('#'));
-  const auto question = rest.find('?');
-  out.parts["path"] = rest.substr(0, question);
-  if (question != std::string_view::npos) out.parts["query"] = rest.substr(question + 1);
+  const auto request = rest.find('?');
+  out.parts["path"] = rest.substr(0, request);
+  if (request != std::string_view::npos) out.parts["query"] = rest.substr(request + 1);
   return out;
 }
 
@@ -389,7 +396,7 @@ Result<Data> is_url(Scope&, Arguments a) {
 
 template <const char* part>
 Result<Data> url_part(Scope&, Arguments a) {
-  const Thing* t = thing_of(a[0], Thing::Kind::url);
+  const Opaque* t = opaque_of(a[0], Opaque::Kind::url);
   if (!t) return no_overload();
   const auto at = t->parts.find(part);
   return Data(at == t->parts.end() ? std::string() : at->second);
@@ -402,7 +409,7 @@ constexpr char kUrlPath[] = "path";
 
 // As a map of lists, since a name may come several times.
 Result<Data> url_query(Scope&, Arguments a) {
-  const Thing* t = thing_of(a[0], Thing::Kind::url);
+  const Opaque* t = opaque_of(a[0], Opaque::Kind::url);
   if (!t) return no_overload();
   const auto at = t->parts.find("query");
   std::map<std::string, std::vector<Data>> found;
@@ -443,11 +450,11 @@ constexpr FunctionRow kNetTable[] = {
     {"isIP", false, 1, 1, is_ip},
     {"ip.isCanonical", false, 1, 1, is_canonical},
     {"family", true, 0, 0, family},
-    {"isUnspecified", true, 0, 0, reaches<Reach::unspecified>},
-    {"isLoopback", true, 0, 0, reaches<Reach::loopback>},
-    {"isLinkLocalMulticast", true, 0, 0, reaches<Reach::link_multicast>},
-    {"isLinkLocalUnicast", true, 0, 0, reaches<Reach::link_unicast>},
-    {"isGlobalUnicast", true, 0, 0, reaches<Reach::global>},
+    {"isUnspecified", true, 0, 0, has_scope<AddressScope::unspecified>},
+    {"isLoopback", true, 0, 0, has_scope<AddressScope::loopback>},
+    {"isLinkLocalMulticast", true, 0, 0, has_scope<AddressScope::link_multicast>},
+    {"isLinkLocalUnicast", true, 0, 0, has_scope<AddressScope::link_unicast>},
+    {"isGlobalUnicast", true, 0, 0, has_scope<AddressScope::global>},
     {"cidr", false, 1, 1, cidr},
     {"isCIDR", false, 1, 1, is_cidr},
     {"containsIP", true, 1, 1, contains_ip},

@@ -33,7 +33,7 @@ Result<Data> text_test(Scope& scope, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text t = a[1].get<std::string>();
   if (!s || !t) return no_overload();
-  if (!scope.pay(s->size() / 10)) return too_costly();
+  if (!scope.charge_cost(s->size() / 10)) return cost_limit_error();
   return Data(test(*s, *t));
 }
 bool has_part(const std::string& s, const std::string& t) { return s.find(t) != std::string::npos; }
@@ -44,23 +44,24 @@ Result<Data> matches(Scope& scope, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text pattern = a[1].get<std::string>();
   if (!s || !pattern) return no_overload();
-  if (!scope.pay(s->size() * pattern->size() / 40)) return too_costly();
-  if (const std::string why = custom::pattern_error(*pattern); !why.empty()) return failed(why);
+  if (!scope.charge_cost(s->size() * pattern->size() / 40)) return cost_limit_error();
+  if (const std::string reason = custom::pattern_error(*pattern); !reason.empty())
+    return failed(reason);
   return Data(custom::matches(*pattern, *s));
 }
 
-Result<Data> find_all(Scope& scope, Arguments a, std::size_t most, std::vector<Data>& out) {
+Result<Data> find_all(Scope& scope, Arguments a, std::size_t limit, std::vector<Data>& out) {
   const Text s = a[0].get<std::string>();
   const Text pattern = a[1].get<std::string>();
   if (!s || !pattern) return no_overload();
-  if (!scope.pay(s->size() * pattern->size() / 40)) return too_costly();
+  if (!scope.charge_cost(s->size() * pattern->size() / 40)) return cost_limit_error();
   re2::RE2::Options options;
   options.set_log_errors(false);
   const re2::RE2 re("(" + *pattern + ")", options);
   if (!re.ok()) return failed("error parsing regexp: " + re.error());
   re2::StringPiece rest(*s);
   re2::StringPiece found;
-  while (out.size() < most && re2::RE2::FindAndConsume(&rest, re, &found)) {
+  while (out.size() < limit && re2::RE2::FindAndConsume(&rest, re, &found)) {
     out.emplace_back(std::string(found));
     if (!found.empty()) continue;
     if (rest.empty()) break;
@@ -76,14 +77,14 @@ Result<Data> regex_find(Scope& scope, Arguments a) {
 }
 
 Result<Data> regex_find_all(Scope& scope, Arguments a) {
-  std::size_t most = SIZE_MAX;
+  std::size_t maximum = SIZE_MAX;
   if (a.size() == 3) {
     const auto* limit = a[2].get<std::int64_t>();
     if (!limit) return no_overload();
-    if (*limit >= 0) most = static_cast<std::size_t>(*limit);
+    if (*limit >= 0) maximum = static_cast<std::size_t>(*limit);
   }
   std::vector<Data> found;
-  SKIFF_CHECK(find_all(scope, a, most, found));
+  SKIFF_CHECK(find_all(scope, a, maximum, found));
   return make_list(std::move(found));
 }
 
@@ -151,7 +152,7 @@ Result<Data> replace(Scope& scope, Arguments a) {
     if (found == std::string::npos) break;
     out.append(*s, at, found - at).append(*to);
     at = found + from->size();
-    if (!scope.pay(1 + to->size() / 10)) return too_costly();
+    if (!scope.charge_cost(1 + to->size() / 10)) return cost_limit_error();
     if (left > 0) --left;
   }
   return Data(out.append(*s, at));
@@ -161,17 +162,17 @@ Result<Data> split_string(Scope& scope, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text by = a[1].get<std::string>();
   if (!s || !by) return no_overload();
-  std::int64_t most = -1;
+  std::int64_t limit = -1;
   if (a.size() == 3) {
     const auto* n = a[2].get<std::int64_t>();
     if (!n) return no_overload();
-    most = *n;
+    limit = *n;
   }
   std::vector<Data> out;
-  if (most == 0) return make_list({});
-  if (!scope.pay(s->size() / 10)) return too_costly();
+  if (limit == 0) return make_list({});
+  if (!scope.charge_cost(s->size() / 10)) return cost_limit_error();
   std::size_t at = 0;
-  while (most < 0 || static_cast<std::int64_t>(out.size()) + 1 < most) {
+  while (limit < 0 || static_cast<std::int64_t>(out.size()) + 1 < limit) {
     const std::size_t found =
         by->empty() ? (at + 1 < s->size() ? at + 1 : std::string::npos) : s->find(*by, at);
     if (found == std::string::npos) break;
@@ -198,7 +199,7 @@ Result<Data> join(Scope& scope, Arguments a) {
     if (!first) out += between;
     first = false;
     out += *s;
-    if (!scope.pay(1 + s->size() / 10)) return too_costly();
+    if (!scope.charge_cost(1 + s->size() / 10)) return cost_limit_error();
   }
   return Data(std::move(out));
 }
@@ -299,7 +300,7 @@ Result<Data> format(Scope& scope, Arguments a) {
       default:
         return failed("unrecognized formatting clause \"" + std::string(1, (*s)[i]) + "\"");
     }
-    if (!scope.pay(1 + out.size() / 100)) return too_costly();
+    if (!scope.charge_cost(1 + out.size() / 100)) return cost_limit_error();
   }
   return Data(std::move(out));
 }
@@ -315,28 +316,34 @@ Result<Data> escape_key(Scope&, Arguments a) {
 
 struct NamedFormat {
   std::string_view name;
-  Complaints (*check)(std::string_view);
+  ErrorMessages (*check)(std::string_view);
 };
-Complaints uri_errors(std::string_view text) {
-  return custom::has_format("uri", std::string(text)) ? Complaints() : Complaints{"invalid URI"};
+ErrorMessages uri_errors(std::string_view text) {
+  return custom::has_format("uri", std::string(text)) ? ErrorMessages()
+                                                      : ErrorMessages{"invalid URI"};
 }
-Complaints uuid_errors(std::string_view text) {
+ErrorMessages uuid_errors(std::string_view text) {
   if (custom::has_format("uuid", std::string(text))) return {};
   return {"does not match the UUID format"};
 }
-Complaints byte_errors(std::string_view text) {
-  return custom::has_format("byte", std::string(text)) ? Complaints()
-                                                       : Complaints{"invalid base64"};
+ErrorMessages byte_errors(std::string_view text) {
+  return custom::has_format("byte", std::string(text)) ? ErrorMessages()
+                                                       : ErrorMessages{"invalid base64"};
 }
-Complaints date_errors(std::string_view text) {
-  return custom::has_format("date", std::string(text)) ? Complaints() : Complaints{"invalid date"};
+ErrorMessages date_errors(std::string_view text) {
+  return custom::has_format("date", std::string(text)) ? ErrorMessages()
+                                                       : ErrorMessages{"invalid date"};
 }
-Complaints datetime_errors(std::string_view text) {
+ErrorMessages datetime_errors(std::string_view text) {
   if (custom::has_format("datetime", std::string(text))) return {};
   return {"invalid datetime"};
 }
-Complaints label_value_errors(std::string_view text) { return format_errors("labelvalue", text); }
-Complaints qualified_errors(std::string_view text) { return format_errors("qualifiedname", text); }
+ErrorMessages label_value_errors(std::string_view text) {
+  return format_errors("labelvalue", text);
+}
+ErrorMessages qualified_errors(std::string_view text) {
+  return format_errors("qualifiedname", text);
+}
 
 constexpr NamedFormat kFormats[] = {
     {"dns1123Label", dns1123_label_errors},
@@ -356,21 +363,21 @@ constexpr NamedFormat kFormats[] = {
 
 template <std::size_t index>
 Result<Data> named_format(Scope&, Arguments) {
-  return make_thing({Thing::Kind::format, std::string(kFormats[index].name), {}});
+  return make_thing({Opaque::Kind::format, std::string(kFormats[index].name), {}});
 }
 
 Result<Data> format_named(Scope&, Arguments a) {
   const Text s = a[0].get<std::string>();
   if (!s) return no_overload();
   for (const NamedFormat& f : kFormats) {
-    if (f.name == *s) return make_optional(make_thing({Thing::Kind::format, *s, {}}));
+    if (f.name == *s) return make_optional(make_thing({Opaque::Kind::format, *s, {}}));
   }
   return Data(Optional{});
 }
 
 // Nothing when the text is well formed, else what is wrong with it.
 Result<Data> validate(Scope&, Arguments a) {
-  const Thing* format = thing_of(a[0], Thing::Kind::format);
+  const Opaque* format = opaque_of(a[0], Opaque::Kind::format);
   const Text s = a[1].get<std::string>();
   if (!format || !s) return no_overload();
   for (const NamedFormat& f : kFormats) {
@@ -378,7 +385,7 @@ Result<Data> validate(Scope&, Arguments a) {
     std::string text = *s;
     // Generated names go on after a dash.
     if (f.name.ends_with("Prefix") && text.ends_with('-')) text.back() = 'a';
-    const Complaints wrong = f.check(text);
+    const ErrorMessages wrong = f.check(text);
     if (wrong.empty()) return Data(Optional{});
     std::vector<Data> list(wrong.begin(), wrong.end());
     return make_optional(make_list(std::move(list)));
@@ -390,7 +397,7 @@ Result<Data> validate(Scope&, Arguments a) {
 Result<Data> quote(Scope& scope, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
-  scope.pay(s->size() / 10);
+  scope.charge_cost(s->size() / 10);
   constexpr std::string_view kPlain = "\a\b\f\n\r\t\v\\\"";
   constexpr std::string_view kEscaped = "abfnrtv\\\"";
   std::string out = "\"";

@@ -54,8 +54,8 @@ class Lexer {
   char peek(std::size_t ahead = 0) const {
     return at_ + ahead < text_.size() ? text_[at_ + ahead] : '\0';
   }
-  Error bad(std::string_view why) const {
-    return error_at(text_, at_, "Syntax error: " + std::string(why));
+  Error bad(std::string_view reason) const {
+    return error_at(text_, at_, "Syntax error: " + std::string(reason));
   }
 
   void skip_space() {

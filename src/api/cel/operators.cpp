@@ -31,7 +31,7 @@ Result<Data> in(Scope& scope, Arguments a) {
   if (is_map(a[1])) return Data(lookup(a[1], a[0]) != nullptr);
   if (!is_list(a[1])) return no_overload();
   const std::vector<Data> items = items_of(a[1]);
-  scope.pay(items.size());
+  scope.charge_cost(items.size());
   return Data(
       std::any_of(items.begin(), items.end(), [&](const Data& d) { return equal(d, a[0]); }));
 }
@@ -63,23 +63,23 @@ Result<Data> arithmetic(Arguments a, Checked checked, Plain plain) {
 
 Result<Data> add(Scope& scope, Arguments a) {
   if (const auto* x = a[0].get<std::string>(), *y = a[1].get<std::string>(); x && y) {
-    if (!scope.pay((x->size() + y->size()) / 10)) return too_costly();
+    if (!scope.charge_cost((x->size() + y->size()) / 10)) return cost_limit_error();
     return Data(*x + *y);
   }
   if (const auto* x = a[0].get<Bytes>(), *y = a[1].get<Bytes>(); x && y) {
     return Data(Bytes{x->value + y->value});
   }
   if (is_list(a[0]) && is_list(a[1])) {
-    if (!scope.pay(size_of(a[0]) + size_of(a[1]))) return too_costly();
+    if (!scope.charge_cost(size_of(a[0]) + size_of(a[1]))) return cost_limit_error();
     return joined(a[0], a[1]);
   }
   const auto *s = a[0].get<Span>(), *t = a[1].get<Span>();
-  const auto *m = a[0].get<Moment>(), *n = a[1].get<Moment>();
+  const auto *m = a[0].get<Timestamp>(), *n = a[1].get<Timestamp>();
   if (s && t) return Data(Span{s->value + t->value});
   if (m && t)
-    return Data(Moment{m->value + std::chrono::duration_cast<WallTime::duration>(t->value)});
+    return Data(Timestamp{m->value + std::chrono::duration_cast<WallTime::duration>(t->value)});
   if (s && n)
-    return Data(Moment{n->value + std::chrono::duration_cast<WallTime::duration>(s->value)});
+    return Data(Timestamp{n->value + std::chrono::duration_cast<WallTime::duration>(s->value)});
   return arithmetic(
       a, [](auto x, auto y, auto* out) { return __builtin_add_overflow(x, y, out); },
       [](double x, double y) { return x + y; });
@@ -87,11 +87,11 @@ Result<Data> add(Scope& scope, Arguments a) {
 
 Result<Data> subtract(Scope&, Arguments a) {
   const auto *s = a[0].get<Span>(), *t = a[1].get<Span>();
-  const auto *m = a[0].get<Moment>(), *n = a[1].get<Moment>();
+  const auto *m = a[0].get<Timestamp>(), *n = a[1].get<Timestamp>();
   if (s && t) return Data(Span{s->value - t->value});
   if (m && n) return Data(Span{m->value - n->value});
   if (m && t)
-    return Data(Moment{m->value - std::chrono::duration_cast<WallTime::duration>(t->value)});
+    return Data(Timestamp{m->value - std::chrono::duration_cast<WallTime::duration>(t->value)});
   return arithmetic(
       a, [](auto x, auto y, auto* out) { return __builtin_sub_overflow(x, y, out); },
       [](double x, double y) { return x - y; });
@@ -160,7 +160,7 @@ Result<Data> to_int(Scope&, Arguments a) {
     if (const auto n = parse_number<std::int64_t>(*s)) return Data(*n);
     return failed("strconv.ParseInt: parsing \"" + *s + "\": invalid syntax");
   }
-  if (const auto* m = a[0].get<Moment>()) {
+  if (const auto* m = a[0].get<Timestamp>()) {
     return Data(static_cast<std::int64_t>(
         std::chrono::duration_cast<std::chrono::seconds>(m->value.time_since_epoch()).count()));
   }
@@ -231,13 +231,13 @@ Result<Data> to_duration(Scope&, Arguments a) {
 }
 
 Result<Data> to_timestamp(Scope&, Arguments a) {
-  if (a[0].is<Moment>()) return a[0];
+  if (a[0].is<Timestamp>()) return a[0];
   if (const auto* i = a[0].get<std::int64_t>()) {
-    return Data(Moment{WallTime(std::chrono::seconds(*i))});
+    return Data(Timestamp{WallTime(std::chrono::seconds(*i))});
   }
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
-  if (const auto at = parse_time(*s)) return Data(Moment{*at});
+  if (const auto at = parse_time(*s)) return Data(Timestamp{*at});
   return failed("parsing time \"" + *s + "\": invalid timestamp");
 }
 
@@ -285,7 +285,7 @@ Result<Data> time_part(Scope&, Arguments a) {
       return Data(std::int64_t{duration_cast<milliseconds>(n).count() % 1000});
     return no_overload();
   }
-  const auto* moment = a[0].get<Moment>();
+  const auto* moment = a[0].get<Timestamp>();
   if (!moment) return no_overload();
   auto t = moment->value;
   if (a.size() == 2) {

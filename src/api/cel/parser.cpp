@@ -73,7 +73,7 @@ class Parser {
     ++at_;
     return true;
   }
-  Error bad(std::size_t at, std::string_view why) const { return error_at(text_, at, why); }
+  Error bad(std::size_t at, std::string_view reason) const { return error_at(text_, at, reason); }
   Error unexpected() const {
     const std::string what = here().type == Token::Type::end ? "<EOF>" : here().text;
     return bad(here().at, "Syntax error: unexpected '" + what + "'");
@@ -99,33 +99,33 @@ class Parser {
   Result<NodePtr> expression() {
     const Level level(depth_);
     if (depth_ > kMaxDepth) return bad(here().at, "expression recursion limit exceeded: 64");
-    SKIFF_TRY(NodePtr condition, either());
+    SKIFF_TRY(NodePtr condition, logical_or());
     const std::size_t at = here().at;
     if (!take("?")) return condition;
-    SKIFF_TRY(NodePtr yes, either());
+    SKIFF_TRY(NodePtr yes, logical_or());
     SKIFF_CHECK(expect(":"));
     SKIFF_TRY(NodePtr no, expression());
     return NodePtr(make(Type::choice, at, {std::move(condition), std::move(yes), std::move(no)}));
   }
 
-  Result<NodePtr> either() {
-    SKIFF_TRY(NodePtr left, both());
+  Result<NodePtr> logical_or() {
+    SKIFF_TRY(NodePtr left, logical_and());
     while (is("||")) {
       const std::size_t at = here().at;
       ++at_;
-      SKIFF_TRY(NodePtr right, both());
-      left = make(Type::either, at, {std::move(left), std::move(right)});
+      SKIFF_TRY(NodePtr right, logical_and());
+      left = make(Type::logical_or, at, {std::move(left), std::move(right)});
     }
     return left;
   }
 
-  Result<NodePtr> both() {
+  Result<NodePtr> logical_and() {
     SKIFF_TRY(NodePtr left, binary(0));
     while (is("&&")) {
       const std::size_t at = here().at;
       ++at_;
       SKIFF_TRY(NodePtr right, binary(0));
-      left = make(Type::both, at, {std::move(left), std::move(right)});
+      left = make(Type::logical_and, at, {std::move(left), std::move(right)});
     }
     return left;
   }

@@ -15,20 +15,20 @@ namespace skiff::api::cel {
 struct Node {
   enum class Type : std::uint8_t {
     literal,
-    name,       // text: a variable
-    select,     // children[0].text
-    has,        // has(children[0].text)
-    index,      // children[0][children[1]]
-    call,       // text(children...): functions, operators and, with a receiver, methods
-    list,       // children; `flags` marks optional elements
-    map,        // children: key, value, key, value...; `flags` marks optional entries
-    structure,  // text{...}: like map, the keys are field names
-    both,       // &&
-    either,     // ||
-    choice,     // children[0] ? children[1] : children[2]
-    macro,      // text: "all", "map"...; children[0] is the range, then the bodies; `names` the
-                // variables
-    bind,       // cel.bind(names[0], children[0], children[1])
+    name,         // text: a variable
+    select,       // children[0].text
+    has,          // has(children[0].text)
+    index,        // children[0][children[1]]
+    call,         // text(children...): functions, operators and, with a receiver, methods
+    list,         // children; `flags` marks optional elements
+    map,          // children: key, value, key, value...; `flags` marks optional entries
+    structure,    // text{...}: like map, the keys are field names
+    logical_and,  // &&
+    logical_or,   // ||
+    choice,       // children[0] ? children[1] : children[2]
+    macro,        // text: "all", "map"...; children[0] is the range, then the bodies; `names` the
+                  // variables
+    bind,         // cel.bind(names[0], children[0], children[1])
   };
   Type type = Type::literal;
   std::string text;

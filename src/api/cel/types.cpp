@@ -17,12 +17,12 @@ constexpr std::uint64_t kRequest = 3 * 1024 * 1024;
 constexpr std::uint64_t kTime = 32;  // the longest durations and dates with time, quoted
 constexpr std::uint64_t kDate = 12;
 
-std::shared_ptr<Type> measured(Kind kind, std::uint64_t most, std::uint64_t least_bytes) {
+std::shared_ptr<Type> measured(Kind kind, std::uint64_t most, std::uint64_t min_bytes) {
   auto out = std::make_shared<Type>();
   out->kind = kind;
   out->measured = true;
   out->most = most;
-  out->least_bytes = least_bytes;
+  out->min_bytes = min_bytes;
   return out;
 }
 
@@ -51,8 +51,8 @@ TypePtr list_type(const Value& schema) {
   TypePtr items =
       type_of_schema(schema["items"], schema["items"]["x-kubernetes-embedded-resource"].as_bool());
   if (!items) return nullptr;
-  const auto most = limit(schema, "maxItems");
-  auto out = measured(Kind::list, most.value_or((kRequest - 2) / (items->least_bytes + 1)), 2);
+  const auto maximum = limit(schema, "maxItems");
+  auto out = measured(Kind::list, maximum.value_or((kRequest - 2) / (items->min_bytes + 1)), 2);
   out->inner.push_back(std::move(items));
   return out;
 }
@@ -61,8 +61,8 @@ TypePtr map_type(const Value& schema) {
   const Value& values = schema["additionalProperties"];
   TypePtr type = type_of_schema(values, values["x-kubernetes-embedded-resource"].as_bool());
   if (!type) return nullptr;
-  const auto most = limit(schema, "maxProperties");
-  auto out = measured(Kind::map, most.value_or((kRequest - 2) / (type->least_bytes + 6)), 2);
+  const auto maximum = limit(schema, "maxProperties");
+  auto out = measured(Kind::map, maximum.value_or((kRequest - 2) / (type->min_bytes + 6)), 2);
   out->inner = {measured(Kind::string, 0, 0), std::move(type)};
   return out;
 }
@@ -87,8 +87,7 @@ TypePtr object_type(const Value& schema, bool root) {
     if (!type) continue;
     const bool always = std::any_of(required.begin(), required.end(),
                                     [&](const Value& r) { return r.as_string() == m.name; });
-    if (always && !m.value.has("default"))
-      out->least_bytes += m.name.size() + type->least_bytes + 4;
+    if (always && !m.value.has("default")) out->min_bytes += m.name.size() + type->min_bytes + 4;
     if (auto name = escaped(m.name)) out->fields.emplace(std::move(*name), std::move(type));
   }
   if (root) add_header(*out);

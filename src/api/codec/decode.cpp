@@ -14,19 +14,19 @@
 namespace skiff::api {
 namespace {
 
-constexpr std::size_t kUsualFields = 64;  // larger structs (custom resources) need an allocation
-constexpr std::size_t kMaxUnknown = 100;  // reported, as upstream
+constexpr std::size_t kTypicalFields = 64;  // larger structs (custom resources) need an allocation
+constexpr std::size_t kMaxUnknown = 100;    // reported, as upstream
 
 // Where the decoder is: a chain of stack frames, made into text only when something is wrong.
-struct Place {
-  const Place* up = nullptr;
+struct PathFrame {
+  const PathFrame* up = nullptr;
   std::string_view name;     // field or map key
   std::size_t index = 0;     // array element when name is empty
   const Type* in = nullptr;  // the struct `name` is a field of
 };
 
 // `spec.containers[0].image`
-void append_path(const Place* place, std::string& out) {
+void append_path(const PathFrame* place, std::string& out) {
   if (!place || (!place->up && place->name.empty())) return;
   append_path(place->up, out);
   if (place->name.empty()) {
@@ -38,7 +38,7 @@ void append_path(const Place* place, std::string& out) {
 }
 
 // `spec.containers.image`: fields alone, as Go names them.
-void append_go_path(const Place* place, std::string& out) {
+void append_go_path(const PathFrame* place, std::string& out) {
   if (!place) return;
   append_go_path(place->up, out);
   if (place->in) {
@@ -167,7 +167,7 @@ class Decoder {
       : unknown_(unknown), converts_(converts) {}
 
   Result<void> value(Kind kind, const Field* field, const Type* type, Value& v,
-                     const Place* place) {
+                     const PathFrame* place) {
     switch (kind) {
       case Kind::string:
       case Kind::duration:
@@ -204,10 +204,10 @@ class Decoder {
   // Decoding and defaulting turn the three bytes of `{},` into hundreds.
   Budget list_objects_{100'000};
 
-  Result<void> object(const Type& type, Value& v, const Place* place) {
+  Result<void> object(const Type& type, Value& v, const PathFrame* place) {
     auto& members = v.mutable_members();
-    std::array<Member*, kUsualFields> usual{};
-    std::vector<Member*> many(type.fields.size() > kUsualFields ? type.fields.size() : 0);
+    std::array<Member*, kTypicalFields> usual{};
+    std::vector<Member*> many(type.fields.size() > kTypicalFields ? type.fields.size() : 0);
     std::span<Member*> slots = many.empty() ? std::span(usual) : std::span(many);
     std::size_t expected = 0;  // documents mostly come in the schema's order
     for (Member& m : members) {
@@ -219,7 +219,7 @@ class Decoder {
       expected = at + 1;
       if (m.value.is_null()) continue;
       const Field& f = type.fields[at];
-      Place here{place, f.name, 0, &type};
+      PathFrame here{place, f.name, 0, &type};
       SKIFF_CHECK(value(f.kind, &f, f.type, m.value, &here));
       if (!f.has_pointer && !f.always && is_empty(f.kind, m.value)) continue;
       slots[at] = &m;
@@ -246,7 +246,7 @@ class Decoder {
     return n;
   }
 
-  Result<void> list(const Field* field, Value& v, const Place* place) {
+  Result<void> list(const Field* field, Value& v, const PathFrame* place) {
     // Without a field: the lists in maps, which hold strings.
     Kind element = field && field->kind == Kind::list ? field->element_kind : Kind::string;
     const Type* type = field ? field->type : nullptr;
@@ -256,7 +256,7 @@ class Decoder {
     }
     std::size_t index = 0;
     for (Value& item : v.mutable_items()) {
-      Place here{place, {}, index++, nullptr};
+      PathFrame here{place, {}, index++, nullptr};
       if (item.is_null()) {
         if (element != Kind::any) item = zero(element, type);
         continue;
@@ -266,7 +266,7 @@ class Decoder {
     return {};
   }
 
-  Result<void> map(const Field& f, Value& v, const Place* place) {
+  Result<void> map(const Field& f, Value& v, const PathFrame* place) {
     if (!v.is_object()) return mismatch(v, Kind::map, &f, f.type, place);
     auto& members = v.mutable_members();
     for (Member& m : members) {
@@ -279,7 +279,7 @@ class Decoder {
           m.value = zero(f.element_kind, f.type);
         continue;
       }
-      Place here{place, m.name, 0, nullptr};
+      PathFrame here{place, m.name, 0, nullptr};
       if (f.element_kind == Kind::list) {
         SKIFF_CHECK(list(nullptr, m.value, &here));
       } else {
@@ -292,24 +292,25 @@ class Decoder {
   }
 
   // An element's own type is what messages name, not the list's.
-  Result<void> element(Kind kind, const Field*, const Type* type, Value& v, const Place* place) {
+  Result<void> element(Kind kind, const Field*, const Type* type, Value& v,
+                       const PathFrame* place) {
     return value(kind, nullptr, type, v, place);
   }
 
   // Objects of a type where other things may stand too (JSONSchemaPropsOrArray and the like).
-  Result<void> any(const Type* type, Value& v, const Place* place) {
+  Result<void> any(const Type* type, Value& v, const PathFrame* place) {
     if (!type) return {};
     if (v.is_object()) return object(*type, v, place);
     if (!v.is_array()) return {};
     std::size_t index = 0;
     for (Value& item : v.mutable_items()) {
-      Place here{place, {}, index++, nullptr};
+      PathFrame here{place, {}, index++, nullptr};
       if (item.is_object()) SKIFF_CHECK(object(*type, item, &here));
     }
     return {};
   }
 
-  Result<void> integer(Kind kind, const Field* field, const Value& v, const Place* place) {
+  Result<void> integer(Kind kind, const Field* field, const Value& v, const PathFrame* place) {
     bool fits =
         v.is_int() && (kind == Kind::int64 || (v.as_int() >= INT32_MIN && v.as_int() <= INT32_MAX));
     return fits ? Result<void>{} : mismatch(v, kind, field, nullptr, place);
@@ -322,7 +323,7 @@ class Decoder {
                                         " into Go value of type int32"};
   }
 
-  Result<void> bytes(const Field* field, Value& v, const Place* place) {
+  Result<void> bytes(const Field* field, Value& v, const PathFrame* place) {
     if (!v.is_string()) return mismatch(v, Kind::bytes, field, nullptr, place);
     SKIFF_TRY(const std::string decoded, base64_decode(v.as_string()));
     // Go takes line breaks and non-zero padding bits in, but never writes any.
@@ -331,12 +332,12 @@ class Decoder {
   }
 
   Error mismatch(const Value& v, Kind kind, const Field* field, const Type* type,
-                 const Place* place) {
+                 const PathFrame* place) {
     bool wants_number = kind == Kind::int32 || kind == Kind::int64;
     std::string go = field && field->kind == kind ? go_kind(*field) : go_kind(kind, type);
     if (converts_) return {Code::bad_request, cannot_convert(v, kind, go)};
     std::string message = "json: cannot unmarshal " + json_type_name(v, wants_number) + " into Go ";
-    const Place* inner = place;
+    const PathFrame* inner = place;
     while (inner && !inner->in) inner = inner->up;
     if (inner) {
       auto name = inner->in->name;
@@ -348,9 +349,9 @@ class Decoder {
     return Error{Code::bad_request, message + " of type " + go};
   }
 
-  void report(std::string_view name, const Place* place) {
+  void report(std::string_view name, const PathFrame* place) {
     if (!unknown_ || unknown_->size() >= kMaxUnknown) return;
-    Place here{place, name, 0, nullptr};
+    PathFrame here{place, name, 0, nullptr};
     std::string path;
     append_path(&here, path);
     unknown_->push_back("unknown field \"" + path + "\"");

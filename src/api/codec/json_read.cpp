@@ -13,10 +13,10 @@ namespace {
 
 constexpr std::size_t kLinearDuplicates = 16;
 // Initial capacity, enough for the open members of most documents.
-constexpr std::size_t kUsualMembers = 16;
-constexpr std::size_t kUsualDepth = 8;
-constexpr std::size_t kUsualBytes = 16 << 10;
-constexpr std::size_t kAhead = 8;  // how far skip_plain() looks
+constexpr std::size_t kTypicalMembers = 16;
+constexpr std::size_t kTypicalDepth = 8;
+constexpr std::size_t kTypicalBytes = 16 << 10;
+constexpr std::size_t kLookahead = 8;  // how far skip_plain() looks
 
 using Stream = rapidjson::InsituStringStream;
 
@@ -51,8 +51,8 @@ class Builder {
  public:
   Builder(std::size_t max_depth, std::vector<std::string>* duplicates)
       : max_depth_(max_depth), duplicates_(duplicates) {
-    members_.reserve(kUsualMembers);
-    frames_.reserve(kUsualDepth);
+    members_.reserve(kTypicalMembers);
+    frames_.reserve(kTypicalDepth);
   }
 
   bool Null() { return add(Value()); }
@@ -220,7 +220,7 @@ unsigned unit_at(std::string_view text, std::size_t at) {
 
 // RapidJSON refuses the first half of a surrogate pair without the second, Go reads U+FFFD: the
 // same text with that in its place.
-std::string without_half_pairs(std::string_view text) {
+std::string replace_lone_surrogates(std::string_view text) {
   std::string out(text);
   for (std::size_t i = out.find('\\'); i != std::string::npos; i = out.find('\\', i)) {
     const unsigned unit = unit_at(out, i);
@@ -308,11 +308,11 @@ std::string refused(std::string_view token) {
 }
 
 Error error_of(const rapidjson::ParseResult& result, std::string_view text, std::size_t here) {
-  const bool refusal = result.Code() == rapidjson::kParseErrorTermination ||
-                       result.Code() == rapidjson::kParseErrorNumberTooBig;
-  const std::size_t at = refusal ? result.Offset() : here;
+  const bool rejection = result.Code() == rapidjson::kParseErrorTermination ||
+                         result.Code() == rapidjson::kParseErrorNumberTooBig;
+  const std::size_t at = rejection ? result.Offset() : here;
   const std::string message =
-      refusal ? refused(text.substr(at)) : explain(result.Code(), text, result.Offset(), here);
+      rejection ? refused(text.substr(at)) : explain(result.Code(), text, result.Offset(), here);
   return Error{Code::bad_request, message + " (offset " + std::to_string(at) + ")"};
 }
 
@@ -324,14 +324,14 @@ Result<Value> read(std::string_view text, std::size_t max_depth,
   // RapidJSON wants a zero at the end and decodes strings where they stand, so it gets a copy: on
   // the stack, as one large allocation among the many small ones of a document slows all of them
   // down.
-  char usual[kUsualBytes];  // NOLINT: filled before it is read
+  char usual[kTypicalBytes];  // NOLINT: filled before it is read
   std::string large;
   char* copy = usual;
-  if (text.size() + kAhead > kUsualBytes) {
-    large.resize(text.size() + kAhead);
+  if (text.size() + kLookahead > kTypicalBytes) {
+    large.resize(text.size() + kLookahead);
     copy = large.data();
   }
-  std::fill_n(std::copy(text.begin(), text.end(), copy), kAhead, '\0');
+  std::fill_n(std::copy(text.begin(), text.end(), copy), kLookahead, '\0');
   Stream stream(copy);
   Builder builder(max_depth, duplicates);
   rapidjson::GenericReader<Utf8, Utf8> reader;
@@ -343,7 +343,7 @@ Result<Value> read(std::string_view text, std::size_t max_depth,
   }
   if (result.Code() == rapidjson::kParseErrorStringUnicodeSurrogateInvalid) {
     if (duplicates != nullptr) duplicates->clear();
-    return read(without_half_pairs(text), max_depth, duplicates);
+    return read(replace_lone_surrogates(text), max_depth, duplicates);
   }
   return error_of(result, text, here);
 }

@@ -10,7 +10,7 @@ namespace skiff::api {
 
 // How many of the eight bytes at `p` come before the first that is not plain in a string: a quote,
 // a backslash, a control character or (to be checked as UTF-8) one above 127.
-inline int plain_of_eight(const char* p) noexcept {
+inline int plain_bytes_in_word(const char* p) noexcept {
   constexpr std::uint64_t kOnes = 0x0101010101010101ULL;
   constexpr std::uint64_t kHigh = 0x8080808080808080ULL;
   static_assert(std::endian::native == std::endian::little);
@@ -28,7 +28,7 @@ inline int plain_of_eight(const char* p) noexcept {
 // The first byte at or after `p` that is not plain.
 inline const char* skip_plain(const char* p, const char* end) noexcept {
   while (end - p >= 8) {
-    const int plain = plain_of_eight(p);
+    const int plain = plain_bytes_in_word(p);
     p += plain;
     if (plain != 8) return p;
   }
@@ -44,7 +44,7 @@ inline const char* skip_plain(const char* p, const char* end) noexcept {
 inline const char* skip_plain(const char* p) noexcept {
   int plain = 0;
   do {
-    plain = plain_of_eight(p);
+    plain = plain_bytes_in_word(p);
     p += plain;
   } while (plain == 8);
   return p;

@@ -13,12 +13,12 @@ bool any_of(std::string_view s, std::initializer_list<std::string_view> words) n
   return std::find(words.begin(), words.end(), s) != words.end();
 }
 
-// Consumes between `least` and `most` digits; -1 when there are fewer.
-int take_digits(std::string_view& s, std::size_t least, std::size_t most) noexcept {
+// Consumes between `minimum` and `limit` digits; -1 when there are fewer.
+int take_digits(std::string_view& s, std::size_t minimum, std::size_t limit) noexcept {
   std::size_t n = 0;
   int value = 0;
-  while (n < s.size() && n < most && is_digit(s[n])) value = value * 10 + (s[n++] - '0');
-  if (n < least) return -1;
+  while (n < s.size() && n < limit && is_digit(s[n])) value = value * 10 + (s[n++] - '0');
+  if (n < minimum) return -1;
   s.remove_prefix(n);
   return value;
 }

@@ -23,7 +23,7 @@ struct Definition {
   std::deque<std::vector<Column>> columns;
   std::deque<std::vector<Subresource>> subresources;
   std::deque<Type> types;
-  std::deque<CustomKind> kinds;
+  std::deque<CompiledCrd> kinds;
   std::deque<Resource> resources;
 
   std::string_view keep(std::string text) { return texts.emplace_back(std::move(text)); }
@@ -58,7 +58,7 @@ Value without_descriptions(const Value& schema) {
 }
 
 // What the tables point into, and nothing else: annotations may hold the whole definition again.
-Value essence(const Value& definition) {
+Value trim_definition(const Value& definition) {
   Value out = Value::object();
   Value& metadata = out.set("metadata", Value::object());
   for (const std::string_view name :
@@ -85,7 +85,7 @@ Value essence(const Value& definition) {
   return out;
 }
 
-const Value& anything() {
+const Value& any_schema() {
   static const Value kAnything =
       Value::object({{"type", "object"}, {"x-kubernetes-preserve-unknown-fields", true}});
   return kAnything;
@@ -137,11 +137,11 @@ std::span<const Column> columns_of(Definition& d, const Value& version) {
 std::span<const Subresource> subresources_of(Definition& d, const Value& version,
                                              std::string_view kind) {
   std::vector<Subresource>& out = d.subresources.emplace_back();
-  const Value& asked = version["subresources"];
-  if (asked.has("status")) {
+  const Value& requested = version["subresources"];
+  if (requested.has("status")) {
     out.push_back({.name = "status", .kind = kind, .type = &d.types.back(), .verbs = kPartVerbs});
   }
-  if (asked.has("scale")) {
+  if (requested.has("scale")) {
     out.push_back({.name = "scale",
                    .group = "autoscaling",
                    .version = "v1",
@@ -155,7 +155,7 @@ std::span<const Subresource> subresources_of(Definition& d, const Value& version
 void add_kind(Definition& d, const Value& version) {
   const Value& spec = d.document["spec"];
   const Value& names = spec["names"];
-  CustomKind& k = d.kinds.emplace_back();
+  CompiledCrd& k = d.kinds.emplace_back();
   k.list_kind = names["listKind"].as_string();
   if (k.list_kind.empty()) k.list_kind = d.keep(names["kind"].as_string() + "List");
   k.definition = d.source;
@@ -196,7 +196,7 @@ void add_version(Definition& d, const Value& version) {
   Type& type = d.types.emplace_back();
   type.name = d.keep(definition_name(group, version["name"].as_string(), kind));
   type.fields = header_fields();
-  type.schema = schema ? schema : &anything();
+  type.schema = schema ? schema : &any_schema();
   add_kind(d, version);
 
   Resource& r = d.resources.emplace_back();
@@ -244,9 +244,9 @@ Value described_schema(const Resource& custom) {
   return *custom.type->schema;
 }
 
-std::vector<ResourcePtr> compile_custom_kind(const Value& document, const ObjectPtr& definition) {
+std::vector<ResourcePtr> compile_crd(const Value& document, const ObjectPtr& definition) {
   auto d = std::make_shared<Definition>();
-  d->document = essence(document);
+  d->document = trim_definition(document);
   d->source = definition;
   const auto versions = d->document["spec"]["versions"].items();
   const Resource* stored = nullptr;

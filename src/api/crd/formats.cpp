@@ -12,16 +12,16 @@ namespace {
 
 // Compiled patterns of this thread. Schemas have few and use them again and again; definitions that
 // come and go do not fill the memory.
-constexpr std::size_t kMostPatterns = 4096;
+constexpr std::size_t kMaxPatterns = 4096;
 
 const re2::RE2& compiled_regex(const std::string& pattern) {
   static thread_local std::unordered_map<std::string, std::unique_ptr<re2::RE2>> known;
   if (const auto at = known.find(pattern); at != known.end()) return *at->second;
-  if (known.size() >= kMostPatterns) known.clear();
+  if (known.size() >= kMaxPatterns) known.clear();
   re2::RE2::Options options;
   options.set_log_errors(false);
-  auto made = std::make_unique<re2::RE2>(pattern, options);
-  return *known.emplace(pattern, std::move(made)).first->second;
+  auto created = std::make_unique<re2::RE2>(pattern, options);
+  return *known.emplace(pattern, std::move(created)).first->second;
 }
 
 struct Pattern {

@@ -21,7 +21,7 @@ std::uint64_t product(std::uint64_t a, std::uint64_t b) {
   return b != 0 && a > UINT64_MAX / b ? UINT64_MAX : a * b;
 }
 
-std::string too_dear(std::string_view what, std::uint64_t cost, std::uint64_t limit) {
+std::string cost_exceeded_error(std::string_view what, std::uint64_t cost, std::uint64_t limit) {
   const double factor = static_cast<double>(cost) / static_cast<double>(limit);
   std::array<char, 64> text{};
   if (factor > 100) {
@@ -40,29 +40,29 @@ class Walk {
 
   // Where in the schema: how often values of it can be there (empty: no limit says so), and the
   // first place above whose old and new values cannot be matched.
-  struct Place {
+  struct WalkFrame {
     std::optional<std::uint64_t> times = 1;
     Path unmatched;
     bool root = false;
   };
 
-  void walk(const Path& path, const Value& schema, const Place& place) {
+  void walk(const Path& path, const Value& schema, const WalkFrame& place) {
     if (!schema["x-kubernetes-validations"].empty()) rules(path, schema, place);
     const std::string& map_type = schema["x-kubernetes-map-type"].as_string();
     for (const Member& m : schema["properties"].members()) {
-      Place below = place;
+      WalkFrame below = place;
       below.root = is_embedded(m.value);
       if (map_type == "atomic" && below.unmatched.empty()) below.unmatched = path;
       walk(key(child(path, "properties"), m.name), m.value, below);
     }
     if (const Value& values = schema["additionalProperties"]; values.is_object()) {
-      Place below = many(place, schema["maxProperties"]);
+      WalkFrame below = many(place, schema["maxProperties"]);
       below.root = is_embedded(values);
       if (map_type == "atomic" && below.unmatched.empty()) below.unmatched = path;
       walk(child(path, "additionalProperties"), values, below);
     }
     if (const Value& items = schema["items"]; items.is_object()) {
-      Place below = many(place, schema["maxItems"]);
+      WalkFrame below = many(place, schema["maxItems"]);
       below.root = is_embedded(items);
       const bool matched = schema["x-kubernetes-list-type"].as_string() == "map";
       if (!matched && below.unmatched.empty()) below.unmatched = path;
@@ -74,25 +74,26 @@ class Walk {
     if (total_ <= kSchemaLimit) return;
     std::stable_sort(dear_.begin(), dear_.end(),
                      [](const auto& a, const auto& b) { return a.second > b.second; });
-    constexpr std::size_t kMost = 4;
-    for (std::size_t i = 0; i < std::min(dear_.size(), kMost); ++i) {
+    constexpr std::size_t kMax = 4;
+    for (std::size_t i = 0; i < std::min(dear_.size(), kMax); ++i) {
       errors_.forbidden(dear_[i].first,
                         "contributed to estimated rule cost total exceeding cost limit for entire "
                         "OpenAPIv3 schema");
     }
-    errors_.forbidden(path, too_dear("x-kubernetes-validations estimated rule cost total for "
-                                     "entire OpenAPIv3 schema",
-                                     total_, kSchemaLimit));
+    errors_.forbidden(path,
+                      cost_exceeded_error("x-kubernetes-validations estimated rule cost total for "
+                                          "entire OpenAPIv3 schema",
+                                          total_, kSchemaLimit));
   }
 
  private:
-  static Place many(const Place& place, const Value& most) {
-    Place out = place;
-    if (most.is_null()) {
+  static WalkFrame many(const WalkFrame& place, const Value& limit) {
+    WalkFrame out = place;
+    if (limit.is_null()) {
       out.times.reset();
     } else if (out.times) {
-      out.times =
-          product(*out.times, static_cast<std::uint64_t>(std::max<std::int64_t>(most.as_int(), 0)));
+      out.times = product(*out.times,
+                          static_cast<std::uint64_t>(std::max<std::int64_t>(limit.as_int(), 0)));
     }
     return out;
   }
@@ -102,7 +103,7 @@ class Walk {
     if (cost >= kSchemaLimit / 100) dear_.emplace_back(path, cost);
   }
 
-  void rules(const Path& path, const Value& schema, const Place& place) {
+  void rules(const Path& path, const Value& schema, const WalkFrame& place) {
     const TypePtr self = cel::type_of_schema(schema, place.root);
     if (!self) return;  // nothing is known of such values, so nothing can be said of their rules
     std::size_t index = 0;
@@ -111,7 +112,7 @@ class Walk {
       const bool optional = rule["optionalOldSelf"].as_bool();
       cel::Variables variables{{"self", self}};
       variables.emplace("oldSelf", optional ? cel::optional_type(self) : self);
-      const std::uint64_t times = place.times.value_or(kRequest / (self->least_bytes + 1));
+      const std::uint64_t times = place.times.value_or(kRequest / (self->min_bytes + 1));
       condition(child(here, "rule"), rule, variables, times);
       message(child(here, "messageExpression"), rule, variables);
       old_value(here, rule, place);
@@ -129,7 +130,7 @@ class Walk {
     }
     const std::uint64_t cost = product(checked->most, times);
     if (cost > kRuleLimit) {
-      errors_.forbidden(path, too_dear("estimated rule cost", cost, kRuleLimit));
+      errors_.forbidden(path, cost_exceeded_error("estimated rule cost", cost, kRuleLimit));
     }
     observe(path, cost);
   }
@@ -146,13 +147,13 @@ class Walk {
       return errors_.invalid(path, rule, "messageExpression must evaluate to a string");
     }
     if (checked->most > kRuleLimit) {
-      errors_.forbidden(path,
-                        too_dear("estimated messageExpression cost", checked->most, kRuleLimit));
+      errors_.forbidden(
+          path, cost_exceeded_error("estimated messageExpression cost", checked->most, kRuleLimit));
     }
     observe(path, checked->most);
   }
 
-  void old_value(const Path& path, const Value& rule, const Place& place) {
+  void old_value(const Path& path, const Value& rule, const WalkFrame& place) {
     const std::string& text = rule["rule"].as_string();
     const auto program = cel::Program::compile(text, {"self", "oldSelf"});
     if (!program) return;
@@ -176,7 +177,7 @@ class Walk {
 
 void check_rule_types(const std::string& path, const Value& schema, FieldErrors& errors) {
   Walk walk(errors);
-  Walk::Place root;
+  Walk::WalkFrame root;
   root.root = true;
   walk.walk(path, schema, root);
   walk.total(path);

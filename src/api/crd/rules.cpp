@@ -13,7 +13,7 @@ using cel::Program;
 
 // Ten expressions at their limit, as upstream has it for one object.
 constexpr std::uint64_t kObjectBudget = 10 * cel::kExpressionBudget;
-constexpr std::size_t kMostPrograms = 8192;
+constexpr std::size_t kMaxPrograms = 8192;
 
 const std::set<std::string>& variables() {
   static const std::set<std::string> names = {"self", "oldSelf"};
@@ -24,7 +24,7 @@ const std::set<std::string>& variables() {
 const Result<Program>& compiled(const std::string& text) {
   static thread_local std::unordered_map<std::string, Result<Program>> known;
   if (const auto at = known.find(text); at != known.end()) return at->second;
-  if (known.size() >= kMostPrograms) known.clear();
+  if (known.size() >= kMaxPrograms) known.clear();
   return known.emplace(text, Program::compile(text, variables())).first->second;
 }
 
@@ -65,7 +65,7 @@ class RuleWalk {
   }
 
  private:
-  struct Place {
+  struct WalkFrame {
     const Value& schema;
     const Value& value;
     const Value* old;
@@ -73,10 +73,10 @@ class RuleWalk {
     bool unchanged;
   };
 
-  void check(const Value& rule, const Place& at) {
+  void check(const Value& rule, const WalkFrame& at) {
     const Result<Program>& program = compiled(rule["rule"].as_string());
-    const auto broken = [&](std::string why) {
-      errors_.invalid(shown(at.path), type_of(at.schema), std::move(why));
+    const auto broken = [&](std::string reason) {
+      errors_.invalid(shown(at.path), type_of(at.schema), std::move(reason));
     };
     if (!program) return broken("rule compile error: " + program.error().message);
     // A rule about a change says nothing of what is new, unless it asks for an optional old value.
@@ -88,7 +88,7 @@ class RuleWalk {
     bindings.documents["oldSelf"] = at.old;
     if (optional) bindings.optional.insert("oldSelf");
     const auto verdict = program->evaluate(bindings, budget_);
-    if (!verdict) return broken(why_no_verdict(rule, verdict.error()));
+    if (!verdict) return broken(evaluation_error(rule, verdict.error()));
     if (verdict->as_bool()) return;
     Cause cause = cause_of(rule, at, message_of(rule, bindings));
     // Ratcheting (KEP-4008): what was stored before the rule came may stay as it is.
@@ -98,7 +98,7 @@ class RuleWalk {
     errors_.add(cause.reason, std::move(cause.field), std::move(cause.message));
   }
 
-  std::string why_no_verdict(const Value& rule, const Error& error) {
+  std::string evaluation_error(const Value& rule, const Error& error) {
     const std::string name(trim(rule[rule.has("message") ? "message" : "rule"].as_string()));
     const std::string quoted = "'" + error.message + "': ";
     over_ = error.code == Code::too_large;
@@ -121,8 +121,8 @@ class RuleWalk {
     const std::string& expression = rule["messageExpression"].as_string();
     if (!expression.empty()) {
       const Result<Program>& program = compiled(expression);
-      std::string said = program ? cel::as_message(program->evaluate(bindings, budget_)) : "";
-      if (!said.empty()) return said;
+      std::string reported = program ? cel::as_message(program->evaluate(bindings, budget_)) : "";
+      if (!reported.empty()) return reported;
     }
     const std::string message(trim(rule["message"].as_string()));
     return message.empty() ? "failed rule: " + std::string(trim(rule["rule"].as_string()))
@@ -134,14 +134,14 @@ class RuleWalk {
     return path.substr(path.starts_with('.') ? 1 : 0);
   }
 
-  static Cause cause_of(const Value& rule, const Place& at, const std::string& why) {
+  static Cause cause_of(const Value& rule, const WalkFrame& at, const std::string& reason) {
     Cause out{std::string(rule["reason"].as_string_or("FieldValueInvalid")), "",
               shown(at.path + rule["fieldPath"].as_string())};
     const std::string value =
         at.value.is_object() || at.value.is_array() ? "" : ": " + to_json(at.value);
-    out.message = "Invalid value" + value + ": " + why;
-    if (out.reason == "FieldValueRequired") out.message = "Required value: " + why;
-    if (out.reason == "FieldValueForbidden") out.message = "Forbidden: " + why;
+    out.message = "Invalid value" + value + ": " + reason;
+    if (out.reason == "FieldValueRequired") out.message = "Required value: " + reason;
+    if (out.reason == "FieldValueForbidden") out.message = "Forbidden: " + reason;
     if (out.reason == "FieldValueDuplicate") out.message = "Duplicate value" + value;
     return out;
   }

@@ -74,8 +74,8 @@ class Checker {
       errors_.not_supported(here, type, kTypes);
     }
     if (is_embedded(schema) && type != "object") {
-      const char* why = "must be object if x-kubernetes-embedded-resource is true";
-      type.empty() ? errors_.required(here, why) : errors_.invalid(here, type, why);
+      const char* reason = "must be object if x-kubernetes-embedded-resource is true";
+      type.empty() ? errors_.required(here, reason) : errors_.invalid(here, type, reason);
     } else if (type.empty() && !is_int_or_string(schema) && !keeps_unknown(schema)) {
       errors_.required(here, level == Level::root   ? "must not be empty at the root"
                              : level == Level::item ? "must not be empty for specified array items"
@@ -127,9 +127,9 @@ class Checker {
   void pattern(const Path& path, const Value& schema) {
     const std::string& pattern = schema["pattern"].as_string();
     if (pattern.empty()) return;
-    if (const std::string why = custom::pattern_error(pattern); !why.empty()) {
+    if (const std::string reason = custom::pattern_error(pattern); !reason.empty()) {
       errors_.invalid(child(path, "pattern"), pattern,
-                      "must be a valid regular expression, but isn't: " + why);
+                      "must be a valid regular expression, but isn't: " + reason);
     }
   }
 
@@ -138,9 +138,9 @@ class Checker {
     if (value.is_null()) return;
     const std::string& type = schema["type"].as_string();
     if (type != "object") {
-      const char* why = "must be object if x-kubernetes-map-type is specified";
-      type.empty() ? errors_.required(child(path, "type"), why)
-                   : errors_.invalid(child(path, "type"), type, why);
+      const char* reason = "must be object if x-kubernetes-map-type is specified";
+      type.empty() ? errors_.required(child(path, "type"), reason)
+                   : errors_.invalid(child(path, "type"), type, reason);
     }
     if (value.as_string() != "atomic" && value.as_string() != "granular") {
       errors_.not_supported(child(path, "x-kubernetes-map-type"), value, {"atomic", "granular"});
@@ -153,16 +153,16 @@ class Checker {
     const Path here = child(path, "x-kubernetes-list-type");
     const Value& keys = schema["x-kubernetes-list-map-keys"];
     if (!keys.empty() && list != "map") {
-      const char* why = "must be map if x-kubernetes-list-map-keys is non-empty";
-      value.is_null() ? errors_.required(here, why) : errors_.invalid(here, value, why);
+      const char* reason = "must be map if x-kubernetes-list-map-keys is non-empty";
+      value.is_null() ? errors_.required(here, reason) : errors_.invalid(here, value, reason);
     }
     if (value.is_null()) return;
     const std::string& type = schema["type"].as_string();
     const Value& items = schema["items"];
     if (type != "array") {
-      const char* why = "must be array if x-kubernetes-list-type is specified";
-      type.empty() ? errors_.required(child(path, "type"), why)
-                   : errors_.invalid(child(path, "type"), type, why);
+      const char* reason = "must be array if x-kubernetes-list-type is specified";
+      type.empty() ? errors_.required(child(path, "type"), reason)
+                   : errors_.invalid(child(path, "type"), type, reason);
     } else if (list == "set" && !is_atomic_item(items)) {
       const bool array = items["type"].as_string() == "array";
       errors_.invalid(
@@ -289,7 +289,7 @@ class Checker {
 
   void rule_schema(const Path& path, const Value& schema, const Value& structure,
                    const Path& structure_path, int depth) {
-    for (const auto& [name, why] :
+    for (const auto& [name, reason] :
          {std::pair("type", "must be empty to be structural"),
           std::pair("default", "must be undefined to be structural"),
           std::pair("title", "must be empty to be structural"),
@@ -299,7 +299,7 @@ class Checker {
           std::pair("x-kubernetes-map-type", "must be undefined to be structural"),
           std::pair("x-kubernetes-list-map-keys", "must be empty to be structural"),
           std::pair("x-kubernetes-validations", "must be empty to be structural")}) {
-      if (schema.has(name)) errors_.forbidden(child(path, name), why);
+      if (schema.has(name)) errors_.forbidden(child(path, name), reason);
     }
     for (const char* name : {"nullable", "x-kubernetes-preserve-unknown-fields",
                              "x-kubernetes-embedded-resource", "x-kubernetes-int-or-string"}) {

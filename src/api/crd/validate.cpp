@@ -9,7 +9,7 @@ namespace {
 
 // One thing that is wrong. Kept apart from FieldErrors, since what is wrong with one alternative of
 // anyOf or oneOf may turn out not to matter.
-struct Problem {
+struct SchemaViolation {
   enum class Type : std::uint8_t { required, enumeration, too_long, too_many, type, other };
   Type type = Type::other;
   std::string path;
@@ -20,13 +20,13 @@ struct Problem {
   std::size_t most = 0;
 };
 
-struct Verdict {
-  std::vector<Problem> problems;
+struct ValidationResult {
+  std::vector<SchemaViolation> problems;
   int checks = 0;  // how much was looked at: the alternative that came closest explains a failure
 
   bool good() const { return problems.empty(); }
   bool full() const { return problems.size() >= FieldErrors::kMaxEntries; }
-  void merge(Verdict other) {
+  void merge(ValidationResult other) {
     checks += other.checks;
     std::move(other.problems.begin(), other.problems.end(), std::back_inserter(problems));
   }
@@ -70,9 +70,9 @@ std::size_t characters(const std::string& text) {
 
 class Validator {
  public:
-  Verdict check(const Value& schema, const Value& value, const Value* old,
-                const std::string& path) {
-    Verdict out;
+  ValidationResult check(const Value& schema, const Value& value, const Value* old,
+                         const std::string& path) {
+    ValidationResult out;
     if (is_unchanged(schema, value, old)) return out;
     if (!type_fits(schema, value, path, out) || value.is_null()) {
       if (value.is_null()) enumeration(schema, value, path, out);
@@ -88,13 +88,14 @@ class Validator {
   }
 
  private:
-  static void complain(Verdict& out, const std::string& path, const Value& value,
-                       const std::string& why) {
-    out.problems.push_back({Problem::Type::other, path, value, path + " in body " + why, {}, 0, 0});
+  static void add_error(ValidationResult& out, const std::string& path, const Value& value,
+                        const std::string& reason) {
+    out.problems.push_back(
+        {SchemaViolation::Type::other, path, value, path + " in body " + reason, {}, 0, 0});
   }
 
   static bool type_fits(const Value& schema, const Value& value, const std::string& path,
-                        Verdict& out) {
+                        ValidationResult& out) {
     ++out.checks;
     const std::string& wanted = schema["type"].as_string();
     const bool either = is_int_or_string(schema);
@@ -115,7 +116,7 @@ class Validator {
     if (fits) return true;
     const std::string name = either ? "integer,string" : wanted;
     out.problems.push_back(
-        {Problem::Type::type,
+        {SchemaViolation::Type::type,
          path,
          have,
          path + " in body must be of type " + name + ": \"" + std::string(have) + "\"",
@@ -126,20 +127,25 @@ class Validator {
   }
 
   void alternatives(const Value& schema, const Value& value, const Value* old,
-                    const std::string& path, Verdict& out) {
-    const auto say = [&](const std::string& why) {
-      out.problems.push_back(
-          {Problem::Type::other, std::string(kNoPath), "", '"' + path + "\" " + why, {}, 0, 0});
+                    const std::string& path, ValidationResult& out) {
+    const auto say = [&](const std::string& reason) {
+      out.problems.push_back({SchemaViolation::Type::other,
+                              std::string(kNoPath),
+                              "",
+                              '"' + path + "\" " + reason,
+                              {},
+                              0,
+                              0});
     };
     if (const auto any = schema["anyOf"].items(); !any.empty()) {
-      Verdict best;
+      ValidationResult best;
       if (count(any, value, old, path, true, best) == 0) {
         say("must validate at least one schema (anyOf)");
         out.merge(std::move(best));
       }
     }
     if (const auto one = schema["oneOf"].items(); !one.empty()) {
-      Verdict best;
+      ValidationResult best;
       const std::size_t fitting = count(one, value, old, path, false, best);
       if (fitting != 1) {
         say("must validate one and only one schema (oneOf). " +
@@ -151,7 +157,7 @@ class Validator {
     if (const auto all = schema["allOf"].items(); !all.empty()) {
       std::size_t fitting = 0;
       for (const Value& s : all) {
-        Verdict verdict = check(s, value, old, path);
+        ValidationResult verdict = check(s, value, old, path);
         if (verdict.good()) ++fitting;
         out.merge(std::move(verdict));
       }
@@ -168,10 +174,10 @@ class Validator {
 
   // How many of the schemas fit; `best` is what is wrong with the one that came closest.
   std::size_t count(std::span<const Value> schemas, const Value& value, const Value* old,
-                    const std::string& path, bool one_will_do, Verdict& best) {
+                    const std::string& path, bool one_will_do, ValidationResult& best) {
     std::size_t fitting = 0;
     for (const Value& s : schemas) {
-      Verdict verdict = check(s, value, old, path);
+      ValidationResult verdict = check(s, value, old, path);
       if (verdict.good()) {
         ++fitting;
         if (one_will_do) break;
@@ -183,28 +189,28 @@ class Validator {
   }
 
   static void string(const Value& schema, const Value& value, const std::string& path,
-                     Verdict& out) {
+                     ValidationResult& out) {
     ++out.checks;
     const std::string& text = value.as_string();
-    if (const Value& most = schema["maxLength"]; most.is_int()) {
-      const auto limit = static_cast<std::size_t>(std::max<std::int64_t>(most.as_int(), 0));
+    if (const Value& maximum = schema["maxLength"]; maximum.is_int()) {
+      const auto limit = static_cast<std::size_t>(std::max<std::int64_t>(maximum.as_int(), 0));
       if (characters(text) > limit) {
-        out.problems.push_back({Problem::Type::too_long, path, value, "", {}, 0, limit});
+        out.problems.push_back({SchemaViolation::Type::too_long, path, value, "", {}, 0, limit});
       }
     }
-    if (const Value& least = schema["minLength"]; least.is_int()) {
-      if (static_cast<std::int64_t>(characters(text)) < least.as_int()) {
-        complain(out, path, value,
-                 "should be at least " + std::to_string(least.as_int()) + " chars long");
+    if (const Value& minimum = schema["minLength"]; minimum.is_int()) {
+      if (static_cast<std::int64_t>(characters(text)) < minimum.as_int()) {
+        add_error(out, path, value,
+                  "should be at least " + std::to_string(minimum.as_int()) + " chars long");
       }
     }
     if (const std::string& pattern = schema["pattern"].as_string();
         !pattern.empty() && !matches(pattern, text)) {
-      complain(out, path, value, "should match '" + pattern + "'");
+      add_error(out, path, value, "should match '" + pattern + "'");
     }
     const std::string& format = schema["format"].as_string();
     if (!format.empty() && !is_int_or_string(schema) && !has_format(format, text)) {
-      out.problems.push_back({Problem::Type::type,
+      out.problems.push_back({SchemaViolation::Type::type,
                               path,
                               value,
                               path + " in body must be of type " + format + ": " + to_json(value),
@@ -215,13 +221,13 @@ class Validator {
   }
 
   static void number(const Value& schema, const Value& value, const std::string& path,
-                     Verdict& out) {
+                     ValidationResult& out) {
     ++out.checks;
     const double n = value.as_double();
     const std::string& format = schema["format"].as_string();
     if (format == "int32" && schema["type"].as_string() == "integer" &&
         (n < INT32_MIN || n > INT32_MAX)) {
-      out.problems.push_back({Problem::Type::other,
+      out.problems.push_back({SchemaViolation::Type::other,
                               std::string(kNoPath),
                               "",
                               "Checked value must be of type integer with format int32 in " + path,
@@ -232,29 +238,29 @@ class Validator {
     if (const Value& limit = schema["maximum"]; limit.is_number()) {
       const bool exclusive = schema["exclusiveMaximum"].as_bool();
       if (exclusive ? n >= limit.as_double() : n > limit.as_double()) {
-        complain(out, path, value,
-                 (exclusive ? "should be less than " : "should be less than or equal to ") +
-                     to_json(limit));
+        add_error(out, path, value,
+                  (exclusive ? "should be less than " : "should be less than or equal to ") +
+                      to_json(limit));
       }
     }
     if (const Value& limit = schema["minimum"]; limit.is_number()) {
       const bool exclusive = schema["exclusiveMinimum"].as_bool();
       if (exclusive ? n <= limit.as_double() : n < limit.as_double()) {
-        complain(out, path, value,
-                 (exclusive ? "should be greater than " : "should be greater than or equal to ") +
-                     to_json(limit));
+        add_error(out, path, value,
+                  (exclusive ? "should be greater than " : "should be greater than or equal to ") +
+                      to_json(limit));
       }
     }
     if (const Value& factor = schema["multipleOf"]; factor.is_number() && factor.as_double() > 0) {
       const double times = n / factor.as_double();
       if (std::abs(times - std::nearbyint(times)) > 1e-9) {
-        complain(out, path, value, "should be a multiple of " + to_json(factor));
+        add_error(out, path, value, "should be a multiple of " + to_json(factor));
       }
     }
   }
 
   static void enumeration(const Value& schema, const Value& value, const std::string& path,
-                          Verdict& out) {
+                          ValidationResult& out) {
     const auto allowed = schema["enum"].items();
     ++out.checks;
     if (allowed.empty() || std::find(allowed.begin(), allowed.end(), value) != allowed.end()) {
@@ -262,32 +268,33 @@ class Validator {
     }
     std::vector<std::string> texts;
     for (const Value& a : allowed) texts.push_back(a.is_string() ? a.as_string() : to_json(a));
-    out.problems.push_back({Problem::Type::enumeration, path, value, "", std::move(texts), 0, 0});
+    out.problems.push_back(
+        {SchemaViolation::Type::enumeration, path, value, "", std::move(texts), 0, 0});
   }
 
   static void size(const Value& schema, std::string_view what, std::size_t size,
-                   const std::string& path, Verdict& out) {
-    const Value& least = schema["min" + std::string(what)];
-    const Value& most = schema["max" + std::string(what)];
+                   const std::string& path, ValidationResult& out) {
+    const Value& minimum = schema["min" + std::string(what)];
+    const Value& limit = schema["max" + std::string(what)];
     const auto n = static_cast<std::int64_t>(size);
-    if (most.is_int() && n > most.as_int()) {
-      out.problems.push_back({Problem::Type::too_many,
+    if (limit.is_int() && n > limit.as_int()) {
+      out.problems.push_back({SchemaViolation::Type::too_many,
                               path,
                               n,
                               "",
                               {},
                               size,
-                              static_cast<std::size_t>(std::max<std::int64_t>(most.as_int(), 0))});
+                              static_cast<std::size_t>(std::max<std::int64_t>(limit.as_int(), 0))});
     }
-    if (least.is_int() && n < least.as_int()) {
-      complain(out, path, n,
-               "should have at least " + std::to_string(least.as_int()) +
-                   (what == "Items" ? " items" : " properties"));
+    if (minimum.is_int() && n < minimum.as_int()) {
+      add_error(out, path, n,
+                "should have at least " + std::to_string(minimum.as_int()) +
+                    (what == "Items" ? " items" : " properties"));
     }
   }
 
   void array(const Value& schema, const Value& value, const Value* old, const std::string& path,
-             Verdict& out) {
+             ValidationResult& out) {
     if (const Value* items = schema.find("items"); items && items->is_object()) {
       std::size_t index = 0;
       const Counterparts counterparts(schema, old);
@@ -302,7 +309,7 @@ class Validator {
   }
 
   void object(const Value& schema, const Value& value, const Value* old, const std::string& path,
-              Verdict& out) {
+              ValidationResult& out) {
     size(schema, "Properties", value.size(), path, out);
     for (const Member& m : value.members()) {
       if (out.full()) break;
@@ -317,30 +324,31 @@ class Validator {
     }
     for (const char* name : {"apiVersion", "kind"}) {
       if (!is_embedded(schema) || !value[name].as_string().empty()) continue;
-      out.problems.push_back({Problem::Type::required, child_path(path, name), {}, "", {}, 0, 0});
+      out.problems.push_back(
+          {SchemaViolation::Type::required, child_path(path, name), {}, "", {}, 0, 0});
     }
     for (const Value& name : schema["required"].items()) {
       if (value.has(name.as_string())) continue;
       out.problems.push_back(
-          {Problem::Type::required, child_path(path, name.as_string()), {}, "", {}, 0, 0});
+          {SchemaViolation::Type::required, child_path(path, name.as_string()), {}, "", {}, 0, 0});
     }
     ++out.checks;
   }
 };
 
-void report(Problem p, FieldErrors& errors) {
+void report(SchemaViolation p, FieldErrors& errors) {
   switch (p.type) {
-    case Problem::Type::required:
+    case SchemaViolation::Type::required:
       return errors.required(std::move(p.path));
-    case Problem::Type::enumeration:
+    case SchemaViolation::Type::enumeration:
       return errors.not_supported(std::move(p.path), p.value, std::move(p.allowed));
-    case Problem::Type::too_long:
+    case SchemaViolation::Type::too_long:
       return errors.too_long(std::move(p.path), p.most);
-    case Problem::Type::too_many:
+    case SchemaViolation::Type::too_many:
       return errors.too_many(std::move(p.path), p.size, p.most);
-    case Problem::Type::type:
+    case SchemaViolation::Type::type:
       return errors.type_invalid(std::move(p.path), p.value, std::move(p.detail));
-    case Problem::Type::other:
+    case SchemaViolation::Type::other:
       return errors.invalid(std::move(p.path), p.value, std::move(p.detail));
   }
 }
@@ -422,8 +430,8 @@ bool is_unchanged(const Value& schema, const Value& value, const Value* old) {
 }
 
 void validate(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors) {
-  Verdict verdict = Validator().check(schema, doc, old, "");
-  for (Problem& p : verdict.problems) report(std::move(p), errors);
+  ValidationResult verdict = Validator().check(schema, doc, old, "");
+  for (SchemaViolation& p : verdict.problems) report(std::move(p), errors);
 }
 
 void validate_list_types(const Value& schema, const Value& doc, const Value* old,

@@ -39,7 +39,7 @@ constexpr std::string_view kRestrictingWords =
 
 bool matches_pattern_list(std::string_view patterns, std::string_view text) {
   while (!patterns.empty()) {
-    const std::string_view pattern = take_part(patterns, ' '), literal = trim(pattern, "*");
+    const std::string_view pattern = next_token(patterns, ' '), literal = trim(pattern, "*");
     const bool open_start = pattern.starts_with('*'), open_end = pattern.ends_with('*');
     if (text == literal || (open_start && text.ends_with(literal)) ||
         (open_end && text.starts_with(literal)) ||
@@ -52,7 +52,7 @@ bool matches_pattern_list(std::string_view patterns, std::string_view text) {
 
 bool comma_list_has(std::string_view list, std::string_view item) {
   while (!list.empty()) {
-    if (trim(take_part(list, ',')) == item) return true;
+    if (trim(next_token(list, ',')) == item) return true;
   }
   return false;
 }
@@ -123,7 +123,7 @@ bool is_prefix_rewrite(std::string_view path, std::string_view target) {
   return path.ends_with(kPathRemainder) && target.ends_with("$2");
 }
 
-std::string UnsupportedSettings::refusal_message() const {
+std::string UnsupportedSettings::rejection_message() const {
   if (restricting.empty()) return "";
   return list_settings(
              "skiff's ingress proxy refuses this traffic because it does not implement settings "
@@ -138,7 +138,7 @@ std::string UnsupportedSettings::ignored_message() const {
 }
 
 std::vector<std::string> UnsupportedSettings::warnings() const {
-  std::vector<std::string> out{refusal_message(), ignored_message()};
+  std::vector<std::string> out{rejection_message(), ignored_message()};
   std::erase(out, "");
   return out;
 }
@@ -154,7 +154,7 @@ UnsupportedSettings unsupported_in_ingress(const Value& ingress) {
     }
     const std::string lowered = lower(key);  // Traefik ignores case
     std::string_view name = lowered;
-    const std::string_view prefix = take_part(name, '/');
+    const std::string_view prefix = next_token(name, '/');
     if (matches_pattern_list(kReplacedControllers, prefix)) {
       (annotation_may_restrict(name, value) ? out.restricting : out.ignored).insert(key);
     } else if (matches_pattern_list(kOtherControllers, prefix)) {

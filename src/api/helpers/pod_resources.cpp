@@ -19,21 +19,22 @@ class ContainerSum {
             corev1::PodCondition(find_condition(status.json(), "PodResizePending")).reason() ==
             "Infeasible") {}
 
-  Amounts total(corev1::PodSpec spec) const {
-    Amounts total;
+  ResourceList total(corev1::PodSpec spec) const {
+    ResourceList total;
     for (const auto container : spec.containers()) {
       add(total, with_defaults(effective(container, status_.container_statuses())));
     }
     // Each init container runs beside the sidecars that were started before it.
-    Amounts sidecars;
-    Amounts peak;
+    ResourceList sidecars;
+    ResourceList peak;
     for (const auto container : spec.init_containers()) {
       if (container.restart_policy() == corev1::ContainerRestartPolicy::kAlways) {
-        const Amounts own = with_defaults(effective(container, status_.init_container_statuses()));
+        const ResourceList own =
+            with_defaults(effective(container, status_.init_container_statuses()));
         add(total, own);
         add(sidecars, own);
       } else {
-        Amounts own = with_defaults(read(container.resources()));
+        ResourceList own = with_defaults(read(container.resources()));
         add(own, sidecars);
         raise(peak, own);
       }
@@ -43,23 +44,24 @@ class ContainerSum {
   }
 
  private:
-  Amounts read(corev1::ResourceRequirements resources) const {
+  ResourceList read(corev1::ResourceRequirements resources) const {
     return amounts_of((of_ == Of::requests ? resources.requests() : resources.limits()).json());
   }
 
-  Amounts with_defaults(Amounts amounts) const {
+  ResourceList with_defaults(ResourceList amounts) const {
     amounts.insert(options_.container_defaults.begin(), options_.container_defaults.end());
     return amounts;
   }
 
   // During a resize, the greater of the actual and the desired amount. A resize that the kubelet
   // found infeasible will never happen.
-  Amounts effective(corev1::Container container, ListView<corev1::ContainerStatus> statuses) const {
-    Amounts desired = read(container.resources());
+  ResourceList effective(corev1::Container container,
+                         ListView<corev1::ContainerStatus> statuses) const {
+    ResourceList desired = read(container.resources());
     if (!options_.use_status) return desired;
     for (const auto status : statuses) {
       if (status.name() != container.name() || !status.has_resources()) continue;
-      Amounts actual = read(status.resources());
+      ResourceList actual = read(status.resources());
       if (of_ == Of::requests) raise(actual, amounts_of(status.allocated_resources().json()));
       if (!infeasible_) raise(actual, desired);
       return actual;
@@ -74,7 +76,7 @@ class ContainerSum {
 };
 
 // Amounts given for the pod as a whole go before the sum of its containers.
-void apply_pod_level(Amounts& total, const Value& given) {
+void apply_pod_level(ResourceList& total, const Value& given) {
   for (const auto& [name, quantity] : amounts_of(given)) {
     if (name == "cpu" || name == "memory" || name.starts_with("hugepages-")) total[name] = quantity;
   }
@@ -89,40 +91,41 @@ std::optional<Quantity> read_quantity(const Value& value) {
   return *parsed;
 }
 
-Amounts amounts_of(const Value& list) {
-  Amounts out;
+ResourceList amounts_of(const Value& list) {
+  ResourceList out;
   for (const Member& m : list.members()) {
     if (const auto q = read_quantity(m.value)) out.emplace(m.name, *q);
   }
   return out;
 }
 
-void add(Amounts& to, const Amounts& more) {
+void add(ResourceList& to, const ResourceList& more) {
   for (const auto& [name, quantity] : more) {
     const auto [at, fresh] = to.emplace(name, quantity);
     if (!fresh) at->second += quantity;
   }
 }
 
-void raise(Amounts& to, const Amounts& other) {
+void raise(ResourceList& to, const ResourceList& other) {
   for (const auto& [name, quantity] : other) {
     const auto [at, fresh] = to.emplace(name, quantity);
     if (!fresh && at->second < quantity) at->second = quantity;
   }
 }
 
-Amounts pod_requests(const Value& pod, const ResourceOptions& options) {
+ResourceList pod_requests(const Value& pod, const ResourceOptions& options) {
   const corev1::Pod view(pod);
-  Amounts total =
+  ResourceList total =
       ContainerSum(ContainerSum::Of::requests, view.status(), options).total(view.spec());
   apply_pod_level(total, view.spec().resources().requests().json());
   add(total, amounts_of(view.spec().overhead().json()));
   return total;
 }
 
-Amounts pod_limits(const Value& pod, const ResourceOptions& options) {
+ResourceList pod_limits(const Value& pod, const ResourceOptions& options) {
   const corev1::Pod view(pod);
-  Amounts total = ContainerSum(ContainerSum::Of::limits, view.status(), options).total(view.spec());
+  ResourceList total =
+      ContainerSum(ContainerSum::Of::limits, view.status(), options).total(view.spec());
   apply_pod_level(total, view.spec().resources().limits().json());
   // What is not limited does not become so by its overhead.
   for (const auto& [name, quantity] : amounts_of(view.spec().overhead().json())) {
@@ -132,7 +135,7 @@ Amounts pod_limits(const Value& pod, const ResourceOptions& options) {
   return total;
 }
 
-Amounts container_requests(const Value& spec) {
+ResourceList container_requests(const Value& spec) {
   const Value no_status;
   return ContainerSum(ContainerSum::Of::requests, corev1::PodStatus(no_status), {})
       .total(corev1::PodSpec(spec));

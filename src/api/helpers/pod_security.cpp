@@ -32,7 +32,7 @@ std::string containers_named(const Names& names) {
 }
 
 // Who set something that is not allowed, and to what.
-struct Offenders {
+struct Violators {
   bool pod = false;
   Names containers;
   std::set<std::string> values;
@@ -55,8 +55,8 @@ void each_container(PodSpec spec, F&& look) {
 
 // `bad(x, values)` says whether a container is at fault, and adds the values that are.
 template <class F>
-Offenders containers_where(PodSpec spec, F&& bad) {
-  Offenders out;
+Violators containers_where(PodSpec spec, F&& bad) {
+  Violators out;
   each_container(spec, [&](Container container) {
     if (bad(container, out.values)) out.containers.push_back(container.name());
   });
@@ -65,8 +65,8 @@ Offenders containers_where(PodSpec spec, F&& bad) {
 
 // The same of every securityContext, the pod's included.
 template <class F>
-Offenders contexts_where(PodSpec spec, F&& bad) {
-  Offenders out = containers_where(spec, [&](Container container, auto& values) {
+Violators contexts_where(PodSpec spec, F&& bad) {
+  Violators out = containers_where(spec, [&](Container container, auto& values) {
     return bad(container.security_context(), values);
   });
   out.pod = bad(spec.security_context(), out.values);
@@ -79,7 +79,7 @@ bool on_windows(PodSpec spec) { return spec.os().name() == corev1::OSName::kWind
 // -- Baseline -------------------------------------------------------------------------------------
 
 void app_armor(ObjectMeta metadata, PodSpec spec, Found& found) {
-  Offenders who = contexts_where(spec, [](auto context, auto& values) {
+  Violators who = contexts_where(spec, [](auto context, auto& values) {
     const auto profile = context.app_armor_profile();
     using Type = corev1::AppArmorProfileType;
     const Type type = profile.type();
@@ -111,7 +111,7 @@ void added_capabilities(ObjectMeta, PodSpec spec, Found& found) {
   static const std::set<std::string> allowed{
       "AUDIT_WRITE", "CHOWN",  "DAC_OVERRIDE", "FOWNER", "FSETID",           "KILL",      "MKNOD",
       "SETFCAP",     "SETGID", "SETPCAP",      "SETUID", "NET_BIND_SERVICE", "SYS_CHROOT"};
-  const Offenders who = containers_where(spec, [](Container container, auto& values) {
+  const Violators who = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
     for (const std::string& c : container.security_context().capabilities().add()) {
       if (allowed.contains(c)) continue;
@@ -148,7 +148,7 @@ void host_paths(ObjectMeta, PodSpec spec, Found& found) {
 }
 
 void host_ports(ObjectMeta, PodSpec spec, Found& found) {
-  const Offenders who = containers_where(spec, [](Container container, auto& values) {
+  const Violators who = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
     for (const auto port : container.ports()) {
       if (port.host_port() == 0) continue;
@@ -165,7 +165,7 @@ void host_ports(ObjectMeta, PodSpec spec, Found& found) {
 }
 
 void probed_hosts(ObjectMeta, PodSpec spec, Found& found) {
-  Offenders who = containers_where(spec, [](Container container, auto& values) {
+  Violators who = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
     const auto check = [&](auto handler) {
       for (const std::string& host : {handler.http_get().host(), handler.tcp_socket().host()}) {
@@ -190,14 +190,14 @@ void probed_hosts(ObjectMeta, PodSpec spec, Found& found) {
 }
 
 void privileged(ObjectMeta, PodSpec spec, Found& found) {
-  const Offenders who = containers_where(
+  const Violators who = containers_where(
       spec, [](Container container, auto&) { return container.security_context().privileged(); });
   if (!who.any()) return;
   found.push_back({"privileged", who.names() + " must not set securityContext.privileged=true"});
 }
 
 void proc_mount(ObjectMeta, PodSpec spec, Found& found) {
-  const Offenders who = containers_where(spec, [](Container container, auto& values) {
+  const Violators who = containers_where(spec, [](Container container, auto& values) {
     const auto type = container.security_context().proc_mount();
     if (!type.is_set() || type == corev1::ProcMountType::kDefault) return false;
     values.insert(type.str());
@@ -211,7 +211,7 @@ void proc_mount(ObjectMeta, PodSpec spec, Found& found) {
 void se_linux(PodSpec spec, bool engine_allowed, Found& found) {
   bool user = false;
   bool role = false;
-  const Offenders who = contexts_where(spec, [&](auto context, auto& values) {
+  const Violators who = contexts_where(spec, [&](auto context, auto& values) {
     const auto options = context.se_linux_options();
     const std::string& type = options.type();
     const bool allowed = type.empty() || type == "container_t" || type == "container_init_t" ||
@@ -268,7 +268,7 @@ void seccomp_annotations(ObjectMeta metadata, PodSpec spec, Found& found) {
 }
 
 void seccomp(ObjectMeta, PodSpec spec, Found& found) {
-  const Offenders who = contexts_where(spec, bad_seccomp);
+  const Violators who = contexts_where(spec, bad_seccomp);
   if (!who.any()) return;
   found.push_back(
       {"seccompProfile",
@@ -311,7 +311,7 @@ void sysctls_1_29(ObjectMeta, PodSpec spec, Found& found) { sysctls(spec, 29, fo
 void sysctls_1_32(ObjectMeta, PodSpec spec, Found& found) { sysctls(spec, 32, found); }
 
 void host_process(ObjectMeta, PodSpec spec, Found& found) {
-  const Offenders who = contexts_where(
+  const Violators who = contexts_where(
       spec, [](auto context, auto&) { return context.windows_options().host_process(); });
   if (!who.any()) return;
   found.push_back({"hostProcess",
@@ -321,7 +321,7 @@ void host_process(ObjectMeta, PodSpec spec, Found& found) {
 // -- Restricted -----------------------------------------------------------------------------------
 
 void escalation(ObjectMeta, PodSpec spec, Found& found) {
-  const Offenders who = containers_where(spec, [](Container container, auto&) {
+  const Violators who = containers_where(spec, [](Container container, auto&) {
     const auto context = container.security_context();
     return !context.has_allow_privilege_escalation() || context.allow_privilege_escalation();
   });
@@ -331,10 +331,10 @@ void escalation(ObjectMeta, PodSpec spec, Found& found) {
 }
 
 void dropped_capabilities(ObjectMeta, PodSpec spec, Found& found) {
-  const Offenders keep = containers_where(spec, [](Container container, auto&) {
+  const Violators keep = containers_where(spec, [](Container container, auto&) {
     return !container.security_context().capabilities().drop().contains("ALL");
   });
-  const Offenders add = containers_where(spec, [](Container container, auto& values) {
+  const Violators add = containers_where(spec, [](Container container, auto& values) {
     bool bad = false;
     for (const std::string& c : container.security_context().capabilities().add()) {
       if (c == "NET_BIND_SERVICE") continue;
@@ -378,7 +378,7 @@ void volume_types(ObjectMeta, PodSpec spec, Found& found) {
 
 void non_root(ObjectMeta, PodSpec spec, Found& found) {
   const bool of_pod = spec.security_context().run_as_non_root();
-  const Offenders refuses = contexts_where(spec, [](auto context, auto&) {
+  const Violators refuses = contexts_where(spec, [](auto context, auto&) {
     return context.has_run_as_non_root() && !context.run_as_non_root();
   });
   if (refuses.any()) {
@@ -386,7 +386,7 @@ void non_root(ObjectMeta, PodSpec spec, Found& found) {
                      refuses.names() + " must not set securityContext.runAsNonRoot=false"});
     return;
   }
-  const Offenders silent = containers_where(spec, [&](Container container, auto&) {
+  const Violators silent = containers_where(spec, [&](Container container, auto&) {
     return !of_pod && !container.security_context().has_run_as_non_root();
   });
   if (!silent.any()) return;
@@ -394,8 +394,8 @@ void non_root(ObjectMeta, PodSpec spec, Found& found) {
                    "pod or " + silent.names() + " must set securityContext.runAsNonRoot=true"});
 }
 
-void user_zero(ObjectMeta, PodSpec spec, Found& found) {
-  const Offenders who = contexts_where(spec, [](auto context, auto&) {
+void run_as_user(ObjectMeta, PodSpec spec, Found& found) {
+  const Violators who = contexts_where(spec, [](auto context, auto&) {
     return context.has_run_as_user() && context.run_as_user() == 0;
   });
   if (who.any()) found.push_back({"runAsUser=0", who.names() + " must not set runAsUser=0"});
@@ -405,7 +405,7 @@ void seccomp_required(ObjectMeta metadata, PodSpec spec, Found& found) {
   const std::size_t before = found.size();
   seccomp(metadata, spec, found);
   if (found.size() != before || spec.security_context().has_seccomp_profile()) return;
-  const Offenders silent = containers_where(spec, [](Container container, auto&) {
+  const Violators silent = containers_where(spec, [](Container container, auto&) {
     return !container.security_context().has_seccomp_profile();
   });
   if (!silent.any()) return;
@@ -468,17 +468,17 @@ constexpr std::array<Rule, 30> kRules{{
     {kRestricted, 0, kLatest, volume_types},
     {kRestricted, 0, 34, non_root},
     {kRestricted, 35, kLatest, outside_user_namespaces<non_root>},
-    {kRestricted, 23, 34, user_zero},
-    {kRestricted, 35, kLatest, outside_user_namespaces<user_zero>},
+    {kRestricted, 23, 34, run_as_user},
+    {kRestricted, 35, kLatest, outside_user_namespaces<run_as_user>},
     {kRestricted, 19, 24, seccomp_required},
     {kRestricted, 25, kLatest, on_linux<seccomp_required>},
 }};
 
 constexpr std::string_view kLabels = "pod-security.kubernetes.io/";
 
-void complain(FieldErrors* errors, const std::string& label, const Value& value,
-              std::string_view why) {
-  if (errors) errors->invalid("metadata.labels[" + label + ']', value, std::string(why));
+void add_error(FieldErrors* errors, const std::string& label, const Value& value,
+               std::string_view reason) {
+  if (errors) errors->invalid("metadata.labels[" + label + ']', value, std::string(reason));
 }
 
 // Whether the label is there and can be read.
@@ -494,7 +494,7 @@ bool read_level(const Value& labels, std::string_view mode, Level& level, FieldE
   } else if (text == "restricted") {
     level = Level::restricted;
   } else {
-    complain(errors, label, value, "must be one of privileged, baseline, restricted");
+    add_error(errors, label, value, "must be one of privileged, baseline, restricted");
     level = mode == "enforce" ? Level::restricted : Level::privileged;
     return false;
   }
@@ -519,7 +519,7 @@ void read_version(const Value& labels, std::string_view mode, int& minor, FieldE
   if (error == std::errc() && end == text.data() + text.size() && number >= 0 && number < kLatest) {
     minor = number;
   } else {
-    complain(errors, label, value, "must be \"latest\" or \"v1.x\"");
+    add_error(errors, label, value, "must be \"latest\" or \"v1.x\"");
   }
 }
 
@@ -563,12 +563,12 @@ Policies policies_of(const Value& labels, FieldErrors* errors, const Policies& d
   read_version(labels, "audit", out.audit.minor, errors);
   read_level(labels, "warn", out.warn.level, errors);
   read_version(labels, "warn", out.warn.minor, errors);
-  const auto said = [&](std::string_view name) {
+  const auto reported = [&](std::string_view name) {
     return labels.has(std::string(kLabels) + std::string(name));
   };
-  if (enforces && !said("warn") && out.enforce.level > out.warn.level) {
+  if (enforces && !reported("warn") && out.enforce.level > out.warn.level) {
     out.warn.level = out.enforce.level;
-    if (!said("warn-version")) out.warn.minor = out.enforce.minor;
+    if (!reported("warn-version")) out.warn.minor = out.enforce.minor;
   }
   return out;
 }

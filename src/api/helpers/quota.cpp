@@ -13,7 +13,7 @@ constexpr std::string_view kLimits = "limits.";
 constexpr std::string_view kOfClass = ".storageclass.storage.k8s.io/";
 constexpr std::string_view kDevices = ".deviceclass.resource.k8s.io/devices";
 // The most devices one request can be given, which is what "All" counts for.
-constexpr std::int64_t kMostDevices = 32;
+constexpr std::int64_t kMaxDevices = 32;
 
 const Quantity kOne = Quantity::of(1);
 
@@ -41,7 +41,7 @@ bool is_compute(std::string_view name) {
 
 // Limits and requests are limited apart; a bare "cpu" is a request. Devices and other resources
 // of nodes are only known as requests.
-void add_pod(const Value& pod, Amounts& out) {
+void add_pod(const Value& pod, ResourceList& out) {
   const std::string& phase = pod["status"]["phase"].as_string();
   if (is_terminal_phase(phase)) return;
   out.emplace("pods", kOne);
@@ -54,7 +54,7 @@ void add_pod(const Value& pod, Amounts& out) {
   }
 }
 
-void add_service(const Value& service, Amounts& out) {
+void add_service(const Value& service, ResourceList& out) {
   const Value& spec = service["spec"];
   const std::string& type = spec["type"].as_string();
   const bool balanced = type == "LoadBalancer";
@@ -69,14 +69,14 @@ void add_service(const Value& service, Amounts& out) {
   out["services.loadbalancers"] = Quantity::of(balanced ? 1 : 0);
 }
 
-void add_claim(const Value& claim, Amounts& out) {
+void add_claim(const Value& claim, ResourceList& out) {
   const Value* beta =
       claim["metadata"]["annotations"].find("volume.beta.kubernetes.io/storage-class");
   const std::string& chosen =
       beta != nullptr ? beta->as_string() : claim["spec"]["storageClassName"].as_string();
   const std::string of_class = chosen + std::string(kOfClass);
   if (!chosen.empty()) out[of_class + "persistentvolumeclaims"] = kOne;
-  Amounts storage = amounts_of(claim["spec"]["resources"]["requests"]);
+  ResourceList storage = amounts_of(claim["spec"]["resources"]["requests"]);
   // What an expansion that failed half way has already taken.
   raise(storage, amounts_of(claim["status"]["allocatedResources"]));
   const auto at = storage.find("storage");
@@ -86,18 +86,18 @@ void add_claim(const Value& claim, Amounts& out) {
   if (!chosen.empty()) out[of_class + "requests.storage"] = bytes;
 }
 
-void add_devices(const Value& claim, Amounts& out) {
-  const auto asked = [](const Value& request) {
+void add_devices(const Value& claim, ResourceList& out) {
+  const auto requested = [](const Value& request) {
     const std::int64_t count =
-        request["allocationMode"].as_string() == "All" ? kMostDevices : request["count"].as_int(1);
+        request["allocationMode"].as_string() == "All" ? kMaxDevices : request["count"].as_int(1);
     const std::string name = request["deviceClassName"].as_string() + std::string(kDevices);
-    return Amounts{{name, Quantity::of(count)}};
+    return ResourceList{{name, Quantity::of(count)}};
   };
   for (const Value& request : claim["spec"]["devices"]["requests"].items()) {
-    if (request["exactly"].is_object()) add(out, asked(request["exactly"]));
+    if (request["exactly"].is_object()) add(out, requested(request["exactly"]));
     // One of them will be chosen: the dearest of each class counts.
-    Amounts dearest;
-    for (const Value& choice : request["firstAvailable"].items()) raise(dearest, asked(choice));
+    ResourceList dearest;
+    for (const Value& choice : request["firstAvailable"].items()) raise(dearest, requested(choice));
     add(out, dearest);
   }
 }
@@ -196,8 +196,8 @@ std::optional<GroupResource> quota_kind(std::string_view resource) {
   return std::nullopt;
 }
 
-Amounts quota_usage(const GroupResource& kind, const Value& object) {
-  Amounts out{{count_name(kind), kOne}};
+ResourceList quota_usage(const GroupResource& kind, const Value& object) {
+  ResourceList out{{count_name(kind), kOne}};
   if (kind.group == "resource.k8s.io" && kind.resource == "resourceclaims")
     add_devices(object, out);
   if (!kind.group.empty()) return out;
@@ -220,14 +220,14 @@ QuotaTally::QuotaTally(Value spec) : spec_(std::move(spec)) {
   }
 }
 
-Amounts QuotaTally::share(const GroupResource& kind, const Value& object) const {
+ResourceList QuotaTally::share(const GroupResource& kind, const Value& object) const {
   if (!kinds_.contains(kind) || !in_all_scopes(kind, object, spec_)) return {};
-  Amounts taken = quota_usage(kind, object);
+  ResourceList taken = quota_usage(kind, object);
   std::erase_if(taken, [&](const auto& entry) { return !used_.contains(entry.first); });
   return taken;
 }
 
-bool QuotaTally::apply(const Amounts& less, const Amounts& more) {
+bool QuotaTally::apply(const ResourceList& less, const ResourceList& more) {
   if (less == more) return false;
   for (const auto& [name, quantity] : less) used_[name] -= quantity;
   for (const auto& [name, quantity] : more) used_[name] += quantity;
@@ -236,8 +236,8 @@ bool QuotaTally::apply(const Amounts& less, const Amounts& more) {
 
 bool QuotaTally::change(const GroupResource& kind, const Value* before, const Value* after) {
   if (!kinds_.contains(kind)) return false;
-  Amounts less;
-  Amounts more;
+  ResourceList less;
+  ResourceList more;
   if (before != nullptr) {
     // What was taken for a pod that leaves may have been given back since.
     const auto at =
@@ -262,10 +262,10 @@ bool QuotaTally::change(const GroupResource& kind, const Value* before, const Va
   return apply(less, more);
 }
 
-Amounts QuotaTally::increase(const GroupResource& kind, const Value* before,
-                             const Value* after) const {
+ResourceList QuotaTally::increase(const GroupResource& kind, const Value* before,
+                                  const Value* after) const {
   if (after == nullptr) return {};
-  Amounts more = share(kind, *after);
+  ResourceList more = share(kind, *after);
   if (before != nullptr && !more.empty()) {
     for (const auto& [name, quantity] : share(kind, *before)) {
       if (const auto at = more.find(name); at != more.end()) at->second -= quantity;
@@ -280,7 +280,7 @@ bool QuotaTally::forget_stuck(WallTime now) {
   for (auto& [uid, pod] : leaving_) {
     if (pod.stuck_from >= now) continue;
     // The object itself is still there and goes on counting as one.
-    Amounts rest = pod.taken;
+    ResourceList rest = pod.taken;
     std::erase_if(rest, [](const auto& entry) { return !entry.first.starts_with(kCount); });
     changed = apply(pod.taken, rest) || changed;
     pod.taken = std::move(rest);
@@ -296,7 +296,7 @@ std::optional<WallTime> QuotaTally::next_stuck() const {
   return first;
 }
 
-std::string QuotaTally::unsaid(const Value& pod) const {
+std::string QuotaTally::missing_constraints(const Value& pod) const {
   const Value& together = pod["spec"]["resources"];
   if (!together["requests"].empty() || !together["limits"].empty()) return "";
   if (!in_all_scopes({"", "pods"}, pod, spec_)) return "";

@@ -12,9 +12,9 @@ namespace {
 using std::chrono::seconds;
 
 constexpr std::size_t kHeader = 44;
-constexpr std::uint64_t kMostEntries = 100'000;
+constexpr std::uint64_t kMaxEntries = 100'000;
 
-Error damaged(const char* what) {
+Error corrupt_error(const char* what) {
   return Error{Code::bad_request, std::string("not a time zone file: ") + what};
 }
 
@@ -41,15 +41,15 @@ struct Header {
 };
 
 Result<Header> read_header(std::string_view text) {
-  if (text.size() < kHeader || !text.starts_with("TZif")) return damaged("no header");
+  if (text.size() < kHeader || !text.starts_with("TZif")) return corrupt_error("no header");
   const auto count = [&](std::size_t i) {
     return static_cast<std::uint64_t>(big_endian(text.substr(20 + 4 * i, 4))) & 0xffffffffU;
   };
   const Header h{count(0), count(1), count(2), count(3), count(4), count(5)};
   for (std::size_t i = 0; i < 6; ++i) {
-    if (count(i) > kMostEntries) return damaged("too many entries");
+    if (count(i) > kMaxEntries) return corrupt_error("too many entries");
   }
-  if (h.types == 0) return damaged("no types");
+  if (h.types == 0) return corrupt_error("no types");
   return h;
 }
 
@@ -150,12 +150,12 @@ Result<TimeZone> TimeZone::parse(std::string_view text) {
   if (text[4] != '\0') {
     // Version 2 and later: the same again with 64 bits, and rules for the future.
     const std::size_t skipped = kHeader + h.size(4);
-    if (text.size() < skipped) return damaged("truncated");
+    if (text.size() < skipped) return corrupt_error("truncated");
     text.remove_prefix(skipped);
     SKIFF_TRY(h, read_header(text));
     time = 8;
   }
-  if (text.size() < kHeader + h.size(time)) return damaged("truncated");
+  if (text.size() < kHeader + h.size(time)) return corrupt_error("truncated");
   const std::string_view times = text.substr(kHeader);
   const std::string_view kinds = times.substr(h.transitions * time);
   const std::string_view types = kinds.substr(h.transitions);
@@ -167,15 +167,15 @@ Result<TimeZone> TimeZone::parse(std::string_view text) {
   for (std::size_t i = 0; i < h.transitions; ++i) {
     const auto type = static_cast<std::uint8_t>(kinds[i]);
     const Second at{seconds(big_endian(times.substr(i * time, time)))};
-    if (type >= h.types) return damaged("an unknown type");
-    if (i > 0 && at <= zone.transitions_.back().at) return damaged("times out of order");
+    if (type >= h.types) return corrupt_error("an unknown type");
+    if (i > 0 && at <= zone.transitions_.back().at) return corrupt_error("times out of order");
     zone.transitions_.push_back({at, offset(type)});
   }
   zone.standard_ = h.transitions == 0 ? zone.first_ : zone.transitions_.back().offset;
   if (time == 4) return zone;
   std::string_view footer = text.substr(kHeader + h.size(time));
   if (!footer.starts_with('\n') || footer.find('\n', 1) == std::string_view::npos) {
-    return damaged("no footer");
+    return corrupt_error("no footer");
   }
   footer = footer.substr(1, footer.find('\n', 1) - 1);
   if (!footer.empty()) SKIFF_CHECK(zone.parse_footer(footer));
@@ -186,20 +186,20 @@ Result<TimeZone> TimeZone::parse(std::string_view text) {
 Result<void> TimeZone::parse_footer(std::string_view text) {
   Reader reader(text);
   const auto west = reader.name() ? reader.time() : std::nullopt;
-  if (!west) return damaged("a footer without an offset");
+  if (!west) return corrupt_error("a footer without an offset");
   standard_ = -*west;
   if (reader.done()) return {};
-  Summer summer;
+  DstRule summer;
   summer.offset = standard_ + 1h;
-  if (!reader.name()) return damaged("a footer without a name for summer time");
+  if (!reader.name()) return corrupt_error("a footer without a name for summer time");
   if (!reader.take(',')) {
     const auto offset = reader.time();
-    if (!offset || !reader.take(',')) return damaged("a footer without rules");
+    if (!offset || !reader.take(',')) return corrupt_error("a footer without rules");
     summer.offset = -*offset;
   }
   const auto begins = reader.rule();
   const auto ends = begins && reader.take(',') ? reader.rule() : std::nullopt;
-  if (!ends || !reader.done()) return damaged("a footer without rules");
+  if (!ends || !reader.done()) return corrupt_error("a footer without rules");
   summer.begins = *begins;
   summer.ends = *ends;
   summer_ = summer;

@@ -35,7 +35,7 @@ Quantity storage_size(const Value& resources) {
   return size ? *size : Quantity();
 }
 
-bool volume_serves(const Value& volume, const Value& claim) {
+bool volume_matches_claim(const Value& volume, const Value& claim) {
   const Value& has = volume["spec"];
   const Value& wants = claim["spec"];
   const auto same = [&](const char* field, std::string_view usual) {

@@ -40,28 +40,28 @@ void check_rule(FieldErrors& errors, const Path& path, const Value& rule) {
   check_unique(errors, child(path, "resourceNames"), rule["resourceNames"]);
 }
 
-using Yield = cel::Type::Kind;
+using ResultKind = cel::Type::Kind;
 
 // Objects have no type before there is a request, so only what can never fit is refused.
 void check_yield(FieldErrors& errors, const Path& path, const Value& expression,
-                 const std::set<std::string>& variables, Yield wanted) {
+                 const std::set<std::string>& variables, ResultKind wanted) {
   cel::Variables untyped;
-  for (const std::string& name : variables) untyped.emplace(name, cel::plain_type(Yield::dyn));
+  for (const std::string& name : variables) untyped.emplace(name, cel::plain_type(ResultKind::dyn));
   const auto checked = cel::check(expression.as_string(), untyped);
-  const Yield got = checked ? checked->type->kind : Yield::dyn;
-  if (got != Yield::dyn && got != Yield::null && got != wanted)
+  const ResultKind got = checked ? checked->type->kind : ResultKind::dyn;
+  if (got != ResultKind::dyn && got != ResultKind::null && got != wanted)
     errors.invalid(path, expression,
                    "must evaluate to " + cel::plain_type(wanted)->text() + " but got " +
                        checked->type->text());
 }
 
 void check_expression(FieldErrors& errors, const Path& path, const Value& expression,
-                      const std::set<std::string>& variables, Yield wanted = Yield::dyn) {
+                      const std::set<std::string>& variables, ResultKind wanted = ResultKind::dyn) {
   const std::string& text = expression.as_string();
   if (text.find_first_not_of(" \t\r\n") == std::string::npos) return errors.required(path);
   if (const auto program = cel::Program::compile(text, variables); !program)
     errors.invalid(path, expression, "compilation failed: " + program.error().message);
-  if (wanted != Yield::dyn) check_yield(errors, path, expression, variables, wanted);
+  if (wanted != ResultKind::dyn) check_yield(errors, path, expression, variables, wanted);
 }
 
 void check_match_conditions(FieldErrors& errors, const Path& path, const Value& conditions,
@@ -73,10 +73,11 @@ void check_match_conditions(FieldErrors& errors, const Path& path, const Value& 
     if (c["name"].as_string().empty()) errors.required(child(here, "name"));
     if (!names.insert(c["name"].as_string()).second)
       errors.duplicate(child(here, "name"), c["name"]);
-    check_expression(errors, child(here, "expression"), c["expression"], variables, Yield::boolean);
+    check_expression(errors, child(here, "expression"), c["expression"], variables,
+                     ResultKind::boolean);
   }
-  constexpr std::size_t kMost = 64;
-  if (conditions.size() > kMost) errors.too_many(path, conditions.size(), kMost);
+  constexpr std::size_t kMax = 64;
+  if (conditions.size() > kMax) errors.too_many(path, conditions.size(), kMax);
 }
 
 const std::set<std::string>& request_variables() {
@@ -131,16 +132,16 @@ void check_policy(const Subject& s) {
   for (const Value& v : spec["validations"].items()) {
     const Path here = at("spec.validations", index++);
     check_expression(s.errors, child(here, "expression"), v["expression"], variables,
-                     Yield::boolean);
+                     ResultKind::boolean);
     if (!v["messageExpression"].as_string().empty())
       check_expression(s.errors, child(here, "messageExpression"), v["messageExpression"],
-                       variables, Yield::string);
+                       variables, ResultKind::string);
   }
   index = 0;
   check_unique(s.errors, "spec.auditAnnotations", spec["auditAnnotations"], "key");
   for (const Value& note : spec["auditAnnotations"].items())
     check_expression(s.errors, child(at("spec.auditAnnotations", index++), "valueExpression"),
-                     note["valueExpression"], variables, Yield::string);
+                     note["valueExpression"], variables, ResultKind::string);
   index = 0;
   for (const Value& m : spec["mutations"].items()) {
     const Path here = at("spec.mutations", index++);

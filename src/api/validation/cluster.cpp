@@ -18,9 +18,9 @@ void validate_taints(FieldErrors& errors, const Path& path, const Value& taints)
   std::size_t index = 0;
   for (const Value& taint : taints.items()) {
     Path here = at(path, index++);
-    complain(errors, child(here, "key"), taint["key"], label_key_errors(taint["key"].as_string()));
-    complain(errors, child(here, "value"), taint["value"],
-             label_value_errors(taint["value"].as_string()));
+    add_error(errors, child(here, "key"), taint["key"], label_key_errors(taint["key"].as_string()));
+    add_error(errors, child(here, "value"), taint["value"],
+              label_value_errors(taint["value"].as_string()));
     if (!seen.insert(taint["key"].as_string() + "/" + taint["effect"].as_string()).second)
       errors.duplicate(child(here, "key"), taint["key"]);
   }
@@ -69,7 +69,7 @@ void check_namespace(const Subject& s) {
   std::size_t index = 0;
   for (const Value& f : s.doc["spec"]["finalizers"].items()) {
     Path here = at("spec.finalizers", index++);
-    complain(s.errors, here, f, label_key_errors(f.as_string()));
+    add_error(s.errors, here, f, label_key_errors(f.as_string()));
     if (f.as_string().find('/') == std::string::npos && f.as_string() != "kubernetes")
       s.errors.invalid(here, f,
                        "name is neither a standard finalizer name nor is it fully qualified");
@@ -201,8 +201,8 @@ void check_role_binding(const Subject& s) {
 void check_budget_amount(FieldErrors& errors, const Path& path, const Value& v) {
   if (v.is_null()) return;
   if (v.is_string()) {
-    Complaints bad = percent_errors(v.as_string());
-    complain(errors, path, v, bad);
+    ErrorMessages bad = percent_errors(v.as_string());
+    add_error(errors, path, v, bad);
     if (bad.empty() && std::strtoll(v.as_string().c_str(), nullptr, 10) > 100)
       errors.invalid(path, v, "must not be greater than 100%");
   } else if (v.as_int() < 0) {
@@ -226,10 +226,10 @@ void check_autoscaler(const Subject& s) {
   const bool from_zero = std::ranges::any_of(spec["metrics"].items(), [](const Value& metric) {
     return metric["type"].as_string() == "Object" || metric["type"].as_string() == "External";
   });
-  const std::int64_t least = from_zero ? 0 : 1;
-  if (!low.is_null() && low.as_int() < least)
+  const std::int64_t minimum = from_zero ? 0 : 1;
+  if (!low.is_null() && low.as_int() < minimum)
     s.errors.invalid("spec.minReplicas", low,
-                     "must be greater than or equal to " + std::to_string(least));
+                     "must be greater than or equal to " + std::to_string(minimum));
   if (high.as_int() < 1) s.errors.invalid("spec.maxReplicas", high, "must be greater than 0");
   if (!low.is_null() && high.as_int() < low.as_int())
     s.errors.invalid("spec.maxReplicas", high, "must be greater than or equal to `minReplicas`");

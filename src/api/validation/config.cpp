@@ -27,13 +27,13 @@ void check_frozen(const Subject& s, std::initializer_list<const char*> fields) {
 void check_config_map(const Subject& s) {
   std::size_t size = 0;
   for (const Member& m : s.doc["data"].members()) {
-    complain(s.errors, key("data", m.name), m.name, config_key_errors(m.name));
+    add_error(s.errors, key("data", m.name), m.name, config_key_errors(m.name));
     if (s.doc["binaryData"].has(m.name))
       s.errors.invalid(key("data", m.name), m.name, "duplicate of key present in binaryData");
     size += m.value.as_string().size();
   }
   for (const Member& m : s.doc["binaryData"].members()) {
-    complain(s.errors, key("binaryData", m.name), m.name, config_key_errors(m.name));
+    add_error(s.errors, key("binaryData", m.name), m.name, config_key_errors(m.name));
     size += decoded_size(m.value.as_string());
   }
   if (size > kMaxData) s.errors.too_long("[]", kMaxData);
@@ -71,7 +71,7 @@ void check_secret_type(const Subject& s) {
 void check_secret(const Subject& s) {
   std::size_t size = 0;
   for (const Member& m : s.doc["data"].members()) {
-    complain(s.errors, key("data", m.name), m.name, config_key_errors(m.name));
+    add_error(s.errors, key("data", m.name), m.name, config_key_errors(m.name));
     size += decoded_size(m.value.as_string());
   }
   if (size > kMaxData) s.errors.too_long("data", kMaxData);
@@ -168,7 +168,7 @@ bool is_quota_resource(std::string_view name) {
 void check_quota(const Subject& s) {
   for (const Member& m : s.doc["spec"]["hard"].members()) {
     Path here = key("spec.hard", m.name);
-    complain(s.errors, here, m.name, label_key_errors(m.name));
+    add_error(s.errors, here, m.name, label_key_errors(m.name));
     if (!is_quota_resource(m.name))
       s.errors.invalid(here, m.name, "must be a standard resource for quota");
     validate_quantity_not_negative(s.errors, here, m.value);

@@ -18,17 +18,17 @@ void validate_ports(FieldErrors& errors, const Path& path, const Value& ports) {
   for (const Value& p : ports.items()) {
     Path here = at(path, index++);
     if (const std::string& name = p["name"].as_string(); !name.empty()) {
-      complain(errors, child(here, "name"), p["name"], port_name_errors(name));
+      add_error(errors, child(here, "name"), p["name"], port_name_errors(name));
       if (!names.insert(name).second) errors.duplicate(child(here, "name"), p["name"]);
     }
     if (p["containerPort"].as_int() == 0)
       errors.required(child(here, "containerPort"));
     else
-      complain(errors, child(here, "containerPort"), p["containerPort"],
-               port_number_errors(p["containerPort"].as_int()));
+      add_error(errors, child(here, "containerPort"), p["containerPort"],
+                port_number_errors(p["containerPort"].as_int()));
     if (p["hostPort"].as_int() != 0)
-      complain(errors, child(here, "hostPort"), p["hostPort"],
-               port_number_errors(p["hostPort"].as_int()));
+      add_error(errors, child(here, "hostPort"), p["hostPort"],
+                port_number_errors(p["hostPort"].as_int()));
   }
 }
 
@@ -100,7 +100,7 @@ void validate_mounts(FieldErrors& errors, const Path& path, const Value& contain
 }
 
 void validate_port_value(FieldErrors& errors, const Path& path, const Value& port) {
-  complain(
+  add_error(
       errors, path, port,
       port.is_string() ? port_name_errors(port.as_string()) : port_number_errors(port.as_int()));
 }
@@ -121,8 +121,8 @@ void validate_handler(FieldErrors& errors, const Path& path, const Value& handle
     if (kind == "httpGet" || kind == "tcpSocket")
       validate_port_value(errors, child(here, "port"), action["port"]);
     if (kind == "grpc")
-      complain(errors, child(here, "port"), action["port"],
-               port_number_errors(action["port"].as_int()));
+      add_error(errors, child(here, "port"), action["port"],
+                port_number_errors(action["port"].as_int()));
     std::size_t index = 0;
     for (const Value& header : action["httpHeaders"].items()) {
       Path header_path = child(at(child(here, "httpHeaders"), index++), "name");

@@ -8,19 +8,19 @@
 namespace skiff::api::devices {
 namespace {
 
-constexpr std::size_t kMostRequests = 32;  // and constraints, settings, selectors, devices
-constexpr std::size_t kMostAlternatives = 8;
-constexpr std::size_t kMostTolerations = 16;
-constexpr std::size_t kMostUsers = 256;
-constexpr std::size_t kLongestDriver = 63;
-constexpr std::size_t kLongestExpression = 10 * 1024;
-constexpr std::size_t kLongestSettings = 10 * 1024;
+constexpr std::size_t kMaxRequests = 32;  // and constraints, settings, selectors, devices
+constexpr std::size_t kMaxAlternatives = 8;
+constexpr std::size_t kMaxTolerations = 16;
+constexpr std::size_t kMaxUsers = 256;
+constexpr std::size_t kMaxDriverLength = 63;
+constexpr std::size_t kMaxExpressionLength = 10 * 1024;
+constexpr std::size_t kMaxSettings = 10 * 1024;
 constexpr const char* kRequestRef =
     "must be the name of a request in the claim or the name of a request and a subrequest "
     "separated by '/'";
 
 void check_selectors(FieldErrors& errors, const Path& path, const Value& selectors) {
-  if (!limited(errors, path, selectors, kMostRequests)) return;
+  if (!limited(errors, path, selectors, kMaxRequests)) return;
   std::size_t index = 0;
   for (const Value& selector : selectors.items()) {
     const Path here = child(at(path, index++), "cel");
@@ -30,8 +30,8 @@ void check_selectors(FieldErrors& errors, const Path& path, const Value& selecto
     }
     const Value& expression = selector["cel"]["expression"];
     if (expression.as_string().empty()) continue;  // the schema asks for it
-    if (expression.as_string().size() > kLongestExpression) {
-      errors.too_long(child(here, "expression"), kLongestExpression);
+    if (expression.as_string().size() > kMaxExpressionLength) {
+      errors.too_long(child(here, "expression"), kMaxExpressionLength);
       continue;
     }
     const auto checked = DeviceSelector::check(expression.as_string());
@@ -47,7 +47,7 @@ void check_selectors(FieldErrors& errors, const Path& path, const Value& selecto
 void check_toleration(FieldErrors& errors, const Path& path, const Value& toleration) {
   const Value& key = toleration["key"];
   if (!key.as_string().empty()) {
-    complain(errors, child(path, "key"), key, label_key_errors(key.as_string()));
+    add_error(errors, child(path, "key"), key, label_key_errors(key.as_string()));
   }
   const Value& value = toleration["value"];
   if (toleration["operator"].as_string() == "Exists") {
@@ -55,19 +55,19 @@ void check_toleration(FieldErrors& errors, const Path& path, const Value& tolera
       errors.invalid(child(path, "value"), value, "must be empty for operator `Exists`");
     }
   } else {
-    complain(errors, child(path, "value"), value, label_value_errors(value.as_string()));
+    add_error(errors, child(path, "value"), value, label_value_errors(value.as_string()));
   }
 }
 
 // What `exactly` and each of `firstAvailable` have in common.
-void check_wish(FieldErrors& errors, const Path& path, const Value& wish) {
-  const Value& device_class = wish["deviceClassName"];
+void check_request_spec(FieldErrors& errors, const Path& path, const Value& request) {
+  const Value& device_class = request["deviceClassName"];
   if (!device_class.as_string().empty()) {
     check_text(errors, child(path, "deviceClassName"), device_class, dns1123_subdomain_errors);
   }
-  check_selectors(errors, child(path, "selectors"), wish["selectors"]);
-  const Value& count = wish["count"];
-  const std::string& mode = wish["allocationMode"].as_string();
+  check_selectors(errors, child(path, "selectors"), request["selectors"]);
+  const Value& count = request["count"];
+  const std::string& mode = request["allocationMode"].as_string();
   if (mode == "All" && count.as_int() != 0) {
     errors.invalid(child(path, "count"), count,
                    "must not be specified when allocationMode is 'All'");
@@ -76,9 +76,9 @@ void check_wish(FieldErrors& errors, const Path& path, const Value& wish) {
     errors.invalid(child(path, "count"), Value(count.as_int()), std::string(kPositive));
   }
   const Path tolerations = child(path, "tolerations");
-  if (!limited(errors, tolerations, wish["tolerations"], kMostTolerations)) return;
+  if (!limited(errors, tolerations, request["tolerations"], kMaxTolerations)) return;
   std::size_t index = 0;
-  for (const Value& t : wish["tolerations"].items()) {
+  for (const Value& t : request["tolerations"].items()) {
     check_toleration(errors, at(tolerations, index++), t);
   }
 }
@@ -94,14 +94,15 @@ void check_request(FieldErrors& errors, const Path& path, const Value& request) 
   if (exact && !alternatives.empty()) {
     return errors.invalid(path, Value(), std::string(kOne) + ", but multiple fields are set");
   }
-  if (exact) return check_wish(errors, child(path, "exactly"), request["exactly"]);
-  each_once(errors, child(path, "firstAvailable"), alternatives, kMostAlternatives, name_of,
-            [&](const Path& here, const Value& alternative) {
-              if (!name_of(alternative).empty()) {
-                check_text(errors, child(here, "name"), alternative["name"], dns1123_label_errors);
-              }
-              check_wish(errors, here, alternative);
-            });
+  if (exact) return check_request_spec(errors, child(path, "exactly"), request["exactly"]);
+  validate_unique(errors, child(path, "firstAvailable"), alternatives, kMaxAlternatives, name_of,
+                  [&](const Path& here, const Value& alternative) {
+                    if (!name_of(alternative).empty()) {
+                      check_text(errors, child(here, "name"), alternative["name"],
+                                 dns1123_label_errors);
+                    }
+                    check_request_spec(errors, here, alternative);
+                  });
 }
 
 // "gpu" and, of alternatives, "gpu/large".
@@ -118,9 +119,10 @@ std::set<std::string> request_names(const Value& devices) {
 
 void check_request_refs(FieldErrors& errors, const Path& path, const Value& refs,
                         const std::set<std::string>& known) {
-  each_once(errors, path, refs, kMostRequests, itself, [&](const Path& here, const Value& ref) {
-    if (!known.contains(ref.as_string())) errors.invalid(here, ref, kRequestRef);
-  });
+  validate_unique(errors, path, refs, kMaxRequests, itself,
+                  [&](const Path& here, const Value& ref) {
+                    if (!known.contains(ref.as_string())) errors.invalid(here, ref, kRequestRef);
+                  });
 }
 
 void check_constraint(FieldErrors& errors, const Path& path, const Value& constraint,
@@ -142,7 +144,7 @@ void check_constraint(FieldErrors& errors, const Path& path, const Value& constr
 
 void check_json_object(FieldErrors& errors, const Path& path, const Value& document) {
   if (document.is_null()) return errors.required(path);
-  if (to_json(document).size() > kLongestSettings) return errors.too_long(path, kLongestSettings);
+  if (to_json(document).size() > kMaxSettings) return errors.too_long(path, kMaxSettings);
   if (!document.is_object()) {
     errors.invalid(path, Value("<value omitted>"), "must be a valid JSON object");
   }
@@ -159,17 +161,17 @@ void check_claim_spec(FieldErrors& errors, const Path& path, const Value& spec) 
   const Value& devices = spec["devices"];
   const Path here = child(path, "devices");
   const std::set<std::string> known = request_names(devices);
-  each_once(errors, child(here, "requests"), devices["requests"], kMostRequests, name_of,
-            [&](const Path& p, const Value& request) { check_request(errors, p, request); });
+  validate_unique(errors, child(here, "requests"), devices["requests"], kMaxRequests, name_of,
+                  [&](const Path& p, const Value& request) { check_request(errors, p, request); });
   const Path constraints = child(here, "constraints");
   std::size_t index = 0;
-  if (limited(errors, constraints, devices["constraints"], kMostRequests)) {
+  if (limited(errors, constraints, devices["constraints"], kMaxRequests)) {
     for (const Value& c : devices["constraints"].items()) {
       check_constraint(errors, at(constraints, index++), c, known);
     }
   }
   const Path settings = child(here, "config");
-  if (!limited(errors, settings, devices["config"], kMostRequests)) return;
+  if (!limited(errors, settings, devices["config"], kMaxRequests)) return;
   index = 0;
   for (const Value& setting : devices["config"].items()) {
     const Path p = at(settings, index++);
@@ -198,7 +200,7 @@ void check_allocation(const Subject& s) {
   const std::set<std::string> known = request_names(s.doc["spec"]["devices"]);
   const Value& devices = allocation["devices"];
   const Path results = child(path, "devices.results");
-  if (!limited(s.errors, results, devices["results"], kMostRequests)) return;
+  if (!limited(s.errors, results, devices["results"], kMaxRequests)) return;
   std::size_t index = 0;
   for (const Value& result : devices["results"].items()) {
     const Path here = at(results, index++);
@@ -211,7 +213,7 @@ void check_allocation(const Subject& s) {
     check_binding_conditions(s.errors, here, result);
   }
   const Path settings = child(path, "devices.config");
-  if (limited(s.errors, settings, devices["config"], 2 * kMostRequests)) {
+  if (limited(s.errors, settings, devices["config"], 2 * kMaxRequests)) {
     index = 0;
     for (const Value& setting : devices["config"].items()) {
       const Path here = at(settings, index++);
@@ -227,8 +229,8 @@ void check_allocation(const Subject& s) {
 void check_claim_users(const Subject& s) {
   const Path path = "status.reservedFor";
   const Value& users = s.doc["status"]["reservedFor"];
-  each_once(
-      s.errors, path, users, kMostUsers, [](const Value& user) { return user["uid"].as_string(); },
+  validate_unique(
+      s.errors, path, users, kMaxUsers, [](const Value& user) { return user["uid"].as_string(); },
       [](const Path&, const Value&) {});
   if (users.empty()) return;
   if (!s.doc["status"]["allocation"].is_object()) {
@@ -253,16 +255,16 @@ void check_claim_status(const Subject& s) {
   for (const Value& result : status["allocation"]["devices"]["results"].items()) {
     allocated.insert(device_key(result));
   }
-  each_once(s.errors, "status.devices", status["devices"], SIZE_MAX, device_key,
-            [&](const Path& here, const Value& device) {
-              if (!allocated.contains(device_key(device))) {
-                s.errors.invalid(here, Value(device_key(device)),
-                                 "must be an allocated device in the claim");
-              }
-              if (!device["data"].is_null()) {
-                check_json_object(s.errors, child(here, "data"), device["data"]);
-              }
-            });
+  validate_unique(s.errors, "status.devices", status["devices"], SIZE_MAX, device_key,
+                  [&](const Path& here, const Value& device) {
+                    if (!allocated.contains(device_key(device))) {
+                      s.errors.invalid(here, Value(device_key(device)),
+                                       "must be an allocated device in the claim");
+                    }
+                    if (!device["data"].is_null()) {
+                      check_json_object(s.errors, child(here, "data"), device["data"]);
+                    }
+                  });
   const Value& before = s.before()["status"]["allocation"];
   if (before.is_object() && status["allocation"].is_object()) {
     check_immutable(s.errors, "status.allocation", status["allocation"], before);
@@ -278,7 +280,7 @@ void check_device_class(const Subject& s) {
     check_selectors(s.errors, "spec.selectors", spec["selectors"]);
   }
   std::size_t index = 0;
-  if (limited(s.errors, "spec.config", spec["config"], kMostRequests)) {
+  if (limited(s.errors, "spec.config", spec["config"], kMaxRequests)) {
     for (const Value& setting : spec["config"].items()) {
       check_opaque(s.errors, at("spec.config", index++), setting);
     }
@@ -340,14 +342,14 @@ void validate_pod_claims(FieldErrors& errors, const Path& path, const Value& spe
       check_text(errors, child(here, "name"), claim["name"], dns1123_label_errors);
       if (!names.insert(name).second) errors.duplicate(child(here, "name"), name);
     }
-    const bool made = claim["resourceClaimName"].is_string();
+    const bool created = claim["resourceClaimName"].is_string();
     const bool from_template = claim["resourceClaimTemplateName"].is_string();
-    if (made && from_template) {
+    if (created && from_template) {
       errors.invalid(here, claim,
                      "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be "
                      "specified");
     }
-    if (!made && !from_template) {
+    if (!created && !from_template) {
       errors.invalid(here, claim,
                      "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`");
     }
@@ -370,29 +372,29 @@ void validate_pod_claims(FieldErrors& errors, const Path& path, const Value& spe
 void check_driver(FieldErrors& errors, const Path& path, const Value& name) {
   std::string lower = name.as_string();
   if (lower.empty()) return errors.required(path);
-  if (lower.size() > kLongestDriver) errors.too_long(path, kLongestDriver);
+  if (lower.size() > kMaxDriverLength) errors.too_long(path, kMaxDriverLength);
   std::ranges::transform(lower, lower.begin(), [](char c) {
     return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
   });
-  complain(errors, path, name, dns1123_subdomain_errors(lower));
+  add_error(errors, path, name, dns1123_subdomain_errors(lower));
 }
 
 void check_pool_name(FieldErrors& errors, const Path& path, const Value& name) {
-  constexpr std::size_t kLongest = 253;
+  constexpr std::size_t kMax = 253;
   std::string_view rest = name.as_string();
   if (rest.empty()) return errors.required(path);
-  if (rest.size() > kLongest) errors.too_long(path, kLongest);
+  if (rest.size() > kMax) errors.too_long(path, kMax);
   for (;;) {
     const auto slash = rest.find('/');
     const std::string_view part = rest.substr(0, slash);
-    complain(errors, path, Value(part), dns1123_subdomain_errors(part));
+    add_error(errors, path, Value(part), dns1123_subdomain_errors(part));
     if (slash == std::string_view::npos) return;
     rest.remove_prefix(slash + 1);
   }
 }
 
 void check_qualified_name(FieldErrors& errors, const Path& path, std::string_view name) {
-  constexpr std::size_t kLongest = 32;
+  constexpr std::size_t kMax = 32;
   const auto slash = name.find('/');
   if (slash != std::string_view::npos) {
     const Value domain(name.substr(0, slash));
@@ -404,7 +406,7 @@ void check_qualified_name(FieldErrors& errors, const Path& path, std::string_vie
     name.remove_prefix(slash + 1);
     if (name.empty()) return errors.invalid(path, Value(""), "the name must not be empty");
   }
-  if (name.size() > kLongest) errors.too_long(path, kLongest);
+  if (name.size() > kMax) errors.too_long(path, kMax);
   const auto letter = [](char c) {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '_';
   };
@@ -424,18 +426,19 @@ void check_binding_conditions(FieldErrors& errors, const Path& path, const Value
   const Path at_wanted = child(path, "bindingConditions");
   const Path at_failures = child(path, "bindingFailureConditions");
   const auto check_type = [&](const Path& here, const Value& type) {
-    complain(errors, here, type, label_key_errors(type.as_string()));
+    add_error(errors, here, type, label_key_errors(type.as_string()));
   };
-  each_once(errors, at_wanted, wanted, kMostConditions, itself, check_type);
-  each_once(errors, at_failures, failures, kMostConditions, itself,
-            [&](const Path& here, const Value& type) {
-              check_type(here, type);
-              const auto all = wanted.items();
-              if (std::ranges::find(all, type) != all.end()) {
-                errors.invalid(here, type,
-                               "bindingFailureConditions must not overlap with bindingConditions");
-              }
-            });
+  validate_unique(errors, at_wanted, wanted, kMaxConditions, itself, check_type);
+  validate_unique(errors, at_failures, failures, kMaxConditions, itself,
+                  [&](const Path& here, const Value& type) {
+                    check_type(here, type);
+                    const auto all = wanted.items();
+                    if (std::ranges::find(all, type) != all.end()) {
+                      errors.invalid(
+                          here, type,
+                          "bindingFailureConditions must not overlap with bindingConditions");
+                    }
+                  });
   if (wanted.empty() && !failures.empty()) {
     errors.invalid(at_wanted, wanted,
                    "bindingConditions are required to use bindingFailureConditions");

@@ -40,7 +40,7 @@ bool split_subscript(std::string_view path, std::string_view& map, std::string_v
 
 void validate_key_ref(FieldErrors& errors, const Path& path, const Value& ref) {
   if (!ref["key"].as_string().empty())  // its absence the schema reports
-    complain(errors, child(path, "key"), ref["key"], config_key_errors(ref["key"].as_string()));
+    add_error(errors, child(path, "key"), ref["key"], config_key_errors(ref["key"].as_string()));
 }
 
 void validate_value_from(FieldErrors& errors, const Path& path, const Value& variable) {
@@ -74,9 +74,10 @@ void validate_field_ref(FieldErrors& errors, const Path& path, const Value& ref,
   if (field.as_string().empty()) return;  // the schema requires it
   std::string_view map, subscript;
   if (split_subscript(field.as_string(), map, subscript)) {
-    if (map == "metadata.labels") return complain(errors, here, field, label_key_errors(subscript));
+    if (map == "metadata.labels")
+      return add_error(errors, here, field, label_key_errors(subscript));
     if (map == "metadata.annotations")
-      return complain(errors, here, field, label_key_errors(lower(subscript)));
+      return add_error(errors, here, field, label_key_errors(lower(subscript)));
     return errors.invalid(here, field,
                           "error converting fieldPath: field label does not support subscript");
   }
@@ -111,14 +112,14 @@ void validate_env(FieldErrors& errors, const Path& path, const Value& container)
   for (const Value& v : container["env"].items()) {
     Path here = at(child(path, "env"), index++);
     if (!v["name"].as_string().empty())
-      complain(errors, child(here, "name"), v["name"], env_name_errors(v["name"].as_string()));
+      add_error(errors, child(here, "name"), v["name"], env_name_errors(v["name"].as_string()));
     validate_value_from(errors, here, v);
   }
   index = 0;
   for (const Value& e : container["envFrom"].items()) {
     Path here = at(child(path, "envFrom"), index++);
     if (const Value& prefix = e["prefix"]; !prefix.as_string().empty())
-      complain(errors, child(here, "prefix"), prefix, env_name_errors(prefix.as_string()));
+      add_error(errors, child(here, "prefix"), prefix, env_name_errors(prefix.as_string()));
     std::size_t sources = 0;
     for (const char* name : {"configMapRef", "secretRef"}) {
       if (!e[name].is_object()) continue;

@@ -38,16 +38,16 @@ void validate_crd_scale(FieldErrors& errors, const Path& path, const Value& scal
 }
 
 void validate_selectable_fields(FieldErrors& errors, const Path& path, const Value& version) {
-  constexpr std::size_t kMost = 8;
+  constexpr std::size_t kMax = 8;
   const Value& fields = version["selectableFields"];
-  if (fields.size() > kMost) errors.too_many(path, fields.size(), kMost);
+  if (fields.size() > kMax) errors.too_many(path, fields.size(), kMax);
   check_unique(errors, path, fields, "jsonPath");
   for (std::size_t i = 0; i < fields.size(); ++i) {
     std::string_view rest = fields[i]["jsonPath"].as_string();
     const Value* schema =
-        take_part(rest, '.').empty() ? &version["schema"]["openAPIV3Schema"] : nullptr;
+        next_token(rest, '.').empty() ? &version["schema"]["openAPIV3Schema"] : nullptr;
     while (schema && !rest.empty())
-      schema = custom::schema_of_member(*schema, take_part(rest, '.'));
+      schema = custom::schema_of_member(*schema, next_token(rest, '.'));
     const std::string type = schema ? (*schema)["type"].as_string() : "";
     if (type != "string" && type != "boolean" && type != "integer")
       errors.invalid(child(at(path, i), "jsonPath"), fields[i]["jsonPath"],
@@ -127,7 +127,8 @@ void validate_crd_names(FieldErrors& errors, const Value& names) {
   for (const char* field : {"kind", "listKind"}) {
     const std::string& name = names[field].as_string();
     if (!name.empty())
-      complain(errors, child("spec.names", field), names[field], dns1035_label_errors(lower(name)));
+      add_error(errors, child("spec.names", field), names[field],
+                dns1035_label_errors(lower(name)));
   }
   const Value& kind = names["kind"];
   if (!kind.as_string().empty() && kind == names["listKind"])

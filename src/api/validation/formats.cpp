@@ -95,42 +95,42 @@ std::string range_text(std::int64_t low, std::int64_t high) {
   return "must be between " + std::to_string(low) + " and " + std::to_string(high) + ", inclusive";
 }
 
-Complaints dns1123_label_errors(std::string_view s) {
-  Complaints out;
+ErrorMessages dns1123_label_errors(std::string_view s) {
+  ErrorMessages out;
   if (s.size() > kMaxLabel) out.push_back(too_long(kMaxLabel));
   if (is_label(s)) return out;
   out.emplace_back(is_subdomain(s) ? std::string_view("must not contain dots") : kLabelRule);
   return out;
 }
 
-Complaints dns1123_subdomain_errors(std::string_view s) {
-  Complaints out;
+ErrorMessages dns1123_subdomain_errors(std::string_view s) {
+  ErrorMessages out;
   if (s.size() > kMaxSubdomain) out.push_back(too_long(kMaxSubdomain));
   if (!is_subdomain(s)) out.emplace_back(kSubdomainRule);
   return out;
 }
 
-Complaints wildcard_subdomain_errors(std::string_view s) {
-  Complaints out;
+ErrorMessages wildcard_subdomain_errors(std::string_view s) {
+  ErrorMessages out;
   if (s.size() > kMaxSubdomain) out.push_back(too_long(kMaxSubdomain));
   if (!s.starts_with("*.") || !is_subdomain(s.substr(2))) out.emplace_back(kWildcardRule);
   return out;
 }
 
-Complaints dns1035_label_errors(std::string_view s) {
-  Complaints out;
+ErrorMessages dns1035_label_errors(std::string_view s) {
+  ErrorMessages out;
   if (s.size() > kMaxLabel) out.push_back(too_long(kMaxLabel));
   if (!is_label(s) || !is_lower(s.front())) out.emplace_back(kLabel1035Rule);
   return out;
 }
 
-Complaints port_number_errors(std::int64_t port) {
+ErrorMessages port_number_errors(std::int64_t port) {
   if (port >= 1 && port <= 65535) return {};
   return {range_text(1, 65535)};
 }
 
-Complaints port_name_errors(std::string_view s) {
-  Complaints out;
+ErrorMessages port_name_errors(std::string_view s) {
+  ErrorMessages out;
   if (s.size() > kMaxPortName) out.push_back(too_long(kMaxPortName));
   if (s.empty() || !all(s, [](char c) { return is_lower_alnum(c) || c == '-'; }))
     out.emplace_back("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)");
@@ -143,15 +143,15 @@ Complaints port_name_errors(std::string_view s) {
   return out;
 }
 
-Complaints env_name_errors(std::string_view s) {
+ErrorMessages env_name_errors(std::string_view s) {
   if (s.empty()) return {"environment variable name must be non-empty"};
   if (!all(s, [](char c) { return c >= ' ' && c <= '~' && c != '='; }))
     return {std::string(kEnvRule)};
   return {};
 }
 
-Complaints config_key_errors(std::string_view s) {
-  Complaints out;
+ErrorMessages config_key_errors(std::string_view s) {
+  ErrorMessages out;
   if (s.size() > kMaxSubdomain) out.push_back(too_long(kMaxSubdomain));
   if (s.empty() || !all(s, [](char c) { return is_alnum(c) || c == '-' || c == '_' || c == '.'; }))
     out.emplace_back(kConfigKeyRule);
@@ -163,14 +163,14 @@ Complaints config_key_errors(std::string_view s) {
   return out;
 }
 
-Complaints http_header_errors(std::string_view s) {
+ErrorMessages http_header_errors(std::string_view s) {
   if (!s.empty() && all(s, [](char c) { return is_alnum(c) || c == '-'; })) return {};
   return {std::string(kHeaderRule)};
 }
 
-Complaints path_segment_errors(std::string_view s) {
+ErrorMessages path_segment_errors(std::string_view s) {
   if (s == "." || s == "..") return {"may not be '" + std::string(s) + "'"};
-  Complaints out;
+  ErrorMessages out;
   for (char c : {'/', '%'})
     if (s.find(c) != std::string_view::npos)
       out.push_back("may not contain '" + std::string(1, c) + "'");
@@ -187,12 +187,12 @@ AddressFamily address_family(std::string_view ip) noexcept {
   return AddressFamily::none;
 }
 
-Complaints ip_errors(std::string_view s) {
+ErrorMessages ip_errors(std::string_view s) {
   if (address_family(s) != AddressFamily::none) return {};
   return {"must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"};
 }
 
-Complaints cidr_errors(std::string_view s) {
+ErrorMessages cidr_errors(std::string_view s) {
   auto slash = s.find('/');
   auto family = address_family(s.substr(0, slash));
   unsigned bits = 0;
@@ -207,12 +207,12 @@ Complaints cidr_errors(std::string_view s) {
   return {"must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"};
 }
 
-Complaints percent_errors(std::string_view s) {
+ErrorMessages percent_errors(std::string_view s) {
   if (s.size() > 1 && s.back() == '%' && all(s.substr(0, s.size() - 1), is_digit)) return {};
   return {std::string(kPercentRule)};
 }
 
-Complaints format_errors(std::string_view format, std::string_view text) {
+ErrorMessages format_errors(std::string_view format, std::string_view text) {
   if (format == "dns1123label") return dns1123_label_errors(text);
   if (format == "dns1123subdomain") return dns1123_subdomain_errors(text);
   if (format == "dns1035label") return dns1035_label_errors(text);
@@ -225,8 +225,8 @@ Complaints format_errors(std::string_view format, std::string_view text) {
   return {};
 }
 
-Complaints label_key_errors(std::string_view key) {
-  Complaints errors;
+ErrorMessages label_key_errors(std::string_view key) {
+  ErrorMessages errors;
   std::string_view name = key;
   const auto slash = key.find('/');
   if (slash != std::string_view::npos) {
@@ -256,8 +256,8 @@ Complaints label_key_errors(std::string_view key) {
   return errors;
 }
 
-Complaints label_value_errors(std::string_view value) {
-  Complaints errors;
+ErrorMessages label_value_errors(std::string_view value) {
+  ErrorMessages errors;
   if (value.size() > kMaxLabel) errors.push_back(too_long(kMaxLabel));
   if (!value.empty() && !is_name(value)) errors.emplace_back(kValueRule);
   return errors;

@@ -9,23 +9,23 @@
 
 namespace skiff::api {
 
-using Complaints = std::vector<std::string>;
+using ErrorMessages = std::vector<std::string>;
 
-Complaints dns1123_label_errors(std::string_view text);
-Complaints dns1123_subdomain_errors(std::string_view text);
-Complaints wildcard_subdomain_errors(std::string_view text);  // *.example.com
-Complaints dns1035_label_errors(std::string_view text);
-Complaints port_number_errors(std::int64_t port);
-Complaints port_name_errors(std::string_view text);  // RFC 6335 as Kubernetes narrows it
-Complaints env_name_errors(std::string_view text);
-Complaints config_key_errors(std::string_view text);
-Complaints http_header_errors(std::string_view text);
-Complaints path_segment_errors(std::string_view text);
-Complaints ip_errors(std::string_view text);
-Complaints cidr_errors(std::string_view text);
-Complaints percent_errors(std::string_view text);
+ErrorMessages dns1123_label_errors(std::string_view text);
+ErrorMessages dns1123_subdomain_errors(std::string_view text);
+ErrorMessages wildcard_subdomain_errors(std::string_view text);  // *.example.com
+ErrorMessages dns1035_label_errors(std::string_view text);
+ErrorMessages port_number_errors(std::int64_t port);
+ErrorMessages port_name_errors(std::string_view text);  // RFC 6335 as Kubernetes narrows it
+ErrorMessages env_name_errors(std::string_view text);
+ErrorMessages config_key_errors(std::string_view text);
+ErrorMessages http_header_errors(std::string_view text);
+ErrorMessages path_segment_errors(std::string_view text);
+ErrorMessages ip_errors(std::string_view text);
+ErrorMessages cidr_errors(std::string_view text);
+ErrorMessages percent_errors(std::string_view text);
 // By the name a schema gives a format ("dns1123label", ...); unknown names accept everything.
-Complaints format_errors(std::string_view format, std::string_view text);
+ErrorMessages format_errors(std::string_view format, std::string_view text);
 
 enum class AddressFamily : std::uint8_t { none, v4, v6 };
 AddressFamily address_family(std::string_view ip) noexcept;
@@ -33,7 +33,7 @@ AddressFamily address_family(std::string_view ip) noexcept;
 std::string range_text(std::int64_t low,
                        std::int64_t high);  // "must be between 1 and 9, inclusive"
 
-Complaints label_key_errors(std::string_view key);
-Complaints label_value_errors(std::string_view value);
+ErrorMessages label_key_errors(std::string_view key);
+ErrorMessages label_value_errors(std::string_view value);
 
 }  // namespace skiff::api

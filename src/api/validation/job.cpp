@@ -13,22 +13,22 @@
 namespace skiff::api {
 namespace {
 
-constexpr std::int64_t kMostIndexes = 100'000;
+constexpr std::int64_t kIndexesLimit = 100'000;
 // Of an indexed job with more indexes than that and a back-off limit for each.
-constexpr std::int64_t kMostOfMany = 10'000;
-constexpr std::size_t kMostRules = 20;
-constexpr std::size_t kMostExitCodes = 255;
+constexpr std::int64_t kMaxOfMany = 10'000;
+constexpr std::size_t kMaxRules = 20;
+constexpr std::size_t kMaxExitCodes = 255;
 constexpr std::size_t kMaxPodConditionPatterns = 20;
-constexpr std::size_t kLongestManagedBy = 63;
-constexpr std::size_t kLongestIndexes = std::size_t{64} * 1024;
+constexpr std::size_t kMaxManagedByLength = 63;
+constexpr std::size_t kMaxIndexes = std::size_t{64} * 1024;
 
-void check_at_most(FieldErrors& errors, const Path& path, const Value& value, std::int64_t most,
+void check_at_most(FieldErrors& errors, const Path& path, const Value& value, std::int64_t limit,
                    const std::string& detail) {
-  if (value.as_int() > most) errors.invalid(path, value, detail);
+  if (value.as_int() > limit) errors.invalid(path, value, detail);
 }
 
 void check_many_indexes(FieldErrors& errors, const Path& path, const Value& spec) {
-  const bool many = spec["completions"].as_int() > kMostIndexes;
+  const bool many = spec["completions"].as_int() > kIndexesLimit;
   if (!many || spec["backoffLimitPerIndex"].is_null()) return;
   const std::string when =
       "must be less than or equal to 10000 when completions are above 100000 and used with backoff "
@@ -37,14 +37,14 @@ void check_many_indexes(FieldErrors& errors, const Path& path, const Value& spec
     errors.required(child(path, "maxFailedIndexes"),
                     "must be specified when completions is above 100000");
   for (const char* field : {"parallelism", "maxFailedIndexes"})
-    check_at_most(errors, child(path, field), spec[field], kMostOfMany, when);
+    check_at_most(errors, child(path, field), spec[field], kMaxOfMany, when);
 }
 
 void check_indexed(FieldErrors& errors, const Path& path, const Value& spec) {
   const Value& completions = spec["completions"];
-  const Value& most_failed = spec["maxFailedIndexes"];
-  const Path most_failed_path = child(path, "maxFailedIndexes");
-  if (!most_failed.is_null() && spec["backoffLimitPerIndex"].is_null())
+  const Value& max_failed = spec["maxFailedIndexes"];
+  const Path max_failed_path = child(path, "maxFailedIndexes");
+  if (!max_failed.is_null() && spec["backoffLimitPerIndex"].is_null())
     errors.required(child(path, "backoffLimitPerIndex"), "when maxFailedIndexes is specified");
   if (spec["completionMode"].as_string() != "Indexed") {
     for (const char* field : {"backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"})
@@ -54,12 +54,12 @@ void check_indexed(FieldErrors& errors, const Path& path, const Value& spec) {
   }
   if (completions.is_null())
     errors.required(child(path, "completions"), "when completion mode is Indexed");
-  check_at_most(errors, child(path, "parallelism"), spec["parallelism"], kMostIndexes,
+  check_at_most(errors, child(path, "parallelism"), spec["parallelism"], kIndexesLimit,
                 "must be less than or equal to 100000 when completion mode is Indexed");
   if (!completions.is_null())
-    check_at_most(errors, most_failed_path, most_failed, completions.as_int(),
+    check_at_most(errors, max_failed_path, max_failed, completions.as_int(),
                   "must be less than or equal to completions");
-  check_at_most(errors, most_failed_path, most_failed, kMostIndexes,
+  check_at_most(errors, max_failed_path, max_failed, kIndexesLimit,
                 "must be less than or equal to 100000");
   check_many_indexes(errors, path, spec);
 }
@@ -77,7 +77,7 @@ void check_exit_codes(FieldErrors& errors, const Path& path, const Value& rule, 
   const Path values_path = child(path, "values");
   const auto values = rule["values"].items();
   if (values.empty()) errors.invalid(values_path, rule["values"], "at least one value is required");
-  if (values.size() > kMostExitCodes) errors.too_many(values_path, values.size(), kMostExitCodes);
+  if (values.size() > kMaxExitCodes) errors.too_many(values_path, values.size(), kMaxExitCodes);
   std::set<std::int64_t> seen;
   for (std::size_t i = 0; i < values.size(); ++i) {
     if (rule["operator"].as_string() == "In" && values[i].as_int() == 0)
@@ -92,7 +92,7 @@ void check_exit_codes(FieldErrors& errors, const Path& path, const Value& rule, 
 void check_failure_policy(FieldErrors& errors, const Path& path, const Value& spec) {
   const Path rules_path = child(path, "rules");
   const auto rules = spec["podFailurePolicy"]["rules"].items();
-  if (rules.size() > kMostRules) errors.too_many(rules_path, rules.size(), kMostRules);
+  if (rules.size() > kMaxRules) errors.too_many(rules_path, rules.size(), kMaxRules);
   for (std::size_t i = 0; i < rules.size(); ++i) {
     const Value& rule = rules[i];
     const Path here = at(rules_path, i);
@@ -143,7 +143,7 @@ std::optional<std::int64_t> count_indexes(std::string_view text, std::int64_t co
 void check_success_policy(FieldErrors& errors, const Path& path, const Value& spec) {
   const Path rules_path = child(path, "rules");
   const auto rules = spec["successPolicy"]["rules"].items();
-  if (rules.size() > kMostRules) errors.too_many(rules_path, rules.size(), kMostRules);
+  if (rules.size() > kMaxRules) errors.too_many(rules_path, rules.size(), kMaxRules);
   const std::int64_t completions = spec["completions"].as_int();
   for (std::size_t i = 0; i < rules.size(); ++i) {
     const Path here = at(rules_path, i);
@@ -154,8 +154,7 @@ void check_success_policy(FieldErrors& errors, const Path& path, const Value& sp
     std::int64_t named = completions;
     if (!indexes.is_null()) {
       const Path indexes_path = child(here, "succeededIndexes");
-      if (indexes.as_string().size() > kLongestIndexes)
-        errors.too_long(indexes_path, kLongestIndexes);
+      if (indexes.as_string().size() > kMaxIndexes) errors.too_long(indexes_path, kMaxIndexes);
       const auto total = count_indexes(indexes.as_string(), completions);
       if (!total)
         errors.invalid(indexes_path, indexes,
@@ -184,8 +183,8 @@ void check_job_spec(FieldErrors& errors, const Path& path, const Value& spec) {
   if (policy.as_string() == "Always")
     errors.required(policy_path, "valid values: \"OnFailure\", \"Never\"");
   if (const Value& by = spec["managedBy"]; !by.is_null()) {
-    if (by.as_string().size() > kLongestManagedBy)
-      errors.too_long(child(path, "managedBy"), kLongestManagedBy);
+    if (by.as_string().size() > kMaxManagedByLength)
+      errors.too_long(child(path, "managedBy"), kMaxManagedByLength);
     if (by.as_string().find('/') == std::string::npos)
       errors.invalid(child(path, "managedBy"), by,
                      "must be a domain-prefixed path (such as \"acme.io/foo\")");

@@ -26,7 +26,7 @@ NameRule name_rule(const Resource& r) {
   return NameRule::subdomain;
 }
 
-Complaints name_errors(const Resource& r, std::string_view name) {
+ErrorMessages name_errors(const Resource& r, std::string_view name) {
   switch (name_rule(r)) {
     case NameRule::label:
       return dns1123_label_errors(name);
@@ -48,11 +48,11 @@ void validate_name(const Resource& r, const Value& meta, FieldErrors& errors) {
   if (!generate.empty()) {
     std::string prefix = generate;
     if (prefix.size() > 1 && prefix.back() == '-') prefix.back() = 'a';  // random text follows
-    complain(errors, "metadata.generateName", meta["generateName"], name_errors(r, prefix));
+    add_error(errors, "metadata.generateName", meta["generateName"], name_errors(r, prefix));
   }
   const std::string& name = meta["name"].as_string();
   if (name.empty()) return errors.required("metadata.name", "name or generateName is required");
-  complain(errors, "metadata.name", meta["name"], name_errors(r, name));
+  add_error(errors, "metadata.name", meta["name"], name_errors(r, name));
   if (r.is("batch", "cronjobs") && name.size() > kCronJobName)
     errors.invalid("metadata.name", meta["name"], "must be no more than 52 characters");
 }
@@ -106,7 +106,7 @@ void validate_finalizers(const Value& meta, const Value* old, bool built_in, Fie
   std::size_t index = 0;
   for (const Value& f : finalizers.items()) {
     const std::string& name = f.as_string();
-    complain(errors, path, f, label_key_errors(name));
+    add_error(errors, path, f, label_key_errors(name));
     bool standard = name == "kubernetes" || name == "orphan" || name == "foregroundDeletion";
     if (built_in && !standard && name.find('/') == std::string::npos)
       errors.invalid(at(path, index), f,
@@ -162,15 +162,15 @@ void validate_meta_update(const Value& meta, const Value& old, FieldErrors& erro
 
 void validate_labels(FieldErrors& errors, const Path& path, const Value& labels) {
   for (const Member& m : labels.members()) {
-    complain(errors, path, m.name, label_key_errors(m.name));
-    complain(errors, path, m.value, label_value_errors(m.value.as_string()));
+    add_error(errors, path, m.name, label_key_errors(m.name));
+    add_error(errors, path, m.value, label_value_errors(m.value.as_string()));
   }
 }
 
 void validate_annotations(FieldErrors& errors, const Path& path, const Value& annotations) {
   std::size_t size = 0;
   for (const Member& m : annotations.members()) {
-    complain(errors, path, m.name, label_key_errors(lower(m.name)));
+    add_error(errors, path, m.name, label_key_errors(lower(m.name)));
     size += m.name.size() + m.value.as_string().size();
   }
   if (size > kAnnotationsLimit) errors.too_long(path, kAnnotationsLimit);

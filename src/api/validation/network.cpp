@@ -20,11 +20,11 @@ void validate_backend(FieldErrors& errors, const Path& here, const Value& backen
   if (!name.empty() && number != 0)
     errors.invalid(path, service, "cannot set both port name & port number");
   else if (!name.empty())
-    complain(errors, child(path, "port.name"), port["name"], port_name_errors(name));
+    add_error(errors, child(path, "port.name"), port["name"], port_name_errors(name));
   else if (number == 0)
     errors.required(path, "port name or number is required");
   else
-    complain(errors, child(path, "port.number"), port["number"], port_number_errors(number));
+    add_error(errors, child(path, "port.number"), port["number"], port_number_errors(number));
 }
 
 void validate_ingress_path(FieldErrors& errors, const Path& here, const Value& p) {
@@ -115,9 +115,9 @@ void validate_policy_ports(FieldErrors& errors, const Path& path, const Value& p
     const Value& port = p["port"];
     const Value& end = p["endPort"];
     if (port.is_int())
-      complain(errors, child(here, "port"), port, port_number_errors(port.as_int()));
+      add_error(errors, child(here, "port"), port, port_number_errors(port.as_int()));
     else if (port.is_string())
-      complain(errors, child(here, "port"), port, port_name_errors(port.as_string()));
+      add_error(errors, child(here, "port"), port, port_name_errors(port.as_string()));
     if (end.is_null()) continue;
     if (port.is_null())
       errors.required(child(here, "port"), "must be specified when `endPort` is specified");
@@ -125,7 +125,7 @@ void validate_policy_ports(FieldErrors& errors, const Path& path, const Value& p
       errors.invalid(child(here, "port"), port, "must be an integer when `endPort` is specified");
     else if (end.as_int() < port.as_int())
       errors.invalid(child(here, "endPort"), end, "must be greater than or equal to `port`");
-    complain(errors, child(here, "endPort"), end, port_number_errors(end.as_int()));
+    add_error(errors, child(here, "endPort"), end, port_number_errors(end.as_int()));
   }
 }
 
@@ -159,8 +159,8 @@ void check_ingress_class(const Subject& s) {
       s.errors.invalid("spec.controller", controller,
                        "must be a domain-prefixed path (such as \"acme.io/foo\")");
     else
-      complain(s.errors, "spec.controller", Value(text.substr(0, slash)),
-               dns1123_subdomain_errors(text.substr(0, slash)));
+      add_error(s.errors, "spec.controller", Value(text.substr(0, slash)),
+                dns1123_subdomain_errors(text.substr(0, slash)));
   }
   if (s.old)
     check_immutable(s.errors, "spec.controller", controller, s.before()["spec"]["controller"]);

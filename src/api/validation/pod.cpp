@@ -13,7 +13,7 @@ namespace {
 constexpr std::size_t kMaxNameservers = 3;
 constexpr std::size_t kMaxSearches = 32;
 
-constexpr std::string_view kMayNotChange =
+constexpr std::string_view kImmutableSpecMessage =
     "pod updates may not change fields other than `spec.containers[*].image`,"
     "`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only "
     "additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set "
@@ -45,7 +45,7 @@ void validate_dns(FieldErrors& errors, const Path& path, const Value& spec) {
     std::ranges::replace(name, '_', 'a');
     if (name.ends_with('.')) name.pop_back();
     const Path place = at(child(here, "searches"), index++);
-    if (search.as_string() != ".") complain(errors, place, search, dns1123_subdomain_errors(name));
+    if (search.as_string() != ".") add_error(errors, place, search, dns1123_subdomain_errors(name));
   }
   index = 0;
   for (const Value& option : config["options"].items()) {
@@ -73,7 +73,7 @@ void validate_gates(FieldErrors& errors, const Path& path, const Value& gates) {
   for (const Value& gate : gates.items()) {
     Path here = at(path, index++);
     const std::string& name = gate["name"].as_string();
-    complain(errors, here, gate["name"], label_key_errors(name));
+    add_error(errors, here, gate["name"], label_key_errors(name));
     if (!seen.insert(name).second) errors.duplicate(here, gate["name"]);
   }
 }
@@ -251,7 +251,7 @@ void check_pod_update(const Subject& s) {
       now["terminationGracePeriodSeconds"].as_int() == 1)
     copy_field(munged, before, "terminationGracePeriodSeconds");
   if (munged != before)
-    s.errors.forbidden("spec", std::string(kMayNotChange) + changed_fields(munged, before));
+    s.errors.forbidden("spec", std::string(kImmutableSpecMessage) + changed_fields(munged, before));
 }
 
 void check_ephemeral_update(const Subject& s) {
@@ -408,23 +408,23 @@ constexpr KindRule kPodRules[] = {
 void validate_pod_resources(FieldErrors& errors, const Path& path, const Value& spec) {
   const Value& own = spec["resources"];
   validate_resources(errors, path, own);
-  Amounts together = container_requests(spec);
-  for (const auto& [name, asked] : amounts_of(own["requests"])) {
-    if (asked < together[name]) {
+  ResourceList together = container_requests(spec);
+  for (const auto& [name, requested] : amounts_of(own["requests"])) {
+    if (requested < together[name]) {
       errors.invalid(child(path, "requests[" + name + "]"), own["requests"][name],
                      "must be greater than or equal to aggregate container requests of " +
                          together[name].to_string());
     }
   }
-  const Amounts limits = amounts_of(own["limits"]);
+  const ResourceList limits = amounts_of(own["limits"]);
   std::size_t index = 0;
   for (const Value& c : spec["containers"].items()) {
     for (const auto& [name, limit] : amounts_of(c["resources"]["limits"])) {
-      const auto most = limits.find(name);
-      if (most == limits.end() || !(most->second < limit)) continue;
+      const auto maximum = limits.find(name);
+      if (maximum == limits.end() || !(maximum->second < limit)) continue;
       errors.invalid(child(path, "containers[" + std::to_string(index) + "][" + name + "].limits"),
                      limit.to_string(),
-                     "must be less than or equal to pod limits of " + most->second.to_string());
+                     "must be less than or equal to pod limits of " + maximum->second.to_string());
     }
     ++index;
   }

@@ -48,8 +48,8 @@ void validate_quantity_not_negative(FieldErrors& errors, const Path& path, const
 void validate_resource_name(FieldErrors& errors, const Path& path, std::string_view name) {
   static constexpr std::array<std::string_view, 4> kStandard = {"cpu", "memory",
                                                                 "ephemeral-storage", "storage"};
-  Complaints bad = label_key_errors(name);
-  complain(errors, path, name, bad);
+  ErrorMessages bad = label_key_errors(name);
+  add_error(errors, path, name, bad);
   if (!bad.empty() || name.find('/') != std::string_view::npos || name.starts_with("hugepages-"))
     return;
   for (std::string_view s : kStandard)
@@ -76,13 +76,13 @@ void validate_resources(FieldErrors& errors, const Path& path, const Value& reso
                         "Limit must be set for non overcommitable resources");
       continue;
     }
-    auto asked = Quantity::parse(m.value.as_string());
-    auto most = Quantity::parse(limit->as_string());
-    if (!asked || !most) continue;
-    std::string of = std::string(m.name) + " limit of " + most->to_string();
-    if (!overcommit && *asked != *most)
+    auto requested = Quantity::parse(m.value.as_string());
+    auto maximum = Quantity::parse(limit->as_string());
+    if (!requested || !maximum) continue;
+    std::string of = std::string(m.name) + " limit of " + maximum->to_string();
+    if (!overcommit && *requested != *maximum)
       errors.invalid(requests_path, m.value, "must be equal to " + of);
-    else if (overcommit && *asked > *most)
+    else if (overcommit && *requested > *maximum)
       errors.invalid(requests_path, m.value, "must be less than or equal to " + of);
   }
   bool huge = has_hugepages(limits) || has_hugepages(requests);

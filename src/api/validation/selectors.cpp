@@ -12,7 +12,7 @@ void validate_pod_affinity_term(FieldErrors& errors, const Path& path, const Val
   const Path key_path = child(path, "topologyKey");
   const Value& topology = term["topologyKey"];
   if (topology.as_string().empty()) return errors.required(key_path, "can not be empty");
-  complain(errors, key_path, topology, label_key_errors(topology.as_string()));
+  add_error(errors, key_path, topology, label_key_errors(topology.as_string()));
 }
 
 void validate_weight(FieldErrors& errors, const Path& path, const Value& weighted) {
@@ -58,7 +58,7 @@ void validate_node_requirement(FieldErrors& errors, const Path& path, const Valu
   }
   const Value& name = r["key"];
   if (!of_fields) {
-    complain(errors, child(path, "key"), name, label_key_errors(name.as_string()));
+    add_error(errors, child(path, "key"), name, label_key_errors(name.as_string()));
   } else if (name.as_string() != "metadata.name") {
     errors.invalid(child(path, "key"), name, "not a valid field selector key");
   }
@@ -76,7 +76,7 @@ void validate_node_term(FieldErrors& errors, const Path& path, const Value& term
 void validate_toleration(FieldErrors& errors, const Path& path, const Value& t) {
   const std::string& op = t["operator"].as_string();
   if (!t["key"].as_string().empty())
-    complain(errors, child(path, "key"), t["key"], label_key_errors(t["key"].as_string()));
+    add_error(errors, child(path, "key"), t["key"], label_key_errors(t["key"].as_string()));
   else if (op != "Exists")
     errors.invalid(child(path, "operator"), t["operator"],
                    "operator must be Exists when `key` is empty, which means \"match all values "
@@ -111,10 +111,10 @@ void validate_label_selector(FieldErrors& errors, const Path& path, const Value&
     } else {
       errors.invalid(child(here, "operator"), r["operator"], "not a valid selector operator");
     }
-    complain(errors, child(here, "key"), r["key"], label_key_errors(r["key"].as_string()));
+    add_error(errors, child(here, "key"), r["key"], label_key_errors(r["key"].as_string()));
     std::size_t n = 0;
     for (const Value& v : r["values"].items())
-      complain(errors, at(child(here, "values"), n++), v, label_value_errors(v.as_string()));
+      add_error(errors, at(child(here, "values"), n++), v, label_value_errors(v.as_string()));
   }
 }
 

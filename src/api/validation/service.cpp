@@ -15,9 +15,9 @@ constexpr std::size_t kMaxEndpointAddresses = 100;
 bool is_headless(const Value& spec) { return spec["clusterIP"].as_string() == "None"; }
 
 void validate_target_port(FieldErrors& errors, const Path& path, const Value& target) {
-  complain(errors, path, target,
-           target.is_string() ? port_name_errors(target.as_string())
-                              : port_number_errors(target.as_int()));
+  add_error(errors, path, target,
+            target.is_string() ? port_name_errors(target.as_string())
+                               : port_number_errors(target.as_int()));
 }
 
 void validate_service_port(FieldErrors& errors, const Path& here, const Value& p, bool many,
@@ -29,10 +29,10 @@ void validate_service_port(FieldErrors& errors, const Path& here, const Value& p
     check_text(errors, child(here, "name"), name, dns1123_label_errors);
     if (!names.insert(name.as_string()).second) errors.duplicate(child(here, "name"), name);
   }
-  complain(errors, child(here, "port"), p["port"], port_number_errors(p["port"].as_int()));
+  add_error(errors, child(here, "port"), p["port"], port_number_errors(p["port"].as_int()));
   validate_target_port(errors, child(here, "targetPort"), p["targetPort"]);
   if (const Value& protocol = p["appProtocol"]; !protocol.is_null())
-    complain(errors, child(here, "appProtocol"), protocol, label_key_errors(protocol.as_string()));
+    add_error(errors, child(here, "appProtocol"), protocol, label_key_errors(protocol.as_string()));
 }
 
 void validate_service_ports(FieldErrors& errors, const Value& spec) {
@@ -128,7 +128,7 @@ void validate_external_name(FieldErrors& errors, const Value& spec) {
   std::string name = spec["externalName"].as_string();
   if (name.ends_with('.')) name.pop_back();
   if (name.empty()) return errors.required("spec.externalName");
-  complain(errors, "spec.externalName", name, dns1123_subdomain_errors(name));
+  add_error(errors, "spec.externalName", name, dns1123_subdomain_errors(name));
 }
 
 void validate_traffic(FieldErrors& errors, const Value& spec) {
@@ -223,8 +223,8 @@ void check_service_status(const Subject& s) {
 // --- endpoints ---
 
 void validate_endpoint_ip(FieldErrors& errors, const Path& path, const Value& ip) {
-  Complaints bad = ip_errors(ip.as_string());
-  complain(errors, path, ip, bad);
+  ErrorMessages bad = ip_errors(ip.as_string());
+  add_error(errors, path, ip, bad);
   if (!bad.empty()) return;
   std::string_view text = ip.as_string();
   if (text == "0.0.0.0" || text == "::")
@@ -242,9 +242,9 @@ void validate_endpoint_port(FieldErrors& errors, const Path& here, const Value& 
     errors.required(child(here, "name"));
   else if (!name.as_string().empty())
     check_text(errors, child(here, "name"), name, dns1123_label_errors);
-  complain(errors, child(here, "port"), p["port"], port_number_errors(p["port"].as_int()));
+  add_error(errors, child(here, "port"), p["port"], port_number_errors(p["port"].as_int()));
   if (const Value& protocol = p["appProtocol"]; !protocol.is_null())
-    complain(errors, child(here, "appProtocol"), protocol, label_key_errors(protocol.as_string()));
+    add_error(errors, child(here, "appProtocol"), protocol, label_key_errors(protocol.as_string()));
 }
 
 void check_endpoints(const Subject& s) {

@@ -9,15 +9,15 @@
 namespace skiff::api::devices {
 namespace {
 
-constexpr std::size_t kMostDevices = 128;
-constexpr std::size_t kMostComplexDevices = 64;  // with taints or counters
-constexpr std::size_t kMostEntries = 32;         // attributes and capacities of a device
-constexpr std::size_t kLongestValue = 64;
-constexpr std::size_t kMostTaints = 16;
-constexpr std::size_t kMostCounterSets = 8;
-constexpr std::size_t kMostCounters = 32;  // of a set
-constexpr std::size_t kMostConsumed = 2;   // sets that a device counts on
-constexpr std::size_t kMostValidValues = 10;
+constexpr std::size_t kMaxDevices = 128;
+constexpr std::size_t kMaxComplexDevices = 64;  // with taints or counters
+constexpr std::size_t kMaxEntries = 32;         // attributes and capacities of a device
+constexpr std::size_t kMaxValueLength = 64;
+constexpr std::size_t kMaxTaints = 16;
+constexpr std::size_t kMaxCounterSets = 8;
+constexpr std::size_t kMaxCounters = 32;  // of a set
+constexpr std::size_t kMaxConsumed = 2;   // sets that a device counts on
+constexpr std::size_t kMaxValidValues = 10;
 
 // semver.org 2.0.0
 constexpr const char* kVersion =
@@ -38,7 +38,7 @@ void check_attribute(FieldErrors& errors, const Path& path, const Value& attribu
   if (values != 1) errors.invalid(path, attribute, "exactly one value must be specified");
   for (const char* field : {"string", "version"}) {
     const std::string& text = attribute[field].as_string();
-    if (text.size() > kLongestValue) errors.too_long(child(path, field), kLongestValue);
+    if (text.size() > kMaxValueLength) errors.too_long(child(path, field), kMaxValueLength);
   }
   static const re2::RE2 pattern(kVersion);
   const Value& version = attribute["version"];
@@ -54,7 +54,7 @@ void check_valid_values(FieldErrors& errors, const Path& path, const Value& capa
   bool has_default = false;
   Quantity before;
   std::size_t index = 0;
-  if (!limited(errors, path, policy["validValues"], kMostValidValues)) return;
+  if (!limited(errors, path, policy["validValues"], kMaxValidValues)) return;
   for (const Value& value : policy["validValues"].items()) {
     const Path here = at(path, index++);
     const Quantity amount = quantity(value);
@@ -89,32 +89,35 @@ void check_valid_range(FieldErrors& errors, const Path& path, const Value& capac
   const Value& range = capacity["requestPolicy"]["validRange"];
   const Value& preset = capacity["requestPolicy"]["default"];
   const Value& all = capacity["value"];
-  const Value& least = range["min"];
-  const Value& most = range["max"];
-  if (least.is_null()) {
+  const Value& minimum = range["min"];
+  const Value& maximum = range["max"];
+  if (minimum.is_null()) {
     return errors.required(child(path, "min"), "required when validRange is defined");
   }
-  const auto refuse = [&](const char* field, const Value& value, const std::string& why,
+  const auto refuse = [&](const char* field, const Value& value, const std::string& reason,
                           const Value& limit) {
-    errors.invalid(child(path, field), value, why + ": " + limit.as_string());
+    errors.invalid(child(path, field), value, reason + ": " + limit.as_string());
   };
-  if (quantity(least) > quantity(all))
-    refuse("min", least, "min is larger than capacity value", all);
-  if (quantity(preset) < quantity(least)) refuse("min", preset, "default is less than min", least);
-  if (most.is_string()) {
-    if (quantity(least) > quantity(most)) refuse("max", least, "min is larger than max", most);
-    if (quantity(most) > quantity(all))
-      refuse("max", most, "max is larger than capacity value", all);
-    if (quantity(preset) > quantity(most)) refuse("max", preset, "default is more than max", most);
+  if (quantity(minimum) > quantity(all))
+    refuse("min", minimum, "min is larger than capacity value", all);
+  if (quantity(preset) < quantity(minimum))
+    refuse("min", preset, "default is less than min", minimum);
+  if (maximum.is_string()) {
+    if (quantity(minimum) > quantity(maximum))
+      refuse("max", minimum, "min is larger than max", maximum);
+    if (quantity(maximum) > quantity(all))
+      refuse("max", maximum, "max is larger than capacity value", all);
+    if (quantity(preset) > quantity(maximum))
+      refuse("max", preset, "default is more than max", maximum);
   }
   if (!range["step"].is_string()) return;
-  const Quantity one = quantity(least) + quantity(range["step"]);
+  const Quantity one = quantity(minimum) + quantity(range["step"]);
   if (one > quantity(all)) {
     refuse("step", range["step"], "one step " + one.to_string() + " is larger than capacity value",
            all);
   }
   check_steps(errors, child(path, "step"), range, preset);
-  if (most.is_string()) check_steps(errors, child(path, "step"), range, most);
+  if (maximum.is_string()) check_steps(errors, child(path, "step"), range, maximum);
 }
 
 void check_capacity(FieldErrors& errors, const Path& path, const Value& capacity, bool shared) {
@@ -138,16 +141,16 @@ void check_capacity(FieldErrors& errors, const Path& path, const Value& capacity
 }
 
 void check_taints(FieldErrors& errors, const Path& path, const Value& taints) {
-  if (!limited(errors, path, taints, kMostTaints)) return;
+  if (!limited(errors, path, taints, kMaxTaints)) return;
   std::size_t index = 0;
   for (const Value& taint : taints.items()) {
     const Path here = at(path, index++);
     if (!taint["key"].as_string().empty()) {
-      complain(errors, child(here, "key"), taint["key"],
-               label_key_errors(taint["key"].as_string()));
+      add_error(errors, child(here, "key"), taint["key"],
+                label_key_errors(taint["key"].as_string()));
     }
-    complain(errors, child(here, "value"), taint["value"],
-             label_value_errors(taint["value"].as_string()));
+    add_error(errors, child(here, "value"), taint["value"],
+              label_value_errors(taint["value"].as_string()));
   }
 }
 
@@ -195,9 +198,9 @@ void check_one(FieldErrors& errors, const Path& path, const std::vector<std::str
 }
 
 void check_counters(FieldErrors& errors, const Path& path, const Value& counters) {
-  if (!limited(errors, path, counters, kMostCounters)) return;
+  if (!limited(errors, path, counters, kMaxCounters)) return;
   for (const Member& m : counters.members()) {
-    complain(errors, path, Value(m.name), dns1123_label_errors(m.name));
+    add_error(errors, path, Value(m.name), dns1123_label_errors(m.name));
   }
 }
 
@@ -206,10 +209,10 @@ void check_device(FieldErrors& errors, const Path& path, const Value& device, bo
     check_text(errors, child(path, "name"), device["name"], dns1123_label_errors);
   }
   const std::size_t entries = device["attributes"].size() + device["capacity"].size();
-  if (entries > kMostEntries) {
+  if (entries > kMaxEntries) {
     errors.invalid(path, Value(entries),
                    "the total number of attributes and capacities must not exceed " +
-                       std::to_string(kMostEntries));
+                       std::to_string(kMaxEntries));
   }
   for (const Member& m : device["attributes"].members()) {
     check_qualified_name(errors, child(path, "attributes"), m.name);
@@ -221,8 +224,8 @@ void check_device(FieldErrors& errors, const Path& path, const Value& device, bo
                    device["allowMultipleAllocations"].as_bool());
   }
   check_taints(errors, child(path, "taints"), device["taints"]);
-  each_once(
-      errors, child(path, "consumesCounters"), device["consumesCounters"], kMostConsumed,
+  validate_unique(
+      errors, child(path, "consumesCounters"), device["consumesCounters"], kMaxConsumed,
       [](const Value& consumed) { return consumed["counterSet"].as_string(); },
       [&](const Path& here, const Value& consumed) {
         check_counters(errors, child(here, "counters"), consumed["counters"]);
@@ -269,17 +272,18 @@ void check_slice(const Subject& s) {
   const bool complex = std::ranges::any_of(spec["devices"].items(), [](const Value& device) {
     return !device["taints"].empty() || !device["consumesCounters"].empty();
   });
-  each_once(s.errors, "spec.devices", spec["devices"], complex ? kMostComplexDevices : kMostDevices,
-            name_of, [&](const Path& here, const Value& device) {
-              check_device(s.errors, here, device, spec["perDeviceNodeSelection"].as_bool());
-            });
-  each_once(s.errors, "spec.sharedCounters", spec["sharedCounters"], kMostCounterSets, name_of,
-            [&](const Path& here, const Value& set) {
-              if (!name_of(set).empty()) {
-                check_text(s.errors, child(here, "name"), set["name"], dns1123_label_errors);
-              }
-              check_counters(s.errors, child(here, "counters"), set["counters"]);
-            });
+  validate_unique(s.errors, "spec.devices", spec["devices"],
+                  complex ? kMaxComplexDevices : kMaxDevices, name_of,
+                  [&](const Path& here, const Value& device) {
+                    check_device(s.errors, here, device, spec["perDeviceNodeSelection"].as_bool());
+                  });
+  validate_unique(s.errors, "spec.sharedCounters", spec["sharedCounters"], kMaxCounterSets, name_of,
+                  [&](const Path& here, const Value& set) {
+                    if (!name_of(set).empty()) {
+                      check_text(s.errors, child(here, "name"), set["name"], dns1123_label_errors);
+                    }
+                    check_counters(s.errors, child(here, "counters"), set["counters"]);
+                  });
 }
 
 constexpr KindRule kSlicesRules[] = {{"io.k8s.api.resource.v1.ResourceSlice", check_slice}};

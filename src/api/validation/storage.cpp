@@ -99,7 +99,7 @@ void check_storage_class(const Subject& s) {
   if (s.doc["reclaimPolicy"].as_string() == "Recycle")
     s.errors.not_supported("reclaimPolicy", "Recycle", {"Delete", "Retain"});
   if (const Value& name = s.doc["provisioner"]; !name.as_string().empty())
-    complain(s.errors, "provisioner", name, label_key_errors(lower(name.as_string())));
+    add_error(s.errors, "provisioner", name, label_key_errors(lower(name.as_string())));
   for (const Member& m : s.doc["parameters"].members())
     if (m.name.empty()) s.errors.invalid("parameters", m.name, "field can not be empty.");
   if (!s.old) return;
@@ -127,8 +127,8 @@ void check_csi_node(const Subject& s) {
       check_text(s.errors, child(here, "name"), driver["name"], dns1123_subdomain_errors);
     std::size_t n = 0;
     for (const Value& topology : driver["topologyKeys"].items())
-      complain(s.errors, at(child(here, "topologyKeys"), n++), topology,
-               label_key_errors(topology.as_string()));
+      add_error(s.errors, at(child(here, "topologyKeys"), n++), topology,
+                label_key_errors(topology.as_string()));
   }
 }
 

@@ -17,8 +17,8 @@ constexpr std::string_view kObjectMeta = "io.k8s.apimachinery.pkg.apis.meta.v1.O
 constexpr std::string_view kLabelSelector = "io.k8s.apimachinery.pkg.apis.meta.v1.LabelSelector";
 
 // Where the walk is; made into text only for an error.
-struct Place {
-  const Place* up = nullptr;
+struct PathFrame {
+  const PathFrame* up = nullptr;
   std::string_view name;
   std::size_t index = 0;  // when name is empty
   bool is_key = false;    // name is a map key
@@ -47,7 +47,7 @@ class Walk {
  public:
   explicit Walk(FieldErrors& errors) : errors_(errors) {}
 
-  void object(const Type& type, const Value& v, const Value* old, const Place* up) {
+  void object(const Type& type, const Value& v, const Value* old, const PathFrame* up) {
     if (up && type.name == kLabelSelector) return validate_label_selector(errors_, up->text(), v);
     if (type.name == kObjectMeta) return;  // has rules of its own
     if (const PartRule* rule = rule_of(type)) rule->check(errors_, up->text(), v);
@@ -58,8 +58,9 @@ class Walk {
     }
   }
 
-  void field(const Field& f, const Value* now, const Value* before, bool update, const Place* up) {
-    Place place{up, f.name, 0, false};
+  void field(const Field& f, const Value* now, const Value* before, bool update,
+             const PathFrame* up) {
+    PathFrame place{up, f.name, 0, false};
     if (f.required && missing(f, now)) {
       errors_.required(place.text());
       return;
@@ -93,10 +94,10 @@ class Walk {
     return no_a || no_b ? no_a == no_b : *a == *b;
   }
 
-  void list(const Field& f, const Value& v, const Place& place) {
+  void list(const Field& f, const Value& v, const PathFrame& place) {
     std::size_t index = 0;
     for (const Value& item : v.items()) {
-      Place here{&place, {}, index++, false};
+      PathFrame here{&place, {}, index++, false};
       if (f.element_kind == Kind::object) {
         object(*f.type, item, nullptr, &here);
       } else {
@@ -105,36 +106,38 @@ class Walk {
     }
   }
 
-  void map(const Field& f, const Value& v, const Place& place) {
+  void map(const Field& f, const Value& v, const PathFrame& place) {
     if (f.element_kind != Kind::object) return;
     for (const Member& m : v.members()) {
-      Place here{&place, m.name, 0, true};
+      PathFrame here{&place, m.name, 0, true};
       object(*f.type, m.value, nullptr, &here);
     }
   }
 
-  void scalar(const Field& f, Kind kind, const Value& v, const Place& place) {
+  void scalar(const Field& f, Kind kind, const Value& v, const PathFrame& place) {
     if (kind == Kind::string) {
       const std::string& text = v.as_string();
       if (!f.enums.empty()) enumeration(f, text, v, place);
       if (!f.format.empty() && !text.empty())
-        complain(errors_, place.text(), v, format_errors(f.format, text));
+        add_error(errors_, place.text(), v, format_errors(f.format, text));
     } else if (kind == Kind::int32 || kind == Kind::int64) {
       range(f, v, place);
     }
   }
 
-  void enumeration(const Field& f, const std::string& text, const Value& v, const Place& place) {
+  void enumeration(const Field& f, const std::string& text, const Value& v,
+                   const PathFrame& place) {
     // Empty is absent, which `required` has looked at.
     if (text.empty() && !f.has_pointer && f.kind != Kind::list) return;
     if (std::find(f.enums.begin(), f.enums.end(), text) != f.enums.end()) return;
     errors_.not_supported(place.text(), v, {f.enums.begin(), f.enums.end()});
   }
 
-  void range(const Field& f, const Value& v, const Place& place) {
+  void range(const Field& f, const Value& v, const PathFrame& place) {
     std::int64_t n = v.as_int();
     if (f.format == "port") {
-      if (!port_number_errors(n).empty()) complain(errors_, place.text(), v, port_number_errors(n));
+      if (!port_number_errors(n).empty())
+        add_error(errors_, place.text(), v, port_number_errors(n));
       return;
     }
     if (n >= f.minimum && n <= f.maximum) return;
@@ -206,13 +209,13 @@ void validate_custom(const Subject& s) {
 
 }  // namespace
 
-void complain(FieldErrors& errors, const Path& path, const Value& value,
-              const Complaints& complaints) {
-  for (const std::string& c : complaints) errors.invalid(path, value, c);
+void add_error(FieldErrors& errors, const Path& path, const Value& value,
+               const ErrorMessages& error_messages) {
+  for (const std::string& c : error_messages) errors.invalid(path, value, c);
 }
 
 void check_required_text(FieldErrors& errors, const Path& path, const Value& value,
-                         Complaints (*format)(std::string_view)) {
+                         ErrorMessages (*format)(std::string_view)) {
   if (value.as_string().empty()) return errors.required(path);
   check_text(errors, path, value, format);
 }

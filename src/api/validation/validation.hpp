@@ -27,15 +27,15 @@ constexpr std::string_view kNotNegative = "must be greater than or equal to 0";
 constexpr std::string_view kPositive = "must be greater than zero";
 
 // Each complaint becomes an Invalid cause with `value`.
-void complain(FieldErrors& errors, const Path& path, const Value& value,
-              const Complaints& complaints);
+void add_error(FieldErrors& errors, const Path& path, const Value& value,
+               const ErrorMessages& error_messages);
 inline void check_text(FieldErrors& errors, const Path& path, const Value& value,
-                       Complaints (*format)(std::string_view)) {
-  complain(errors, path, value, format(value.as_string()));
+                       ErrorMessages (*format)(std::string_view)) {
+  add_error(errors, path, value, format(value.as_string()));
 }
 // Required when empty, else its format.
 void check_required_text(FieldErrors& errors, const Path& path, const Value& value,
-                         Complaints (*format)(std::string_view));
+                         ErrorMessages (*format)(std::string_view));
 // Invalid, "field is immutable", when they differ.
 void check_immutable(FieldErrors& errors, const Path& path, const Value& now, const Value& before);
 // Reports Duplicate for each repeated value of the member `by` (of the element itself if "").

@@ -9,7 +9,7 @@ namespace skiff::api {
 namespace {
 
 // `text` gets `path`, the index and the name.
-void warn_of_repeats(FieldErrors& errors, const Path& path, const Value& list, const char* by,
+void warn_duplicates(FieldErrors& errors, const Path& path, const Value& list, const char* by,
                      std::string_view text) {
   if (list.size() < 2) return;
   std::set<std::string_view> seen;
@@ -22,7 +22,7 @@ void warn_of_repeats(FieldErrors& errors, const Path& path, const Value& list, c
 }
 
 // "100m" of memory is a tenth of a byte.
-void warn_of_fractions(FieldErrors& errors, const Path& path, const Value& resources) {
+void warn_about_fractions(FieldErrors& errors, const Path& path, const Value& resources) {
   for (const Member& list : resources.members()) {
     for (const char* name : {"memory", "ephemeral-storage", "storage"}) {
       const std::string& text = list.value[name].as_string();
@@ -34,7 +34,7 @@ void warn_of_fractions(FieldErrors& errors, const Path& path, const Value& resou
   }
 }
 
-void warn_of_pod_spec(FieldErrors& errors, const Path& path, const Value& spec) {
+void warn_about_pod_spec(FieldErrors& errors, const Path& path, const Value& spec) {
   for (const char* name : {"os", "arch"})
     if (!spec["nodeSelector"].empty() &&
         spec["nodeSelector"].has(std::string("beta.kubernetes.io/") + name))
@@ -42,15 +42,15 @@ void warn_of_pod_spec(FieldErrors& errors, const Path& path, const Value& spec) 
           fmt::format(R"({0}.nodeSelector[beta.kubernetes.io/{1}]: deprecated since v1.14; )"
                       R"(use "kubernetes.io/{1}" instead)",
                       path, name));
-  warn_of_repeats(errors, path, spec["hostAliases"], "ip",
+  warn_duplicates(errors, path, spec["hostAliases"], "ip",
                   R"({}.hostAliases[{}].ip: duplicate ip "{}")");
-  warn_of_repeats(errors, path, spec["imagePullSecrets"], "name",
+  warn_duplicates(errors, path, spec["imagePullSecrets"], "name",
                   R"({}.imagePullSecrets[{}].name: duplicate name "{}")");
   for (const char* list : {"initContainers", "containers"}) {
     for (std::size_t i = 0; i < spec[list].size(); ++i) {
       const Path here = at(child(path, list), i);
-      warn_of_fractions(errors, here, spec[list][i]["resources"]);
-      warn_of_repeats(errors, here, spec[list][i]["env"], "name",
+      warn_about_fractions(errors, here, spec[list][i]["resources"]);
+      warn_duplicates(errors, here, spec[list][i]["env"], "name",
                       R"({}.env[{}]: hides previous definition of "{}", )"
                       R"(which may be dropped when using apply)");
     }
@@ -58,18 +58,20 @@ void warn_of_pod_spec(FieldErrors& errors, const Path& path, const Value& spec) 
 }
 
 void of_pod(const Subject& s) {
-  if (!s.old) warn_of_pod_spec(s.errors, "spec", s.doc["spec"]);
+  if (!s.old) warn_about_pod_spec(s.errors, "spec", s.doc["spec"]);
 }
 
 void of_workload(const Subject& s) {
   const Value& spec = s.doc["spec"];
   if (spec == s.before()["spec"]) return;
-  warn_of_pod_spec(s.errors, "spec.template.spec", spec["template"]["spec"]);
-  warn_of_pod_spec(s.errors, "spec.jobTemplate.spec.template.spec",
-                   spec["jobTemplate"]["spec"]["template"]["spec"]);
+  warn_about_pod_spec(s.errors, "spec.template.spec", spec["template"]["spec"]);
+  warn_about_pod_spec(s.errors, "spec.jobTemplate.spec.template.spec",
+                      spec["jobTemplate"]["spec"]["template"]["spec"]);
 }
 
-void of_claim(const Subject& s) { warn_of_fractions(s.errors, "spec", s.doc["spec"]["resources"]); }
+void of_claim(const Subject& s) {
+  warn_about_fractions(s.errors, "spec", s.doc["spec"]["resources"]);
+}
 
 void of_service(const Subject& s) {
   const Value& spec = s.doc["spec"];

@@ -37,8 +37,8 @@ struct Amount {
 // An int-or-percent that is not negative; complains otherwise.
 std::optional<Amount> check_amount(FieldErrors& errors, const Path& path, const Value& v) {
   if (v.is_string()) {
-    Complaints bad = percent_errors(v.as_string());
-    complain(errors, path, v, bad);
+    ErrorMessages bad = percent_errors(v.as_string());
+    add_error(errors, path, v, bad);
     if (!bad.empty()) return std::nullopt;
     return Amount{std::strtoll(v.as_string().c_str(), nullptr, 10), true};
   }
@@ -208,11 +208,11 @@ void check_stateful_set(const Subject& s) {
                      "only allowed for updateStrategy 'RollingUpdate'");
   if (type != "OnDelete" && type != "RollingUpdate")
     s.errors.invalid("spec.updateStrategy", strategy, "must be 'RollingUpdate' or 'OnDelete'");
-  if (const Value& most = strategy["rollingUpdate"]["maxUnavailable"]; !most.is_null()) {
+  if (const Value& limit = strategy["rollingUpdate"]["maxUnavailable"]; !limit.is_null()) {
     const Path path = "spec.updateStrategy.rollingUpdate.maxUnavailable";
-    auto amount = check_amount(s.errors, path, most);
-    if (amount && amount->value == 0) s.errors.invalid(path, most, "cannot be 0");
-    check_at_most_all(s.errors, path, most, amount);
+    auto amount = check_amount(s.errors, path, limit);
+    if (amount && amount->value == 0) s.errors.invalid(path, limit, "cannot be 0");
+    check_at_most_all(s.errors, path, limit, amount);
   }
   check_template(s.errors, spec, "statefulset");
   validate_pod_template(s.errors, "spec.template", with_claim_volumes(spec));

@@ -27,15 +27,15 @@ Task<Result<std::unique_ptr<Audit>>> make_audit(Env env, AuditSettings settings)
     co_return std::unique_ptr<Audit>();
   }
   SKIFF_CO_TRY(AuditPolicy policy, read_policy(settings.policy_file));
-  std::unique_ptr<AuditLog> log;
+  std::unique_ptr<AuditLogBackend> log;
   if (!settings.log_path.empty()) {
-    SKIFF_CO_TRY(log, AuditLog::open(env, settings));
+    SKIFF_CO_TRY(log, AuditLogBackend::open(env, settings));
   }
-  std::unique_ptr<AuditSender> sender;
+  std::unique_ptr<AuditWebhookBackend> sender;
   if (!settings.webhook_config.empty()) {
     auto access = co_await client::load_kubeconfig(env, settings.webhook_config);
     if (!access) co_return annotate(access.error(), "--audit-webhook-config-file");
-    sender = std::make_unique<AuditSender>(env, std::move(*access));
+    sender = std::make_unique<AuditWebhookBackend>(env, std::move(*access));
   }
   co_return std::make_unique<Audit>(env, std::move(policy), std::move(log), std::move(sender));
 }
@@ -57,7 +57,7 @@ Task<Result<std::unique_ptr<Access>>> Access::make(Env env, AccessSettings setti
 }
 
 void Access::start(TaskGroup& group) {
-  AuditSender* sender = state_->audit ? state_->audit->sender() : nullptr;
+  AuditWebhookBackend* sender = state_->audit ? state_->audit->sender() : nullptr;
   if (sender) group.spawn("audit webhook", sender->run());
 }
 

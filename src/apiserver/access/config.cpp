@@ -11,10 +11,10 @@ namespace {
 using api::Value;
 using Mode = Authorizer::Mode;
 
-constexpr std::size_t kMostIssuers = 64;
+constexpr std::size_t kMaxIssuers = 64;
 constexpr std::string_view kGroup = "apiserver.config.k8s.io/";
 
-Error wrong(const std::string& why) { return {Code::bad_request, why}; }
+Error wrong(const std::string& reason) { return {Code::bad_request, reason}; }
 
 Result<Value> read_document(const std::string& path, const char* kind) {
   SKIFF_TRY(const std::string text, files::read(path));
@@ -56,10 +56,10 @@ Result<AccessWebhookOptions> webhook_options(const Value& authorizer) {
   if (out.timeout <= Duration() || out.timeout > 30s) {
     return wrong("timeout: must be more than 0s and at most 30s");
   }
-  SKIFF_TRY(out.keep_allowed, parse_duration(w["authorizedTTL"], 5min));
-  SKIFF_TRY(out.keep_refused, parse_duration(w["unauthorizedTTL"], 30s));
-  if (!w["cacheAuthorizedRequests"].as_bool(true)) out.keep_allowed = Duration();
-  if (!w["cacheUnauthorizedRequests"].as_bool(true)) out.keep_refused = Duration();
+  SKIFF_TRY(out.authorized_ttl, parse_duration(w["authorizedTTL"], 5min));
+  SKIFF_TRY(out.unauthorized_ttl, parse_duration(w["unauthorizedTTL"], 30s));
+  if (!w["cacheAuthorizedRequests"].as_bool(true)) out.authorized_ttl = Duration();
+  if (!w["cacheUnauthorizedRequests"].as_bool(true)) out.unauthorized_ttl = Duration();
   const std::string& policy = w["failurePolicy"].as_string();
   if (policy != "NoOpinion" && policy != "Deny") {
     return wrong("failurePolicy: must be NoOpinion or Deny");
@@ -107,7 +107,7 @@ Task<Result<void>> read_authentication(Access::State* state, AuthenticationSetti
     SKIFF_CO_TRY(const Value document,
                  read_document(settings.config_file, "AuthenticationConfiguration"));
     const Value& entries = document["jwt"];
-    if (entries.size() > kMostIssuers) co_return wrong("more than 64 issuers");
+    if (entries.size() > kMaxIssuers) co_return wrong("more than 64 issuers");
     if (!document["anonymous"].is_null()) {
       co_return wrong(settings.config_file +
                       ": anonymous is not supported: only /healthz, /livez, /readyz and /version "
@@ -124,8 +124,8 @@ Task<Result<void>> read_authentication(Access::State* state, AuthenticationSetti
   if (settings.webhook_config.empty()) co_return Result<void>();
   auto access = co_await client::load_kubeconfig(state->env, settings.webhook_config);
   if (!access) co_return annotate(access.error(), "--authentication-token-webhook-config-file");
-  state->tokens = std::make_unique<TokenWebhook>(state->env, std::move(*access),
-                                                 settings.webhook_version, settings.webhook_keep);
+  state->tokens = std::make_unique<TokenWebhook>(
+      state->env, std::move(*access), settings.webhook_version, settings.webhook_cache_ttl);
   co_return Result<void>();
 }
 
@@ -140,8 +140,8 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
       AccessWebhookOptions options;
       options.name = "default";
       options.version = settings.webhook_version;
-      options.keep_allowed = settings.webhook_keep_allowed;
-      options.keep_refused = settings.webhook_keep_refused;
+      options.authorized_ttl = settings.webhook_authorized_ttl;
+      options.unauthorized_ttl = settings.webhook_unauthorized_ttl;
       std::string kubeconfig = settings.webhook_config;
       const auto added = co_await add_webhook(state, std::move(kubeconfig), std::move(options));
       if (!added) co_return annotate(added.error(), "--authorization-webhook-config-file");

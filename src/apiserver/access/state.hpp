@@ -13,7 +13,9 @@ struct Access::State {
   explicit State(Env e) : env(e) {}
 
   // Returns true if an external service is consulted, so that a request may have to wait.
-  bool asks_others() const { return !issuers.empty() || tokens || uses(Authorizer::Mode::webhook); }
+  bool uses_remote_auth() const {
+    return !issuers.empty() || tokens || uses(Authorizer::Mode::webhook);
+  }
   bool uses(Authorizer::Mode mode) const {
     return std::ranges::count(authorizers, mode, &Authorizer::Member::mode) > 0;
   }
@@ -25,7 +27,7 @@ struct Access::State {
   std::unique_ptr<Audit> audit;  // null: auditing is off
   std::vector<std::unique_ptr<JwtIssuer>> issuers;
   std::unique_ptr<TokenWebhook> tokens;
-  AnswerCache<registry::UserPtr> known_tokens;
+  ResponseCache<registry::UserPtr> known_tokens;
   std::vector<Authorizer::Member> authorizers;  // in the configured order
 };
 

@@ -8,7 +8,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::size_t kMaxAnswer = 1U << 20U;
+constexpr std::size_t kMaxResponse = 1U << 20U;
 constexpr std::size_t kMaxKey = 10'000;  // longer questions are not remembered
 
 std::vector<std::string> strings(const Value& list) {
@@ -25,7 +25,7 @@ Value list_of(const std::vector<std::string>& items) {
 
 // Posts `document` to where the kubeconfig leads; a second time when nobody answered the first.
 Task<Result<Value>> post(KubeconfigWebhook* client, Value document, Duration timeout) {
-  Error why;
+  Error reason;
   const std::string body = api::to_json(document);
   for (int attempt = 0; attempt < 2; ++attempt) {
     http::ClientRequest request;
@@ -34,17 +34,17 @@ Task<Result<Value>> post(KubeconfigWebhook* client, Value document, Duration tim
     request.headers.add("Accept", "application/json");
     request.body = body;
     request.timeout = timeout;
-    request.max_body = kMaxAnswer;
-    const auto answer = co_await client->request(std::move(request));
-    if (answer && answer->status / 100 == 2) co_return api::parse_json(answer->body);
-    why = answer ? Error{Code::unavailable, "status " + std::to_string(answer->status)}
-                 : answer.error();
-    if (answer && answer->status < 500) break;
+    request.max_body = kMaxResponse;
+    const auto response = co_await client->request(std::move(request));
+    if (response && response->status / 100 == 2) co_return api::parse_json(response->body);
+    reason = response ? Error{Code::unavailable, "status " + std::to_string(response->status)}
+                      : response.error();
+    if (response && response->status < 500) break;
   }
-  co_return why;
+  co_return reason;
 }
 
-Value question(const registry::User& user, const Attributes& a) {
+Value review_request(const registry::User& user, const Attributes& a) {
   Value spec = Value::object();
   if (a.is_resource) {
     Value r = Value::object();
@@ -81,13 +81,13 @@ Task<Result<registry::User>> TokenWebhook::authenticate(std::string token) {
   Value review = Value::object({{"kind", "TokenReview"}, {"metadata", Value::object()}});
   review.set("apiVersion", "authentication.k8s.io/" + version_);
   review.set("spec", Value::object({{"token", token}}));
-  const auto answer = co_await post(&client_, std::move(review), 30s);
-  if (!answer) {
+  const auto response = co_await post(&client_, std::move(review), 30s);
+  if (!response) {
     log::warn("apiserver", "token authentication webhook request failed",
-              {{"error", answer.error()}});
+              {{"error", response.error()}});
     co_return Error{Code::unauthorized, "token authentication webhook request failed"};
   }
-  const Value& status = (*answer)["status"];
+  const Value& status = (*response)["status"];
   if (!status["authenticated"].as_bool()) {
     co_return Error{Code::unauthorized, status["error"].as_string()};
   }
@@ -107,7 +107,7 @@ AccessWebhook::AccessWebhook(Env env, client::ClusterAccess access, AccessWebhoo
     : env_(env), client_(env, std::move(access)), options_(std::move(options)) {}
 
 // False anywhere: it is not asked. What cannot be evaluated counts as the webhook failing.
-std::optional<Decision> AccessWebhook::before_asking(const Value& spec) const {
+std::optional<Decision> AccessWebhook::precheck(const Value& spec) const {
   api::cel::Bindings bindings;
   bindings.documents.emplace("request", &spec);
   bool failed = false;
@@ -120,7 +120,7 @@ std::optional<Decision> AccessWebhook::before_asking(const Value& spec) const {
   return options_.deny_on_error ? Decision::deny : Decision::no_opinion;
 }
 
-Task<Result<Value>> AccessWebhook::ask(Value spec) {
+Task<Result<Value>> AccessWebhook::call_webhook(Value spec) {
   if (options_.version == "v1beta1" && spec.has("groups")) {
     spec.set("group", spec["groups"]);  // what the field was called then
     spec.erase("groups");
@@ -133,28 +133,28 @@ Task<Result<Value>> AccessWebhook::ask(Value spec) {
 
 std::optional<Authorization> AccessWebhook::decide_locally(const User& user,
                                                            const Attributes& a) const {
-  const Value spec = question(user, a);
-  if (const auto decided = before_asking(spec)) return Authorization{*decided, ""};
+  const Value spec = review_request(user, a);
+  if (const auto decided = precheck(spec)) return Authorization{*decided, ""};
   if (const auto* known = known_.find(api::to_json(spec), env_.clock->now())) return *known;
   return std::nullopt;
 }
 
 Task<Authorization> AccessWebhook::call(const User* user, const Attributes* a) {
-  Value spec = question(*user, *a);
+  Value spec = review_request(*user, *a);
   const std::string key = api::to_json(spec);
   Authorization result;
-  const auto answer = co_await ask(std::move(spec));
-  if (!answer) {
+  const auto response = co_await call_webhook(std::move(spec));
+  if (!response) {
     log::warn("apiserver", "authorization webhook request failed",
-              {{"webhook", options_.name}, {"error", answer.error()}});
+              {{"webhook", options_.name}, {"error", response.error()}});
     if (options_.deny_on_error) result.decision = Decision::deny;
     co_return result;
   }
-  const Value& status = (*answer)["status"];
+  const Value& status = (*response)["status"];
   if (status["allowed"].as_bool()) result.decision = Decision::allow;
   if (status["denied"].as_bool()) result.decision = Decision::deny;
   result.reason = status["reason"].as_string();
-  const Duration keep = result.allowed() ? options_.keep_allowed : options_.keep_refused;
+  const Duration keep = result.allowed() ? options_.authorized_ttl : options_.unauthorized_ttl;
   if (keep > Duration::zero() && key.size() <= kMaxKey) {
     known_.add(key, env_.clock->now() + keep, result);
   }

@@ -13,18 +13,18 @@
 
 namespace skiff::apiserver {
 
-// A TTL cache of webhook responses. It is cleared when it reaches `kMost` entries.
+// A TTL cache of webhook responses. It is cleared when it reaches `kMax` entries.
 template <class T>
-class AnswerCache {
+class ResponseCache {
  public:
-  static constexpr std::size_t kMost = 4096;
+  static constexpr std::size_t kMax = 4096;
   const T* find(const std::string& key, TimePoint now) const {
     const auto at = answers_.find(key);
     return at != answers_.end() && now < at->second.first ? &at->second.second : nullptr;
   }
-  void add(const std::string& key, TimePoint until, T answer) {
-    if (answers_.size() >= kMost) answers_.clear();
-    answers_.insert_or_assign(key, std::pair(until, std::move(answer)));
+  void add(const std::string& key, TimePoint until, T response) {
+    if (answers_.size() >= kMax) answers_.clear();
+    answers_.insert_or_assign(key, std::pair(until, std::move(response)));
   }
 
  private:
@@ -42,15 +42,15 @@ class TokenWebhook {
   KubeconfigWebhook client_;
   std::string version_;
   Duration keep_;
-  AnswerCache<registry::User> known_;
+  ResponseCache<registry::User> known_;
 };
 
 struct AccessWebhookOptions {
   std::string name;
   std::string version = "v1";  // of authorization.k8s.io
   Duration timeout = 30s;
-  Duration keep_allowed = 5min;  // 0: do not cache
-  Duration keep_refused = 30s;
+  Duration authorized_ttl = 5min;  // 0: do not cache
+  Duration unauthorized_ttl = 30s;
   bool deny_on_error = false;
   std::vector<api::cel::Program> conditions;  // over `request`, a SubjectAccessReviewSpec
 };
@@ -65,13 +65,13 @@ class AccessWebhook {
 
  private:
   // Empty: it has no say in this.
-  std::optional<Decision> before_asking(const api::Value& spec) const;
-  Task<Result<api::Value>> ask(api::Value spec);
+  std::optional<Decision> precheck(const api::Value& spec) const;
+  Task<Result<api::Value>> call_webhook(api::Value spec);
 
   Env env_;
   KubeconfigWebhook client_;
   AccessWebhookOptions options_;
-  AnswerCache<Authorization> known_;
+  ResponseCache<Authorization> known_;
 };
 
 }  // namespace skiff::apiserver

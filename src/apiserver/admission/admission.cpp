@@ -26,7 +26,7 @@ bool may_use_signer(AccessChecks& checks, const User& user, std::string_view ver
 }
 
 // PUT and PATCH were allowed as such; where they make an object, that needs its own permission.
-Result<void> permit_creation(AccessChecks& checks, const AdmissionRequest& request) {
+Result<void> admit_creation(AccessChecks& checks, const AdmissionRequest& request) {
   const registry::Target& target = *request.target;
   const bool by_name = !target.name.empty() && target.subresource.empty();
   if (request.operation != registry::Operation::create || !by_name) return {};
@@ -38,8 +38,8 @@ Result<void> permit_creation(AccessChecks& checks, const AdmissionRequest& reque
   return checks.require(*request.context->user, a);
 }
 
-Error refuse(const AdmissionRequest& request, const std::string& why) {
-  return refusal(request, Code::forbidden, why);
+Error reject(const AdmissionRequest& request, const std::string& reason) {
+  return rejection(request, Code::forbidden, reason);
 }
 
 // A client certificate with one of these groups would be an administrator's, whatever RBAC says.
@@ -49,13 +49,13 @@ Result<void> restrict_subject(const AdmissionRequest& request) {
   const Value& spec = (*request.object)["spec"];
   if (spec["signerName"].as_string() != kSigner) return {};
   const auto pem = base64_decode(spec["request"].as_string());
-  const auto asked =
+  const auto requested =
       pem ? pki::SigningRequest::from_pem(*pem) : Result<pki::SigningRequest>(pem.error());
-  if (!asked) return refuse(request, "failed to parse CSR: " + asked.error().message);
-  const auto& groups = asked->subject.organizations;
+  if (!requested) return reject(request, "failed to parse CSR: " + requested.error().message);
+  const auto& groups = requested->subject.organizations;
   for (const std::string& group : groups) {
     if (group != kMasters && group != kServersGroup) continue;
-    return refuse(request, "use of " + std::string(kSigner) + " signer with " + group +
+    return reject(request, "use of " + std::string(kSigner) + " signer with " + group +
                                " group is not allowed");
   }
   return {};
@@ -103,8 +103,8 @@ Task<Result<void>> AdmissionChain::authorize(const User* user, std::string_view 
   co_return forbidden_error(*user, a);
 }
 
-Result<void> AdmissionChain::permit_certificate(AccessChecks& checks,
-                                                const AdmissionRequest& request) {
+Result<void> AdmissionChain::admit_certificate(AccessChecks& checks,
+                                               const AdmissionRequest& request) {
   const std::string& subresource = request.target->subresource;
   if (!request.old && has(Plugin::certificate_subject_restriction)) {
     return restrict_subject(request);
@@ -127,7 +127,7 @@ Result<void> AdmissionChain::permit_certificate(AccessChecks& checks,
 
 // OwnerReferencesPermissionEnforcement: an owner reference lets the garbage collector delete the
 // object, and may keep its owner from going.
-Result<void> AdmissionChain::permit_owners(AccessChecks& checks, const AdmissionRequest& request) {
+Result<void> AdmissionChain::admit_owners(AccessChecks& checks, const AdmissionRequest& request) {
   const registry::Target& target = *request.target;
   const User& user = *request.context->user;
   const Value none;
@@ -143,7 +143,7 @@ Result<void> AdmissionChain::permit_owners(AccessChecks& checks, const Admission
                        .ns = target.ns,
                        .name = target.name};
     if (!checks.allows(user, a)) {
-      return refuse(request, "cannot set an ownerRef on a resource you can't delete");
+      return reject(request, "cannot set an ownerRef on a resource you can't delete");
     }
   }
   for (const Value* owner : newly_blocked(request)) {
@@ -155,7 +155,7 @@ Result<void> AdmissionChain::permit_owners(AccessChecks& checks, const Admission
         (*owner)["kind"].as_string());
     const std::string what = version + ' ' + (*owner)["kind"].as_string();
     if (!kind) {
-      return refuse(request,
+      return reject(request,
                     "cannot set blockOwnerDeletion in this case because there is no " + what);
     }
     const Attributes a{.verb = "update",
@@ -165,7 +165,7 @@ Result<void> AdmissionChain::permit_owners(AccessChecks& checks, const Admission
                        .ns = kind->namespaced ? target.ns : "",
                        .name = (*owner)["name"].as_string()};
     if (!checks.allows(user, a)) {
-      return refuse(request,
+      return reject(request,
                     "cannot set blockOwnerDeletion if an ownerReference refers to a resource you "
                     "can't set finalizers on");
     }
@@ -176,21 +176,21 @@ Result<void> AdmissionChain::permit_owners(AccessChecks& checks, const Admission
 Result<void> AdmissionChain::check_permissions(AccessChecks& checks,
                                                const AdmissionRequest& request) {
   if (!request.context->user) return {};
-  const std::string node = NodeAccess::node_of(*request.context->user);
+  const std::string node = NodeAuthorizer::node_of(*request.context->user);
   if (!node.empty() && has(Plugin::node_restriction)) {
-    SKIFF_CHECK(NodeAccess::permit(registry_.store(), node, request, node == own_node_));
+    SKIFF_CHECK(NodeAuthorizer::permit(registry_.store(), node, request, node == own_node_));
   }
   if (!request.object) return {};
   const api::Resource& resource = *request.resource;
-  SKIFF_CHECK(permit_creation(checks, request));
+  SKIFF_CHECK(admit_creation(checks, request));
   if (has(Plugin::owner_references_permission_enforcement))
-    SKIFF_CHECK(permit_owners(checks, request));
+    SKIFF_CHECK(admit_owners(checks, request));
   if (resource.group == "rbac.authorization.k8s.io" && !only_for_collection(request)) {
     return authorizer_.check_escalation(checks, *request.context->user, resource,
                                         request.target->ns, *request.object);
   }
-  if (resource.group == "certificates.k8s.io") return permit_certificate(checks, request);
-  if (resource.group == "resource.k8s.io") return permit_claim_status(checks, request);
+  if (resource.group == "certificates.k8s.io") return admit_certificate(checks, request);
+  if (resource.group == "resource.k8s.io") return admit_claim_status(checks, request);
   return {};
 }
 
@@ -210,13 +210,13 @@ Task<Result<void>> AdmissionChain::permit(const AdmissionRequest* request) {
   }
 }
 
-bool AdmissionChain::asks(registry::Operation operation, const registry::Target& target) {
+bool AdmissionChain::has_hooks(registry::Operation operation, const registry::Target& target) {
   return policies_.any(operation, target) || webhooks_.any(operation, target);
 }
 
 Task<Result<void>> AdmissionChain::mutate(AdmissionRequest request) {
   if (!request.context->user) co_return Result<void>();
-  MutationRounds rounds;
+  ReinvocationState rounds;
   for (;;) {
     if (has(Plugin::mutating_admission_policy))
       SKIFF_CO_CHECK(co_await policies_.mutate(&request, &rounds));
@@ -226,7 +226,7 @@ Task<Result<void>> AdmissionChain::mutate(AdmissionRequest request) {
     if (!request.readmit) continue;
     const Value before = *request.object;
     SKIFF_CO_CHECK(request.readmit());
-    if (*request.object != before) rounds.note_change();
+    if (*request.object != before) rounds.record_change();
   }
 }
 

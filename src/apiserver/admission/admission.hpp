@@ -31,7 +31,7 @@ class AdmissionChain final : public registry::Admission {
   Task<Result<void>> permit(const registry::AdmissionRequest* request) override;
   std::optional<Result<void>> try_permit(const registry::AdmissionRequest& request) override;
 
-  bool asks(registry::Operation operation, const registry::Target& target) override;
+  bool has_hooks(registry::Operation operation, const registry::Target& target) override;
   Task<Result<void>> mutate(registry::AdmissionRequest request) override;
   Task<Result<void>> validate(registry::AdmissionRequest request) override;
   Task<Result<std::vector<api::Value>>> convert(api::ResourcePtr to,
@@ -40,8 +40,8 @@ class AdmissionChain final : public registry::Admission {
  private:
   bool has(registry::Plugin plugin) const { return registry_.options().admission->has(plugin); }
   Result<void> check_permissions(AccessChecks& checks, const registry::AdmissionRequest& request);
-  Result<void> permit_certificate(AccessChecks& checks, const registry::AdmissionRequest& request);
-  Result<void> permit_owners(AccessChecks& checks, const registry::AdmissionRequest& request);
+  Result<void> admit_certificate(AccessChecks& checks, const registry::AdmissionRequest& request);
+  Result<void> admit_owners(AccessChecks& checks, const registry::AdmissionRequest& request);
 
   registry::Registry& registry_;
   Authorizer& authorizer_;

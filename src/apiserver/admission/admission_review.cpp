@@ -74,7 +74,7 @@ Value options_of(const AdmissionRequest& request, std::string_view kind) {
 
 }  // namespace
 
-Result<void> ShownWrite::change(Value next) {
+Result<void> VersionedAttributes::change(Value next) {
   if (object["kind"].as_string() == asked->kind) {
     SKIFF_CHECK(api::decode(*asked->type, next, nullptr));
     api::apply_defaults(*asked, next);
@@ -90,24 +90,24 @@ Result<void> ShownWrite::change(Value next) {
   return {};
 }
 
-Error refusal(const AdmissionRequest& request, Code code, const std::string& why) {
+Error rejection(const AdmissionRequest& request, Code code, const std::string& reason) {
   const api::Resource& r = *request.target->resource;
   auto details = std::make_shared<ErrorDetails>();
   details->group = r.group;
   details->kind = r.plural;
   details->name = request.name();
-  details->causes.push_back({"", why, ""});
+  details->causes.push_back({"", reason, ""});
   std::string text = details->kind + (r.group.empty() ? "" : "." + details->group) + " \"" +
-                     details->name + "\" is forbidden: " + why;
+                     details->name + "\" is forbidden: " + reason;
   return {code, std::move(text), std::move(details)};
 }
 
-Value request_document(const api::Resource& asked, const AdmissionRequest& request) {
+Value request_document(const api::Resource& requested, const AdmissionRequest& request) {
   const registry::Target& target = *request.target;
   const api::Resource& served = *target.resource;
   const auto [operation, options] = operation_name(request.operation);
-  Value out = Value::object({{"kind", document_kind(asked, target.subresource)}});
-  out.set("resource", resource_of(asked));
+  Value out = Value::object({{"kind", document_kind(requested, target.subresource)}});
+  out.set("resource", resource_of(requested));
   if (!target.subresource.empty()) out.set("subResource", target.subresource);
   out.set("requestKind", document_kind(served, target.subresource));
   out.set("requestResource", resource_of(served));
@@ -130,7 +130,8 @@ api::ObjectPtr namespace_of(registry::Registry& registry, const AdmissionRequest
 }
 
 RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer& authorizer,
-                                       const ShownWrite& shown, const AdmissionRequest& request)
+                                       const VersionedAttributes& shown,
+                                       const AdmissionRequest& request)
     : checks_(authorizer),
       request_(request_document(*shown.asked, request)),
       namespace_(namespace_of(registry, request)) {
@@ -145,7 +146,7 @@ RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer&
   bindings_.request.ns = target.ns;
   bindings_.request.name = request.name();
   const registry::UserPtr user = request.context->user;
-  bindings_.authorizer = [this, user](const api::cel::AccessQuestion& q) {
+  bindings_.authorizer = [this, user](const api::cel::AccessRequest& q) {
     Attributes a;
     a.verb = q.verb;
     a.is_resource = q.path.empty();
@@ -184,7 +185,7 @@ Task<Result<Value>> RequestExpressions::evaluate(const api::cel::Program* progra
   co_return annotate(value.error(), "expression '" + program->text() + "' resulted in error");
 }
 
-Task<Result<bool>> RequestExpressions::all_hold(const std::vector<api::cel::Program>* conditions) {
+Task<Result<bool>> RequestExpressions::all_match(const std::vector<api::cel::Program>* conditions) {
   std::optional<Error> failure;
   for (const api::cel::Program& c : *conditions) {
     const auto verdict = co_await evaluate(&c);

@@ -9,7 +9,7 @@
 namespace skiff::apiserver {
 
 // The objects of a write, converted to the version that a rule matched. Null if absent.
-struct ShownWrite {
+struct VersionedAttributes {
   api::ResourcePtr asked;
   api::Value object;
   api::Value old;
@@ -22,15 +22,15 @@ struct ShownWrite {
 // Reinvocation: mutating admission runs a second round if the first changed the object. It includes
 // only webhooks and policies that opt in (reinvocationPolicy) and whose result was modified
 // afterwards.
-class MutationRounds {
+class ReinvocationState {
  public:
   int round() const { return round_; }
   bool is_due(const std::string& who) const {
     const auto at = changes_seen_.find(who);
     return round_ == 0 || (at != changes_seen_.end() && at->second != changes_);
   }
-  void note_change() { ++changes_; }
-  void may_return(const std::string& who) { changes_seen_[who] = changes_; }
+  void record_change() { ++changes_; }
+  void should_reinvoke(const std::string& who) { changes_seen_[who] = changes_; }
   // False: there is no further round.
   bool next() { return ++round_ == 1 && changes_ > 0; }
 
@@ -40,11 +40,12 @@ class MutationRounds {
   std::map<std::string, int> changes_seen_;
 };
 
-// `pods "web" is forbidden: WHY`, with `why` as its cause.
-Error refusal(const registry::AdmissionRequest& request, Code code, const std::string& why);
+// `pods "web" is forbidden: WHY`, with `reason` as its cause.
+Error rejection(const registry::AdmissionRequest& request, Code code, const std::string& reason);
 
 // The AdmissionRequest without its objects. `asked` is the version that a rule wants it in.
-api::Value request_document(const api::Resource& asked, const registry::AdmissionRequest& request);
+api::Value request_document(const api::Resource& requested,
+                            const registry::AdmissionRequest& request);
 // Returns the request's Namespace, or null for cluster-scoped objects.
 api::ObjectPtr namespace_of(registry::Registry& registry,
                             const registry::AdmissionRequest& request);
@@ -52,8 +53,8 @@ api::ObjectPtr namespace_of(registry::Registry& registry,
 // The CEL evaluation context for an admission request. `shown` must outlive it.
 class RequestExpressions {
  public:
-  RequestExpressions(registry::Registry& registry, Authorizer& authorizer, const ShownWrite& shown,
-                     const registry::AdmissionRequest& request);
+  RequestExpressions(registry::Registry& registry, Authorizer& authorizer,
+                     const VersionedAttributes& shown, const registry::AdmissionRequest& request);
   RequestExpressions(const RequestExpressions&) = delete;
   RequestExpressions& operator=(const RequestExpressions&) = delete;
 
@@ -70,7 +71,7 @@ class RequestExpressions {
   Task<Result<api::Value>> evaluate(const api::cel::Program* program);
   // Returns true if all conditions hold. An evaluation error is returned unless another condition
   // is false.
-  Task<Result<bool>> all_hold(const std::vector<api::cel::Program>* conditions);
+  Task<Result<bool>> all_match(const std::vector<api::cel::Program>* conditions);
 
  private:
   AccessChecks checks_;

@@ -11,8 +11,8 @@ using api::Value;
 using registry::AdmissionRequest;
 using registry::Operation;
 
-Error refused(const AdmissionRequest& r, const std::string& why) {
-  return refusal(r, Code::forbidden, why);
+Error refused(const AdmissionRequest& r, const std::string& reason) {
+  return rejection(r, Code::forbidden, reason);
 }
 
 // Labels below kubernetes.io and k8s.io steer where pods go: those a node may give itself.
@@ -38,7 +38,7 @@ bool may_label(std::string_view name) {
   return std::find(std::begin(kNames), std::end(kNames), name) != std::end(kNames);
 }
 
-Result<void> permit_labels(const AdmissionRequest& r, bool of_server) {
+Result<void> admit_labels(const AdmissionRequest& r, bool of_server) {
   constexpr std::string_view kServerRole = "node-role.kubernetes.io/control-plane";
   const Value& now = (*r.object)["metadata"]["labels"];
   const Value none;
@@ -54,7 +54,7 @@ Result<void> permit_labels(const AdmissionRequest& r, bool of_server) {
   return {};
 }
 
-Result<void> permit_node(const std::string& node, const AdmissionRequest& r, bool of_server) {
+Result<void> admit_node(const std::string& node, const AdmissionRequest& r, bool of_server) {
   if (!r.object) return refused(r, "a node may not delete nodes");
   if ((*r.object)["metadata"]["name"].as_string() != node) {
     return refused(r, "node \"" + node + "\" may not modify other nodes");
@@ -69,11 +69,11 @@ Result<void> permit_node(const std::string& node, const AdmissionRequest& r, boo
   if (!(owners == wanted) && !(owners.empty() && wanted.empty())) {
     return refused(r, "a node may not change its owner references");
   }
-  return permit_labels(r, of_server);
+  return admit_labels(r, of_server);
 }
 
 // Nodes make pods only to show those that they run without being asked (static pods).
-Result<void> permit_new_pod(const std::string& node, const AdmissionRequest& r) {
+Result<void> admit_new_pod(const std::string& node, const AdmissionRequest& r) {
   const Value& pod = *r.object;
   if (!pod["metadata"]["annotations"].has("kubernetes.io/config.mirror")) {
     return refused(r, "a node may only create mirror pods");
@@ -93,9 +93,9 @@ Result<void> permit_new_pod(const std::string& node, const AdmissionRequest& r) 
   return {};
 }
 
-Result<void> permit_pod(const std::string& node, const AdmissionRequest& r) {
+Result<void> admit_pod(const std::string& node, const AdmissionRequest& r) {
   if (r.target->subresource == "eviction") return {};  // authorized by the pod's name
-  if (!r.old) return permit_new_pod(node, r);
+  if (!r.old) return admit_new_pod(node, r);
   if ((*r.old)["spec"]["nodeName"].as_string() != node)
     return refused(r, "node \"" + node + "\" may only modify pods that are bound to it");
   if (!r.object) return {};
@@ -110,7 +110,7 @@ Result<void> permit_pod(const std::string& node, const AdmissionRequest& r) {
 }
 
 // Of volumes a node takes its finalizer away; of claims it says how large they have become.
-Result<void> permit_storage(const AdmissionRequest& r) {
+Result<void> admit_storage(const AdmissionRequest& r) {
   if (!r.object || !r.old) return {};
   const auto rest = [&](Value doc) {
     if (r.target->subresource.empty()) doc.member("metadata").erase("finalizers");
@@ -125,7 +125,7 @@ Result<void> permit_storage(const AdmissionRequest& r) {
 }
 
 // An unbound token would outlive the pod and the node's own permissions.
-Result<void> permit_token(store::Store& store, const std::string& node, const AdmissionRequest& r) {
+Result<void> admit_token(store::Store& store, const std::string& node, const AdmissionRequest& r) {
   const Value& bound = (*r.object)["spec"]["boundObjectRef"];
   const auto pod = store.get("/core/pods/" + r.target->ns + "/" + bound["name"].as_string());
   const bool own = pod && (*registry::object_of(*pod))["spec"]["nodeName"].as_string() == node;
@@ -193,13 +193,13 @@ std::vector<std::string> used_by(const Value& pod) {
   return out;
 }
 
-Result<void> NodeAccess::permit(store::Store& store, const std::string& node,
-                                const AdmissionRequest& r, bool of_server) {
+Result<void> NodeAuthorizer::permit(store::Store& store, const std::string& node,
+                                    const AdmissionRequest& r, bool of_server) {
   const api::Resource& kind = *r.resource;
-  if (kind.is("", "nodes")) return permit_node(node, r, of_server);
-  if (kind.is("", "pods")) return permit_pod(node, r);
-  if (kind.group.empty() && kind.plural.starts_with("persistentvolume")) return permit_storage(r);
-  if (kind.group.empty() && r.target->subresource == "token") return permit_token(store, node, r);
+  if (kind.is("", "nodes")) return admit_node(node, r, of_server);
+  if (kind.is("", "pods")) return admit_pod(node, r);
+  if (kind.group.empty() && kind.plural.starts_with("persistentvolume")) return admit_storage(r);
+  if (kind.group.empty() && r.target->subresource == "token") return admit_token(store, node, r);
   if (!r.object) return {};
   const Value& object = *r.object;
   const bool named_alike =

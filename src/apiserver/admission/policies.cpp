@@ -33,7 +33,7 @@ Code code_of_reason(std::string_view reason) {
   return Code::invalid;
 }
 
-Result<Value> mutated(const ShownWrite& shown, Value change, bool json_patch) {
+Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_patch) {
   Value next = shown.object;
   if (json_patch) {
     if (!change.is_array())
@@ -70,8 +70,8 @@ Policies::Policy Policies::compile(const Value& doc, bool mutating) {
   const Value& spec = doc["spec"];
   const std::set<std::string> variables = variables_of(spec);
   const auto program = [&](const Value& text) {
-    auto made = Program::compile(text.as_string(), variables);
-    return made ? std::optional<Program>(std::move(*made)) : std::nullopt;
+    auto created = Program::compile(text.as_string(), variables);
+    return created ? std::optional<Program>(std::move(*created)) : std::nullopt;
   };
   Policy p;
   p.name = doc["metadata"]["name"].as_string();
@@ -84,17 +84,17 @@ Policies::Policy Policies::compile(const Value& doc, bool mutating) {
   p.excluded = WriteRule::parse(spec["matchConstraints"]["excludeResourceRules"]);
   p.select_by(spec["matchConstraints"]);
   for (const Value& c : spec["matchConditions"].items()) {
-    if (auto made = program(c["expression"])) p.conditions.push_back(std::move(*made));
+    if (auto created = program(c["expression"])) p.conditions.push_back(std::move(*created));
   }
   for (const Value& v : spec["variables"].items()) {
-    if (auto made = program(v["expression"])) {
-      p.variables.push_back({v["name"].as_string(), std::move(*made)});
+    if (auto created = program(v["expression"])) {
+      p.variables.push_back({v["name"].as_string(), std::move(*created)});
     }
   }
   for (const Value& v : spec["validations"].items()) {
-    auto made = program(v["expression"]);
-    if (!made) continue;
-    Validation one{std::move(*made), v["message"].as_string(), std::nullopt,
+    auto created = program(v["expression"]);
+    if (!created) continue;
+    Validation one{std::move(*created), v["message"].as_string(), std::nullopt,
                    v["reason"].as_string()};
     if (!v["messageExpression"].as_string().empty()) {
       one.message_program = program(v["messageExpression"]);
@@ -102,13 +102,13 @@ Policies::Policy Policies::compile(const Value& doc, bool mutating) {
     p.validations.push_back(std::move(one));
   }
   for (const Value& a : spec["auditAnnotations"].items()) {
-    if (auto made = program(a["valueExpression"]))
-      p.audit_annotations.push_back({a["key"].as_string(), std::move(*made)});
+    if (auto created = program(a["valueExpression"]))
+      p.audit_annotations.push_back({a["key"].as_string(), std::move(*created)});
   }
   for (const Value& m : spec["mutations"].items()) {
     const bool patch = m["patchType"].as_string() == "JSONPatch";
-    auto made = program(m[patch ? "jsonPatch" : "applyConfiguration"]["expression"]);
-    if (made) p.mutations.push_back({std::move(*made), patch});
+    auto created = program(m[patch ? "jsonPatch" : "applyConfiguration"]["expression"]);
+    if (created) p.mutations.push_back({std::move(*created), patch});
   }
   return p;
 }
@@ -154,7 +154,7 @@ bool Policies::any(registry::Operation operation, const registry::Target& target
   refresh();
   if (bindings_.empty() || !target.resource || is_beyond_admission(*target.resource)) return false;
   return std::any_of(policies_.begin(), policies_.end(), [&](const auto& p) {
-    return p.second->concerns(operation, target, registry_.catalog());
+    return p.second->applies_to(operation, target, registry_.catalog());
   });
 }
 
@@ -179,11 +179,11 @@ Result<std::vector<api::ObjectPtr>> Policies::parameters(const Policy& policy,
   std::string ns = binding.params["namespace"].as_string();
   if (ns.empty() && resource->namespaced) ns = request.target->ns;
   if (ns.empty() == resource->namespaced) {
-    const std::string why =
+    const std::string reason =
         ns.empty() ? "cannot use namespaced paramRef in policy binding that matches cluster-scoped "
                      "resources"
                    : "paramRef.namespace must not be provided for a cluster-scoped `paramKind`";
-    return Error{Code::internal, "failed to configure binding: " + why};
+    return Error{Code::internal, "failed to configure binding: " + reason};
   }
   if (const std::string& name = binding.params["name"].as_string(); !name.empty()) {
     const auto item = registry_.get({resource, ns, name, ""});
@@ -209,8 +209,8 @@ std::string Policies::Bound::title() const {
 }
 
 Error Policies::Bound::denial(const AdmissionRequest& request, Code code,
-                              const std::string& why) const {
-  return refusal(request, code, title() + " denied request: " + why);
+                              const std::string& reason) const {
+  return rejection(request, code, title() + " denied request: " + reason);
 }
 
 Result<std::vector<Policies::Bound>> Policies::bound_to(const AdmissionRequest& request,
@@ -219,28 +219,28 @@ Result<std::vector<Policies::Bound>> Policies::bound_to(const AdmissionRequest& 
   std::vector<Bound> out;
   for (const auto& [policy_key, policy] : policies_) {
     if (policy->mutating != mutating) continue;
-    const api::ResourcePtr asked = policy->asked_as(registry_, request);
-    if (!asked) continue;
+    const api::ResourcePtr requested = policy->matched_resource(registry_, request);
+    if (!requested) continue;
     for (const auto& [binding_key, binding] : bindings_) {
       if (binding->mutating != mutating || binding->policy != policy->name) continue;
-      if (!binding->asked_as(registry_, request)) continue;
+      if (!binding->matched_resource(registry_, request)) continue;
       const auto params = parameters(*policy, *binding, request);
       if (!params && policy->fails_closed)
         return Bound{policy, binding}.denial(request, Code::invalid, params.error().message);
       if (!params) continue;
-      for (const api::ObjectPtr& p : *params) out.push_back({policy, binding, asked, p});
+      for (const api::ObjectPtr& p : *params) out.push_back({policy, binding, requested, p});
     }
   }
   return out;
 }
 
-Task<Result<bool>> Policies::mutate_by(const Bound* bound, ShownWrite* shown,
+Task<Result<bool>> Policies::mutate_by(const Bound* bound, VersionedAttributes* shown,
                                        const AdmissionRequest* request) {
   const Policy& policy = *bound->policy;
   RequestExpressions expressions(registry_, authorizer_, *shown, *request);
   expressions.set("params", bound->params ? &bound->params->root() : nullptr);
   expressions.set_variables(policy.variables);
-  SKIFF_CO_TRY(const bool wanted, co_await expressions.all_hold(&policy.conditions));
+  SKIFF_CO_TRY(const bool wanted, co_await expressions.all_match(&policy.conditions));
   if (!wanted) co_return false;
   for (const Mutation& m : policy.mutations) {
     expressions.set_variables(policy.variables);  // the mutation before has changed the object
@@ -252,41 +252,41 @@ Task<Result<bool>> Policies::mutate_by(const Bound* bound, ShownWrite* shown,
   co_return true;
 }
 
-Task<Result<void>> Policies::mutate(const AdmissionRequest* request, MutationRounds* rounds) {
+Task<Result<void>> Policies::mutate(const AdmissionRequest* request, ReinvocationState* rounds) {
   if (!request->object) co_return Result<void>();
   SKIFF_CO_TRY(const std::vector<Bound> all, bound_to(*request, true));
   for (const Bound& bound : all) {
     const std::string who = bound.title() + (bound.params ? bound.params->uid() : "");
     if (!rounds->is_due(who)) continue;
-    SKIFF_CO_TRY(ShownWrite shown, co_await converter_.show(bound.asked, request));
+    SKIFF_CO_TRY(VersionedAttributes shown, co_await converter_.show(bound.asked, request));
     const Value before = shown.object;
     const Result<bool> applied = co_await mutate_by(&bound, &shown, request);
     if (!applied && bound.policy->fails_closed)
       co_return bound.denial(*request, Code::invalid, applied.error().message);
     if (!applied || !*applied) continue;
     if (shown.object != before) {
-      SKIFF_CO_CHECK(co_await converter_.take_back(std::move(shown), request));
-      rounds->note_change();
+      SKIFF_CO_CHECK(co_await converter_.convert_back(std::move(shown), request));
+      rounds->record_change();
     }
-    if (bound.policy->reinvoked) rounds->may_return(who);
+    if (bound.policy->reinvoked) rounds->should_reinvoke(who);
   }
   co_return Result<void>();
 }
 
 // What all validating policies have to say of one write.
-struct Policies::Findings {
+struct Policies::PolicyDecisions {
   const AdmissionRequest& request;
   Result<void> verdict;  // the first denial
   Value failures;        // of bindings with the action Audit
   std::map<std::string, std::vector<std::string>> annotations;
 
-  void fail(const Bound& bound, std::size_t index, Code code, const std::string& why) {
+  void fail(const Bound& bound, std::size_t index, Code code, const std::string& reason) {
     for (const Value& action : bound.binding->actions.items()) {
-      if (action.as_string() == "Deny" && verdict) verdict = bound.denial(request, code, why);
+      if (action.as_string() == "Deny" && verdict) verdict = bound.denial(request, code, reason);
       if (action.as_string() == "Warn")
-        request.context->warn("Validation failed for " + bound.title() + ": " + why);
+        request.context->warn("Validation failed for " + bound.title() + ": " + reason);
       if (action.as_string() != "Audit") continue;
-      failures.push_back(Value::object({{"message", why},
+      failures.push_back(Value::object({{"message", reason},
                                         {"policy", bound.policy->name},
                                         {"binding", bound.binding->name},
                                         {"expressionIndex", index},
@@ -295,8 +295,8 @@ struct Policies::Findings {
   }
 
   void annotate(const std::string& key, std::string_view value) {
-    constexpr std::size_t kLongest = 10 * 1024;
-    value = trim(value).substr(0, kLongest);
+    constexpr std::size_t kMax = 10 * 1024;
+    value = trim(value).substr(0, kMax);
     while (!api::is_utf8(value)) value.remove_suffix(1);
     if (!value.empty() && std::ranges::count(annotations[key], value) == 0)
       annotations[key].emplace_back(value);
@@ -311,7 +311,8 @@ struct Policies::Findings {
   }
 };
 
-Task<void> Policies::validate_by(const Bound* bound, const ShownWrite* shown, Findings* findings) {
+Task<void> Policies::validate_by(const Bound* bound, const VersionedAttributes* shown,
+                                 PolicyDecisions* findings) {
   const Policy& policy = *bound->policy;
   const auto broken = [&](std::size_t index, const Error& error) {
     if (policy.fails_closed) findings->fail(*bound, index, Code::invalid, error.message);
@@ -319,7 +320,7 @@ Task<void> Policies::validate_by(const Bound* bound, const ShownWrite* shown, Fi
   RequestExpressions expressions(registry_, authorizer_, *shown, findings->request);
   expressions.set("params", bound->params ? &bound->params->root() : nullptr);
   expressions.set_variables(policy.variables);
-  const auto wanted = co_await expressions.all_hold(&policy.conditions);
+  const auto wanted = co_await expressions.all_match(&policy.conditions);
   if (!wanted) broken(0, wanted.error());
   if (!wanted || !*wanted) co_return;
   for (std::size_t i = 0; i < policy.validations.size(); ++i) {
@@ -327,14 +328,14 @@ Task<void> Policies::validate_by(const Bound* bound, const ShownWrite* shown, Fi
     const auto verdict = co_await expressions.evaluate(&v.program);
     if (!verdict) broken(i, verdict.error());
     if (!verdict || verdict->as_bool()) continue;
-    std::string why;
+    std::string reason;
     if (v.message_program) {
       const auto message = co_await expressions.evaluate(&*v.message_program);
-      why = api::cel::as_message(message);
+      reason = api::cel::as_message(message);
     }
-    if (why.empty()) why = trim(v.message);
-    if (why.empty()) why = "failed expression: " + std::string(trim(v.program.text()));
-    findings->fail(*bound, i, code_of_reason(v.reason), why);
+    if (reason.empty()) reason = trim(v.message);
+    if (reason.empty()) reason = "failed expression: " + std::string(trim(v.program.text()));
+    findings->fail(*bound, i, code_of_reason(v.reason), reason);
   }
   for (const api::cel::Variable& annotation : policy.audit_annotations) {
     const auto value = co_await expressions.evaluate(&annotation.program);
@@ -348,8 +349,8 @@ Task<void> Policies::validate_by(const Bound* bound, const ShownWrite* shown, Fi
 
 Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
   SKIFF_CO_TRY(const std::vector<Bound> all, bound_to(*request, false));
-  Findings findings{*request};
-  ShownWrite shown;
+  PolicyDecisions findings{*request};
+  VersionedAttributes shown;
   for (const Bound& bound : all) {
     if (shown.asked.get() != bound.asked.get()) {
       SKIFF_CO_TRY(shown, co_await converter_.show(bound.asked, request));

@@ -24,7 +24,7 @@ class Policies {
 
   bool any(registry::Operation operation, const registry::Target& target);
   // One round. Both wait only where a conversion or authorization webhook has to be asked.
-  Task<Result<void>> mutate(const registry::AdmissionRequest* request, MutationRounds* rounds);
+  Task<Result<void>> mutate(const registry::AdmissionRequest* request, ReinvocationState* rounds);
   Task<Result<void>> validate(const registry::AdmissionRequest* request);
 
  private:
@@ -67,9 +67,9 @@ class Policies {
 
     std::string title() const;  // as messages name it
     Error denial(const registry::AdmissionRequest& request, Code code,
-                 const std::string& why) const;
+                 const std::string& reason) const;
   };
-  struct Findings;
+  struct PolicyDecisions;
 
   void refresh();
   void apply(const store::Item& item, bool erased);
@@ -78,14 +78,15 @@ class Policies {
   Result<std::vector<api::ObjectPtr>> parameters(const Policy& policy, const Binding& binding,
                                                  const registry::AdmissionRequest& request) const;
   // False: its conditions do not hold.
-  Task<Result<bool>> mutate_by(const Bound* bound, ShownWrite* shown,
+  Task<Result<bool>> mutate_by(const Bound* bound, VersionedAttributes* shown,
                                const registry::AdmissionRequest* request);
-  Task<void> validate_by(const Bound* bound, const ShownWrite* shown, Findings* findings);
+  Task<void> validate_by(const Bound* bound, const VersionedAttributes* shown,
+                         PolicyDecisions* findings);
 
   registry::Registry& registry_;
   Authorizer& authorizer_;
   Converter& converter_;
-  Followed rules_;
+  StoreMirror rules_;
   std::map<std::string, std::shared_ptr<const Policy>> policies_;  // by store key
   std::map<std::string, std::shared_ptr<const Binding>> bindings_;
 };

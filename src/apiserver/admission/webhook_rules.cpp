@@ -57,7 +57,7 @@ bool WebhookRules::any(Operation operation, const registry::Target& target) {
   if (by_key_.empty() || !target.resource || is_beyond_admission(*target.resource)) return false;
   for (const auto& [key, hooks] : by_key_) {
     for (const WebhookPtr& hook : hooks) {
-      if (hook->concerns(operation, target, registry_.catalog())) return true;
+      if (hook->applies_to(operation, target, registry_.catalog())) return true;
     }
   }
   return false;

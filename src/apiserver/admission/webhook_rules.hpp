@@ -43,7 +43,7 @@ class WebhookRules {
   void apply(const store::Item& item, bool erased);
 
   registry::Registry& registry_;
-  Followed rules_;
+  StoreMirror rules_;
   std::map<std::string, std::vector<WebhookPtr>> by_key_;  // store key: mutating ones come first
 };
 

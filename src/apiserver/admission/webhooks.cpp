@@ -27,13 +27,13 @@ Code code_of(const Value& status) {
 }
 
 // Clients show an invalid object by these, not by the message.
-std::shared_ptr<const ErrorDetails> details_of(const Value& said) {
-  if (!said.is_object()) return nullptr;
+std::shared_ptr<const ErrorDetails> details_of(const Value& reported) {
+  if (!reported.is_object()) return nullptr;
   auto out = std::make_shared<ErrorDetails>();
-  out->group = said["group"].as_string();
-  out->kind = said["kind"].as_string();
-  out->name = said["name"].as_string();
-  for (const Value& cause : said["causes"].items()) {
+  out->group = reported["group"].as_string();
+  out->kind = reported["kind"].as_string();
+  out->name = reported["name"].as_string();
+  for (const Value& cause : reported["causes"].items()) {
     out->causes.push_back(
         {cause["reason"].as_string(), cause["message"].as_string(), cause["field"].as_string()});
   }
@@ -55,16 +55,16 @@ Error denied(const Webhook& hook, const Value& response) {
   return {code_of(status), std::move(text), details_of(status["details"])};
 }
 
-Error failed(const Webhook& hook, const std::string& why) {
+Error failed(const Webhook& hook, const std::string& reason) {
   return {Code::internal,
-          "Internal error occurred: failed calling webhook \"" + hook.name + "\": " + why};
+          "Internal error occurred: failed calling webhook \"" + hook.name + "\": " + reason};
 }
 
 // The answer's part that counts, once it is an answer to this question.
 Result<Value> response_in(const Value& review, const Webhook& hook, const std::string& uid,
                           bool mutating) {
-  const auto wrong = [](const std::string& why) {
-    return Error{Code::internal, "received invalid webhook response: " + why};
+  const auto wrong = [](const std::string& reason) {
+    return Error{Code::internal, "received invalid webhook response: " + reason};
   };
   const Value& response = review["response"];
   if (!response.is_object()) return wrong("webhook response was absent");
@@ -86,8 +86,8 @@ Result<Value> response_in(const Value& review, const Webhook& hook, const std::s
   return response;
 }
 
-Value review_of(const Webhook& hook, const ShownWrite& shown, const AdmissionRequest& request,
-                const std::string& uid) {
+Value review_of(const Webhook& hook, const VersionedAttributes& shown,
+                const AdmissionRequest& request, const std::string& uid) {
   Value out = request_document(*shown.asked, request);
   out.set("uid", uid);
   out.set("object", shown.object);
@@ -99,7 +99,7 @@ Value review_of(const Webhook& hook, const ShownWrite& shown, const AdmissionReq
 
 }  // namespace
 
-struct Webhooks::Question {
+struct Webhooks::WebhookCall {
   WebhookPtr hook;
   const AdmissionRequest* request = nullptr;
   bool mutating = false;
@@ -107,7 +107,7 @@ struct Webhooks::Question {
   std::size_t index = 0;  // among all webhooks of its sort
 
   bool asked = false;
-  ShownWrite shown;
+  VersionedAttributes shown;
   Value response;  // null where a failure was ignored
   bool changed = false;
 
@@ -116,22 +116,22 @@ struct Webhooks::Question {
         fmt::format("{}.webhook.admission.k8s.io/round_{}_index_{}", what, round, index),
         std::move(value));
   }
-  Value about_hook() const {
+  Value webhook_error() const {
     return Value::object({{"configuration", hook->configuration}, {"webhook", hook->name}});
   }
 };
 
-Task<Result<void>> Webhooks::ask(Question* q) {
+Task<Result<void>> Webhooks::call_webhook(WebhookCall* q) {
   const Webhook& hook = *q->hook;
   const AdmissionRequest& request = *q->request;
-  const api::ResourcePtr asked = hook.asked_as(registry_, request);
+  const api::ResourcePtr asked = hook.matched_resource(registry_, request);
   if (!asked) co_return Result<void>();
   SKIFF_CO_TRY(q->shown, co_await converter_.show(asked, &request));
   if (!hook.conditions.empty()) {
     RequestExpressions expressions(registry_, authorizer_, q->shown, request);
-    const auto wanted = co_await expressions.all_hold(&hook.conditions);
+    const auto wanted = co_await expressions.all_match(&hook.conditions);
     if (!wanted && hook.fails_closed)
-      co_return refusal(request, Code::forbidden, wanted.error().message);
+      co_return rejection(request, Code::forbidden, wanted.error().message);
     if (!wanted || !*wanted) co_return Result<void>();
   }
   if (request.dry_run() && !hook.dry_run) {
@@ -141,16 +141,16 @@ Task<Result<void>> Webhooks::ask(Question* q) {
   q->asked = true;
   const std::string uid = env_.random->uuid();
   Value review = review_of(hook, q->shown, request, uid);
-  Result<Value> answer = co_await client_.call(hook.client, std::move(review), hook.timeout);
-  if (answer) answer = response_in(*answer, hook, uid, q->mutating);
-  if (!answer) {
-    if (hook.fails_closed) co_return failed(hook, answer.error().message);
+  Result<Value> response = co_await client_.call(hook.client, std::move(review), hook.timeout);
+  if (response) response = response_in(*response, hook, uid, q->mutating);
+  if (!response) {
+    if (hook.fails_closed) co_return failed(hook, response.error().message);
     log::warn("apiserver", "admission webhook failed; continuing because failurePolicy is Ignore",
-              {{"webhook", hook.name}, {"error", answer.error()}});
+              {{"webhook", hook.name}, {"error", response.error()}});
     q->annotate(q->mutating ? "failed-open.mutation" : "failed-open.validating", hook.name);
     co_return Result<void>();
   }
-  q->response = std::move(*answer);
+  q->response = std::move(*response);
   for (const Value& w : q->response["warnings"].items()) request.context->warn(w.as_string());
   for (const api::Member& m : q->response["auditAnnotations"].members()) {
     request.context->annotate(hook.name + "/" + std::string(m.name), m.value.as_string());
@@ -159,7 +159,7 @@ Task<Result<void>> Webhooks::ask(Question* q) {
   co_return Result<void>();
 }
 
-Task<Result<void>> Webhooks::take_patch(Question* q) {
+Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* q) {
   const std::string& encoded = q->response["patch"].as_string();
   if (encoded.empty()) co_return Result<void>();
   SKIFF_CO_TRY(const std::string text, base64_decode(encoded));
@@ -169,52 +169,52 @@ Task<Result<void>> Webhooks::take_patch(Question* q) {
   Value next = before;
   SKIFF_CO_CHECK(api::json_patch(next, patch));
   SKIFF_CO_CHECK(q->shown.change(std::move(next)));
-  Value note = q->about_hook();
+  Value note = q->webhook_error();
   note.set("patch", patch);
   note.set("patchType", "JSONPatch");
   q->annotate("patch", api::to_json(note));
   if (q->shown.object == before) co_return Result<void>();
-  SKIFF_CO_CHECK(co_await converter_.take_back(std::move(q->shown), q->request));
+  SKIFF_CO_CHECK(co_await converter_.convert_back(std::move(q->shown), q->request));
   q->changed = true;
   co_return Result<void>();
 }
 
-Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, MutationRounds* rounds) {
+Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, ReinvocationState* rounds) {
   const std::vector<WebhookPtr> hooks = rules_.mutating();
   for (std::size_t i = 0; i < hooks.size(); ++i) {
     const std::string who = "webhook/" + hooks[i]->configuration + "/" + hooks[i]->name;
     if (!rounds->is_due(who)) continue;
-    Question q{hooks[i], request, true, rounds->round(), i};
-    Result<void> verdict = co_await ask(&q);
+    WebhookCall q{hooks[i], request, true, rounds->round(), i};
+    Result<void> verdict = co_await call_webhook(&q);
     if (verdict) {
-      const Result<void> patched = co_await take_patch(&q);
+      const Result<void> patched = co_await apply_response_patch(&q);
       if (!patched && q.hook->fails_closed) verdict = failed(*q.hook, patched.error().message);
     }
-    if (q.changed) rounds->note_change();
+    if (q.changed) rounds->record_change();
     if (q.asked) {
-      Value note = q.about_hook();
+      Value note = q.webhook_error();
       note.set("mutated", q.changed);
       q.annotate("mutation", api::to_json(note));
-      if (q.hook->reinvoked) rounds->may_return(who);
+      if (q.hook->reinvoked) rounds->should_reinvoke(who);
     }
     SKIFF_CO_CHECK(verdict);
   }
   co_return Result<void>();
 }
 
-Task<void> Webhooks::ask_into(Question* question, Result<void>* verdict) {
-  auto asking = contain(env_, "apiserver", question->hook->name, ask(question));
+Task<void> Webhooks::call_into(WebhookCall* request, Result<void>* verdict) {
+  auto asking = contain(env_, "apiserver", request->hook->name, call_webhook(request));
   *verdict = co_await std::move(asking);
 }
 
 Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {
-  std::vector<Question> questions;
+  std::vector<WebhookCall> questions;
   for (const WebhookPtr& hook : rules_.validating())
     questions.push_back({hook, request, false, 0, questions.size()});
   std::vector<Result<void>> verdicts(questions.size());
   TaskGroup group(env_.executor);
-  for (Question& q : questions)
-    group.spawn("webhook " + q.hook->name, ask_into(&q, &verdicts[q.index]));
+  for (WebhookCall& q : questions)
+    group.spawn("webhook " + q.hook->name, call_into(&q, &verdicts[q.index]));
   co_await group.join();
   for (const Result<void>& v : verdicts) {
     if (!v) co_return v;

@@ -23,15 +23,15 @@ class Webhooks {
     return rules_.any(operation, target);
   }
   // Calls the mutating webhooks in sequence for one round; each sees the earlier mutations.
-  Task<Result<void>> mutate(const registry::AdmissionRequest* request, MutationRounds* rounds);
+  Task<Result<void>> mutate(const registry::AdmissionRequest* request, ReinvocationState* rounds);
   // Calls the validating webhooks concurrently.
   Task<Result<void>> validate(const registry::AdmissionRequest* request);
 
  private:
-  struct Question;
-  Task<Result<void>> ask(Question* question);
-  Task<void> ask_into(Question* question, Result<void>* verdict);
-  Task<Result<void>> take_patch(Question* question);
+  struct WebhookCall;
+  Task<Result<void>> call_webhook(WebhookCall* request);
+  Task<void> call_into(WebhookCall* request, Result<void>* verdict);
+  Task<Result<void>> apply_response_patch(WebhookCall* request);
 
   Env env_;
   registry::Registry& registry_;

@@ -14,7 +14,7 @@ std::vector<std::string> strings(const Value& list) {
   return out;
 }
 
-bool has_or_all(const std::vector<std::string>& list, std::string_view wanted) {
+bool matches_or_wildcard(const std::vector<std::string>& list, std::string_view wanted) {
   return std::any_of(list.begin(), list.end(),
                      [&](const std::string& s) { return s == "*" || s == wanted; });
 }
@@ -68,8 +68,10 @@ std::vector<WriteRule> WriteRule::parse(const Value& rules) {
 
 bool WriteRule::matches(Operation operation, const api::Resource& resource,
                         std::string_view subresource, const std::string* name) const {
-  if (!has_or_all(operations, name_of(operation))) return false;
-  if (!has_or_all(groups, resource.group) || !has_or_all(versions, resource.version)) return false;
+  if (!matches_or_wildcard(operations, name_of(operation))) return false;
+  if (!matches_or_wildcard(groups, resource.group) ||
+      !matches_or_wildcard(versions, resource.version))
+    return false;
   if (scope == "Cluster" && resource.namespaced) return false;
   if (scope == "Namespaced" && !resource.namespaced) return false;
   if (name && !names.empty() && std::ranges::count(names, *name) == 0) return false;
@@ -104,20 +106,20 @@ api::ResourcePtr WriteMatcher::first_match(const std::vector<WriteRule>& list, O
   return {};
 }
 
-bool WriteMatcher::concerns(Operation operation, const registry::Target& target,
-                            registry::Catalog& catalog) const {
+bool WriteMatcher::applies_to(Operation operation, const registry::Target& target,
+                              registry::Catalog& catalog) const {
   return bool(first_match(rules, operation, target, nullptr, catalog));
 }
 
-api::ResourcePtr WriteMatcher::asked_as(registry::Registry& registry,
-                                        const registry::AdmissionRequest& request) const {
+api::ResourcePtr WriteMatcher::matched_resource(registry::Registry& registry,
+                                                const registry::AdmissionRequest& request) const {
   const auto match = [&](const std::vector<WriteRule>& list) {
     return first_match(list, request.operation, *request.target, &request.name(),
                        registry.catalog());
   };
-  api::ResourcePtr asked = match(rules);
-  if (!asked || match(excluded) || !selects(registry, request)) return {};
-  return asked;
+  api::ResourcePtr requested = match(rules);
+  if (!requested || match(excluded) || !selects(registry, request)) return {};
+  return requested;
 }
 
 bool WriteMatcher::selects(registry::Registry& registry,

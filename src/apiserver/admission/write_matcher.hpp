@@ -38,11 +38,11 @@ struct WriteMatcher {
   void select_by(const api::Value& from);
 
   // Returns true if the write may match, judging without the object.
-  bool concerns(registry::Operation operation, const registry::Target& target,
-                registry::Catalog& catalog) const;
+  bool applies_to(registry::Operation operation, const registry::Target& target,
+                  registry::Catalog& catalog) const;
   // Returns the resource version in which the write matches, or null if it does not.
-  api::ResourcePtr asked_as(registry::Registry& registry,
-                            const registry::AdmissionRequest& request) const;
+  api::ResourcePtr matched_resource(registry::Registry& registry,
+                                    const registry::AdmissionRequest& request) const;
 
  private:
   // Returns the version that a rule names. A null `name` matches any object.

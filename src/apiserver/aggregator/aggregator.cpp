@@ -103,8 +103,8 @@ Result<std::string> Aggregator::url_of(const ApiService& service) const {
   return "https://" + endpoint;
 }
 
-Task<Result<http::ClientResponse>> Aggregator::ask(ApiServicePtr service, std::string path,
-                                                   std::string accept) {
+Task<Result<http::ClientResponse>> Aggregator::send_request(ApiServicePtr service, std::string path,
+                                                            std::string accept) {
   SKIFF_CO_TRY(const std::string url, url_of(*service));
   http::ClientRequest request;
   request.url = url + path;

@@ -48,8 +48,8 @@ class Aggregator {
   // calls.
   Result<std::string> url_of(const ApiService& service) const;
   // GETs `path` with the aggregator's own identity.
-  Task<Result<http::ClientResponse>> ask(ApiServicePtr service, std::string path,
-                                         std::string accept);
+  Task<Result<http::ClientResponse>> send_request(ApiServicePtr service, std::string path,
+                                                  std::string accept);
 
   // Sets the client certificate for new connections.
   void set_front_proxy(http::TlsIdentity identity);
@@ -62,7 +62,7 @@ class Aggregator {
   Env env_;
   registry::Registry& registry_;
   http::TlsIdentity front_proxy_;
-  Followed changes_;
+  StoreMirror changes_;
   std::map<std::string, ApiServicePtr, std::less<>> by_name_;
   std::size_t remotes_ = 0;
   std::uint64_t generation_ = 1;

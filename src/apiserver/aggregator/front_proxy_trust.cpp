@@ -76,13 +76,13 @@ Value with_trust(const Value& data, const FrontProxyTrust& trust, WallTime now) 
   return out;
 }
 
-Task<void> keep_front_proxy_trusted(Env env, registry::Registry* registry, FrontProxyTrust trust) {
-  constexpr Duration kFirstRetry = 1s;
-  constexpr Duration kLongestRetry = 1min;
+Task<void> sync_front_proxy_trust(Env env, registry::Registry* registry, FrontProxyTrust trust) {
+  constexpr Duration kInitialRetry = 1s;
+  constexpr Duration kMaxRetryDelay = 1min;
   store::WatchOptions options;
   options.range = store::Range::key(std::string("/core/configmaps/") + kNamespace + "/" + kName);
   auto watch = registry->store().watch(std::move(options));
-  Duration retry = kFirstRetry;
+  Duration retry = kInitialRetry;
   while (watch) {
     const auto done = co_await publish(registry, &trust, env.clock->wall());
     if (!done) {
@@ -90,10 +90,10 @@ Task<void> keep_front_proxy_trusted(Env env, registry::Registry* registry, Front
       log::debug("apiserver", "failed to publish the front proxy CA; retrying",
                  {{"error", done.error()}});
       co_await env.clock->sleep_for(retry);
-      retry = std::min(retry * 2, kLongestRetry);
+      retry = std::min(retry * 2, kMaxRetryDelay);
       continue;
     }
-    retry = kFirstRetry;
+    retry = kInitialRetry;
     const auto events = co_await (*watch)->next();
     if (!events) co_return;  // the store was closed
   }

@@ -16,6 +16,6 @@ struct FrontProxyTrust {
 api::Value with_trust(const api::Value& data, const FrontProxyTrust& trust, WallTime now);
 
 // Restores the ConfigMap whenever it is changed or deleted. Watches one store key until cancelled.
-Task<void> keep_front_proxy_trusted(Env env, registry::Registry* registry, FrontProxyTrust trust);
+Task<void> sync_front_proxy_trust(Env env, registry::Registry* registry, FrontProxyTrust trust);
 
 }  // namespace skiff::apiserver

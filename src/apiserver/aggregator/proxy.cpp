@@ -7,14 +7,14 @@
 namespace skiff::apiserver {
 namespace {
 
-constexpr Duration kDiscoveryPatience = 5s;
+constexpr Duration kDiscoveryTimeout = 5s;
 constexpr Duration kResponseHeaderTimeout =
     1h;  // for the first word of an answer: some wait for events
 
 // A user's extra keys as parts of header names: what may not stand there is percent-encoded.
 std::string header_key(std::string_view key) { return http::percent_encode(key, "!#$&'*+^`|"); }
 
-void identify_as(const User& user, http::Headers& headers) {
+void set_identity_headers(const User& user, http::Headers& headers) {
   headers.add("X-Remote-User", user.name);
   if (!user.uid.empty()) headers.add("X-Remote-Uid", user.uid);
   for (const std::string& group : user.groups) headers.add("X-Remote-Group", group);
@@ -40,30 +40,30 @@ std::pair<std::string_view, std::string_view> group_version(std::string_view pat
 
 }  // namespace
 
-ApiServicePtr Service::answered_elsewhere(const RequestInfo& info) {
+ApiServicePtr RequestHandler::is_aggregated(const RequestInfo& info) {
   if (info.is_resource) return aggregator_.remote(info.group, info.version);
   const auto [group, version] = group_version(info.path);
   return group.empty() ? nullptr : aggregator_.remote(group, version);
 }
 
-Task<void> Service::pass_on(std::unique_ptr<Context> c, http::Exchange* exchange,
-                            ApiServicePtr service) {
+Task<void> RequestHandler::forward_request(std::unique_ptr<Context> c, http::Exchange* exchange,
+                                           ApiServicePtr service) {
   FlowControl::Seat seat;
-  if (c->info.verb != "watch" && !http::asks_for_upgrade(c->request)) {
-    auto taken = co_await take_seat(c.get());
-    if (!taken) co_return co_await refuse(std::move(c), exchange, taken.error());
+  if (c->info.verb != "watch" && !http::is_upgrade_request(c->request)) {
+    auto taken = co_await acquire_seat(c.get());
+    if (!taken) co_return co_await reject(std::move(c), exchange, taken.error());
     seat = std::move(*taken);
   }
   const Result<void> done = co_await delegate(&c, exchange, std::move(service));
   if (done || exchange->answered()) co_return;
   // As upstream says it: no Status, so that clients say "currently unable to handle the request".
-  http::Response refusal = http::Response::text(503, done.error().message + "\n");
-  if (c) finish(*c, refusal);
-  exchange->respond(std::move(refusal));
+  http::Response rejection = http::Response::text(503, done.error().message + "\n");
+  if (c) finish(*c, rejection);
+  exchange->respond(std::move(rejection));
 }
 
-Task<Result<void>> Service::delegate(std::unique_ptr<Context>* context, http::Exchange* exchange,
-                                     ApiServicePtr service) {
+Task<Result<void>> RequestHandler::delegate(std::unique_ptr<Context>* context,
+                                            http::Exchange* exchange, ApiServicePtr service) {
   Context& c = **context;
   const TimePoint begin = env_.clock->now();
   const auto base = aggregator_.url_of(*service);
@@ -73,24 +73,26 @@ Task<Result<void>> Service::delegate(std::unique_ptr<Context>* context, http::Ex
   // Written anew from what was authorized: the other server must not read it differently.
   request.url = *base + http::percent_encode(c.request.path, "/:@!$&'()*+,;=");
   if (!c.request.query.empty()) request.url += "?" + c.request.query.to_string();
-  request.headers = passed_on(c.request);
+  request.headers = forwarded_request_headers(c.request);
   request.headers.set("Audit-ID", c.audit_id);
-  identify_as(*c.user, request.headers);
+  set_identity_headers(*c.user, request.headers);
   request.body = std::move(c.request.body);
-  request.timeout = c.info.is_resource ? kResponseHeaderTimeout : kDiscoveryPatience;
+  request.timeout = c.info.is_resource ? kResponseHeaderTimeout : kDiscoveryTimeout;
   const std::shared_ptr<http::Client> client = service->client;
-  auto answer = co_await client->stream(std::move(request));
-  if (!answer) {
-    co_return Error{Code::unavailable, "error trying to reach service: " + answer.error().message};
+  auto response = co_await client->stream(std::move(request));
+  if (!response) {
+    co_return Error{Code::unavailable,
+                    "error trying to reach service: " + response.error().message};
   }
-  if ((*answer)->status() == 101) {
-    co_return co_await join_upgrade(context, std::move(*answer), exchange);
+  if ((*response)->status() == 101) {
+    co_return co_await join_upgrade(context, std::move(*response), exchange);
   }
-  http::Response head = passed_back(**answer);
+  http::Response head = forwarded_response_headers(**response);
   finish(c, head);
   if (env_.metrics) measure(head.status, c, env_.clock->now() - begin);
   context->reset();  // a watch may last for days
-  co_return co_await pass_answer(std::move(*answer), std::move(head), ProxyPlace(), exchange);
+  co_return co_await forward_response(std::move(*response), std::move(head), ProxyLocation(),
+                                      exchange);
 }
 
 }  // namespace skiff::apiserver

@@ -11,7 +11,7 @@ namespace {
 using api::Value;
 
 constexpr std::size_t kMaxDocument = 32U << 20U;
-constexpr Duration kGood = 1min;
+constexpr Duration kCacheTtl = 1min;
 constexpr Duration kRetry = 2s;
 constexpr const char* kAccept =
     "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,"
@@ -76,7 +76,7 @@ Value RemoteDiscovery::version(const ApiService& service) const {
 
 Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
   if (!service->available) co_return Error{Code::unavailable, "the APIService is not available"};
-  auto whole = co_await aggregator_.ask(service, "/apis", kAccept);
+  auto whole = co_await aggregator_.send_request(service, "/apis", kAccept);
   if (!whole) co_return whole.error();
   const bool aggregated =
       whole->headers.get("Content-Type").find("apidiscovery.k8s.io") != std::string_view::npos;
@@ -87,12 +87,12 @@ Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
   }
   // An older server.
   const std::string path = "/apis/" + service->group + "/" + service->version;
-  auto answer = co_await aggregator_.ask(service, path, "application/json");
-  if (!answer) co_return answer.error();
-  if (answer->status != 200) {
-    co_return Error{Code::unavailable, "status " + std::to_string(answer->status)};
+  auto response = co_await aggregator_.send_request(service, path, "application/json");
+  if (!response) co_return response.error();
+  if (response->status != 200) {
+    co_return Error{Code::unavailable, "status " + std::to_string(response->status)};
   }
-  SKIFF_CO_TRY(const Value list, api::parse_json(answer->body));
+  SKIFF_CO_TRY(const Value list, api::parse_json(response->body));
   Value out = Value::object({{"version", service->version}});
   out.set("resources", to_aggregated(list["resources"], service->group, service->version));
   co_return out;
@@ -101,9 +101,9 @@ Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
 // Its index of documents names ours with a hash ("/openapi/v3/apis/example.com/v1?hash=ABC").
 Task<std::string> RemoteDiscovery::fetch_openapi_hash(ApiServicePtr service) {
   constexpr std::string_view kHash = "hash=";
-  auto answer = co_await aggregator_.ask(service, "/openapi/v3", "application/json");
-  if (!answer || answer->status != 200) co_return "";
-  const auto index = api::parse_json(answer->body);
+  auto response = co_await aggregator_.send_request(service, "/openapi/v3", "application/json");
+  if (!response || response->status != 200) co_return "";
+  const auto index = api::parse_json(response->body);
   if (!index) co_return "";
   const std::string path = "apis/" + service->group + "/" + service->version;
   const std::string& url = (*index)["paths"][path]["serverRelativeURL"].as_string();
@@ -114,18 +114,18 @@ Task<std::string> RemoteDiscovery::fetch_openapi_hash(ApiServicePtr service) {
 }
 
 Task<void> RemoteDiscovery::fetch_openapi_v2(ApiServicePtr service, std::vector<Value>* into) {
-  auto answer = co_await aggregator_.ask(service, "/openapi/v2", "application/json");
-  if (!answer || answer->status != 200) co_return;
-  auto document = api::parse_json(answer->body, {.max_bytes = kMaxDocument});
+  auto response = co_await aggregator_.send_request(service, "/openapi/v2", "application/json");
+  if (!response || response->status != 200) co_return;
+  auto document = api::parse_json(response->body, {.max_bytes = kMaxDocument});
   if (document) into->push_back(std::move(*document));
 }
 
 Task<std::vector<Value>> RemoteDiscovery::openapi_v2() {
   std::vector<Value> out;
-  std::set<std::string> asked;  // one server may answer for several group-versions
+  std::set<std::string> requested;  // one server may answer for several group-versions
   TaskGroup group(env_.executor);
   for (const ApiServicePtr& service : aggregator_.remotes()) {
-    const bool first = asked.insert(api::to_json(service->spec["service"])).second;
+    const bool first = requested.insert(api::to_json(service->spec["service"])).second;
     if (service->available && first) {
       group.spawn("OpenAPI of " + service->name,
                   contain(env_, "apiserver", service->name, fetch_openapi_v2(service, &out)));
@@ -140,18 +140,18 @@ std::string RemoteDiscovery::openapi_hash(const ApiService& service) const {
   return at == by_name_.end() ? "" : at->second.openapi_hash;
 }
 
-Task<void> RemoteDiscovery::ask(ApiServicePtr service) {
-  const std::uint64_t asked_of = aggregator_.generation();
+Task<void> RemoteDiscovery::send_request(ApiServicePtr service) {
+  const std::uint64_t fetched_from = aggregator_.generation();
   auto found = co_await fetch(service);
-  const std::string why = found ? "" : found.error().message;
-  if (std::exchange(by_name_[service->name].told, why) != why && !found) {
+  const std::string reason = found ? "" : found.error().message;
+  if (std::exchange(by_name_[service->name].told, reason) != reason && !found) {
     log::warn("apiserver", "discovery failed for aggregated APIService",
-              {{"apiservice", service->name}, {"error", why}});
+              {{"apiservice", service->name}, {"error", reason}});
   }
   const bool current = found.has_value();
   std::string hash;
   if (current) hash = co_await fetch_openapi_hash(service);
-  Known& known = by_name_[service->name];
+  CacheEntry& known = by_name_[service->name];
   const bool same = !found || (*found == known.version && hash == known.openapi_hash);
   if (known.current != current || !same) ++generation_;
   if (found) {
@@ -159,8 +159,8 @@ Task<void> RemoteDiscovery::ask(ApiServicePtr service) {
     known.openapi_hash = std::move(hash);
   }
   known.current = current;
-  known.asked_of = asked_of;
-  known.until = env_.clock->now() + (current ? kGood : kRetry);
+  known.fetched_from = fetched_from;
+  known.until = env_.clock->now() + (current ? kCacheTtl : kRetry);
 }
 
 Task<void> RemoteDiscovery::refresh() {
@@ -172,11 +172,12 @@ Task<void> RemoteDiscovery::refresh() {
   while (asking_) co_await done_.wait();
   TaskGroup group(env_.executor);
   for (const ApiServicePtr& service : services) {
-    const Known& known = by_name_[service->name];
-    const bool good = known.asked_of == aggregator_.generation() && env_.clock->now() < known.until;
+    const CacheEntry& known = by_name_[service->name];
+    const bool good =
+        known.fetched_from == aggregator_.generation() && env_.clock->now() < known.until;
     if (!good)
       group.spawn("discovery of " + service->name,
-                  contain(env_, "apiserver", service->name, ask(service)));
+                  contain(env_, "apiserver", service->name, send_request(service)));
   }
   if (group.size() == 0) co_return;
   asking_ = true;

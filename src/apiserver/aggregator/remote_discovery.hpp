@@ -24,22 +24,22 @@ class RemoteDiscovery {
   std::uint64_t generation() const noexcept { return generation_; }
 
  private:
-  struct Known {
+  struct CacheEntry {
     api::Value version;  // null if never fetched
     std::string openapi_hash;
     bool current = false;
-    std::string told;            // last logged error, to avoid repeats
-    std::uint64_t asked_of = 0;  // generation of the aggregator
-    TimePoint until{};           // expiry time
+    std::string told;                // last logged error, to avoid repeats
+    std::uint64_t fetched_from = 0;  // generation of the aggregator
+    TimePoint until{};               // expiry time
   };
-  Task<void> ask(ApiServicePtr service);
+  Task<void> send_request(ApiServicePtr service);
   Task<Result<api::Value>> fetch(ApiServicePtr service);
   Task<std::string> fetch_openapi_hash(ApiServicePtr service);
   Task<void> fetch_openapi_v2(ApiServicePtr service, std::vector<api::Value>* into);
 
   Env env_;
   Aggregator& aggregator_;
-  std::map<std::string, Known> by_name_;
+  std::map<std::string, CacheEntry> by_name_;
   std::uint64_t generation_ = 1;
   bool asking_ = false;
   Signal done_;

@@ -53,10 +53,10 @@ Value object_reference(const RequestInfo& info) {
   return out;
 }
 
-void forget_managed_fields(Value& document) {
+void strip_managed_fields(Value& document) {
   if (Value* metadata = document.find("metadata")) metadata->erase("managedFields");
   if (Value* items = document.find("items"); items && items->is_array()) {
-    for (Value& item : items->mutable_items()) forget_managed_fields(item);
+    for (Value& item : items->mutable_items()) strip_managed_fields(item);
   }
 }
 
@@ -76,7 +76,8 @@ Value document_of(std::string_view type, std::string_view body) {
 
 }  // namespace
 
-AuditEntry::AuditEntry(Audit& audit, AuditPolicy::Verdict verdict, const AuditedRequest& about)
+AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision verdict,
+                       const AuditedRequest& about)
     : audit_(audit), verdict_(verdict) {
   const http::Request& request = *about.request;
   event_ = Value::object({{"kind", "Event"}, {"apiVersion", "audit.k8s.io/v1"}});
@@ -101,7 +102,7 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::Verdict verdict, const Audited
   }
   if (verdict.level < AuditLevel::request || !about.info->is_resource) return;
   Value object = document_of(request.headers.get("Content-Type"), request.body);
-  if (verdict.omit_managed_fields) forget_managed_fields(object);
+  if (verdict.omit_managed_fields) strip_managed_fields(object);
   if (!object.is_null()) event_.set("requestObject", std::move(object));
 }
 
@@ -120,12 +121,13 @@ void AuditEntry::emit(AuditStage stage) {
 }
 
 // Of a refusal its Status; of anything else the code.
-void AuditEntry::take_status(const http::Response& response) {
+void AuditEntry::capture_status(const http::Response& response) {
   Value status = Value::object({{"metadata", Value::object()}});
   if (response.status >= 400) {
-    const Value told = document_of(response.headers.get("Content-Type"), http::join(response.body));
+    const Value notified =
+        document_of(response.headers.get("Content-Type"), http::join(response.body));
     for (const char* field : {"status", "message", "reason", "details"}) {
-      if (told.has(field)) status.set(field, told[field]);
+      if (notified.has(field)) status.set(field, notified[field]);
     }
   }
   status.set("code", response.status);
@@ -133,11 +135,11 @@ void AuditEntry::take_status(const http::Response& response) {
 }
 
 void AuditEntry::answered(const http::Response& response, bool whole) {
-  take_status(response);
+  capture_status(response);
   if (!whole) return emit(AuditStage::response_started);
   if (verdict_.level == AuditLevel::request_response) {
     Value object = document_of(response.headers.get("Content-Type"), http::join(response.body));
-    if (verdict_.omit_managed_fields) forget_managed_fields(object);
+    if (verdict_.omit_managed_fields) strip_managed_fields(object);
     if (!object.is_null()) event_.set("responseObject", std::move(object));
   }
   completed();
@@ -149,8 +151,8 @@ void AuditEntry::completed() {
   emit(AuditStage::response_complete);
 }
 
-Audit::Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLog> log,
-             std::unique_ptr<AuditSender> sender)
+Audit::Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLogBackend> log,
+             std::unique_ptr<AuditWebhookBackend> sender)
     : env_(env), policy_(std::move(policy)), log_(std::move(log)), sender_(std::move(sender)) {
   if (env_.metrics) {
     events_ =
@@ -160,7 +162,7 @@ Audit::Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLog> log,
 
 std::unique_ptr<AuditEntry> Audit::begin(const AuditedRequest& about) {
   static const registry::User nobody;
-  const auto verdict = policy_.judge(about.user ? *about.user : nobody, *about.info);
+  const auto verdict = policy_.evaluate(about.user ? *about.user : nobody, *about.info);
   if (verdict.level == AuditLevel::none) return nullptr;
   return std::make_unique<AuditEntry>(*this, verdict, about);
 }

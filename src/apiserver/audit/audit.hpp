@@ -25,7 +25,7 @@ struct AuditedRequest {
 // The audit events of one request. Lives until the response is complete.
 class AuditEntry {
  public:
-  AuditEntry(class Audit& audit, AuditPolicy::Verdict verdict, const AuditedRequest& about);
+  AuditEntry(class Audit& audit, AuditPolicy::AuditDecision verdict, const AuditedRequest& about);
 
   void received();
   registry::AuditAnnotations& annotations() noexcept { return annotations_; }
@@ -35,10 +35,10 @@ class AuditEntry {
 
  private:
   void emit(AuditStage stage);
-  void take_status(const http::Response& response);
+  void capture_status(const http::Response& response);
 
   class Audit& audit_;
-  AuditPolicy::Verdict verdict_;
+  AuditPolicy::AuditDecision verdict_;
   api::Value event_;
   registry::AuditAnnotations annotations_;
   bool completed_ = false;
@@ -47,12 +47,12 @@ class AuditEntry {
 class Audit {
  public:
   // Either may be null.
-  Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLog> log,
-        std::unique_ptr<AuditSender> sender);
+  Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLogBackend> log,
+        std::unique_ptr<AuditWebhookBackend> sender);
 
   // Returns null if the request is not audited.
   std::unique_ptr<AuditEntry> begin(const AuditedRequest& about);
-  AuditSender* sender() const noexcept { return sender_.get(); }
+  AuditWebhookBackend* sender() const noexcept { return sender_.get(); }
 
  private:
   friend class AuditEntry;
@@ -60,8 +60,8 @@ class Audit {
 
   Env env_;
   AuditPolicy policy_;
-  std::unique_ptr<AuditLog> log_;
-  std::unique_ptr<AuditSender> sender_;
+  std::unique_ptr<AuditLogBackend> log_;
+  std::unique_ptr<AuditWebhookBackend> sender_;
   metrics::Counter* events_ = nullptr;
 };
 

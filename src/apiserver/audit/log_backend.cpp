@@ -14,7 +14,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::size_t kMostUnwritten = 64U << 20U;
+constexpr std::size_t kMaxUnwritten = 64U << 20U;
 constexpr std::size_t kMegabyte = 1U << 20U;
 
 void write_all(int fd, std::string_view bytes) {
@@ -29,7 +29,7 @@ void write_all(int fd, std::string_view bytes) {
 }  // namespace
 
 // Belongs to the writing thread once it is open.
-struct AuditLog::File {
+struct AuditLogBackend::File {
   fs::path path;
   AuditSettings settings;
   const Clock* clock = nullptr;
@@ -51,13 +51,13 @@ struct AuditLog::File {
 
   void write(std::string_view lines) {
     const auto limit = static_cast<std::size_t>(settings.max_size) * kMegabyte;
-    if (limit != 0 && size != 0 && size + lines.size() > limit) put_aside();
+    if (limit != 0 && size != 0 && size + lines.size() > limit) rotate();
     write_all(fd, lines);
     size += lines.size();
   }
 
   // "audit.log" becomes "audit-2026-12-17T11-55-53.123456Z.log".
-  void put_aside() {
+  void rotate() {
     std::string time = format_micro_time(clock->wall());
     std::replace(time.begin(), time.end(), ':', '-');
     fs::path aside = path;
@@ -98,7 +98,8 @@ struct AuditLog::File {
   }
 };
 
-Result<std::unique_ptr<AuditLog>> AuditLog::open(Env env, const AuditSettings& settings) {
+Result<std::unique_ptr<AuditLogBackend>> AuditLogBackend::open(Env env,
+                                                               const AuditSettings& settings) {
   auto file = std::make_shared<File>();
   file->settings = settings;
   file->clock = env.clock;
@@ -111,10 +112,10 @@ Result<std::unique_ptr<AuditLog>> AuditLog::open(Env env, const AuditSettings& s
     fs::create_directories(file->path.parent_path(), ec);
     SKIFF_CHECK(file->open());
   }
-  return std::unique_ptr<AuditLog>(new AuditLog(env, std::move(file)));
+  return std::unique_ptr<AuditLogBackend>(new AuditLogBackend(env, std::move(file)));
 }
 
-AuditLog::AuditLog(Env env, std::shared_ptr<File> file)
+AuditLogBackend::AuditLogBackend(Env env, std::shared_ptr<File> file)
     : env_(env), file_(std::move(file)), unwritten_(std::make_shared<std::atomic<std::size_t>>(0)) {
   if (env_.metrics) {
     lost_ =
@@ -123,14 +124,14 @@ AuditLog::AuditLog(Env env, std::shared_ptr<File> file)
   }
 }
 
-AuditLog::~AuditLog() {
+AuditLogBackend::~AuditLogBackend() {
   *alive_ = false;
   flush();
   writer_.join();
 }
 
-void AuditLog::write(std::string_view line) {
-  if (*unwritten_ > kMostUnwritten) {
+void AuditLogBackend::write(std::string_view line) {
+  if (*unwritten_ > kMaxUnwritten) {
     if (lost_) lost_->add();
     return;
   }
@@ -143,7 +144,7 @@ void AuditLog::write(std::string_view line) {
   });
 }
 
-void AuditLog::flush() {
+void AuditLogBackend::flush() {
   if (pending_.empty()) return;
   *unwritten_ += pending_.size();
   writer_.post([file = file_, unwritten = unwritten_, lines = std::move(pending_)] {

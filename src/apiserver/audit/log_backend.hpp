@@ -13,17 +13,17 @@
 
 namespace skiff::apiserver {
 
-class AuditLog {
+class AuditLogBackend {
  public:
   // Opens the file; its directory is made where it is missing.
-  static Result<std::unique_ptr<AuditLog>> open(Env env, const AuditSettings& settings);
-  ~AuditLog();  // flushes pending events
+  static Result<std::unique_ptr<AuditLogBackend>> open(Env env, const AuditSettings& settings);
+  ~AuditLogBackend();  // flushes pending events
 
   void write(std::string_view line);  // without the newline
 
  private:
   struct File;
-  AuditLog(Env env, std::shared_ptr<File> file);
+  AuditLogBackend(Env env, std::shared_ptr<File> file);
   void flush();
 
   Env env_;

@@ -169,8 +169,8 @@ bool AuditPolicy::Rule::matches(const registry::User& user, const RequestInfo& r
   });
 }
 
-AuditPolicy::Verdict AuditPolicy::judge(const registry::User& user,
-                                        const RequestInfo& request) const {
+AuditPolicy::AuditDecision AuditPolicy::evaluate(const registry::User& user,
+                                                 const RequestInfo& request) const {
   for (const Rule& rule : rules_) {
     if (rule.matches(user, request)) return rule.verdict;
   }

@@ -21,7 +21,7 @@ std::string_view name_of(AuditStage stage) noexcept;
 
 class AuditPolicy {
  public:
-  struct Verdict {
+  struct AuditDecision {
     AuditLevel level = AuditLevel::none;
     std::uint8_t omitted = 0;  // stages, as bits
     bool omit_managed_fields = false;
@@ -35,7 +35,7 @@ class AuditPolicy {
 
   // Applies the first matching rule; the level is none if there is none. `user` is the user before
   // impersonation.
-  Verdict judge(const registry::User& user, const RequestInfo& request) const;
+  AuditDecision evaluate(const registry::User& user, const RequestInfo& request) const;
 
  private:
   struct Resources {
@@ -50,7 +50,7 @@ class AuditPolicy {
     std::vector<std::string> namespaces;
     std::vector<Resources> resources;
     std::vector<std::string> urls;
-    Verdict verdict;
+    AuditDecision verdict;
     bool matches(const registry::User& user, const RequestInfo& request) const;
   };
   static Result<Rule> parse_rule(const api::Value& document, std::uint8_t omitted, bool managed);

@@ -3,15 +3,15 @@
 namespace skiff::apiserver {
 namespace {
 
-constexpr std::size_t kMostWaiting = 10'000;  // events; upstream's buffer
-constexpr std::size_t kMostInBatch = 400;
-constexpr Duration kGather = 1s;
-constexpr Duration kFirstRetry = 1s;
+constexpr std::size_t kMaxWaiting = 10'000;  // events; upstream's buffer
+constexpr std::size_t kMaxInBatch = 400;
+constexpr Duration kBatchWait = 1s;
+constexpr Duration kInitialRetry = 1s;
 constexpr int kAttempts = 5;
 
 }  // namespace
 
-AuditSender::AuditSender(Env env, client::ClusterAccess access)
+AuditWebhookBackend::AuditWebhookBackend(Env env, client::ClusterAccess access)
     : env_(env), client_(env, access), url_(access.server), arrived_(env.executor) {
   if (env_.metrics) {
     lost_ =
@@ -20,8 +20,8 @@ AuditSender::AuditSender(Env env, client::ClusterAccess access)
   }
 }
 
-void AuditSender::send(std::string event) {
-  if (waiting_.size() >= kMostWaiting) {
+void AuditWebhookBackend::send(std::string event) {
+  if (waiting_.size() >= kMaxWaiting) {
     if (lost_) lost_->add();
     return;
   }
@@ -29,29 +29,30 @@ void AuditSender::send(std::string event) {
   if (waiting_.size() == 1) arrived_.notify_all();
 }
 
-Task<bool> AuditSender::deliver(std::string body) {
-  Duration wait = kFirstRetry;
+Task<bool> AuditWebhookBackend::deliver(std::string body) {
+  Duration wait = kInitialRetry;
   for (int attempt = 1;; ++attempt) {
     http::ClientRequest request;
     request.method = http::Method::post;
     request.headers.add("Content-Type", "application/json");
     request.body = body;
-    const auto answer = co_await client_.request(std::move(request));
-    if (answer && answer->status / 100 == 2) co_return true;
-    const std::string why = answer ? std::to_string(answer->status) : answer.error().message;
+    const auto response = co_await client_.request(std::move(request));
+    if (response && response->status / 100 == 2) co_return true;
+    const std::string reason =
+        response ? std::to_string(response->status) : response.error().message;
     log::warn("apiserver", "failed to send audit events to the webhook",
-              {{"to", url_}, {"error", why}});
+              {{"to", url_}, {"error", reason}});
     if (attempt == kAttempts) co_return false;
     co_await env_.clock->sleep_for(wait);
     wait *= 2;
   }
 }
 
-Task<void> AuditSender::run() {
+Task<void> AuditWebhookBackend::run() {
   for (;;) {
     while (waiting_.empty()) co_await arrived_.wait();
-    if (waiting_.size() < kMostInBatch) co_await env_.clock->sleep_for(kGather);
-    const std::size_t count = std::min(waiting_.size(), kMostInBatch);
+    if (waiting_.size() < kMaxInBatch) co_await env_.clock->sleep_for(kBatchWait);
+    const std::size_t count = std::min(waiting_.size(), kMaxInBatch);
     std::string body =
         R"({"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":[)";
     for (std::size_t i = 0; i < count; ++i) {

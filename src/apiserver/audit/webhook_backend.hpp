@@ -10,9 +10,9 @@
 
 namespace skiff::apiserver {
 
-class AuditSender {
+class AuditWebhookBackend {
  public:
-  AuditSender(Env env, client::ClusterAccess access);
+  AuditWebhookBackend(Env env, client::ClusterAccess access);
 
   void send(std::string event);  // JSON
   // Runs until cancelled. Undeliverable batches are retried a few times, then dropped.

@@ -66,7 +66,7 @@ UserPtr Authenticator::from_certificate(const http::ClientCertificate& certifica
 }
 
 // A token dies with its account and with what it is bound to.
-Result<void> Authenticator::still_there(const ServiceAccountTokens::Verified& v) const {
+Result<void> Authenticator::still_exists(const ServiceAccountTokens::Verified& v) const {
   const auto uid_of = [&](std::string_view plural, const std::string& ns,
                           const std::string& name) -> std::string {
     const auto item = registry_.get({api::find_resource("", "v1", plural), ns, name, ""});
@@ -131,16 +131,16 @@ Result<UserPtr> Authenticator::from_token(std::string_view token) {
   std::string key(token);
   const auto known = known_tokens_.find(key);
   if (known != known_tokens_.end() && known->second.until > env_.clock->now()) {
-    SKIFF_CHECK(still_there(known->second.verified));
+    SKIFF_CHECK(still_exists(known->second.verified));
     return known->second.user;
   }
   auto verified = tokens_->verify(token, {});
   if (!verified) return unauthorized();
-  SKIFF_CHECK(still_there(*verified));
+  SKIFF_CHECK(still_exists(*verified));
   auto user = std::make_shared<const User>(verified->user);
   if (known_tokens_.size() >= kMaxCached) known_tokens_.clear();
   known_tokens_.insert_or_assign(
-      std::move(key), Known{std::move(*verified), user, env_.clock->now() + kTokenCache});
+      std::move(key), CacheEntry{std::move(*verified), user, env_.clock->now() + kTokenCache});
   return UserPtr(std::move(user));
 }
 
@@ -149,7 +149,7 @@ Result<UserPtr> Authenticator::check_token(std::string_view token,
   if (audiences.empty()) return from_token(token);
   if (!tokens_) return unauthorized();
   SKIFF_TRY(ServiceAccountTokens::Verified verified, tokens_->verify(token, audiences));
-  SKIFF_CHECK(still_there(verified));
+  SKIFF_CHECK(still_exists(verified));
   audiences = verified.audiences;
   return UserPtr(std::make_shared<const User>(std::move(verified.user)));
 }

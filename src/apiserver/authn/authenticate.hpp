@@ -26,7 +26,7 @@ class Authenticator {
   static UserPtr anonymous();
 
  private:
-  struct Known {
+  struct CacheEntry {
     ServiceAccountTokens::Verified verified;
     UserPtr user;
     TimePoint until;
@@ -34,7 +34,7 @@ class Authenticator {
   UserPtr from_certificate(const http::ClientCertificate& certificate);
   Result<UserPtr> from_token(std::string_view token);
   Result<UserPtr> from_bootstrap_token(std::string_view token) const;
-  Result<void> still_there(const ServiceAccountTokens::Verified& v) const;
+  Result<void> still_exists(const ServiceAccountTokens::Verified& v) const;
 
   Env env_;
   registry::Registry& registry_;
@@ -42,7 +42,7 @@ class Authenticator {
   std::vector<std::pair<std::string, UserPtr>> static_tokens_;
   // Checking a signature costs more than the rest of a request; both caches are bounded.
   std::unordered_map<std::string, UserPtr> certificates_;  // by DER
-  std::unordered_map<std::string, Known> known_tokens_;
+  std::unordered_map<std::string, CacheEntry> known_tokens_;
 };
 
 }  // namespace skiff::apiserver

@@ -69,8 +69,8 @@ bool runs_on(const User& user, const std::string& node) {
 
 // Constrained impersonation (KEP-5284) needs two permissions: to impersonate that type of identity,
 // and to make this request while doing so.
-bool may_for_request(AccessChecks& checks, const User& real, const User& wanted,
-                     std::vector<Attributes> grants, const Attributes& request) {
+bool allowed_for_request(AccessChecks& checks, const User& real, const User& wanted,
+                         std::vector<Attributes> grants, const Attributes& request) {
   const auto may_as = [&](const std::string& sort) {
     Attributes action = request;
     action.verb = "impersonate-on:" + sort + ":" + request.verb;
@@ -92,7 +92,8 @@ bool may_for_request(AccessChecks& checks, const User& real, const User& wanted,
 
 }  // namespace
 
-Result<UserPtr> Service::impersonate(const Context& c, const UserPtr& real, AccessChecks& checks) {
+Result<UserPtr> RequestHandler::impersonate(const Context& c, const UserPtr& real,
+                                            AccessChecks& checks) {
   const http::Headers& headers = c.request.headers;
   auto user = std::make_shared<User>();
   user->name = headers.get("Impersonate-User");
@@ -107,7 +108,7 @@ Result<UserPtr> Service::impersonate(const Context& c, const UserPtr& real, Acce
                  "requested a group, uid or extra to impersonate without a user"};
   }
   SKIFF_TRY(const std::vector<Attributes> grants, grants_for(*user));
-  if (may_for_request(checks, *real, *user, grants, attributes_of(c))) {
+  if (allowed_for_request(checks, *real, *user, grants, attributes_of(c))) {
     if (user->name.starts_with(kNode)) user->groups = {"system:nodes"};
   } else {
     for (const Attributes& a : grants) {

@@ -7,8 +7,8 @@ namespace {
 using api::Value;
 using api::cel::Program;
 
-Error wrong(const std::string& field, const std::string& why) {
-  return {Code::bad_request, field + ": " + why};
+Error wrong(const std::string& field, const std::string& reason) {
+  return {Code::bad_request, field + ": " + reason};
 }
 
 Result<Program> compile(const std::string& text, const std::string& field, const char* variable) {

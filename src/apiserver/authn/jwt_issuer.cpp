@@ -69,7 +69,7 @@ Result<ParsedToken> ParsedToken::parse(std::string_view token) {
 
 Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& document,
                                                    std::vector<std::string> algorithms) {
-  const auto wrong = [](const std::string& why) { return Error{Code::bad_request, why}; };
+  const auto wrong = [](const std::string& reason) { return Error{Code::bad_request, reason}; };
   SKIFF_TRY(ClaimRules rules, ClaimRules::parse(document));
   std::unique_ptr<JwtIssuer> out(new JwtIssuer(env, std::move(rules)));
   const Value& issuer = document["issuer"];
@@ -177,12 +177,12 @@ Task<Result<Value>> JwtIssuer::get(std::string url) {
   request.headers.add("Accept", "application/json");
   request.timeout = 10s;
   request.max_body = kMaxDocument;
-  const auto answer = co_await client_->request(std::move(request));
-  if (!answer) co_return annotate(answer.error(), url);
-  if (answer->status != 200) {
-    co_return Error{Code::unavailable, url + " returned " + std::to_string(answer->status)};
+  const auto response = co_await client_->request(std::move(request));
+  if (!response) co_return annotate(response.error(), url);
+  if (response->status != 200) {
+    co_return Error{Code::unavailable, url + " returned " + std::to_string(response->status)};
   }
-  auto document = api::parse_json(answer->body, {.max_bytes = kMaxDocument});
+  auto document = api::parse_json(response->body, {.max_bytes = kMaxDocument});
   if (!document) co_return annotate(document.error(), url);
   co_return std::move(*document);
 }

@@ -108,6 +108,8 @@ class JwtIssuer {
   Signal fetched_;
 };
 
-inline Error oidc_error(std::string why) { return {Code::unauthorized, "oidc: " + std::move(why)}; }
+inline Error oidc_error(std::string reason) {
+  return {Code::unauthorized, "oidc: " + std::move(reason)};
+}
 
 }  // namespace skiff::apiserver

@@ -19,7 +19,7 @@ std::int64_t seconds(WallTime t) {
   return std::chrono::duration_cast<std::chrono::seconds>(t.time_since_epoch()).count();
 }
 
-Error refused(std::string why) { return {Code::unauthorized, std::move(why)}; }
+Error refused(std::string reason) { return {Code::unauthorized, std::move(reason)}; }
 
 std::vector<std::string> audiences_of(const Value& aud) {
   std::vector<std::string> out;
@@ -105,7 +105,7 @@ Result<registry::IssuedToken> ServiceAccountTokens::issue(
   return out;
 }
 
-bool ServiceAccountTokens::concerns(std::string_view token) const {
+bool ServiceAccountTokens::applies_to(std::string_view token) const {
   const auto claims = payload(token);
   return claims && (*claims)["iss"].as_string() == state_->options.issuer;
 }

@@ -29,14 +29,14 @@ void merge_result(Authorization& result, Authorization next) {
 
 }  // namespace
 
-// The role system:node lists the resources; NodeAccess selects the objects.
+// The role system:node lists the resources; NodeAuthorizer selects the objects.
 bool Authorizer::allows_node(const User& user, const Attributes& a) {
-  const std::string node = NodeAccess::node_of(user);
+  const std::string node = NodeAuthorizer::node_of(user);
   if (node.empty()) return false;
   if (!a.is_resource && a.path == "/skiff/v1/tunnel") return true;
   const std::vector<PolicyRule>* rules = rbac_.role(true, "", "system:node");
   const auto allows = [&](const PolicyRule& rule) { return rule.allows(a); };
-  return rules && std::ranges::any_of(*rules, allows) && nodes_.concerns(node, a);
+  return rules && std::ranges::any_of(*rules, allows) && nodes_.applies_to(node, a);
 }
 
 std::optional<Authorization> Authorizer::consult(const Member& member, const User& user,
@@ -95,7 +95,8 @@ Authorizer::Rules Authorizer::rules_for(const User& user, const std::string& ns)
   if (is_master(user) || uses(Mode::always_allow)) {
     out.rules.insert(out.rules.begin(), {&kEverything, &kEveryUrl});
   }
-  out.incomplete = uses(Mode::webhook) || (uses(Mode::node) && !NodeAccess::node_of(user).empty());
+  out.incomplete =
+      uses(Mode::webhook) || (uses(Mode::node) && !NodeAuthorizer::node_of(user).empty());
   return out;
 }
 

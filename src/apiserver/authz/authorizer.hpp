@@ -58,7 +58,7 @@ class Authorizer {
   bool allows_node(const User& user, const Attributes& a);
 
   std::vector<Member> members_;
-  NodeAccess nodes_;
+  NodeAuthorizer nodes_;
   Rbac rbac_;
 };
 

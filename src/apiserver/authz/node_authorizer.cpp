@@ -56,14 +56,14 @@ bool shown_to_clients(store::Store& store, const std::string& ns, const std::str
 
 }  // namespace
 
-std::string NodeAccess::node_of(const registry::User& user) {
+std::string NodeAuthorizer::node_of(const registry::User& user) {
   if (!user.name.starts_with(kUserPrefix)) return "";
   const bool member =
       std::find(user.groups.begin(), user.groups.end(), kNodes) != user.groups.end();
   return member ? user.name.substr(kUserPrefix.size()) : "";
 }
 
-void NodeAccess::apply(Uses& uses, const store::Item& pod, bool erased) {
+void NodeAuthorizer::apply(Uses& uses, const store::Item& pod, bool erased) {
   if (const auto old = uses.by_pod.find(pod.key); old != uses.by_pod.end()) {
     for (const std::string& what : old->second) {
       const auto at = uses.count.find(what);
@@ -79,7 +79,7 @@ void NodeAccess::apply(Uses& uses, const store::Item& pod, bool erased) {
   uses.by_pod.emplace(pod.key, std::move(now));
 }
 
-void NodeAccess::reload(const std::string& node, Uses& uses) {
+void NodeAuthorizer::reload(const std::string& node, Uses& uses) {
   uses = Uses();
   const auto page = store_.range(store::Range::prefix(kPods));
   if (!page) return;
@@ -96,7 +96,7 @@ void NodeAccess::reload(const std::string& node, Uses& uses) {
   if (changes) uses.changes = std::move(*changes);
 }
 
-NodeAccess::Uses& NodeAccess::refresh(const std::string& node) {
+NodeAuthorizer::Uses& NodeAuthorizer::refresh(const std::string& node) {
   Uses& uses = nodes_[node];
   const auto events = uses.changes ? uses.changes->poll() : Error{Code::expired, ""};
   if (!events) {
@@ -107,33 +107,33 @@ NodeAccess::Uses& NodeAccess::refresh(const std::string& node) {
   return uses;
 }
 
-bool NodeAccess::uses(const std::string& node, std::string_view kind, const std::string& ns,
-                      const std::string& name) {
+bool NodeAuthorizer::uses(const std::string& node, std::string_view kind, const std::string& ns,
+                          const std::string& name) {
   if (name.empty()) return false;
   return refresh(node).count.contains(std::string(kind) + "/" + ns + "/" + name);
 }
 
-std::string NodeAccess::field(std::string_view group, std::string_view plural,
-                              const std::string& ns, const std::string& name,
-                              std::initializer_list<std::string_view> path) const {
+std::string NodeAuthorizer::field(std::string_view group, std::string_view plural,
+                                  const std::string& ns, const std::string& name,
+                                  std::initializer_list<std::string_view> path) const {
   const auto item = store_.get(key_of(group, plural, ns, name));
   return item ? registry::scan::text(registry::scan::find((*item)->value, path)) : std::string();
 }
 
 // One that does not exist is nobody's: the answer is that there is none.
-bool NodeAccess::own_pod(const std::string& node, const Attributes& a) const {
+bool NodeAuthorizer::own_pod(const std::string& node, const Attributes& a) const {
   if (a.name.empty()) return a.node_name == node || a.verb == "create" || has_policies();
   const std::string there = field("", "pods", a.ns, a.name, {"spec", "nodeName"});
   return there == node || !store_.get(key_of("", "pods", a.ns, a.name));
 }
 
 // Network policies speak of the labels and addresses of pods anywhere: then nodes read all of them.
-bool NodeAccess::has_policies() const {
+bool NodeAuthorizer::has_policies() const {
   const auto page = store_.range(store::Range::prefix("/networking.k8s.io/networkpolicies/"), 1);
   return page && !page->items.empty();
 }
 
-bool NodeAccess::own_volume(const std::string& node, const std::string& name) {
+bool NodeAuthorizer::own_volume(const std::string& node, const std::string& name) {
   if (name.empty()) return false;
   const std::string ns =
       field("", "persistentvolumes", "", name, {"spec", "claimRef", "namespace"});
@@ -141,8 +141,8 @@ bool NodeAccess::own_volume(const std::string& node, const std::string& name) {
   return uses(node, "persistentvolumeclaims", ns, claim);
 }
 
-bool NodeAccess::volumes_secret(const std::string& node, const std::string& ns,
-                                const std::string& name) {
+bool NodeAuthorizer::volumes_secret(const std::string& node, const std::string& ns,
+                                    const std::string& name) {
   constexpr std::string_view kClaims = "persistentvolumeclaims/";
   for (const auto& [what, count] : refresh(node).count) {
     if (name.empty() || !what.starts_with(kClaims)) continue;
@@ -162,7 +162,7 @@ bool NodeAccess::volumes_secret(const std::string& node, const std::string& ns,
   return false;
 }
 
-bool NodeAccess::concerns(const std::string& node, const Attributes& a) {
+bool NodeAuthorizer::applies_to(const std::string& node, const Attributes& a) {
   const std::string& kind = a.resource;
   if (a.group.empty()) {
     if (kind == "pods") return own_pod(node, a);

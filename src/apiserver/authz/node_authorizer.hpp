@@ -18,15 +18,15 @@ namespace skiff::apiserver {
 
 struct Attributes;
 
-class NodeAccess {
+class NodeAuthorizer {
  public:
-  explicit NodeAccess(store::Store& store) : store_(store) {}
+  explicit NodeAuthorizer(store::Store& store) : store_(store) {}
 
   // Returns the node name if `user` is a node, else "".
   static std::string node_of(const registry::User& user);
 
   // Returns true if the requested object is related to `node`. A role must already allow the kind.
-  bool concerns(const std::string& node, const Attributes& a);
+  bool applies_to(const std::string& node, const Attributes& a);
 
   // Checks that `node` may make this change. `of_server` means that it is this server's own node,
   // which may label itself as such.

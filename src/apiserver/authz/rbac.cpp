@@ -18,7 +18,7 @@ bool has(const std::vector<std::string>& list, std::string_view what) {
   return std::find(list.begin(), list.end(), what) != list.end();
 }
 
-bool has_or_all(const std::vector<std::string>& list, std::string_view what) {
+bool matches_or_wildcard(const std::vector<std::string>& list, std::string_view what) {
   return has(list, what) || has(list, "*");
 }
 
@@ -97,9 +97,10 @@ std::vector<PolicyRule> PolicyRule::parse(const Value& rules) {
 }
 
 bool PolicyRule::allows(const Attributes& a) const {
-  if (!has_or_all(verbs, a.verb)) return false;
+  if (!matches_or_wildcard(verbs, a.verb)) return false;
   if (!a.is_resource) return url_matches(urls, a.path);
-  return has_or_all(groups, a.group) && resource_matches(resources, a.resource, a.subresource) &&
+  return matches_or_wildcard(groups, a.group) &&
+         resource_matches(resources, a.resource, a.subresource) &&
          (names.empty() || has(names, a.name));
 }
 
@@ -123,12 +124,13 @@ bool PolicyRule::covered(const PolicyRule& other, const std::vector<const Policy
   const auto narrow = [&](auto field, auto matches) {
     return narrow_rules(sets, field, other.*field, matches, comparisons);
   };
-  if (!narrow(&PolicyRule::urls, url_matches) || !narrow(&PolicyRule::verbs, has_or_all))
+  if (!narrow(&PolicyRule::urls, url_matches) || !narrow(&PolicyRule::verbs, matches_or_wildcard))
     return false;
   if (other.resources.empty()) return true;
   sets = RuleSets{candidates};
-  return narrow(&PolicyRule::groups, has_or_all) && narrow(&PolicyRule::resources, resource) &&
-         narrow(&PolicyRule::verbs, has_or_all) && narrow(&PolicyRule::names, name);
+  return narrow(&PolicyRule::groups, matches_or_wildcard) &&
+         narrow(&PolicyRule::resources, resource) &&
+         narrow(&PolicyRule::verbs, matches_or_wildcard) && narrow(&PolicyRule::names, name);
 }
 
 void Rbac::apply(const store::Item& item, bool erased) {

@@ -58,7 +58,7 @@ class Rbac {
   template <class F>
   void visit(const User& user, const std::string& ns, F&& each);
 
-  Followed rules_;
+  StoreMirror rules_;
   std::unordered_map<std::string, std::vector<PolicyRule>> roles_;  // by store key
   std::unordered_map<std::string, Binding> bindings_;               // by store key
   std::unordered_map<std::string, std::set<std::string>> by_subject_;

@@ -12,8 +12,9 @@ using api::Value;
 constexpr const char* kNodeOfToken = "authentication.kubernetes.io/node-name";
 
 // Empty: one of the verbs is allowed. Else why the first is not.
-std::string refusal(AccessChecks& checks, const User& user, const std::vector<std::string>& verbs,
-                    std::string_view subresource, const std::string& ns, const std::string& name) {
+std::string rejection(AccessChecks& checks, const User& user, const std::vector<std::string>& verbs,
+                      std::string_view subresource, const std::string& ns,
+                      const std::string& name) {
   std::string first;
   for (const std::string& verb : verbs) {
     const Attributes a{.verb = verb,
@@ -61,7 +62,7 @@ std::set<std::string> changed_drivers(const Value& now, const Value& before) {
 
 }  // namespace
 
-Result<void> permit_claim_status(AccessChecks& checks, const registry::AdmissionRequest& request) {
+Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionRequest& request) {
   const api::Resource& kind = *request.resource;
   const bool concerns = kind.is("resource.k8s.io", "resourceclaims") && request.old &&
                         request.object && request.target->subresource == "status";
@@ -72,13 +73,13 @@ Result<void> permit_claim_status(AccessChecks& checks, const registry::Admission
   api::FieldErrors errors;
   const bool binds =
       now["allocation"] != before["allocation"] || now["reservedFor"] != before["reservedFor"];
-  const std::string why =
-      binds ? refusal(checks, user, {"update", "patch"}, "binding", "", "") : "";
-  if (!why.empty()) {
+  const std::string reason =
+      binds ? rejection(checks, user, {"update", "patch"}, "binding", "", "") : "";
+  if (!reason.empty()) {
     errors.forbidden("status.allocation",
                      "changing status.allocation or status.reservedFor requires "
                      "resource=\"resourceclaims/binding\", verb=\"update\" permission: " +
-                         why);
+                         reason);
   }
   if (now["allocation"].is_object()) {
     std::vector<std::string> verbs = {"arbitrary-node:update", "arbitrary-node:patch"};
@@ -86,7 +87,7 @@ Result<void> permit_claim_status(AccessChecks& checks, const registry::Admission
       verbs.insert(verbs.begin(), {"associated-node:update", "associated-node:patch"});
     }
     for (const std::string& driver : changed_drivers(now["devices"], before["devices"])) {
-      const std::string no = refusal(checks, user, verbs, "driver", request.target->ns, driver);
+      const std::string no = rejection(checks, user, verbs, "driver", request.target->ns, driver);
       if (no.empty()) continue;
       errors.forbidden("status.devices",
                        "changing status.devices requires resource=\"resourceclaims/driver\", "

@@ -8,6 +8,6 @@
 namespace skiff::apiserver {
 
 // Fails with invalid, naming the field that the caller may not change. Unrelated requests pass.
-Result<void> permit_claim_status(AccessChecks& checks, const registry::AdmissionRequest& request);
+Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionRequest& request);
 
 }  // namespace skiff::apiserver

@@ -12,11 +12,11 @@ constexpr const char* kPrefix = "/flowcontrol.apiserver.k8s.io/";
 constexpr std::string_view kSchemas = "/flowcontrol.apiserver.k8s.io/flowschemas/";
 constexpr const char* kCatchAll = "catch-all";
 constexpr std::size_t kBytesPerSeat = 100'000;
-constexpr int kMostSeats = 10;
+constexpr int kMaxSeats = 10;
 // A turn of the loop that lasts longer than this has too much in it.
-constexpr Duration kLongTurn = 10ms;
-constexpr int kMany = 16;         // requests after which the loop is looked at
-constexpr int kPlenty = 1 << 12;  // an allowance that has grown so far is no limit
+constexpr Duration kSlowIteration = 10ms;
+constexpr int kMany = 16;                 // requests after which the loop is looked at
+constexpr int kUnlimitedSeats = 1 << 12;  // an allowance that has grown so far is no limit
 
 int percent(int of, int percent) {
   return static_cast<int>(std::lround(static_cast<double>(of) * percent / 100));
@@ -49,7 +49,7 @@ PriorityLevel PriorityLevel::parse(const Value& doc) {
 
 void Seats::divide(int total, std::vector<PriorityLevel*> levels) {
   total_ = 0;
-  spoken_for_ = 0;
+  reserved_ = 0;
   double shares = 0;
   for (const PriorityLevel* l : levels) shares += l->shares;
   for (PriorityLevel* l : levels) {
@@ -59,7 +59,7 @@ void Seats::divide(int total, std::vector<PriorityLevel*> levels) {
                                        : l->nominal + percent(l->nominal, l->borrowing_percent);
     l->there = true;
     total_ += l->nominal;
-    spoken_for_ += std::max(l->in_use, l->guaranteed);
+    reserved_ += std::max(l->in_use, l->guaranteed);
   }
 }
 
@@ -68,17 +68,17 @@ bool Seats::available(const PriorityLevel& level, int seats) const {
   if (level.exempt || level.in_use == 0) return true;
   const int wanted = level.in_use + seats;
   if (wanted > level.most) return false;
-  const int others = spoken_for_ - std::max(level.in_use, level.guaranteed);
+  const int others = reserved_ - std::max(level.in_use, level.guaranteed);
   return wanted <= level.guaranteed || others + wanted <= total_;
 }
 
 void Seats::take(PriorityLevel& level, int seats) {
-  if (level.there) spoken_for_ -= std::max(level.in_use, level.guaranteed);
+  if (level.there) reserved_ -= std::max(level.in_use, level.guaranteed);
   level.in_use += seats;
-  if (level.there) spoken_for_ += std::max(level.in_use, level.guaranteed);
+  if (level.there) reserved_ += std::max(level.in_use, level.guaranteed);
 }
 
-void Seats::give_back(PriorityLevel& level, int seats) { take(level, -seats); }
+void Seats::release(PriorityLevel& level, int seats) { take(level, -seats); }
 
 // One that waits. Lives in the frame of enter().
 struct FlowControl::Ticket : Waiting {
@@ -242,7 +242,7 @@ FlowControl::Seat FlowControl::try_enter(const SchemaPtr& schema, int seats) {
   return Seat(this, schema, seats);
 }
 
-Error FlowControl::refuse(const Schema& schema, std::string_view reason) {
+Error FlowControl::reject(const Schema& schema, std::string_view reason) {
   if (env_.metrics) {
     env_.metrics
         ->counter("apiserver_flowcontrol_rejected_requests_total",
@@ -259,28 +259,28 @@ Error FlowControl::refuse(const Schema& schema, std::string_view reason) {
 Task<Result<FlowControl::Seat>> FlowControl::enter(SchemaPtr schema, std::uint64_t flow,
                                                    int seats) {
   const std::shared_ptr<PriorityLevel> level = schema->level;
-  if (!level->queues) co_return refuse(*schema, "concurrency-limit");
+  if (!level->queues) co_return reject(*schema, "concurrency-limit");
   Ticket ticket(env_.executor, schema.get());
   ticket.flow = flow;
   ticket.seats = seats;
   // A queue may only be full when the level has no seat: time is short for a moment at most.
   const bool only_time = seats_.available(*level, seats);
-  if (!level->waiting->push(&ticket, only_time)) co_return refuse(*schema, "queue-full");
+  if (!level->waiting->push(&ticket, only_time)) co_return reject(*schema, "queue-full");
   if (level->waiting->size() == 1) level->turns = std::max(level->turns, turns_);
   const Waits waits(this, &ticket);
   const auto called = [](Ticket* t) -> Task<void> {
     while (!t->admitted) co_await t->called.wait();
   };
   Task<void> turn = called(&ticket);
-  Task<void> patience = env_.clock->sleep_for(options_.patience);
-  co_await race(std::move(turn), std::move(patience));
-  if (!ticket.admitted) co_return refuse(*schema, "time-out");
+  Task<void> wait_timeout = env_.clock->sleep_for(options_.wait_timeout);
+  co_await race(std::move(turn), std::move(wait_timeout));
+  if (!ticket.admitted) co_return reject(*schema, "time-out");
   ticket.seated = true;
   co_return Seat(this, schema, seats);
 }
 
 void FlowControl::leave(const Schema& schema, int seats) {
-  seats_.give_back(*schema.level, seats);
+  seats_.release(*schema.level, seats);
   if (schema.executing) schema.executing->add(-1);
   if (waiting_ != 0) dispatch();
 }
@@ -318,11 +318,11 @@ void FlowControl::dispatch() {
 int FlowControl::seats_of_list(const Schema& schema, const std::string& resource) const {
   const auto at = weights_.find(resource);
   if (at == weights_.end()) return 1;
-  const int wide = static_cast<int>(std::min<std::size_t>(at->second / kBytesPerSeat, kMostSeats));
+  const int wide = static_cast<int>(std::min<std::size_t>(at->second / kBytesPerSeat, kMaxSeats));
   return std::clamp(wide, 1, std::max(schema.level->nominal / 6, 1));
 }
 
-void FlowControl::note_list(const std::string& resource, std::size_t bytes) {
+void FlowControl::record_list(const std::string& resource, std::size_t bytes) {
   weights_[resource] = bytes;
 }
 
@@ -335,10 +335,10 @@ Task<void> FlowControl::pace() {
     const TimePoint before = env_.clock->now();
     co_await yield();
     const Duration turn = env_.clock->now() - before;
-    if (turn > kLongTurn) {
-      allowance_ = std::max(1, static_cast<int>(begun_ * (kLongTurn / 2) / turn));
+    if (turn > kSlowIteration) {
+      allowance_ = std::max(1, static_cast<int>(begun_ * (kSlowIteration / 2) / turn));
     } else {
-      allowance_ = allowance_ >= kPlenty ? 0 : allowance_ * 2;
+      allowance_ = allowance_ >= kUnlimitedSeats ? 0 : allowance_ * 2;
     }
     if (allowance_ == 0) dispatch();
   }

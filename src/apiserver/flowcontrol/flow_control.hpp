@@ -50,18 +50,18 @@ class Seats {
   // Returns true if `level` can take `seats` more without using other levels' guaranteed seats.
   bool available(const PriorityLevel& level, int seats) const;
   void take(PriorityLevel& level, int seats);
-  void give_back(PriorityLevel& level, int seats);
+  void release(PriorityLevel& level, int seats);
 
  private:
   int total_ = 0;
-  int spoken_for_ = 0;  // sum over levels of max(used, guaranteed)
+  int reserved_ = 0;  // sum over levels of max(used, guaranteed)
 };
 
 class FlowControl {
  public:
   struct Options {
     int seats = 600;
-    Duration patience = std::chrono::seconds(15);  // maximum queue wait
+    Duration wait_timeout = std::chrono::seconds(15);  // maximum queue wait
   };
   FlowControl(Env env, registry::Registry& registry, Options options);
   ~FlowControl();
@@ -110,7 +110,7 @@ class FlowControl {
 
   // Estimates the seats for a list of `resource` from the size of the previous one.
   int seats_of_list(const Schema& schema, const std::string& resource) const;
-  void note_list(const std::string& resource, std::size_t bytes);
+  void record_list(const std::string& resource, std::size_t bytes);
 
   // Monitors event loop latency until cancelled. Sleeps under light load.
   Task<void> pace();
@@ -127,11 +127,11 @@ class FlowControl {
   void admit(PriorityLevel& level);
   PriorityLevel* next_level();
   void begin(const Schema& schema, int seats);
-  Error refuse(const Schema& schema, std::string_view reason);
+  Error reject(const Schema& schema, std::string_view reason);
 
   Env env_;
   Options options_;
-  Followed changes_;
+  StoreMirror changes_;
   std::map<std::string, api::Value> documents_;  // by store key
   bool stale_ = true;
   std::map<std::string, std::shared_ptr<PriorityLevel>, std::less<>> levels_;

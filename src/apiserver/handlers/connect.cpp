@@ -12,7 +12,7 @@ using api::Value;
 
 namespace {
 
-constexpr std::size_t kLongestRefusal = 64 * 1024;
+constexpr std::size_t kMaxErrorBytes = 64 * 1024;
 
 // The request's options as the kubelet wants them.
 http::Query node_query(const http::Query& q, std::string_view subresource) {
@@ -54,9 +54,9 @@ Value options_document(const Context& c) {
 }  // namespace
 
 // Webhooks and policies are asked about CONNECT too.
-Task<Result<void>> Service::admit_connection(Context* c) {
+Task<Result<void>> RequestHandler::admit_connection(Context* c) {
   const registry::Target target = target_of(*c);
-  if (!admission_.asks(registry::Operation::connect, target)) co_return Result<void>();
+  if (!admission_.has_hooks(registry::Operation::connect, target)) co_return Result<void>();
   registry::WriteContext context;
   context.user = c->user;
   context.warnings = &c->warnings;
@@ -84,7 +84,7 @@ http::Headers upgrade_headers(const http::Headers& given) {
   return out;
 }
 
-Result<std::string> Service::connect_url(const Context& c) const {
+Result<std::string> RequestHandler::connect_url(const Context& c) const {
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, c.info.name, ""}));
   const registry::ObjectPtr pod = registry::object_of(item);
   const http::Query& q = c.request.query;
@@ -101,49 +101,50 @@ Result<std::string> Service::connect_url(const Context& c) const {
 }
 
 // What the node answered instead of an upgrade goes to the client as it is.
-Task<Result<void>> Service::pass_refusal(Context* c, http::ResponseStream* answer,
-                                         http::Exchange* exchange) {
-  SKIFF_CO_TRY(std::string text, co_await answer->read_all(kLongestRefusal));
-  if (answer->status() < 400) {
+Task<Result<void>> RequestHandler::forward_error(Context* c, http::ResponseStream* reply,
+                                                 http::Exchange* exchange) {
+  SKIFF_CO_TRY(std::string text, co_await reply->read_all(kMaxErrorBytes));
+  if (reply->status() < 400) {
     co_return Error{Code::internal,
-                    "invalid upgrade response: status code " + std::to_string(answer->status())};
+                    "invalid upgrade response: status code " + std::to_string(reply->status())};
   }
-  http::Response response = http::Response::text(answer->status(), std::move(text));
-  const std::string_view type = answer->headers().get("Content-Type");
+  http::Response response = http::Response::text(reply->status(), std::move(text));
+  const std::string_view type = reply->headers().get("Content-Type");
   if (!type.empty()) response.headers.set("Content-Type", std::string(type));
   finish(*c, response);
   exchange->respond(std::move(response));
   co_return Result<void>();
 }
 
-Task<Result<void>> Service::connect(std::unique_ptr<Context>* context, http::Exchange* exchange) {
+Task<Result<void>> RequestHandler::connect(std::unique_ptr<Context>* context,
+                                           http::Exchange* exchange) {
   Context& c = **context;
   const http::Method method = c.request.method;
   if (method != http::Method::get && method != http::Method::post) co_return method_not_allowed();
   SKIFF_CO_TRY(std::string url, connect_url(c));
-  if (!http::asks_for_upgrade(c.request)) {
+  if (!http::is_upgrade_request(c.request)) {
     co_return Error{Code::bad_request, "Upgrade request required"};
   }
   http::ClientRequest request;
   request.url = std::move(url);
   request.headers = upgrade_headers(c.request.headers);
   request.headers.add("Audit-ID", c.audit_id);
-  auto answer = co_await options_.nodes->stream(std::move(request));
-  if (!answer) {
-    co_return Error{Code::internal, "error dialing backend: " + answer.error().message};
+  auto response = co_await options_.nodes->stream(std::move(request));
+  if (!response) {
+    co_return Error{Code::internal, "error dialing backend: " + response.error().message};
   }
-  if ((*answer)->status() != 101) co_return co_await pass_refusal(&c, answer->get(), exchange);
-  co_return co_await join_upgrade(context, std::move(*answer), exchange);
+  if ((*response)->status() != 101) co_return co_await forward_error(&c, response->get(), exchange);
+  co_return co_await join_upgrade(context, std::move(*response), exchange);
 }
 
 // Joins the client's connection with one that has been upgraded for it.
-Task<Result<void>> Service::join_upgrade(std::unique_ptr<Context>* context,
-                                         std::unique_ptr<http::ResponseStream> answer,
-                                         http::Exchange* exchange) {
-  auto client = co_await exchange->upgrade(upgrade_headers(answer->headers()));
+Task<Result<void>> RequestHandler::join_upgrade(std::unique_ptr<Context>* context,
+                                                std::unique_ptr<http::ResponseStream> response,
+                                                http::Exchange* exchange) {
+  auto client = co_await exchange->upgrade(upgrade_headers(response->headers()));
   if (!client) co_return client.error();
-  const std::unique_ptr<http::ByteStream> node = answer->upgraded();
-  answer.reset();
+  const std::unique_ptr<http::ByteStream> node = response->upgraded();
+  response.reset();
   context->reset();  // this may last for days
   co_await http::join(env_.clock, *client, node.get());
   co_return Result<void>();

@@ -12,25 +12,25 @@ bool is_connected(std::string_view subresource) {
          subresource == "proxy";
 }
 
-Result<std::string> choose_container(const Value& pod, std::string_view asked) {
+Result<std::string> choose_container(const Value& pod, std::string_view requested) {
   const std::string& name = pod["metadata"]["name"].as_string();
   const Value& spec = pod["spec"];
   const auto containers = spec["containers"].items();
-  if (asked.empty() && containers.size() == 1) return containers.front()["name"].as_string();
+  if (requested.empty() && containers.size() == 1) return containers.front()["name"].as_string();
   std::string names;
   for (const std::string_view list : {"initContainers", "containers", "ephemeralContainers"}) {
     for (const Value& c : spec[list].items()) {
       const std::string& container = c["name"].as_string();
-      if (!asked.empty() && container == asked) return container;
+      if (!requested.empty() && container == requested) return container;
       names += (names.empty() ? "" : " ") + container;
     }
   }
-  if (asked.empty()) {
+  if (requested.empty()) {
     return Error{Code::bad_request, "a container name must be specified for pod " + name +
                                         ", choose one of: [" + names + "]"};
   }
   return Error{Code::bad_request,
-               "container " + std::string(asked) + " is not valid for pod " + name};
+               "container " + std::string(requested) + " is not valid for pod " + name};
 }
 
 Result<std::string> node_address(const Value& node) {
@@ -46,11 +46,11 @@ Result<std::string> node_address(const Value& node) {
 }
 
 std::int64_t kubelet_port(const Value& node) {
-  constexpr std::int64_t kUsual = 10250;
-  return node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_int(kUsual);
+  constexpr std::int64_t kTypical = 10250;
+  return node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_int(kTypical);
 }
 
-Result<std::string> Service::kubelet_url(const std::string& node_name) const {
+Result<std::string> RequestHandler::kubelet_url(const std::string& node_name) const {
   if (!options_.nodes) return Error{Code::unavailable, "this server cannot reach the nodes"};
   SKIFF_TRY(const registry::ItemPtr item,
             registry_.get({api::find_resource("", "v1", "nodes"), "", node_name, ""}));
@@ -72,7 +72,7 @@ Result<std::string> Service::kubelet_url(const std::string& node_name) const {
   return "https://" + address + ":" + port;
 }
 
-Result<std::string> Service::kubelet_url_of(const Value& pod) const {
+Result<std::string> RequestHandler::kubelet_url_of(const Value& pod) const {
   const std::string& node = pod["spec"]["nodeName"].as_string();
   if (node.empty()) {
     return Error{Code::bad_request,

@@ -15,7 +15,7 @@ bool is_connected(std::string_view subresource);
 
 // Selects a container of `pod`. Fails with bad_request if it does not exist or the choice is
 // ambiguous.
-Result<std::string> choose_container(const api::Value& pod, std::string_view asked);
+Result<std::string> choose_container(const api::Value& pod, std::string_view requested);
 
 // Returns the node's InternalIP, ExternalIP or Hostname, in this order; IPv6 in brackets.
 // unavailable when it has none yet.

@@ -4,7 +4,7 @@
 
 namespace skiff::apiserver {
 
-Task<Result<http::Response>> Service::usage(Context* c) {
+Task<Result<http::Response>> RequestHandler::usage(Context* c) {
   SKIFF_CO_TRY(const api::LabelSelector selector,
                api::LabelSelector::parse(c->request.query.get("labelSelector")));
   SKIFF_CO_TRY(const api::FieldSelector fields,
@@ -26,7 +26,7 @@ Task<Result<http::Response>> Service::usage(Context* c) {
     item->value = api::to_json(document);
     listing.items.push_back(std::move(item));
   }
-  SKIFF_CO_TRY(const Presentation p, presentation(*c));
+  SKIFF_CO_TRY(const ResponseFormat p, response_format(*c));
   http::Buffers body;
   if (c->info.name.empty()) {
     SKIFF_CO_TRY(body, present(p, listing));

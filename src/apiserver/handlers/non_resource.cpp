@@ -67,7 +67,7 @@ std::string openid_configuration(const ServiceAccountTokens& tokens) {
 
 }  // namespace
 
-http::Response Service::version(const Context& c) const {
+http::Response RequestHandler::version(const Context& c) const {
   const auto [major, minor] = major_minor(options_.git_version);
   Value doc = Value::object({{"major", major}, {"minor", minor}});
   doc.set("emulationMajor", major);
@@ -88,7 +88,7 @@ http::Response Service::version(const Context& c) const {
   return http::Response::make(200, wanted.content_type(), encode_as(wanted, std::move(body)));
 }
 
-http::Response Service::health(const Context& c, std::string_view kind) const {
+http::Response RequestHandler::health(const Context& c, std::string_view kind) const {
   const bool live = kind == "livez";
   std::vector<std::pair<std::string, Result<void>>> results;
   results.emplace_back("ping", Result<void>());
@@ -128,7 +128,8 @@ http::Response Service::health(const Context& c, std::string_view kind) const {
   return http::Response::text(200, c.request.query.has("verbose") ? text + verdict : "ok");
 }
 
-Result<http::Response> Service::plain_path(Context& c, std::vector<Value> documents) {
+Result<http::Response> RequestHandler::serve_non_resource_path(Context& c,
+                                                               std::vector<Value> documents) {
   if (c.request.method != http::Method::get && c.request.method != http::Method::head) {
     return Error{Code::method_not_allowed,
                  "the server does not allow this method on the requested resource"};

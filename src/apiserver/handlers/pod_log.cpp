@@ -18,7 +18,7 @@ Result<void> check_parameters(const http::Query& q) {
   if (q.has("sinceSeconds") && q.has("sinceTime")) {
     problems.forbidden("", "at most one of `sinceTime` or `sinceSeconds` may be specified");
   }
-  for (const auto& [name, least] :
+  for (const auto& [name, minimum] :
        {std::pair("tailLines", 0), std::pair("limitBytes", 1), std::pair("sinceSeconds", 1)}) {
     const std::string* text = q.find(name);
     if (!text) continue;
@@ -28,10 +28,10 @@ Result<void> check_parameters(const http::Query& q) {
       return Error{Code::bad_request,
                    "strconv.ParseInt: parsing \"" + *text + "\": invalid syntax (" + name + ")"};
     }
-    if (value < least) {
+    if (value < minimum) {
       problems.invalid(
           name, value,
-          least == 0 ? "must be greater than or equal to 0" : "must be greater than 0");
+          minimum == 0 ? "must be greater than or equal to 0" : "must be greater than 0");
     }
   }
   if (problems.empty()) return {};
@@ -39,7 +39,7 @@ Result<void> check_parameters(const http::Query& q) {
 }
 
 // Each piece as it is, or as text in base64; an empty message first says that the server is there.
-constexpr http::MessageForm kForms[] = {
+constexpr http::Subprotocol kForms[] = {
     {"", false, false}, {"binary.k8s.io", false, false}, {"base64.binary.k8s.io", true, false}};
 
 Task<void> send_messages(http::ResponseStream* log, http::WebSocket* socket, bool base64) {
@@ -58,9 +58,9 @@ Task<void> send_messages(http::ResponseStream* log, http::WebSocket* socket, boo
 
 }  // namespace
 
-Task<Result<void>> Service::log_in_messages(Context* c, http::ResponseStream* log,
-                                            http::Exchange* exchange) {
-  SKIFF_CO_TRY(const http::MessageForm form, http::choose_form(c->request, kForms));
+Task<Result<void>> RequestHandler::log_in_messages(Context* c, http::ResponseStream* log,
+                                                   http::Exchange* exchange) {
+  SKIFF_CO_TRY(const http::Subprotocol form, http::choose_subprotocol(c->request, kForms));
   auto socket = co_await http::WebSocket::accept(env_, std::move(c->request), exchange,
                                                  std::string(form.protocol));
   if (!socket) co_return socket.error();
@@ -76,7 +76,7 @@ Task<Result<void>> Service::log_in_messages(Context* c, http::ResponseStream* lo
   co_return Result<void>();
 }
 
-Task<Result<void>> Service::pod_log(Context* c, http::Exchange* exchange) {
+Task<Result<void>> RequestHandler::pod_log(Context* c, http::Exchange* exchange) {
   const http::Query& q = c->request.query;
   SKIFF_CO_TRY(const registry::ItemPtr item,
                registry_.get({c->resource, c->info.ns, c->info.name, ""}));
@@ -106,7 +106,7 @@ Task<Result<void>> Service::pod_log(Context* c, http::Exchange* exchange) {
                                             : Code::internal;
     co_return Error{code, std::move(message)};
   }
-  if (http::asks_for_websocket(c->request)) {
+  if (http::is_websocket_request(c->request)) {
     co_return co_await log_in_messages(c, &log, exchange);
   }
   http::Response head = http::Response::make(200, "text/plain", {});

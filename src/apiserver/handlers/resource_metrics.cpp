@@ -12,14 +12,14 @@ using api::Value;
 using registry::ObjectPtr;
 
 // Readings older than this are not "now".
-constexpr Duration kFresh = 5s;
+constexpr Duration kCacheTtl = 5s;
 // Between the first two readings. Shorter ones would tell little.
-constexpr Duration kFirstWindow = 1s;
+constexpr Duration kInitialWindow = 1s;
 // Nobody has asked for so long: an average over all that time would say little about now.
-constexpr Duration kForgotten = 2min;
+constexpr Duration kSampleExpiry = 2min;
 constexpr std::size_t kMaxSummary = 16 << 20;
 
-Reading parse_reading(const Value& v, WallTime at) {
+UsageSample parse_reading(const Value& v, WallTime at) {
   return {at, v["cpu"]["usageCoreNanoSeconds"].as_int(), v["memory"]["workingSetBytes"].as_int()};
 }
 
@@ -37,7 +37,7 @@ std::string window_text(Duration window) {
 }
 
 Value frame(std::string_view kind, const Value& labels, const std::string& ns,
-            const std::string& name, const Reading& before, const Reading& after) {
+            const std::string& name, const UsageSample& before, const UsageSample& after) {
   Value metadata = Value::object({{"name", name}});
   if (!ns.empty()) metadata.set("namespace", ns);
   metadata.set("creationTimestamp", format_time(after.at));
@@ -49,19 +49,19 @@ Value frame(std::string_view kind, const Value& labels, const std::string& ns,
   return out;
 }
 
-const Reading* find(const std::map<std::string, Reading>& all, const std::string& name) {
+const UsageSample* find(const std::map<std::string, UsageSample>& all, const std::string& name) {
   const auto at = all.find(name);
   return at == all.end() ? nullptr : &at->second;
 }
 
 // Null unless every container has both readings: half a pod would look idle.
-Value pod_metrics(const api::Object& pod, const std::map<std::string, Reading>& before,
-                  const std::map<std::string, Reading>& after) {
+Value pod_metrics(const api::Object& pod, const std::map<std::string, UsageSample>& before,
+                  const std::map<std::string, UsageSample>& after) {
   Value containers = Value::array();
-  const Reading* first = nullptr;
-  const Reading* last = nullptr;
+  const UsageSample* first = nullptr;
+  const UsageSample* last = nullptr;
   for (const auto& [name, reading] : after) {
-    const Reading* previous = find(before, name);
+    const UsageSample* previous = find(before, name);
     auto usage = previous == nullptr ? std::nullopt : usage_between(*previous, reading);
     if (!usage) return {};
     containers.push_back(Value::object({{"name", name}, {"usage", std::move(*usage)}}));
@@ -76,8 +76,8 @@ Value pod_metrics(const api::Object& pod, const std::map<std::string, Reading>& 
 
 }  // namespace
 
-NodeReading NodeReading::parse(const Value& summary, WallTime at) {
-  NodeReading out;
+NodeSample NodeSample::parse(const Value& summary, WallTime at) {
+  NodeSample out;
   out.node = parse_reading(summary["node"], at);
   for (const Value& pod : summary["pods"].items()) {
     const Value& ref = pod["podRef"];
@@ -89,7 +89,7 @@ NodeReading NodeReading::parse(const Value& summary, WallTime at) {
   return out;
 }
 
-std::optional<Value> usage_between(const Reading& before, const Reading& after) {
+std::optional<Value> usage_between(const UsageSample& before, const UsageSample& after) {
   const auto window = std::chrono::duration_cast<std::chrono::nanoseconds>(after.at - before.at);
   const std::int64_t used = after.cpu_nanoseconds - before.cpu_nanoseconds;
   if (window.count() <= 0 || used < 0) return std::nullopt;
@@ -101,7 +101,7 @@ std::optional<Value> usage_between(const Reading& before, const Reading& after) 
 }
 
 bool Usage::is_fresh(const Node& node) const {
-  return node.latest && env_.clock->wall() - node.latest->node.at < kFresh;
+  return node.latest && env_.clock->wall() - node.latest->node.at < kCacheTtl;
 }
 
 Task<void> Usage::read(std::string name) {
@@ -111,29 +111,30 @@ Task<void> Usage::read(std::string name) {
   request.url = *url + "/stats/summary?only_cpu_and_memory=true";
   request.timeout = 5s;
   request.max_body = kMaxSummary;
-  const auto answer = co_await nodes_->request(std::move(request));
-  if (!answer || answer->status != 200) {
-    const std::string why = answer ? std::to_string(answer->status) : answer.error().message;
+  const auto response = co_await nodes_->request(std::move(request));
+  if (!response || response->status != 200) {
+    const std::string reason =
+        response ? std::to_string(response->status) : response.error().message;
     log::debug("apiserver", "failed to fetch node resource usage",
-               {{"node", name}, {"error", why}});
+               {{"node", name}, {"error", reason}});
     co_return;
   }
-  const auto summary = api::parse_json(answer->body);
+  const auto summary = api::parse_json(response->body);
   if (!summary) co_return;
   Node& node = by_name_[name];
-  node.before = std::exchange(node.latest, NodeReading::parse(*summary, env_.clock->wall()));
+  node.before = std::exchange(node.latest, NodeSample::parse(*summary, env_.clock->wall()));
 }
 
 Task<void> Usage::refresh(std::vector<std::string> names) {
   if (nodes_ == nullptr) co_return;
   const WallTime now = env_.clock->wall();
   std::erase_if(by_name_, [&](const auto& entry) {
-    return !entry.second.latest || now - entry.second.latest->node.at > kForgotten;
+    return !entry.second.latest || now - entry.second.latest->node.at > kSampleExpiry;
   });
   std::erase_if(names,
                 [&](const std::string& n) { return is_fresh(by_name_[n]) && by_name_[n].before; });
   for (int round = 0; round < 2 && !names.empty(); ++round) {
-    if (round > 0) co_await env_.clock->sleep_for(kFirstWindow);
+    if (round > 0) co_await env_.clock->sleep_for(kInitialWindow);
     TaskGroup asking(env_.executor);
     for (const std::string& name : names)
       asking.spawn("usage of a node", contain(env_, "apiserver", name, read(name)));
@@ -159,8 +160,8 @@ Task<std::vector<Value>> Usage::of_nodes(std::string name) {
   for (const auto& [node_name, node] : wanted) {
     const Node& known = by_name_[node_name];
     if (!known.before || !known.latest) continue;
-    const Reading& before = known.before->node;
-    const Reading& after = known.latest->node;
+    const UsageSample& before = known.before->node;
+    const UsageSample& after = known.latest->node;
     auto usage = usage_between(before, after);
     if (!usage) continue;
     out.push_back(frame("NodeMetrics", node->labels(), "", node_name, before, after));

@@ -15,23 +15,23 @@
 namespace skiff::apiserver {
 
 // One sample of CPU and memory usage.
-struct Reading {
+struct UsageSample {
   WallTime at{};
   std::int64_t cpu_nanoseconds = 0;  // since it started
   std::int64_t memory_bytes = 0;     // working set
 };
 
 // A kubelet's /stats/summary, sampled at `at`; its own timestamps have only second precision.
-struct NodeReading {
-  Reading node;
+struct NodeSample {
+  UsageSample node;
   // "namespace/pod" -> container -> reading.
-  std::map<std::string, std::map<std::string, Reading>> pods;
-  static NodeReading parse(const api::Value& summary, WallTime at);
+  std::map<std::string, std::map<std::string, UsageSample>> pods;
+  static NodeSample parse(const api::Value& summary, WallTime at);
 };
 
 // Returns {"cpu": "12345n", "memory": "2048Ki"} from two samples, or nullopt if the second is not
 // newer or the counter was reset.
-std::optional<api::Value> usage_between(const Reading& before, const Reading& after);
+std::optional<api::Value> usage_between(const UsageSample& before, const UsageSample& after);
 
 class Usage {
  public:
@@ -48,8 +48,8 @@ class Usage {
 
  private:
   struct Node {
-    std::optional<NodeReading> before;
-    std::optional<NodeReading> latest;
+    std::optional<NodeSample> before;
+    std::optional<NodeSample> latest;
   };
   // Two readings of each node, the later one fresh.
   Task<void> refresh(std::vector<std::string> names);

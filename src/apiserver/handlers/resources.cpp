@@ -185,12 +185,12 @@ Result<Value> parse_body(const http::Request& request, std::string_view kind,
                    "): couldn't get version/kind; json parse error: " + parsed.error().message};
 }
 
-Target Service::target_of(const Context& c) const {
+Target RequestHandler::target_of(const Context& c) const {
   return {c.resource, c.info.ns, c.info.name, c.info.subresource};
 }
 
-Result<Presentation> Service::presentation(const Context& c) const {
-  Presentation p;
+Result<ResponseFormat> RequestHandler::response_format(const Context& c) const {
+  ResponseFormat p;
   SKIFF_TRY(p.form, negotiate(c.request, true, protobuf::is_spoken_of(*c.resource)));
   SKIFF_TRY(p.include, parse_include(c.request.query.get("includeObject")));
   p.resource = c.resource;
@@ -206,8 +206,8 @@ Result<Presentation> Service::presentation(const Context& c) const {
   return p;
 }
 
-Result<registry::WriteContext> Service::write_context(Context& c,
-                                                      std::string_view options_kind) const {
+Result<registry::WriteContext> RequestHandler::write_context(Context& c,
+                                                             std::string_view options_kind) const {
   registry::WriteContext w;
   w.user = c.user;
   w.warnings = &c.warnings;
@@ -219,7 +219,7 @@ Result<registry::WriteContext> Service::write_context(Context& c,
   return w;
 }
 
-Result<http::Response> Service::component_statuses(Context& c) const {
+Result<http::Response> RequestHandler::component_statuses(Context& c) const {
   c.warnings.emplace_back("v1 ComponentStatus is deprecated in v1.19+");
   registry::Listing listing;
   listing.revision = registry_.store().revision();
@@ -233,7 +233,7 @@ Result<http::Response> Service::component_statuses(Context& c) const {
     item->value = api::to_json(doc);
     listing.items.push_back(std::move(item));
   }
-  SKIFF_TRY(const Presentation p, presentation(c));
+  SKIFF_TRY(const ResponseFormat p, response_format(c));
   http::Buffers body;
   if (c.info.name.empty()) {
     SKIFF_TRY(body, present(p, listing));
@@ -247,10 +247,10 @@ Result<http::Response> Service::component_statuses(Context& c) const {
 
 constexpr std::size_t kManyObjects = 100;
 
-Task<Result<http::Response>> Service::read(Context* c) {
+Task<Result<http::Response>> RequestHandler::read(Context* c) {
   if (c->resource->is("", "componentstatuses")) co_return component_statuses(*c);
   if (c->resource->group == "metrics.k8s.io") co_return co_await usage(c);
-  SKIFF_CO_TRY(const Presentation p, presentation(*c));
+  SKIFF_CO_TRY(const ResponseFormat p, response_format(*c));
   SKIFF_CO_TRY(const registry::ListOptions options, read_options(c->request.query));
   Target target = target_of(*c);
   http::Buffers body;
@@ -277,8 +277,8 @@ Task<Result<http::Response>> Service::read(Context* c) {
   co_return http::Response::make(200, p.form.content_type(), std::move(body));
 }
 
-Result<http::Response> Service::respond(Context& c, const registry::Written& written) const {
-  SKIFF_TRY(Presentation p, presentation(c));
+Result<http::Response> RequestHandler::respond(Context& c, const registry::Written& written) const {
+  SKIFF_TRY(ResponseFormat p, response_format(c));
   if (registry::scan::equals(registry::scan::find(written.item->value, {"kind"}), "Status")) {
     p.form.shape = Shape::object;
   }
@@ -286,7 +286,7 @@ Result<http::Response> Service::respond(Context& c, const registry::Written& wri
   return http::Response::make(written.created ? 201 : 200, p.form.content_type(), std::move(body));
 }
 
-Task<Result<http::Response>> Service::write(Context* c) {
+Task<Result<http::Response>> RequestHandler::write(Context* c) {
   const std::string& verb = c->info.verb;
   const bool create = verb == "create";
   const bool patch = verb == "patch";
@@ -294,7 +294,7 @@ Task<Result<http::Response>> Service::write(Context* c) {
     co_return method_not_allowed();  // POST to an object, PUT to a collection
   }
   if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
-  SKIFF_CO_TRY(const Presentation negotiated, presentation(*c));
+  SKIFF_CO_TRY(const ResponseFormat negotiated, response_format(*c));
   (void)negotiated;  // an answer that cannot be shown is refused before anything is written
   registry::WriteContext context;
   Value document;
@@ -324,10 +324,10 @@ Task<Result<http::Response>> Service::write(Context* c) {
   co_return respond(*c, *written);
 }
 
-Task<Result<http::Response>> Service::remove(Context* c) {
+Task<Result<http::Response>> RequestHandler::remove(Context* c) {
   // A collection of one namespace can be deleted, not that of all.
   if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
-  SKIFF_CO_TRY(const Presentation p, presentation(*c));
+  SKIFF_CO_TRY(const ResponseFormat p, response_format(*c));
   registry::WriteContext context;
   SKIFF_CO_TRY(context, write_context(*c, "DeleteOptions"));
   registry::DeleteOptions options;
@@ -349,7 +349,7 @@ Task<Result<http::Response>> Service::remove(Context* c) {
   co_return http::Response::make(200, p.form.content_type(), std::move(body));
 }
 
-Task<http::Response> Service::resource_request(Context* c) {
+Task<http::Response> RequestHandler::resource_request(Context* c) {
   Result<http::Response> response = Error{};
   if (c->resource) {
     const bool known = c->info.subresource.empty() || c->resource->subresource(c->info.subresource);

@@ -89,11 +89,11 @@ Value rule_value(const PolicyRule& rule) {
 
 }  // namespace
 
-bool Service::is_review(const api::Resource& resource) const {
+bool RequestHandler::is_review(const api::Resource& resource) const {
   return resource.group == "authorization.k8s.io" || resource.group == "authentication.k8s.io";
 }
 
-Task<Result<Value>> Service::token_review(Value doc) {
+Task<Result<Value>> RequestHandler::token_review(Value doc) {
   const std::string token = doc["spec"]["token"].as_string();
   if (token.empty()) {
     api::FieldErrors problems;
@@ -102,7 +102,7 @@ Task<Result<Value>> Service::token_review(Value doc) {
   }
   std::vector<std::string> audiences = strings(doc["spec"]["audiences"]);
   auto user = authenticator_.check_token(token, audiences);
-  if (!user && options_.access && options_.access->state().asks_others()) {
+  if (!user && options_.access && options_.access->state().uses_remote_auth()) {
     // External tokens are validated only for this API server, not for other audiences.
     if (audiences.empty()) user = co_await options_.access->state().authenticate(token);
   }
@@ -119,7 +119,7 @@ Task<Result<Value>> Service::token_review(Value doc) {
   co_return doc;
 }
 
-Task<Result<Value>> Service::access_review(const Context* context, Value doc) {
+Task<Result<Value>> RequestHandler::access_review(const Context* context, Value doc) {
   const Context& c = *context;
   const std::string_view kind = c.resource->kind;
   SKIFF_CO_TRY(Attributes a, asked(doc["spec"], kind));
@@ -149,7 +149,7 @@ Task<Result<Value>> Service::access_review(const Context* context, Value doc) {
   co_return doc;
 }
 
-Result<Value> Service::rules_review(const Context& c, Value doc) {
+Result<Value> RequestHandler::rules_review(const Context& c, Value doc) {
   const std::string& ns = doc["spec"]["namespace"].as_string();
   if (ns.empty()) return Error{Code::bad_request, "no namespace on request"};
   Value resources = Value::array();
@@ -167,7 +167,7 @@ Result<Value> Service::rules_review(const Context& c, Value doc) {
   return doc;
 }
 
-Task<Result<http::Response>> Service::review(Context* context) {
+Task<Result<http::Response>> RequestHandler::review(Context* context) {
   Context& c = *context;
   if (!c.info.name.empty()) {
     co_return Error{Code::method_not_allowed,

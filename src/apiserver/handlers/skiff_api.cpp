@@ -10,9 +10,9 @@ using api::Value;
 using registry::Change;
 
 constexpr std::string_view kOwn = "/skiff/v1/";
-constexpr std::int64_t kUsualChanges = 500;
-constexpr std::int64_t kMostChanges = 10'000;
-constexpr std::size_t kPiece = 256 * 1024;
+constexpr std::int64_t kTypicalChanges = 500;
+constexpr std::int64_t kMaxChanges = 10'000;
+constexpr std::size_t kChunkBytes = 256 * 1024;
 
 Result<std::int64_t> number(const http::Query& query, std::string_view name,
                             std::int64_t otherwise) {
@@ -100,9 +100,9 @@ void append_change(std::string& out, const Change& c, bool with_previous, bool h
   out += '}';
 }
 
-std::string_view decider_name(store::Decider d) {
-  if (d == store::Decider::here) return "here";
-  return d == store::Decider::elsewhere ? "elsewhere" : "nobody";
+std::string_view leader_name(store::LeaderRole d) {
+  if (d == store::LeaderRole::here) return "here";
+  return d == store::LeaderRole::elsewhere ? "elsewhere" : "nobody";
 }
 
 }  // namespace
@@ -127,7 +127,7 @@ std::unique_ptr<const HistoryRequest> parse_history_request(registry::Catalog& c
 
 // A request for all resources is authorized as "*", which a webhook that denies access to one
 // resource does not recognize.
-Task<void> Service::drop_forbidden_changes(Context* c, std::vector<Change>* changes) {
+Task<void> RequestHandler::drop_forbidden_changes(Context* c, std::vector<Change>* changes) {
   std::map<const api::Resource*, bool> allowed;
   Attributes a = c->history->attributes;
   for (const Change& change : *changes) {
@@ -141,17 +141,16 @@ Task<void> Service::drop_forbidden_changes(Context* c, std::vector<Change>* chan
   std::erase_if(*changes, [&](const Change& change) { return !allowed[change.resource.get()]; });
 }
 
-Task<Result<http::Response>> Service::history(Context* c) {
+Task<Result<http::Response>> RequestHandler::history(Context* c) {
   const http::Query& q = c->request.query;
   if (!c->history->target) co_return c->history->target.error();
   const registry::Target target = *c->history->target;
   if (!q.get("fieldSelector").empty() || !q.get("labelSelector").empty()) {
     c->warnings.emplace_back("history does not support selectors; the result is not filtered");
   }
-  SKIFF_CO_TRY(const std::int64_t limit, number(q, "limit", kUsualChanges));
+  SKIFF_CO_TRY(const std::int64_t limit, number(q, "limit", kTypicalChanges));
   registry::HistoryOptions options;
-  options.limit =
-      static_cast<std::size_t>(limit == 0 ? kMostChanges : std::min(limit, kMostChanges));
+  options.limit = static_cast<std::size_t>(limit == 0 ? kMaxChanges : std::min(limit, kMaxChanges));
   SKIFF_CO_TRY(options.after, number(q, "after", 0));
   SKIFF_CO_TRY(options.until, number(q, "until", 0));
   SKIFF_CO_CHECK(co_await registry_.catch_up("", &c->warnings));
@@ -169,12 +168,12 @@ Task<Result<http::Response>> Service::history(Context* c) {
   co_return json_text_response(out + "]}");
 }
 
-http::Response Service::store_status() const {
+http::Response RequestHandler::store_status() const {
   const store::Store& s = registry_.store();
   const registry::Options& o = registry_.options();
   Value doc = Value::object({{"revision", s.revision()}, {"compacted", s.compacted()}});
   doc.set("window", s.window());
-  doc.set("decider", decider_name(s.decider()));
+  doc.set("decider", leader_name(s.leader_role()));
   if (const auto error = s.failing()) doc.set("failing", error->message);
   doc.set("serviceCIDR", o.service_cidr);
   doc.set("nodePorts", std::to_string(o.node_port_min) + "-" + std::to_string(o.node_port_max));
@@ -182,7 +181,7 @@ http::Response Service::store_status() const {
   return json_text_response(api::to_json(doc));
 }
 
-Task<Result<http::Response>> Service::snapshots(Context* c) {
+Task<Result<http::Response>> RequestHandler::snapshots(Context* c) {
   if (!options_.backups) {
     co_return Error{Code::unavailable, "this server does not support snapshots"};
   }
@@ -198,7 +197,7 @@ Task<Result<http::Response>> Service::snapshots(Context* c) {
   co_return json_text_response(api::to_json(report));
 }
 
-Task<Result<void>> Service::stream_snapshot(Context* c, http::Exchange* exchange) {
+Task<Result<void>> RequestHandler::stream_snapshot(Context* c, http::Exchange* exchange) {
   if (!options_.backups)
     co_return Error{Code::unavailable, "this server does not support snapshots"};
   SKIFF_CO_TRY(const store::SnapshotInfo info, co_await options_.backups->take(true));
@@ -215,7 +214,7 @@ Task<Result<void>> Service::stream_snapshot(Context* c, http::Exchange* exchange
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   std::uint64_t sent = 0;
   while (true) {
-    std::string piece(kPiece, '\0');
+    std::string piece(kChunkBytes, '\0');
     std::function<std::size_t()> read = [&] {
       file.read(piece.data(), static_cast<std::streamsize>(piece.size()));
       return static_cast<std::size_t>(file.gcount());
@@ -232,7 +231,7 @@ Task<Result<void>> Service::stream_snapshot(Context* c, http::Exchange* exchange
   co_return Result<void>();
 }
 
-Task<void> Service::own_path(Context* c, http::Exchange* exchange) {
+Task<void> RequestHandler::serve_skiff_path(Context* c, http::Exchange* exchange) {
   const std::string_view path = std::string_view(c->info.path).substr(kOwn.size());
   const http::Method method = c->request.method;
   const bool get = method == http::Method::get || method == http::Method::head;
@@ -257,9 +256,9 @@ Task<void> Service::own_path(Context* c, http::Exchange* exchange) {
     if (exchange->answered()) co_return;
     if (!streamed) response = streamed.error();
   }
-  http::Response answer = response ? std::move(*response) : status_response(response.error());
-  finish(*c, answer);
-  exchange->respond(std::move(answer));
+  http::Response reply = response ? std::move(*response) : status_response(response.error());
+  finish(*c, reply);
+  exchange->respond(std::move(reply));
 }
 
 }  // namespace skiff::apiserver

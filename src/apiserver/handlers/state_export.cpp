@@ -27,7 +27,7 @@ std::string line_of(const store::Item& item) {
 
 }  // namespace
 
-Task<Result<void>> Service::stream_state(Context* c, http::Exchange* exchange) {
+Task<Result<void>> RequestHandler::stream_state(Context* c, http::Exchange* exchange) {
   store::Store& store = registry_.store();
   SKIFF_CO_CHECK(co_await registry_.catch_up("", &c->warnings));
   store::Revision at = store.revision();

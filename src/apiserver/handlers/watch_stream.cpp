@@ -9,9 +9,9 @@ namespace {
 
 using registry::WatchEvent;
 
-constexpr Duration kLongestWatch = std::chrono::hours(24);
+constexpr Duration kMaxWatch = std::chrono::hours(24);
 // A watch gathers events where there are fewer than one each millisecond.
-constexpr Duration kFirstPause = std::chrono::milliseconds(1);
+constexpr Duration kInitialDelay = std::chrono::milliseconds(1);
 constexpr Duration kEach = std::chrono::milliseconds(1);
 constexpr std::size_t kMany = 8;  // of fewer no rate can be told
 constexpr Duration kBusy = std::chrono::seconds(1);
@@ -56,12 +56,12 @@ http::Buffers error_event(const Form& form, const Error& error) {
 class WatchSession {
  public:
   WatchSession(const Env& env, http::Exchange& exchange, std::unique_ptr<registry::Watcher> watcher,
-               const Presentation& presentation, Duration bookmark_interval, TimePoint end,
-               WatchPace& pace, EventCache& protobuf_events)
+               const ResponseFormat& presentation, Duration bookmark_interval, TimePoint end,
+               WatchThrottle& pace, EventCache& protobuf_events)
       : clock_(*env.clock),
         exchange_(exchange),
         watcher_(std::move(watcher)),
-        presentation_(presentation),
+        response_format_(presentation),
         bookmark_interval_(bookmark_interval),
         end_(end),
         idle_(env.executor),
@@ -85,10 +85,11 @@ class WatchSession {
   }
 
   void append(http::Buffers& out, const WatchEvent& event) {
-    const Form& form = presentation_.form;
+    const Form& form = response_format_.form;
     if (form.encoding == Encoding::protobuf) {
       const auto make = [&] {
-        const http::Buffers object = encode_as(form, present_event(presentation_, event, false));
+        const http::Buffers object =
+            encode_as(form, encode_watch_event(response_format_, event, false));
         return protobuf::write_event(name_of(event.type), http::join(object));
       };
       const bool whole = form.shape == Shape::object;
@@ -97,7 +98,7 @@ class WatchSession {
       return;
     }
     out.push_back(http::Buffer::literal(opening(event.type)));
-    for (http::Buffer& piece : present_event(presentation_, event, first_)) {
+    for (http::Buffer& piece : encode_watch_event(response_format_, event, first_)) {
       out.push_back(std::move(piece));
     }
     out.push_back(http::Buffer::literal("}\n"));
@@ -108,11 +109,11 @@ class WatchSession {
     while (true) {
       Result<std::vector<WatchEvent>> events = co_await watcher_->next();
       if (!events) {
-        co_await write(error_event(presentation_.form, events.error()));
+        co_await write(error_event(response_format_.form, events.error()));
         co_return;
       }
       http::Buffers part;
-      presentation_.now = clock_.wall();
+      response_format_.now = clock_.wall();
       part.reserve(events->size() * 3);
       for (const WatchEvent& e : *events) append(part, e);
       const bool sent = co_await write(std::move(part));
@@ -126,14 +127,14 @@ class WatchSession {
   // at the same time: between three and five quarters of the pause.
   Task<void> gather(std::size_t just_sent) {
     const TimePoint now = clock_.now();
-    const Duration most = pace_.sent(now, slice_);
+    const Duration limit = pace_.sent(now, slice_);
     if (just_sent >= kMany && static_cast<int>(just_sent) * kEach > pause_)
       busy_until_ = now + kBusy;
-    if (most == Duration::zero() || now < busy_until_) {
+    if (limit == Duration::zero() || now < busy_until_) {
       pause_ = Duration::zero();
       co_return;
     }
-    pause_ = std::min(most, std::max(kFirstPause, 2 * pause_));
+    pause_ = std::min(limit, std::max(kInitialDelay, 2 * pause_));
     co_await clock_.sleep_for(pause_ * (768 + spread_) / 1024);
   }
 
@@ -160,11 +161,11 @@ class WatchSession {
   Clock& clock_;
   http::Exchange& exchange_;
   std::unique_ptr<registry::Watcher> watcher_;
-  Presentation presentation_;
+  ResponseFormat response_format_;
   Duration bookmark_interval_;
   TimePoint end_;
   Signal idle_;
-  WatchPace& pace_;
+  WatchThrottle& pace_;
   EventCache& protobuf_events_;
   Duration pause_{};
   TimePoint busy_until_{};
@@ -176,14 +177,14 @@ class WatchSession {
 
 namespace {
 
-struct Wanted {
+struct WatchRequest {
   registry::ListOptions options;
   Duration timeout;
 };
 
-Result<Wanted> parse_options(const Context& c, Duration usual, Random& random) {
+Result<WatchRequest> parse_options(const Context& c, Duration usual, Random& random) {
   const http::Query& q = c.request.query;
-  Wanted w;
+  WatchRequest w;
   w.options.resource_version = q.get("resourceVersion");
   w.options.resource_version_match = q.get("resourceVersionMatch");
   w.options.label_selector = q.get("labelSelector");
@@ -213,7 +214,7 @@ Result<Wanted> parse_options(const Context& c, Duration usual, Random& random) {
     }
     if (seconds > 0) {
       w.timeout = std::min<Duration>(std::chrono::seconds(std::min<std::int64_t>(seconds, 86'400)),
-                                     kLongestWatch);
+                                     kMaxWatch);
     }
   }
   return w;
@@ -221,20 +222,20 @@ Result<Wanted> parse_options(const Context& c, Duration usual, Random& random) {
 
 }  // namespace
 
-Task<Result<std::shared_ptr<WatchSession>>> Service::begin_watch(Context* c,
-                                                                 http::Exchange* exchange) {
+Task<Result<std::shared_ptr<WatchSession>>> RequestHandler::begin_watch(Context* c,
+                                                                        http::Exchange* exchange) {
   if (!c->resource->allows(api::kWatch)) {
     co_return Error{Code::method_not_allowed,
                     "the server does not allow this method on the requested resource"};
   }
-  SKIFF_CO_TRY(Presentation p, presentation(*c));
+  SKIFF_CO_TRY(ResponseFormat p, response_format(*c));
   const bool protobuf = p.form.encoding == Encoding::protobuf;
   if (p.form.encoding == Encoding::yaml) {
     co_return Error{Code::not_acceptable,
                     "only the following media types are accepted for watches: application/json, "
                     "application/vnd.kubernetes.protobuf"};
   }
-  SKIFF_CO_TRY(const Wanted wanted, parse_options(*c, options_.watch_timeout, *env_.random));
+  SKIFF_CO_TRY(const WatchRequest wanted, parse_options(*c, options_.watch_timeout, *env_.random));
   const TimePoint end = env_.clock->now() + wanted.timeout;
   registry::Target target = target_of(*c);
   target.name.clear();
@@ -253,10 +254,10 @@ Task<Result<std::shared_ptr<WatchSession>>> Service::begin_watch(Context* c,
   }
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   co_return std::make_shared<WatchSession>(env_, *exchange, std::move(*watcher), p,
-                                           options_.bookmark_interval, end, watch_pace_,
+                                           options_.bookmark_interval, end, watch_throttle_,
                                            protobuf_events_);
 }
 
-Task<void> Service::run_watch(WatchSession* session) { return session->run(); }
+Task<void> RequestHandler::run_watch(WatchSession* session) { return session->run(); }
 
 }  // namespace skiff::apiserver

@@ -9,7 +9,7 @@ using api::Value;
 
 constexpr std::string_view kObjectMeta = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 constexpr std::string_view kListMeta = "io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta";
-constexpr std::string_view kKeeps = "x-kubernetes-preserve-unknown-fields";
+constexpr std::string_view kPreserveUnknown = "x-kubernetes-preserve-unknown-fields";
 constexpr std::string_view kEmbedded = "x-kubernetes-embedded-resource";
 
 Value text_property(std::string_view description) {
@@ -47,7 +47,7 @@ void for_each_child(Value& schema, const std::function<void(Value&)>& f) {
 void reduce_to_v2(Value& schema) {
   for (const std::string_view name : {"allOf", "anyOf", "oneOf", "not"}) schema.erase(name);
   const bool nullable = schema["nullable"].as_bool();
-  const bool keeps = schema[kKeeps].as_bool();
+  const bool keeps = schema[kPreserveUnknown].as_bool();
   if (nullable || keeps) {
     for (const std::string_view name : {"items", "properties"}) schema.erase(name);
     if (nullable || schema["type"].as_string() == "object") schema.erase("type");
@@ -65,7 +65,9 @@ void reduce_to_v2(Value& schema) {
 
 void add_embedded_headers(Dialect dialect, Value& schema) {
   for_each_child(schema, [&](Value& child) { add_embedded_headers(dialect, child); });
-  if (!schema[kEmbedded].as_bool() || (dialect == Dialect::v2 && schema[kKeeps].as_bool())) return;
+  if (!schema[kEmbedded].as_bool() ||
+      (dialect == Dialect::v2 && schema[kPreserveUnknown].as_bool()))
+    return;
   add_header(dialect, schema.member("properties"), kObjectMeta);
   Value& required = schema.member("required");
   for (const std::string_view name : {"kind", "apiVersion"}) {
@@ -81,7 +83,7 @@ Value kind_mark(const api::Resource& r, std::string_view kind) {
 
 Value object_schema(Dialect dialect, const api::Resource& r) {
   Value out = api::described_schema(r);
-  if (dialect == Dialect::v2 && out[kKeeps].as_bool()) {
+  if (dialect == Dialect::v2 && out[kPreserveUnknown].as_bool()) {
     out = Value::object({{"type", "object"}});  // anything said here would forbid the rest
   } else {
     if (dialect == Dialect::v2) reduce_to_v2(out);

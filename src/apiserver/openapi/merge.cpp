@@ -38,7 +38,7 @@ std::string name_in(const Value& reference) {
   return reference.as_string().substr(kDefinitions.size());
 }
 
-std::string free_name(const Value& ours, const Value& theirs, const std::string& name) {
+std::string unique_name(const Value& ours, const Value& theirs, const std::string& name) {
   for (int i = 2;; ++i) {
     std::string other = name + "_v" + std::to_string(i);
     if (!ours.has(other) && !theirs.has(other)) return other;
@@ -78,7 +78,7 @@ void merge(Value& document, Value other) {
   for (const std::string& name : needed) {
     const Value* there = ours.find(name);
     const bool same = !there || *there == theirs[name];
-    if (!same) renamed.emplace(name, free_name(ours, theirs, name));
+    if (!same) renamed.emplace(name, unique_name(ours, theirs, name));
   }
   const auto rename = [&](Value& reference) {
     const auto at = renamed.find(name_in(reference));

@@ -17,7 +17,7 @@ using openapi::Dialect;
 // Clients ask for "...spec.v2@v1.0+protobuf"; the answer has a dot there, since Go's clients cannot
 // read the @ in it.
 constexpr std::string_view kProtobufV2 = "application/com.github.proto-openapi.spec.v2";
-constexpr std::string_view kProtobufAnswer =
+constexpr std::string_view kProtobufResponse =
     "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 
 std::string path_of(const api::Resource& r) {
@@ -36,11 +36,11 @@ Value bearer_token() {
 }
 
 // The type to answer with; "" when the client takes none that there is.
-std::string_view answer_type(const http::Request& request) {
+std::string_view response_type(const http::Request& request) {
   const std::string_view accept = request.headers.get("Accept");
   if (accept.empty()) return "application/json";
   for (const MediaRange& range : parse_accept(accept)) {
-    if (range.type.starts_with(kProtobufV2)) return kProtobufAnswer;
+    if (range.type.starts_with(kProtobufV2)) return kProtobufResponse;
     if (range.type == "application/json" || range.type == "*/*" || range.type == "application/*") {
       return "application/json";
     }
@@ -128,7 +128,7 @@ std::optional<http::Response> OpenApi::group_document(const http::Request& reque
   return response;
 }
 
-http::Response OpenApi::whole_document(const http::Request& request, std::vector<Value> others) {
+http::Response OpenApi::merged_document(const http::Request& request, std::vector<Value> others) {
   const std::string etag = "\"" + digest() + "\"";
   if (request.headers.get("If-None-Match") == etag) {
     http::Response unchanged;
@@ -136,7 +136,7 @@ http::Response OpenApi::whole_document(const http::Request& request, std::vector
     unchanged.headers.add("ETag", etag);
     return unchanged;
   }
-  const std::string_view type = answer_type(request);
+  const std::string_view type = response_type(request);
   if (type.empty()) {
     return status_response(
         {Code::not_acceptable, "only the following media types are accepted: application/json, " +
@@ -165,7 +165,7 @@ http::Response OpenApi::whole_document(const http::Request& request, std::vector
 std::optional<http::Response> OpenApi::answer(const http::Request& request,
                                               std::vector<Value> others) {
   const std::string_view path = request.path;
-  if (path == "/openapi/v2") return whole_document(request, std::move(others));
+  if (path == "/openapi/v2") return merged_document(request, std::move(others));
   if (path == "/openapi/v3" || path == "/openapi/v3/") return index();
   if (path.starts_with("/openapi/v3/")) return group_document(request);
   return std::nullopt;

@@ -30,7 +30,7 @@ class OpenApi {
   const std::string& digest();  // changes whenever any document does
   http::Response index();
   std::optional<http::Response> group_document(const http::Request& request);
-  http::Response whole_document(const http::Request& request, std::vector<api::Value> others);
+  http::Response merged_document(const http::Request& request, std::vector<api::Value> others);
 
   std::vector<api::ResourcePtr> resources_below(std::string_view path);
 

@@ -134,7 +134,7 @@ Value media(Dialect dialect, std::string_view type) {
 void add_responses(Dialect dialect, Value& operation, std::string_view action,
                    const Value& schema) {
   const bool makes = action == "post";
-  const auto answer = [&](std::string_view description) {
+  const auto response = [&](std::string_view description) {
     Value out = Value::object({{"description", description}});
     if (dialect == Dialect::v2) {
       out.set("schema", schema);
@@ -152,16 +152,16 @@ void add_responses(Dialect dialect, Value& operation, std::string_view action,
     out.set("content", std::move(content));
     return out;
   };
-  Value responses = Value::object({{"200", answer("OK")}});
-  if (makes || action == "put" || action == "patch") responses.set("201", answer("Created"));
-  if (makes || action == "delete") responses.set("202", answer("Accepted"));
+  Value responses = Value::object({{"200", response("OK")}});
+  if (makes || action == "put" || action == "patch") responses.set("201", response("Created"));
+  if (makes || action == "delete") responses.set("202", response("Accepted"));
   responses.set("401", Value::object({{"description", "Unauthorized"}}));
   operation.set("responses", std::move(responses));
 }
 
 // What an operation answers with; `type` is what its path speaks.
-Value answer_schema(Dialect dialect, const api::Resource& r, const Operation& op,
-                    const api::Subresource* sub, const api::Type* type) {
+Value response_schema(Dialect dialect, const api::Resource& r, const Operation& op,
+                      const api::Subresource* sub, const api::Type* type) {
   constexpr std::string_view kStatus = "io.k8s.apimachinery.pkg.apis.meta.v1.Status";
   if (op.action == "connect" || (sub && sub->name == "log") || !type) {
     return Value::object({{"type", "string"}});
@@ -171,8 +171,8 @@ Value answer_schema(Dialect dialect, const api::Resource& r, const Operation& op
     return reference(dialect, list ? std::string(list->name)
                                    : api::definition_name(r.group, r.version, r.custom->list_kind));
   }
-  const bool gone = op.action == "deletecollection" ||
-                    (op.action == "delete" && !registry::answers_with_object(r));
+  const bool gone =
+      op.action == "deletecollection" || (op.action == "delete" && !registry::returns_object(r));
   return reference(dialect, gone ? kStatus : type->name);
 }
 
@@ -264,7 +264,7 @@ Value operation(Dialect dialect, const api::Resource& r, const Operation& op,
   Value parameters = query_parameters(dialect, op);
   if (!parameters.empty()) out.set("parameters", std::move(parameters));
   add_body(dialect, out, op, r, type);
-  add_responses(dialect, out, op.action, answer_schema(dialect, r, op, sub, type));
+  add_responses(dialect, out, op.action, response_schema(dialect, r, op, sub, type));
   if (dialect == Dialect::v2) {
     out.set("schemes", Value::array({"https"}));
     if (!out.has("consumes")) out.set("consumes", Value::array({"*/*"}));

@@ -48,7 +48,7 @@ struct Summary {
 };
 
 // False once the first init container that is not done has been seen.
-bool note_init(const Value& pod, std::size_t index, const Value& status, Summary& s) {
+bool record_init(const Value& pod, std::size_t index, const Value& status, Summary& s) {
   const Value& spec = spec_of(pod, "initContainers", status["name"].as_string());
   const bool sidecar = is_sidecar(spec);
   s.restarts += status["restartCount"].as_int();
@@ -75,7 +75,7 @@ bool note_init(const Value& pod, std::size_t index, const Value& status, Summary
   return false;
 }
 
-void note_containers(const Value& pod, Summary& s) {
+void record_containers(const Value& pod, Summary& s) {
   s.restarts = s.sidecar_restarts;
   s.last_restart = s.last_sidecar_restart;
   bool running = false;
@@ -113,9 +113,9 @@ Summary summarize(const Value& pod) {
   bool initializing = false;
   const auto inits = status["initContainerStatuses"].items();
   for (std::size_t i = 0; i < inits.size() && !initializing; ++i) {
-    initializing = !note_init(pod, i, inits[i], s);
+    initializing = !record_init(pod, i, inits[i], s);
   }
-  if (!initializing || api::is_condition_true(pod, "Initialized")) note_containers(pod, s);
+  if (!initializing || api::is_condition_true(pod, "Initialized")) record_containers(pod, s);
   if (!pod["metadata"]["deletionTimestamp"].is_null()) {
     if (status["reason"].as_string() == "NodeLost") {
       s.reason = "Unknown";

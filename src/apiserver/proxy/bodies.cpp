@@ -6,7 +6,7 @@ namespace skiff::apiserver {
 namespace {
 
 // Longer pages go to the client as they are.
-constexpr std::size_t kLongestPage = 4 * 1024 * 1024;
+constexpr std::size_t kMaxPage = 4 * 1024 * 1024;
 
 std::optional<std::size_t> number_in(std::string_view text) {
   std::size_t number = 0;
@@ -15,8 +15,8 @@ std::optional<std::size_t> number_in(std::string_view text) {
   return whole ? std::optional(number) : std::nullopt;
 }
 
-Error unreachable(const Error& why) {
-  return {Code::unavailable, "error trying to reach service: " + why.message};
+Error unreachable(const Error& reason) {
+  return {Code::unavailable, "error trying to reach service: " + reason.message};
 }
 
 // Ends early only when the client has gone or talks nonsense, which it leaves in `problem`. It is
@@ -39,7 +39,7 @@ Task<void> send_body(http::BodyReader* from, http::RequestStream* to, Signal* ne
   co_await never->wait();
 }
 
-Task<void> answer_upload(http::RequestStream* upload, HeadOf head_of, ProxyPlace place,
+Task<void> handle_upload(http::RequestStream* upload, HeadOf head_of, ProxyLocation place,
                          http::Exchange* exchange, Result<void>* done) {
   const Result<void> answered = co_await upload->answered();
   if (!answered) {
@@ -47,13 +47,14 @@ Task<void> answer_upload(http::RequestStream* upload, HeadOf head_of, ProxyPlace
     co_return;
   }
   http::Response head = head_of(*upload);
-  *done = co_await send_answer(upload, std::move(head), std::move(place), exchange);
+  *done = co_await send_response(upload, std::move(head), std::move(place), exchange);
 }
 
 }  // namespace
 
-Task<Result<void>> pass_upload(Executor executor, http::Client* client, http::ClientRequest request,
-                               HeadOf head_of, ProxyPlace place, http::Exchange* exchange) {
+Task<Result<void>> forward_upload(Executor executor, http::Client* client,
+                                  http::ClientRequest request, HeadOf head_of, ProxyLocation place,
+                                  http::Exchange* exchange) {
   const auto length = number_in(request.headers.get("Content-Length"));
   auto upload = co_await http::begin_request(client, std::move(request), length);
   if (!upload) co_return unreachable(upload.error());
@@ -62,41 +63,41 @@ Task<Result<void>> pass_upload(Executor executor, http::Client* client, http::Cl
   Signal never(executor);
   auto sending = send_body(body, upload->get(), &never, &done);
   auto answering =
-      answer_upload(upload->get(), std::move(head_of), std::move(place), exchange, &done);
+      handle_upload(upload->get(), std::move(head_of), std::move(place), exchange, &done);
   co_await race(std::move(answering), std::move(sending));
   if (!done && exchange->answered()) exchange->abort();
   co_return done;
 }
 
-Task<Result<void>> send_answer(http::ResponseStream* answer, http::Response head, ProxyPlace place,
-                               http::Exchange* exchange) {
+Task<Result<void>> send_response(http::ResponseStream* response, http::Response head,
+                                 ProxyLocation place, http::Exchange* exchange) {
   const bool page = !place.prefix.empty() &&
                     head.headers.get("Content-Type").starts_with("text/html") &&
                     !head.headers.has("Content-Encoding");
-  const auto length = number_in(answer->headers().get("Content-Length"));
-  const bool gather = page || (length && *length <= kLongestPage);
+  const auto length = number_in(response->headers().get("Content-Length"));
+  const bool gather = page || (length && *length <= kMaxPage);
   std::string first;
   bool whole = false;
   do {
-    auto part = co_await answer->read();
+    auto part = co_await response->read();
     if (!part) co_return part.error();
     whole = part->empty();
     first += *part;
-  } while (gather && !whole && first.size() < kLongestPage);
+  } while (gather && !whole && first.size() < kMaxPage);
   if (whole) {
-    if (page) first = visible_page(first, place);
+    if (page) first = rewrite_html(first, place);
     head.body.emplace_back(std::move(first));
     exchange->respond(std::move(head));
     co_return Result<void>();
   }
   head.body.emplace_back(std::move(first));
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
-  co_return co_await send_rest(answer, exchange);
+  co_return co_await send_rest(response, exchange);
 }
 
-Task<Result<void>> send_rest(http::ResponseStream* answer, http::Exchange* exchange) {
+Task<Result<void>> send_rest(http::ResponseStream* response, http::Exchange* exchange) {
   for (;;) {
-    auto part = co_await answer->read();
+    auto part = co_await response->read();
     if (!part) {
       exchange->abort();
       co_return part.error();

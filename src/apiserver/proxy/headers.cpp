@@ -18,7 +18,7 @@ bool is_hop_by_hop(std::string_view name) {
 
 }  // namespace
 
-http::Headers passed_on(const http::Request& request) {
+http::Headers forwarded_request_headers(const http::Request& request) {
   http::Headers out;
   for (const http::Headers::Field& f : request.headers) {
     const std::string name = lower(f.name);
@@ -30,18 +30,18 @@ http::Headers passed_on(const http::Request& request) {
   std::string through(request.headers.get("X-Forwarded-For"));
   if (!through.empty()) through += ", ";
   out.add("X-Forwarded-For", through + request.connection->peer_address);
-  if (http::asks_for_upgrade(request)) {
+  if (http::is_upgrade_request(request)) {
     out.add("Upgrade", std::string(request.headers.get("Upgrade")));
   }
   return out;
 }
 
-http::Response passed_back(const http::ResponseStream& answer) {
+http::Response forwarded_response_headers(const http::ResponseStream& response) {
   http::Response out;
-  out.status = answer.status();
+  out.status = response.status();
   out.compressible = false;
   out.patient = true;
-  for (const http::Headers::Field& f : answer.headers()) {
+  for (const http::Headers::Field& f : response.headers()) {
     const std::string name = lower(f.name);
     // Whom a browser may ask across sites is the API server's to say.
     const bool ours =

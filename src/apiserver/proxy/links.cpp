@@ -22,7 +22,7 @@ bool is_letter(char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
 // Copies a page piece by piece.
 class Page {
  public:
-  Page(std::string_view html, const ProxyPlace& place) : rest_(html), place_(place) {
+  Page(std::string_view html, const ProxyLocation& place) : rest_(html), place_(place) {
     out_.reserve(html.size() + html.size() / 16);
   }
 
@@ -77,19 +77,19 @@ class Page {
     if (quoted) copy(1);
     const std::size_t size = quoted ? rest_.find(quote) : rest_.find_first_of(" \t\r\n\f>");
     const std::string_view value = rest_.substr(0, size);
-    out_ += link ? visible_url(value, place_) : std::string(value);
+    out_ += link ? rewrite_url(value, place_) : std::string(value);
     rest_.remove_prefix(value.size());
     if (quoted) copy(1);
   }
 
   std::string_view rest_;
-  const ProxyPlace& place_;
+  const ProxyLocation& place_;
   std::string out_;
 };
 
 }  // namespace
 
-std::string visible_url(std::string_view url, const ProxyPlace& place) {
+std::string rewrite_url(std::string_view url, const ProxyLocation& place) {
   std::string_view path = url;
   std::string_view origin;
   const std::size_t scheme = url.find("://");
@@ -109,7 +109,7 @@ std::string visible_url(std::string_view url, const ProxyPlace& place) {
   return out.append(path);
 }
 
-std::string visible_page(std::string_view html, const ProxyPlace& place) {
+std::string rewrite_html(std::string_view html, const ProxyLocation& place) {
   return Page(html, place).rewrite();
 }
 

@@ -7,16 +7,16 @@
 
 namespace skiff::apiserver {
 
-struct ProxyPlace {
+struct ProxyLocation {
   std::string prefix;   // the backend's root: "/api/v1/namespaces/default/pods/web/proxy"
   std::string backend;  // "10.42.0.7:80"
   std::string host;     // the Host used by the client
 };
 
 // Rewrites a backend link to go through the proxy. Other links are unchanged.
-std::string visible_url(std::string_view url, const ProxyPlace& place);
+std::string rewrite_url(std::string_view url, const ProxyLocation& place);
 
 // Rewrites all links in the page's tags.
-std::string visible_page(std::string_view html, const ProxyPlace& place);
+std::string rewrite_html(std::string_view html, const ProxyLocation& place);
 
 }  // namespace skiff::apiserver

@@ -15,15 +15,15 @@ using api::Value;
 namespace {
 
 // For the first word of an answer: some wait for events.
-constexpr Duration kPatience = 1h;
+constexpr Duration kTimeout = 1h;
 
 // "NAME", "NAME:PORT" or "SCHEME:NAME:PORT".
-struct Whereto {
+struct ProxyTarget {
   std::string scheme = "http";
   std::string name;
   std::string port;
 
-  static Result<Whereto> parse(const std::string& text, std::string_view kind) {
+  static Result<ProxyTarget> parse(const std::string& text, std::string_view kind) {
     std::vector<std::string> parts(1);
     for (const char c : text) {
       if (c == ':') {
@@ -32,7 +32,7 @@ struct Whereto {
         parts.back() += c;
       }
     }
-    Whereto out;
+    ProxyTarget out;
     if (parts.size() == 3 && !parts[0].empty()) out.scheme = parts[0];
     out.name = parts[parts.size() == 3 ? 1 : 0];
     if (parts.size() > 1) out.port = parts.back();
@@ -50,7 +50,7 @@ struct Whereto {
 };
 
 // Where a pod on `node` is reached.
-std::string url_of(const Options& options, const Whereto& to, const std::string& address,
+std::string url_of(const Options& options, const ProxyTarget& to, const std::string& address,
                    const std::string& node) {
   const std::string port = !to.port.empty() ? to.port : to.scheme == "https" ? "443" : "80";
   const std::string way = options.way ? options.way(node, address + ":" + port) : "";
@@ -85,8 +85,8 @@ std::size_t prefix_length(std::string_view target, const RequestInfo& info) {
 
 }  // namespace
 
-Result<std::string> Service::pod_url(const Context& c) const {
-  SKIFF_TRY(Whereto to, Whereto::parse(c.info.name, "pod"));
+Result<std::string> RequestHandler::pod_url(const Context& c) const {
+  SKIFF_TRY(ProxyTarget to, ProxyTarget::parse(c.info.name, "pod"));
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, to.name, ""}));
   const registry::ObjectPtr pod = registry::object_of(item);
   for (const Value& container : (*pod)["spec"]["containers"].items()) {
@@ -100,7 +100,7 @@ Result<std::string> Service::pod_url(const Context& c) const {
 }
 
 // Endpoints can be written by anybody: only addresses that pods of the namespace have are gone to.
-bool Service::is_pods_address(const std::string& ns, const Value& address) const {
+bool RequestHandler::is_pods_address(const std::string& ns, const Value& address) const {
   const Value& target = address["targetRef"];
   if (target["namespace"].as_string() != ns) return false;
   const auto item =
@@ -113,8 +113,8 @@ bool Service::is_pods_address(const std::string& ns, const Value& address) const
   return false;
 }
 
-Result<std::string> Service::service_url(const Context& c) const {
-  SKIFF_TRY(Whereto to, Whereto::parse(c.info.name, "service"));
+Result<std::string> RequestHandler::service_url(const Context& c) const {
+  SKIFF_TRY(ProxyTarget to, ProxyTarget::parse(c.info.name, "service"));
   const auto unavailable = [](const std::string& what, const std::string& name) {
     return Error{Code::unavailable, what + " for service \"" + name + "\""};
   };
@@ -148,8 +148,8 @@ Result<std::string> Service::service_url(const Context& c) const {
   return unavailable("no endpoints available", c.info.name);
 }
 
-Result<std::string> Service::node_url(const Context& c, http::Client** client) {
-  SKIFF_TRY(const Whereto to, Whereto::parse(c.info.name, "node"));
+Result<std::string> RequestHandler::node_url(const Context& c, http::Client** client) {
+  SKIFF_TRY(const ProxyTarget to, ProxyTarget::parse(c.info.name, "node"));
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, "", to.name, ""}));
   const registry::ObjectPtr node = registry::object_of(item);
   if (to.port.empty() || to.port == std::to_string(kubelet_port(node->root()))) {
@@ -162,17 +162,18 @@ Result<std::string> Service::node_url(const Context& c, http::Client** client) {
 }
 
 // Pods show certificates of their own making, and a connection that is kept may be a dead pod's.
-http::Client& Service::pod_client() {
+http::Client& RequestHandler::pod_client() {
   if (!pod_client_) {
     http::ClientOptions options;
     options.tls.insecure_skip_verify = true;
-    options.max_kept_per_host = 0;
+    options.max_idle_per_host = 0;
     pod_client_ = std::make_unique<http::Client>(env_, std::move(options));
   }
   return *pod_client_;
 }
 
-Task<Result<void>> Service::proxy(std::unique_ptr<Context>* context, http::Exchange* exchange) {
+Task<Result<void>> RequestHandler::proxy(std::unique_ptr<Context>* context,
+                                         http::Exchange* exchange) {
   Context& c = **context;
   http::Client* client = &pod_client();
   Result<std::string> base = c.resource->is("", "nodes")      ? node_url(c, &client)
@@ -183,8 +184,8 @@ Task<Result<void>> Service::proxy(std::unique_ptr<Context>* context, http::Excha
   const std::size_t length = prefix_length(target, c.info);
   std::string rest(target.substr(length));
   const http::Method method = c.request.method;
-  const bool upgrade = http::asks_for_upgrade(c.request);
-  ProxyPlace place;
+  const bool upgrade = http::is_upgrade_request(c.request);
+  ProxyLocation place;
   place.prefix = target.substr(0, length);
   place.backend = base->substr(base->find("://") + 3);
   place.host = c.request.headers.get("Host");
@@ -202,14 +203,14 @@ Task<Result<void>> Service::proxy(std::unique_ptr<Context>* context, http::Excha
   http::ClientRequest request;
   request.method = method;
   request.url = *base + rest;
-  request.headers = passed_on(c.request);
+  request.headers = forwarded_request_headers(c.request);
   request.headers.erase("Accept-Encoding");  // links in compressed pages could not be changed
   request.headers.set("Audit-ID", c.audit_id);
   request.headers.add("X-Forwarded-Uri", place.prefix + rest.substr(0, rest.find('?')));
-  const HeadOf head_of = [&](const http::ResponseStream& answer) {
-    http::Response head = passed_back(answer);
+  const HeadOf head_of = [&](const http::ResponseStream& response) {
+    http::Response head = forwarded_response_headers(response);
     if (const std::string* moved = head.headers.find("Location")) {
-      head.headers.set("Location", visible_url(*moved, place));
+      head.headers.set("Location", rewrite_url(*moved, place));
     }
     finish(c, head);
     return head;
@@ -218,32 +219,34 @@ Task<Result<void>> Service::proxy(std::unique_ptr<Context>* context, http::Excha
   if (body != nullptr && body->body_follows()) {
     const std::string_view length = c.request.headers.get("Content-Length");
     if (!length.empty()) request.headers.add("Content-Length", std::string(length));
-    auto passing = pass_upload(env_.executor, client, std::move(request), head_of, place, exchange);
+    auto passing =
+        forward_upload(env_.executor, client, std::move(request), head_of, place, exchange);
     co_return co_await std::move(passing);
   }
   request.body = std::move(c.request.body);
-  request.timeout = kPatience;
-  auto answer = co_await client->stream(std::move(request));
-  if (!answer) {
-    co_return Error{Code::unavailable, "error trying to reach service: " + answer.error().message};
+  request.timeout = kTimeout;
+  auto response = co_await client->stream(std::move(request));
+  if (!response) {
+    co_return Error{Code::unavailable,
+                    "error trying to reach service: " + response.error().message};
   }
-  if ((*answer)->status() == 101) {
-    co_return co_await join_upgrade(context, std::move(*answer), exchange);
+  if ((*response)->status() == 101) {
+    co_return co_await join_upgrade(context, std::move(*response), exchange);
   }
-  http::Response head = head_of(**answer);
-  co_return co_await send_answer(answer->get(), std::move(head), std::move(place), exchange);
+  http::Response head = head_of(**response);
+  co_return co_await send_response(response->get(), std::move(head), std::move(place), exchange);
 }
 
-Task<Result<void>> Service::pass_answer(std::unique_ptr<http::ResponseStream> answer,
-                                        http::Response head, ProxyPlace place,
-                                        http::Exchange* exchange) {
-  co_return co_await send_answer(answer.get(), std::move(head), std::move(place), exchange);
+Task<Result<void>> RequestHandler::forward_response(std::unique_ptr<http::ResponseStream> response,
+                                                    http::Response head, ProxyLocation place,
+                                                    http::Exchange* exchange) {
+  co_return co_await send_response(response.get(), std::move(head), std::move(place), exchange);
 }
 
-bool passes_body_on(const http::Request& header) {
+bool streams_request_body(const http::Request& header) {
   if (header.path.find("/proxy") == std::string::npos) return false;
   const RequestInfo info = parse_request(header);
-  return info.subresource == "proxy" && info.group.empty() && !http::asks_for_upgrade(header);
+  return info.subresource == "proxy" && info.group.empty() && !http::is_upgrade_request(header);
 }
 
 }  // namespace skiff::apiserver

@@ -19,12 +19,12 @@ class EventCache {
     Slot& slot = slots_[std::hash<const void*>()(item.get()) / 64 % slots_.size()];
     if (slot.type == type && slot.item.lock() == item) return slot.event;
     http::Buffer event(make());
-    if (event.size() <= kMost) slot = {item, type, event};
+    if (event.size() <= kMax) slot = {item, type, event};
     return event;
   }
 
  private:
-  static constexpr std::size_t kMost = 16U << 10U;  // bytes: at most 4 MB together
+  static constexpr std::size_t kMax = 16U << 10U;  // bytes: at most 4 MB together
   struct Slot {
     std::weak_ptr<const store::Item> item;
     registry::WatchEvent::Type type = registry::WatchEvent::Type::added;

@@ -12,7 +12,7 @@ constexpr std::string_view kAccepted =
 
 // The part before `separator`, which is taken off `rest` with it.
 std::string_view next_part(std::string_view& rest, char separator) {
-  return trim(take_part(rest, separator));
+  return trim(next_token(rest, separator));
 }
 
 MediaRange parse_range(std::string_view text) {

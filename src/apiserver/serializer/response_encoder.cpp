@@ -66,7 +66,7 @@ void append_columns(std::string& out, const api::Resource& resource) {
   out += "],";
 }
 
-void append_row(std::string& out, const Presentation& p, const ItemPtr& item) {
+void append_row(std::string& out, const ResponseFormat& p, const ItemPtr& item) {
   Cells cells = cells_of(*p.resource, registry::object_of(item)->root(), p.now);
   cells.resize(columns_of(*p.resource).size());
   out += R"({"cells":[)";
@@ -86,7 +86,7 @@ void append_row(std::string& out, const Presentation& p, const ItemPtr& item) {
   out += '}';
 }
 
-std::string table(const Presentation& p, std::string_view metadata,
+std::string table(const ResponseFormat& p, std::string_view metadata,
                   const std::vector<ItemPtr>& items, bool columns) {
   std::string out = head("Table", p.form.meta_version, metadata);
   out += ',';
@@ -101,7 +101,7 @@ std::string table(const Presentation& p, std::string_view metadata,
   return out;
 }
 
-std::string object_table(const Presentation& p, const ItemPtr& item, bool columns) {
+std::string object_table(const ResponseFormat& p, const ItemPtr& item, bool columns) {
   const std::string revision = scan::text(scan::find(item->value, {"metadata", "resourceVersion"}));
   const std::string metadata = api::to_json(Value::object({{"resourceVersion", revision}}));
   return table(p, metadata, {item}, columns);
@@ -153,7 +153,7 @@ http::Buffers encode_as(const Form& form, http::Buffers json) {
   return whole(api::to_json(*parsed, 2) + "\n");
 }
 
-Result<http::Buffers> present(const Presentation& p, const ItemPtr& item) {
+Result<http::Buffers> present(const ResponseFormat& p, const ItemPtr& item) {
   switch (p.form.shape) {
     case Shape::object:
       return encode_as(p.form, line(shared(item)));
@@ -174,7 +174,7 @@ Result<http::Buffers> present(const Presentation& p, const ItemPtr& item) {
 namespace {
 
 // Object by object, so that a long list is never in memory as one document.
-http::Buffers protobuf_list(const Presentation& p, const registry::Listing& listing,
+http::Buffers protobuf_list(const ResponseFormat& p, const registry::Listing& listing,
                             std::string_view metadata) {
   const bool partial = p.form.shape != Shape::object;
   const std::string api_version =
@@ -193,7 +193,7 @@ http::Buffers protobuf_list(const Presentation& p, const registry::Listing& list
 
 }  // namespace
 
-Result<http::Buffers> present(const Presentation& p, const registry::Listing& listing) {
+Result<http::Buffers> present(const ResponseFormat& p, const registry::Listing& listing) {
   const std::string metadata = list_metadata(listing);
   if (p.form.encoding == Encoding::protobuf) return protobuf_list(p, listing, metadata);
   if (p.form.shape == Shape::table) {
@@ -222,8 +222,8 @@ Result<http::Buffers> present(const Presentation& p, const registry::Listing& li
   return encode_as(p.form, std::move(out));
 }
 
-http::Buffers present_event(const Presentation& p, const registry::WatchEvent& event,
-                            bool columns) {
+http::Buffers encode_watch_event(const ResponseFormat& p, const registry::WatchEvent& event,
+                                 bool columns) {
   const bool bookmark = event.type == registry::WatchEvent::Type::bookmark;
   if (p.form.shape == Shape::table) {
     if (!bookmark) return whole(object_table(p, event.item, columns));

@@ -10,7 +10,7 @@ namespace skiff::apiserver {
 
 enum class IncludeObject : std::uint8_t { none, metadata, object };
 
-struct Presentation {
+struct ResponseFormat {
   Form form;
   api::ResourcePtr resource;  // null for documents that are never tables
   IncludeObject include = IncludeObject::metadata;
@@ -18,11 +18,12 @@ struct Presentation {
 };
 
 // not_acceptable when a list shape is asked of an object and the like.
-Result<http::Buffers> present(const Presentation& p, const registry::ItemPtr& item);
-Result<http::Buffers> present(const Presentation& p, const registry::Listing& listing);
+Result<http::Buffers> present(const ResponseFormat& p, const registry::ItemPtr& item);
+Result<http::Buffers> present(const ResponseFormat& p, const registry::Listing& listing);
 
 // One watched object; `columns`: a Table names its columns (once per stream is enough).
-http::Buffers present_event(const Presentation& p, const registry::WatchEvent& event, bool columns);
+http::Buffers encode_watch_event(const ResponseFormat& p, const registry::WatchEvent& event,
+                                 bool columns);
 
 // JSON bytes as they are, or as YAML, or indented.
 http::Buffers encode_as(const Form& form, http::Buffers json);

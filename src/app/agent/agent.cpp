@@ -39,24 +39,24 @@ class Agent {
     } else if (started) {
       log::info("app", "node joined the cluster",
                 {{"node", options_.node_name}, {"server", options_.server}});
-      auto told = wait_for(&signals);
+      auto notified = wait_for(&signals);
       if (chose_address_) {
-        auto moved = follow_address(exit_code);
-        co_await race(std::move(moved), std::move(told));
+        auto moved = watch_address(exit_code);
+        co_await race(std::move(moved), std::move(notified));
       } else {
-        co_await std::move(told);
+        co_await std::move(notified);
       }
       log::info("app", "stopping; pods keep running");
     }
-    if (worker_) co_await worker_->end_pods();
-    asio::steady_timer patience(env_.executor);
-    end_if_stuck(&patience, [this] {
+    if (worker_) co_await worker_->kill_pods();
+    asio::steady_timer timeout(env_.executor);
+    exit_if_stuck(&timeout, [this] {
       std::string out;
       for (const std::string& name : parts_.names()) out += (out.empty() ? "" : ", ") + name;
       return out;
     });
     co_await stop();
-    patience.cancel();
+    timeout.cancel();
   }
 
  private:
@@ -65,10 +65,10 @@ class Agent {
   }
 
   // As a server does: certificate, routes and statuses speak of the address.
-  Task<void> follow_address(int* exit_code) {
+  Task<void> watch_address(int* exit_code) {
     co_await address_lost(&clock_, options_.node_ip, "skiff0", false);
     log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
-    *exit_code = kStartAnew;
+    *exit_code = kRestartExitCode;
   }
 
   Task<Result<void>> start() {
@@ -76,25 +76,25 @@ class Agent {
     // One that lives on is refused below, by whoever can say what it is in the way of.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
     choose_node_ip();
-    servers_ = std::make_unique<AgentServers>(env_, clock_, options_.servers,
-                                              options_.data_dir + "/servers");
+    servers_ = std::make_unique<ServerList>(env_, clock_, options_.servers,
+                                            options_.data_dir + "/servers");
     SKIFF_CO_TRY(identity_, co_await find_identity());
-    SKIFF_CO_CHECK(take_settings());
+    SKIFF_CO_CHECK(apply_settings());
     client_ = std::make_unique<client::HttpClient>(env_, identity_.access(options_.server),
                                                    "skiff-agent");
     worker_ = std::make_unique<Worker>(env_, options_, ranges_, *client_);
     SKIFF_CO_CHECK(co_await worker_->make(worker_identity()));
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
     SKIFF_CO_CHECK(write_kubeconfig());
-    parts_.spawn("certificates", keep_fresh());
-    AgentServers::Callbacks callbacks;
+    parts_.spawn("certificates", rotate_certificates());
+    ServerList::Callbacks callbacks;
     callbacks.moved = [this] { move(); };
     callbacks.learned = [this] { open_tunnels(); };
     callbacks.time_set = [this] { changed_.notify_all(); };
     parts_.spawn("servers",
                  servers_->follow(identity_.ca_pem, client_.get(), std::move(callbacks)));
     open_tunnels();
-    parts_.spawn("slim down", slim_down(&clock_));
+    parts_.spawn("slim down", trim_memory(&clock_));
     co_return Result<void>();
   }
 
@@ -104,23 +104,23 @@ class Agent {
     auto known = load_node_identity(options_);
     if (!known && known.error().code != Code::not_found) co_return known.error();
     const bool whole = known && !known->serving.certificate_pem.empty();
-    if (whole && known->good_at(clock_.wall())) co_return known;
+    if (whole && known->valid_at(clock_.wall())) co_return known;
     if (!known && options_.token.empty()) {
       co_return Error{Code::bad_request,
                       "--token is required to join; run skiff token create --agent on a server"};
     }
     std::string cluster_id;
     if (known) {
-      SKIFF_CO_TRY(const auto authority, pki::Certificate::from_pem(known->ca_pem));
-      cluster_id = authority.fingerprint();
+      SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(known->ca_pem));
+      cluster_id = ca.fingerprint();
     } else {
       SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
       cluster_id = token.cluster_id;
     }
-    SKIFF_CO_TRY(api::Value words, co_await servers_->first_words(std::move(cluster_id)));
+    SKIFF_CO_TRY(api::Value words, co_await servers_->handshake(std::move(cluster_id)));
     options_.server = servers_->current();
     if (!known) co_return co_await join_as_node(env_, options_, std::move(words));
-    if (whole && known->good_at(clock_.wall())) co_return known;
+    if (whole && known->valid_at(clock_.wall())) co_return known;
     co_return co_await renew_node_identity(env_, options_, std::move(*known), false);
   }
 
@@ -134,7 +134,7 @@ class Agent {
       auto& tunnel = tunnels_[server];
       if (tunnel) continue;
       o.server = server;
-      tunnel = std::make_unique<AgentTunnel>(env_, o, identity_.access(server).tls);
+      tunnel = std::make_unique<TunnelClient>(env_, o, identity_.access(server).tls);
       tunnel->start(parts_);
     }
   }
@@ -160,7 +160,7 @@ class Agent {
   }
 
   // The cluster's ranges are what its servers were started with.
-  Result<void> take_settings() {
+  Result<void> apply_settings() {
     const api::Value& s = identity_.settings;
     options_.cluster_cidr = s["cluster-cidr"].as_string();
     options_.service_cidr = s["service-cidr"].as_string();
@@ -183,13 +183,13 @@ class Agent {
   }
 
   // Calendar time may jump: it is looked at again now and then, however far off the date is.
-  Task<void> keep_fresh() {
-    constexpr Duration kLongest = 12h;
+  Task<void> rotate_certificates() {
+    constexpr Duration kMax = 12h;
     constexpr Duration kRetry = 1min;
     for (;;) {
       const Duration left = identity_.renew_at() - clock_.wall();
       if (left > Duration::zero()) {
-        auto sleeping = clock_.sleep_for(std::min(left, kLongest));
+        auto sleeping = clock_.sleep_for(std::min(left, kMax));
         auto jumping = changed_.wait();
         co_await race(std::move(sleeping), std::move(jumping));
         continue;
@@ -228,7 +228,7 @@ class Agent {
 
   Task<void> stop() {
     if (worker_) co_await worker_->stop_kubelet();
-    co_await end_all(&parts_, &clock_);
+    co_await stop_all(&parts_, &clock_);
     tunnels_.clear();
     if (worker_) co_await worker_->stop();
     worker_.reset();
@@ -238,17 +238,17 @@ class Agent {
   ServerOptions options_;
   bool chose_address_ = false;  // nobody said which one this node has
   RealClock machine_clock_;
-  SteeredClock clock_{machine_clock_};
+  OffsetClock clock_{machine_clock_};
   SystemRandom random_;
   metrics::Registry metrics_;
   BlockingPool blocking_;
   Env env_;
   TaskGroup parts_;
-  WorkerRanges ranges_;
+  WorkerCidrs ranges_;
   NodeIdentity identity_;
-  std::unique_ptr<AgentServers> servers_;
-  std::map<std::string, std::unique_ptr<AgentTunnel>> tunnels_;  // by server
-  Signal changed_;                                               // calendar time jumped
+  std::unique_ptr<ServerList> servers_;
+  std::map<std::string, std::unique_ptr<TunnelClient>> tunnels_;  // by server
+  Signal changed_;                                                // calendar time jumped
   std::unique_ptr<client::HttpClient> client_;
   std::unique_ptr<Worker> worker_;
 };

@@ -16,23 +16,24 @@ using api::Value;
 const client::Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
 constexpr const char* kNodeClient = "kubernetes.io/kube-apiserver-client-kubelet";
 constexpr const char* kNodeServer = "kubernetes.io/kubelet-serving";
-constexpr Duration kPatience = 20s;  // then the log says what is waited for
+constexpr Duration kTimeout = 20s;  // then the log says what is waited for
 
 std::string pki_dir(const ServerOptions& options) { return options.data_dir + "/pki"; }
 std::string settings_file(const ServerOptions& options) { return options.data_dir + "/agent.json"; }
 std::string user_name(const ServerOptions& options) { return "system:node:" + options.node_name; }
 
 // What is to be signed, by whom.
-struct Wish {
+struct CsrSpec {
   const char* signer;
   const char* purpose;
   std::vector<std::string> dns_names;
   std::vector<std::string> addresses;
 };
 
-Value request_for(const Wish& wish, const std::string& csr_pem) {
-  Value spec = Value::object({{"request", base64_encode(csr_pem)}, {"signerName", wish.signer}});
-  spec.set("usages", Value::array({"digital signature", wish.purpose}));
+Value request_for(const CsrSpec& csr_spec, const std::string& csr_pem) {
+  Value spec =
+      Value::object({{"request", base64_encode(csr_pem)}, {"signerName", csr_spec.signer}});
+  spec.set("usages", Value::array({"digital signature", csr_spec.purpose}));
   Value doc = Value::object(
       {{"apiVersion", "certificates.k8s.io/v1"}, {"kind", "CertificateSigningRequest"}});
   doc.set("metadata", Value::object({{"generateName", "node-csr-"}}));
@@ -54,30 +55,31 @@ Result<std::string> certificate_in(const api::Object& request) {
 
 Task<Result<std::string>> await_certificate(Env env, client::Client* client, std::string name) {
   constexpr Duration kFirst = 50ms;
-  constexpr Duration kLongest = 5s;
+  constexpr Duration kMax = 5s;
   const TimePoint begin = env.clock->now();
-  bool told = false;
-  for (Duration pause = kFirst;; pause = std::min(pause * 2, kLongest)) {
+  bool notified = false;
+  for (Duration pause = kFirst;; pause = std::min(pause * 2, kMax)) {
     co_await env.clock->sleep_for(pause);
     SKIFF_CO_TRY(const client::ObjectPtr request, co_await client->get(kRequests.at("", name)));
     SKIFF_CO_TRY(std::string certificate, certificate_in(*request));
     if (!certificate.empty()) co_return certificate;
-    if (told || env.clock->now() - begin < kPatience) continue;
-    told = true;
+    if (notified || env.clock->now() - begin < kTimeout) continue;
+    notified = true;
     log::warn("app", "waiting for approval of the node's CertificateSigningRequest",
               {{"command", "kubectl certificate approve " + name}});
   }
 }
 
 // A certificate with a new key.
-Task<Result<pki::KeyPair>> obtain(Env env, client::Client* client, std::string user, Wish wish) {
+Task<Result<pki::KeyPair>> obtain(Env env, client::Client* client, std::string user,
+                                  CsrSpec csr_spec) {
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
   const pki::Subject subject{std::move(user), {"system:nodes"}};
-  Value request =
-      request_for(wish, pki::make_signing_request(key, subject, wish.dns_names, wish.addresses));
-  SKIFF_CO_TRY(const client::ObjectPtr made,
+  Value request = request_for(
+      csr_spec, pki::make_signing_request(key, subject, csr_spec.dns_names, csr_spec.addresses));
+  SKIFF_CO_TRY(const client::ObjectPtr created,
                co_await client->create(kRequests, std::move(request)));
-  const std::string name = made->name();
+  const std::string name = created->name();
   SKIFF_CO_TRY(std::string certificate, co_await await_certificate(env, client, name));
   co_return pki::KeyPair{std::move(certificate), key.to_pem()};
 }
@@ -90,9 +92,9 @@ std::vector<std::string> addresses_of(const ServerOptions& options) {
   return out;
 }
 
-Wish client_wish() { return {kNodeClient, "client auth", {}, {}}; }
+CsrSpec client_csr_spec() { return {kNodeClient, "client auth", {}, {}}; }
 
-Wish serving_wish(const ServerOptions& options) {
+CsrSpec serving_csr_spec(const ServerOptions& options) {
   return {kNodeServer, "server auth", {options.node_name}, addresses_of(options)};
 }
 
@@ -108,7 +110,7 @@ bool serves(const pki::KeyPair& pair, const ServerOptions& options) {
 
 // For a node that was away for longer than its certificate is good: the key that it speaks of still
 // tells who this is, and gets a certificate for an hour, which asks for the next ones.
-Task<Result<pki::KeyPair>> revive(Env env, std::string server, NodeIdentity old) {
+Task<Result<pki::KeyPair>> renew_expired(Env env, std::string server, NodeIdentity old) {
   SKIFF_CO_TRY(const auto key, pki::PrivateKey::from_pem(old.client.key_pem));
   SKIFF_CO_TRY(const auto certificate, pki::Certificate::from_pem(old.client.certificate_pem));
   http::ClientOptions options;
@@ -122,12 +124,12 @@ Task<Result<pki::KeyPair>> revive(Env env, std::string server, NodeIdentity old)
   request.body = api::to_json(
       Value::object({{"certificate", old.client.certificate_pem},
                      {"request", pki::make_signing_request(key, certificate.subject())}}));
-  SKIFF_CO_TRY(const auto answer, co_await client.request(std::move(request)));
-  if (answer.status != 200) {
-    co_return annotate(client::error_from_answer(answer.status, answer.body),
+  SKIFF_CO_TRY(const auto response, co_await client.request(std::move(request)));
+  if (response.status != 200) {
+    co_return annotate(client::error_from_response(response.status, response.body),
                        "failed to renew the expired node certificate");
   }
-  SKIFF_CO_TRY(const Value document, api::parse_json(answer.body));
+  SKIFF_CO_TRY(const Value document, api::parse_json(response.body));
   log::info("app", "renewed the expired node certificate");
   co_return pki::KeyPair{document["certificate"].as_string(), old.client.key_pem};
 }
@@ -143,7 +145,7 @@ WallTime NodeIdentity::renew_at() const {
   return first;
 }
 
-bool NodeIdentity::good_at(WallTime when) const {
+bool NodeIdentity::valid_at(WallTime when) const {
   const auto certificate = pki::Certificate::from_pem(client.certificate_pem);
   return certificate && certificate->not_before() <= when && when < certificate->not_after();
 }
@@ -184,20 +186,20 @@ Result<NodeIdentity> load_node_identity(const ServerOptions& options) {
 Task<Result<NodeIdentity>> renew_node_identity(Env env, ServerOptions options, NodeIdentity old,
                                                bool all) {
   const WallTime now = env.clock->wall();
-  if (!old.good_at(now)) {
-    SKIFF_CO_TRY(old.client, co_await revive(env, options.server, old));
+  if (!old.valid_at(now)) {
+    SKIFF_CO_TRY(old.client, co_await renew_expired(env, options.server, old));
     all = true;
   }
   client::HttpClient client(env, old.access(options.server));
   const std::string directory = pki_dir(options);
   NodeIdentity out = old;
   if (all || due(old.client, now)) {
-    SKIFF_CO_TRY(out.client, co_await obtain(env, &client, user_name(options), client_wish()));
+    SKIFF_CO_TRY(out.client, co_await obtain(env, &client, user_name(options), client_csr_spec()));
     SKIFF_CO_CHECK(pki::save_key_pair(directory, "node", out.client));
   }
   if (all || due(old.serving, now) || !serves(old.serving, options)) {
     SKIFF_CO_TRY(out.serving,
-                 co_await obtain(env, &client, user_name(options), serving_wish(options)));
+                 co_await obtain(env, &client, user_name(options), serving_csr_spec(options)));
     SKIFF_CO_CHECK(pki::save_key_pair(directory, "kubelet", out.serving));
   }
   co_return out;
@@ -212,7 +214,7 @@ Task<Result<NodeIdentity>> join_as_node(Env env, ServerOptions options, Value wo
   access.tls.identity = {};
   access.token = token.id + "." + token.secret;
   client::HttpClient client(env, std::move(access));
-  auto pair = co_await obtain(env, &client, user_name(options), client_wish());
+  auto pair = co_await obtain(env, &client, user_name(options), client_csr_spec());
   if (!pair && pair.error().code == Code::unauthorized) {
     co_return Error{Code::unauthorized,
                     "cannot join: the token is unknown or has expired; create a new one with skiff "

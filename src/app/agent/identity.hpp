@@ -23,7 +23,7 @@ struct NodeIdentity {
   // When the first of the two certificates is to be replaced.
   WallTime renew_at() const;
   // Returns true if `when` is within the client certificate's validity period.
-  bool good_at(WallTime when) const;
+  bool valid_at(WallTime when) const;
   // The API at `server`, as this node.
   client::ClusterAccess access(const std::string& server) const;
 };
@@ -33,7 +33,7 @@ struct NodeIdentity {
 Result<NodeIdentity> load_node_identity(const ServerOptions& options);
 
 // Joins through options.server with options.token. `words` is the result of
-// AgentServers::first_words. Errors are one user-facing line.
+// ServerList::handshake. Errors are one user-facing line.
 Task<Result<NodeIdentity>> join_as_node(Env env, ServerOptions options, api::Value words);
 
 // Renews the certificates of `old` that are due, or both if `all`. An expired certificate can be

@@ -14,8 +14,8 @@ namespace {
 
 constexpr Duration kCheck = 10s;  // whether the server in use still answers
 constexpr Duration kRetry = 2s;   // while none does
-constexpr Duration kAnswer = 3s;
-constexpr Duration kLearn = 5min;
+constexpr Duration kResponseTimeout = 3s;
+constexpr Duration kDiscoveryPeriod = 5min;
 
 const client::Ref kSlices{"discovery.k8s.io", "v1", "endpointslices"};
 
@@ -35,8 +35,8 @@ std::vector<std::string> urls_in(const api::Object& slice) {
 
 }  // namespace
 
-AgentServers::AgentServers(Env env, SteeredClock& clock, std::vector<std::string> given,
-                           std::string file)
+ServerList::ServerList(Env env, OffsetClock& clock, std::vector<std::string> given,
+                       std::string file)
     : env_(env),
       clock_(clock),
       given_(std::move(given)),
@@ -49,7 +49,7 @@ AgentServers::AgentServers(Env env, SteeredClock& clock, std::vector<std::string
   merge(listed);
 }
 
-void AgentServers::merge(const std::vector<std::string>& listed) {
+void ServerList::merge(const std::vector<std::string>& listed) {
   all_ = given_;
   for (const std::string& url : listed) {
     const bool known = std::find(all_.begin(), all_.end(), url) != all_.end();
@@ -57,11 +57,11 @@ void AgentServers::merge(const std::vector<std::string>& listed) {
   }
 }
 
-void AgentServers::take_time(const api::Value& words) {
+void ServerList::sync_clock(const api::Value& words) {
   const auto theirs = parse_time(words["time"].as_string());
   if (!theirs) return;
   const WallTime before = clock_.wall();
-  const bool wrong = clock_.hear(*theirs, kMaxClockSkew);
+  const bool wrong = clock_.observe_time(*theirs, kMaxClockSkew);
   const bool jumped = std::chrono::abs(clock_.wall() - before) > kMaxClockSkew;
   if (!jumped) return;
   if (wrong) {
@@ -71,60 +71,59 @@ void AgentServers::take_time(const api::Value& words) {
   if (callbacks_.time_set) callbacks_.time_set();
 }
 
-Task<Result<api::Value>> AgentServers::first_words(std::string cluster_id) {
-  bool told = false;
+Task<Result<api::Value>> ServerList::handshake(std::string cluster_id) {
+  bool notified = false;
   for (;;) {
     for (const std::string& url : std::vector<std::string>(all_)) {
-      auto words = co_await ask_authority(env_, url, cluster_id);
+      auto words = co_await request_ca(env_, url, cluster_id);
       if (words) {
         current_ = url;
-        take_time(*words);
+        sync_clock(*words);
         co_return words;
       }
       const Code code = words.error().code;
       const bool passing =
           code == Code::unavailable || code == Code::timeout || code == Code::too_many_requests;
       if (!passing) co_return words;
-      if (!told) log::warn("app", "waiting for the server", {{"error", words.error()}});
+      if (!notified) log::warn("app", "waiting for the server", {{"error", words.error()}});
     }
-    told = true;
+    notified = true;
     co_await clock_.sleep_for(kRetry);
   }
 }
 
-Task<Result<void>> AgentServers::ask_time(http::Client* http, std::string url) {
+Task<Result<void>> ServerList::fetch_time(http::Client* http, std::string url) {
   http::ClientRequest request;
   request.url = url + "/skiff/v1/ca";
-  request.timeout = kAnswer;
-  SKIFF_CO_TRY(const auto answer, co_await http->request(std::move(request)));
-  const auto words = api::parse_json(answer.body);
-  if (answer.status != 200 || !words) {
-    co_return Error{Code::unavailable, "HTTP status " + std::to_string(answer.status)};
+  request.timeout = kResponseTimeout;
+  SKIFF_CO_TRY(const auto response, co_await http->request(std::move(request)));
+  const auto words = api::parse_json(response.body);
+  if (response.status != 200 || !words) {
+    co_return Error{Code::unavailable, "HTTP status " + std::to_string(response.status)};
   }
-  take_time(*words);
+  sync_clock(*words);
   co_return Result<void>();
 }
 
 // With a wrong clock no certificate is good: the time is asked for without trust then, and believed
 // when the server's certificate is good at that time. So whoever has a server's old key, and
 // nobody else, could set this clock back.
-Task<Result<void>> AgentServers::check(http::Client* http, std::string url,
-                                       std::string cluster_id) {
-  const Result<void> asked = co_await ask_time(http, url);
-  if (asked || asked.error().code != Code::unauthorized) co_return asked;
-  auto asking = ask_authority(env_, url, cluster_id);
+Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::string cluster_id) {
+  const Result<void> requested = co_await fetch_time(http, url);
+  if (requested || requested.error().code != Code::unauthorized) co_return requested;
+  auto asking = request_ca(env_, url, cluster_id);
   const auto words =
-      co_await with_timeout(clock_, kAnswer, std::string("waiting"), std::move(asking));
+      co_await with_timeout(clock_, kResponseTimeout, std::string("waiting"), std::move(asking));
   if (!words) co_return words.error();
-  take_time(*words);
-  co_return co_await ask_time(http, url);
+  sync_clock(*words);
+  co_return co_await fetch_time(http, url);
 }
 
-Task<bool> AgentServers::move_on(http::Client* http, std::string cluster_id) {
+Task<bool> ServerList::fail_over(http::Client* http, std::string cluster_id) {
   for (const std::string& url : std::vector<std::string>(all_)) {
     if (url == current_) continue;
-    const Result<void> answers = co_await check(http, url, cluster_id);
-    if (!answers) continue;
+    const Result<void> responses = co_await check(http, url, cluster_id);
+    if (!responses) continue;
     log::info("app", "switched to another server", {{"server", url}, {"previous", current_}});
     current_ = url;
     if (callbacks_.moved) callbacks_.moved();
@@ -133,7 +132,7 @@ Task<bool> AgentServers::move_on(http::Client* http, std::string cluster_id) {
   co_return false;
 }
 
-Task<void> AgentServers::learn(client::Client* client) {
+Task<void> ServerList::learn(client::Client* client) {
   const client::Ref ref = kSlices.at("default", "kubernetes");
   const auto slice = co_await client->get(ref);
   if (!slice) co_return;
@@ -149,23 +148,23 @@ Task<void> AgentServers::learn(client::Client* client) {
   if (callbacks_.learned) callbacks_.learned();
 }
 
-Task<void> AgentServers::follow(std::string ca_pem, client::Client* client, Callbacks callbacks) {
+Task<void> ServerList::follow(std::string ca_pem, client::Client* client, Callbacks callbacks) {
   callbacks_ = std::move(callbacks);
-  const auto authority = pki::Certificate::from_pem(ca_pem);
-  const std::string cluster_id = authority ? authority->fingerprint() : "";
+  const auto ca = pki::Certificate::from_pem(ca_pem);
+  const std::string cluster_id = ca ? ca->fingerprint() : "";
   http::ClientOptions options;
   options.tls.ca_pem = ca_pem;
   options.tls.server_name = kServerName;
-  options.connect_timeout = kAnswer;
+  options.connect_timeout = kResponseTimeout;
   http::Client http(env_, std::move(options));
   TimePoint learn_at{};
   for (;;) {
-    const Result<void> answers = co_await check(&http, current_, cluster_id);
-    if (!answers) log::debug("app", "server health check failed", {{"error", answers.error()}});
-    const bool reached = answers || co_await move_on(&http, cluster_id);
+    const Result<void> responses = co_await check(&http, current_, cluster_id);
+    if (!responses) log::debug("app", "server health check failed", {{"error", responses.error()}});
+    const bool reached = responses || co_await fail_over(&http, cluster_id);
     if (reached && clock_.now() >= learn_at) {
       co_await learn(client);
-      learn_at = clock_.now() + kLearn;
+      learn_at = clock_.now() + kDiscoveryPeriod;
     }
     co_await clock_.sleep_for(reached ? kCheck : kRetry);
   }

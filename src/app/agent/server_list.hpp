@@ -20,18 +20,18 @@
 
 namespace skiff::app {
 
-class AgentServers {
+class ServerList {
  public:
   // `env.clock` must be `clock`, which outlives this object. `file` caches the server list.
-  AgentServers(Env env, SteeredClock& clock, std::vector<std::string> given, std::string file);
+  ServerList(Env env, OffsetClock& clock, std::vector<std::string> given, std::string file);
 
   const std::string& current() const noexcept { return current_; }
   const std::vector<std::string>& all() const noexcept { return all_; }
 
   // Waits indefinitely for a server whose CA certificate has the SHA-256 `cluster_id`, returns its
-  // public information (`ask_authority`) and adopts its time. Fails with unauthorized if a server
+  // public information (`request_ca`) and adopts its time. Fails with unauthorized if a server
   // of another cluster responds.
-  Task<Result<api::Value>> first_words(std::string cluster_id);
+  Task<Result<api::Value>> handshake(std::string cluster_id);
 
   struct Callbacks {
     std::function<void()> moved;     // current() changed
@@ -43,14 +43,14 @@ class AgentServers {
 
  private:
   Task<Result<void>> check(http::Client* http, std::string url, std::string cluster_id);
-  Task<Result<void>> ask_time(http::Client* http, std::string url);
-  Task<bool> move_on(http::Client* http, std::string cluster_id);
+  Task<Result<void>> fetch_time(http::Client* http, std::string url);
+  Task<bool> fail_over(http::Client* http, std::string cluster_id);
   Task<void> learn(client::Client* client);
-  void take_time(const api::Value& words);
+  void sync_clock(const api::Value& words);
   void merge(const std::vector<std::string>& listed);
 
   Env env_;
-  SteeredClock& clock_;
+  OffsetClock& clock_;
   std::vector<std::string> given_;
   std::vector<std::string> all_;  // the given ones first
   std::string file_;

@@ -21,9 +21,9 @@ using api::Value;
 using store::SnapshotInfo;
 
 constexpr int kFormat = 1;
-constexpr std::size_t kPiece = 256 * 1024;
-constexpr std::uint64_t kLargestKey = 1U << 20U;
-constexpr const char* kAbout = "about.json";
+constexpr std::size_t kChunkBytes = 256 * 1024;
+constexpr std::uint64_t kMaxKey = 1U << 20U;
+constexpr const char* kMetadataEntry = "about.json";
 constexpr const char* kSnapshot = "state.snapshot";
 constexpr std::string_view kKeys = "pki/";
 constexpr std::string_view kEncryptionKeys = "encryption.keys";
@@ -36,7 +36,7 @@ struct FreeEntry {
 class Writer {
  public:
   Writer(Random& random, const std::string& passphrase, const std::string& path)
-      : seal_(random, passphrase), file_(path), archive_(archive_write_new()) {}
+      : encrypt_(random, passphrase), file_(path), archive_(archive_write_new()) {}
   ~Writer() { archive_write_free(archive_); }
   Writer(const Writer&) = delete;
   Writer& operator=(const Writer&) = delete;
@@ -67,7 +67,7 @@ class Writer {
   // Whole and on the disk, but not under its name yet.
   Result<void> close() {
     SKIFF_CHECK(check(archive_write_close(archive_)));
-    SKIFF_CHECK(file_.write(seal_.finish()));
+    SKIFF_CHECK(file_.write(encrypt_.finish()));
     return file_.sync();
   }
   NewFile& file() noexcept { return file_; }
@@ -76,17 +76,18 @@ class Writer {
   static la_ssize_t take(archive* /*archive*/, void* self, const void* bytes, std::size_t size) {
     auto* writer = static_cast<Writer*>(self);
     const std::string_view text(static_cast<const char*>(bytes), size);
-    writer->written_ = writer->file_.write(writer->seal_.add(text));
+    writer->written_ = writer->file_.write(writer->encrypt_.add(text));
     return writer->written_ ? static_cast<la_ssize_t>(size) : -1;
   }
   Result<void> check(int code) const {
     if (!written_) return written_;  // a full disk
     if (code == ARCHIVE_OK) return {};
-    const char* why = archive_error_string(archive_);
-    return Error{Code::internal, why != nullptr ? why : "failed to write the snapshot archive"};
+    const char* reason = archive_error_string(archive_);
+    return Error{Code::internal,
+                 reason != nullptr ? reason : "failed to write the snapshot archive"};
   }
 
-  pki::AgeSealer seal_;
+  pki::AgeEncryptor encrypt_;
   NewFile file_;
   archive* archive_;
   Result<void> written_;
@@ -118,10 +119,10 @@ Result<void> add_keys(Writer& writer, const ClusterKeys& keys, WallTime time) {
 Result<void> add_snapshot(Writer& writer, const SnapshotInfo& info) {
   SKIFF_CHECK(writer.begin(kSnapshot, info.bytes, info.time));
   std::ifstream in(info.path, std::ios::binary);
-  std::string piece(kPiece, '\0');
+  std::string piece(kChunkBytes, '\0');
   std::uint64_t left = info.bytes;
   while (left > 0) {
-    in.read(piece.data(), static_cast<std::streamsize>(std::min<std::uint64_t>(left, kPiece)));
+    in.read(piece.data(), static_cast<std::streamsize>(std::min<std::uint64_t>(left, kChunkBytes)));
     const auto n = static_cast<std::size_t>(in.gcount());
     if (n == 0) return Error{Code::internal, "failed to read " + info.path};
     SKIFF_CHECK(writer.data(std::string_view(piece).substr(0, n)));
@@ -134,30 +135,33 @@ Result<void> add_snapshot(Writer& writer, const SnapshotInfo& info) {
 class Source {
  public:
   Source(const std::string& path, const std::string& passphrase)
-      : path_(path), file_(path, std::ios::binary), seal_(passphrase), piece_(kPiece, '\0') {}
+      : path_(path),
+        file_(path, std::ios::binary),
+        encrypt_(passphrase),
+        piece_(kChunkBytes, '\0') {}
 
   Result<void> check_open() const {
     return file_.is_open() ? Result<void>() : errno_error(errno, "failed to read " + path_);
   }
   // The next plain bytes; empty at the proper end.
   Result<std::string_view> next() {
-    while (!ended_ && !trouble_) {
+    while (!ended_ && !failure_) {
       file_.read(piece_.data(), static_cast<std::streamsize>(piece_.size()));
       const auto n = static_cast<std::size_t>(file_.gcount());
       ended_ = n == 0;
       bytes_ += n;
-      auto plain = ended_ ? seal_.finish() : seal_.add(std::string_view(piece_).substr(0, n));
+      auto plain = ended_ ? encrypt_.finish() : encrypt_.add(std::string_view(piece_).substr(0, n));
       if (!plain) {
-        trouble_ = annotate(plain.error(), path_);
+        failure_ = annotate(plain.error(), path_);
         break;
       }
       plain_ = std::move(*plain);
       if (!plain_.empty()) return std::string_view(plain_);
     }
-    if (trouble_) return *trouble_;
+    if (failure_) return *failure_;
     return std::string_view();
   }
-  const std::optional<Error>& trouble() const noexcept { return trouble_; }
+  const std::optional<Error>& failure() const noexcept { return failure_; }
   std::uint64_t bytes() const noexcept { return bytes_; }
 
   static la_ssize_t give(archive* /*archive*/, void* self, const void** bytes) {
@@ -170,10 +174,10 @@ class Source {
  private:
   std::string path_;
   std::ifstream file_;
-  pki::AgeOpener seal_;
+  pki::AgeDecryptor encrypt_;
   std::string piece_;
   std::string plain_;
-  std::optional<Error> trouble_;
+  std::optional<Error> failure_;
   std::uint64_t bytes_ = 0;
   bool ended_ = false;
 };
@@ -195,7 +199,7 @@ class Reader {
   Reader(const Reader&) = delete;
   Reader& operator=(const Reader&) = delete;
 
-  Result<SealedSnapshot> run() {
+  Result<EncryptedSnapshot> run() {
     SKIFF_CHECK(source_.check_open());
     archive_read_support_format_tar(archive_);
     if (archive_read_open(archive_, &source_, nullptr, Source::give, nullptr) != ARCHIVE_OK) {
@@ -213,38 +217,38 @@ class Reader {
       SKIFF_TRY(const std::string_view rest, source_.next());
       if (rest.empty()) break;
     }
-    if (out_.info.format != kFormat || !has_snapshot_) return odd();
+    if (out_.info.format != kFormat || !has_snapshot_) return malformed_error();
     out_.info.path = path_;
     out_.info.bytes = source_.bytes();
     return std::move(out_);
   }
 
  private:
-  Error odd() const {
+  Error malformed_error() const {
     return {Code::invalid,
             path_ + " was decrypted, but is not a snapshot that this version can read"};
   }
-  Error problem() const { return source_.trouble() ? *source_.trouble() : odd(); }
+  Error problem() const { return source_.failure() ? *source_.failure() : malformed_error(); }
 
   Result<void> take(archive_entry* entry) {
     const char* raw = archive_entry_pathname(entry);
     const std::string name = raw == nullptr ? "" : raw;
-    if (archive_entry_filetype(entry) != AE_IFREG) return odd();
+    if (archive_entry_filetype(entry) != AE_IFREG) return malformed_error();
     if (name == kSnapshot) return take_snapshot();
     const auto size = static_cast<std::uint64_t>(archive_entry_size(entry));
-    if ((name != kAbout && !is_key_name(name)) || size > kLargestKey) return odd();
+    if ((name != kMetadataEntry && !is_key_name(name)) || size > kMaxKey) return malformed_error();
     std::string text(size, '\0');
     if (archive_read_data(archive_, text.data(), size) != static_cast<la_ssize_t>(size)) {
       return problem();
     }
-    if (name == kAbout) return take_about(text);
+    if (name == kMetadataEntry) return read_metadata(text);
     return directory_.empty() ? Result<void>()
                               : files::write_private(directory_ + "/" + name, text);
   }
 
-  Result<void> take_about(const std::string& text) {
+  Result<void> read_metadata(const std::string& text) {
     const auto about = api::parse_json(text);
-    if (!about) return odd();
+    if (!about) return malformed_error();
     out_.info.format = static_cast<int>((*about)["format"].as_int());
     out_.info.cluster = (*about)["cluster"].as_string();
     out_.info.revision = (*about)["revision"].as_int();
@@ -261,7 +265,7 @@ class Reader {
     }
     NewFile file(directory_ + "/" + kSnapshot);
     SKIFF_CHECK(file.open());
-    std::string piece(kPiece, '\0');
+    std::string piece(kChunkBytes, '\0');
     for (;;) {
       const la_ssize_t n = archive_read_data(archive_, piece.data(), piece.size());
       if (n < 0) return problem();
@@ -275,21 +279,22 @@ class Reader {
   Source source_;
   std::string directory_;
   archive* archive_;
-  SealedSnapshot out_;
+  EncryptedSnapshot out_;
   bool has_snapshot_ = false;
 };
 
 }  // namespace
 
-bool is_sealed(const std::string& path) {
+bool is_encrypted(const std::string& path) {
   std::ifstream in(path, std::ios::binary);
   std::string begin(pki::kAgeMagic.size(), '\0');
   in.read(begin.data(), static_cast<std::streamsize>(begin.size()));
   return in.gcount() == static_cast<std::streamsize>(begin.size()) && begin == pki::kAgeMagic;
 }
 
-Result<void> seal_snapshot(Random& random, const std::string& passphrase, const ClusterKeys& keys,
-                           const std::string& snapshot, const std::string& path) {
+Result<void> encrypt_snapshot(Random& random, const std::string& passphrase,
+                              const ClusterKeys& keys, const std::string& snapshot,
+                              const std::string& path) {
   SKIFF_TRY(const SnapshotInfo info, store::check_snapshot(snapshot));
   Value about = Value::object({{"format", kFormat}, {"cluster", info.cluster}});
   about.set("revision", info.revision);
@@ -298,20 +303,20 @@ Result<void> seal_snapshot(Random& random, const std::string& passphrase, const 
   if (keys.settings.is_object()) about.set("settings", keys.settings);
   Writer writer(random, passphrase, path);
   SKIFF_CHECK(writer.open());
-  SKIFF_CHECK(writer.add(kAbout, api::to_json(about) + "\n", info.time));
+  SKIFF_CHECK(writer.add(kMetadataEntry, api::to_json(about) + "\n", info.time));
   SKIFF_CHECK(add_keys(writer, keys, info.time));
   SKIFF_CHECK(add_snapshot(writer, info));
   SKIFF_CHECK(writer.close());
-  SKIFF_CHECK(check_sealed(writer.file().part(), passphrase));
+  SKIFF_CHECK(check_encrypted(writer.file().part(), passphrase));
   return writer.file().keep();
 }
 
-Result<SealedSnapshot> check_sealed(const std::string& path, const std::string& passphrase) {
+Result<EncryptedSnapshot> check_encrypted(const std::string& path, const std::string& passphrase) {
   return Reader(path, passphrase, "").run();
 }
 
-Result<SealedSnapshot> unseal_snapshot(const std::string& path, const std::string& passphrase,
-                                       const std::string& directory) {
+Result<EncryptedSnapshot> decrypt_snapshot(const std::string& path, const std::string& passphrase,
+                                           const std::string& directory) {
   return Reader(path, passphrase, directory).run();
 }
 

@@ -25,22 +25,23 @@ struct ClusterKeys {
 
 // Returns true if the file is readable and looks like an encrypted snapshot. All functions here
 // block.
-bool is_sealed(const std::string& path);
+bool is_encrypted(const std::string& path);
 
 // Encrypts `snapshot` together with `keys` into `path`, which appears only after it was read back
 // and verified.
-Result<void> seal_snapshot(Random& random, const std::string& passphrase, const ClusterKeys& keys,
-                           const std::string& snapshot, const std::string& path);
+Result<void> encrypt_snapshot(Random& random, const std::string& passphrase,
+                              const ClusterKeys& keys, const std::string& snapshot,
+                              const std::string& path);
 
-struct SealedSnapshot {
+struct EncryptedSnapshot {
   store::SnapshotInfo info;  // `bytes` is the size of the encrypted file
   api::Value settings;
 };
 // Verifies the whole file. Fails with unauthorized for a wrong passphrase, and with invalid if it
 // is truncated, modified or not a snapshot.
-Result<SealedSnapshot> check_sealed(const std::string& path, const std::string& passphrase);
+Result<EncryptedSnapshot> check_encrypted(const std::string& path, const std::string& passphrase);
 // Verifies and extracts the file into `directory`, which may hold partial output after a failure.
-Result<SealedSnapshot> unseal_snapshot(const std::string& path, const std::string& passphrase,
-                                       const std::string& directory);
+Result<EncryptedSnapshot> decrypt_snapshot(const std::string& path, const std::string& passphrase,
+                                           const std::string& directory);
 
 }  // namespace skiff::app

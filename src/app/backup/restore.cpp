@@ -25,7 +25,7 @@ using store::Revision;
 using store::SnapshotInfo;
 
 // How far a server may have gone on after a snapshot, when nobody can tell any more.
-constexpr Revision kUnknownWay = 1'000'000'000;
+constexpr Revision kRevisionBump = 1'000'000'000;
 
 // Where everything is made ready. Nothing of it stays, nor a data directory that was made for it.
 class Stage {
@@ -89,13 +89,13 @@ bool has_keys(const RestoreRequest& r, const std::string& pki) {
 Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   const std::string path = r.data_dir + "/state.db";
   std::error_code ec;
-  if (!fs::exists(path, ec)) co_return kUnknownWay;
+  if (!fs::exists(path, ec)) co_return kRevisionBump;
   SKIFF_CO_TRY(const ServerOptions options, options_of(r, r.data_dir));
   store::SqliteOptions sqlite;
   sqlite.path = path;
   if (has_keys(r, r.data_dir + "/pki")) {
     const auto encryption = Encryption::open(env, options);
-    if (encryption) sqlite.sealer = (*encryption)->sealer();
+    if (encryption) sqlite.encryptor = (*encryption)->encryptor();
   }
   auto log = store::open_sqlite_log(env, std::move(sqlite));
   if (!log) {
@@ -104,12 +104,12 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
     }
     std::printf("failed to read the existing database (%s); keeping it as a backup\n",
                 log.error().message.c_str());
-    co_return kUnknownWay;
+    co_return kRevisionBump;
   }
   std::function<void(store::Record)> nothing = [](const store::Record&) {};
   const auto recovered = co_await (*log)->replay(nothing);
   SKIFF_CO_CHECK(co_await (*log)->close());
-  co_return recovered ? recovered->revision : kUnknownWay;
+  co_return recovered ? recovered->revision : kRevisionBump;
 }
 
 Result<void> check_fits(const SnapshotInfo& info, const RestoreRequest& r) {
@@ -149,18 +149,18 @@ Result<std::string> newest(std::vector<std::string> names, const std::string& wh
 // A file of this machine, fetched into `stage` when it was none.
 Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
   std::error_code ec;
-  if (!s3::Place::is_one(r.from)) {
+  if (!s3::ServiceRef::is_one(r.from)) {
     if (!fs::is_directory(r.from, ec)) co_return r.from;
-    SKIFF_CO_TRY(const std::string name, newest(kept_snapshots(r.from), r.from));
+    SKIFF_CO_TRY(const std::string name, newest(list_snapshots(r.from), r.from));
     co_return r.from + "/" + name;
   }
-  SKIFF_CO_TRY(s3::Place place, s3::Place::parse(r.from));
+  SKIFF_CO_TRY(s3::ServiceRef place, s3::ServiceRef::parse(r.from));
   SKIFF_CO_CHECK(r.s3.complete(s3::process_environment()));
   s3::Bucket bucket(env, place.bucket, r.s3);
   if (!names_file(place)) {
     const std::string prefix = folder_prefix(place);
-    std::string asked = prefix;
-    SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(asked)));
+    std::string requested = prefix;
+    SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(requested)));
     std::vector<std::string> names;
     for (const s3::Object& o : objects) names.push_back(o.key.substr(prefix.size()));
     SKIFF_CO_TRY(const std::string name, newest(std::move(names), r.from));
@@ -176,7 +176,7 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
 
 // Reads a passphrase without echo. Ctrl-C is read as a character, because a signal would leave echo
 // off and staged files on disk.
-Result<std::string> type_passphrase() {
+Result<std::string> prompt_passphrase() {
   termios before{};
   if (::tcgetattr(STDIN_FILENO, &before) != 0) {
     return bad_request("the snapshot is encrypted; set --passphrase-file FILE");
@@ -204,29 +204,29 @@ Result<Found> open_file(const RestoreRequest& r, const std::string& file,
                         const std::string& stage) {
   Found out;
   out.snapshot = file;
-  if (!is_sealed(file)) {
+  if (!is_encrypted(file)) {
     SKIFF_TRY(out.info, store::check_snapshot(file));
     return out;
   }
   SKIFF_TRY(const std::string passphrase, r.passphrase_file.empty()
-                                              ? type_passphrase()
+                                              ? prompt_passphrase()
                                               : read_passphrase(r.passphrase_file, false));
-  SKIFF_TRY(SealedSnapshot sealed, unseal_snapshot(file, passphrase, stage));
+  SKIFF_TRY(EncryptedSnapshot encrypted, decrypt_snapshot(file, passphrase, stage));
   out.snapshot = stage + "/state.snapshot";
   out.pki = stage + "/pki";
   SKIFF_TRY(out.info, store::check_snapshot(out.snapshot));
-  out.settings = std::move(sealed.settings);
+  out.settings = std::move(encrypted.settings);
   return out;
 }
 
-struct Sealers {
-  std::shared_ptr<const store::Sealer> opens;  // the snapshot's values
-  std::shared_ptr<const store::Sealer> seals;  // the database's
+struct Encryptors {
+  std::shared_ptr<const store::Encryptor> opens;  // the snapshot's values
+  std::shared_ptr<const store::Encryptor> seals;  // the database's
 };
 
-Result<Sealers> find_sealers(Env env, const RestoreRequest& r, const Found& found,
-                             const std::string& stage) {
-  Sealers out;
+Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r, const Found& found,
+                                   const std::string& stage) {
+  Encryptors out;
   const bool given = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
   const std::string pki = found.pki.empty() ? r.data_dir + "/pki" : found.pki;
   if (!has_keys(r, pki)) {
@@ -240,13 +240,13 @@ Result<Sealers> find_sealers(Env env, const RestoreRequest& r, const Found& foun
   std::error_code ec;
   if (!found.pki.empty() && fs::exists(came, ec)) {
     SKIFF_TRY(const std::string text, files::read(came));
-    SKIFF_TRY(pki::SealKeys keys, pki::SealKeys::parse(text));
-    out.opens = std::make_shared<KeySealer>(*env.random, std::vector<std::string>(), keys);
+    SKIFF_TRY(pki::EncryptionKeys keys, pki::EncryptionKeys::parse(text));
+    out.opens = std::make_shared<KeyEncryptor>(*env.random, std::vector<std::string>(), keys);
     if (given) fs::remove(came, ec);  // they lie elsewhere from now on
   }
   SKIFF_TRY(const ServerOptions options, options_of(r, found.pki.empty() ? r.data_dir : stage));
   SKIFF_TRY(const auto encryption, Encryption::open(env, options));
-  out.seals = encryption->sealer();
+  out.seals = encryption->encryptor();
   if (!out.opens) out.opens = out.seals;
   return out;
 }
@@ -264,8 +264,8 @@ std::string flags_of(const api::Value& settings) {
 }
 
 // The last step: what was there goes aside, what was made ready takes its place.
-Result<std::string> put_in_place(const Found& found, const RestoreRequest& r,
-                                 const std::string& fresh, WallTime now) {
+Result<std::string> install_files(const Found& found, const RestoreRequest& r,
+                                  const std::string& fresh, WallTime now) {
   std::error_code ec;
   const std::string pki = r.data_dir + "/pki";
   const std::string database = r.data_dir + "/state.db";
@@ -293,7 +293,7 @@ Result<std::string> put_in_place(const Found& found, const RestoreRequest& r,
 
 }  // namespace
 
-bool names_file(const s3::Place& place) { return place.key.ends_with(".age"); }
+bool names_file(const s3::ServiceRef& place) { return place.key.ends_with(".age"); }
 
 Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   if (r.from.empty())
@@ -305,15 +305,15 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   SKIFF_CO_TRY(const std::string file, co_await fetch(env, r, std::move(staged)));
   SKIFF_CO_TRY(const Found found, open_file(r, file, stage.path()));
   SKIFF_CO_CHECK(check_fits(found.info, r));
-  SKIFF_CO_TRY(const Sealers sealers, find_sealers(env, r, found, stage.path()));
+  SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, found, stage.path()));
   store::SnapshotOptions how;
-  how.sealer = sealers.opens;
+  how.encryptor = encryptors.opens;
   std::vector<store::Record> records;
   std::function<void(store::Record)> each = [&](store::Record record) {
     records.push_back(std::move(record));
   };
   const auto loaded = store::load_snapshot(found.snapshot, how, each);
-  if (!loaded && !sealers.opens) {
+  if (!loaded && !encryptors.opens) {
     co_return bad_request(
         loaded.error().message + ". The keys are in the original server's pki directory; copy " +
         "it into " + r.data_dir + ", or restore an encrypted snapshot, which includes them");
@@ -322,10 +322,10 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   const std::string fresh = stage.path() + "/state.db";
   store::SqliteOptions sqlite;
   sqlite.path = fresh;
-  sqlite.sealer = sealers.seals;
-  const Revision above = last == kUnknownWay ? found.info.revision + kUnknownWay : last;
+  sqlite.encryptor = encryptors.seals;
+  const Revision above = last == kRevisionBump ? found.info.revision + kRevisionBump : last;
   SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), above));
-  SKIFF_CO_TRY(const std::string kept, put_in_place(found, r, fresh, env.clock->wall()));
+  SKIFF_CO_TRY(const std::string kept, install_files(found, r, fresh, env.clock->wall()));
   std::printf("restored %s: revision %lld, %llu keys%s\n", r.from.c_str(),
               static_cast<long long>(found.info.revision),
               static_cast<unsigned long long>(found.info.keys),

@@ -8,13 +8,13 @@
 namespace skiff::app {
 namespace {
 
-constexpr Duration kFirstPause = 1min;
-constexpr Duration kLongestPause = 1h;
+constexpr Duration kInitialDelay = 1min;
+constexpr Duration kMaxDelay = 1h;
 
 }  // namespace
 
-CopyPlan plan_copies(const std::vector<std::string>& here, const std::vector<std::string>& there,
-                     const std::string& owner, std::size_t keep) {
+UploadPlan plan_uploads(const std::vector<std::string>& here, const std::vector<std::string>& there,
+                        const std::string& owner, std::size_t keep) {
   const auto own = [&](const std::vector<std::string>& names) {
     std::set<std::string> out;
     for (const std::string& name : names) {
@@ -27,7 +27,7 @@ CopyPlan plan_copies(const std::vector<std::string>& here, const std::vector<std
   const std::set<std::string> remote = own(there);
   std::set<std::string> all = remote;
   all.insert(local.begin(), local.end());
-  CopyPlan plan;
+  UploadPlan plan;
   std::size_t left = all.size();
   for (const std::string& name : all) {
     const bool stays = left-- <= keep;
@@ -37,37 +37,37 @@ CopyPlan plan_copies(const std::vector<std::string>& here, const std::vector<std
   return plan;
 }
 
-std::string folder_prefix(const s3::Place& place) {
+std::string folder_prefix(const s3::ServiceRef& place) {
   return place.key.empty() || place.key.ends_with('/') ? place.key : place.key + "/";
 }
 
-SnapshotCopies::SnapshotCopies(Env env, s3::Settings settings, Options options,
-                               std::function<void(const std::string& trouble)> told)
+SnapshotUploader::SnapshotUploader(Env env, s3::Settings settings, Options options,
+                                   std::function<void(const std::string& failure)> told)
     : env_(env),
       options_(std::move(options)),
       bucket_(env, options_.place.bucket, std::move(settings)),
       told_(std::move(told)),
       changed_(env.executor) {}
 
-void SnapshotCopies::kick() {
+void SnapshotUploader::trigger() {
   due_ = true;
   changed_.notify_all();
 }
 
-Task<void> SnapshotCopies::pause(Duration most) { co_await env_.clock->sleep_for(most); }
+Task<void> SnapshotUploader::pause(Duration limit) { co_await env_.clock->sleep_for(limit); }
 
-Task<Result<void>> SnapshotCopies::bring_up_to_date() {
+Task<Result<void>> SnapshotUploader::reconcile() {
   const std::string prefix = folder_prefix(options_.place);
   const std::string directory = options_.directory;
   const std::function<std::vector<std::string>()> look = [directory] {
-    return kept_snapshots(directory);
+    return list_snapshots(directory);
   };
   const std::vector<std::string> here = co_await env_.blocking->run(look);
-  std::string asked = prefix;
-  SKIFF_CO_TRY(const std::vector<s3::Object> objects, co_await bucket_.list(std::move(asked)));
+  std::string requested = prefix;
+  SKIFF_CO_TRY(const std::vector<s3::Object> objects, co_await bucket_.list(std::move(requested)));
   std::vector<std::string> there;
   for (const s3::Object& o : objects) there.push_back(o.key.substr(prefix.size()));
-  const CopyPlan plan = plan_copies(here, there, options_.owner, options_.keep);
+  const UploadPlan plan = plan_uploads(here, there, options_.owner, options_.keep);
   for (const std::string& name : plan.send) {
     std::string key = prefix + name;
     std::string file = directory + "/" + name;
@@ -83,30 +83,30 @@ Task<Result<void>> SnapshotCopies::bring_up_to_date() {
   co_return Result<void>();
 }
 
-Task<void> SnapshotCopies::run() {
-  Duration wait = kFirstPause;
+Task<void> SnapshotUploader::run() {
+  Duration wait = kInitialDelay;
   for (;;) {
     while (!due_) co_await changed_.wait();
     due_ = false;
-    const Result<void> done = co_await bring_up_to_date();
-    trouble_ = done ? "" : done.error().message;
-    told_(trouble_);
+    const Result<void> done = co_await reconcile();
+    failure_ = done ? "" : done.error().message;
+    told_(failure_);
     if (done) {
-      wait = kFirstPause;
+      wait = kInitialDelay;
       continue;
     }
     log::error("app", "failed to upload snapshot; retrying", {{"error", done.error()}});
     co_await race(changed_.wait(), pause(wait));
-    wait = std::min(2 * wait, kLongestPause);
+    wait = std::min(2 * wait, kMaxDelay);
     due_ = true;
   }
 }
 
-api::Value SnapshotCopies::report() const {
+api::Value SnapshotUploader::report() const {
   api::Value out = api::Value::object({{"place", options_.place.to_string()}});
   out.set("keep", static_cast<std::int64_t>(options_.keep));
   if (!last_.empty()) out.set("last", last_);
-  if (!trouble_.empty()) out.set("trouble", trouble_);
+  if (!failure_.empty()) out.set("trouble", failure_);
   return out;
 }
 

@@ -11,39 +11,40 @@
 
 namespace skiff::app {
 
-struct CopyPlan {
+struct UploadPlan {
   std::vector<std::string> send;    // local files to upload, oldest first
   std::vector<std::string> remove;  // objects to delete
 };
 // Plans to have the newest `keep` snapshots in the bucket. Ignores other owners' snapshots and
 // other files. Pure.
-CopyPlan plan_copies(const std::vector<std::string>& here, const std::vector<std::string>& there,
-                     const std::string& owner, std::size_t keep);
+UploadPlan plan_uploads(const std::vector<std::string>& here, const std::vector<std::string>& there,
+                        const std::string& owner, std::size_t keep);
 
 // Returns a folder's key prefix: "" or "FOLDER/".
-std::string folder_prefix(const s3::Place& place);
+std::string folder_prefix(const s3::ServiceRef& place);
 
-class SnapshotCopies {
+class SnapshotUploader {
  public:
   struct Options {
-    s3::Place place;  // its key is the folder
+    s3::ServiceRef place;  // its key is the folder
     std::string directory;
     std::string owner;
     std::size_t keep = 5;
   };
-  // `told` receives each attempt's error, or "" on success.
-  SnapshotCopies(Env env, s3::Settings settings, Options options,
-                 std::function<void(const std::string& trouble)> told);
+  // `notified` receives each attempt's error, or "" on success.
+  SnapshotUploader(Env env, s3::Settings settings, Options options,
+                   std::function<void(const std::string& failure)> notified);
 
-  // Syncs immediately, after each kick(), and with a delay after a failure. Runs until cancelled.
+  // Syncs immediately, after each trigger(), and with a delay after a failure. Runs until
+  // cancelled.
   Task<void> run();
-  void kick();
+  void trigger();
   api::Value report() const;
-  const std::string& trouble() const noexcept { return trouble_; }  // last error, or ""
+  const std::string& failure() const noexcept { return failure_; }  // last error, or ""
 
  private:
-  Task<Result<void>> bring_up_to_date();
-  Task<void> pause(Duration most);
+  Task<Result<void>> reconcile();
+  Task<void> pause(Duration limit);
 
   Env env_;
   Options options_;
@@ -51,7 +52,7 @@ class SnapshotCopies {
   std::function<void(const std::string&)> told_;
   Signal changed_;
   bool due_ = true;
-  std::string trouble_;
+  std::string failure_;
   std::string last_;  // the newest uploaded snapshot
 };
 

@@ -6,15 +6,16 @@
 namespace skiff::app {
 namespace {
 
-constexpr const char* kHere = "directory";
-constexpr const char* kThere = "s3";
+constexpr const char* kLocal = "directory";
+constexpr const char* kRemote = "s3";
 
-Result<KeeperOptions> keeper_options(Env env, const ServerOptions& options,
-                                     const Identity& identity, const Encryption& encryption) {
-  KeeperOptions o;
+Result<SnapshotSchedulerOptions> snapshot_scheduler_options(Env env, const ServerOptions& options,
+                                                            const Identity& identity,
+                                                            const Encryption& encryption) {
+  SnapshotSchedulerOptions o;
   o.directory =
       options.snapshot_dir.empty() ? options.data_dir + "/snapshots" : options.snapshot_dir;
-  o.every = options.snapshot_every;
+  o.every = options.snapshot_interval;
   o.keep = static_cast<std::size_t>(options.snapshot_retention);
   const std::string& file = options.snapshots.passphrase_file;
   if (file.empty()) return o;
@@ -24,56 +25,59 @@ Result<KeeperOptions> keeper_options(Env env, const ServerOptions& options,
   keys.directory = options.data_dir + "/pki";
   keys.settings = cluster_settings(options);
   // The file is read each time: a new passphrase counts from the next snapshot on.
-  o.seal = [env, file, keys, &encryption](const std::string& snapshot,
-                                          const std::string& sealed) -> Result<void> {
+  o.encrypt = [env, file, keys, &encryption](const std::string& snapshot,
+                                             const std::string& encrypted) -> Result<void> {
     SKIFF_TRY(const std::string passphrase, read_passphrase(file, true));
     ClusterKeys now = keys;
     now.encryption = encryption.keys_to_keep();
-    return seal_snapshot(*env.random, passphrase, now, snapshot, sealed);
+    return encrypt_snapshot(*env.random, passphrase, now, snapshot, encrypted);
   };
   return o;
 }
 
 }  // namespace
 
-ServerSnapshots::ServerSnapshots(Env env, const ServerOptions& options, KeeperOptions keeper,
-                                 SnapshotKeeper::Save save, store::Store& store)
+ServerSnapshots::ServerSnapshots(Env env, const ServerOptions& options,
+                                 SnapshotSchedulerOptions snapshotter, SnapshotScheduler::Save save,
+                                 store::Store& store)
     : env_(env),
       node_(options.node_name),
-      keeper_(env, std::move(keeper), std::move(save), [&store] { return store.revision(); }) {}
+      snapshotter_(env, std::move(snapshotter), std::move(save),
+                   [&store] { return store.revision(); }) {}
 
 Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(Env env,
                                                                const ServerOptions& options,
                                                                const Identity& identity,
                                                                const Encryption& encryption,
                                                                store::Store& store) {
-  SKIFF_TRY(KeeperOptions keeper, keeper_options(env, options, identity, encryption));
+  SKIFF_TRY(SnapshotSchedulerOptions snapshotter,
+            snapshot_scheduler_options(env, options, identity, encryption));
   store::SnapshotOptions how;
   how.cluster = identity.cluster_id;
-  how.sealer = encryption.sealer();
+  how.encryptor = encryption.encryptor();
   auto save = [env, &store, how](std::string path) {
     return store::save_snapshot(env, store, std::move(path), how);
   };
-  SnapshotCopies::Options copies;
-  copies.directory = keeper.directory;
-  copies.owner = keeper.owner;
+  SnapshotUploader::Options copies;
+  copies.directory = snapshotter.directory;
+  copies.owner = snapshotter.owner;
   std::unique_ptr<ServerSnapshots> out(
-      new ServerSnapshots(env, options, std::move(keeper), std::move(save), store));
+      new ServerSnapshots(env, options, std::move(snapshotter), std::move(save), store));
   ServerSnapshots* self = out.get();
-  const SnapshotPlaces& places = options.snapshots;
+  const SnapshotTargets& places = options.snapshots;
   if (!places.bucket.empty()) {
-    SKIFF_TRY(copies.place, s3::Place::parse(places.bucket));
-    copies.keep = static_cast<std::size_t>(places.bucket_keeps > 0 ? places.bucket_keeps
+    SKIFF_TRY(copies.place, s3::ServiceRef::parse(places.bucket));
+    copies.keep = static_cast<std::size_t>(places.s3_retention > 0 ? places.s3_retention
                                                                    : options.snapshot_retention);
     s3::Settings settings = places.s3;
     SKIFF_CHECK(settings.complete(s3::process_environment()));
-    out->copies_ = std::make_unique<SnapshotCopies>(
+    out->copies_ = std::make_unique<SnapshotUploader>(
         env, std::move(settings), std::move(copies),
-        [self](const std::string& trouble) { self->tell(kThere, trouble); });
+        [self](const std::string& failure) { self->notify(kRemote, failure); });
   }
-  out->keeper_.told = [self](const std::string& trouble) {
-    self->tell(kHere, trouble);
-    if (trouble.empty() && self->copies_) self->copies_->kick();
+  out->snapshotter_.told = [self](const std::string& failure) {
+    self->notify(kLocal, failure);
+    if (failure.empty() && self->copies_) self->copies_->trigger();
   };
   return out;
 }
@@ -83,12 +87,12 @@ void ServerSnapshots::start(TaskGroup& group, registry::Registry& registry) {
       std::make_unique<registry::DirectClient>(registry, registry::master_user("skiff:snapshots"));
   events_ = std::make_unique<client::EventRecorder>(env_, *client_, "snapshots", node_);
   events_->start(group);
-  group.spawn("snapshots", keeper_.run());
+  group.spawn("snapshots", snapshotter_.run());
   if (copies_) group.spawn("copies of snapshots", copies_->run());
 }
 
-void ServerSnapshots::tell(const char* place, const std::string& trouble) {
-  if (trouble.empty()) {
+void ServerSnapshots::notify(const char* place, const std::string& failure) {
+  if (failure.empty()) {
     const auto since = env_.clock->wall().time_since_epoch();
     env_.metrics
         ->gauge("skiff_snapshot_last_success_timestamp_seconds",
@@ -103,20 +107,21 @@ void ServerSnapshots::tell(const char* place, const std::string& trouble) {
   if (!events_) return;
   api::Value node = api::Value::object({{"apiVersion", "v1"}, {"kind", "Node"}});
   node.set("metadata", api::Value::object({{"name", node_}, {"uid", node_}}));
-  events_->event(node, "Warning", "SnapshotFailed", trouble);
+  events_->event(node, "Warning", "SnapshotFailed", failure);
 }
 
-std::vector<std::string> ServerSnapshots::troubles() const {
+std::vector<std::string> ServerSnapshots::failures() const {
   std::vector<std::string> out;
-  if (!keeper_.trouble().empty()) out.push_back("failed to save snapshot: " + keeper_.trouble());
-  if (copies_ && !copies_->trouble().empty()) {
-    out.push_back("failed to upload snapshot: " + copies_->trouble());
+  if (!snapshotter_.failure().empty())
+    out.push_back("failed to save snapshot: " + snapshotter_.failure());
+  if (copies_ && !copies_->failure().empty()) {
+    out.push_back("failed to upload snapshot: " + copies_->failure());
   }
   return out;
 }
 
 Task<Result<api::Value>> ServerSnapshots::report() {
-  SKIFF_CO_TRY(api::Value doc, co_await keeper_.report());
+  SKIFF_CO_TRY(api::Value doc, co_await snapshotter_.report());
   if (copies_) doc.set("copies", copies_->report());
   co_return doc;
 }

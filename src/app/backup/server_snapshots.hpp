@@ -22,22 +22,22 @@ class ServerSnapshots final : public apiserver::Backups {
                                                        const Encryption& encryption,
                                                        store::Store& store);
 
-  Task<Result<store::SnapshotInfo>> take(bool aside) override { return keeper_.take(aside); }
+  Task<Result<store::SnapshotInfo>> take(bool aside) override { return snapshotter_.take(aside); }
   Task<Result<api::Value>> report() override;
   // Returns the current snapshot and upload errors, for `skiff status`.
-  std::vector<std::string> troubles() const;
+  std::vector<std::string> failures() const;
 
   void start(TaskGroup& group, registry::Registry& registry);
 
  private:
-  ServerSnapshots(Env env, const ServerOptions& options, KeeperOptions keeper,
-                  SnapshotKeeper::Save save, store::Store& store);
-  void tell(const char* place, const std::string& trouble);
+  ServerSnapshots(Env env, const ServerOptions& options, SnapshotSchedulerOptions snapshotter,
+                  SnapshotScheduler::Save save, store::Store& store);
+  void notify(const char* place, const std::string& failure);
 
   Env env_;
   std::string node_;
-  SnapshotKeeper keeper_;
-  std::unique_ptr<SnapshotCopies> copies_;  // null: no bucket
+  SnapshotScheduler snapshotter_;
+  std::unique_ptr<SnapshotUploader> copies_;  // null: no bucket
   std::unique_ptr<registry::DirectClient> client_;
   std::unique_ptr<client::EventRecorder> events_;
 };

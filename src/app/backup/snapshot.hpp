@@ -12,43 +12,43 @@
 
 namespace skiff::app {
 
-struct KeeperOptions {
+struct SnapshotSchedulerOptions {
   std::string directory;
   Duration every{};      // 0: only on demand
   std::size_t keep = 5;  // number to retain; pruned after a newer one is verified
   // Encrypts a snapshot and verifies the result (encrypted_snapshot.hpp). Blocks. If unset,
   // snapshots are not encrypted.
-  std::function<Result<void>(const std::string& snapshot, const std::string& sealed)> seal;
+  std::function<Result<void>(const std::string& snapshot, const std::string& encrypted)> encrypt;
   std::string owner;  // SnapshotName::owner of encrypted snapshots
 };
 
 // Takes a server's snapshots, one at a time, into files named by their time (snapshot_names.hpp).
 // Touches no other files of the directory.
-class SnapshotKeeper final : public apiserver::Backups {
+class SnapshotScheduler final : public apiserver::Backups {
  public:
   // Writes the newest state to `path` (store::save_snapshot).
   using Save = std::function<Task<Result<store::SnapshotInfo>>(std::string path)>;
   using Newest = std::function<store::Revision()>;
-  SnapshotKeeper(Env env, KeeperOptions options, Save save, Newest newest);
+  SnapshotScheduler(Env env, SnapshotSchedulerOptions options, Save save, Newest newest);
 
   Task<Result<store::SnapshotInfo>> take(bool aside) override;
   Task<Result<api::Value>> report() override;
-  const std::string& trouble() const noexcept { return trouble_; }  // last error, or ""
+  const std::string& failure() const noexcept { return failure_; }  // last error, or ""
 
   // Called on the event loop with the error of each attempt at a retained snapshot; "" on success.
-  std::function<void(const std::string& trouble)> told;
+  std::function<void(const std::string& failure)> told;
 
   // Runs the schedule until cancelled, resuming from the times of existing files. Skips snapshots
   // while nothing changes. Retries after a failure (a full disk), keeping all older snapshots.
   Task<void> run();
 
  private:
-  Task<Result<store::SnapshotInfo>> take_one(std::string path, bool kept);
+  Task<Result<store::SnapshotInfo>> take_snapshot(std::string path, bool kept);
   std::string path_of(const SnapshotName& name) const;
-  Task<Duration> first_wait();
+  Task<Duration> initial_delay();
 
   Env env_;
-  KeeperOptions options_;
+  SnapshotSchedulerOptions options_;
   Save save_;
   Newest newest_;
   bool first_ = true;  // none was taken yet
@@ -56,11 +56,11 @@ class SnapshotKeeper final : public apiserver::Backups {
   Signal idle_;
   store::Revision last_ = 0;  // of the last that was kept
   WallTime last_time_{};
-  std::string trouble_;  // why the last attempt failed
+  std::string failure_;  // why the last attempt failed
 };
 
 // Snapshot files in `directory` that the snapshot scheduler wrote, oldest first. Blocks.
-std::vector<std::string> kept_snapshots(const std::string& directory);
+std::vector<std::string> list_snapshots(const std::string& directory);
 // Returns a `skiff snapshot ls` row for every *.snapshot and *.snapshot.age, verifying each.
 // Without the passphrase, encrypted ones are described from their names only. Blocks.
 Result<api::Value> describe_snapshots(const std::string& directory, const std::string& passphrase);

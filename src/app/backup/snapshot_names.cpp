@@ -24,14 +24,14 @@ std::string SnapshotName::to_string() const {
   std::erase_if(stamp, [](char c) { return c == '-' || c == ':'; });
   std::string out = std::string(kPrefix) + stamp + "-r" + std::to_string(revision);
   if (owner.empty()) return out + std::string(kSnapshotSuffix);
-  return out + "-" + owner + std::string(kSealedSuffix);
+  return out + "-" + owner + std::string(kEncryptedSuffix);
 }
 
 std::optional<SnapshotName> SnapshotName::parse(std::string_view file) {
-  const bool sealed = file.ends_with(kSealedSuffix);
-  if (!file.starts_with(kPrefix) || (!sealed && !file.ends_with(kSnapshotSuffix))) return {};
+  const bool encrypted = file.ends_with(kEncryptedSuffix);
+  if (!file.starts_with(kPrefix) || (!encrypted && !file.ends_with(kSnapshotSuffix))) return {};
   file.remove_prefix(kPrefix.size());
-  file.remove_suffix(sealed ? kSealedSuffix.size() : kSnapshotSuffix.size());
+  file.remove_suffix(encrypted ? kEncryptedSuffix.size() : kSnapshotSuffix.size());
   SnapshotName out;
   const auto time = file.size() > kStampLength ? stamp_time(file.substr(0, kStampLength))
                                                : std::optional<WallTime>();
@@ -43,9 +43,9 @@ std::optional<SnapshotName> SnapshotName::parse(std::string_view file) {
   const auto [end, error] = std::from_chars(file.data(), file.data() + file.size(), out.revision);
   if (error != std::errc()) return {};
   file.remove_prefix(static_cast<std::size_t>(end - file.data()));
-  if (sealed != (file.starts_with('-') && file.size() > 1)) return {};
-  if (!sealed && !file.empty()) return {};
-  if (sealed) out.owner = file.substr(1);
+  if (encrypted != (file.starts_with('-') && file.size() > 1)) return {};
+  if (!encrypted && !file.empty()) return {};
+  if (encrypted) out.owner = file.substr(1);
   return out;
 }
 

@@ -11,7 +11,7 @@
 namespace skiff::app {
 
 inline constexpr std::string_view kSnapshotSuffix = ".snapshot";
-inline constexpr std::string_view kSealedSuffix = ".snapshot.age";
+inline constexpr std::string_view kEncryptedSuffix = ".snapshot.age";
 
 struct SnapshotName {
   WallTime time{};

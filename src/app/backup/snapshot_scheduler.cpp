@@ -32,7 +32,7 @@ Result<void> make_directory(const std::string& path, bool first) {
 // are kept.
 void retire(const std::string& newest, const std::string& directory, const std::string& owner,
             std::size_t keep) {
-  std::vector<std::string> files = kept_snapshots(directory);
+  std::vector<std::string> files = list_snapshots(directory);
   std::erase_if(files, [&](const std::string& file) {
     const std::string whose = SnapshotName::parse(file)->owner;
     return !whose.empty() && whose != owner;
@@ -54,9 +54,9 @@ void describe(Value& one, const SnapshotInfo& info) {
 
 Value describe_file(const fs::path& path, const std::string& passphrase) {
   const std::string name = path.filename();
-  const bool sealed = name.ends_with(kSealedSuffix);
-  Value one = Value::object({{"file", name}, {"sealed", sealed}});
-  if (sealed && passphrase.empty()) {
+  const bool encrypted = name.ends_with(kEncryptedSuffix);
+  Value one = Value::object({{"file", name}, {"sealed", encrypted}});
+  if (encrypted && passphrase.empty()) {
     std::error_code ec;
     const auto parsed = SnapshotName::parse(name);
     one.set("bytes", static_cast<std::int64_t>(fs::file_size(path, ec)));
@@ -65,8 +65,8 @@ Value describe_file(const fs::path& path, const std::string& passphrase) {
     return one;
   }
   Result<SnapshotInfo> info;
-  if (sealed) {
-    const auto opened = check_sealed(path, passphrase);
+  if (encrypted) {
+    const auto opened = check_encrypted(path, passphrase);
     info = opened ? Result<SnapshotInfo>(opened->info) : opened.error();
   } else {
     info = store::check_snapshot(path);
@@ -82,7 +82,7 @@ Value describe_file(const fs::path& path, const std::string& passphrase) {
 
 }  // namespace
 
-std::vector<std::string> kept_snapshots(const std::string& directory) {
+std::vector<std::string> list_snapshots(const std::string& directory) {
   std::vector<std::string> out;
   std::error_code ec;
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
@@ -98,7 +98,7 @@ Result<Value> describe_snapshots(const std::string& directory, const std::string
   std::vector<std::string> names;
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
     const std::string name = entry.path().filename();
-    const bool is_one = name.ends_with(kSnapshotSuffix) || name.ends_with(kSealedSuffix);
+    const bool is_one = name.ends_with(kSnapshotSuffix) || name.ends_with(kEncryptedSuffix);
     if (is_one && !name.starts_with('.')) names.push_back(name);
   }
   if (ec) return errno_error(ec.value(), directory);
@@ -110,7 +110,8 @@ Result<Value> describe_snapshots(const std::string& directory, const std::string
   return list;
 }
 
-SnapshotKeeper::SnapshotKeeper(Env env, KeeperOptions options, Save save, Newest newest)
+SnapshotScheduler::SnapshotScheduler(Env env, SnapshotSchedulerOptions options, Save save,
+                                     Newest newest)
     : env_(env),
       options_(std::move(options)),
       save_(std::move(save)),
@@ -119,29 +120,29 @@ SnapshotKeeper::SnapshotKeeper(Env env, KeeperOptions options, Save save, Newest
   options_.keep = std::max<std::size_t>(options_.keep, 1);
 }
 
-std::string SnapshotKeeper::path_of(const SnapshotName& name) const {
+std::string SnapshotScheduler::path_of(const SnapshotName& name) const {
   return options_.directory + "/" + name.to_string();
 }
 
-Task<Result<SnapshotInfo>> SnapshotKeeper::take_one(std::string path, bool kept) {
+Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bool kept) {
   const std::string directory = options_.directory;
   const bool first = std::exchange(first_, false);
   std::function<Result<void>()> prepare = [=] { return make_directory(directory, first); };
   SKIFF_CO_CHECK(co_await env_.blocking->run(prepare));
-  const bool sealed = kept && options_.seal;
+  const bool encrypted = kept && options_.encrypt;
   std::string plain = path;
-  if (sealed) {
+  if (encrypted) {
     plain = directory + "/" + std::string(kAside) + env_.random->uuid();
   }
   SKIFF_CO_TRY(SnapshotInfo info, co_await save_(plain));
   if (!kept) co_return info;
   const std::size_t keep = options_.keep;
   const std::string owner = options_.owner;
-  const auto seal = options_.seal;
+  const auto encrypt = options_.encrypt;
   std::function<Result<void>()> finish = [=]() -> Result<void> {
     std::error_code ec;
-    if (sealed) {
-      const Result<void> done = seal(plain, path);
+    if (encrypted) {
+      const Result<void> done = encrypt(plain, path);
       fs::remove(plain, ec);
       if (!done) return done.error();
     } else {
@@ -157,7 +158,7 @@ Task<Result<SnapshotInfo>> SnapshotKeeper::take_one(std::string path, bool kept)
   co_return info;
 }
 
-Task<Result<SnapshotInfo>> SnapshotKeeper::take(bool aside) {
+Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool aside) {
   while (busy_) co_await idle_.wait();
   busy_ = true;
   // Freed however this ends, also by cancellation.
@@ -172,17 +173,17 @@ Task<Result<SnapshotInfo>> SnapshotKeeper::take(bool aside) {
     SnapshotName name;
     name.time = env_.clock->wall();
     name.revision = newest_();
-    if (options_.seal) name.owner = options_.owner;
+    if (options_.encrypt) name.owner = options_.owner;
     path = path_of(name);
   }
-  Result<SnapshotInfo> done = co_await take_one(std::move(path), !aside);
+  Result<SnapshotInfo> done = co_await take_snapshot(std::move(path), !aside);
   if (aside) co_return done;
-  trouble_ = done ? "" : done.error().message;
-  if (told) told(trouble_);
+  failure_ = done ? "" : done.error().message;
+  if (told) told(failure_);
   co_return done;
 }
 
-Task<Result<Value>> SnapshotKeeper::report() {
+Task<Result<Value>> SnapshotScheduler::report() {
   const std::string directory = options_.directory;
   std::function<Result<Value>()> look = [directory]() -> Result<Value> {
     std::error_code ec;
@@ -194,15 +195,15 @@ Task<Result<Value>> SnapshotKeeper::report() {
   Value doc = Value::object({{"directory", options_.directory}, {"everySeconds", seconds}});
   doc.set("keep", static_cast<std::int64_t>(options_.keep));
   if (last_time_ != WallTime{}) doc.set("last", format_time(last_time_));
-  if (!trouble_.empty()) doc.set("trouble", trouble_);
+  if (!failure_.empty()) doc.set("trouble", failure_);
   doc.set("items", std::move(items));
   co_return doc;
 }
 
-Task<Duration> SnapshotKeeper::first_wait() {
+Task<Duration> SnapshotScheduler::initial_delay() {
   const std::string directory = options_.directory;
   std::function<std::vector<std::string>()> look = [directory] {
-    return kept_snapshots(directory);
+    return list_snapshots(directory);
   };
   std::vector<std::string> files = co_await env_.blocking->run(look);
   // After a change of the flags the first of the new kind comes at once.
@@ -216,9 +217,9 @@ Task<Duration> SnapshotKeeper::first_wait() {
   co_return std::clamp(options_.every - age, Duration::zero(), options_.every);
 }
 
-Task<void> SnapshotKeeper::run() {
+Task<void> SnapshotScheduler::run() {
   if (options_.every <= Duration::zero()) co_return;
-  Duration wait = co_await first_wait();
+  Duration wait = co_await initial_delay();
   while (true) {
     co_await env_.clock->sleep_for(wait);
     wait = options_.every;

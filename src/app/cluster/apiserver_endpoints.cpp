@@ -8,7 +8,8 @@
 namespace skiff::app {
 namespace {
 
-constexpr Duration kSettle = 1s;  // several servers may change at once, and a stumble is no fall
+constexpr Duration kSettleDelay =
+    1s;  // several servers may change at once, and a stumble is no fall
 constexpr Duration kEndpointsSyncPeriod = 10s;  // health changes without a word
 
 std::string host_of(const std::string& address) {
@@ -97,13 +98,13 @@ Task<Result<void>> write_endpoints(registry::Registry* registry,
 }
 
 // Only the leader knows who answers.
-Task<void> ServerGroup::keep_endpoints() {
+Task<void> RaftMembership::reconcile_endpoints() {
   store::Store& store = registry_->store();
   std::vector<std::string> written;
   for (;;) {
-    while (store.decider() != store::Decider::here) {
+    while (store.leader_role() != store::LeaderRole::here) {
       written.clear();
-      co_await store.decider_changed();
+      co_await store.leader_changed();
     }
     std::vector<std::string> wanted;
     std::size_t others = 0;
@@ -119,7 +120,7 @@ Task<void> ServerGroup::keep_endpoints() {
     // Alone, nothing changes without a word.
     if (others == 0) {
       co_await log_->status_changed();
-      co_await env_.clock->sleep_for(kSettle);
+      co_await env_.clock->sleep_for(kSettleDelay);
     } else {
       co_await env_.clock->sleep_for(kEndpointsSyncPeriod);
     }

@@ -83,7 +83,7 @@ LeafOptions server_leaf(const ServerOptions& options, const std::string& service
   return leaf;
 }
 
-Result<std::string> load_or_make_key(const Env& env, const std::string& path) {
+Result<std::string> load_or_create_key(const Env& env, const std::string& path) {
   Result<std::string> kept = files::read(path);
   if (kept) {
     SKIFF_TRY([[maybe_unused]] const auto key, pki::PrivateKey::from_pem(*kept));
@@ -95,7 +95,7 @@ Result<std::string> load_or_make_key(const Env& env, const std::string& path) {
   return pem;
 }
 
-Result<void> take_given(const GivenIdentity& given, Identity& identity) {
+Result<void> load_provided(const ProvidedIdentity& given, Identity& identity) {
   if (!given.certificate.empty()) {
     SKIFF_TRY(identity.server.certificate_pem, files::read(given.certificate));
     SKIFF_TRY(identity.server.key_pem, files::read(given.key));
@@ -112,8 +112,8 @@ Result<void> take_given(const GivenIdentity& given, Identity& identity) {
 
 }  // namespace
 
-Result<Identity> load_or_make_identity(const Env& env, const ServerOptions& options,
-                                       const std::string& service_ip) {
+Result<Identity> load_or_create_identity(const Env& env, const ServerOptions& options,
+                                         const std::string& service_ip) {
   const std::string directory = options.data_dir + "/pki";
   SKIFF_TRY(
       const CertificateAuthority ca,
@@ -144,35 +144,36 @@ Result<Identity> load_or_make_identity(const Env& env, const ServerOptions& opti
   if (!options.second_node_ip.empty()) kubelet.ip_addresses.push_back(options.second_node_ip);
   name_bound_address(options, kubelet);
   SKIFF_TRY(out.kubelet, load_or_issue(env, ca, directory, "kubelet", kubelet));
-  SKIFF_TRY(out.service_account_key_pem, load_or_make_key(env, directory + "/service-account.key"));
+  SKIFF_TRY(out.service_account_key_pem,
+            load_or_create_key(env, directory + "/service-account.key"));
   out.renew_at = WallTime::max();
   for (const KeyPair* pair :
        {&out.server, &out.admin, &out.node_api_user, &out.peer, &out.front_proxy, &out.kubelet}) {
     SKIFF_TRY(const Certificate leaf, Certificate::from_pem(pair->certificate_pem));
     out.renew_at = std::min(out.renew_at, leaf.renew_at());
   }
-  SKIFF_CHECK(take_given(options.given, out));
+  SKIFF_CHECK(load_provided(options.given, out));
   return out;
 }
 
-Task<void> keep_identity_fresh(Env env, ServerOptions options, std::string service_ip,
-                               WallTime renew_at, std::function<void(const Identity&)> renewed) {
+Task<void> rotate_identity(Env env, ServerOptions options, std::string service_ip,
+                           WallTime renew_at, std::function<void(const Identity&)> renewed) {
   // Calendar time may jump: it is looked at again now and then, however far off the date is.
-  constexpr Duration kLongest = 12h;
+  constexpr Duration kMax = 12h;
   constexpr Duration kRetry = 10min;
   for (;;) {
     const WallTime now = env.clock->wall();
     if (now < renew_at) {
       const Duration left = renew_at - now;
-      co_await env.clock->sleep_for(std::min(left, kLongest));
+      co_await env.clock->sleep_for(std::min(left, kMax));
       continue;
     }
-    const auto make = [&] { return load_or_make_identity(env, options, service_ip); };
+    const auto make = [&] { return load_or_create_identity(env, options, service_ip); };
     const Result<Identity> fresh = co_await env.blocking->run(make);
     if (!fresh || fresh->renew_at <= now) {
-      const std::string why =
+      const std::string reason =
           fresh ? "the CA certificate is about to expire" : fresh.error().message;
-      log::error("app", "failed to renew certificates; retrying", {{"error", why}});
+      log::error("app", "failed to renew certificates; retrying", {{"error", reason}});
       co_await env.clock->sleep_for(kRetry);
       continue;
     }

@@ -35,13 +35,13 @@ inline http::TlsIdentity tls_identity(const pki::KeyPair& pair) {
 
 // Loads or creates the certificates. One is reissued if it lacks an address or name of the API, is
 // due for renewal, or does not match its key (an interrupted renewal). Blocks.
-Result<Identity> load_or_make_identity(const Env& env, const ServerOptions& options,
-                                       const std::string& service_ip);
+Result<Identity> load_or_create_identity(const Env& env, const ServerOptions& options,
+                                         const std::string& service_ip);
 
 // Renews certificates well before they expire and passes the full set to the callback. Runs until
 // cancelled.
-Task<void> keep_identity_fresh(Env env, ServerOptions options, std::string service_ip,
-                               WallTime renew_at, std::function<void(const Identity&)> renewed);
+Task<void> rotate_identity(Env env, ServerOptions options, std::string service_ip,
+                           WallTime renew_at, std::function<void(const Identity&)> renewed);
 
 // Returns a kubeconfig for `server`, with the client certificate `pair` under the name `user`.
 std::string make_kubeconfig(const std::string& ca_pem, const std::string& user,

@@ -22,39 +22,40 @@ constexpr std::string_view kFileHead =
     "# Anyone with this file and the database can read the Secrets. Keep a copy with your "
     "backups.\n";
 
-Result<void> write_keys(const std::string& directory, const pki::SealKeys& keys) {
+Result<void> write_keys(const std::string& directory, const pki::EncryptionKeys& keys) {
   return files::write_private(keys_path(directory), std::string(kFileHead) + keys.to_text());
 }
 
-Result<pki::SealKeys> parse_keys(const Result<std::string>& text, const std::string& where) {
+Result<pki::EncryptionKeys> parse_keys(const Result<std::string>& text, const std::string& where) {
   if (!text) return annotate(text.error(), "encryption keys");
-  auto keys = pki::SealKeys::parse(*text);
+  auto keys = pki::EncryptionKeys::parse(*text);
   if (!keys) return annotate(keys.error(), "encryption keys of " + where);
   return keys;
 }
 
 }  // namespace
 
-KeySealer::KeySealer(Random& random, std::vector<std::string> prefixes, pki::SealKeys keys)
+KeyEncryptor::KeyEncryptor(Random& random, std::vector<std::string> prefixes,
+                           pki::EncryptionKeys keys)
     : random_(random),
       prefixes_(std::move(prefixes)),
-      keys_(std::make_shared<const pki::SealKeys>(std::move(keys))) {}
+      keys_(std::make_shared<const pki::EncryptionKeys>(std::move(keys))) {}
 
-bool KeySealer::covers(std::string_view key) const {
+bool KeyEncryptor::covers(std::string_view key) const {
   return std::any_of(prefixes_.begin(), prefixes_.end(),
                      [&](const std::string& p) { return key.starts_with(p); });
 }
 
-std::string KeySealer::seal(std::string_view key, std::string_view value) const {
-  return keys()->seal(random_, key, value);
+std::string KeyEncryptor::encrypt(std::string_view key, std::string_view value) const {
+  return keys()->encrypt(random_, key, value);
 }
 
-Result<std::string> KeySealer::open(std::string_view key, std::string_view sealed) const {
-  return keys()->open(key, sealed);
+Result<std::string> KeyEncryptor::open(std::string_view key, std::string_view encrypted) const {
+  return keys()->open(key, encrypted);
 }
 
-void KeySealer::set_keys(pki::SealKeys keys) {
-  keys_.store(std::make_shared<const pki::SealKeys>(std::move(keys)));
+void KeyEncryptor::set_keys(pki::EncryptionKeys keys) {
+  keys_.store(std::make_shared<const pki::EncryptionKeys>(std::move(keys)));
 }
 
 Result<std::vector<std::string>> encryption_prefixes(const std::vector<std::string>& kinds) {
@@ -86,10 +87,11 @@ Result<std::unique_ptr<Encryption>> Encryption::open(Env env, const ServerOption
   SKIFF_TRY(Progress progress, read_progress(progress_path(directory)));
   const bool from_file = !options.encryption_keys.empty();
   const bool from_command = !options.encryption_keys_command.empty();
-  const auto make = [&](Source source, pki::SealKeys keys) {
-    auto sealer = std::make_shared<KeySealer>(*env.random, std::move(prefixes), std::move(keys));
+  const auto make = [&](Source source, pki::EncryptionKeys keys) {
+    auto encryptor =
+        std::make_shared<KeyEncryptor>(*env.random, std::move(prefixes), std::move(keys));
     return std::unique_ptr<Encryption>(
-        new Encryption(env, options, source, std::move(sealer), std::move(progress)));
+        new Encryption(env, options, source, std::move(encryptor), std::move(progress)));
   };
   if (from_file) {
     SKIFF_TRY(auto keys, parse_keys(files::read(options.encryption_keys), options.encryption_keys));
@@ -106,24 +108,24 @@ Result<std::unique_ptr<Encryption>> Encryption::open(Env env, const ServerOption
     SKIFF_TRY(auto keys, parse_keys(kept, path));
     return make(Source::made, std::move(keys));
   }
-  if (!progress.sealed_with.empty()) {
+  if (!progress.encrypted_with.empty()) {
     return Error{Code::not_found,
                  "the encryption keys are missing: this server's data is encrypted with the key " +
-                     progress.sealed_with + ", which was in " + path +
+                     progress.encrypted_with + ", which was in " + path +
                      " or set by --encryption-keys; restore the key file"};
   }
-  const pki::SealKeys fresh = pki::SealKeys::generate(*env.random);
+  const pki::EncryptionKeys fresh = pki::EncryptionKeys::generate(*env.random);
   SKIFF_CHECK(write_keys(directory, fresh));
   return make(Source::made, fresh);
 }
 
 Result<void> Encryption::adopt(const ServerOptions& options, const std::string& keys_text) {
-  SKIFF_TRY(const auto keys, pki::SealKeys::parse(keys_text));
+  SKIFF_TRY(const auto keys, pki::EncryptionKeys::parse(keys_text));
   return write_keys(options.data_dir + "/pki", keys);
 }
 
 Encryption::Encryption(Env env, const ServerOptions& options, Source source,
-                       std::shared_ptr<KeySealer> sealer, Progress progress)
+                       std::shared_ptr<KeyEncryptor> encryptor, Progress progress)
     : env_(env),
       directory_(options.data_dir + "/pki"),
       kinds_(join(options.encrypt, ",")),
@@ -131,7 +133,7 @@ Encryption::Encryption(Env env, const ServerOptions& options, Source source,
               : source == Source::command ? options.encryption_keys_command
                                           : keys_path(directory_)),
       source_(source),
-      sealer_(std::move(sealer)),
+      encryptor_(std::move(encryptor)),
       progress_(std::move(progress)) {}
 
 Result<Encryption::Progress> Encryption::read_progress(const std::string& path) {
@@ -142,75 +144,75 @@ Result<Encryption::Progress> Encryption::read_progress(const std::string& path) 
   // Only says what need not be done again.
   if (!document) return Progress();
   Progress p;
-  p.sealed_with = (*document)["sealedWith"].as_string();
+  p.encrypted_with = (*document)["sealedWith"].as_string();
   p.kinds = (*document)["kinds"].as_string();
   p.revision = (*document)["revision"].as_int();
   return p;
 }
 
 Result<void> Encryption::write_progress() const {
-  const api::Value document = api::Value::object({{"sealedWith", progress_.sealed_with},
+  const api::Value document = api::Value::object({{"sealedWith", progress_.encrypted_with},
                                                   {"kinds", progress_.kinds},
                                                   {"revision", progress_.revision}});
   return files::write_private(progress_path(directory_), api::to_json(document) + "\n");
 }
 
 std::string Encryption::own_keys() const {
-  return source_ == Source::made ? sealer_->keys()->to_text() : "";
+  return source_ == Source::made ? encryptor_->keys()->to_text() : "";
 }
 
 std::string Encryption::keys_to_keep() const {
-  return source_ == Source::command ? "" : sealer_->keys()->to_text();
+  return source_ == Source::command ? "" : encryptor_->keys()->to_text();
 }
 
 Task<Result<void>> Encryption::reload() {
   const Source source = source_;
   const std::string origin = origin_;
-  const auto read = [&]() -> Result<pki::SealKeys> {
+  const auto read = [&]() -> Result<pki::EncryptionKeys> {
     if (source == Source::command) return parse_keys(output_of(origin, kCommandLimit), origin);
     return parse_keys(files::read(origin), origin);
   };
-  SKIFF_CO_TRY(pki::SealKeys fresh, co_await env_.blocking->run(read));
-  const std::vector<std::string> had = sealer_->keys()->ids();
+  SKIFF_CO_TRY(pki::EncryptionKeys fresh, co_await env_.blocking->run(read));
+  const std::vector<std::string> had = encryptor_->keys()->ids();
   const std::vector<std::string> has = fresh.ids();
   const auto lacks = [&](const std::string& id) {
     return !id.empty() && std::find(has.begin(), has.end(), id) == has.end();
   };
   // The current encryption key must stay, as must the previous one until all objects are rewritten.
-  const std::string needed = lacks(had.front()) ? had.front() : progress_.sealed_with;
+  const std::string needed = lacks(had.front()) ? had.front() : progress_.encrypted_with;
   if (lacks(needed)) {
     co_return Error{Code::conflict,
                     "the key " + needed + " is missing in " + origin +
                         ", and values are still encrypted with it; keep it below the new key until "
                         "skiff encryption status reports it as no longer needed"};
   }
-  sealer_->set_keys(std::move(fresh));
+  encryptor_->set_keys(std::move(fresh));
   log::info("app", "encryption keys reloaded", {{"active_key", has.front()}});
-  kick();
+  trigger();
   co_return Result<void>();
 }
 
-Task<Result<void>> Encryption::add_key(std::string key, bool seal) {
+Task<Result<void>> Encryption::add_key(std::string key, bool encrypt) {
   if (source_ != Source::made) {
     co_return Error{Code::conflict,
                     "the encryption keys come from " + origin_ +
                         ": put the new key there, above the others, on every server, and run "
                         "skiff encryption reload"};
   }
-  SKIFF_CO_TRY(const auto more, pki::SealKeys::parse(key));
-  const pki::SealKeys keys = sealer_->keys()->with(more, seal);
+  SKIFF_CO_TRY(const auto more, pki::EncryptionKeys::parse(key));
+  const pki::EncryptionKeys keys = encryptor_->keys()->with(more, encrypt);
   const std::string directory = directory_;
   const auto write = [&] { return write_keys(directory, keys); };
   SKIFF_CO_CHECK(co_await env_.blocking->run(write));
-  sealer_->set_keys(keys);
-  log::info("app", seal ? "new encryption key activated" : "new encryption key added",
+  encryptor_->set_keys(keys);
+  log::info("app", encrypt ? "new encryption key activated" : "new encryption key added",
             {{"key", more.ids().front()}});
-  kick();
+  trigger();
   co_return Result<void>();
 }
 
 api::Value Encryption::status() const {
-  const std::vector<std::string> ids = sealer_->keys()->ids();
+  const std::vector<std::string> ids = encryptor_->keys()->ids();
   api::Value keys = api::Value::array();
   for (const std::string& id : ids) keys.push_back(id);
   static constexpr std::string_view kSources[] = {"file", "command", "generated"};

@@ -16,30 +16,30 @@
 #include "options/options.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/env.hpp"
-#include "skiff/pki/seal.hpp"
+#include "skiff/pki/encryption.hpp"
 #include "skiff/store/store.hpp"
 
 namespace skiff::app {
 
 // The store's view of the keys. Thread-safe; the keys can be exchanged while it is used.
-class KeySealer final : public store::Sealer {
+class KeyEncryptor final : public store::Encryptor {
  public:
   // `prefixes` selects the store keys to encrypt. `random` must be thread-safe and outlive this
   // object.
-  KeySealer(Random& random, std::vector<std::string> prefixes, pki::SealKeys keys);
+  KeyEncryptor(Random& random, std::vector<std::string> prefixes, pki::EncryptionKeys keys);
 
   bool covers(std::string_view key) const override;
-  std::string seal(std::string_view key, std::string_view value) const override;
-  Result<std::string> open(std::string_view key, std::string_view sealed) const override;
+  std::string encrypt(std::string_view key, std::string_view value) const override;
+  Result<std::string> open(std::string_view key, std::string_view encrypted) const override;
 
-  std::shared_ptr<const pki::SealKeys> keys() const { return keys_.load(); }
-  void set_keys(pki::SealKeys keys);
+  std::shared_ptr<const pki::EncryptionKeys> keys() const { return keys_.load(); }
+  void set_keys(pki::EncryptionKeys keys);
   const std::vector<std::string>& prefixes() const noexcept { return prefixes_; }
 
  private:
   Random& random_;
   std::vector<std::string> prefixes_;
-  std::atomic<std::shared_ptr<const pki::SealKeys>> keys_;
+  std::atomic<std::shared_ptr<const pki::EncryptionKeys>> keys_;
 };
 
 // Maps resources to store key prefixes, e.g. "secrets" to "/core/secrets/". A group may follow
@@ -58,7 +58,7 @@ class Encryption {
   // Saves the keys received from another server when joining.
   static Result<void> adopt(const ServerOptions& options, const std::string& keys_text);
 
-  std::shared_ptr<const store::Sealer> sealer() const { return sealer_; }
+  std::shared_ptr<const store::Encryptor> encryptor() const { return encryptor_; }
   // Returns generated keys, for joining servers; "" if the user supplied the keys.
   std::string own_keys() const;
   // Returns the keys for an encrypted snapshot, or "" if they come from a command, since those must
@@ -72,24 +72,24 @@ class Encryption {
   // Reloads the keys from the file or command. Fails with conflict if a key still in use is
   // missing.
   Task<Result<void>> reload();
-  // Adds `key` for decryption or, with `seal`, as the encryption key. Only for generated keys.
-  Task<Result<void>> add_key(std::string key, bool seal);
+  // Adds `key` for decryption or, with `encrypt`, as the encryption key. Only for generated keys.
+  Task<Result<void>> add_key(std::string key, bool encrypt);
   // For `skiff encryption status`.
   api::Value status() const;
 
  private:
   enum class Source : std::uint8_t { file, command, made };
   struct Progress {
-    std::string sealed_with;       // the key that all covered objects on this disk use
+    std::string encrypted_with;    // the key that all covered objects on this disk use
     std::string kinds;             // the resources covered at that time
     store::Revision revision = 0;  // revision at which re-encryption finished
   };
   Encryption(Env env, const ServerOptions& options, Source source,
-             std::shared_ptr<KeySealer> sealer, Progress progress);
+             std::shared_ptr<KeyEncryptor> encryptor, Progress progress);
   static Result<Progress> read_progress(const std::string& path);
   Result<void> write_progress() const;
   bool due() const;
-  void kick();
+  void trigger();
   Task<void> rewrite();
   Task<bool> rewrite_page(std::string prefix, std::string* from);
   Task<void> retire();
@@ -99,7 +99,7 @@ class Encryption {
   std::string kinds_;   // as given, joined by commas
   std::string origin_;  // file or command
   Source source_;
-  std::shared_ptr<KeySealer> sealer_;
+  std::shared_ptr<KeyEncryptor> encryptor_;
   Progress progress_;
   TaskGroup* group_ = nullptr;
   store::Store* store_ = nullptr;

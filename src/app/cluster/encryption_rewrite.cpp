@@ -10,7 +10,7 @@ namespace skiff::app {
 namespace {
 
 constexpr std::size_t kPage = 64;
-constexpr Duration kBreath = 5ms;  // between pages: other writers come first
+constexpr Duration kPageDelay = 5ms;  // between pages: other writers come first
 constexpr Duration kRewriteRetryDelay = 5s;
 constexpr Duration kRetireCheck = 10min;
 
@@ -34,22 +34,22 @@ store::Op touch(const store::Item& item) {
 }
 
 bool Encryption::due() const {
-  return progress_.sealed_with != sealer_->keys()->ids().front() || progress_.kinds != kinds_;
+  return progress_.encrypted_with != encryptor_->keys()->ids().front() || progress_.kinds != kinds_;
 }
 
 void Encryption::start(TaskGroup& group, store::Store& store, std::function<bool()> old_free) {
   group_ = &group;
   store_ = &store;
   old_free_ = std::move(old_free);
-  kick();
+  trigger();
 }
 
-void Encryption::kick() {
+void Encryption::trigger() {
   if (!group_) return;
   if (due()) {
     again_ = true;
     if (!std::exchange(rewriting_, true)) group_->spawn("encryption: rewrite", rewrite());
-  } else if (!retiring_ && sealer_->keys()->size() > 1 && source_ == Source::made) {
+  } else if (!retiring_ && encryptor_->keys()->size() > 1 && source_ == Source::made) {
     retiring_ = true;
     group_->spawn("encryption: retire keys", retire());
   }
@@ -87,8 +87,8 @@ Task<void> Encryption::rewrite() {
   }
   while (again_) {
     again_ = false;
-    const std::string id = sealer_->keys()->ids().front();
-    std::set<std::string> prefixes(sealer_->prefixes().begin(), sealer_->prefixes().end());
+    const std::string id = encryptor_->keys()->ids().front();
+    std::set<std::string> prefixes(encryptor_->prefixes().begin(), encryptor_->prefixes().end());
     if (const auto before = encryption_prefixes(kinds)) {
       prefixes.insert(before->begin(), before->end());
     }
@@ -103,7 +103,7 @@ Task<void> Encryption::rewrite() {
       for (bool more = true; more;) {
         const bool went = co_await rewrite_page(prefix, &from);
         more = !went || !from.empty();
-        if (more) co_await env_.clock->sleep_for(went ? kBreath : kRewriteRetryDelay);
+        if (more) co_await env_.clock->sleep_for(went ? kPageDelay : kRewriteRetryDelay);
       }
     }
     progress_ = {id, kinds_, store_->revision()};
@@ -114,19 +114,19 @@ Task<void> Encryption::rewrite() {
               {{"key", id}, {"objects", done_}});
   }
   rewriting_ = false;
-  kick();
+  trigger();
 }
 
 // Removes generated keys once no readable data is encrypted with them.
 Task<void> Encryption::retire() {
   for (;;) {
     const bool free = !due() && store_->compacted() >= progress_.revision && old_free_();
-    if (free || sealer_->keys()->size() < 2) break;
+    if (free || encryptor_->keys()->size() < 2) break;
     co_await env_.clock->sleep_for(kRetireCheck);
   }
   retiring_ = false;
-  if (sealer_->keys()->size() < 2) co_return;
-  const pki::SealKeys kept = sealer_->keys()->keep(1);
+  if (encryptor_->keys()->size() < 2) co_return;
+  const pki::EncryptionKeys kept = encryptor_->keys()->keep(1);
   const Result<void> written = files::write_private(
       origin_,
       "# Older keys were removed: nothing was encrypted with them any more.\n" + kept.to_text());
@@ -134,7 +134,7 @@ Task<void> Encryption::retire() {
     log::warn("app", "failed to remove old encryption keys", {{"error", written.error()}});
     co_return;
   }
-  sealer_->set_keys(kept);
+  encryptor_->set_keys(kept);
   log::info("app", "old encryption keys removed");
 }
 

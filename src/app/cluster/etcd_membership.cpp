@@ -18,10 +18,10 @@ std::string start_of(const std::string& cluster) { return cluster.substr(0, 12) 
 
 }  // namespace
 
-Siblings::Siblings(Env env, ServerOptions options)
+EtcdMembership::EtcdMembership(Env env, ServerOptions options)
     : env_(env), options_(std::move(options)), tasks_(env.executor) {}
 
-Task<Result<void>> Siblings::prepare() {
+Task<Result<void>> EtcdMembership::prepare() {
   const std::string& directory = options_.data_dir;
   if (path_exists(directory + "/server.json")) {
     co_return Error{
@@ -55,7 +55,7 @@ Task<Result<void>> Siblings::prepare() {
   co_return co_await join_cluster(env_, options_, "");
 }
 
-Result<http::Handler*> Siblings::connect(const Identity& identity) {
+Result<http::Handler*> EtcdMembership::connect(const Identity& identity) {
   SKIFF_TRY(settings_, etcd_options(options_, identity.cluster_id));
   const ServerRecord me{options_.node_name, "", options_.own_url(), kubernetes_version()};
   SKIFF_TRY(election_, etcd::open_election(env_, settings_, me.name, me.to_json()));
@@ -66,35 +66,35 @@ Result<http::Handler*> Siblings::connect(const Identity& identity) {
   return nullptr;
 }
 
-Result<std::unique_ptr<store::Log>> Siblings::open_log(
-    std::shared_ptr<const store::Sealer> sealer) {
+Result<std::unique_ptr<store::Log>> EtcdMembership::open_log(
+    std::shared_ptr<const store::Encryptor> encryptor) {
   etcd::EtcdOptions settings = settings_;
-  settings.sealer = std::move(sealer);
+  settings.encryptor = std::move(encryptor);
   return etcd::open_etcd_log(env_, std::move(settings));
 }
 
-void Siblings::start(TaskGroup& /*group*/, std::function<void()> /*removed*/) {
-  tasks_.spawn("etcd: endpoints", keep_endpoints());
+void EtcdMembership::start(TaskGroup& /*group*/, std::function<void()> /*removed*/) {
+  tasks_.spawn("etcd: endpoints", reconcile_endpoints());
 }
 
-Task<void> Siblings::leave_election() {
+Task<void> EtcdMembership::leave_election() {
   tasks_.cancel();
   co_await tasks_.join();
   if (election_) co_await election_->close();
 }
 
-Task<void> Siblings::keep_endpoints() {
+Task<void> EtcdMembership::reconcile_endpoints() {
   std::vector<std::string> written;
   for (;;) {
-    bool leads = election_->leads();
-    if (leads) leads = co_await refresh_endpoints(&written);
-    if (!leads) written.clear();
-    co_await env_.clock->sleep_for(leads ? kLivenessCheckPeriod : kLeadCheck);
+    bool is_leader = election_->is_leader();
+    if (is_leader) is_leader = co_await refresh_endpoints(&written);
+    if (!is_leader) written.clear();
+    co_await env_.clock->sleep_for(is_leader ? kLivenessCheckPeriod : kLeadCheck);
   }
 }
 
 // False: to be tried again soon.
-Task<bool> Siblings::refresh_endpoints(std::vector<std::string>* written) {
+Task<bool> EtcdMembership::refresh_endpoints(std::vector<std::string>* written) {
   const auto all = co_await election_->candidates();
   if (!all) co_return false;
   std::vector<std::string> addresses;
@@ -108,8 +108,8 @@ Task<bool> Siblings::refresh_endpoints(std::vector<std::string>* written) {
   co_return done.has_value();
 }
 
-Task<Result<void>> Siblings::admit(ServerRecord newcomer) {
-  const std::string& name = newcomer.name;
+Task<Result<void>> EtcdMembership::admit(ServerRecord role) {
+  const std::string& name = role.name;
   const auto all = co_await election_->candidates();
   if (!all) co_return all.error();
   for (const etcd::Candidate& c : *all) {
@@ -121,29 +121,29 @@ Task<Result<void>> Siblings::admit(ServerRecord newcomer) {
   co_return Result<void>();
 }
 
-api::Value Siblings::describe(const etcd::Candidate& c) const {
+api::Value EtcdMembership::describe(const etcd::Candidate& c) const {
   const auto record = ServerRecord::parse(c.about);
   api::Value out = api::Value::object({{"name", c.name},
                                        {"address", record ? record->address : ""},
-                                       {"role", c.leads ? "leader" : "follower"},
+                                       {"role", c.is_leader ? "leader" : "follower"},
                                        {"self", c.name == options_.node_name},
                                        {"healthy", true}});
   out.set("version", record ? record->version : "");
   return out;
 }
 
-Task<Result<void>> Siblings::remove(std::string /*name*/) {
+Task<Result<void>> EtcdMembership::remove(std::string /*name*/) {
   co_return Error{Code::conflict,
                   "servers that use etcd need no removal; stop the server and it leaves the list"};
 }
 
-Task<api::Value> Siblings::report() {
+Task<api::Value> EtcdMembership::report() {
   api::Value out = co_await status();
   out.set("datastore", options_.datastore);
   co_return out;
 }
 
-Task<api::Value> Siblings::status() {
+Task<api::Value> EtcdMembership::status() {
   const auto all = co_await election_->candidates();
   const store::Store& store = registry_->store();
   api::Value servers = api::Value::array();
@@ -160,10 +160,10 @@ Task<api::Value> Siblings::status() {
     servers.push_back(describe(self));
   }
   api::Value out = api::Value::object();
-  out.set("quorum", all.has_value() && store.decider() != store::Decider::nobody);
-  if (store.decider() == store::Decider::nobody) {
-    const auto why = co_await registry_->store().barrier();
-    if (!why) out.set("trouble", why.error().message);
+  out.set("quorum", all.has_value() && store.leader_role() != store::LeaderRole::nobody);
+  if (store.leader_role() == store::LeaderRole::nobody) {
+    const auto reason = co_await registry_->store().barrier();
+    if (!reason) out.set("trouble", reason.error().message);
   } else if (!all) {
     out.set("trouble", all.error().message);
   }

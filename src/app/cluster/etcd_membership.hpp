@@ -16,9 +16,9 @@
 
 namespace skiff::app {
 
-class Siblings final : public ClusterMembership {
+class EtcdMembership final : public ClusterMembership {
  public:
-  Siblings(Env env, ServerOptions options);
+  EtcdMembership(Env env, ServerOptions options);
 
   // Call before creating certificates. A data directory without keys gets them from --server.
   // Without that flag, new keys may be generated only if etcd holds no cluster.
@@ -26,7 +26,7 @@ class Siblings final : public ClusterMembership {
   // Before the store is opened: reads the files that the flags name. Blocking.
   Result<http::Handler*> connect(const Identity& identity) override;
   Result<std::unique_ptr<store::Log>> open_log(
-      std::shared_ptr<const store::Sealer> sealer) override;
+      std::shared_ptr<const store::Encryptor> encryptor) override;
   etcd::Election* election() override { return election_.get(); }
 
   // While leader, keeps the endpoints of default/kubernetes set to the live servers.
@@ -34,16 +34,16 @@ class Siblings final : public ClusterMembership {
   Task<void> leave_election() override;
 
   // Fails with conflict if a live server has that name.
-  Task<Result<void>> admit(ServerRecord newcomer) override;
+  Task<Result<void>> admit(ServerRecord role) override;
   Task<Result<void>> remove(std::string name) override;
-  // Returns "quorum" and "servers" like ServerGroup::status(). Queries etcd.
+  // Returns "quorum" and "servers" like RaftMembership::status(). Queries etcd.
   Task<api::Value> status();
   Task<api::Value> report() override;
   bool shared() const override { return true; }
   std::string outage_cause() const override { return "etcd is unavailable"; }
 
  private:
-  Task<void> keep_endpoints();
+  Task<void> reconcile_endpoints();
   Task<bool> refresh_endpoints(std::vector<std::string>* written);
   api::Value describe(const etcd::Candidate& candidate) const;
 

@@ -42,22 +42,23 @@ std::string amount(Duration d) {
   return out + std::to_string(minutes % 60) + " min";
 }
 
-Task<Result<api::Value>> ask(http::Client* client, http::ClientRequest request) {
+Task<Result<api::Value>> send_request(http::Client* client, http::ClientRequest request) {
   request.timeout = 60s;
   request.max_body = 1U << 20U;
   const std::string url = request.url;
-  auto answer = co_await client->request(std::move(request));
-  if (!answer) {
-    co_return annotate(answer.error(), "cannot join at " + url.substr(0, url.find("/skiff/")));
+  auto response = co_await client->request(std::move(request));
+  if (!response) {
+    co_return annotate(response.error(), "cannot join at " + url.substr(0, url.find("/skiff/")));
   }
-  if (answer->status / 100 != 2) {
-    Error refused = client::error_from_answer(answer->status, answer->body);
-    const bool other = answer->status == 404 && refused.message.find("skiff") == std::string::npos;
+  if (response->status / 100 != 2) {
+    Error refused = client::error_from_response(response->status, response->body);
+    const bool other =
+        response->status == 404 && refused.message.find("skiff") == std::string::npos;
     if (other) refused.message = "the endpoint is not a skiff server that accepts joins";
     if (refused.message.starts_with("cannot join")) co_return refused;
     co_return annotate(std::move(refused), "cannot join");
   }
-  auto document = api::parse_json(answer->body);
+  auto document = api::parse_json(response->body);
   if (!document) {
     co_return Error{Code::unavailable, "cannot join: " + url + " is not a skiff server"};
   }
@@ -65,41 +66,42 @@ Task<Result<api::Value>> ask(http::Client* client, http::ClientRequest request) 
 }
 
 // Servers come in one after another: of those that are started together, all but one wait.
-Task<Result<api::Value>> ask_in_turn(Env env, http::Client* client, http::ClientRequest request) {
+Task<Result<api::Value>> try_servers(Env env, http::Client* client, http::ClientRequest request) {
   constexpr Duration kPause = 500ms;
-  constexpr Duration kPatience = 60s;
-  const TimePoint end = env.clock->now() + kPatience;
+  constexpr Duration kTimeout = 60s;
+  const TimePoint end = env.clock->now() + kTimeout;
   for (;;) {
     http::ClientRequest one = request;
-    auto answer = co_await ask(client, std::move(one));
-    const bool busy = !answer && answer.error().code == Code::conflict &&
-                      answer.error().message.ends_with("another membership change is in progress");
-    if (!busy || env.clock->now() >= end) co_return answer;
+    auto response = co_await send_request(client, std::move(one));
+    const bool busy =
+        !response && response.error().code == Code::conflict &&
+        response.error().message.ends_with("another membership change is in progress");
+    if (!busy || env.clock->now() >= end) co_return response;
     co_await env.clock->sleep_for(kPause);
   }
 }
 
 // Fetches the CA certificate and verifies it against the token's hash.
-Task<Result<std::string>> fetch_authority(Env env, ServerOptions options, JoinToken token) {
-  SKIFF_CO_TRY(const api::Value answer,
-               co_await ask_authority(env, options.server, token.cluster_id));
+Task<Result<std::string>> fetch_ca(Env env, ServerOptions options, JoinToken token) {
+  SKIFF_CO_TRY(const api::Value response,
+               co_await request_ca(env, options.server, token.cluster_id));
   // A wrong clock shows as a certificate that is not valid yet, or no longer: said here plainly.
-  const auto theirs = parse_time(answer["time"].as_string());
+  const auto theirs = parse_time(response["time"].as_string());
   if (theirs) SKIFF_CO_CHECK(check_clocks(env.clock->wall(), *theirs));
-  co_return answer["ca"].as_string();
+  co_return response["ca"].as_string();
 }
 
-Result<void> keep_keys(const ServerOptions& options, const api::Value& answer,
+Result<void> save_keys(const ServerOptions& options, const api::Value& response,
                        const JoinToken& token) {
   const std::string directory = options.data_dir + "/pki";
-  const pki::KeyPair ca{answer["ca"].as_string(), answer["caKey"].as_string()};
-  SKIFF_TRY(const auto authority, pki::CertificateAuthority::load(ca));
-  if (authority.certificate().fingerprint() != token.cluster_id) {
+  const pki::KeyPair ca{response["ca"].as_string(), response["caKey"].as_string()};
+  SKIFF_TRY(const auto cluster_ca, pki::CertificateAuthority::load(ca));
+  if (cluster_ca.certificate().fingerprint() != token.cluster_id) {
     return Error{Code::unauthorized, "cannot join: the server returned a different CA"};
   }
-  const std::string account_key = answer["serviceAccountKey"].as_string();
+  const std::string account_key = response["serviceAccountKey"].as_string();
   SKIFF_TRY([[maybe_unused]] const auto key, pki::PrivateKey::from_pem(account_key));
-  const std::string encryption = answer["encryptionKeys"].as_string();
+  const std::string encryption = response["encryptionKeys"].as_string();
   if (!encryption.empty()) SKIFF_CHECK(Encryption::adopt(options, encryption));
   SKIFF_CHECK(files::write_private(directory + "/service-account.key", account_key));
   return pki::save_key_pair(directory, "ca", ca);
@@ -142,14 +144,14 @@ JoinToken make_join_token(Random& random, std::string cluster_id) {
 }
 
 api::Value token_secret(const JoinToken& token, WallTime expires, std::string_view description,
-                        Newcomer who) {
+                        JoinRole who) {
   const auto encoded = [](std::string_view text) { return base64_encode(text); };
   api::Value data = api::Value::object({{"token-id", encoded(token.id)},
                                         {"token-secret", encoded(token.secret)},
                                         {"expiration", encoded(format_time(expires))},
                                         {"description", encoded(description)},
                                         {"usage-bootstrap-authentication", encoded("true")}});
-  if (who == Newcomer::server) data.set("usage-skiff-join-server", encoded("true"));
+  if (who == JoinRole::server) data.set("usage-skiff-join-server", encoded("true"));
   api::Value doc = api::Value::object({{"apiVersion", "v1"}, {"kind", "Secret"}});
   doc.set("metadata", api::Value::object(
                           {{"name", "bootstrap-token-" + token.id}, {"namespace", "kube-system"}}));
@@ -200,26 +202,26 @@ Result<void> check_settings(const api::Value& mine, const api::Value& cluster) {
   return {};
 }
 
-Task<Result<api::Value>> ask_authority(Env env, std::string server, std::string cluster_id) {
+Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id) {
   http::ClientOptions blind;
   blind.tls.insecure_skip_verify = true;
   http::Client client(env, std::move(blind));
   http::ClientRequest request;
   request.url = server + "/skiff/v1/ca";
-  SKIFF_CO_TRY(api::Value answer, co_await ask(&client, std::move(request)));
-  const auto certificate = pki::Certificate::from_pem(answer["ca"].as_string());
+  SKIFF_CO_TRY(api::Value response, co_await send_request(&client, std::move(request)));
+  const auto certificate = pki::Certificate::from_pem(response["ca"].as_string());
   if (!certificate || certificate->fingerprint() != cluster_id) {
     co_return Error{Code::unauthorized, "cannot join: the server at " + server +
                                             " has a CA that does not match the token; check "
                                             "--server, or create a token on that server"};
   }
-  answer.set("ca", certificate->to_pem());
-  co_return answer;
+  response.set("ca", certificate->to_pem());
+  co_return response;
 }
 
 Task<Result<void>> join_cluster(Env env, ServerOptions options, std::string id) {
   SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options.token));
-  SKIFF_CO_TRY(const std::string ca, co_await fetch_authority(env, options, token));
+  SKIFF_CO_TRY(const std::string ca, co_await fetch_ca(env, options, token));
   http::ClientOptions trusting;
   trusting.tls.ca_pem = ca;
   trusting.tls.server_name = kCommonName;
@@ -236,8 +238,8 @@ Task<Result<void>> join_cluster(Env env, ServerOptions options, std::string id) 
   request.url = options.server + "/skiff/v1/join";
   request.headers.add("Content-Type", "application/json");
   request.body = api::to_json(body);
-  SKIFF_CO_TRY(const api::Value answer, co_await ask_in_turn(env, &client, std::move(request)));
-  const auto keep = [&] { return keep_keys(options, answer, token); };
+  SKIFF_CO_TRY(const api::Value response, co_await try_servers(env, &client, std::move(request)));
+  const auto keep = [&] { return save_keys(options, response, token); };
   co_return co_await env.blocking->run(keep);
 }
 

@@ -30,11 +30,11 @@ JoinToken make_join_token(Random& random, std::string cluster_id);
 
 // The role that a token may join as. A server receives the cluster's keys, so server tokens also
 // admit nodes.
-enum class Newcomer : std::uint8_t { server, agent };
+enum class JoinRole : std::uint8_t { server, agent };
 
 // Returns the kube-system Secret that makes `token` valid until `expires`.
 api::Value token_secret(const JoinToken& token, WallTime expires, std::string_view description,
-                        Newcomer who = Newcomer::server);
+                        JoinRole who = JoinRole::server);
 // Validates a token against `document`, the Secret for its ID. Fails with unauthorized.
 Result<void> check_token(const api::Value& document, std::string_view secret, WallTime now);
 
@@ -50,7 +50,7 @@ Result<void> check_settings(const api::Value& mine, const api::Value& cluster);
 
 // Returns a server's public information, {"ca","time","settings"}, after verifying that its CA
 // certificate has the SHA-256 `cluster_id`. Sends no secrets.
-Task<Result<api::Value>> ask_authority(Env env, std::string server, std::string cluster_id);
+Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id);
 
 // Joins through options.server and writes the received keys to DATA_DIR/pki. `id` is this server's
 // Raft ID. On failure, writes nothing and returns one user-facing line.

@@ -13,9 +13,9 @@ class SingleServer final : public ClusterMembership {
   SingleServer(Env env, ServerOptions options) : env_(env), options_(std::move(options)) {}
 
   Result<std::unique_ptr<store::Log>> open_log(
-      std::shared_ptr<const store::Sealer> sealer) override {
+      std::shared_ptr<const store::Encryptor> encryptor) override {
     if (options_.datastore == "memory") return store::make_memory_log();
-    return store::open_sqlite_log(env_, sqlite_options(options_, std::move(sealer)));
+    return store::open_sqlite_log(env_, sqlite_options(options_, std::move(encryptor)));
   }
   bool shared() const override { return false; }
   Task<Result<void>> admit(ServerRecord /*newcomer*/) override {
@@ -50,17 +50,17 @@ class SingleServer final : public ClusterMembership {
 }  // namespace
 
 Task<Result<void>> ClusterMembership::prepare() { co_return Result<void>(); }
-Task<Result<void>> ClusterMembership::forget_others(store::Store* /*store*/) {
+Task<Result<void>> ClusterMembership::remove_other_members(store::Store* /*store*/) {
   co_return Error{Code::bad_request, "--cluster-reset requires a Raft cluster"};
 }
 Task<void> ClusterMembership::wait_for_state(store::Store* /*store*/) { co_return; }
 Task<void> ClusterMembership::leave_election() { co_return; }
-Task<void> ClusterMembership::hand_over() { co_return; }
+Task<void> ClusterMembership::transfer_leadership() { co_return; }
 Task<void> ClusterMembership::stop() { co_return; }
 
 std::unique_ptr<ClusterMembership> make_membership(Env env, const ServerOptions& options) {
-  if (options.external_datastore()) return std::make_unique<Siblings>(env, options);
-  if (ServerGroup::shares(options)) return std::make_unique<ServerGroup>(env, options);
+  if (options.external_datastore()) return std::make_unique<EtcdMembership>(env, options);
+  if (RaftMembership::shares(options)) return std::make_unique<RaftMembership>(env, options);
   return std::make_unique<SingleServer>(env, options);
 }
 

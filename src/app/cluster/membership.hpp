@@ -36,9 +36,9 @@ class ClusterMembership {
   // Returns the handler to serve at raft::kRaftPath before the store is opened, or null.
   virtual Result<http::Handler*> connect(const Identity& /*identity*/) { return nullptr; }
   virtual Result<std::unique_ptr<store::Log>> open_log(
-      std::shared_ptr<const store::Sealer> sealer) = 0;
+      std::shared_ptr<const store::Encryptor> encryptor) = 0;
   // --cluster-reset: removes all other servers. Startup ends here.
-  virtual Task<Result<void>> forget_others(store::Store* store);
+  virtual Task<Result<void>> remove_other_members(store::Store* store);
   // Returns once a joining server has received the cluster's state.
   virtual Task<void> wait_for_state(store::Store* store);
   // `registry` outlives the tasks of start() and all requests.
@@ -48,9 +48,9 @@ class ClusterMembership {
 
   // Shutdown, in this order, also after a failed startup.
 
-  virtual Task<void> leave_election();  // after the controllers have stopped
-  virtual Task<void> hand_over();       // before the port is closed
-  virtual Task<void> stop();            // after the store is closed
+  virtual Task<void> leave_election();       // after the controllers have stopped
+  virtual Task<void> transfer_leadership();  // before the port is closed
+  virtual Task<void> stop();                 // after the store is closed
 
   // Whether other servers can join and write to the datastore.
   virtual bool shared() const = 0;
@@ -60,7 +60,7 @@ class ClusterMembership {
   virtual Result<void> set_identity(const Identity& /*identity*/) { return {}; }
   // Whether log entries written before the first call are gone, so that old keys are not needed.
   virtual bool settled() { return true; }
-  virtual Task<Result<void>> admit(ServerRecord newcomer) = 0;
+  virtual Task<Result<void>> admit(ServerRecord role) = 0;
   virtual Task<Result<void>> remove(std::string name) = 0;
   // {"quorum": BOOL, "servers": [...], "datastore": TEXT}, as seen by this server.
   virtual Task<api::Value> report() = 0;

@@ -81,16 +81,16 @@ std::vector<ServerRecord> server_records(const store::Store& store) {
   return out;
 }
 
-ServerGroup::ServerGroup(Env env, ServerOptions options)
+RaftMembership::RaftMembership(Env env, ServerOptions options)
     : env_(env), options_(std::move(options)) {}
-ServerGroup::~ServerGroup() = default;
+RaftMembership::~RaftMembership() = default;
 
-bool ServerGroup::shares(const ServerOptions& options) {
+bool RaftMembership::shares(const ServerOptions& options) {
   return options.cluster_init || options.cluster_reset || !options.server.empty() ||
          path_exists(membership_path(options.data_dir));
 }
 
-Result<void> ServerGroup::check_new_directory() const {
+Result<void> RaftMembership::check_new_directory() const {
   for (const char* name : {"/state.db", "/pki/ca.crt"}) {
     if (!path_exists(options_.data_dir + name)) continue;
     return Error{Code::conflict, options_.data_dir +
@@ -100,7 +100,7 @@ Result<void> ServerGroup::check_new_directory() const {
   return {};
 }
 
-Task<Result<void>> ServerGroup::prepare() {
+Task<Result<void>> RaftMembership::prepare() {
   const auto known = Membership::read(options_.data_dir);
   if (!known && known.error().code != Code::not_found) co_return known.error();
   const bool begins = options_.server.empty();
@@ -143,28 +143,28 @@ Task<Result<void>> ServerGroup::prepare() {
   co_return me_.write(options_.data_dir);
 }
 
-Result<http::Handler*> ServerGroup::connect(const Identity& identity) {
+Result<http::Handler*> RaftMembership::connect(const Identity& identity) {
   raft::HttpNetworkOptions o;
   o.tls = peer_tls(identity);
   network_ = raft::make_http_network(env_, std::move(o));
   return &network_->handler();
 }
 
-Result<std::unique_ptr<store::Log>> ServerGroup::open_log(
-    std::shared_ptr<const store::Sealer> sealer) {
+Result<std::unique_ptr<store::Log>> RaftMembership::open_log(
+    std::shared_ptr<const store::Encryptor> encryptor) {
   if (options_.datastore != "sqlite") {
     return Error{Code::conflict, options_.data_dir +
                                      " belongs to a Raft cluster member; remove --datastore " +
                                      options_.datastore};
   }
-  store::SqliteOptions sqlite = sqlite_options(options_, sealer);
+  store::SqliteOptions sqlite = sqlite_options(options_, encryptor);
   // Acknowledged writes are already durable in the Raft log.
   sqlite.durability = store::Durability::relaxed;
   SKIFF_TRY(auto inner, store::open_sqlite_log(env_, std::move(sqlite)));
-  return make_log(std::move(inner), std::move(sealer));
+  return make_log(std::move(inner), std::move(encryptor));
 }
 
-Task<void> ServerGroup::wait_for_state(store::Store* store) {
+Task<void> RaftMembership::wait_for_state(store::Store* store) {
   if (arrived()) co_return;
   log::info("app", "waiting for the cluster's state");
   for (;;) {
@@ -176,18 +176,18 @@ Task<void> ServerGroup::wait_for_state(store::Store* store) {
   }
 }
 
-Task<api::Value> ServerGroup::report() {
+Task<api::Value> RaftMembership::report() {
   api::Value out = status();
   out.set("datastore", "raft");
   co_return out;
 }
 
-Result<void> ServerGroup::set_identity(const Identity& identity) {
+Result<void> RaftMembership::set_identity(const Identity& identity) {
   return network_->set_tls(peer_tls(identity));
 }
 
-Result<std::unique_ptr<store::Log>> ServerGroup::make_log(
-    std::unique_ptr<store::Log> inner, std::shared_ptr<const store::Sealer> sealer) {
+Result<std::unique_ptr<store::Log>> RaftMembership::make_log(
+    std::unique_ptr<store::Log> inner, std::shared_ptr<const store::Encryptor> encryptor) {
   raft::EntriesOptions entries;
   entries.directory = options_.data_dir + "/raft";
   if (options_.durability == "relaxed") entries.durability = store::Durability::relaxed;
@@ -201,13 +201,13 @@ Result<std::unique_ptr<store::Log>> ServerGroup::make_log(
   o.inner = std::move(inner);
   o.network = network_.get();
   o.entries = entries_.get();
-  o.sealer = std::move(sealer);
+  o.encryptor = std::move(encryptor);
   SKIFF_TRY(auto log, raft::make_raft_log(env_, std::move(o)));
   log_ = log.get();
   return std::unique_ptr<store::Log>(std::move(log));
 }
 
-Task<Result<void>> ServerGroup::forget_others(store::Store* store) {
+Task<Result<void>> RaftMembership::remove_other_members(store::Store* store) {
   std::vector<store::Op> ops;
   for (const ServerRecord& r : server_records(*store)) {
     if (r.id == std::to_string(me_.id)) continue;
@@ -224,14 +224,14 @@ Task<Result<void>> ServerGroup::forget_others(store::Store* store) {
   co_return Result<void>();
 }
 
-void ServerGroup::start(TaskGroup& group, std::function<void()> removed) {
-  group.spawn("cluster: record", introduce());
+void RaftMembership::start(TaskGroup& group, std::function<void()> removed) {
+  group.spawn("cluster: record", register_member());
   group.spawn("cluster: voter", become_voter());
   group.spawn("cluster: removal", watch_removal(std::move(removed)));
-  group.spawn("cluster: endpoints", keep_endpoints());
+  group.spawn("cluster: endpoints", reconcile_endpoints());
 }
 
-Task<void> ServerGroup::hand_over() {
+Task<void> RaftMembership::transfer_leadership() {
   if (!log_) co_return;
   const raft::RaftStatus s = log_->status();
   const bool other = std::any_of(s.servers.begin(), s.servers.end(), [](const auto& p) {
@@ -242,13 +242,13 @@ Task<void> ServerGroup::hand_over() {
   if (!done) log::warn("app", "failed to transfer leadership", {{"error", done.error()}});
 }
 
-Task<void> ServerGroup::stop() {
+Task<void> RaftMembership::stop() {
   log_ = nullptr;  // went with the store
   if (network_) co_await network_->stop();
   entries_.reset();
 }
 
-std::optional<raft::PeerStatus> ServerGroup::find(raft::Id id) const {
+std::optional<raft::PeerStatus> RaftMembership::find(raft::Id id) const {
   if (!log_) return std::nullopt;
   for (raft::PeerStatus& peer : log_->status().servers) {
     if (peer.server.id == id) return std::move(peer);
@@ -257,7 +257,7 @@ std::optional<raft::PeerStatus> ServerGroup::find(raft::Id id) const {
 }
 
 // The first server of a cluster has nobody who wrote its record.
-Task<void> ServerGroup::introduce() {
+Task<void> RaftMembership::register_member() {
   store::Store& store = registry_->store();
   const ServerRecord me{me_.name, std::to_string(me_.id), options_.own_url(), kubernetes_version()};
   for (;;) {
@@ -275,7 +275,7 @@ Task<void> ServerGroup::introduce() {
   }
 }
 
-Task<void> ServerGroup::become_voter() {
+Task<void> RaftMembership::become_voter() {
   for (;;) {
     const auto me = find(me_.id);
     if (me && me->server.role == raft::Role::voter) co_return;
@@ -289,7 +289,7 @@ Task<void> ServerGroup::become_voter() {
   }
 }
 
-Task<void> ServerGroup::watch_removal(std::function<void()> removed) {
+Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
   while (log_->status().state != "removed") co_await log_->status_changed();
   me_.removed = true;
   if (const auto ok = me_.write(options_.data_dir); !ok) {
@@ -299,32 +299,32 @@ Task<void> ServerGroup::watch_removal(std::function<void()> removed) {
   removed();
 }
 
-Task<Result<void>> ServerGroup::admit(ServerRecord newcomer) {
+Task<Result<void>> RaftMembership::admit(ServerRecord role) {
   store::Store& store = registry_->store();
-  const std::string key = std::string(kServerRecords) + newcomer.name;
-  const raft::Id id = parse_id(newcomer.id);
+  const std::string key = std::string(kServerRecords) + role.name;
+  const raft::Id id = parse_id(role.id);
   if (id == 0) co_return Error{Code::bad_request, "the join request has no server ID"};
   const auto have = store.get(key);
   if (have) {
     const auto old = ServerRecord::parse((*have)->value);
-    if (!old || old->id != newcomer.id) {
+    if (!old || old->id != role.id) {
       co_return Error{
           Code::already_exists,
-          "this cluster has a server named " + newcomer.name + " already, at " +
+          "this cluster has a server named " + role.name + " already, at " +
               (old ? old->address : "an unknown address") +
               "; use another --node-name, or remove the old server with skiff server remove " +
-              newcomer.name};
+              role.name};
     }
   }
   store::Op op;
   op.key = key;
-  op.value = newcomer.to_json();
+  op.value = role.to_json();
   op.expect = have ? (*have)->modified : 0;
   std::vector<store::Op> ops;
   ops.push_back(std::move(op));
   auto verdicts = co_await store.commit(std::move(ops));
   if (!verdicts.front()) co_return verdicts.front().error();
-  raft::Server server{id, newcomer.address, raft::Role::standby};
+  raft::Server server{id, role.address, raft::Role::standby};
   const Result<void> added = co_await log_->add(std::move(server));
   if (added || have) co_return added;
   store::Op undo;
@@ -337,7 +337,7 @@ Task<Result<void>> ServerGroup::admit(ServerRecord newcomer) {
   co_return added;
 }
 
-Task<Result<void>> ServerGroup::remove(std::string name) {
+Task<Result<void>> RaftMembership::remove(std::string name) {
   store::Store& store = registry_->store();
   const std::string key = std::string(kServerRecords) + name;
   const auto have = store.get(key);
@@ -361,7 +361,7 @@ Task<Result<void>> ServerGroup::remove(std::string name) {
   co_return Result<void>();
 }
 
-std::string ServerGroup::leader_address() const {
+std::string RaftMembership::leader_address() const {
   if (!log_) return "";
   const raft::RaftStatus s = log_->status();
   if (s.leader == s.id) return "";
@@ -371,19 +371,19 @@ std::string ServerGroup::leader_address() const {
   return "";
 }
 
-bool ServerGroup::arrived() const {
+bool RaftMembership::arrived() const {
   if (!first_start_ || !me_.joins) return true;
   return log_->status().applied > 0 && find(me_.id).has_value();
 }
 
-bool ServerGroup::settled() {
+bool RaftMembership::settled() {
   if (!log_) return false;
   const raft::RaftStatus s = log_->status();
   if (!settle_mark_) settle_mark_ = s.last;
   return s.snapshot >= *settle_mark_;
 }
 
-api::Value ServerGroup::status() const {
+api::Value RaftMembership::status() const {
   api::Value servers = api::Value::array();
   const raft::RaftStatus s = log_->status();
   const auto records = server_records(registry_->store());
@@ -404,7 +404,7 @@ api::Value ServerGroup::status() const {
               std::chrono::round<std::chrono::milliseconds>(*p.last_contact).count());
     }
     if (p.receiving_snapshot) one.set("receivingSnapshot", true);
-    if (!p.trouble.empty()) one.set("trouble", p.trouble);
+    if (!p.failure.empty()) one.set("trouble", p.failure);
     servers.push_back(std::move(one));
   }
   api::Value out = api::Value::object({{"state", s.state},
@@ -414,7 +414,7 @@ api::Value ServerGroup::status() const {
                                        {"committed", s.committed},
                                        {"applied", s.applied},
                                        {"entryBytes", s.entry_bytes}});
-  if (!s.trouble.empty()) out.set("trouble", s.trouble);
+  if (!s.failure.empty()) out.set("trouble", s.failure);
   out.set("servers", std::move(servers));
   return out;
 }

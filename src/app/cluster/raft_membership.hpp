@@ -42,10 +42,10 @@ std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
 Task<Result<void>> write_endpoints(registry::Registry* registry,
                                    std::vector<std::string> addresses);
 
-class ServerGroup final : public ClusterMembership {
+class RaftMembership final : public ClusterMembership {
  public:
-  ServerGroup(Env env, ServerOptions options);
-  ~ServerGroup() override;
+  RaftMembership(Env env, ServerOptions options);
+  ~RaftMembership() override;
 
   // Whether `options` or the data directory say that the log is shared.
   static bool shares(const ServerOptions& options);
@@ -57,24 +57,24 @@ class ServerGroup final : public ClusterMembership {
   Result<http::Handler*> connect(const Identity& identity) override;
   Result<void> set_identity(const Identity& identity) override;
   Result<std::unique_ptr<store::Log>> open_log(
-      std::shared_ptr<const store::Sealer> sealer) override;
+      std::shared_ptr<const store::Encryptor> encryptor) override;
   Task<void> wait_for_state(store::Store* store) override;
   // `inner`: this server's own database.
   Result<std::unique_ptr<store::Log>> make_log(std::unique_ptr<store::Log> inner,
-                                               std::shared_ptr<const store::Sealer> sealer);
+                                               std::shared_ptr<const store::Encryptor> encryptor);
 
   // Removes the other members for --cluster-reset. Call after opening the store.
-  Task<Result<void>> forget_others(store::Store* store) override;
+  Task<Result<void>> remove_other_members(store::Store* store) override;
   // Writes this server's record, becomes a voter, maintains the kubernetes endpoints. `removed` is
   // called once, when this server is removed from the cluster.
   void start(TaskGroup& group, std::function<void()> removed) override;
   // Transfers leadership, to avoid an election delay. Call before closing the port.
-  Task<void> hand_over() override;
+  Task<void> transfer_leadership() override;
   // After the store was closed.
   Task<void> stop() override;
 
   // Writes a joining server's record and adds it to the Raft configuration.
-  Task<Result<void>> admit(ServerRecord newcomer) override;
+  Task<Result<void>> admit(ServerRecord role) override;
   Task<Result<void>> remove(std::string name) override;
   api::Value status() const;
   Task<api::Value> report() override;
@@ -88,10 +88,10 @@ class ServerGroup final : public ClusterMembership {
 
  private:
   Result<void> check_new_directory() const;
-  Task<void> introduce();
+  Task<void> register_member();
   Task<void> become_voter();
   Task<void> watch_removal(std::function<void()> removed);
-  Task<void> keep_endpoints();
+  Task<void> reconcile_endpoints();
   std::optional<raft::PeerStatus> find(raft::Id id) const;
 
   Env env_;

@@ -40,13 +40,13 @@ Task<void> read_metrics(Env env, std::string data_dir, std::string* out) {
   http::ClientRequest request;
   request.url = "/metrics";
   request.timeout = 5s;
-  auto answer = co_await client.request(std::move(request));
-  if (answer && answer->status == 200) *out = std::move(answer->body);
+  auto response = co_await client.request(std::move(request));
+  if (response && response->status == 200) *out = std::move(response->body);
 }
 
 void print_writes(const std::string& data_dir) {
   std::string text;
-  run_alone([&](Env env) { return read_metrics(env, data_dir, &text); });
+  run_standalone([&](Env env) { return read_metrics(env, data_dir, &text); });
   if (text.empty()) {
     std::printf("\nNo server is running on %s, so disk write statistics are unavailable.\n",
                 data_dir.c_str());

@@ -32,14 +32,14 @@ Task<Result<std::shared_ptr<client::HttpClient>>> connect_remote(Env env, std::s
   co_return std::make_shared<client::HttpClient>(env, std::move(*access));
 }
 
-Task<Result<api::Value>> ask_remote(client::HttpClient* client, std::string path) {
+Task<Result<api::Value>> call_remote(client::HttpClient* client, std::string path) {
   http::ClientRequest request;
   request.url = std::move(path);
-  SKIFF_CO_TRY(const auto answer, co_await client->request(std::move(request)));
-  if (answer.status / 100 != 2) {
-    co_return client::error_from_answer(answer.status, answer.body);
+  SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
+  if (response.status / 100 != 2) {
+    co_return client::error_from_response(response.status, response.body);
   }
-  co_return api::parse_json(answer.body);
+  co_return api::parse_json(response.body);
 }
 
 namespace {
@@ -58,7 +58,7 @@ Task<void> run(Env env, std::string name, std::function<Task<Result<void>>(Env)>
 
 int run_command(const std::string& name, const std::function<Task<Result<void>>(Env)>& command) {
   int exit_code = 1;
-  run_alone([&](Env env) { return run(env, name, command, &exit_code); });
+  run_standalone([&](Env env) { return run(env, name, command, &exit_code); });
   return exit_code;
 }
 

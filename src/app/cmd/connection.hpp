@@ -22,7 +22,7 @@ std::string kubeconfig_for(const std::string& data_dir, const std::string& given
 Task<Result<std::shared_ptr<client::HttpClient>>> connect_remote(Env env, std::string data_dir,
                                                                  std::string kubeconfig);
 // GETs `path` and parses the response.
-Task<Result<api::Value>> ask_remote(client::HttpClient* client, std::string path);
+Task<Result<api::Value>> call_remote(client::HttpClient* client, std::string path);
 
 // Runs `command` on a new event loop and returns the exit code. Prints any error on one line.
 int run_command(const std::string& name, const std::function<Task<Result<void>>(Env)>& command);

@@ -76,7 +76,7 @@ class Demo final : public http::Handler {
   Demo(Env env, Settings settings, asio::io_context& io)
       : env_(env), settings_(std::move(settings)), io_(io), client_(env), name_(host_name()) {}
 
-  void stop_being_ready() { stopping_ = true; }
+  void mark_unready() { stopping_ = true; }
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
     http::Response response = co_await answer(std::move(request));
@@ -204,7 +204,7 @@ Task<void> serve(Program* program, Settings settings, int* exit_code) {
   co_await signals.async_wait(asio::use_awaitable);
   std::printf("stopping\n");
   std::fflush(stdout);
-  demo.stop_being_ready();
+  demo.mark_unready();
   // Connections still come in until every node knows that this pod is leaving.
   co_await program->clock.sleep_for(kDrain);
   co_await server.stop(5s);

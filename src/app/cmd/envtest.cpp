@@ -130,20 +130,20 @@ Result<void> check_flags(const ApiFlags& a) {
 }
 
 // The directory that our own etcd keeps for us; empty: it is a real one.
-Task<std::string> ask_etcd(Env env, std::string url) {
+Task<std::string> query_etcd(Env env, std::string url) {
   http::Client client(env);
   http::ClientRequest request;
   request.url = url + kDirectoryPath;
   request.timeout = 5s;
-  const auto answer = co_await client.request(std::move(request));
-  co_return answer && answer->status == 200 ? answer->body : std::string();
+  const auto response = co_await client.request(std::move(request));
+  co_return response && response->status == 200 ? response->body : std::string();
 }
 
 Result<void> choose_store(const ApiFlags& a, ServerOptions& o) {
   const std::string first = a.etcd_servers.substr(0, a.etcd_servers.find(','));
   std::string directory;
   const int code = run_command("kube-apiserver", [&](Env env) -> Task<Result<void>> {
-    directory = co_await ask_etcd(env, first);
+    directory = co_await query_etcd(env, first);
     co_return Result<void>();
   });
   if (code != 0) return Error{Code::unavailable, "failed to query " + first};
@@ -203,8 +203,8 @@ int envtest_main(std::vector<std::string> args) {
   fs::create_directories(directory, ec);
   const fs::path self = fs::read_symlink("/proc/self/exe", ec);
   for (const char* name : {"etcd", "kube-apiserver", "kubectl"}) {
-    if (const auto made = link_to(self, directory / name); !made) {
-      return fail_program("skiff envtest", made.error().message);
+    if (const auto created = link_to(self, directory / name); !created) {
+      return fail_program("skiff envtest", created.error().message);
     }
   }
   std::printf("%s\n", directory.c_str());
@@ -259,7 +259,7 @@ int kube_apiserver_main(std::vector<std::string> args) {
   o.given.certificate = a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;
   o.given.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;
   if (::access(o.given.certificate.c_str(), R_OK) != 0) o.given.certificate.clear();  // our own
-  o.api_alone = true;
+  o.api_only = true;
   o.disable = {"scheduler", "kubelet", "network", "proxy", "dns", "helm"};
   o.node_name = "envtest";
   o.node_ip = o.bind_address == "0.0.0.0" ? "127.0.0.1" : o.bind_address;

@@ -24,7 +24,7 @@ constexpr const char* kForkUsage =
     "reported as running. Ctrl-C stops and discards the copy.\n\n"
     "Flags:\n";
 // A line holds one object, and those are bounded.
-constexpr std::size_t kLongestLine = 16U << 20U;
+constexpr std::size_t kMaxLineLength = 16U << 20U;
 
 struct ForkArguments {
   std::string data_dir = default_data_dir();
@@ -76,15 +76,16 @@ Result<void> take_line(const std::string& line, State* state) {
   return {};
 }
 
-Task<Result<void>> read_state(Env env, ForkArguments asked, State* state) {
-  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, asked.data_dir, asked.kubeconfig));
+Task<Result<void>> read_state(Env env, ForkArguments requested, State* state) {
+  SKIFF_CO_TRY(const auto client,
+               co_await connect_remote(env, requested.data_dir, requested.kubeconfig));
   http::ClientRequest request;
   request.url = "/skiff/v1/state";
-  if (asked.revision > 0) request.url += "?revision=" + std::to_string(asked.revision);
+  if (requested.revision > 0) request.url += "?revision=" + std::to_string(requested.revision);
   SKIFF_CO_TRY(const auto stream, co_await client->stream(std::move(request)));
   if (stream->status() != 200) {
     SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
-    co_return client::error_from_answer(stream->status(), text);
+    co_return client::error_from_response(stream->status(), text);
   }
   std::string rest;
   for (;;) {
@@ -97,7 +98,7 @@ Task<Result<void>> read_state(Env env, ForkArguments asked, State* state) {
       from = end + 1;
     }
     rest.erase(0, from);
-    if (rest.size() > kLongestLine) {
+    if (rest.size() > kMaxLineLength) {
       co_return Error{Code::too_large,
                       "failed to download cluster state: invalid response from the server"};
     }
@@ -107,26 +108,26 @@ Task<Result<void>> read_state(Env env, ForkArguments asked, State* state) {
                   "failed to download cluster state: incomplete response; try again"};
 }
 
-Task<Result<void>> build(Env env, ForkArguments asked, ServerOptions options, State* state,
+Task<Result<void>> build(Env env, ForkArguments requested, ServerOptions options, State* state,
                          std::string* service_cidr) {
-  SKIFF_CO_CHECK(co_await read_state(env, asked, state));
+  SKIFF_CO_CHECK(co_await read_state(env, requested, state));
   *service_cidr = state->service_cidr;
   SKIFF_CO_TRY(const auto encryption, Encryption::open(env, options));
   store::SqliteOptions sqlite;
   sqlite.path = options.data_dir + "/state.db";
   sqlite.durability = store::Durability::relaxed;
-  sqlite.sealer = encryption->sealer();
+  sqlite.encryptor = encryption->encryptor();
   std::vector<store::Record> records = std::move(state->records);
   co_return co_await build_database(env, std::move(sqlite), std::move(records), state->revision);
 }
 
-int run_fork(const ForkArguments& asked, const std::string& directory) {
+int run_fork(const ForkArguments& requested, const std::string& directory) {
   // Nobody watches the copy's nodes, so nobody would take the taint off that new ones get.
   const std::vector<std::string> flags{"--data-dir=" + directory,
                                        "--bind-address=127.0.0.1",
-                                       "--https-port=" + std::to_string(asked.https_port),
+                                       "--https-port=" + std::to_string(requested.https_port),
                                        "--durability=relaxed",
-                                       "--log-level=" + asked.log_level,
+                                       "--log-level=" + requested.log_level,
                                        "--node-ip=127.0.0.1",
                                        "--disable=kubelet,network,proxy",
                                        "--disable-admission-plugins=TaintNodesByCondition"};
@@ -139,7 +140,7 @@ int run_fork(const ForkArguments& asked, const std::string& directory) {
   State state;
   std::string service_cidr;
   const int code = run_command(
-      "fork", [&](Env env) { return build(env, asked, *options, &state, &service_cidr); });
+      "fork", [&](Env env) { return build(env, requested, *options, &state, &service_cidr); });
   if (code != 0) return code;
   options->service_cidr = service_cidr;
   std::printf(
@@ -153,31 +154,32 @@ int run_fork(const ForkArguments& asked, const std::string& directory) {
 }  // namespace
 
 int fork_main(std::vector<std::string> args) {
-  ForkArguments asked;
+  ForkArguments requested;
   kubectl::Flags flags;
-  flags.add("data-dir", &asked.data_dir, "DIR",
+  flags.add("data-dir", &requested.data_dir, "DIR",
             "data directory of the server to copy (default " + default_data_dir() + ")", 'd');
-  flags.add("kubeconfig", &asked.kubeconfig, "FILE",
+  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
             "kubeconfig of the cluster to copy, instead of --data-dir");
-  flags.add("https-port", &asked.https_port, "PORT", "API server port of the copy (default 7443)");
-  flags.add("revision", &asked.revision, "N", "revision to copy (default: the latest)");
-  flags.add("log-level", &asked.log_level, "LEVEL", "log level of the copy (default warn)");
-  flags.add("help", &asked.help, "", "show this help", 'h');
+  flags.add("https-port", &requested.https_port, "PORT",
+            "API server port of the copy (default 7443)");
+  flags.add("revision", &requested.revision, "N", "revision to copy (default: the latest)");
+  flags.add("log-level", &requested.log_level, "LEVEL", "log level of the copy (default warn)");
+  flags.add("help", &requested.help, "", "show this help", 'h');
   const auto words = flags.parse(args);
   if (!words) {
     std::fprintf(stderr, "skiff fork: %s\n", words.error().message.c_str());
     return 1;
   }
-  if (asked.help || !words->empty() || asked.revision < 0) {
-    std::fputs((kForkUsage + flags.help()).c_str(), asked.help ? stdout : stderr);
-    return asked.help ? 0 : 1;
+  if (requested.help || !words->empty() || requested.revision < 0) {
+    std::fputs((kForkUsage + flags.help()).c_str(), requested.help ? stdout : stderr);
+    return requested.help ? 0 : 1;
   }
   std::string directory = (fs::temp_directory_path() / "skiff-fork-XXXXXX").string();
   if (::mkdtemp(directory.data()) == nullptr) {
     std::perror("skiff fork: failed to create a temporary directory");
     return 1;
   }
-  const int code = run_fork(asked, directory);
+  const int code = run_fork(requested, directory);
   std::error_code ec;
   fs::remove_all(directory, ec);
   return code;

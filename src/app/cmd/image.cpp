@@ -94,7 +94,7 @@ void print_images(const api::Value& list) {
   }
 }
 
-constexpr int kNodeTries = 100;
+constexpr int kNodeAttempts = 100;
 constexpr Duration kNodeWait = 100ms;
 
 Task<bool> answers(Env env, const client::ClusterAccess* access) {
@@ -104,13 +104,13 @@ Task<bool> answers(Env env, const client::ClusterAccess* access) {
   http::ClientRequest request;
   request.url = access->server + "/livez";
   request.timeout = 5s;
-  const auto answer = co_await http.request(std::move(request));
-  co_return answer.has_value();
+  const auto response = co_await http.request(std::move(request));
+  co_return response.has_value();
 }
 
 // The node API's answer, or empty when no server runs here.
-Task<Result<std::optional<api::Value>>> ask_server(Env env, Arguments args, http::Method method,
-                                                   std::string path, http::Query query) {
+Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, http::Method method,
+                                                     std::string path, http::Query query) {
   const std::string kubeconfig = args.data_dir + "/kubeconfig";
   std::error_code ec;
   if (!std::filesystem::exists(kubeconfig, ec)) co_return std::optional<api::Value>();
@@ -131,23 +131,23 @@ Task<Result<std::optional<api::Value>>> ask_server(Env env, Arguments args, http
   auto asking = http.request(request);
   auto showing = show_pull(env, &http, std::move(pulls), std::move(pulled));
   auto ended = co_await race_for(std::move(asking), std::move(showing));
-  Result<http::ClientResponse> answer = std::move(*ended);
+  Result<http::ClientResponse> response = std::move(*ended);
   const auto nobody = [&] {
-    return !answer && answer.error().message.find("refused") != std::string::npos;
+    return !response && response.error().message.find("refused") != std::string::npos;
   };
   // Right after a start the API answers a moment before the node does.
-  for (int i = 0; nobody() && i < kNodeTries && co_await answers(env, &access); ++i) {
+  for (int i = 0; nobody() && i < kNodeAttempts && co_await answers(env, &access); ++i) {
     co_await env.clock->sleep_for(kNodeWait);
-    answer = co_await http.request(request);
+    response = co_await http.request(request);
   }
   if (nobody()) co_return std::optional<api::Value>();
-  if (!answer) co_return answer.error();
-  if (answer->status != 200) {
-    std::string text = answer->body;
+  if (!response) co_return response.error();
+  if (response->status != 200) {
+    std::string text = response->body;
     while (!text.empty() && text.back() == '\n') text.pop_back();
     co_return Error{Code::internal, text};
   }
-  SKIFF_CO_TRY(auto document, api::parse_json(answer->body));
+  SKIFF_CO_TRY(auto document, api::parse_json(response->body));
   co_return std::optional<api::Value>(std::move(document));
 }
 
@@ -160,29 +160,30 @@ api::Value describe(const std::vector<runtime::Image>& images) {
 }
 
 // The cluster of `skiff up` that is meant, if one is.
-Result<std::optional<Desk>> desk_for(const Arguments& args) {
+Result<std::optional<LocalCluster>> local_cluster_for(const Arguments& args) {
   if (!args.cluster.empty()) {
-    SKIFF_TRY(const Desk desk, Desk::named(args.cluster));
-    SKIFF_CHECK(desk.settings());
-    return std::optional<Desk>(desk);
+    SKIFF_TRY(const LocalCluster cluster, LocalCluster::named(args.cluster));
+    SKIFF_CHECK(cluster.settings());
+    return std::optional<LocalCluster>(cluster);
   }
   const std::string file = kubeconfig_for(args.data_dir, "");
-  if (args.data_dir_given || file == args.data_dir + "/kubeconfig") return std::optional<Desk>();
+  if (args.data_dir_given || file == args.data_dir + "/kubeconfig")
+    return std::optional<LocalCluster>();
   const auto config = kubectl::read_kubeconfigs(file);
-  return config ? Desk::current(*config) : std::nullopt;
+  return config ? LocalCluster::current(*config) : std::nullopt;
 }
 
 // Sends the request to every node of a local cluster; they see the host's files at the same paths.
 // Returns the first response, since all nodes have the same images.
-Task<Result<api::Value>> ask_desk(Env env, Desk desk, http::Method method, std::string path,
-                                  http::Query query) {
-  SKIFF_CO_TRY(const DeskSettings settings, desk.settings());
-  if (desk.keeper() == 0) {
-    co_return Error{Code::unavailable, "the cluster \"" + desk.name() +
-                                           "\" is not running: skiff up " + desk.name() +
+Task<Result<api::Value>> call_local_cluster(Env env, LocalCluster cluster, http::Method method,
+                                            std::string path, http::Query query) {
+  SKIFF_CO_TRY(const LocalClusterSettings settings, cluster.settings());
+  if (cluster.supervisor() == 0) {
+    co_return Error{Code::unavailable, "the cluster \"" + cluster.name() +
+                                           "\" is not running: skiff up " + cluster.name() +
                                            " starts it"};
   }
-  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, desk.file("node-1"), ""));
+  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, cluster.file("node-1"), ""));
   std::optional<api::Value> first;
   for (std::int64_t node = 1; node <= settings.nodes; ++node) {
     http::ClientRequest request;
@@ -190,11 +191,11 @@ Task<Result<api::Value>> ask_desk(Env env, Desk desk, http::Method method, std::
     request.url = "/api/v1/nodes/node-" + std::to_string(node) + "/proxy/images" + path;
     if (!query.empty()) request.url += "?" + query.to_string();
     request.timeout = 1h;  // a large image takes its time
-    SKIFF_CO_TRY(const auto answer, co_await client->request(std::move(request)));
-    if (answer.status != 200) {
-      co_return Error{Code::internal, std::string(trim(answer.body, "\n"))};
+    SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
+    if (response.status != 200) {
+      co_return Error{Code::internal, std::string(trim(response.body, "\n"))};
     }
-    SKIFF_CO_TRY(auto document, api::parse_json(answer.body));
+    SKIFF_CO_TRY(auto document, api::parse_json(response.body));
     if (!first) first = std::move(document);
     if (method == http::Method::get) break;
   }
@@ -202,8 +203,8 @@ Task<Result<api::Value>> ask_desk(Env env, Desk desk, http::Method method, std::
 }
 
 // The same without a server.
-Task<Result<api::Value>> work_alone(Env env, std::string data_dir, std::string verb,
-                                    std::vector<std::string> words, std::string name) {
+Task<Result<api::Value>> run_offline(Env env, std::string data_dir, std::string verb,
+                                     std::vector<std::string> words, std::string name) {
   runtime::ImageOptions options;
   options.root = data_dir + "/images";
   std::error_code ec;
@@ -240,11 +241,11 @@ Task<Result<api::Value>> work_alone(Env env, std::string data_dir, std::string v
 Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
   const std::string verb = args.words[0];
   std::vector<std::string> words(args.words.begin() + 1, args.words.end());
-  SKIFF_CO_TRY(const std::optional<Desk> desk, desk_for(args));
+  SKIFF_CO_TRY(const std::optional<LocalCluster> cluster, local_cluster_for(args));
   Spool spool;
   if (verb == "import") {
     if (words[0] == "-") {
-      const std::string where = desk ? desk->directory() : args.data_dir;
+      const std::string where = cluster ? cluster->directory() : args.data_dir;
       std::error_code ec;
       std::filesystem::create_directories(where, ec);
       SKIFF_CO_TRY(words[0], spool.fill_from_stdin(where));
@@ -262,14 +263,14 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
   if (verb == "tag") query.add("to", words[1]);
   const http::Method method = verb == "ls" ? http::Method::get : http::Method::post;
   const std::string path = verb == "ls" ? "" : "/" + verb;
-  if (desk) co_return co_await ask_desk(env, *desk, method, path, query);
+  if (cluster) co_return co_await call_local_cluster(env, *cluster, method, path, query);
   // A node that starts has its images a moment before it listens.
-  const TimePoint deadline = env.clock->now() + kNodeTries * kNodeWait;
+  const TimePoint deadline = env.clock->now() + kNodeAttempts * kNodeWait;
   while (env.clock->now() < deadline) {
-    SKIFF_CO_TRY(auto answer, co_await ask_server(env, args, method, path, query));
-    if (answer) co_return std::move(*answer);
+    SKIFF_CO_TRY(auto response, co_await query_server(env, args, method, path, query));
+    if (response) co_return std::move(*response);
     SKIFF_CO_TRY(const bool alone, try_lock_images(args.data_dir));
-    if (alone) co_return co_await work_alone(env, args.data_dir, verb, words, args.name);
+    if (alone) co_return co_await run_offline(env, args.data_dir, verb, words, args.name);
     co_await env.clock->sleep_for(kNodeWait);
   }
   co_return Error{Code::unavailable,
@@ -280,16 +281,16 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
 
 // Every tag that an import gave; of a pulled image, which may have others, the one that was asked
 // for.
-std::vector<std::string> names_to_tell(const Arguments& args, const api::Value& image) {
+std::vector<std::string> names_to_report(const Arguments& args, const api::Value& image) {
   std::vector<std::string> names;
   for (const api::Value& tag : image["tags"].items()) names.push_back(tag.as_string());
   if (names.empty()) return {image["id"].as_string()};
   if (args.words[0] != "pull") return names;
   const auto wanted = runtime::ImageReference::parse(args.words[1]);
-  const auto asked = std::find_if(names.begin(), names.end(), [&](const std::string& name) {
+  const auto requested = std::find_if(names.begin(), names.end(), [&](const std::string& name) {
     return wanted && (name == wanted->to_string() || name.ends_with("/" + wanted->to_string()));
   });
-  return {asked != names.end() ? *asked : names.front()};
+  return {requested != names.end() ? *requested : names.front()};
 }
 
 Task<void> run(Env env, Arguments args, int* exit_code) {
@@ -305,7 +306,7 @@ Task<void> run(Env env, Arguments args, int* exit_code) {
     co_return;
   }
   for (const api::Value& image : (*result)["items"].items()) {
-    for (const std::string& name : names_to_tell(args, image)) std::printf("%s\n", name.c_str());
+    for (const std::string& name : names_to_report(args, image)) std::printf("%s\n", name.c_str());
   }
 }
 
@@ -336,7 +337,7 @@ int image_main(std::vector<std::string> args) {
     return parsed.help ? 0 : 1;
   }
   int exit_code = 0;
-  run_alone([&](Env env) { return run(env, std::move(parsed), &exit_code); });
+  run_standalone([&](Env env) { return run(env, std::move(parsed), &exit_code); });
   return exit_code;
 }
 

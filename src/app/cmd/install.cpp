@@ -23,10 +23,10 @@ using api::Value;
 constexpr const char* kProgram = "/usr/local/bin/skiff";
 constexpr const char* kPrevious = "/usr/local/bin/skiff.previous";
 constexpr const char* kConfig = "/etc/skiff.yaml";
-constexpr Duration kPatience = 60s;
+constexpr Duration kTimeout = 60s;
 
-Error failed(const std::string& what, const std::error_code& why) {
-  return {Code::unavailable, "failed to " + what + ": " + why.message()};
+Error failed(const std::string& what, const std::error_code& reason) {
+  return {Code::unavailable, "failed to " + what + ": " + reason.message()};
 }
 
 // "--https-port 7443 --cluster-init" as the file has it.
@@ -55,8 +55,8 @@ Result<void> write_config(const std::vector<std::string>& flags) {
   if (there) {
     SKIFF_TRY(settings, read_yaml_file(kConfig));
   }
-  const Value said = as_settings(flags);
-  for (const api::Member& m : said.members()) settings.set(m.name, m.value);
+  const Value reported = as_settings(flags);
+  for (const api::Member& m : reported.members()) settings.set(m.name, m.value);
   std::ofstream out(kConfig);
   fs::permissions(kConfig, fs::perms::owner_read | fs::perms::owner_write, ec);  // it has tokens
   out << "# Keys are the flags of `skiff server` (or `skiff agent`) without the leading dashes.\n";
@@ -67,7 +67,7 @@ Result<void> write_config(const std::vector<std::string>& flags) {
 }
 
 // Puts this program in its place; what was there is kept. Whether there was anything.
-Result<bool> place_program() {
+Result<bool> install_binary() {
   std::error_code ec;
   const fs::path own = fs::read_symlink("/proc/self/exe", ec);
   if (own == kProgram) return false;
@@ -82,8 +82,8 @@ Result<bool> place_program() {
   return upgrade;
 }
 
-Task<bool> becomes_ready(Env env, const ServiceManager* service, ServerOptions options) {
-  const TimePoint end = env.clock->now() + kPatience;
+Task<bool> wait_ready(Env env, const ServiceManager* service, ServerOptions options) {
+  const TimePoint end = env.clock->now() + kTimeout;
   while (env.clock->now() < end) {
     co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
     if (!service->active()) continue;
@@ -93,24 +93,24 @@ Task<bool> becomes_ready(Env env, const ServiceManager* service, ServerOptions o
     http::ClientRequest request;
     request.url = "/readyz";
     request.timeout = 5s;
-    const auto answer = co_await (*client)->request(std::move(request));
-    if (answer && answer->status == 200) co_return true;
+    const auto response = co_await (*client)->request(std::move(request));
+    if (response && response->status == 200) co_return true;
   }
   co_return false;
 }
 
 // A newer version may change how the state is written, and the one before could not read that. So
 // the state from before an upgrade is kept until the new version is ready.
-class StateCopy {
+class StateBackup {
  public:
-  explicit StateCopy(const fs::path& data_dir)
+  explicit StateBackup(const fs::path& data_dir)
       : from_(data_dir), copy_(data_dir / "before-upgrade") {}
-  ~StateCopy() {
+  ~StateBackup() {
     std::error_code ec;
     fs::remove_all(copy_, ec);
   }
-  StateCopy(const StateCopy&) = delete;
-  StateCopy& operator=(const StateCopy&) = delete;
+  StateBackup(const StateBackup&) = delete;
+  StateBackup& operator=(const StateBackup&) = delete;
 
   // While no server runs.
   Result<void> take() {
@@ -119,7 +119,7 @@ class StateCopy {
     fs::create_directory(copy_, ec);
     return copy(from_, copy_);
   }
-  Result<void> put_back() { return copy(copy_, from_); }
+  Result<void> roll_back() { return copy(copy_, from_); }
 
  private:
   static Result<void> copy(const fs::path& from, const fs::path& to) {
@@ -145,30 +145,30 @@ Result<ServerOptions> parse_options(bool agent, const std::vector<std::string>& 
   return agent ? parse_agent_options(flags) : parse_server_options(flags);
 }
 
-Task<Result<void>> install(Env env, Installation asked) {
+Task<Result<void>> install(Env env, Installation requested) {
   SKIFF_CO_TRY(const auto service, ServiceManager::find());
-  SKIFF_CO_CHECK(write_config(asked.flags));
+  SKIFF_CO_CHECK(write_config(requested.flags));
   const std::vector<std::string> by_file{"--config", kConfig};
-  SKIFF_CO_TRY(const ServerOptions options, parse_options(asked.agent, by_file));
-  SKIFF_CO_TRY(const bool upgrade, place_program());
-  const std::string command = std::string(kProgram) + (asked.agent ? " agent" : " server");
+  SKIFF_CO_TRY(const ServerOptions options, parse_options(requested.agent, by_file));
+  SKIFF_CO_TRY(const bool upgrade, install_binary());
+  const std::string command = std::string(kProgram) + (requested.agent ? " agent" : " server");
   SKIFF_CO_CHECK(service->install(command + " --config " + kConfig));
   // One of several servers must not forget what it has told the others: its state only goes on.
   std::error_code ec;
-  const bool alone = !asked.agent && !fs::exists(options.data_dir + "/server.json", ec);
-  StateCopy state(options.data_dir);
+  const bool alone = !requested.agent && !fs::exists(options.data_dir + "/server.json", ec);
+  StateBackup state(options.data_dir);
   if (upgrade && alone) {
     SKIFF_CO_CHECK(service->stop());
     SKIFF_CO_CHECK(state.take());
   }
   const Result<void> started = service->restart();
-  const bool ready = started && co_await becomes_ready(env, service.get(), options);
+  const bool ready = started && co_await wait_ready(env, service.get(), options);
   if (!ready && upgrade) {
     SKIFF_CO_CHECK(service->stop());
-    if (alone) SKIFF_CO_CHECK(state.put_back());
+    if (alone) SKIFF_CO_CHECK(state.roll_back());
     fs::rename(kPrevious, kProgram, ec);
     const Result<void> again = service->restart();
-    const bool back = again && co_await becomes_ready(env, service.get(), options);
+    const bool back = again && co_await wait_ready(env, service.get(), options);
     co_return Error{
         Code::unavailable,
         back ? "the new version failed to become ready; rolled back to the previous version"
@@ -181,7 +181,7 @@ Task<Result<void>> install(Env env, Installation asked) {
   }
   std::printf("skiff is running under %s and starts at boot. Configuration: %s\n",
               std::string(service->name()).c_str(), kConfig);
-  if (!asked.agent) {
+  if (!requested.agent) {
     std::printf("\n  export KUBECONFIG=%s\n  kubectl get nodes\n", options.kubeconfig().c_str());
   }
   co_return Result<void>();
@@ -209,7 +209,7 @@ Task<Result<void>> uninstall(Env env, bool keep_data) {
     co_return Error{Code::conflict, "a manually started skiff process is using " + data_dir +
                                         "; stop it and try again"};
   }
-  SKIFF_CO_CHECK(co_await remove_node_traces(env, data_dir));
+  SKIFF_CO_CHECK(co_await clean_up_node(env, data_dir));
   std::error_code ec;
   for (const char* file : {kProgram, kPrevious, kConfig}) fs::remove(file, ec);
   if (!keep_data) SKIFF_CO_CHECK(remove_data(data_dir));
@@ -219,18 +219,18 @@ Task<Result<void>> uninstall(Env env, bool keep_data) {
   co_return Result<void>();
 }
 
-int fail_command(const char* command, const std::string& why) {
-  std::fprintf(stderr, "skiff %s: %s\n", command, why.c_str());
+int fail_command(const char* command, const std::string& reason) {
+  std::fprintf(stderr, "skiff %s: %s\n", command, reason.c_str());
   return 1;
 }
 
 }  // namespace
 
 int install_main(std::vector<std::string> args) {
-  Installation asked;
+  Installation requested;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("agent", &asked.agent, "", "install an agent node instead of a server");
+  flags.add("agent", &requested.agent, "", "install an agent node instead of a server");
   flags.add("help", &help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) return fail_command("install", rest.error().message);
@@ -246,10 +246,10 @@ int install_main(std::vector<std::string> args) {
     return 0;
   }
   if (::geteuid() != 0) return fail_command("install", "must be run as root");
-  asked.flags = std::move(*rest);
-  const auto options = parse_options(asked.agent, asked.flags);
+  requested.flags = std::move(*rest);
+  const auto options = parse_options(requested.agent, requested.flags);
   if (!options) return fail_command("install", options.error().message);
-  return run_command("install", [asked](Env env) { return install(env, asked); });
+  return run_command("install", [requested](Env env) { return install(env, requested); });
 }
 
 int uninstall_main(std::vector<std::string> args) {

@@ -118,7 +118,7 @@ constexpr Command kCommands[] = {
     {"sim", skiff::app::sim_main, kDevelopment, "simulate a cluster in virtual time"},
     {"demo", skiff::app::demo_main, kDevelopment,
      "run the test web server of the skiff/demo image"},
-    {"keep", skiff::app::keep_main, nullptr, nullptr},
+    {"keep", skiff::app::supervisor_main, nullptr, nullptr},
 };
 
 void print_usage(std::FILE* out) {
@@ -169,9 +169,9 @@ int main(int argc, char** argv) {
   for (const Command& known : kCommands) {
     if (command == known.name) return known.run(std::move(args));
   }
-  const bool asked = command == "help" || command == "--help" || command == "-h";
-  if (!asked && !command.empty()) return unknown(command);
-  if (asked && !args.empty()) return unexpected_argument(args.front());
-  print_usage(asked ? stdout : stderr);
-  return asked ? 0 : 1;
+  const bool requested = command == "help" || command == "--help" || command == "-h";
+  if (!requested && !command.empty()) return unknown(command);
+  if (requested && !args.empty()) return unexpected_argument(args.front());
+  print_usage(requested ? stdout : stderr);
+  return requested ? 0 : 1;
 }

@@ -36,13 +36,13 @@ Value document_of(const scheduler::Explanation& e, const api::NamespacedName& po
   Value nodes = Value::array();
   for (const scheduler::NodeReport& node : e.nodes) {
     Value one = Value::object({{"node", node.node}, {"total", node.total}});
-    Value& refusals = one.member("refusals") = Value::array();
-    for (const auto& refusal : node.refusals) {
+    Value& rejections = one.member("refusals") = Value::array();
+    for (const auto& rejection : node.rejections) {
       Value reasons = Value::array();
-      for (const std::string& reason : refusal.reasons) reasons.push_back(reason);
-      Value r = Value::object({{"plugin", refusal.plugin}, {"advice", refusal.advice}});
+      for (const std::string& reason : rejection.reasons) reasons.push_back(reason);
+      Value r = Value::object({{"plugin", rejection.plugin}, {"advice", rejection.advice}});
       r.set("reasons", std::move(reasons));
-      refusals.push_back(std::move(r));
+      rejections.push_back(std::move(r));
     }
     Value& scores = one.member("scores") = Value::array();
     for (const auto& [plugin, score] : node.scores) {
@@ -58,39 +58,39 @@ Value document_of(const scheduler::Explanation& e, const api::NamespacedName& po
 }
 
 // What the page asks that no API server answers.
-class Answers {
+class DashboardBackend {
  public:
-  Answers(Env env, client::HttpClient* client, std::string scheduler_config)
+  DashboardBackend(Env env, client::HttpClient* client, std::string scheduler_config)
       : env_(env), client_(client), scheduler_config_(std::move(scheduler_config)) {}
 
-  Task<Result<Value>> answer(std::string name, Value question) {
-    if (name == "why") co_return co_await why(std::move(question));
-    if (name == "undo") co_return co_await undo(std::move(question));
+  Task<Result<Value>> answer(std::string name, Value request) {
+    if (name == "why") co_return co_await explain_scheduling(std::move(request));
+    if (name == "undo") co_return co_await undo(std::move(request));
     co_return Error{Code::not_found, "dashboard path not found"};
   }
 
  private:
-  Task<Result<Value>> why(Value question) {
-    const api::NamespacedName pod{question["namespace"].as_string(), question["name"].as_string()};
+  Task<Result<Value>> explain_scheduling(Value request) {
+    const api::NamespacedName pod{request["namespace"].as_string(), request["name"].as_string()};
     SKIFF_CO_TRY(scheduler::Options options, load_scheduler_options(scheduler_config_));
     SKIFF_CO_TRY(const scheduler::Explanation e,
                  co_await explain_pod(env_, client_, std::move(options), pod));
     co_return document_of(e, pod);
   }
 
-  Task<Result<Value>> undo(Value question) {
-    kubectl::UndoQuestion q;
-    q.resource = question["resource"].as_string();
-    q.name = question["name"].as_string();
-    q.ns = question["namespace"].as_string();
-    q.to_revision = question["revision"].as_int();
-    q.dry_run = question["dryRun"].as_bool();
+  Task<Result<Value>> undo(Value request) {
+    kubectl::UndoRequest q;
+    q.resource = request["resource"].as_string();
+    q.name = request["name"].as_string();
+    q.ns = request["namespace"].as_string();
+    q.to_revision = request["revision"].as_int();
+    q.dry_run = request["dryRun"].as_bool();
     SKIFF_CO_TRY(const kubectl::UndoReport report,
                  co_await kubectl::undo(env_, client_->access(), std::move(q)));
-    Value refusals = Value::array();
-    for (const std::string& refusal : report.refusals) refusals.push_back(refusal);
+    Value rejections = Value::array();
+    for (const std::string& rejection : report.rejections) rejections.push_back(rejection);
     Value out = Value::object({{"text", report.text}, {"changes", report.changes}});
-    out.set("refusals", std::move(refusals));
+    out.set("refusals", std::move(rejections));
     co_return out;
   }
 
@@ -114,7 +114,7 @@ void start_browser(std::string link) {
 }
 
 // Each Enter makes another link: for a second browser, or when the first was used up.
-Task<void> more_links(Env env, dashboard::Page* page) {
+Task<void> more_links(Env env, dashboard::Dashboard* page) {
   asio::posix::stream_descriptor in(env.executor, ::dup(STDIN_FILENO));
   std::array<char, 256> line{};
   boost::system::error_code ec;
@@ -126,22 +126,22 @@ Task<void> more_links(Env env, dashboard::Page* page) {
   }
 }
 
-Task<Result<void>> serve(Env env, OpenArguments asked) {
-  const std::string own = asked.data_dir.empty() ? "" : asked.data_dir + "/kubeconfig";
+Task<Result<void>> serve(Env env, OpenArguments requested) {
+  const std::string own = requested.data_dir.empty() ? "" : requested.data_dir + "/kubeconfig";
   const std::string file =
-      kubectl::find_kubeconfig(asked.kubeconfig.empty() ? own : asked.kubeconfig);
-  SKIFF_CO_TRY(auto access, co_await client::load_kubeconfig(env, file, asked.context));
+      kubectl::find_kubeconfig(requested.kubeconfig.empty() ? own : requested.kubeconfig);
+  SKIFF_CO_TRY(auto access, co_await client::load_kubeconfig(env, file, requested.context));
   client::HttpClient client(env, std::move(access), "skiff-page");
-  SKIFF_CO_TRY(const Value version, co_await ask_remote(&client, "/version"));
-  Answers answers(env, &client, asked.scheduler_config);
-  dashboard::PageOptions options;
-  options.address = asked.address;
-  options.port = static_cast<std::uint16_t>(asked.port);
+  SKIFF_CO_TRY(const Value version, co_await call_remote(&client, "/version"));
+  DashboardBackend responses(env, &client, requested.scheduler_config);
+  dashboard::DashboardOptions options;
+  options.address = requested.address;
+  options.port = static_cast<std::uint16_t>(requested.port);
   options.cluster = &client;
-  options.answer = [&answers](std::string name, Value question) {
-    return answers.answer(std::move(name), std::move(question));
+  options.answer = [&responses](std::string name, Value request) {
+    return responses.answer(std::move(name), std::move(request));
   };
-  dashboard::Page page(env, std::move(options));
+  dashboard::Dashboard page(env, std::move(options));
   SKIFF_CO_CHECK(page.listen());
   const std::string link = page.new_link();
   std::printf("Dashboard for %s (%s); this link works once:\n\n  %s\n\n",
@@ -150,7 +150,7 @@ Task<Result<void>> serve(Env env, OpenArguments asked) {
   const bool terminal = ::isatty(STDIN_FILENO) != 0;
   std::printf("%sCtrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
   std::fflush(stdout);
-  if (!asked.no_browser) start_browser(link);
+  if (!requested.no_browser) start_browser(link);
   TaskGroup tasks(env.executor);
   if (terminal) tasks.spawn("more links", more_links(env, &page));
   asio::signal_set signals(env.executor, SIGINT, SIGTERM);
@@ -169,18 +169,19 @@ int fail_open(const std::string& message) {
 }  // namespace
 
 int open_main(std::vector<std::string> args) {
-  OpenArguments asked;
+  OpenArguments requested;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("kubeconfig", &asked.kubeconfig, "FILE",
+  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
             "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
-  flags.add("context", &asked.context, "NAME", "kubeconfig context to use");
-  flags.add("data-dir", &asked.data_dir, "DIR", "use the kubeconfig in this server data directory",
-            'd');
-  flags.add("address", &asked.address, "ADDR", "loopback address to listen on (default 127.0.0.1)");
-  flags.add("port", &asked.port, "PORT", "port to listen on (default: any free port)");
-  flags.add("no-browser", &asked.no_browser, "", "print the link without opening a browser");
-  flags.add("scheduler-config", &asked.scheduler_config, "FILE",
+  flags.add("context", &requested.context, "NAME", "kubeconfig context to use");
+  flags.add("data-dir", &requested.data_dir, "DIR",
+            "use the kubeconfig in this server data directory", 'd');
+  flags.add("address", &requested.address, "ADDR",
+            "loopback address to listen on (default 127.0.0.1)");
+  flags.add("port", &requested.port, "PORT", "port to listen on (default: any free port)");
+  flags.add("no-browser", &requested.no_browser, "", "print the link without opening a browser");
+  flags.add("scheduler-config", &requested.scheduler_config, "FILE",
             "KubeSchedulerConfiguration file that the server uses, if any");
   flags.add("help", &help, "", "show this help", 'h');
   const auto words = flags.parse(args);
@@ -195,20 +196,21 @@ int open_main(std::vector<std::string> args) {
         flags.help().c_str());
     return help ? 0 : 1;
   }
-  if (!dashboard::has_page())
+  if (!dashboard::has_dashboard())
     return fail_open("this binary was built without the dashboard; install npm and rebuild");
   constexpr std::int64_t kLastPort = 65535;
-  if (asked.port < 0 || asked.port > kLastPort) return fail_open("--port: expected 0 to 65535");
+  if (requested.port < 0 || requested.port > kLastPort)
+    return fail_open("--port: expected 0 to 65535");
   if (!words->empty()) {
-    if (!asked.kubeconfig.empty() || !asked.data_dir.empty()) {
+    if (!requested.kubeconfig.empty() || !requested.data_dir.empty()) {
       return fail_open("NAME cannot be combined with --kubeconfig or --data-dir");
     }
-    const auto desk = Desk::named(words->front());
-    if (!desk) return fail_open(desk.error().message);
-    if (!desk->exists()) return fail_open("no cluster \"" + words->front() + "\": see skiff ls");
-    asked.kubeconfig = desk->kubeconfig();
+    const auto cluster = LocalCluster::named(words->front());
+    if (!cluster) return fail_open(cluster.error().message);
+    if (!cluster->exists()) return fail_open("no cluster \"" + words->front() + "\": see skiff ls");
+    requested.kubeconfig = cluster->kubeconfig();
   }
-  return run_command("open", [asked](Env env) { return serve(env, asked); });
+  return run_command("open", [requested](Env env) { return serve(env, requested); });
 }
 
 }  // namespace skiff::app

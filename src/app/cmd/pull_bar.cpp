@@ -60,9 +60,9 @@ Task<void> show_pull(Env env, http::Client* http, http::ClientRequest pulls, std
   for (;;) {
     co_await env.clock->sleep_for(kPause);
     if (!terminal) continue;
-    const auto answer = co_await http->request(pulls);
-    if (!answer) continue;
-    const auto document = api::parse_json(answer->body);
+    const auto response = co_await http->request(pulls);
+    if (!response) continue;
+    const auto document = api::parse_json(response->body);
     if (!document) continue;
     for (const api::Value& pull : (*document)["items"].items()) {
       if (pull["ref"].as_string() != ref) continue;

@@ -27,7 +27,7 @@ constexpr int kSamples = 240;
 struct Amount {
   Quantity cpu;
   Quantity memory;
-  void add(const api::Amounts& more) {
+  void add(const api::ResourceList& more) {
     if (const auto at = more.find("cpu"); at != more.end()) cpu += at->second;
     if (const auto at = more.find("memory"); at != more.end()) memory += at->second;
   }

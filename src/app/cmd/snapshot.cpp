@@ -54,17 +54,18 @@ void print_saved(const SnapshotInfo& info, const std::string& path) {
               static_cast<unsigned long long>(info.bytes));
 }
 
-Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments asked) {
-  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, asked.data_dir, asked.kubeconfig));
+Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments requested) {
+  SKIFF_CO_TRY(const auto client,
+               co_await connect_remote(env, requested.data_dir, requested.kubeconfig));
   http::ClientRequest request;
   request.url = "/skiff/v1/snapshot";
   request.timeout = 10min;  // until the first byte: the server writes its file first
   SKIFF_CO_TRY(const auto stream, co_await client->stream(std::move(request)));
   if (stream->status() != 200) {
     SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
-    co_return client::error_from_answer(stream->status(), text);
+    co_return client::error_from_response(stream->status(), text);
   }
-  NewFile file(asked.path);
+  NewFile file(requested.path);
   SKIFF_CO_CHECK(file.open());
   for (;;) {
     SKIFF_CO_TRY(const std::string piece, co_await stream->read());
@@ -74,7 +75,7 @@ Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments asked) {
   SKIFF_CO_CHECK(file.sync());
   SKIFF_CO_TRY(SnapshotInfo info, store::check_snapshot(file.part()));
   SKIFF_CO_CHECK(file.keep());
-  info.path = asked.path;
+  info.path = requested.path;
   co_return info;
 }
 
@@ -84,57 +85,58 @@ Result<std::string> cluster_of(const std::string& data_dir) {
   return certificate.fingerprint();
 }
 
-Result<ServerOptions> options_of(const SnapshotArguments& asked) {
-  std::vector<std::string> flags{"--data-dir", asked.data_dir};
-  if (!asked.encryption_keys.empty()) {
-    flags.insert(flags.end(), {"--encryption-keys", asked.encryption_keys});
+Result<ServerOptions> options_of(const SnapshotArguments& requested) {
+  std::vector<std::string> flags{"--data-dir", requested.data_dir};
+  if (!requested.encryption_keys.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys", requested.encryption_keys});
   }
-  if (!asked.encryption_keys_command.empty()) {
-    flags.insert(flags.end(), {"--encryption-keys-command", asked.encryption_keys_command});
+  if (!requested.encryption_keys_command.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys-command", requested.encryption_keys_command});
   }
   return parse_server_options(flags);
 }
 
 // No server runs: from its database.
-Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments asked) {
-  SKIFF_CO_TRY(const ServerOptions options, options_of(asked));
+Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments requested) {
+  SKIFF_CO_TRY(const ServerOptions options, options_of(requested));
   SKIFF_CO_TRY(const auto encryption, Encryption::open(env, options));
   store::SqliteOptions sqlite;
-  sqlite.path = asked.data_dir + "/state.db";
-  sqlite.sealer = encryption->sealer();
+  sqlite.path = requested.data_dir + "/state.db";
+  sqlite.encryptor = encryption->encryptor();
   SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(sqlite)));
   store::StoreOptions store_options;
   SKIFF_CO_TRY(const auto store, co_await store::Store::open(env, std::move(log), store_options));
   store::SnapshotOptions how;
-  how.sealer = encryption->sealer();
-  if (const auto cluster = cluster_of(asked.data_dir)) how.cluster = *cluster;
-  auto saved = co_await store::save_snapshot(env, *store, asked.path, how);
+  how.encryptor = encryption->encryptor();
+  if (const auto cluster = cluster_of(requested.data_dir)) how.cluster = *cluster;
+  auto saved = co_await store::save_snapshot(env, *store, requested.path, how);
   const Result<void> closed = co_await store->close();
   if (saved && !closed) co_return closed.error();
   co_return saved;
 }
 
 // By the running server, or without one from its database.
-Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments asked) {
-  Result<SnapshotInfo> saved = co_await save_online(env, asked);
+Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments requested) {
+  Result<SnapshotInfo> saved = co_await save_online(env, requested);
   std::error_code ec;
-  const bool local = asked.kubeconfig.empty() && fs::exists(asked.data_dir + "/state.db", ec);
+  const bool local =
+      requested.kubeconfig.empty() && fs::exists(requested.data_dir + "/state.db", ec);
   if (!saved && saved.error().code == Code::unavailable && local) {
-    saved = co_await save_offline(env, asked);
+    saved = co_await save_offline(env, requested);
   }
   co_return saved;
 }
 
 // Finds the keys for an encrypted snapshot. They are read from the server's files and never sent
 // through the API.
-Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments asked) {
+Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments requested) {
   ClusterKeys out;
-  out.directory = asked.data_dir + "/pki";
-  const auto client = co_await connect_remote(env, asked.data_dir, "");
+  out.directory = requested.data_dir + "/pki";
+  const auto client = co_await connect_remote(env, requested.data_dir, "");
   Result<Value> encryption = Error{Code::unavailable, ""};
-  if (client) encryption = co_await ask_remote(client->get(), "/skiff/v1/encryption");
+  if (client) encryption = co_await call_remote(client->get(), "/skiff/v1/encryption");
   if (!encryption && encryption.error().code == Code::unavailable) {
-    SKIFF_CO_TRY(const ServerOptions options, options_of(asked));
+    SKIFF_CO_TRY(const ServerOptions options, options_of(requested));
     SKIFF_CO_TRY(const auto opened, Encryption::open(env, options));
     out.encryption = opened->keys_to_keep();
     co_return out;
@@ -143,14 +145,14 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments asked) {
   if ((*encryption)["source"].as_string() != "command") {
     SKIFF_CO_TRY(out.encryption, files::read((*encryption)["from"].as_string()));
   }
-  const auto about = co_await ask_remote(client->get(), "/skiff/v1/ca");
+  const auto about = co_await call_remote(client->get(), "/skiff/v1/ca");
   if (about) out.settings = (*about)["settings"];
   co_return out;
 }
 
 // Returns the path for the unencrypted temporary snapshot. It is in the data directory, because the
 // destination may be an untrusted disk. Removes leftovers of an interrupted command.
-std::string state_on_the_way(const std::string& data_dir) {
+std::string temp_state_path(const std::string& data_dir) {
   constexpr std::string_view kBegin = "saving-";  // and the process that does it
   std::error_code ec;
   for (const auto& entry : fs::directory_iterator(data_dir, ec)) {
@@ -163,12 +165,12 @@ std::string state_on_the_way(const std::string& data_dir) {
 }
 
 // Removes a file that is only needed on the way.
-struct Passing {
+struct TempFile {
   std::string path;
-  ~Passing() { ::unlink(path.c_str()); }
+  ~TempFile() { ::unlink(path.c_str()); }
 };
 
-std::string sealed_name(Env env, const SnapshotInfo& info) {
+std::string encrypted_name(Env env, const SnapshotInfo& info) {
   SnapshotName name;
   name.time = env.clock->wall();
   name.revision = info.revision;
@@ -176,32 +178,32 @@ std::string sealed_name(Env env, const SnapshotInfo& info) {
   return name.to_string();
 }
 
-Task<Result<void>> save_sealed(Env env, SnapshotArguments asked) {
-  if (!asked.kubeconfig.empty()) {
+Task<Result<void>> save_encrypted(Env env, SnapshotArguments requested) {
+  if (!requested.kubeconfig.empty()) {
     co_return bad_request(
         "an encrypted snapshot includes the keys in the server's data directory; run this command "
         "on the server, without --kubeconfig");
   }
-  SKIFF_CO_TRY(const std::string passphrase, read_passphrase(asked.passphrase_file, true));
-  const bool away = s3::Place::is_one(asked.path);
-  s3::Place place;
+  SKIFF_CO_TRY(const std::string passphrase, read_passphrase(requested.passphrase_file, true));
+  const bool away = s3::ServiceRef::is_one(requested.path);
+  s3::ServiceRef place;
   if (away) {
-    SKIFF_CO_TRY(place, s3::Place::parse(asked.path));
-    SKIFF_CO_CHECK(asked.s3.complete(s3::process_environment()));
+    SKIFF_CO_TRY(place, s3::ServiceRef::parse(requested.path));
+    SKIFF_CO_CHECK(requested.s3.complete(s3::process_environment()));
   }
-  SnapshotArguments plain = asked;
-  const Passing state{state_on_the_way(asked.data_dir)};
+  SnapshotArguments plain = requested;
+  const TempFile state{temp_state_path(requested.data_dir)};
   plain.path = state.path;
   SKIFF_CO_TRY(SnapshotInfo info, co_await save_state(env, plain));
-  SKIFF_CO_TRY(const ClusterKeys keys, co_await find_keys(env, asked));
-  const Passing sealed{away ? state.path + ".age" : ""};
-  std::string path = asked.path.empty() ? sealed_name(env, info) : asked.path;
-  if (away) path = sealed.path;
-  SKIFF_CO_CHECK(seal_snapshot(*env.random, passphrase, keys, state.path, path));
+  SKIFF_CO_TRY(const ClusterKeys keys, co_await find_keys(env, requested));
+  const TempFile encrypted{away ? state.path + ".age" : ""};
+  std::string path = requested.path.empty() ? encrypted_name(env, info) : requested.path;
+  if (away) path = encrypted.path;
+  SKIFF_CO_CHECK(encrypt_snapshot(*env.random, passphrase, keys, state.path, path));
   info.bytes = fs::file_size(path);
   if (away) {
-    if (!names_file(place)) place.key = folder_prefix(place) + sealed_name(env, info);
-    s3::Bucket bucket(env, place.bucket, asked.s3);
+    if (!names_file(place)) place.key = folder_prefix(place) + encrypted_name(env, info);
+    s3::Bucket bucket(env, place.bucket, requested.s3);
     std::string key = place.key;
     SKIFF_CO_CHECK(co_await bucket.put(std::move(key), std::move(path)));
     path = place.to_string();
@@ -215,18 +217,19 @@ Task<Result<void>> save_sealed(Env env, SnapshotArguments asked) {
   co_return Result<void>();
 }
 
-Task<Result<void>> save(Env env, SnapshotArguments asked) {
-  if (!asked.passphrase_file.empty()) co_return co_await save_sealed(env, std::move(asked));
-  if (s3::Place::is_one(asked.path)) {
+Task<Result<void>> save(Env env, SnapshotArguments requested) {
+  if (!requested.passphrase_file.empty())
+    co_return co_await save_encrypted(env, std::move(requested));
+  if (s3::ServiceRef::is_one(requested.path)) {
     co_return bad_request("snapshots uploaded to S3 must be encrypted; set --passphrase-file FILE");
   }
-  if (asked.path.empty()) {
+  if (requested.path.empty()) {
     std::string now = format_time(env.clock->wall());
     std::erase_if(now, [](char c) { return c == ':' || c == '-'; });
-    asked.path = "skiff-" + now + ".snapshot";
+    requested.path = "skiff-" + now + ".snapshot";
   }
-  SKIFF_CO_TRY(const SnapshotInfo saved, co_await save_state(env, asked));
-  print_saved(saved, asked.path);
+  SKIFF_CO_TRY(const SnapshotInfo saved, co_await save_state(env, requested));
+  print_saved(saved, requested.path);
   std::printf(
       "saved without the cluster's keys, so it can only be restored into this data directory; use "
       "--passphrase-file FILE to include them\n");
@@ -253,17 +256,17 @@ void print_list(const Value& items) {
   }
 }
 
-Task<Result<void>> list_bucket(Env env, SnapshotArguments asked) {
-  SKIFF_CO_TRY(const s3::Place place, s3::Place::parse(asked.path));
-  SKIFF_CO_CHECK(asked.s3.complete(s3::process_environment()));
-  s3::Bucket bucket(env, place.bucket, asked.s3);
+Task<Result<void>> list_bucket(Env env, SnapshotArguments requested) {
+  SKIFF_CO_TRY(const s3::ServiceRef place, s3::ServiceRef::parse(requested.path));
+  SKIFF_CO_CHECK(requested.s3.complete(s3::process_environment()));
+  s3::Bucket bucket(env, place.bucket, requested.s3);
   const std::string prefix = folder_prefix(place);
   std::string wanted = prefix;
   SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(wanted)));
   Value items = Value::array();
   for (const s3::Object& o : objects) {
     const std::string name = o.key.substr(prefix.size());
-    if (!name.ends_with(kSealedSuffix)) continue;
+    if (!name.ends_with(kEncryptedSuffix)) continue;
     Value one = Value::object({{"file", name}});
     one.set("bytes", static_cast<std::int64_t>(o.size));
     if (const auto parsed = SnapshotName::parse(name)) {
@@ -276,24 +279,26 @@ Task<Result<void>> list_bucket(Env env, SnapshotArguments asked) {
   co_return Result<void>();
 }
 
-void print_trouble(const char* what, const Value& about) {
-  const Value* trouble = about.find("trouble");
-  if (trouble) std::printf("%s: %s\n", what, trouble->as_string().c_str());
+void print_failure(const char* what, const Value& about) {
+  const Value* failure = about.find("trouble");
+  if (failure) std::printf("%s: %s\n", what, failure->as_string().c_str());
 }
 
-Task<Result<void>> ls(Env env, SnapshotArguments asked) {
-  if (s3::Place::is_one(asked.path)) co_return co_await list_bucket(env, std::move(asked));
-  if (!asked.path.empty()) {
+Task<Result<void>> ls(Env env, SnapshotArguments requested) {
+  if (s3::ServiceRef::is_one(requested.path))
+    co_return co_await list_bucket(env, std::move(requested));
+  if (!requested.path.empty()) {
     std::string passphrase;
-    if (!asked.passphrase_file.empty()) {
-      SKIFF_CO_TRY(passphrase, read_passphrase(asked.passphrase_file, false));
+    if (!requested.passphrase_file.empty()) {
+      SKIFF_CO_TRY(passphrase, read_passphrase(requested.passphrase_file, false));
     }
-    SKIFF_CO_TRY(const Value items, describe_snapshots(asked.path, passphrase));
+    SKIFF_CO_TRY(const Value items, describe_snapshots(requested.path, passphrase));
     print_list(items);
     co_return Result<void>();
   }
-  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, asked.data_dir, asked.kubeconfig));
-  SKIFF_CO_TRY(const Value report, co_await ask_remote(client.get(), "/skiff/v1/snapshots"));
+  SKIFF_CO_TRY(const auto client,
+               co_await connect_remote(env, requested.data_dir, requested.kubeconfig));
+  SKIFF_CO_TRY(const Value report, co_await call_remote(client.get(), "/skiff/v1/snapshots"));
   const std::int64_t every = report["everySeconds"].as_int();
   std::printf("%s", report["directory"].as_string().c_str());
   if (every > 0) {
@@ -302,70 +307,71 @@ Task<Result<void>> ls(Env env, SnapshotArguments asked) {
   } else {
     std::printf(": no schedule (skiff server --snapshot-schedule)\n");
   }
-  print_trouble("the last snapshot failed", report);
+  print_failure("the last snapshot failed", report);
   if (const Value* copies = report.find("copies")) {
     const std::string& last = (*copies)["last"].as_string();
     std::printf("copies in %s, %lld are kept%s%s\n", (*copies)["place"].as_string().c_str(),
                 static_cast<long long>((*copies)["keep"].as_int()), last.empty() ? "" : "; last ",
                 last.c_str());
-    print_trouble("the last upload failed", *copies);
+    print_failure("the last upload failed", *copies);
   }
   print_list(report["items"]);
   co_return Result<void>();
 }
 
-Task<Result<void>> restore(Env env, SnapshotArguments asked) {
+Task<Result<void>> restore(Env env, SnapshotArguments requested) {
   RestoreRequest r;
-  r.from = asked.path;
-  r.data_dir = asked.data_dir;
-  r.force = asked.force;
-  r.passphrase_file = asked.passphrase_file;
-  r.encryption_keys = asked.encryption_keys;
-  r.encryption_keys_command = asked.encryption_keys_command;
-  r.s3 = asked.s3;
+  r.from = requested.path;
+  r.data_dir = requested.data_dir;
+  r.force = requested.force;
+  r.passphrase_file = requested.passphrase_file;
+  r.encryption_keys = requested.encryption_keys;
+  r.encryption_keys_command = requested.encryption_keys_command;
+  r.s3 = requested.s3;
   return restore_snapshot(env, std::move(r));
 }
 
-Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments asked) {
-  if (asked.verb == "save") return save(env, std::move(asked));
-  if (asked.verb == "restore") return restore(env, std::move(asked));
-  return ls(env, std::move(asked));
+Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments requested) {
+  if (requested.verb == "save") return save(env, std::move(requested));
+  if (requested.verb == "restore") return restore(env, std::move(requested));
+  return ls(env, std::move(requested));
 }
 
 }  // namespace
 
 int snapshot_main(std::vector<std::string> args) {
-  SnapshotArguments asked;
+  SnapshotArguments requested;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("data-dir", &asked.data_dir, "DIR",
+  flags.add("data-dir", &requested.data_dir, "DIR",
             "the server's data directory (default " + default_data_dir() + ")", 'd');
-  flags.add("kubeconfig", &asked.kubeconfig, "FILE",
+  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
             "kubeconfig of a remote server, for save and ls");
-  flags.add("passphrase-file", &asked.passphrase_file, "FILE",
+  flags.add("passphrase-file", &requested.passphrase_file, "FILE",
             "file whose first line is the passphrase that encrypts or decrypts the snapshot");
-  flags.add("force", &asked.force, "",
+  flags.add("force", &requested.force, "",
             "restore even if the snapshot belongs to a different cluster");
-  flags.add("encryption-keys", &asked.encryption_keys, "FILE",
+  flags.add("encryption-keys", &requested.encryption_keys, "FILE",
             "encryption key file, if the server runs with --encryption-keys");
-  flags.add("encryption-keys-command", &asked.encryption_keys_command, "CMD",
+  flags.add("encryption-keys-command", &requested.encryption_keys_command, "CMD",
             "command that prints the encryption keys, if the server uses one");
-  add_s3_flags(flags, asked.s3);
+  add_s3_flags(flags, requested.s3);
   flags.add("help", &help, "", "show this help", 'h');
   auto words = flags.parse(args);
   if (!words) {
     std::fprintf(stderr, "skiff snapshot: %s\n", words.error().message.c_str());
     return 1;
   }
-  if (!words->empty()) asked.verb = words->front();
-  if (words->size() > 1) asked.path = (*words)[1];
-  const bool known = asked.verb == "save" || asked.verb == "restore" || asked.verb == "ls";
+  if (!words->empty()) requested.verb = words->front();
+  if (words->size() > 1) requested.path = (*words)[1];
+  const bool known =
+      requested.verb == "save" || requested.verb == "restore" || requested.verb == "ls";
   if (help || !known || words->size() > 2) {
     std::fputs((kSnapshotUsage + flags.help()).c_str(), help ? stdout : stderr);
     return help ? 0 : 1;
   }
-  SnapshotArguments copy = asked;
-  return run_command("snapshot " + asked.verb,
+  SnapshotArguments copy = requested;
+  return run_command("snapshot " + requested.verb,
                      [copy](Env env) { return execute_snapshot_command(env, copy); });
 }
 

@@ -13,7 +13,7 @@
 #include "skiff/client/http_client.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/pki/certificate.hpp"
-#include "skiff/pki/seal.hpp"
+#include "skiff/pki/encryption.hpp"
 
 namespace skiff::app {
 namespace {
@@ -30,32 +30,32 @@ struct StatusArguments {
   std::vector<std::string> words;
 };
 
-using Action = std::function<Task<Result<void>>(Env env, StatusArguments asked)>;
+using Action = std::function<Task<Result<void>>(Env env, StatusArguments requested)>;
 
-Task<Result<std::shared_ptr<client::HttpClient>>> connect(Env env, StatusArguments asked) {
-  std::string path = kubeconfig_for(asked.data_dir, asked.kubeconfig);
+Task<Result<std::shared_ptr<client::HttpClient>>> connect(Env env, StatusArguments requested) {
+  std::string path = kubeconfig_for(requested.data_dir, requested.kubeconfig);
   auto access = co_await client::load_kubeconfig(env, std::move(path), "");
   if (!access) co_return annotate(access.error(), kNoCluster);
   // Every server's certificate says it, whatever address it is asked at.
   access->tls.server_name = "kubernetes";
-  if (!asked.server.empty()) access->server = asked.server;
+  if (!requested.server.empty()) access->server = requested.server;
   co_return std::make_shared<client::HttpClient>(env, std::move(*access));
 }
 
-Task<Result<api::Value>> ask(client::HttpClient* client, http::Method method, std::string path,
-                             std::string body = "") {
+Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method method,
+                                      std::string path, std::string body = "") {
   http::ClientRequest request;
   request.method = method;
   request.url = std::move(path);
   request.timeout = 60s;
   if (!body.empty()) request.headers.add("Content-Type", "application/json");
   request.body = std::move(body);
-  const auto answer = co_await client->request(std::move(request));
-  if (!answer) co_return answer.error();
-  if (answer->status / 100 != 2) {
-    co_return client::error_from_answer(answer->status, answer->body);
+  const auto response = co_await client->request(std::move(request));
+  if (!response) co_return response.error();
+  if (response->status / 100 != 2) {
+    co_return client::error_from_response(response->status, response->body);
   }
-  co_return api::parse_json(answer->body);
+  co_return api::parse_json(response->body);
 }
 
 std::string lag_of(const api::Value& server) {
@@ -67,9 +67,9 @@ std::string lag_of(const api::Value& server) {
 }
 
 std::string health_of(const api::Value& server) {
-  const std::string& trouble = server["trouble"].as_string();
-  if (server["healthy"].as_bool()) return trouble.empty() ? "ok" : trouble;
-  return trouble.empty() ? "unreachable" : trouble;
+  const std::string& failure = server["trouble"].as_string();
+  if (server["healthy"].as_bool()) return failure.empty() ? "ok" : failure;
+  return failure.empty() ? "unreachable" : failure;
 }
 
 bool over_etcd(const api::Value& status) {
@@ -95,8 +95,8 @@ void print_table(const api::Value& status) {
         "NO QUORUM: writes fail, reads may be stale. Restart the failed servers; if they are "
         "permanently lost, see skiff server --cluster-reset.\n");
   }
-  if (const std::string& trouble = status["trouble"].as_string(); !trouble.empty()) {
-    std::printf("error: %s\n", trouble.c_str());
+  if (const std::string& failure = status["trouble"].as_string(); !failure.empty()) {
+    std::printf("error: %s\n", failure.c_str());
   }
 }
 
@@ -120,8 +120,8 @@ Task<void> print_manifests(client::HttpClient* client) {
 
 // Nodes, pods, and what to do about those that do not do well; about the server too.
 Task<void> print_health(client::HttpClient* client, const api::Value* server) {
-  const auto nodes = co_await ask(client, http::Method::get, "/api/v1/nodes");
-  const auto pods = co_await ask(client, http::Method::get, "/api/v1/pods");
+  const auto nodes = co_await send_request(client, http::Method::get, "/api/v1/nodes");
+  const auto pods = co_await send_request(client, http::Method::get, "/api/v1/pods");
   if (!nodes || !pods) co_return;  // the table says that there is no quorum
   const Health health = cluster_health(*server, *nodes, *pods);
   std::printf("%s; %s. %s\n", health.nodes.c_str(), health.pods.c_str(),
@@ -132,11 +132,11 @@ Task<void> print_health(client::HttpClient* client, const api::Value* server) {
   std::printf("\n");
 }
 
-Task<Result<void>> show_status(Env env, StatusArguments asked) {
-  SKIFF_CO_TRY(const auto client, co_await connect(env, asked));
+Task<Result<void>> show_status(Env env, StatusArguments requested) {
+  SKIFF_CO_TRY(const auto client, co_await connect(env, requested));
   SKIFF_CO_TRY(const api::Value status,
-               co_await ask(client.get(), http::Method::get, "/skiff/v1/status"));
-  if (asked.output == "json") {
+               co_await send_request(client.get(), http::Method::get, "/skiff/v1/status"));
+  if (requested.output == "json") {
     std::printf("%s\n", api::to_json(status).c_str());
   } else {
     co_await print_health(client.get(), &status);
@@ -146,27 +146,27 @@ Task<Result<void>> show_status(Env env, StatusArguments asked) {
   co_return Result<void>();
 }
 
-Task<Result<void>> remove_server(Env env, StatusArguments asked) {
-  SKIFF_CO_TRY(const auto client, co_await connect(env, asked));
-  const std::string name = asked.words[0];
-  SKIFF_CO_CHECK(co_await ask(client.get(), http::Method::delete_,
-                              "/skiff/v1/servers/" + http::percent_encode(name)));
+Task<Result<void>> remove_server(Env env, StatusArguments requested) {
+  SKIFF_CO_TRY(const auto client, co_await connect(env, requested));
+  const std::string name = requested.words[0];
+  SKIFF_CO_CHECK(co_await send_request(client.get(), http::Method::delete_,
+                                       "/skiff/v1/servers/" + http::percent_encode(name)));
   std::printf("server %s removed\n", name.c_str());
   co_return Result<void>();
 }
 
-Task<Result<void>> create_token(Env env, StatusArguments asked) {
-  auto life = parse_span(asked.span);
+Task<Result<void>> create_token(Env env, StatusArguments requested) {
+  auto life = parse_span(requested.span);
   if (!life || *life <= Duration::zero()) {
     co_return Error{Code::bad_request,
-                    "--ttl " + asked.span + ": expected a duration such as 30m, 24h or 7d"};
+                    "--ttl " + requested.span + ": expected a duration such as 30m, 24h or 7d"};
   }
-  SKIFF_CO_TRY(const auto client, co_await connect(env, asked));
+  SKIFF_CO_TRY(const auto client, co_await connect(env, requested));
   SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(client->access().tls.ca_pem));
   const JoinToken token = make_join_token(*env.random, ca.fingerprint());
   const auto micros = std::chrono::duration_cast<std::chrono::microseconds>(*life);
-  const Newcomer who = asked.agent ? Newcomer::agent : Newcomer::server;
-  api::Value secret = token_secret(token, env.clock->wall() + micros, asked.description, who);
+  const JoinRole who = requested.agent ? JoinRole::agent : JoinRole::server;
+  api::Value secret = token_secret(token, env.clock->wall() + micros, requested.description, who);
   client::Ref ref = client::resources::kSecrets.in("kube-system");
   SKIFF_CO_CHECK(co_await client->create(std::move(ref), std::move(secret)));
   std::printf("%s\n", token.to_string().c_str());
@@ -179,10 +179,10 @@ struct Peer {
 };
 
 // Every server of the cluster: what encrypts is each server's own.
-Task<Result<std::vector<Peer>>> all_servers(Env env, StatusArguments asked) {
-  SKIFF_CO_TRY(const auto client, co_await connect(env, asked));
+Task<Result<std::vector<Peer>>> all_servers(Env env, StatusArguments requested) {
+  SKIFF_CO_TRY(const auto client, co_await connect(env, requested));
   SKIFF_CO_TRY(const api::Value status,
-               co_await ask(client.get(), http::Method::get, "/skiff/v1/status"));
+               co_await send_request(client.get(), http::Method::get, "/skiff/v1/status"));
   if (over_etcd(status) && !status["quorum"].as_bool()) {
     co_return Error{Code::unavailable, "failed to list servers: etcd is unavailable: " +
                                            status["trouble"].as_string()};
@@ -194,7 +194,7 @@ Task<Result<std::vector<Peer>>> all_servers(Env env, StatusArguments asked) {
       out.push_back({s["name"].as_string(), client});
       break;
     }
-    StatusArguments there = asked;
+    StatusArguments there = requested;
     there.server = s["address"].as_string();
     SKIFF_CO_TRY(auto other, co_await connect(env, there));
     out.push_back({s["name"].as_string(), std::move(other)});
@@ -220,110 +220,110 @@ void print_encryption(const std::string& name, const api::Value& e) {
   }
 }
 
-Task<Result<void>> tell_all(std::vector<Peer>* servers, std::string path, std::string body,
-                            bool show) {
+Task<Result<void>> broadcast(std::vector<Peer>* servers, std::string path, std::string body,
+                             bool show) {
   for (const Peer& peer : *servers) {
     const http::Method method =
         path.ends_with("/encryption") ? http::Method::get : http::Method::post;
-    const auto answer = co_await ask(peer.client.get(), method, path, body);
-    if (!answer) co_return annotate(answer.error(), peer.name);
-    if (show) print_encryption(peer.name, *answer);
+    const auto response = co_await send_request(peer.client.get(), method, path, body);
+    if (!response) co_return annotate(response.error(), peer.name);
+    if (show) print_encryption(peer.name, *response);
   }
   co_return Result<void>();
 }
 
-Task<Result<void>> encryption(Env env, StatusArguments asked) {
-  SKIFF_CO_TRY(auto servers, co_await all_servers(env, asked));
+Task<Result<void>> encryption(Env env, StatusArguments requested) {
+  SKIFF_CO_TRY(auto servers, co_await all_servers(env, requested));
   const std::string root = "/skiff/v1/encryption";
-  const std::string verb = asked.words[0];
-  if (verb == "status") co_return co_await tell_all(&servers, root, "", true);
-  if (verb == "reload") co_return co_await tell_all(&servers, root + "/reload", "", true);
+  const std::string verb = requested.words[0];
+  if (verb == "status") co_return co_await broadcast(&servers, root, "", true);
+  if (verb == "reload") co_return co_await broadcast(&servers, root + "/reload", "", true);
   // First all servers can read what it encrypts, then they use it: a server that is away keeps the
   // change from beginning.
-  const pki::SealKeys key = pki::SealKeys::generate(*env.random);
+  const pki::EncryptionKeys key = pki::EncryptionKeys::generate(*env.random);
   api::Value body = api::Value::object({{"key", key.to_text()}, {"seal", false}});
   std::string text = api::to_json(body);
-  SKIFF_CO_CHECK(co_await tell_all(&servers, root + "/keys", std::move(text), false));
+  SKIFF_CO_CHECK(co_await broadcast(&servers, root + "/keys", std::move(text), false));
   body.set("seal", true);
   text = api::to_json(body);
-  co_return co_await tell_all(&servers, root + "/keys", std::move(text), true);
+  co_return co_await broadcast(&servers, root + "/keys", std::move(text), true);
 }
 
-int run_action(StatusArguments asked, const char* command, const Action& action) {
-  return run_command(command, [&](Env env) { return action(env, std::move(asked)); });
+int run_action(StatusArguments requested, const char* command, const Action& action) {
+  return run_command(command, [&](Env env) { return action(env, std::move(requested)); });
 }
 
-void add_common(kubectl::Flags& flags, StatusArguments& asked) {
-  flags.add("data-dir", &asked.data_dir, "DIR", "the server's data directory", 'd');
-  flags.add("kubeconfig", &asked.kubeconfig, "FILE",
+void add_common(kubectl::Flags& flags, StatusArguments& requested) {
+  flags.add("data-dir", &requested.data_dir, "DIR", "the server's data directory", 'd');
+  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
             "kubeconfig file (default DATA_DIR/kubeconfig)");
-  flags.add("help", &asked.help, "", "show this help", 'h');
+  flags.add("help", &requested.help, "", "show this help", 'h');
 }
 
 // Parses; -1: go on.
-int parse(kubectl::Flags& flags, StatusArguments& asked, const std::vector<std::string>& args,
+int parse(kubectl::Flags& flags, StatusArguments& requested, const std::vector<std::string>& args,
           const char* command, const char* usage, bool (*fits)(const StatusArguments&)) {
   auto rest = flags.parse(args);
   if (!rest) {
     std::fprintf(stderr, "skiff %s: %s\n", command, rest.error().message.c_str());
     return 1;
   }
-  asked.words = std::move(*rest);
-  if (!asked.help && fits(asked)) return -1;
-  std::fprintf(asked.help ? stdout : stderr, "%s\nFlags:\n%s", usage, flags.help().c_str());
-  return asked.help ? 0 : 1;
+  requested.words = std::move(*rest);
+  if (!requested.help && fits(requested)) return -1;
+  std::fprintf(requested.help ? stdout : stderr, "%s\nFlags:\n%s", usage, flags.help().c_str());
+  return requested.help ? 0 : 1;
 }
 
 }  // namespace
 
 int status_main(std::vector<std::string> args) {
-  StatusArguments asked;
+  StatusArguments requested;
   kubectl::Flags flags;
-  add_common(flags, asked);
-  flags.add("output", &asked.output, "json", "print the full status as JSON", 'o');
+  add_common(flags, requested);
+  flags.add("output", &requested.output, "json", "print the full status as JSON", 'o');
   const int code =
-      parse(flags, asked, args, "status",
+      parse(flags, requested, args, "status",
             "usage: skiff status        show cluster health, with a remedy for each warning\n",
             [](const StatusArguments& a) {
               return a.words.empty() && (a.output.empty() || a.output == "json");
             });
-  return code >= 0 ? code : run_action(std::move(asked), "status", show_status);
+  return code >= 0 ? code : run_action(std::move(requested), "status", show_status);
 }
 
 int server_remove_main(std::vector<std::string> args) {
-  StatusArguments asked;
+  StatusArguments requested;
   kubectl::Flags flags;
-  add_common(flags, asked);
-  const int code = parse(flags, asked, args, "server remove",
+  add_common(flags, requested);
+  const int code = parse(flags, requested, args, "server remove",
                          "usage: skiff server remove NAME      remove a server from the cluster; "
                          "that server then exits\n",
                          [](const StatusArguments& a) { return a.words.size() == 1; });
-  return code >= 0 ? code : run_action(std::move(asked), "server remove", remove_server);
+  return code >= 0 ? code : run_action(std::move(requested), "server remove", remove_server);
 }
 
 int token_main(std::vector<std::string> args) {
-  StatusArguments asked;
+  StatusArguments requested;
   kubectl::Flags flags;
-  add_common(flags, asked);
-  flags.add("ttl", &asked.span, "DURATION", "token lifetime (default 24h)");
-  flags.add("description", &asked.description, "TEXT", "description to store with the token");
-  flags.add("agent", &asked.agent, "", "create a token that can only join agent nodes");
+  add_common(flags, requested);
+  flags.add("ttl", &requested.span, "DURATION", "token lifetime (default 24h)");
+  flags.add("description", &requested.description, "TEXT", "description to store with the token");
+  flags.add("agent", &requested.agent, "", "create a token that can only join agent nodes");
   const int code =
-      parse(flags, asked, args, "token",
+      parse(flags, requested, args, "token",
             "usage: skiff token create             create a join token for servers and agents\n"
             "       skiff token create --agent     create a join token for agents only\n\n"
             "Tokens are Secrets in kube-system: kubectl -n kube-system get secrets "
             "--field-selector type=bootstrap.kubernetes.io/token\n",
             [](const StatusArguments& a) { return a.words == std::vector<std::string>{"create"}; });
-  return code >= 0 ? code : run_action(std::move(asked), "token create", create_token);
+  return code >= 0 ? code : run_action(std::move(requested), "token create", create_token);
 }
 
 int encryption_main(std::vector<std::string> args) {
-  StatusArguments asked;
+  StatusArguments requested;
   kubectl::Flags flags;
-  add_common(flags, asked);
+  add_common(flags, requested);
   const int code =
-      parse(flags, asked, args, "encryption",
+      parse(flags, requested, args, "encryption",
             "usage: skiff encryption status     show the keys for encryption at rest and rotation "
             "progress\n"
             "       skiff encryption rotate     generate a new key and re-encrypt all encrypted "
@@ -333,7 +333,7 @@ int encryption_main(std::vector<std::string> args) {
               return a.words.size() == 1 &&
                      (a.words[0] == "status" || a.words[0] == "rotate" || a.words[0] == "reload");
             });
-  return code >= 0 ? code : run_action(std::move(asked), "encryption", encryption);
+  return code >= 0 ? code : run_action(std::move(requested), "encryption", encryption);
 }
 
 }  // namespace skiff::app

@@ -64,8 +64,9 @@ class Bundle {
   Result<void> close() {
     good_ = archive_write_close(archive_) == ARCHIVE_OK && good_;
     if (good_) return {};
-    const char* why = archive_error_string(archive_);
-    return Error{Code::unavailable, why != nullptr ? why : "failed to write the support bundle"};
+    const char* reason = archive_error_string(archive_);
+    return Error{Code::unavailable,
+                 reason != nullptr ? reason : "failed to write the support bundle"};
   }
 
  private:
@@ -99,9 +100,9 @@ std::string journal() {
   FILE* pipe = ::popen("journalctl -u skiff --since -1d --no-pager -o short-iso 2>/dev/null", "r");
   if (pipe == nullptr) return out;
   char buffer[4096];
-  constexpr std::size_t kMost = 16U << 20U;
+  constexpr std::size_t kMax = 16U << 20U;
   for (std::size_t n = 0; (n = std::fread(buffer, 1, sizeof buffer, pipe)) > 0;) {
-    if (out.size() < kMost) out.append(buffer, n);
+    if (out.size() < kMax) out.append(buffer, n);
   }
   ::pclose(pipe);
   return out;
@@ -111,23 +112,23 @@ Task<std::string> text_at(client::HttpClient* client, std::string path) {
   http::ClientRequest request;
   request.url = std::move(path);
   request.timeout = 30s;
-  const auto answer = co_await client->request(std::move(request));
-  co_return answer ? answer->body : "unavailable: " + answer.error().message + "\n";
+  const auto response = co_await client->request(std::move(request));
+  co_return response ? response->body : "unavailable: " + response.error().message + "\n";
 }
 
-Task<Result<void>> collect(Env env, SupportArguments asked) {
-  Bundle bundle(asked.output);
+Task<Result<void>> collect(Env env, SupportArguments requested) {
+  Bundle bundle(requested.output);
   bundle.add("machine.txt", machine());
   bundle.add("journal.txt", journal());
   // A server that does not answer is a good reason to make this.
-  const auto client = co_await connect_remote(env, asked.data_dir, asked.kubeconfig);
+  const auto client = co_await connect_remote(env, requested.data_dir, requested.kubeconfig);
   if (client) {
     for (const char* path : kTexts) {
       const std::string text = co_await text_at(client->get(), path);
       bundle.add(name_of(path) + ".txt", text);
     }
     for (const char* path : kDocuments) {
-      auto document = co_await ask_remote(client->get(), path);
+      auto document = co_await call_remote(client->get(), path);
       if (document) redact(*document);
       bundle.add(name_of(path) + ".json", document ? api::to_json(*document, 1)
                                                    : "unavailable: " + document.error().message);
@@ -141,20 +142,20 @@ Task<Result<void>> collect(Env env, SupportArguments asked) {
       "The bundle contains node and workload state, metrics and logs. Secrets, ConfigMaps, "
       "environment\n"
       "variable values, arguments and annotations are omitted. Review it before you share it.\n",
-      asked.output.c_str());
+      requested.output.c_str());
   co_return Result<void>();
 }
 
 }  // namespace
 
 int support_main(std::vector<std::string> args) {
-  SupportArguments asked;
-  asked.output = "skiff-support.tar.gz";
+  SupportArguments requested;
+  requested.output = "skiff-support.tar.gz";
   bool help = false;
   kubectl::Flags flags;
-  flags.add("data-dir", &asked.data_dir, "DIR", "the server's data directory", 'd');
-  flags.add("kubeconfig", &asked.kubeconfig, "FILE", "kubeconfig of a remote server");
-  flags.add("output", &asked.output, "FILE", "output file (default skiff-support.tar.gz)", 'o');
+  flags.add("data-dir", &requested.data_dir, "DIR", "the server's data directory", 'd');
+  flags.add("kubeconfig", &requested.kubeconfig, "FILE", "kubeconfig of a remote server");
+  flags.add("output", &requested.output, "FILE", "output file (default skiff-support.tar.gz)", 'o');
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest || !rest->empty() || help) {
@@ -164,7 +165,7 @@ int support_main(std::vector<std::string> args) {
                  flags.help().c_str());
     return help ? 0 : 1;
   }
-  return run_command("support", [asked](Env env) { return collect(env, asked); });
+  return run_command("support", [requested](Env env) { return collect(env, requested); });
 }
 
 }  // namespace skiff::app

@@ -20,39 +20,42 @@ namespace {
 
 class Tour {
  public:
-  Tour(Desk desk, std::int64_t pace_ms) : desk_(std::move(desk)), pace_ms_(pace_ms) {
+  Tour(LocalCluster cluster, std::int64_t pace_ms)
+      : cluster_(std::move(cluster)), pace_ms_(pace_ms) {
     std::error_code ec;
     program_ = std::filesystem::read_symlink("/proc/self/exe", ec);
   }
 
   int run() {
-    say("Create a three-node cluster in Linux namespaces on this machine.");
-    skiff("up " + desk_.name() + " --nodes 3 --kubeconfig " + desk_.file("kubeconfig"));
+    report("Create a three-node cluster in Linux namespaces on this machine.");
+    skiff("up " + cluster_.name() + " --nodes 3 --kubeconfig " + cluster_.file("kubeconfig"));
     kubectl("get nodes");
-    say("Deploy three replicas of a small web server. Its image is built in, so nothing is "
+    report(
+        "Deploy three replicas of a small web server. Its image is built in, so nothing is "
         "pulled.");
     kubectl("create deployment web --image=skiff/demo --port=8080 --replicas=3");
     kubectl("rollout status deployment/web --timeout=60s");
     kubectl("get pods -o wide");
-    say("Load-balance them behind a Service. Each response names the pod that served it.");
+    report("Load-balance them behind a Service. Each response names the pod that served it.");
     kubectl("expose deployment web --port=80 --target-port=8080 --type=NodePort");
-    ask_around();
-    say("Delete a pod: the Deployment replaces it.");
+    probe_service();
+    report("Delete a pod: the Deployment replaces it.");
     kubectl("delete pod " + first_pod() + " --grace-period=0");
     settle();
     kubectl("get pods");
-    say("Perform a rolling update, then roll it back.");
+    report("Perform a rolling update, then roll it back.");
     kubectl("set env deployment/web GREETING=hello");
     kubectl("rollout status deployment/web --timeout=60s");
     kubectl("rollout undo deployment/web");
     kubectl("rollout status deployment/web --timeout=60s");
-    say("Simulate a failure of node-3. Once its Node is deleted, its pods are recreated on other "
+    report(
+        "Simulate a failure of node-3. Once its Node is deleted, its pods are recreated on other "
         "nodes.");
-    pull_plug("node-3");
+    power_off_node("node-3");
     kubectl("delete node node-3");
     settle();
     kubectl("get pods -o wide");
-    say("Delete the Deployment, view its history and restore it.");
+    report("Delete the Deployment, view its history and restore it.");
     kubectl("delete deployment web");
     skiff("history deployment/web --limit 3");
     skiff("undo deployment/web");
@@ -61,7 +64,7 @@ class Tour {
   }
 
  private:
-  void say(const std::string& text) {
+  void report(const std::string& text) {
     if (failed_) return;
     ::usleep(static_cast<useconds_t>(pace_ms_) * 1000);
     std::printf("\n%s\n", text.c_str());
@@ -87,7 +90,7 @@ class Tour {
     std::vector<char*> argv;
     for (std::string& word : all) argv.push_back(word.data());
     argv.push_back(nullptr);
-    ::setenv("KUBECONFIG", desk_.kubeconfig().c_str(), 1);
+    ::setenv("KUBECONFIG", cluster_.kubeconfig().c_str(), 1);
     pid_t pid = 0;
     if (::posix_spawn(&pid, program_.c_str(), nullptr, nullptr, argv.data(), environ) != 0)
       return 1;
@@ -99,7 +102,7 @@ class Tour {
 
   // Where the Service's node port is on this machine.
   std::string address() const {
-    std::ifstream in(desk_.file("ports"));
+    std::ifstream in(cluster_.file("ports"));
     std::string service;
     std::string at;
     while (in >> service >> at) {
@@ -108,17 +111,17 @@ class Tour {
     return "";
   }
 
-  void ask_around() {
+  void probe_service() {
     if (failed_) return;
     constexpr int kTries = 200;
     constexpr useconds_t kPause = 20'000;
     for (int i = 0; i < kTries && address().empty(); ++i) ::usleep(kPause);
     const std::string url = "http://" + address() + "/";
     std::printf("$ curl %s   (six times)\n", url.c_str());
-    failed_ = run_command("tour", [url](Env env) { return ask_six_times(env, url); }) != 0;
+    failed_ = run_command("tour", [url](Env env) { return sample_responses(env, url); }) != 0;
   }
 
-  static Task<Result<void>> ask_six_times(Env env, std::string url) {
+  static Task<Result<void>> sample_responses(Env env, std::string url) {
     constexpr int kWanted = 6;
     constexpr int kTries = 200;
     int answered = 0;
@@ -127,9 +130,9 @@ class Tour {
       http::ClientRequest request;
       request.url = url;
       request.timeout = 5s;
-      const auto answer = co_await client.request(std::move(request));
-      if (answer && answer->status == 200) {
-        std::printf("%s", answer->body.c_str());
+      const auto response = co_await client.request(std::move(request));
+      if (response && response->status == 200) {
+        std::printf("%s", response->body.c_str());
         ++answered;
       } else {
         co_await env.clock->sleep_for(50ms);
@@ -141,10 +144,10 @@ class Tour {
 
   api::Value pods() {
     api::Value list;
-    const std::string directory = desk_.file("node-1");
+    const std::string directory = cluster_.file("node-1");
     const auto find = [&](Env env) -> Task<Result<void>> {
       SKIFF_CO_TRY(const auto client, co_await connect_remote(env, directory, ""));
-      SKIFF_CO_TRY(list, co_await ask_remote(client.get(), "/api/v1/namespaces/default/pods"));
+      SKIFF_CO_TRY(list, co_await call_remote(client.get(), "/api/v1/namespaces/default/pods"));
       co_return Result<void>();
     };
     failed_ = failed_ || run_command("tour", find) != 0;
@@ -171,15 +174,15 @@ class Tour {
     failed_ = true;
   }
 
-  void pull_plug(const std::string& node) {
+  void power_off_node(const std::string& node) {
     if (failed_) return;
-    if (const auto done = power_off(desk_, node); !done) {
+    if (const auto done = power_off(cluster_, node); !done) {
       std::fprintf(stderr, "skiff tour: %s\n", done.error().message.c_str());
       failed_ = true;
     }
   }
 
-  Desk desk_;
+  LocalCluster cluster_;
   std::int64_t pace_ms_;
   std::string program_;
   bool failed_ = false;
@@ -206,23 +209,23 @@ int tour_main(std::vector<std::string> args) {
                  flags.help().c_str());
     return help ? 0 : 1;
   }
-  const auto desk = Desk::named("tour");
-  if (desk->exists()) {  // the tour would change it and then delete it
+  const auto cluster = LocalCluster::named("tour");
+  if (cluster->exists()) {  // the tour would change it and then delete it
     std::fputs(
         "skiff tour: failed to create cluster \"tour\": it already exists; remove it with skiff "
         "down tour\n",
         stderr);
     return 1;
   }
-  const int code = Tour(*desk, pace).run();
+  const int code = Tour(*cluster, pace).run();
   if (keep) {
     std::printf(
         "\nThe cluster is still running. Use it with export KUBECONFIG=%s, and delete it with "
         "skiff down tour.\n",
-        desk->kubeconfig().c_str());
+        cluster->kubeconfig().c_str());
     return code;
   }
-  if (desk->exists()) (void)down_main({"tour"});
+  if (cluster->exists()) (void)down_main({"tour"});
   if (code == 0) std::printf("Tour complete. Create your own cluster with: skiff up\n");
   return code;
 }

@@ -46,54 +46,54 @@ using ClientPtr = std::shared_ptr<client::HttpClient>;
 // All that `skiff user add` gives a user begins with it; names of RBAC may hold colons.
 std::string prefix_of(const std::string& user) { return "skiff:user:" + user + ":"; }
 
-Task<Result<ClientPtr>> connect(Env env, UserArguments asked) {
-  return connect_remote(env, std::move(asked.data_dir), std::move(asked.kubeconfig));
+Task<Result<ClientPtr>> connect(Env env, UserArguments requested) {
+  return connect_remote(env, std::move(requested.data_dir), std::move(requested.kubeconfig));
 }
 
 // The role, as bindings refer to it.
-Task<Result<Value>> find_role(client::HttpClient* client, UserArguments asked) {
+Task<Result<Value>> find_role(client::HttpClient* client, UserArguments requested) {
   Value ref = Value::object({{"apiGroup", "rbac.authorization.k8s.io"}});
-  if (!asked.ns.empty()) {
-    const auto own = co_await client->get(kRoles.at(asked.ns, asked.role));
+  if (!requested.ns.empty()) {
+    const auto own = co_await client->get(kRoles.at(requested.ns, requested.role));
     if (own) {
       ref.set("kind", "Role");
-      ref.set("name", asked.role);
+      ref.set("name", requested.role);
       co_return ref;
     }
   }
-  const auto found = co_await client->get(kClusterRoles.at("", asked.role));
+  const auto found = co_await client->get(kClusterRoles.at("", requested.role));
   if (!found && found.error().code == Code::not_found) {
     co_return Error{Code::not_found,
-                    "unknown role " + asked.role +
+                    "unknown role " + requested.role +
                         "; the built-in roles are view, edit, admin and cluster-admin"};
   }
   if (!found) co_return found.error();
   ref.set("kind", "ClusterRole");
-  ref.set("name", asked.role);
+  ref.set("name", requested.role);
   co_return ref;
 }
 
-Task<Result<void>> bind(client::HttpClient* client, UserArguments asked, Value role) {
-  const std::string& user = asked.words[1];
-  const bool everywhere = asked.ns.empty();
+Task<Result<void>> bind(client::HttpClient* client, UserArguments requested, Value role) {
+  const std::string& user = requested.words[1];
+  const bool everywhere = requested.ns.empty();
   Value subject =
       Value::object({{"apiGroup", "rbac.authorization.k8s.io"}, {"kind", "User"}, {"name", user}});
   Value binding = Value::object({{"apiVersion", "rbac.authorization.k8s.io/v1"}});
   binding.set("kind", everywhere ? "ClusterRoleBinding" : "RoleBinding");
-  binding.set("metadata", Value::object({{"name", prefix_of(user) + asked.role}}));
+  binding.set("metadata", Value::object({{"name", prefix_of(user) + requested.role}}));
   binding.set("subjects", Value::array({std::move(subject)}));
   binding.set("roleRef", std::move(role));
-  const Ref at = everywhere ? kClusterBindings : kBindings.in(asked.ns);
-  const auto made = co_await client->create(at, std::move(binding));
-  if (!made && made.error().code != Code::already_exists) co_return made.error();
+  const Ref at = everywhere ? kClusterBindings : kBindings.in(requested.ns);
+  const auto created = co_await client->create(at, std::move(binding));
+  if (!created && created.error().code != Code::already_exists) co_return created.error();
   co_return Result<void>();
 }
 
 // Has the cluster CA sign through the API, which works from any machine.
-Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, UserArguments asked,
-                                   Duration life) {
+Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client,
+                                             UserArguments requested, Duration life) {
   const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
-  const pki::Subject subject{asked.words[1], asked.groups};
+  const pki::Subject subject{requested.words[1], requested.groups};
   const std::string csr = pki::make_signing_request(key, subject);
   Value spec = Value::object({{"request", base64_encode(csr)}});
   spec.set("signerName", "kubernetes.io/kube-apiserver-client");
@@ -103,25 +103,25 @@ Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, UserArgu
       {{"apiVersion", "certificates.k8s.io/v1"}, {"kind", "CertificateSigningRequest"}});
   request.set("metadata", Value::object({{"generateName", "skiff-user-"}}));
   request.set("spec", std::move(spec));
-  SKIFF_CO_TRY(client::ObjectPtr made, co_await client->create(kRequests, std::move(request)));
-  const Ref at = kRequests.at("", made->name());
-  Value approved = made->root();
+  SKIFF_CO_TRY(client::ObjectPtr created, co_await client->create(kRequests, std::move(request)));
+  const Ref at = kRequests.at("", created->name());
+  Value approved = created->root();
   Value condition = Value::object({{"type", "Approved"}, {"status", "True"}});
   condition.set("reason", "SkiffUserAdd");
   condition.set("message", "skiff user add was run by an administrator");
   approved.member("status").set("conditions", Value::array({std::move(condition)}));
   const Ref approval = at.sub("approval");
   SKIFF_CO_CHECK(co_await client->update(approval, std::move(approved)));
-  constexpr Duration kPatience = 30s;
-  const TimePoint end = env.clock->now() + kPatience;
+  constexpr Duration kTimeout = 30s;
+  const TimePoint end = env.clock->now() + kTimeout;
   for (Duration pause = 20ms;; pause *= 2) {
-    SKIFF_CO_TRY(made, co_await client->get(at));
-    for (const Value& c : (*made)["status"]["conditions"].items()) {
+    SKIFF_CO_TRY(created, co_await client->get(at));
+    for (const Value& c : (*created)["status"]["conditions"].items()) {
       if (c["type"].as_string() == "Failed") {
         co_return Error{Code::forbidden, c["message"].as_string()};
       }
     }
-    const std::string& signed_one = (*made)["status"]["certificate"].as_string();
+    const std::string& signed_one = (*created)["status"]["certificate"].as_string();
     if (!signed_one.empty()) {
       SKIFF_CO_TRY(std::string pem, base64_decode(signed_one));
       co_return pki::KeyPair{std::move(pem), key.to_pem()};
@@ -135,27 +135,28 @@ Task<Result<pki::KeyPair>> certify(Env env, client::HttpClient* client, UserArgu
   }
 }
 
-Task<Result<void>> add(Env env, UserArguments asked) {
-  const auto life = parse_span(asked.span);
+Task<Result<void>> add(Env env, UserArguments requested) {
+  const auto life = parse_span(requested.span);
   if (!life || *life < 10min) {
     co_return Error{Code::bad_request,
-                    "--ttl " + asked.span + ": expected a duration such as 12h or 30d"};
+                    "--ttl " + requested.span + ": expected a duration such as 12h or 30d"};
   }
-  const bool reserved = asked.words[1].starts_with("system:") ||
-                        std::any_of(asked.groups.begin(), asked.groups.end(),
+  const bool reserved = requested.words[1].starts_with("system:") ||
+                        std::any_of(requested.groups.begin(), requested.groups.end(),
                                     [](const std::string& g) { return g.starts_with("system:"); });
   if (reserved) {
     co_return Error{Code::bad_request, "names that begin with system: are reserved"};
   }
-  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, asked));
-  SKIFF_CO_TRY(Value role, co_await find_role(client.get(), asked));
-  SKIFF_CO_TRY(const pki::KeyPair pair, co_await certify(env, client.get(), asked, *life));
-  SKIFF_CO_CHECK(co_await bind(client.get(), asked, std::move(role)));
-  const std::string server = asked.server.empty() ? client->access().server : asked.server;
-  std::string text = make_kubeconfig(client->access().tls.ca_pem, asked.words[1], pair, server);
-  if (!asked.ns.empty()) {
+  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
+  SKIFF_CO_TRY(Value role, co_await find_role(client.get(), requested));
+  SKIFF_CO_TRY(const pki::KeyPair pair,
+               co_await issue_certificate(env, client.get(), requested, *life));
+  SKIFF_CO_CHECK(co_await bind(client.get(), requested, std::move(role)));
+  const std::string server = requested.server.empty() ? client->access().server : requested.server;
+  std::string text = make_kubeconfig(client->access().tls.ca_pem, requested.words[1], pair, server);
+  if (!requested.ns.empty()) {
     const std::string before = "  context:\n";
-    text.insert(text.find(before) + before.size(), "    namespace: " + asked.ns + "\n");
+    text.insert(text.find(before) + before.size(), "    namespace: " + requested.ns + "\n");
   }
   std::fputs(text.c_str(), stdout);
   if (server.find("//127.0.0.1") != std::string::npos) {
@@ -181,13 +182,13 @@ Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> bindings(client::Ht
   co_return out;
 }
 
-Task<Result<void>> remove(Env env, UserArguments asked) {
-  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, asked));
-  std::string prefix = prefix_of(asked.words[1]);
+Task<Result<void>> remove(Env env, UserArguments requested) {
+  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
+  std::string prefix = prefix_of(requested.words[1]);
   SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
   if (found.empty()) {
     co_return Error{Code::not_found,
-                    asked.words[1] + " has no role bindings created by skiff user add"};
+                    requested.words[1] + " has no role bindings created by skiff user add"};
   }
   for (const auto& [kind, binding] : found) {
     const Ref at = kind.at(binding->key());
@@ -196,12 +197,12 @@ Task<Result<void>> remove(Env env, UserArguments asked) {
   std::printf(
       "removed the role bindings that skiff user add created for %s; the certificate still "
       "authenticates until it expires\n",
-      asked.words[1].c_str());
+      requested.words[1].c_str());
   co_return Result<void>();
 }
 
-Task<Result<void>> list_users(Env env, UserArguments asked) {
-  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, asked));
+Task<Result<void>> list_users(Env env, UserArguments requested) {
+  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
   std::string prefix = "skiff:user:";
   SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
   std::printf("%-24s %-20s %s\n", "USER", "ROLE", "NAMESPACE");
@@ -224,32 +225,33 @@ bool fits(const UserArguments& a) {
 }  // namespace
 
 int user_main(std::vector<std::string> args) {
-  UserArguments asked;
+  UserArguments requested;
   kubectl::Flags flags;
-  flags.add("role", &asked.role, "ROLE", "ClusterRole or Role to grant");
-  flags.add("namespace", &asked.ns, "NS",
+  flags.add("role", &requested.role, "ROLE", "ClusterRole or Role to grant");
+  flags.add("namespace", &requested.ns, "NS",
             "namespace in which to grant the role (default: cluster-wide)", 'n');
-  flags.add("group", &asked.groups, "NAME,...", "groups that the user belongs to");
-  flags.add("ttl", &asked.span, "DURATION", "client certificate lifetime (default 365d)");
-  flags.add("server", &asked.server, "URL", "API server URL to write into the kubeconfig");
-  flags.add("data-dir", &asked.data_dir, "DIR", "the server's data directory", 'd');
-  flags.add("kubeconfig", &asked.kubeconfig, "FILE",
+  flags.add("group", &requested.groups, "NAME,...", "groups that the user belongs to");
+  flags.add("ttl", &requested.span, "DURATION", "client certificate lifetime (default 365d)");
+  flags.add("server", &requested.server, "URL", "API server URL to write into the kubeconfig");
+  flags.add("data-dir", &requested.data_dir, "DIR", "the server's data directory", 'd');
+  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
             "admin kubeconfig file (default DATA_DIR/kubeconfig)");
-  flags.add("help", &asked.help, "", "show this help", 'h');
+  flags.add("help", &requested.help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) {
     std::fprintf(stderr, "skiff user: %s\n", rest.error().message.c_str());
     return 1;
   }
-  asked.words = std::move(*rest);
-  if (asked.help || !fits(asked)) {
-    std::fprintf(asked.help ? stdout : stderr, "%s\nFlags:\n%s", kUserUsage, flags.help().c_str());
-    return asked.help ? 0 : 1;
+  requested.words = std::move(*rest);
+  if (requested.help || !fits(requested)) {
+    std::fprintf(requested.help ? stdout : stderr, "%s\nFlags:\n%s", kUserUsage,
+                 flags.help().c_str());
+    return requested.help ? 0 : 1;
   }
-  const std::string verb = asked.words[0];
+  const std::string verb = requested.words[0];
   return run_command("user " + verb, [&](Env env) {
-    if (verb == "add") return add(env, asked);
-    return verb == "rm" ? remove(env, asked) : list_users(env, asked);
+    if (verb == "add") return add(env, requested);
+    return verb == "rm" ? remove(env, requested) : list_users(env, requested);
   });
 }
 

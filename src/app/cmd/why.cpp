@@ -18,16 +18,16 @@ namespace {
 using scheduler::Explanation;
 using scheduler::NodeReport;
 
-struct Question {
+struct WhyArguments {
   std::string kubeconfig;
   std::string data_dir = default_data_dir();
   std::string scheduler_config;
   api::NamespacedName pod;
 };
 
-std::string refusal_text(const NodeReport::Refusal& refusal) {
-  std::string out = refusal.plugin + ": " + fmt::format("{}", fmt::join(refusal.reasons, ", "));
-  return refusal.advice.empty() ? out : out + " (" + refusal.advice + ")";
+std::string rejection_text(const NodeReport::Rejection& rejection) {
+  std::string out = rejection.plugin + ": " + fmt::format("{}", fmt::join(rejection.reasons, ", "));
+  return rejection.advice.empty() ? out : out + " (" + rejection.advice + ")";
 }
 
 std::string scores_text(const NodeReport& node) {
@@ -44,21 +44,21 @@ void print(const Explanation& e, const api::NamespacedName& pod) {
   for (const NodeReport& node : e.nodes) width = std::max(width, node.node.size());
   fmt::print("{:<{}}  {:<5}  {}\n", "NODE", width, "SCORE", "WHY");
   for (const NodeReport& node : e.nodes) {
-    if (node.refusals.empty()) {
+    if (node.rejections.empty()) {
       fmt::print("{:<{}}  {:<5}  {}\n", node.node, width, node.total, scores_text(node));
       continue;
     }
     std::string name = node.node;
     std::string score = "no";
-    for (const NodeReport::Refusal& refusal : node.refusals) {
-      fmt::print("{:<{}}  {:<5}  {}\n", name, width, score, refusal_text(refusal));
+    for (const NodeReport::Rejection& rejection : node.rejections) {
+      fmt::print("{:<{}}  {:<5}  {}\n", name, width, score, rejection_text(rejection));
       name.clear();
       score.clear();
     }
   }
 }
 
-Task<Result<void>> answer(Env env, Question q) {
+Task<Result<void>> answer(Env env, WhyArguments q) {
   SKIFF_CO_TRY(scheduler::Options options, load_scheduler_options(q.scheduler_config));
   std::string file = kubeconfig_for(q.data_dir, q.kubeconfig);
   auto access = co_await client::load_kubeconfig(env, std::move(file));
@@ -75,9 +75,10 @@ Task<Result<void>> answer(Env env, Question q) {
 
 std::string verdict_of(const Explanation& e, const api::NamespacedName& pod) {
   if (!e.held_by.empty()) return pod.to_string() + " is blocked from scheduling: " + e.held_by;
-  const auto best = std::ranges::max_element(
-      e.nodes, {}, [](const NodeReport& node) { return node.refusals.empty() ? node.total : -1; });
-  const bool fits = best != e.nodes.end() && best->refusals.empty();
+  const auto best = std::ranges::max_element(e.nodes, {}, [](const NodeReport& node) {
+    return node.rejections.empty() ? node.total : -1;
+  });
+  const bool fits = best != e.nodes.end() && best->rejections.empty();
   const std::string now = fits ? "would be scheduled on " + best->node : "would be unschedulable";
   if (e.node.empty()) return pod.to_string() + " is unscheduled and " + now + " now";
   return pod.to_string() + " is on " + e.node + "; if recreated now, it " + now;
@@ -100,7 +101,7 @@ Task<Result<Explanation>> explain_pod(Env env, client::HttpClient* client,
 }
 
 int why_main(std::vector<std::string> args) {
-  Question q;
+  WhyArguments q;
   bool help = false;
   kubectl::Flags flags;
   flags.add("namespace", &q.pod.ns, "NS", "the pod's namespace", 'n');

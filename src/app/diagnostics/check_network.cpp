@@ -53,9 +53,9 @@ Task<Result<void>> read(client::Client* client, Cluster* cluster) {
   co_return Result<void>();
 }
 
-struct Told {
+struct CheckCounts {
   std::size_t good = 0, bad = 0;
-  void say(bool ok, const std::string& text) {
+  void report(bool ok, const std::string& text) {
     std::printf("%-5s %s\n", ok ? "ok" : "MISS", text.c_str());
     ++(ok ? good : bad);
   }
@@ -75,7 +75,7 @@ std::size_t ready_endpoints(const Cluster& cluster, const api::Object& service) 
 }
 
 // Why a Service leads nowhere; "" when it does not.
-std::string trouble_of(const Cluster& cluster, const api::Object& service) {
+std::string failure_of(const Cluster& cluster, const api::Object& service) {
   const Value& selector = service["spec"]["selector"];
   if (service["spec"]["type"].as_string() == "ExternalName") return "";
   if (ready_endpoints(cluster, service) > 0) return "";
@@ -89,23 +89,23 @@ std::string trouble_of(const Cluster& cluster, const api::Object& service) {
   return std::to_string(pods) + " pods match, and none is ready";
 }
 
-void tell_of_ingress(const Cluster& cluster, const api::Object& ingress, Told& told) {
-  std::string trouble;
+void report_ingress(const Cluster& cluster, const api::Object& ingress, CheckCounts& notified) {
+  std::string failure;
   for (const Value& rule : ingress["spec"]["rules"].items()) {
     for (const Value& path : rule["http"]["paths"].items()) {
       const std::string& name = path["backend"]["service"]["name"].as_string();
       const api::Object* service = cluster.find(cluster.services, ingress.ns(), name);
       if (service == nullptr) {
-        trouble = "there is no Service " + name;
-      } else if (const std::string why = trouble_of(cluster, *service); !why.empty()) {
-        trouble = "Service " + name + " has no ready endpoints: " + why;
+        failure = "there is no Service " + name;
+      } else if (const std::string reason = failure_of(cluster, *service); !reason.empty()) {
+        failure = "Service " + name + " has no ready endpoints: " + reason;
       }
     }
   }
   for (const Value& tls : ingress["spec"]["tls"].items()) {
     const std::string& name = tls["secretName"].as_string();
     if (!name.empty() && cluster.find(cluster.secrets, ingress.ns(), name) == nullptr) {
-      trouble = "there is no Secret " + name + " with its certificate";
+      failure = "there is no Secret " + name + " with its certificate";
     }
   }
   const auto controller_of = [&](std::string_view name) -> std::string_view {
@@ -113,54 +113,57 @@ void tell_of_ingress(const Cluster& cluster, const api::Object& ingress, Told& t
     if (known == nullptr) return "";
     return (*known)["spec"]["controller"].as_string();
   };
-  if (trouble.empty() && api::is_builtin_ingress(ingress.root(), controller_of)) {
-    trouble = api::unsupported_in_ingress(ingress.root()).refusal_message();
+  if (failure.empty() && api::is_builtin_ingress(ingress.root(), controller_of)) {
+    failure = api::unsupported_in_ingress(ingress.root()).rejection_message();
   }
   const std::string who = "Ingress " + ingress.key().to_string();
-  told.say(trouble.empty(), trouble.empty() ? who + " has ready backends" : who + ": " + trouble);
+  notified.report(failure.empty(),
+                  failure.empty() ? who + " has ready backends" : who + ": " + failure);
 }
 
-void tell_of_encryption(const Cluster& cluster, Told& told) {
+void report_encryption(const Cluster& cluster, CheckCounts& notified) {
   const auto encrypts = [](const ObjectPtr& node) {
     return node->annotations().has(network::kKeyAnnotation);
   };
   if (std::ranges::none_of(cluster.nodes, encrypts)) return;
   for (const ObjectPtr& node : cluster.nodes) {
-    told.say(encrypts(node), "node " + node->name() +
-                                 (encrypts(node) ? " encrypts pod traffic to other nodes"
-                                                 : " cannot reach nodes that use WireGuard; start "
-                                                   "it with --pod-network wireguard"));
+    notified.report(encrypts(node),
+                    "node " + node->name() +
+                        (encrypts(node) ? " encrypts pod traffic to other nodes"
+                                        : " cannot reach nodes that use WireGuard; start "
+                                          "it with --pod-network wireguard"));
   }
 }
 
-void tell_all(const Cluster& cluster, Told& told) {
+void broadcast(const Cluster& cluster, CheckCounts& notified) {
   for (const ObjectPtr& node : cluster.nodes) {
     const std::string& range = (*node)["spec"]["podCIDR"].as_string();
-    told.say(!range.empty(), "node " + node->name() +
-                                 (range.empty() ? " has no pod CIDR" : " has pod CIDR " + range));
+    notified.report(
+        !range.empty(),
+        "node " + node->name() + (range.empty() ? " has no pod CIDR" : " has pod CIDR " + range));
     if ((*node)["metadata"]["annotations"]["skiff.io/service-proxy"].as_string() == "userspace") {
-      told.say(true, "node " + node->name() +
-                         " uses the userspace Service proxy: client IPs are not preserved");
+      notified.report(true, "node " + node->name() +
+                                " uses the userspace Service proxy: client IPs are not preserved");
     }
   }
-  tell_of_encryption(cluster, told);
+  report_encryption(cluster, notified);
   for (const ObjectPtr& service : cluster.services) {
-    const std::string why = trouble_of(cluster, *service);
+    const std::string reason = failure_of(cluster, *service);
     const std::string who = "Service " + service->key().to_string();
-    told.say(why.empty(), why.empty() ? who + " has endpoints" : who + ": " + why);
+    notified.report(reason.empty(), reason.empty() ? who + " has endpoints" : who + ": " + reason);
     const bool waits = (*service)["spec"]["type"].as_string() == "LoadBalancer" &&
                        (*service)["status"]["loadBalancer"]["ingress"].empty();
-    if (waits) told.say(false, who + " has no external address yet; see kubectl describe");
+    if (waits) notified.report(false, who + " has no external address yet; see kubectl describe");
   }
-  for (const ObjectPtr& ingress : cluster.ingresses) tell_of_ingress(cluster, *ingress, told);
+  for (const ObjectPtr& ingress : cluster.ingresses) report_ingress(cluster, *ingress, notified);
 }
 
 // "namespace/name:port"; the namespace may be left out.
-struct Place {
+struct ServiceRef {
   std::string ns = "default", name;
   std::uint16_t port = 0;
 
-  explicit Place(std::string text) {
+  explicit ServiceRef(std::string text) {
     if (const auto colon = text.rfind(':'); colon != std::string::npos) {
       port = static_cast<std::uint16_t>(std::atoi(text.c_str() + colon + 1));
       text.resize(colon);
@@ -188,12 +191,13 @@ std::uint16_t port_behind(const api::Object& service, const api::Object& pod, st
   return 0;
 }
 
-void tell_of_way(const Cluster& cluster, const std::string& from, const std::string& to,
-                 Told& told) {
-  const Place here(from), there(to);
+void report_path(const Cluster& cluster, const std::string& from, const std::string& to,
+                 CheckCounts& notified) {
+  const ServiceRef here(from), there(to);
   const api::Object* sender = cluster.find(cluster.pods, here.ns, here.name);
   if (sender == nullptr && from != "outside") {
-    return told.say(false, "there is no pod " + from + "; use \"outside\" for an external client");
+    return notified.report(false,
+                           "there is no pod " + from + "; use \"outside\" for an external client");
   }
   const api::Object* service = cluster.find(cluster.services, there.ns, there.name);
   Objects targets;
@@ -205,11 +209,12 @@ void tell_of_way(const Cluster& cluster, const std::string& from, const std::str
       targets.push_back(pod);
   }
   if (service != nullptr) {
-    const std::string why = trouble_of(cluster, *service);
-    if (!why.empty()) told.say(false, "Service " + service->key().to_string() + ": " + why);
+    const std::string reason = failure_of(cluster, *service);
+    if (!reason.empty())
+      notified.report(false, "Service " + service->key().to_string() + ": " + reason);
   }
   if (targets.empty() && service == nullptr) {
-    return told.say(false, "there is neither a Service nor a pod " + to);
+    return notified.report(false, "there is neither a Service nor a pod " + to);
   }
   const network::NamespaceLabels labels_of = [&](const std::string& ns) -> const Value& {
     static const Value none;
@@ -219,10 +224,10 @@ void tell_of_way(const Cluster& cluster, const std::string& from, const std::str
   for (const ObjectPtr& pod : targets) {
     network::Connection c{sender, pod.get(), there.port};
     if (service != nullptr) c.port = port_behind(*service, *pod, there.port);
-    const std::string why = network::why_closed(c, cluster.policies, labels_of);
+    const std::string reason = network::denial_reason(c, cluster.policies, labels_of);
     const std::string way = from + " to " + pod->key().to_string();
-    told.say(why.empty(),
-             why.empty() ? way + ": not blocked by any NetworkPolicy" : way + ": " + why);
+    notified.report(reason.empty(), reason.empty() ? way + ": not blocked by any NetworkPolicy"
+                                                   : way + ": " + reason);
   }
 }
 
@@ -239,13 +244,13 @@ Task<void> check(Env env, std::string kubeconfig, std::vector<std::string> way, 
     *exit_code = 1;
     co_return;
   }
-  Told told;
+  CheckCounts notified;
   if (way.empty()) {
-    tell_all(cluster, told);
+    broadcast(cluster, notified);
   } else {
-    tell_of_way(cluster, way[0], way[1], told);
+    report_path(cluster, way[0], way[1], notified);
   }
-  if (told.bad > 0) *exit_code = 1;
+  if (notified.bad > 0) *exit_code = 1;
 }
 
 }  // namespace
@@ -272,7 +277,7 @@ int check_network_main(std::vector<std::string> args) {
     return wrong ? 1 : 0;
   }
   int exit_code = 0;
-  run_alone([&](Env env) { return check(env, kubeconfig, *rest, &exit_code); });
+  run_standalone([&](Env env) { return check(env, kubeconfig, *rest, &exit_code); });
   return exit_code;
 }
 

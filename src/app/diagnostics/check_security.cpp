@@ -16,10 +16,10 @@ namespace {
 
 using api::Value;
 
-enum class Verdict : std::uint8_t { pass, fail, none, manual };
+enum class CheckStatus : std::uint8_t { pass, fail, none, manual };
 
 struct Finding {
-  Verdict verdict = Verdict::fail;
+  CheckStatus verdict = CheckStatus::fail;
   std::string detail;
 };
 
@@ -36,40 +36,38 @@ using Check = Task<Finding> (*)(const Probe* probe);
 struct Row {
   const char* id;
   const char* title;
-  Check check;           // null: `why` says how it is
-  const char* why = "";  // starts with "?" if a manual check is needed
+  Check check;              // null: `reason` says how it is
+  const char* reason = "";  // starts with "?" if a manual check is needed
 };
 
-Finding judge(bool good, std::string detail) {
-  return {good ? Verdict::pass : Verdict::fail, std::move(detail)};
+Finding evaluate(bool good, std::string detail) {
+  return {good ? CheckStatus::pass : CheckStatus::fail, std::move(detail)};
 }
 
 // Whether nobody but its owner, root or whoever runs skiff, can touch the file.
-Finding check_file(const std::string& path, mode_t most) {
+Finding check_file(const std::string& path, mode_t limit) {
   struct stat info {};
-  if (::stat(path.c_str(), &info) != 0) return {Verdict::none, path + " does not exist"};
+  if (::stat(path.c_str(), &info) != 0) return {CheckStatus::none, path + " does not exist"};
   const mode_t mode = info.st_mode & 0777U;
   char text[8];
   std::snprintf(text, sizeof text, "%04o", mode);
-  return judge((mode & ~most) == 0, path + " has mode " + text);
+  return evaluate((mode & ~limit) == 0, path + " has mode " + text);
 }
 
 Task<Finding> data_directory(const Probe* p) { co_return check_file(p->data_dir, 0700); }
 Task<Finding> admin_config(const Probe* p) {
   co_return check_file(p->data_dir + "/kubeconfig", 0600);
 }
-Task<Finding> authority_key(const Probe* p) {
-  co_return check_file(p->data_dir + "/pki/ca.key", 0600);
-}
+Task<Finding> ca_key(const Probe* p) { co_return check_file(p->data_dir + "/pki/ca.key", 0600); }
 Task<Finding> pki_directory(const Probe* p) { co_return check_file(p->data_dir + "/pki", 0700); }
 Task<Finding> audit_file(const Probe* p) {
   const bool on = p->metrics.find("apiserver_audit_event_total") != std::string::npos;
-  co_return judge(
+  co_return evaluate(
       on, on ? "audit logging is enabled" : "audit logging is disabled by --audit-log-path none");
 }
 
 // The status of a GET without any credentials; 0 when nobody answers.
-Task<int> ask_as_nobody(Env env, std::string url) {
+Task<int> request_anonymously(Env env, std::string url) {
   http::ClientOptions options;
   options.tls.insecure_skip_verify = true;
   options.connect_timeout = 2s;
@@ -77,8 +75,8 @@ Task<int> ask_as_nobody(Env env, std::string url) {
   http::ClientRequest request;
   request.url = std::move(url);
   request.timeout = 3s;
-  const auto answer = co_await client.request(std::move(request));
-  co_return answer ? answer->status : 0;
+  const auto response = co_await client.request(std::move(request));
+  co_return response ? response->status : 0;
 }
 
 std::string host_of(const Probe* p) {
@@ -87,26 +85,27 @@ std::string host_of(const Probe* p) {
 }
 
 Task<Finding> anonymous_api(const Probe* p) {
-  const int status = co_await ask_as_nobody(p->env, p->client->access().server + "/api/v1/secrets");
-  co_return judge(status == 401 || status == 403,
-                  "an anonymous request returns " + std::to_string(status));
+  const int status =
+      co_await request_anonymously(p->env, p->client->access().server + "/api/v1/secrets");
+  co_return evaluate(status == 401 || status == 403,
+                     "an anonymous request returns " + std::to_string(status));
 }
 
 Task<Finding> anonymous_kubelet(const Probe* p) {
-  const int status = co_await ask_as_nobody(p->env, "https://" + host_of(p) + ":10250/pods");
-  if (status == 0) co_return Finding{Verdict::none, "no kubelet is listening on port 10250"};
-  co_return judge(status == 401 || status == 403,
-                  "an anonymous request returns " + std::to_string(status));
+  const int status = co_await request_anonymously(p->env, "https://" + host_of(p) + ":10250/pods");
+  if (status == 0) co_return Finding{CheckStatus::none, "no kubelet is listening on port 10250"};
+  co_return evaluate(status == 401 || status == 403,
+                     "an anonymous request returns " + std::to_string(status));
 }
 
 Task<Finding> read_only_port(const Probe* p) {
-  const int status = co_await ask_as_nobody(p->env, "http://" + host_of(p) + ":10255/pods");
-  co_return judge(status == 0, status == 0 ? "port 10255 is closed" : "port 10255 is open");
+  const int status = co_await request_anonymously(p->env, "http://" + host_of(p) + ":10255/pods");
+  co_return evaluate(status == 0, status == 0 ? "port 10255 is closed" : "port 10255 is open");
 }
 
 Task<Finding> profiling(const Probe* p) {
-  const auto answer = co_await ask_remote(p->client, "/debug/pprof/");
-  co_return judge(!answer, answer ? "profiling is enabled" : "profiling is disabled");
+  const auto response = co_await call_remote(p->client, "/debug/pprof/");
+  co_return evaluate(!response, response ? "profiling is enabled" : "profiling is disabled");
 }
 
 // Asks the API server whether a user is authorized for an action.
@@ -121,41 +120,41 @@ Task<Result<bool>> may(client::HttpClient* client, std::string user, std::string
       Value::object({{"apiVersion", "authorization.k8s.io/v1"}, {"kind", "SubjectAccessReview"}});
   review.set("spec", std::move(spec));
   const client::Ref at{"authorization.k8s.io", "v1", "subjectaccessreviews"};
-  SKIFF_CO_TRY(const auto answer, co_await client->create(at, std::move(review)));
-  co_return (*answer)["status"]["allowed"].as_bool();
+  SKIFF_CO_TRY(const auto response, co_await client->create(at, std::move(review)));
+  co_return (*response)["status"]["allowed"].as_bool();
 }
 
-Task<Finding> roles_decide(const Probe* p) {
+Task<Finding> rbac_enabled(const Probe* p) {
   const auto allowed = co_await may(p->client, "nobody", "system:authenticated", "get", "secrets");
-  if (!allowed) co_return Finding{Verdict::fail, allowed.error().message};
-  co_return judge(!*allowed, *allowed ? "a user without a role can read Secrets"
-                                      : "a user without a role cannot read Secrets");
+  if (!allowed) co_return Finding{CheckStatus::fail, allowed.error().message};
+  co_return evaluate(!*allowed, *allowed ? "a user without a role can read Secrets"
+                                         : "a user without a role cannot read Secrets");
 }
 
-Task<Finding> nodes_are_bound(const Probe* p) {
+Task<Finding> nodes_restricted(const Probe* p) {
   const auto allowed =
       co_await may(p->client, "system:node:skiff-check", "system:nodes", "get", "secrets");
-  if (!allowed) co_return Finding{Verdict::fail, allowed.error().message};
-  co_return judge(!*allowed, *allowed ? "a node can read Secrets that its pods do not use"
-                                      : "a node can only read Secrets that its pods use");
+  if (!allowed) co_return Finding{CheckStatus::fail, allowed.error().message};
+  co_return evaluate(!*allowed, *allowed ? "a node can read Secrets that its pods do not use"
+                                         : "a node can only read Secrets that its pods use");
 }
 
 Task<Finding> secrets_encrypted(const Probe* p) {
   const std::string& kinds = p->encryption["kinds"].as_string();
   const bool good = kinds.find("secrets") != std::string::npos;
-  co_return judge(
+  co_return evaluate(
       good, good ? kinds + " encrypted at rest, AES-256-GCM" : "Secrets are stored unencrypted");
 }
 
 // In a namespace that is not there nothing can be made; in one that is, a pod gets its account.
-Task<Finding> namespaces_hold(const Probe* p) {
+Task<Finding> pod_security_enforced(const Probe* p) {
   const client::Ref at{"", "v1", "configmaps", "skiff-check-security-nowhere"};
   Value document = Value::object({{"metadata", Value::object({{"name", "a"}})}});
   client::WriteOptions options;
   options.dry_run = true;
-  const auto made = co_await p->client->create(at, std::move(document), options);
-  co_return judge(!made, made ? "objects can be created in nonexistent namespaces"
-                              : "objects in nonexistent namespaces are rejected");
+  const auto created = co_await p->client->create(at, std::move(document), options);
+  co_return evaluate(!created, created ? "objects can be created in nonexistent namespaces"
+                                       : "objects in nonexistent namespaces are rejected");
 }
 
 constexpr const char* kNoManifest = "skiff is a single binary without static pod manifests";
@@ -172,18 +171,18 @@ const Row kRows[] = {
     {"1.1.13-14", "Admin kubeconfig permissions are restricted", admin_config},
     {"1.1.15-18", "Kubeconfigs of scheduler and controllers", nullptr, kOneProcess},
     {"1.1.19", "PKI directory permissions are restricted", pki_directory},
-    {"1.1.20-21", "Certificate and key permissions are restricted", authority_key},
+    {"1.1.20-21", "Certificate and key permissions are restricted", ca_key},
     {"1.2.1", "Anonymous requests are rejected", anonymous_api},
     {"1.2.2", "No static tokens", nullptr, "? start the server without --token"},
     {"1.2.3", "Service external IPs are denied", nullptr,
      "? a ValidatingAdmissionPolicy can refuse spec.externalIPs"},
     {"1.2.4-5", "Kubelet connections use mutual TLS", anonymous_kubelet},
-    {"1.2.6, 8", "RBAC authorization is enabled", roles_decide},
-    {"1.2.7, 14", "Node authorization is enabled", nodes_are_bound},
+    {"1.2.6, 8", "RBAC authorization is enabled", rbac_enabled},
+    {"1.2.7, 14", "Node authorization is enabled", nodes_restricted},
     {"1.2.9", "Events are rate-limited", nullptr,
      "? API Priority and Fairness limits every client"},
     {"1.2.11", "Images are always pulled", nullptr, "? recommended if tenants share nodes"},
-    {"1.2.12-13", "ServiceAccount and namespace admission is enabled", namespaces_hold},
+    {"1.2.12-13", "ServiceAccount and namespace admission is enabled", pod_security_enforced},
     {"1.2.15", "No profiling", profiling},
     {"1.2.16-19", "Audit logs are written, rotated and retained", audit_file},
     {"1.2.20", "Requests time out", nullptr, "after a minute, unless they are streams"},
@@ -207,9 +206,9 @@ const Row kRows[] = {
 
 Task<Finding> look(const Row* row, const Probe* probe) {
   if (row->check != nullptr) co_return co_await row->check(probe);
-  const std::string why = row->why;
-  if (why.starts_with("? ")) co_return Finding{Verdict::manual, why.substr(2)};
-  co_return Finding{Verdict::none, why};
+  const std::string reason = row->reason;
+  if (reason.starts_with("? ")) co_return Finding{CheckStatus::manual, reason.substr(2)};
+  co_return Finding{CheckStatus::none, reason};
 }
 
 Task<Result<void>> check_rows(Env env, std::string data_dir) {
@@ -220,16 +219,16 @@ Task<Result<void>> check_rows(Env env, std::string data_dir) {
   const auto metrics = co_await client->request(std::move(request));
   if (!metrics) co_return metrics.error();
   probe.metrics = metrics->body;
-  const auto encryption = co_await ask_remote(client.get(), "/skiff/v1/encryption");
+  const auto encryption = co_await call_remote(client.get(), "/skiff/v1/encryption");
   if (encryption) probe.encryption = *encryption;
   std::size_t failed = 0;
   for (const Row& row : kRows) {
     const Finding finding = co_await look(&row, &probe);
-    const char* word = finding.verdict == Verdict::pass   ? "ok"
-                       : finding.verdict == Verdict::fail ? "FAIL"
-                       : finding.verdict == Verdict::none ? "-"
-                                                          : "look";
-    if (finding.verdict == Verdict::fail) ++failed;
+    const char* word = finding.verdict == CheckStatus::pass   ? "ok"
+                       : finding.verdict == CheckStatus::fail ? "FAIL"
+                       : finding.verdict == CheckStatus::none ? "-"
+                                                              : "look";
+    if (finding.verdict == CheckStatus::fail) ++failed;
     std::printf("%-5s %-17s %s: %s\n", word, row.id, row.title, finding.detail.c_str());
   }
   std::printf(

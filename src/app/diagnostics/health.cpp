@@ -14,7 +14,7 @@ const Value& condition(const Value& object, std::string_view type) {
   return api::find_condition(object["status"], type);
 }
 
-void look_at_node(const Value& node, Health& out) {
+void check_node(const Value& node, Health& out) {
   const std::string& name = node["metadata"]["name"].as_string();
   const Value& ready = condition(node, "Ready");
   if (ready["status"].as_string() != "True") {
@@ -39,31 +39,32 @@ const Value& waiting(const Value& pod) {
   static const Value none;
   for (const char* list : {"initContainerStatuses", "containerStatuses"}) {
     for (const Value& c : pod["status"][list].items()) {
-      const Value& why = c["state"]["waiting"];
-      const std::string& reason = why["reason"].as_string();
+      const Value& cause = c["state"]["waiting"];
+      const std::string& reason = cause["reason"].as_string();
       if (!reason.empty() && reason != "ContainerCreating" && reason != "PodInitializing")
-        return why;
+        return cause;
     }
   }
   return none;
 }
 
-void look_at_pod(const Value& pod, Health& out) {
+void check_pod(const Value& pod, Health& out) {
   const std::string& ns = pod["metadata"]["namespace"].as_string();
   const std::string& name = pod["metadata"]["name"].as_string();
   const std::string where = "-n " + ns + " " + name;
   const std::string who = "pod " + ns + "/" + name;
-  const Value& why = waiting(pod);
-  const std::string& reason = why["reason"].as_string();
+  const Value& cause = waiting(pod);
+  const std::string& reason = cause["reason"].as_string();
   if (reason == "CrashLoopBackOff") {
     out.warnings.push_back({who + " is in CrashLoopBackOff", "skiff kubectl logs -p " + where});
   } else if (reason == "ErrImagePull" || reason == "ImagePullBackOff" ||
              reason == "ErrImageNeverPull" || reason == "InvalidImageName") {
-    out.warnings.push_back({who + " failed to pull its image: " + why["message"].as_string(),
+    out.warnings.push_back({who + " failed to pull its image: " + cause["message"].as_string(),
                             "skiff image import FILE, or correct the image name"});
   } else if (!reason.empty()) {
-    out.warnings.push_back({who + " failed to start: " + reason + ": " + why["message"].as_string(),
-                            "skiff kubectl describe pod " + where});
+    out.warnings.push_back(
+        {who + " failed to start: " + reason + ": " + cause["message"].as_string(),
+         "skiff kubectl describe pod " + where});
   }
   const Value& scheduled = condition(pod, "PodScheduled");
   if (scheduled["reason"].as_string() == "Unschedulable") {
@@ -72,10 +73,10 @@ void look_at_pod(const Value& pod, Health& out) {
   }
 }
 
-void look_at_server(const Value& server, Health& out) {
-  for (const Value& trouble : server["snapshotTroubles"].items()) {
+void check_server(const Value& server, Health& out) {
+  for (const Value& failure : server["snapshotTroubles"].items()) {
     out.warnings.push_back(
-        {trouble.as_string(),
+        {failure.as_string(),
          "the server retries automatically; skiff snapshot ls lists existing snapshots"});
   }
   constexpr std::int64_t kNoticed = 250;
@@ -96,26 +97,26 @@ std::string counted(std::size_t n, const char* what) {
 
 Health cluster_health(const Value& server, const Value& nodes, const Value& pods) {
   Health out;
-  look_at_server(server, out);
+  check_server(server, out);
   std::size_t ready = 0;
   for (const Value& node : nodes["items"].items()) {
     ready += condition(node, "Ready")["status"].as_string() == "True" ? 1U : 0U;
-    look_at_node(node, out);
+    check_node(node, out);
   }
   out.nodes = counted(nodes["items"].size(), "node") + ", " + std::to_string(ready) + " ready";
   std::map<std::string, std::size_t> phases;
   for (const Value& pod : pods["items"].items()) {
     ++phases[lower(pod["status"]["phase"].as_string())];
-    look_at_pod(pod, out);
+    check_pod(pod, out);
   }
   out.pods = counted(pods["items"].size(), "pod");
   const char* separator = ": ";
   for (const auto& [phase, count] : phases) {
     out.pods += std::exchange(separator, ", ") + std::to_string(count) + " " + phase;
   }
-  if (out.warnings.size() > kMostWarnings) {
-    const std::size_t more = out.warnings.size() - kMostWarnings + 1;
-    out.warnings.resize(kMostWarnings - 1);
+  if (out.warnings.size() > kMaxWarnings) {
+    const std::size_t more = out.warnings.size() - kMaxWarnings + 1;
+    out.warnings.resize(kMaxWarnings - 1);
     out.warnings.push_back({"and " + std::to_string(more) + " more", "skiff kubectl get pods -A"});
   }
   return out;

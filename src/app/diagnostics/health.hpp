@@ -15,9 +15,9 @@ struct Health {
     std::string what;
     std::string advice;  // a command, or what to do
   };
-  std::vector<Warning> warnings;  // at most kMostWarnings; the rest is counted in the last
+  std::vector<Warning> warnings;  // at most kMaxWarnings; the rest is counted in the last
 };
-inline constexpr std::size_t kMostWarnings = 10;
+inline constexpr std::size_t kMaxWarnings = 10;
 
 // From what the server says about itself (/skiff/v1/status) and the lists of nodes and pods. Pure.
 Health cluster_health(const api::Value& server, const api::Value& nodes, const api::Value& pods);

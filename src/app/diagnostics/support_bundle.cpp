@@ -5,19 +5,19 @@ namespace {
 
 using api::Value;
 
-constexpr const char* kLeftOut = "(redacted)";
+constexpr const char* kRedacted = "(redacted)";
 
 void redact_container(Value& container) {
-  if (container.has("args")) container.set("args", Value::array({kLeftOut}));
+  if (container.has("args")) container.set("args", Value::array({kRedacted}));
   // A shell's script stands behind its name.
   if (Value* command = container.find("command"); command && command->size() > 1) {
     const Value first = command->items().front();
-    container.set("command", Value::array({first, kLeftOut}));
+    container.set("command", Value::array({first, kRedacted}));
   }
   Value* environment = container.find("env");
   if (!environment) return;
   for (Value& variable : environment->mutable_items()) {
-    if (variable.has("value")) variable.set("value", kLeftOut);
+    if (variable.has("value")) variable.set("value", kRedacted);
   }
 }
 
@@ -25,7 +25,7 @@ void redact_metadata(Value& metadata) {
   metadata.erase("managedFields");
   Value* annotations = metadata.find("annotations");
   if (!annotations) return;
-  for (api::Member& m : annotations->mutable_members()) m.value = kLeftOut;
+  for (api::Member& m : annotations->mutable_members()) m.value = kRedacted;
 }
 
 bool holds_containers(std::string_view member) {

@@ -14,8 +14,7 @@ using asio::ip::tcp;
 using asio::ip::udp;
 
 constexpr std::uint16_t kDnsPort = 53;
-constexpr std::size_t kMostQuestions =
-    1000;  // on their way at a time; more are lost, as in a flood
+constexpr std::size_t kMaxQueries = 1000;  // on their way at a time; more are lost, as in a flood
 
 // This machine's own: unlike its clusters it can ask a resolver on its loopback.
 std::vector<asio::ip::address> resolvers() {
@@ -44,30 +43,31 @@ std::optional<tcp::endpoint> wanted_by(TcpSocket& socket) {
 
 }  // namespace
 
-Outbound::Outbound(Env env, const Inside& inside)
+EgressProxy::EgressProxy(Env env, const InitClient& inside)
     : env_(env),
       connections_(env.executor, tcp::v4(), inside.outbound()),
-      long_questions_(env.executor, tcp::v4(), inside.dns_stream()),
+      tcp_queries_(env.executor, tcp::v4(), inside.dns_stream()),
       questions_(env.executor, udp::v4(), inside.dns_packets()),
       tasks_(env.executor) {}
-Outbound::~Outbound() = default;
+EgressProxy::~EgressProxy() = default;
 
-void Outbound::start() {
+void EgressProxy::start() {
   tasks_.spawn("connections out", accept(&connections_, false));
-  tasks_.spawn("long DNS questions", accept(&long_questions_, true));
-  tasks_.spawn("DNS questions", take_questions());
+  tasks_.spawn("long DNS questions", accept(&tcp_queries_, true));
+  tasks_.spawn("DNS questions", serve_dns());
 }
 
-Task<void> Outbound::stop() {
+Task<void> EgressProxy::stop() {
   stopping_ = true;
   tasks_.cancel();
   co_await tasks_.join();
 }
 
-Task<void> Outbound::accept(tcp::acceptor* door, bool questions) {
+Task<void> EgressProxy::accept(tcp::acceptor* listener, bool questions) {
   for (;;) {
     boost::system::error_code ec;
-    TcpSocket socket = co_await door->async_accept(asio::redirect_error(asio::use_awaitable, ec));
+    TcpSocket socket =
+        co_await listener->async_accept(asio::redirect_error(asio::use_awaitable, ec));
     if (ec == asio::error::operation_aborted || stopping_) co_return;
     if (ec) {  // too many open files: some will close
       co_await env_.clock->sleep_for(100ms);
@@ -78,11 +78,11 @@ Task<void> Outbound::accept(tcp::acceptor* door, bool questions) {
       const auto servers = resolvers();
       to = servers.empty() ? std::nullopt : std::optional(tcp::endpoint(servers[0], kDnsPort));
     }
-    if (to) tasks_.spawn("connection out", lead_out(std::move(socket), *to));
+    if (to) tasks_.spawn("connection out", forward_outbound(std::move(socket), *to));
   }
 }
 
-Task<void> Outbound::lead_out(TcpSocket inside, tcp::endpoint to) {
+Task<void> EgressProxy::forward_outbound(TcpSocket inside, tcp::endpoint to) {
   TcpSocket outside(env_.executor);
   boost::system::error_code ec;
   co_await outside.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
@@ -94,30 +94,30 @@ Task<void> Outbound::lead_out(TcpSocket inside, tcp::endpoint to) {
   inside.set_option(asio::socket_base::linger(true, 0), ec);
 }
 
-Task<void> Outbound::take_questions() {
-  constexpr std::size_t kLongest = 4096;
-  std::string buffer(kLongest, '\0');
+Task<void> EgressProxy::serve_dns() {
+  constexpr std::size_t kMax = 4096;
+  std::string buffer(kMax, '\0');
   for (;;) {
     udp::endpoint from;
     boost::system::error_code ec;
     const std::size_t n = co_await questions_.async_receive_from(
         asio::buffer(buffer), from, asio::redirect_error(asio::use_awaitable, ec));
     if (ec == asio::error::operation_aborted) co_return;
-    if (ec || tasks_.size() > kMostQuestions) continue;
-    tasks_.spawn("DNS question", ask(buffer.substr(0, n), from));
+    if (ec || tasks_.size() > kMaxQueries) continue;
+    tasks_.spawn("DNS question", forward_query(buffer.substr(0, n), from));
   }
 }
 
-Task<void> Outbound::ask(std::string question, udp::endpoint from) {
-  constexpr Duration kPatience = 2s;
+Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from) {
+  constexpr Duration kTimeout = 2s;
   for (const auto& server : resolvers()) {
     const udp::endpoint to(server, kDnsPort);
     udp::socket socket(env_.executor, to.protocol());
     boost::system::error_code ec;
     socket.connect(to, ec);
-    if (!ec) socket.send(asio::buffer(question), 0, ec);
+    if (!ec) socket.send(asio::buffer(query), 0, ec);
     if (ec) continue;
-    auto answer = [](udp::socket* s) -> Task<std::string> {
+    auto response = [](udp::socket* s) -> Task<std::string> {
       std::string text(64 * 1024, '\0');
       boost::system::error_code failed;
       const std::size_t n = co_await s->async_receive(
@@ -125,8 +125,8 @@ Task<void> Outbound::ask(std::string question, udp::endpoint from) {
       text.resize(failed ? 0 : n);
       co_return text;
     };
-    Task<std::string> waiting = answer(&socket);
-    const auto text = co_await race_for(std::move(waiting), env_.clock->sleep_for(kPatience));
+    Task<std::string> waiting = response(&socket);
+    const auto text = co_await race_for(std::move(waiting), env_.clock->sleep_for(kTimeout));
     if (!text || text->empty()) continue;
     questions_.send_to(asio::buffer(*text), from, 0, ec);
     co_return;

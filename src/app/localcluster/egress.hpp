@@ -8,23 +8,23 @@
 
 namespace skiff::app {
 
-class Outbound {
+class EgressProxy {
  public:
-  Outbound(Env env, const Inside& inside);
-  ~Outbound();
+  EgressProxy(Env env, const InitClient& inside);
+  ~EgressProxy();
   void start();
   Task<void> stop();  // before the destructor
 
  private:
-  Task<void> accept(asio::ip::tcp::acceptor* door, bool questions);
-  Task<void> lead_out(TcpSocket inside, asio::ip::tcp::endpoint to);
-  Task<void> take_questions();
-  Task<void> ask(std::string question, asio::ip::udp::endpoint from);
+  Task<void> accept(asio::ip::tcp::acceptor* listener, bool questions);
+  Task<void> forward_outbound(TcpSocket inside, asio::ip::tcp::endpoint to);
+  Task<void> serve_dns();
+  Task<void> forward_query(std::string query, asio::ip::udp::endpoint from);
 
   Env env_;
   bool stopping_ = false;
   asio::ip::tcp::acceptor connections_;
-  asio::ip::tcp::acceptor long_questions_;
+  asio::ip::tcp::acceptor tcp_queries_;
   asio::ip::udp::socket questions_;
   TaskGroup tasks_;
 };

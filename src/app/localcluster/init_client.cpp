@@ -7,38 +7,39 @@
 
 namespace skiff::app {
 
-Inside::Inside(Env env, HubProcess hub, std::function<void(const std::string& name)> ended)
+InitClient::InitClient(Env env, InitProcess init,
+                       std::function<void(const std::string& name)> ended)
     : env_(env),
-      hub_(hub),
+      init_(init),
       ended_(std::move(ended)),
-      control_(env.executor, hub.control),
+      control_(env.executor, init.control),
       sockets_(env.executor, 1024) {}
 
 // Process 1 of the inside takes everybody else with it; waiting for it waits for them.
-Inside::~Inside() {
-  ::kill(hub_.pid, SIGKILL);
-  ::waitpid(hub_.pid, nullptr, 0);
+InitClient::~InitClient() {
+  ::kill(init_.pid, SIGKILL);
+  ::waitpid(init_.pid, nullptr, 0);
   while (const auto fd = sockets_.try_pop()) ::close(*fd);
 }
 
-Task<Result<void>> Inside::start(TaskGroup& group) {
+Task<Result<void>> InitClient::start(TaskGroup& group) {
   co_await control_.async_wait(asio::posix::stream_descriptor::wait_read, asio::use_awaitable);
-  SKIFF_CO_TRY(HubMessage message, receive_hub_message(hub_.control));
+  SKIFF_CO_TRY(InitMessage message, receive_init_message(init_.control));
   if (message.words.size() == 2 && message.words[0] == "failed") {
     co_return Error{Code::unavailable, message.words[1]};
   }
-  if (message.descriptors.size() != doors_.size()) {
+  if (message.descriptors.size() != listeners_.size()) {
     co_return Error{Code::internal, "unexpected message from the namespace init process"};
   }
-  doors_ = message.descriptors;
+  listeners_ = message.descriptors;
   group.spawn("the inside", listen());
   co_return Result<void>();
 }
 
-Task<void> Inside::listen() {
+Task<void> InitClient::listen() {
   for (;;) {
     co_await control_.async_wait(asio::posix::stream_descriptor::wait_read, asio::use_awaitable);
-    const auto message = receive_hub_message(hub_.control);
+    const auto message = receive_init_message(init_.control);
     if (!message) {
       sockets_.close();
       ended_("");
@@ -51,9 +52,9 @@ Task<void> Inside::listen() {
   }
 }
 
-Task<Result<TcpSocket>> Inside::connect(std::string address, std::uint16_t port) {
-  const HubMessage ask{{"socket"}, {}};
-  SKIFF_CO_CHECK(send_hub_message(hub_.control, ask));
+Task<Result<TcpSocket>> InitClient::connect(std::string address, std::uint16_t port) {
+  const InitMessage ask{{"socket"}, {}};
+  SKIFF_CO_CHECK(send_init_message(init_.control, ask));
   const auto fd = co_await sockets_.pop();
   if (!fd) co_return Error{Code::unavailable, "the cluster has stopped"};
   TcpSocket socket(env_.executor, asio::ip::tcp::v4(), *fd);
@@ -64,10 +65,10 @@ Task<Result<TcpSocket>> Inside::connect(std::string address, std::uint16_t port)
   co_return std::move(socket);
 }
 
-Result<void> Inside::start_machine(const std::vector<std::string>& words) {
-  HubMessage message{{"machine"}, {}};
+Result<void> InitClient::start_machine(const std::vector<std::string>& words) {
+  InitMessage message{{"machine"}, {}};
   message.words.insert(message.words.end(), words.begin(), words.end());
-  return send_hub_message(hub_.control, message);
+  return send_init_message(init_.control, message);
 }
 
 }  // namespace skiff::app

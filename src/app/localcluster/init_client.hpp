@@ -13,12 +13,12 @@
 
 namespace skiff::app {
 
-class Inside {
+class InitClient {
  public:
   // Owns the namespace init process and its channel. `ended` receives the name of a machine that
   // failed, or "" when the whole cluster has ended.
-  Inside(Env env, HubProcess hub, std::function<void(const std::string& name)> ended);
-  ~Inside();
+  InitClient(Env env, InitProcess init, std::function<void(const std::string& name)> ended);
+  ~InitClient();
 
   // Waits until the namespace init is ready, or returns its startup error. Then reads its messages
   // in `group`, which must end before *this.
@@ -29,19 +29,19 @@ class Inside {
   Result<void> start_machine(const std::vector<std::string>& words);
 
   // The egress listener. SO_ORIGINAL_DST gives each connection's destination.
-  int outbound() const noexcept { return doors_[0]; }
-  int dns_stream() const noexcept { return doors_[1]; }
-  int dns_packets() const noexcept { return doors_[2]; }
+  int outbound() const noexcept { return listeners_[0]; }
+  int dns_stream() const noexcept { return listeners_[1]; }
+  int dns_packets() const noexcept { return listeners_[2]; }
 
  private:
   Task<void> listen();
 
   Env env_;
-  HubProcess hub_;
+  InitProcess init_;
   std::function<void(const std::string& name)> ended_;
   asio::posix::stream_descriptor control_;
   Channel<int> sockets_;
-  std::vector<int> doors_ = {-1, -1, -1};
+  std::vector<int> listeners_ = {-1, -1, -1};
 };
 
 }  // namespace skiff::app

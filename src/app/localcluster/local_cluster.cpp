@@ -26,9 +26,9 @@ using api::Value;
 constexpr const char* kSettings = "cluster.yaml";
 
 bool is_label(const std::string& name) {
-  constexpr std::size_t kLongest = 40;  // node names, context names and paths are made of it
+  constexpr std::size_t kMax = 40;  // node names, context names and paths are made of it
   const auto plain = [](char c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9'); };
-  return !name.empty() && name.size() <= kLongest && plain(name.front()) && plain(name.back()) &&
+  return !name.empty() && name.size() <= kMax && plain(name.front()) && plain(name.back()) &&
          std::all_of(name.begin(), name.end(), [&](char c) { return plain(c) || c == '-'; });
 }
 
@@ -49,7 +49,7 @@ std::vector<std::string> stat_fields(pid_t pid) {
   return out;
 }
 
-flock whole_file(short type) {
+flock read_proc_file(short type) {
   flock lock{};
   lock.l_type = type;
   lock.l_whence = SEEK_SET;
@@ -58,54 +58,57 @@ flock whole_file(short type) {
 
 }  // namespace
 
-std::string desks_directory() {
+std::string clusters_directory() {
   const char* chosen = std::getenv("SKIFF_CLUSTERS");
   return chosen != nullptr && *chosen != '\0' ? chosen : default_data_dir() + "/clusters";
 }
 
-Result<Desk> Desk::named(const std::string& name) {
+Result<LocalCluster> LocalCluster::named(const std::string& name) {
   if (!is_label(name)) {
     return Error{Code::bad_request, "\"" + name +
                                         "\" is not a valid cluster name; use at most 40 characters "
                                         "from a-z, 0-9 and -, such as dev-2"};
   }
-  return Desk(name, desks_directory() + "/" + name);
+  return LocalCluster(name, clusters_directory() + "/" + name);
 }
 
-Desk Desk::at(const std::string& directory) {
+LocalCluster LocalCluster::at(const std::string& directory) {
   return {fs::path(directory).filename().string(), directory};
 }
 
-std::vector<Desk> Desk::all() {
-  std::vector<Desk> out;
+std::vector<LocalCluster> LocalCluster::all() {
+  std::vector<LocalCluster> out;
   std::error_code ec;
-  for (const auto& entry : fs::directory_iterator(desks_directory(), ec)) {
-    Desk desk = at(entry.path().string());
-    if (desk.exists()) out.push_back(std::move(desk));
+  for (const auto& entry : fs::directory_iterator(clusters_directory(), ec)) {
+    LocalCluster cluster = at(entry.path().string());
+    if (cluster.exists()) out.push_back(std::move(cluster));
   }
-  std::sort(out.begin(), out.end(), [](const Desk& a, const Desk& b) { return a.name_ < b.name_; });
+  std::sort(out.begin(), out.end(),
+            [](const LocalCluster& a, const LocalCluster& b) { return a.name_ < b.name_; });
   return out;
 }
 
-std::optional<Desk> Desk::current(const Value& kubeconfig) {
-  std::vector<Desk> found = all();
-  std::erase_if(found, [&](const Desk& desk) {
-    const auto own = desk.read_kubeconfig();
+std::optional<LocalCluster> LocalCluster::current(const Value& kubeconfig) {
+  std::vector<LocalCluster> found = all();
+  std::erase_if(found, [&](const LocalCluster& cluster) {
+    const auto own = cluster.read_kubeconfig();
     return !own || !kubectl::is_current_cluster(kubeconfig, *own);
   });
   return found.size() == 1 ? std::optional(found.front()) : std::nullopt;
 }
 
-Result<Value> Desk::read_kubeconfig() const {
+Result<Value> LocalCluster::read_kubeconfig() const {
   SKIFF_TRY(const std::string text, files::read(kubeconfig()));
   return api::parse_yaml(text);
 }
 
-std::string Desk::context() const { return name_ == "default" ? "skiff" : "skiff-" + name_; }
+std::string LocalCluster::context() const {
+  return name_ == "default" ? "skiff" : "skiff-" + name_;
+}
 
-bool Desk::exists() const { return ::access(file(kSettings).c_str(), F_OK) == 0; }
+bool LocalCluster::exists() const { return ::access(file(kSettings).c_str(), F_OK) == 0; }
 
-Result<DeskSettings> Desk::settings() const {
+Result<LocalClusterSettings> LocalCluster::settings() const {
   auto text = files::read(file(kSettings));
   if (!text && text.error().code == Code::not_found) {
     return Error{Code::not_found,
@@ -115,7 +118,7 @@ Result<DeskSettings> Desk::settings() const {
   auto document = api::parse_yaml(*text);
   if (!document) return annotate(document.error(), file(kSettings));
   const Value& v = *document;
-  DeskSettings s;
+  LocalClusterSettings s;
   s.nodes = v["nodes"].as_int(1);
   s.port = v["port"].as_int(6443);
   s.address = std::string(v["address"].as_string_or("127.0.0.1"));
@@ -129,7 +132,7 @@ Result<DeskSettings> Desk::settings() const {
   return s;
 }
 
-Result<void> Desk::save(const DeskSettings& s) const {
+Result<void> LocalCluster::save(const LocalClusterSettings& s) const {
   Value flags = Value::array();
   for (const std::string& flag : s.server_flags) flags.push_back(flag);
   Value contexts = Value::array();
@@ -137,7 +140,7 @@ Result<void> Desk::save(const DeskSettings& s) const {
     contexts.push_back(Value::object({{"kubeconfig", c.kubeconfig},
                                       {"name", c.name},
                                       {"previousContext", c.previous_context},
-                                      {"madeKubeconfig", c.made_kubeconfig}}));
+                                      {"madeKubeconfig", c.created_kubeconfig}}));
   }
   const Value v = Value::object({{"nodes", s.nodes},
                                  {"port", s.port},
@@ -147,20 +150,20 @@ Result<void> Desk::save(const DeskSettings& s) const {
   return files::write_private(file(kSettings), api::to_yaml(v));
 }
 
-pid_t Desk::keeper() const {
+pid_t LocalCluster::supervisor() const {
   const int fd = ::open(file("lock").c_str(), O_RDWR | O_CLOEXEC);
   if (fd < 0) return 0;
-  flock lock = whole_file(F_WRLCK);
+  flock lock = read_proc_file(F_WRLCK);
   const int r = ::fcntl(fd, F_GETLK, &lock);
   ::close(fd);
   return r == 0 && lock.l_type != F_UNLCK ? lock.l_pid : 0;
 }
 
-Result<void> Desk::hold() const {
+Result<void> LocalCluster::hold() const {
   const std::string path = file("lock");
   const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);  // never closed
   if (fd < 0) return errno_error(errno, "failed to open " + path);
-  flock lock = whole_file(F_WRLCK);
+  flock lock = read_proc_file(F_WRLCK);
   if (::fcntl(fd, F_SETLK, &lock) == 0) return {};
   return Error{Code::conflict, "the cluster \"" + name_ + "\" is already running"};
 }
@@ -184,9 +187,9 @@ std::vector<pid_t> process_tree(pid_t pid) {
 }
 
 // The node's skiff says its name on its command line; its parent is the machine it runs in.
-Result<void> power_off(const Desk& desk, const std::string& node) {
+Result<void> power_off(const LocalCluster& cluster, const std::string& node) {
   const std::string wanted = std::string("--node-name") + '\0' + node + '\0';
-  for (const pid_t pid : process_tree(desk.keeper())) {
+  for (const pid_t pid : process_tree(cluster.supervisor())) {
     std::string words;
     const std::string path = "/proc/" + std::to_string(pid) + "/cmdline";
     if (sys::real_system().read_file(path.c_str(), words) < 0) continue;
@@ -195,7 +198,7 @@ Result<void> power_off(const Desk& desk, const std::string& node) {
     if (::kill(std::atoi(fields[1].c_str()), SIGKILL) == 0) return {};
     return errno_error(errno, "failed to stop " + node);
   }
-  return Error{Code::not_found, node + " is not running in the cluster \"" + desk.name() + "\""};
+  return Error{Code::not_found, node + " is not running in the cluster \"" + cluster.name() + "\""};
 }
 
 bool is_stopped(pid_t pid) {

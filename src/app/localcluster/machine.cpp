@@ -24,7 +24,7 @@ namespace fs = std::filesystem;
 using netlink::IpAddress;
 using netlink::Prefix;
 
-Result<void> join_groups(const std::vector<std::string>& files) {
+Result<void> join_cgroups(const std::vector<std::string>& files) {
   for (const std::string& file : files) {
     if (int r = sys::real_system().write_file(file.c_str(), "0"); r < 0) {
       return errno_error(-r, "failed to join the cgroup " + file);
@@ -37,7 +37,7 @@ Result<void> join_groups(const std::vector<std::string>& files) {
 // which is empty by now.
 Result<void> write_resolv_conf(const fs::path& target) {
   std::error_code ec;
-  const std::string text = "nameserver " + std::string(kHubAddress) + "\n";
+  const std::string text = "nameserver " + std::string(kBridgeAddress) + "\n";
   const bool below_run = target.string().starts_with("/run/");
   const fs::path file = below_run ? target : fs::path("/run/skiff-resolv.conf");
   fs::create_directories(file.parent_path(), ec);
@@ -61,21 +61,21 @@ Result<void> mount_own() {
 
 Result<void> configure_network(const MachineStart& start) {
   char byte = 0;
-  if (::read(start.plugged_in, &byte, 1) != 1)
+  if (::read(start.attached, &byte, 1) != 1)
     return Error{Code::unavailable, "the node's veth interface was not created"};
-  ::close(start.plugged_in);
+  ::close(start.attached);
   if (int r = sys::real_system().loopback_up(); r < 0)
     return errno_error(-r, "failed to bring up the loopback interface");
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto eth0, route.link("eth0"));
-  const Prefix machines = *Prefix::parse(kHubNetwork);
+  const Prefix machines = *Prefix::parse(kBridgeNetwork);
   const Prefix own{*IpAddress::parse(machine_address(start.number)), machines.length};
   SKIFF_CHECK(route.add_address(eth0.index, own));
   netlink::LinkChange up;
   up.up = true;
   SKIFF_CHECK(route.change_link(eth0.index, up));
   netlink::RouteEntry out;
-  out.gateway = *IpAddress::parse(kHubAddress);
+  out.gateway = *IpAddress::parse(kBridgeAddress);
   out.interface = eth0.index;
   return route.add_route(out);
 }
@@ -92,7 +92,7 @@ Result<void> write_output_to(const std::string& path) {
 Result<void> set_up(const MachineStart& start) {
   ::prctl(PR_SET_NAME, "skiff-machine");
   SKIFF_CHECK(write_output_to(start.log));
-  SKIFF_CHECK(join_groups(start.group_files));
+  SKIFF_CHECK(join_cgroups(start.cgroup_files));
   SKIFF_CHECK(mount_own());
   if (int r = sys::real_system().set_hostname(start.name); r < 0) {
     return errno_error(-r, "failed to set the host name");

@@ -11,9 +11,9 @@ struct MachineStart {
   int number = 1;
   std::string name;
   std::string log;
-  std::vector<std::string> group_files;  // cgroup files to join, by writing "0" to each
-  std::vector<std::string> command;      // argv of the node's skiff
-  int plugged_in = -1;                   // readable once eth0 is there
+  std::vector<std::string> cgroup_files;  // cgroup files to join, by writing "0" to each
+  std::vector<std::string> command;       // argv of the node's skiff
+  int attached = -1;                      // readable once eth0 is there
 };
 
 // Sets up mounts, host name and network, then runs the command and starts it again should it crash.

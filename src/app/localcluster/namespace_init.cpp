@@ -31,7 +31,7 @@ using netlink::Prefix;
 
 constexpr const char* kBridge = "machines";
 constexpr std::size_t kMessageBytes = 64 * 1024;
-constexpr std::size_t kMostDescriptors = 4;
+constexpr std::size_t kMaxDescriptors = 4;
 
 // --- users
 
@@ -49,7 +49,7 @@ int run_program(std::vector<std::string> words) {
   return WIFEXITED(status) ? WEXITSTATUS(status) : 128;
 }
 
-Result<void> map_users(pid_t pid, const HubUsers& users) {
+Result<void> map_users(pid_t pid, const IdMappings& users) {
   const std::string process = "/proc/" + std::to_string(pid);
   const auto uid = std::to_string(::geteuid());
   const auto gid = std::to_string(::getegid());
@@ -97,11 +97,11 @@ std::uint16_t port_of(int fd) {
 
 // Redirects TCP traffic that is not for the machines to the supervisor's listener.
 Result<void> send_outbound_to(std::uint16_t port) {
-  const Prefix machines = *Prefix::parse(kHubNetwork);
+  const Prefix machines = *Prefix::parse(kBridgeNetwork);
   constexpr std::uint32_t kDestination = 16;  // in an IPv4 header
   constexpr std::uint8_t kTcp = IPPROTO_TCP;
   netlink::Bytes target;
-  nft::append_part(target, *IpAddress::parse(kHubAddress));
+  nft::append_part(target, *IpAddress::parse(kBridgeAddress));
   netlink::Bytes target_port;
   nft::append_port(target_port, port);
   using nft::Compare;
@@ -134,7 +134,7 @@ Result<void> make_bridge() {
   constexpr std::uint32_t kMtu = 1500;
   SKIFF_CHECK(route.add_bridge(kBridge, kMac, kMtu));
   SKIFF_TRY(const auto bridge, route.link(kBridge));
-  const Prefix own{*IpAddress::parse(kHubAddress), Prefix::parse(kHubNetwork)->length};
+  const Prefix own{*IpAddress::parse(kBridgeAddress), Prefix::parse(kBridgeNetwork)->length};
   SKIFF_CHECK(route.add_address(bridge.index, own));
   netlink::LinkChange up;
   up.up = true;
@@ -152,13 +152,13 @@ Result<void> mount_inside() {
                      "masks parts of /proc)");
 }
 
-class Hub {
+class NamespaceInit {
  public:
-  explicit Hub(int control) : control_(control) {}
+  explicit NamespaceInit(int control) : control_(control) {}
 
   int run() {
     if (const Result<void> ready = begin(); !ready) {
-      (void)send_hub_message(control_, {{"failed", ready.error().message}, {}});
+      (void)send_init_message(control_, {{"failed", ready.error().message}, {}});
       return 1;
     }
     sigset_t children;
@@ -171,7 +171,7 @@ class Hub {
       if (::poll(wait, 2, -1) < 0 && errno != EINTR) return 1;
       if (wait[1].revents != 0) reap(ended);
       if (wait[0].revents == 0) continue;
-      auto message = receive_hub_message(control_);
+      auto message = receive_init_message(control_);
       if (!message) return 0;  // the supervisor has exited
       answer(*message);
     }
@@ -181,13 +181,13 @@ class Hub {
   Result<void> begin() {
     SKIFF_CHECK(mount_inside());
     SKIFF_CHECK(make_bridge());
-    const int out = tcp_listener(kHubAddress, 0, SOCK_STREAM);
-    const int questions = tcp_listener(kHubAddress, 53, SOCK_STREAM);
-    const int packets = tcp_listener(kHubAddress, 53, SOCK_DGRAM);
+    const int out = tcp_listener(kBridgeAddress, 0, SOCK_STREAM);
+    const int questions = tcp_listener(kBridgeAddress, 53, SOCK_STREAM);
+    const int packets = tcp_listener(kBridgeAddress, 53, SOCK_DGRAM);
     if (out < 0 || questions < 0 || packets < 0)
       return errno_error(errno, "failed to listen in the cluster's network namespace");
     SKIFF_CHECK(send_outbound_to(port_of(out)));
-    SKIFF_CHECK(send_hub_message(control_, {{"ready"}, {out, questions, packets}}));
+    SKIFF_CHECK(send_init_message(control_, {{"ready"}, {out, questions, packets}}));
     for (const int fd : {out, questions, packets}) ::close(fd);
     return {};
   }
@@ -201,17 +201,17 @@ class Hub {
       if (pid <= 0) return;
       const auto it = machines_.find(pid);
       if (it == machines_.end()) continue;
-      (void)send_hub_message(control_, {{"ended", it->second}, {}});
+      (void)send_init_message(control_, {{"ended", it->second}, {}});
       machines_.erase(it);
     }
   }
 
-  void answer(const HubMessage& message) {
+  void answer(const InitMessage& message) {
     const auto& words = message.words;
     if (words.empty()) return;
     if (words[0] == "socket") {
       const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-      (void)send_hub_message(control_, {{"socket"}, {fd}});
+      (void)send_init_message(control_, {{"socket"}, {fd}});
       ::close(fd);
       return;
     }
@@ -221,18 +221,18 @@ class Hub {
     start.name = words[2];
     start.log = words[3];
     std::size_t i = 4;
-    for (; i < words.size() && !words[i].empty(); ++i) start.group_files.push_back(words[i]);
+    for (; i < words.size() && !words[i].empty(); ++i) start.cgroup_files.push_back(words[i]);
     for (++i; i < words.size(); ++i) start.command.push_back(words[i]);
     if (const auto started = start_machine(start); !started) {
       std::fprintf(stderr, "skiff: %s: %s\n", start.name.c_str(), started.error().message.c_str());
-      (void)send_hub_message(control_, {{"ended", start.name}, {}});
+      (void)send_init_message(control_, {{"ended", start.name}, {}});
     }
   }
 
   Result<void> start_machine(MachineStart start) {
     int pipe[2];
     if (::pipe2(pipe, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
-    start.plugged_in = pipe[0];
+    start.attached = pipe[0];
     constexpr std::uint64_t kOwn =
         CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWUTS | CLONE_NEWIPC;
     const pid_t pid = sys::real_system().fork_into(kOwn, -1, nullptr);
@@ -246,7 +246,7 @@ class Hub {
     if (pid < 0) done = errno_error(-pid, "failed to create the node's namespaces");
     if (done) {
       machines_[pid] = start.name;
-      done = plug_in(pid, start.number);
+      done = attach_to_bridge(pid, start.number);
     }
     if (done && ::write(pipe[1], "+", 1) != 1)
       done = errno_error(errno, "failed to signal the node process");
@@ -256,7 +256,7 @@ class Hub {
   }
 
   // One cable from the bridge to the machine's eth0.
-  static Result<void> plug_in(pid_t pid, int number) {
+  static Result<void> attach_to_bridge(pid_t pid, int number) {
     const std::string path = "/proc/" + std::to_string(pid) + "/ns/net";
     const int netns = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
     if (netns < 0) return errno_error(errno, "failed to open " + path);
@@ -284,7 +284,7 @@ class Hub {
 };
 
 // Waits to be given users, so that what follows is done as root.
-bool wait_for_go(int go) {
+bool wait_for_start(int go) {
   char byte = 0;
   return ::read(go, &byte, 1) == 1;
 }
@@ -292,16 +292,16 @@ bool wait_for_go(int go) {
 }  // namespace
 
 std::string machine_address(int number) {
-  const Prefix machines = *Prefix::parse(kHubNetwork);
+  const Prefix machines = *Prefix::parse(kBridgeNetwork);
   return IpAddress::v4(machines.address.v4_value() + static_cast<std::uint32_t>(number))
       .to_string();
 }
 
-Result<void> send_hub_message(int fd, const HubMessage& message) {
+Result<void> send_init_message(int fd, const InitMessage& message) {
   std::string text;
   for (const std::string& word : message.words) text += word + '\0';
   iovec data{text.data(), text.size()};
-  alignas(cmsghdr) char space[CMSG_SPACE(kMostDescriptors * sizeof(int))] = {};
+  alignas(cmsghdr) char space[CMSG_SPACE(kMaxDescriptors * sizeof(int))] = {};
   msghdr header{};
   header.msg_iov = &data;
   header.msg_iovlen = 1;
@@ -319,10 +319,10 @@ Result<void> send_hub_message(int fd, const HubMessage& message) {
   return errno_error(errno, "failed to communicate over the cluster's control socket");
 }
 
-Result<HubMessage> receive_hub_message(int fd) {
+Result<InitMessage> receive_init_message(int fd) {
   std::string text(kMessageBytes, '\0');
   iovec data{text.data(), text.size()};
-  alignas(cmsghdr) char space[CMSG_SPACE(kMostDescriptors * sizeof(int))] = {};
+  alignas(cmsghdr) char space[CMSG_SPACE(kMaxDescriptors * sizeof(int))] = {};
   msghdr header{};
   header.msg_iov = &data;
   header.msg_iovlen = 1;
@@ -335,7 +335,7 @@ Result<HubMessage> receive_hub_message(int fd) {
   if (n < 0 && errno == EAGAIN)
     return Error{Code::unavailable, "no control message is available yet"};
   if (n <= 0) return Error{Code::canceled, "the cluster's control socket was closed"};
-  HubMessage message;
+  InitMessage message;
   for (const cmsghdr* c = CMSG_FIRSTHDR(&header); c != nullptr;
        c = CMSG_NXTHDR(&header, const_cast<cmsghdr*>(c))) {
     if (c->cmsg_level != SOL_SOCKET || c->cmsg_type != SCM_RIGHTS) continue;
@@ -351,8 +351,8 @@ Result<HubMessage> receive_hub_message(int fd) {
   return message;
 }
 
-HubUsers find_hub_users() {
-  HubUsers users;
+IdMappings find_id_mappings() {
+  IdMappings users;
   users.own = ::geteuid() != 0;
   if (!users.own || !have_program("/usr/bin/newuidmap") || !have_program("/usr/bin/newgidmap")) {
     return users;
@@ -377,14 +377,14 @@ namespace {
 
 // Forks into `flags` (and users, where asked for); the child runs `function` once it is root.
 template <class F>
-Result<pid_t> fork_inside(const HubUsers& users, std::uint64_t flags, F function) {
+Result<pid_t> fork_inside(const IdMappings& users, std::uint64_t flags, F function) {
   int go[2];
   if (::pipe2(go, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
   if (users.own) flags |= CLONE_NEWUSER;
   const pid_t pid = sys::real_system().fork_into(flags, -1, nullptr);
   if (pid == 0) {
     ::close(go[1]);
-    ::_exit(wait_for_go(go[0]) ? function() : 1);
+    ::_exit(wait_for_start(go[0]) ? function() : 1);
   }
   ::close(go[0]);
   Result<void> mapped;
@@ -400,7 +400,7 @@ Result<pid_t> fork_inside(const HubUsers& users, std::uint64_t flags, F function
 
 }  // namespace
 
-Result<HubProcess> start_hub(const HubUsers& users) {
+Result<InitProcess> start_init(const IdMappings& users) {
   int ends[2];
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
     return errno_error(errno, "failed to create a socket");
@@ -410,7 +410,7 @@ Result<HubProcess> start_hub(const HubUsers& users) {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
     ::prctl(PR_SET_NAME, "skiff-hub");
     ::close(ends[0]);
-    return Hub(ends[1]).run();
+    return NamespaceInit(ends[1]).run();
   };
   const auto pid = fork_inside(users, kOwn, run);
   ::close(ends[1]);
@@ -418,11 +418,11 @@ Result<HubProcess> start_hub(const HubUsers& users) {
     ::close(ends[0]);
     return pid.error();
   }
-  return HubProcess{*pid, ends[0]};
+  return InitProcess{*pid, ends[0]};
 }
 
-int run_as_hub_root(const HubUsers& users, int (*function)(const std::string& argument),
-                    const std::string& argument) {
+int run_as_namespace_root(const IdMappings& users, int (*function)(const std::string& argument),
+                          const std::string& argument) {
   if (!users.own) return function(argument);
   const auto pid = fork_inside(users, 0, [&] { return function(argument); });
   if (!pid) return function(argument);

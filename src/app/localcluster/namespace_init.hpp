@@ -24,9 +24,9 @@
 namespace skiff::app {
 
 // The machines' network. The namespace init has its last address, and machine N its Nth.
-inline constexpr const char* kHubNetwork = "10.41.0.0/24";
-inline constexpr const char* kHubAddress = "10.41.0.254";
-inline constexpr int kMostMachines = 250;
+inline constexpr const char* kBridgeNetwork = "10.41.0.0/24";
+inline constexpr const char* kBridgeAddress = "10.41.0.254";
+inline constexpr int kMaxMachines = 250;
 std::string machine_address(int number);
 
 // A message between supervisor and namespace init: words, with optional file descriptors.
@@ -38,33 +38,33 @@ std::string machine_address(int number);
 //                   socket + descriptor
 //                   ended NAME             the machine's node failed
 //                   failed WHY             the namespace init could not start
-struct HubMessage {
+struct InitMessage {
   std::vector<std::string> words;
   std::vector<int> descriptors;
 };
-Result<void> send_hub_message(int fd, const HubMessage& message);
+Result<void> send_init_message(int fd, const InitMessage& message);
 // Fails with unavailable if a non-blocking socket has no message, and with canceled if the peer has
 // exited.
-Result<HubMessage> receive_hub_message(int fd);
+Result<InitMessage> receive_init_message(int fd);
 
 // The UID mapping of the user namespace. Clusters started by root have none.
-struct HubUsers {
+struct IdMappings {
   bool own = false;
   std::int64_t first = 0;  // start of the /etc/subuid range mapped to UIDs 1 and up
   std::int64_t count = 0;  // 0: only the caller is mapped, as root
 };
-HubUsers find_hub_users();
+IdMappings find_id_mappings();
 
-struct HubProcess {
+struct InitProcess {
   pid_t pid = 0;
   int control = -1;
 };
 // Forks the namespace init, which exits with its parent. The caller must be single-threaded.
-Result<HubProcess> start_hub(const HubUsers& users);
+Result<InitProcess> start_init(const IdMappings& users);
 
 // Forks and runs `function` as root in the user namespace, to access files owned by mapped UIDs.
 // Returns its exit code.
-int run_as_hub_root(const HubUsers& users, int (*function)(const std::string& argument),
-                    const std::string& argument);
+int run_as_namespace_root(const IdMappings& users, int (*function)(const std::string& argument),
+                          const std::string& argument);
 
 }  // namespace skiff::app

@@ -29,7 +29,7 @@ namespace fs = std::filesystem;
 
 // Creates the parent cgroup of all the cluster's nodes, so that they can be removed together.
 // Returns null if this user cannot create cgroups.
-Result<std::unique_ptr<sys::Cgroups>> make_groups(const Desk& desk) {
+Result<std::unique_ptr<sys::Cgroups>> make_groups(const LocalCluster& cluster) {
   if (::geteuid() != 0) return std::unique_ptr<sys::Cgroups>();
   sys::System& system = sys::real_system();
   const auto seen = sys::detect_cgroup_layout(system);
@@ -38,11 +38,11 @@ Result<std::unique_ptr<sys::Cgroups>> make_groups(const Desk& desk) {
     if (int r = system.unshare(CLONE_NEWNS); r < 0)
       return errno_error(-r, "failed to create a namespace");
     system.mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr);
-    SKIFF_CHECK(sys::mount_cgroup_hierarchies(system, desk.file("cgroup")));
+    SKIFF_CHECK(sys::mount_cgroup_hierarchies(system, cluster.file("cgroup")));
   }
   // Another user's cluster may have the same name, but not the same directory.
-  const std::string mark = pki::sha256_hex(desk.directory()).substr(0, 8);
-  return sys::make_cgroups(system, "", "skiff-up-" + desk.name() + "-" + mark);
+  const std::string mark = pki::sha256_hex(cluster.directory()).substr(0, 8);
+  return sys::make_cgroups(system, "", "skiff-up-" + cluster.name() + "-" + mark);
 }
 
 // Files that a machine writes itself into to be in `group`.
@@ -56,17 +56,17 @@ Result<std::vector<std::string>> enter_files(sys::Cgroups* groups, const std::st
   return files;
 }
 
-class Keeper {
+class Supervisor {
  public:
-  Keeper(asio::io_context& io, Desk desk, DeskSettings settings, std::string program,
-         HubProcess hub, sys::Cgroups* groups)
-      : desk_(std::move(desk)),
+  Supervisor(asio::io_context& io, LocalCluster cluster, LocalClusterSettings settings,
+             std::string program, InitProcess init, sys::Cgroups* groups)
+      : cluster_(std::move(cluster)),
         settings_(std::move(settings)),
         program_(std::move(program)),
         groups_(groups),
         blocking_(1),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
-        inside_(env_, hub, [this](const std::string& name) { machine_ended(name); }),
+        init_client_(env_, init, [this](const std::string& name) { machine_ended(name); }),
         tasks_(env_.executor),
         over_(env_.executor) {}
 
@@ -85,15 +85,16 @@ class Keeper {
 
  private:
   Task<Result<void>> start() {
-    SKIFF_CO_CHECK(co_await inside_.start(tasks_));
-    outbound_ = std::make_unique<Outbound>(env_, inside_);
+    SKIFF_CO_CHECK(co_await init_client_.start(tasks_));
+    outbound_ = std::make_unique<EgressProxy>(env_, init_client_);
     outbound_->start();
-    ports_ = std::make_unique<DeskPorts>(env_, inside_, settings_.address, desk_.file("ports"));
+    ports_ = std::make_unique<PortForwarder>(env_, init_client_, settings_.address,
+                                             cluster_.file("ports"));
     SKIFF_CO_CHECK(ports_->open_api(static_cast<std::uint16_t>(settings_.port)));
     SKIFF_CO_CHECK(start_server());
     tasks_.spawn("nodes", add_nodes());
     tasks_.spawn("signals", wait_for_signals());
-    tasks_.spawn("slim down", slim_down(&clock_));
+    tasks_.spawn("slim down", trim_memory(&clock_));
     co_return Result<void>();
   }
 
@@ -102,13 +103,13 @@ class Keeper {
   Result<void> start_machine(int number, const std::vector<std::string>& flags) {
     const std::string name = node_name(number);
     SKIFF_TRY(const auto groups, enter_files(groups_, name));
-    std::vector<std::string> words = {std::to_string(number), name, desk_.file("log")};
+    std::vector<std::string> words = {std::to_string(number), name, cluster_.file("log")};
     words.insert(words.end(), groups.begin(), groups.end());
     words.emplace_back("");
     words.insert(words.end(), {program_, number == 1 ? "server" : "agent", "--data-dir",
-                               desk_.file(name), "--node-name", name});
+                               cluster_.file(name), "--node-name", name});
     words.insert(words.end(), flags.begin(), flags.end());
-    SKIFF_CHECK(inside_.start_machine(words));
+    SKIFF_CHECK(init_client_.start_machine(words));
     running_.insert(name);
     return {};
   }
@@ -138,7 +139,7 @@ class Keeper {
   Task<Result<std::string>> make_token() {
     SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(client_->access().tls.ca_pem));
     const JoinToken token = make_join_token(random_, ca.fingerprint());
-    api::Value secret = token_secret(token, clock_.wall() + 1h, "skiff up", Newcomer::agent);
+    api::Value secret = token_secret(token, clock_.wall() + 1h, "skiff up", JoinRole::agent);
     client::Ref ref = client::resources::kSecrets.in("kube-system");
     SKIFF_CO_CHECK(co_await client_->create(std::move(ref), std::move(secret)));
     co_return token.to_string();
@@ -148,25 +149,25 @@ class Keeper {
   Task<void> connect() {
     constexpr Duration kPause = 20ms;
     for (;; co_await clock_.sleep_for(kPause)) {
-      auto access = co_await client::load_kubeconfig(env_, desk_.kubeconfig(), "");
+      auto access = co_await client::load_kubeconfig(env_, cluster_.kubeconfig(), "");
       if (!access) continue;
       client_ = std::make_unique<client::HttpClient>(env_, std::move(*access), "skiff-up");
       http::ClientRequest request;
       request.url = "/readyz";
-      const auto answer = co_await client_->request(std::move(request));
-      if (answer && answer->status == 200) co_return;
+      const auto response = co_await client_->request(std::move(request));
+      if (response && response->status == 200) co_return;
     }
   }
 
   Task<void> add_nodes() {
     co_await connect();
-    ports_->follow_services(*client_);
+    ports_->watch_services(*client_);
     for (;;) {
       const Result<void> started = co_await start_agents();
       if (!started) log::error("up", "failed to start node", {{"error", started.error()}});
       connected_ = true;
-      while (!look_again_) co_await over_.wait();
-      look_again_ = false;
+      while (!recheck_) co_await over_.wait();
+      recheck_ = false;
     }
   }
 
@@ -183,17 +184,17 @@ class Keeper {
     asio::signal_set signals(env_.executor, SIGINT, SIGTERM, SIGHUP);
     for (;;) {
       const int number = co_await signals.async_wait(asio::use_awaitable);
-      if (const auto fresh = desk_.settings(); number == SIGHUP && fresh) {
+      if (const auto fresh = cluster_.settings(); number == SIGHUP && fresh) {
         settings_.nodes = fresh->nodes;
-        look_again_ = true;
+        recheck_ = true;
       }
       if (number != SIGHUP) ending_ = true;
       over_.notify_all();
     }
   }
 
-  Desk desk_;
-  DeskSettings settings_;
+  LocalCluster cluster_;
+  LocalClusterSettings settings_;
   std::string program_;
   sys::Cgroups* groups_;
   RealClock clock_;
@@ -201,29 +202,29 @@ class Keeper {
   metrics::Registry metrics_;
   BlockingPool blocking_;
   Env env_;
-  Inside inside_;
+  InitClient init_client_;
   std::unique_ptr<client::HttpClient> client_;
-  std::unique_ptr<Outbound> outbound_;
-  std::unique_ptr<DeskPorts> ports_;
+  std::unique_ptr<EgressProxy> outbound_;
+  std::unique_ptr<PortForwarder> ports_;
   TaskGroup tasks_;
   Signal over_;
   std::set<std::string> running_;
   bool connected_ = false;
-  bool look_again_ = false;
+  bool recheck_ = false;
   bool ending_ = false;
 };
 
-Result<int> keep(const Desk& desk, const std::string& program) {
-  SKIFF_CHECK(desk.hold());
-  SKIFF_TRY(const DeskSettings settings, desk.settings());
-  SKIFF_TRY(const auto groups, make_groups(desk));
+Result<int> keep(const LocalCluster& cluster, const std::string& program) {
+  SKIFF_CHECK(cluster.hold());
+  SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const auto groups, make_groups(cluster));
   // Before anything here has a thread.
-  SKIFF_TRY(const HubProcess hub, start_hub(find_hub_users()));
+  SKIFF_TRY(const InitProcess init, start_init(find_id_mappings()));
   int exit_code = 0;
   {
     asio::io_context io(1);
-    Keeper keeper(io, desk, settings, program, hub, groups.get());
-    run_to_end(io, keeper.run(&exit_code));
+    Supervisor supervisor(io, cluster, settings, program, init, groups.get());
+    run_to_completion(io, supervisor.run(&exit_code));
   }  // the inside has ended
   if (groups) {
     Result<void> gone = groups->kill("");
@@ -235,11 +236,11 @@ Result<int> keep(const Desk& desk, const std::string& program) {
 
 }  // namespace
 
-int keep_main(std::vector<std::string> args) {
+int supervisor_main(std::vector<std::string> args) {
   if (args.size() != 2) return 1;
   raise_file_limit();
   ::umask(022);
-  const auto code = keep(Desk::at(args[0]), args[1]);
+  const auto code = keep(LocalCluster::at(args[0]), args[1]);
   if (code) return *code;
   std::fprintf(stderr, "skiff: %s\n", code.error().message.c_str());
   return 1;

@@ -8,6 +8,6 @@
 
 namespace skiff::app {
 
-int keep_main(std::vector<std::string> args);
+int supervisor_main(std::vector<std::string> args);
 
 }  // namespace skiff::app

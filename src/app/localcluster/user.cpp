@@ -19,7 +19,7 @@ std::string read(const char* path) {
 
 }  // namespace
 
-std::optional<DeskUser> find_user(std::string_view passwd, uid_t uid) {
+std::optional<LocalUser> find_user(std::string_view passwd, uid_t uid) {
   constexpr std::size_t kFields = 7;  // name, password, uid, gid, comment, home, shell
   while (!passwd.empty()) {
     std::string_view line = passwd.substr(0, passwd.find('\n'));
@@ -32,18 +32,18 @@ std::optional<DeskUser> find_user(std::string_view passwd, uid_t uid) {
       line.remove_prefix(colon + 1);
     }
     if (fields.size() != kFields || fields[2] != std::to_string(uid)) continue;
-    return DeskUser{uid, static_cast<gid_t>(std::atoi(fields[3].c_str())), fields[5]};
+    return LocalUser{uid, static_cast<gid_t>(std::atoi(fields[3].c_str())), fields[5]};
   }
   return std::nullopt;
 }
 
-std::optional<DeskUser> user_behind_sudo() {
+std::optional<LocalUser> sudo_user() {
   const char* uid = std::getenv("SUDO_UID");
   if (uid == nullptr || ::geteuid() != 0 || std::atoi(uid) <= 0) return std::nullopt;
   return find_user(read("/etc/passwd"), static_cast<uid_t>(std::atoi(uid)));
 }
 
-std::string what_forbids_namespaces() {
+std::string userns_blocker() {
   struct Switch {
     const char* name;
     const char* file;

@@ -10,19 +10,19 @@
 
 namespace skiff::app {
 
-struct DeskUser {
+struct LocalUser {
   uid_t uid = 0;
   gid_t gid = 0;
   std::string home;
 };
 
 // The user with this number in the text of /etc/passwd (passwd(5)).
-std::optional<DeskUser> find_user(std::string_view passwd, uid_t uid);
+std::optional<LocalUser> find_user(std::string_view passwd, uid_t uid);
 
 // Returns the user who invoked sudo, and who will run kubectl; nullopt without sudo.
-std::optional<DeskUser> user_behind_sudo();
+std::optional<LocalUser> sudo_user();
 
 // Describes the sysctl that forbids unprivileged user namespaces, with a remedy; "" if none does.
-std::string what_forbids_namespaces();
+std::string userns_blocker();
 
 }  // namespace skiff::app

@@ -22,15 +22,15 @@ namespace {
 
 namespace fs = std::filesystem;
 
-Task<Result<void>> end_pods(Env env, std::string data_dir) {
+Task<Result<void>> kill_pods(Env env, std::string data_dir) {
   runtime::RuntimeOptions options;
   options.state_dir = runtime_state_dir(data_dir);
   options.data_dir = data_dir + "/runtime";
   std::error_code ec;
   if (!fs::exists(options.state_dir, ec)) co_return Result<void>();  // nothing since the last boot
-  auto made = runtime::make_runtime(env, std::move(options));
-  if (!made) co_return made.error();
-  const std::unique_ptr<runtime::Runtime> runtime = std::move(*made);
+  auto created = runtime::make_runtime(env, std::move(options));
+  if (!created) co_return created.error();
+  const std::unique_ptr<runtime::Runtime> runtime = std::move(*created);
   Result<void> outcome = co_await runtime->recover();
   for (const runtime::SandboxStatus& sandbox : runtime->list_sandboxes()) {
     const Result<void> removed = co_await runtime->remove_sandbox(sandbox.id);
@@ -133,8 +133,8 @@ std::string runtime_state_dir(const std::string& data_dir) {
   return base + "-" + pki::sha256_hex(data_dir).substr(0, 8);
 }
 
-Task<Result<void>> remove_node_traces(Env env, std::string data_dir) {
-  Result<void> outcome = co_await end_pods(env, data_dir);
+Task<Result<void>> clean_up_node(Env env, std::string data_dir) {
+  Result<void> outcome = co_await kill_pods(env, data_dir);
   const std::string state = runtime_state_dir(data_dir);
   for (const Result<void>& step :
        {unmount_below({data_dir, state}), remove_links(), remove_tables()}) {

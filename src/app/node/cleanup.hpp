@@ -12,6 +12,6 @@ std::string runtime_state_dir(const std::string& data_dir);
 
 // Stops all pods of the data directory's node and removes their and the node's state outside it.
 // The server must be stopped. Continues after errors and returns the first.
-Task<Result<void>> remove_node_traces(Env env, std::string data_dir);
+Task<Result<void>> clean_up_node(Env env, std::string data_dir);
 
 }  // namespace skiff::app

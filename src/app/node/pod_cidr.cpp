@@ -16,7 +16,7 @@ constexpr Duration kRetry = 5s;
 
 }  // namespace
 
-Ranges pod_ranges_of(const api::Object& node) {
+Ranges pod_cidrs_of(const api::Object& node) {
   Ranges out;
   for (const api::Value& text : node["spec"]["podCIDRs"].items()) {
     const auto range = netlink::Prefix::parse(text.as_string());
@@ -25,8 +25,8 @@ Ranges pod_ranges_of(const api::Object& node) {
   return out;
 }
 
-PodRange::PodRange(Env env, client::Client& client, client::InformerFactory& informers,
-                   std::string node_name, std::string file, Open open)
+PodCidr::PodCidr(Env env, client::Client& client, client::InformerFactory& informers,
+                 std::string node_name, std::string file, Open open)
     : env_(env),
       client_(client),
       nodes_(informers.get(kNodes)),
@@ -35,12 +35,12 @@ PodRange::PodRange(Env env, client::Client& client, client::InformerFactory& inf
       open_(std::move(open)),
       changed_(env.executor) {
   nodes_.add_handler([this](const client::ObjectPtr&, const client::ObjectPtr& now) {
-    if (now && now->name() == node_name_) look_at(*now);
+    if (now && now->name() == node_name_) inspect(*now);
   });
 }
 
 // "NODE RANGES": under another name this is another node.
-Ranges PodRange::remembered() const {
+Ranges PodCidr::remembered() const {
   std::ifstream in(file_);
   std::string node;
   std::string text;
@@ -50,7 +50,7 @@ Ranges PodRange::remembered() const {
   return std::move(*ranges);
 }
 
-Task<void> PodRange::remember(Ranges ranges) {
+Task<void> PodCidr::remember(Ranges ranges) {
   if (remembered() == ranges) co_return;
   const std::string file = file_;
   const std::string text = node_name_ + " " + ranges.to_string() + "\n";
@@ -61,12 +61,12 @@ Task<void> PodRange::remember(Ranges ranges) {
   }
 }
 
-Task<Result<void>> PodRange::begin() {
+Task<Result<void>> PodCidr::begin() {
   Ranges known = remembered();
   if (known.empty()) {
     const client::Ref own = kNodes.at("", node_name_);
     const auto node = co_await client_.get(own);
-    if (node) known = pod_ranges_of(**node);
+    if (node) known = pod_cidrs_of(**node);
   }
   if (known.empty()) co_return Result<void>();
   SKIFF_CO_CHECK(co_await open_(known));
@@ -75,16 +75,16 @@ Task<Result<void>> PodRange::begin() {
   co_return Result<void>();
 }
 
-void PodRange::look_at(const api::Object& node) {
-  Ranges ranges = pod_ranges_of(node);
+void PodCidr::inspect(const api::Object& node) {
+  Ranges ranges = pod_cidrs_of(node);
   if (ranges.empty() || ranges == wanted_) return;
   wanted_ = std::move(ranges);
   changed_.notify_all();
 }
 
-void PodRange::start(TaskGroup& group) { group.spawn("pod range", follow()); }
+void PodCidr::start(TaskGroup& group) { group.spawn("pod range", follow()); }
 
-Task<void> PodRange::follow() {
+Task<void> PodCidr::follow() {
   for (;;) {
     while (wanted_.empty() || wanted_ == current_) co_await changed_.wait();
     const Ranges ranges = wanted_;

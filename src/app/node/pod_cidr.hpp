@@ -11,15 +11,15 @@
 
 namespace skiff::app {
 
-class PodRange {
+class PodCidr {
  public:
   // Sets up the pod network with one CIDR per family. Called again if the CIDRs change.
   using Open = std::function<Task<Result<void>>(netlink::Ranges)>;
 
   // Takes the nodes informer from the factory: before the factory's start(). All references outlive
   // this.
-  PodRange(Env env, client::Client& client, client::InformerFactory& informers,
-           std::string node_name, std::string file, Open open);
+  PodCidr(Env env, client::Client& client, client::InformerFactory& informers,
+          std::string node_name, std::string file, Open open);
 
   // Calls `open` with the cached CIDRs, if any, so that pods need not wait after a restart. Returns
   // its error.
@@ -30,7 +30,7 @@ class PodRange {
  private:
   netlink::Ranges remembered() const;  // empty: nothing
   Task<void> remember(netlink::Ranges ranges);
-  void look_at(const api::Object& node);
+  void inspect(const api::Object& node);
   Task<void> follow();
 
   Env env_;
@@ -45,6 +45,6 @@ class PodRange {
 };
 
 // Returns a Node's pod CIDRs.
-netlink::Ranges pod_ranges_of(const api::Object& node);
+netlink::Ranges pod_cidrs_of(const api::Object& node);
 
 }  // namespace skiff::app

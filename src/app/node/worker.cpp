@@ -98,7 +98,7 @@ std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
 
 }  // namespace
 
-Worker::Worker(Env env, const ServerOptions& options, WorkerRanges ranges, client::Client& client)
+Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client)
     : env_(env),
       options_(options),
       ranges_(std::move(ranges)),
@@ -108,7 +108,7 @@ Worker::~Worker() = default;
 
 Task<Result<void>> Worker::make(const Identity& identity) {
   const bool pods = !options_.disabled("kubelet") && !options_.disabled("network");
-  if (pods || !options_.disabled("proxy")) SKIFF_CO_CHECK(look_for_nftables());
+  if (pods || !options_.disabled("proxy")) SKIFF_CO_CHECK(detect_nftables());
   if (!options_.disabled("proxy")) make_proxy();
   if (!options_.disabled("ingress") && !options_.fork) make_ingress();
   if (!options_.disabled("kubelet")) {
@@ -118,7 +118,7 @@ Task<Result<void>> Worker::make(const Identity& identity) {
   co_return Result<void>();
 }
 
-Result<void> Worker::look_for_nftables() {
+Result<void> Worker::detect_nftables() {
   const Result<void> able = proxy::check();
   nftables_ = able.has_value();
   if (nftables_) return able;
@@ -132,14 +132,16 @@ Result<void> Worker::look_for_nftables() {
   return {};
 }
 
-bool Worker::by_sockets() const { return !nftables_ || options_.proxy_mode == "userspace"; }
+bool Worker::uses_userspace_proxy() const {
+  return !nftables_ || options_.proxy_mode == "userspace";
+}
 
 Task<Result<void>> Worker::start(TaskGroup& group) {
   informers_.start(group);
   if (proxy_) proxy_->start(group);
   if (dns_) dns_->start(group);
   if (ingress_) ingress_->start(group);
-  if (pod_range_) pod_range_->start(group);
+  if (pod_cidr_) pod_cidr_->start(group);
   if (cni_) cni_->start(group);
   if (routes_) routes_->start(group);
   if (policies_) policies_->start(group);
@@ -151,11 +153,11 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
   co_return Result<void>();
 }
 
-Task<void> Worker::end_pods() {
+Task<void> Worker::kill_pods() {
   if (!kubelet_ || !ends_pods_) co_return;
-  auto ask = [] { return machine_goes_down(); };
+  auto ask = [] { return host_shutting_down(); };
   const bool down = co_await env_.blocking->run(std::move(ask));
-  if (down) co_await kubelet_->end_pods();
+  if (down) co_await kubelet_->kill_pods();
 }
 
 Task<void> Worker::stop_kubelet() {
@@ -169,7 +171,7 @@ Task<void> Worker::stop() {
   ingress_.reset();
   routes_.reset();
   policies_.reset();
-  pod_range_.reset();
+  pod_cidr_.reset();
   if (runtime_) co_await runtime_->close();
   if (images_open_) co_await images_->stop();
 }
@@ -185,7 +187,7 @@ void Worker::set_identity(const Identity& identity) {
 
 void Worker::make_proxy() {
   proxy::Options o;
-  o.userspace = by_sockets();
+  o.userspace = uses_userspace_proxy();
   o.node_name = options_.node_name;
   o.cluster_cidr = ranges_.cluster;
   proxy_ = std::make_unique<proxy::Proxy>(env_, informers_, std::move(o));
@@ -242,7 +244,8 @@ Task<Result<void>> Worker::make_network() {
   to_others.node_name = options_.node_name;
   to_others.cluster_cidr = ranges_.cluster;
   to_others.wireguard = wireguard;
-  routes_ = std::make_unique<network::Routes>(env_, client_, informers_, std::move(to_others));
+  routes_ =
+      std::make_unique<network::RouteController>(env_, client_, informers_, std::move(to_others));
   const Result<void> opened = co_await routes_->open();
   if (!opened) co_return annotate(opened.error(), "--pod-network " + options_.pod_network);
   network::PolicyOptions rules;
@@ -250,11 +253,11 @@ Task<Result<void>> Worker::make_network() {
   rules.cluster_dns = addresses_in(options_.cluster_dns());
   rules.cluster_cidr = ranges_.cluster;
   rules.nftables = nftables_;
-  policies_ = std::make_unique<network::Policies>(env_, informers_, std::move(rules));
-  pod_range_ = std::make_unique<PodRange>(
+  policies_ = std::make_unique<network::PolicyController>(env_, informers_, std::move(rules));
+  pod_cidr_ = std::make_unique<PodCidr>(
       env_, client_, informers_, options_.node_name, options_.data_dir + "/pod-range",
       [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });
-  co_return co_await pod_range_->begin();
+  co_return co_await pod_cidr_->begin();
 }
 
 Task<void> Worker::make_cni_network() {
@@ -295,10 +298,10 @@ Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
 }
 
 Task<Result<void>> Worker::open_images() {
-  for (bool said = false;; said = true) {
+  for (bool reported = false;; reported = true) {
     SKIFF_CO_TRY(const bool ours, try_lock_images(options_.data_dir));
     if (ours) break;
-    if (!said)
+    if (!reported)
       log::info("app", "waiting for another skiff process to release the image store lock");
     co_await env_.clock->sleep_for(100ms);
   }
@@ -320,15 +323,15 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   runtime_options.state_dir = runtime_state_dir(options_.data_dir);
   runtime_options.data_dir = options_.data_dir + "/runtime";
   runtime_options.seccomp_profile_root = options_.data_dir + "/kubelet/seccomp";
-  auto made = runtime::make_runtime(env_, std::move(runtime_options));
-  if (!made) {
+  auto created = runtime::make_runtime(env_, std::move(runtime_options));
+  if (!created) {
     log::warn(
         "app",
         "failed to start the container runtime; no pods will run on this node; run skiff check",
-        {{"error", made.error()}});
+        {{"error", created.error()}});
     co_return Result<void>();
   }
-  runtime_ = std::move(*made);
+  runtime_ = std::move(*created);
   SKIFF_CO_CHECK(co_await runtime_->recover());
   runtime::Runtime* runtime = runtime_.get();
   images_->set_in_use([runtime](const std::string& image_id) {
@@ -357,7 +360,7 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   o.cluster_domain = options_.cluster_domain;
   o.version = kubernetes_version();
   o.default_registry = options_.default_registry;
-  o.node_annotations["skiff.io/service-proxy"] = by_sockets() ? "userspace" : "nftables";
+  o.node_annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
   if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
   o.bind_address = options_.bind_address;

@@ -19,7 +19,7 @@
 
 namespace skiff::app {
 
-struct WorkerRanges {
+struct WorkerCidrs {
   netlink::Ranges cluster;
   netlink::Ranges service;
   // Held by the pods' bridge: the node's addresses where it has no other link.
@@ -29,14 +29,14 @@ struct WorkerRanges {
 class Worker {
  public:
   // `client` writes as this node. All references outlive this.
-  Worker(Env env, const ServerOptions& options, WorkerRanges ranges, client::Client& client);
+  Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client);
   ~Worker();
 
   // Creates the enabled components that the host supports, and logs those it does not.
   Task<Result<void>> make(const Identity& identity);
   Task<Result<void>> start(TaskGroup& group);
   // Gracefully terminates pods if the host is shutting down. Call before stop_kubelet().
-  Task<void> end_pods();
+  Task<void> kill_pods();
   // Stops managing pods, which keep running. Call before the group is cancelled.
   Task<void> stop_kubelet();
   // After the group was joined.
@@ -44,8 +44,8 @@ class Worker {
   void set_identity(const Identity& identity);
 
  private:
-  Result<void> look_for_nftables();
-  bool by_sockets() const;  // whether the userspace proxy is used
+  Result<void> detect_nftables();
+  bool uses_userspace_proxy() const;  // whether the userspace proxy is used
   void make_proxy();
   void make_dns();
   void make_ingress();
@@ -59,7 +59,7 @@ class Worker {
 
   Env env_;
   const ServerOptions& options_;
-  WorkerRanges ranges_;
+  WorkerCidrs ranges_;
   client::Client& client_;
   client::InformerFactory informers_;
   bool nftables_ = true;  // the host supports nftables
@@ -72,9 +72,9 @@ class Worker {
   std::unique_ptr<runtime::Runtime> runtime_;
   std::unique_ptr<network::Network> network_;
   std::unique_ptr<network::CniNetwork> cni_;  // replaces the built-in network, routes and policies
-  std::unique_ptr<network::Routes> routes_;
-  std::unique_ptr<network::Policies> policies_;
-  std::unique_ptr<PodRange> pod_range_;
+  std::unique_ptr<network::RouteController> routes_;
+  std::unique_ptr<network::PolicyController> policies_;
+  std::unique_ptr<PodCidr> pod_cidr_;
   std::unique_ptr<kubelet::Kubelet> kubelet_;
 };
 

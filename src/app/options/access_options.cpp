@@ -67,7 +67,7 @@ void add_other_flags(kubectl::Flags& f, AccessOptions& o) {
         "kubeconfig of a webhook that authenticates bearer tokens");
   f.add("authentication-token-webhook-version", &who.webhook_version, "VERSION",
         "TokenReview API version sent to the authentication webhook (default v1beta1)");
-  f.add("authentication-token-webhook-cache-ttl", &o.token_webhook_keep, "DURATION",
+  f.add("authentication-token-webhook-cache-ttl", &o.token_webhook_ttl, "DURATION",
         "how long to cache responses of the authentication webhook (default 2m)");
   apiserver::AuthorizationSettings& what = o.access.authorization;
   f.group("Authorization");
@@ -80,9 +80,10 @@ void add_other_flags(kubectl::Flags& f, AccessOptions& o) {
         "kubeconfig of the authorization webhook, for --authorization-mode Webhook");
   f.add("authorization-webhook-version", &what.webhook_version, "VERSION",
         "SubjectAccessReview API version sent to the authorization webhook (default v1beta1)");
-  f.add("authorization-webhook-cache-authorized-ttl", &o.access_webhook_keep_allowed, "DURATION",
+  f.add("authorization-webhook-cache-authorized-ttl", &o.access_webhook_authorized_ttl, "DURATION",
         "how long to cache requests that the authorization webhook allowed (default 5m)");
-  f.add("authorization-webhook-cache-unauthorized-ttl", &o.access_webhook_keep_refused, "DURATION",
+  f.add("authorization-webhook-cache-unauthorized-ttl", &o.access_webhook_unauthorized_ttl,
+        "DURATION",
         "how long to cache requests that the authorization webhook denied (default 30s)");
 }
 
@@ -152,14 +153,14 @@ Result<apiserver::AccessSettings> access_settings(const AccessOptions& o,
   if (out.audit.log_path.empty()) out.audit.log_path = data_dir + "/audit/audit.log";
   if (out.audit.log_path == "none") out.audit.log_path.clear();
   SKIFF_TRY(out.authentication.jwt, oidc_entry(o));
-  SKIFF_CHECK(read_span(o.token_webhook_keep, "--authentication-token-webhook-cache-ttl",
-                        out.authentication.webhook_keep));
-  SKIFF_CHECK(read_span(o.access_webhook_keep_allowed,
+  SKIFF_CHECK(read_span(o.token_webhook_ttl, "--authentication-token-webhook-cache-ttl",
+                        out.authentication.webhook_cache_ttl));
+  SKIFF_CHECK(read_span(o.access_webhook_authorized_ttl,
                         "--authorization-webhook-cache-authorized-ttl",
-                        out.authorization.webhook_keep_allowed));
-  SKIFF_CHECK(read_span(o.access_webhook_keep_refused,
+                        out.authorization.webhook_authorized_ttl));
+  SKIFF_CHECK(read_span(o.access_webhook_unauthorized_ttl,
                         "--authorization-webhook-cache-unauthorized-ttl",
-                        out.authorization.webhook_keep_refused));
+                        out.authorization.webhook_unauthorized_ttl));
   const auto& modes = out.authorization.modes;
   const bool webhook = std::find(modes.begin(), modes.end(), "Webhook") != modes.end();
   if (webhook == out.authorization.webhook_config.empty()) {
@@ -176,16 +177,17 @@ Result<std::shared_ptr<const registry::AdmissionSettings>> admission_settings(
   if (!o.admission_config.empty()) {
     SKIFF_TRY(configuration, read_admission_config(o.admission_config));
   }
-  auto settings = registry::admission_settings(o.admission_on, o.admission_off, configuration);
+  auto settings =
+      registry::admission_settings(o.enabled_admission, o.disabled_admission, configuration);
   if (!settings) return settings.error();
   return std::make_shared<const registry::AdmissionSettings>(std::move(*settings));
 }
 
 void add_access_flags(kubectl::Flags& f, AccessOptions& o) {
   f.group("Admission control");
-  f.add("enable-admission-plugins", &o.admission_on, "NAME,...",
+  f.add("enable-admission-plugins", &o.enabled_admission, "NAME,...",
         "admission plugins to enable in addition to the default ones");
-  f.add("disable-admission-plugins", &o.admission_off, "NAME,...",
+  f.add("disable-admission-plugins", &o.disabled_admission, "NAME,...",
         "default admission plugins to disable");
   f.add("admission-control-config-file", &o.admission_config, "FILE",
         "AdmissionConfiguration file with admission plugin settings and exemptions");

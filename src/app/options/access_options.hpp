@@ -12,8 +12,8 @@
 namespace skiff::app {
 
 struct AccessOptions {
-  std::vector<std::string> admission_on;  // plugins in addition to the defaults
-  std::vector<std::string> admission_off;
+  std::vector<std::string> enabled_admission;  // plugins in addition to the defaults
+  std::vector<std::string> disabled_admission;
   std::string admission_config;  // a file: AdmissionConfiguration
 
   apiserver::AccessSettings access;  // what is not given as text below
@@ -26,9 +26,9 @@ struct AccessOptions {
   std::string oidc_groups_claim;
   std::string oidc_groups_prefix;
   std::vector<std::string> oidc_required;  // CLAIM=VALUE
-  std::string token_webhook_keep;
-  std::string access_webhook_keep_allowed;
-  std::string access_webhook_keep_refused;
+  std::string token_webhook_ttl;
+  std::string access_webhook_authorized_ttl;
+  std::string access_webhook_unauthorized_ttl;
 };
 
 // Builds the settings from the flags, with defaults relative to `data_dir`.

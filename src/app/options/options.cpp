@@ -284,9 +284,9 @@ Result<void> check_store(ServerOptions& o) {
   o.history_size = static_cast<std::size_t>(size->value());
   const auto every = parse_span(o.snapshot_schedule);
   if (!every) return annotate(every.error(), "--snapshot-schedule");
-  o.snapshot_every = *every;
+  o.snapshot_interval = *every;
   if (o.snapshot_retention < 1) return bad_request("--snapshot-retention: expected 1 or more");
-  SKIFF_CHECK(check_snapshot_places(o.snapshots, o.snapshot_every > Duration::zero()));
+  SKIFF_CHECK(check_snapshot_places(o.snapshots, o.snapshot_interval > Duration::zero()));
   if (!o.encryption_keys.empty() && !o.encryption_keys_command.empty()) {
     return bad_request("--encryption-keys and --encryption-keys-command are mutually exclusive");
   }
@@ -373,9 +373,9 @@ Result<void> check(ServerOptions& o) {
     return bad_request("--horizontal-pod-autoscaler-sync-period " + o.autoscaler_period +
                        ": expected a duration such as 15s");
   }
-  o.autoscaler_every = *period;
-  constexpr std::int64_t kMostSimulated = 1'000'000;
-  if (o.simulated_nodes < 0 || o.simulated_nodes > kMostSimulated) {
+  o.autoscaler_interval = *period;
+  constexpr std::int64_t kMaxSimulated = 1'000'000;
+  if (o.simulated_nodes < 0 || o.simulated_nodes > kMaxSimulated) {
     return bad_request("--sim-nodes: expected a number from 0 to 1000000");
   }
   return check_node(o, kComponents);
@@ -453,13 +453,12 @@ Result<Duration> parse_span(std::string_view text) {
   std::int64_t number = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
   const std::string_view unit(end, static_cast<std::size_t>(text.data() + text.size() - end));
-  constexpr std::int64_t kMost = 1'000'000;
-  const bool good = error == std::errc() && number >= 0 && number <= kMost;
+  constexpr std::int64_t kMax = 1'000'000;
+  const bool good = error == std::errc() && number >= 0 && number <= kMax;
   if (good && unit == "s") return Duration(std::chrono::seconds(number));
   if (good && unit == "m") return Duration(std::chrono::minutes(number));
-  if (good && unit == "h" && number <= kMost / 24) return Duration(std::chrono::hours(number));
-  if (good && unit == "d" && number <= kMost / 576)
-    return Duration(std::chrono::hours(24 * number));
+  if (good && unit == "h" && number <= kMax / 24) return Duration(std::chrono::hours(number));
+  if (good && unit == "d" && number <= kMax / 576) return Duration(std::chrono::hours(24 * number));
   if (good && unit.empty() && number == 0) return Duration::zero();
   return bad_request("\"" + std::string(text) +
                      "\" is not a valid duration; use a value such as 90s, 30m, 24h or 7d");

@@ -6,7 +6,7 @@
 namespace skiff::app {
 namespace {
 
-constexpr std::size_t kShortestPassphrase = 12;
+constexpr std::size_t kMinPassphrase = 12;
 
 }  // namespace
 
@@ -24,21 +24,21 @@ void add_s3_flags(kubectl::Flags& f, s3::Settings& s) {
         "then ~/.aws/credentials)");
 }
 
-void add_snapshot_flags(kubectl::Flags& f, SnapshotPlaces& p) {
+void add_snapshot_flags(kubectl::Flags& f, SnapshotTargets& p) {
   f.add("snapshot-passphrase-file", &p.passphrase_file, "FILE",
         "encrypt snapshots with the passphrase in this file and include the cluster's keys, so "
         "that they can be restored on a new machine");
   f.add("snapshot-s3", &p.bucket, "s3://BUCKET/FOLDER",
         "S3 location to upload automatic snapshots to");
-  f.add("snapshot-s3-retention", &p.bucket_keeps, "N",
+  f.add("snapshot-s3-retention", &p.s3_retention, "N",
         "number of snapshots to keep in S3 (default: --snapshot-retention)");
   add_s3_flags(f, p.s3);
 }
 
-Result<void> check_snapshot_places(const SnapshotPlaces& p, bool scheduled) {
-  if (p.bucket_keeps < 0) return bad_request("--snapshot-s3-retention: expected 1 or more");
+Result<void> check_snapshot_places(const SnapshotTargets& p, bool scheduled) {
+  if (p.s3_retention < 0) return bad_request("--snapshot-s3-retention: expected 1 or more");
   if (p.bucket.empty()) return {};
-  const auto place = s3::Place::parse(p.bucket);
+  const auto place = s3::ServiceRef::parse(p.bucket);
   if (!place) return annotate(place.error(), "--snapshot-s3");
   if (p.passphrase_file.empty()) {
     return bad_request(
@@ -54,9 +54,9 @@ Result<std::string> read_passphrase(const std::string& file, bool to_seal) {
   std::string out(trim(std::string_view(*text).substr(0, text->find('\n')), "\r"));
   if (out.empty())
     return bad_request("invalid passphrase: the first line of " + file + " is empty");
-  if (to_seal && out.size() < kShortestPassphrase) {
+  if (to_seal && out.size() < kMinPassphrase) {
     return bad_request("the passphrase in " + file + " is too short: expected " +
-                       std::to_string(kShortestPassphrase) +
+                       std::to_string(kMinPassphrase) +
                        " characters or more; generate one with \"openssl rand -base64 24\"");
   }
   return out;

@@ -13,7 +13,7 @@ constexpr std::size_t kColumns = 3;  // and the groups
 
 // One value, off the front of `line` with the comma behind it.
 Result<std::string> take_value(std::string_view& line) {
-  if (!line.starts_with('"')) return std::string(take_part(line, ','));
+  if (!line.starts_with('"')) return std::string(next_token(line, ','));
   std::string out;
   for (std::size_t at = 1; at < line.size(); ++at) {
     if (line[at] != '"') {
@@ -45,7 +45,7 @@ apiserver::StaticToken token_of(std::vector<std::string> values) {
   if (values.size() >= kColumns) out.user.uid = std::move(values[2]);
   if (values.size() > kColumns) {
     for (std::string_view groups = values[kColumns]; !groups.empty();) {
-      out.user.groups.emplace_back(trim(take_part(groups, ',')));
+      out.user.groups.emplace_back(trim(next_token(groups, ',')));
     }
   }
   return out;
@@ -56,7 +56,7 @@ apiserver::StaticToken token_of(std::vector<std::string> values) {
 Result<std::vector<apiserver::StaticToken>> parse_token_file(std::string_view text) {
   std::vector<apiserver::StaticToken> out;
   for (int number = 1; !text.empty(); ++number) {
-    const std::string_view line = trim(take_part(text, '\n'), "\r");
+    const std::string_view line = trim(next_token(text, '\n'), "\r");
     if (line.empty()) continue;
     const std::string where = "line " + std::to_string(number);
     // A UID that is empty and last is there all the same: `token,name,`.

@@ -58,13 +58,13 @@ Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir) {
   co_return true;
 }
 
-Task<void> slim_down(Clock* clock) {
+Task<void> trim_memory(Clock* clock) {
   co_await clock->sleep_for(5s);
   ::malloc_trim(0);
-  sys::forget_program_pages();
+  sys::drop_program_pages();
 }
 
-int start_anew() {
+int reexec() {
   std::ifstream file("/proc/self/cmdline", std::ios::binary);
   std::vector<std::string> words;
   for (std::string word; std::getline(file, word, '\0');) words.push_back(word);
@@ -76,24 +76,24 @@ int start_anew() {
   return 1;
 }
 
-bool machine_goes_down() {
-  FILE* answer = ::popen("systemctl is-system-running 2>/dev/null", "re");
-  if (answer == nullptr) return false;
+bool host_shutting_down() {
+  FILE* response = ::popen("systemctl is-system-running 2>/dev/null", "re");
+  if (response == nullptr) return false;
   char state[32] = "";
-  const bool said = std::fgets(state, sizeof state, answer) != nullptr;
-  ::pclose(answer);
-  return said && std::string_view(state).starts_with("stopping");
+  const bool reported = std::fgets(state, sizeof state, response) != nullptr;
+  ::pclose(response);
+  return reported && std::string_view(state).starts_with("stopping");
 }
 
 // A task that was waiting for another thread goes on for a moment after it was cancelled, and may
 // begin others, which nobody has cancelled.
-Task<void> end_all(TaskGroup* group, Clock* clock) {
-  constexpr Duration kLook = 20ms;
-  for (group->cancel(); group->size() > 0; group->cancel()) co_await clock->sleep_for(kLook);
+Task<void> stop_all(TaskGroup* group, Clock* clock) {
+  constexpr Duration kPollPeriod = 20ms;
+  for (group->cancel(); group->size() > 0; group->cancel()) co_await clock->sleep_for(kPollPeriod);
   co_await group->join();
 }
 
-void end_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for) {
+void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for) {
   timer->expires_after(12s);
   timer->async_wait([waits_for = std::move(waits_for)](boost::system::error_code ec) {
     if (ec) return;

@@ -22,25 +22,25 @@ Result<void> make_data_dir(const std::string& path);
 Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir);
 
 // Shortly after startup, releases the executable pages and memory that only startup needed.
-Task<void> slim_down(Clock* clock);
+Task<void> trim_memory(Clock* clock);
 
 // Whether the whole machine is being shut down, as far as systemd says. Blocking.
-bool machine_goes_down();
+bool host_shutting_down();
 
 // Cancels the tasks of `group`, including ones spawned meanwhile, and waits for all to end.
-Task<void> end_all(TaskGroup* group, Clock* clock);
+Task<void> stop_all(TaskGroup* group, Clock* clock);
 
 // A shutdown watchdog: exits after 12 s unless `timer` is cancelled, logging `waits_for`. This is
 // safe, because acknowledged writes are on disk and pods keep running.
-void end_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for);
+void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for);
 
 // Sets the log level. Reports an invalid name on stderr.
 bool set_log_level(const std::string& name);
 
 // Returned instead of an exit code to request a re-exec.
-inline constexpr int kStartAnew = -1;
+inline constexpr int kRestartExitCode = -1;
 // Executes this program with the arguments that it had. Returns 1 when that fails.
-int start_anew();
+int reexec();
 
 // Runs `Part` as the process's main component and returns the exit code.
 template <class Part>
@@ -51,9 +51,9 @@ int run_process(ServerOptions options) {
   {
     asio::io_context io(1);
     Part part(io, std::move(options));
-    run_to_end(io, part.run(&exit_code));
+    run_to_completion(io, part.run(&exit_code));
   }
-  return exit_code == kStartAnew ? start_anew() : exit_code;
+  return exit_code == kRestartExitCode ? reexec() : exit_code;
 }
 
 }  // namespace skiff::app

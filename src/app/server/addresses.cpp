@@ -124,11 +124,11 @@ void find_node_addresses(ServerOptions& options, const netlink::Ranges& cluster,
 }
 
 Task<void> address_lost(Clock* clock, std::string current, std::string but_not_on, bool alone) {
-  constexpr Duration kLook = 3s;
+  constexpr Duration kPollPeriod = 3s;
   const bool v6 = current.find(':') != std::string::npos;
   std::string before = current;
   for (;;) {
-    co_await clock->sleep_for(kLook);
+    co_await clock->sleep_for(kPollPeriod);
     std::string now = current;
     if (!has_address(current, but_not_on)) now = own_address(but_not_on, v6);
     if (now.empty() && (!alone || has_address(current, ""))) now = current;

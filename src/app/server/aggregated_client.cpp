@@ -37,7 +37,7 @@ api::Value body_of(const client::DeleteOptions& options) {
 // connection open for each.
 class RemoteWatch final : public client::WatchStream {
  public:
-  RemoteWatch(const InnerApi& api, std::string path, std::string revision)
+  RemoteWatch(const LoopbackClient& api, std::string path, std::string revision)
       : api_(api), path_(std::move(path)), revision_(std::move(revision)) {}
 
   Task<Result<std::vector<client::WatchEvent>>> next() override {
@@ -59,7 +59,7 @@ class RemoteWatch final : public client::WatchStream {
   }
 
  private:
-  const InnerApi& api_;
+  const LoopbackClient& api_;
   std::string path_;
   std::string revision_;
 };
@@ -93,8 +93,8 @@ Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListO
 Task<Result<client::ObjectPtr>> AggregatedClient::remove(client::Ref ref,
                                                          client::DeleteOptions options) {
   if (!elsewhere(ref)) co_return co_await here_.remove(std::move(ref), std::move(options));
-  SKIFF_CO_TRY(api::Value answer, co_await api_.remove(plain_path(ref), body_of(options)));
-  co_return api::Object::make(std::move(answer));
+  SKIFF_CO_TRY(api::Value response, co_await api_.remove(plain_path(ref), body_of(options)));
+  co_return api::Object::make(std::move(response));
 }
 
 Task<std::vector<Result<client::ObjectPtr>>> AggregatedClient::batch(
@@ -134,8 +134,8 @@ Task<Result<client::ObjectPtr>> AggregatedClient::create(client::Ref ref, api::V
   if (!is_review(ref)) {
     co_return co_await here_.create(std::move(ref), std::move(object), std::move(options));
   }
-  SKIFF_CO_TRY(api::Value answer, co_await api_.create(plain_path(ref), std::move(object)));
-  co_return api::Object::make(std::move(answer));
+  SKIFF_CO_TRY(api::Value response, co_await api_.create(plain_path(ref), std::move(object)));
+  co_return api::Object::make(std::move(response));
 }
 Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::Value object,
                                                          client::WriteOptions options) {
@@ -143,8 +143,8 @@ Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::V
     co_return co_await here_.update(std::move(ref), std::move(object), std::move(options));
   }
   const std::string path = plain_path(ref.of(object));
-  SKIFF_CO_TRY(api::Value answer, co_await api_.update(path, std::move(object)));
-  co_return api::Object::make(std::move(answer));
+  SKIFF_CO_TRY(api::Value response, co_await api_.update(path, std::move(object)));
+  co_return api::Object::make(std::move(response));
 }
 Task<Result<client::ObjectPtr>> AggregatedClient::patch(client::Ref ref, api::PatchType type,
                                                         api::Value patch,

@@ -31,7 +31,7 @@ class AggregatedClient final : public client::Client {
 
   registry::Registry& registry_;
   registry::DirectClient here_;
-  InnerApi api_;
+  LoopbackClient api_;
 };
 
 }  // namespace skiff::app

@@ -4,7 +4,7 @@
 #include "server/server.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/apiserver/apiserver.hpp"
-#include "skiff/base/loop_turns.hpp"
+#include "skiff/base/loop_latency.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::app {
@@ -34,11 +34,11 @@ ClusterApi::ClusterApi(Env env, const ServerOptions& options, const Identity& id
       membership_(membership) {}
 
 Task<void> ClusterApi::handle(http::Request request, http::Exchange& exchange) {
-  const Answer result = co_await answer(&request);
+  const Response result = co_await answer(&request);
   exchange.respond(result ? as_json(200, *result) : apiserver::status_response(result.error()));
 }
 
-Task<ClusterApi::Answer> ClusterApi::answer(const http::Request* request) {
+Task<ClusterApi::Response> ClusterApi::answer(const http::Request* request) {
   const std::string path = request->path.substr(std::min(kRoot.size(), request->path.size()));
   const http::Method method = request->method;
   if (path == "ca" && method == http::Method::get) {
@@ -64,7 +64,7 @@ Task<ClusterApi::Answer> ClusterApi::answer(const http::Request* request) {
   co_return unknown();
 }
 
-Task<ClusterApi::Answer> ClusterApi::join(const http::Request* request) {
+Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   if (!membership_.shared()) {
     co_return Error{Code::conflict,
                     "the target is a single server; restart it with --cluster-init, which keeps "
@@ -86,20 +86,20 @@ Task<ClusterApi::Answer> ClusterApi::join(const http::Request* request) {
   if (!theirs) co_return Error{Code::bad_request, "the request has no valid timestamp"};
   SKIFF_CO_CHECK(check_clocks(*theirs, env_.clock->wall()));
   SKIFF_CO_CHECK(check_settings((*body)["settings"], cluster_settings(options_)));
-  ServerRecord newcomer;
-  newcomer.name = (*body)["name"].as_string();
-  newcomer.id = (*body)["id"].as_string();
-  newcomer.address = (*body)["address"].as_string();
-  newcomer.version = (*body)["version"].as_string();
-  const auto url = http::Url::parse(newcomer.address);
-  const bool bad_name = newcomer.name.empty() || newcomer.name.find('/') != std::string::npos;
+  ServerRecord role;
+  role.name = (*body)["name"].as_string();
+  role.id = (*body)["id"].as_string();
+  role.address = (*body)["address"].as_string();
+  role.version = (*body)["version"].as_string();
+  const auto url = http::Url::parse(role.address);
+  const bool bad_name = role.name.empty() || role.name.find('/') != std::string::npos;
   if (bad_name || !url || !url->tls) {
     co_return Error{Code::bad_request, "the request lacks a name or an https address"};
   }
-  auto admitting = membership_.admit(newcomer);
+  auto admitting = membership_.admit(role);
   SKIFF_CO_CHECK(co_await std::move(admitting));
   SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
-  log::info("app", "server is joining", {{"name", newcomer.name}, {"address", newcomer.address}});
+  log::info("app", "server is joining", {{"name", role.name}, {"address", role.address}});
   co_return api::Value::object({{"ca", ca.certificate_pem},
                                 {"caKey", ca.key_pem},
                                 {"serviceAccountKey", identity_.service_account_key_pem},
@@ -109,7 +109,7 @@ Task<ClusterApi::Answer> ClusterApi::join(const http::Request* request) {
 // A node that was switched off for a year. The request is signed with the key that the expired
 // certificate speaks of, so it comes from who had that certificate; and the cluster still has its
 // Node: removing that locks the machine out.
-Task<ClusterApi::Answer> ClusterApi::node_certificate(const http::Request* request) {
+Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* request) {
   constexpr std::string_view kNode = "system:node:";
   SKIFF_CO_TRY(const api::Value body, api::parse_json(request->body));
   const std::string& pem = body["certificate"].as_string();
@@ -141,20 +141,20 @@ Task<ClusterApi::Answer> ClusterApi::node_certificate(const http::Request* reque
   co_return api::Value::object({{"certificate", std::move(fresh)}});
 }
 
-Task<ClusterApi::Answer> ClusterApi::status(bool local) {
-  Answer out = co_await servers(local);
-  api::Value troubles = api::Value::array();
-  for (std::string& trouble : snapshots_.troubles()) troubles.push_back(std::move(trouble));
-  if (out && troubles.size() > 0) out->set("snapshotTroubles", std::move(troubles));
+Task<ClusterApi::Response> ClusterApi::status(bool local) {
+  Response out = co_await servers(local);
+  api::Value failures = api::Value::array();
+  for (std::string& failure : snapshots_.failures()) failures.push_back(std::move(failure));
+  if (out && failures.size() > 0) out->set("snapshotTroubles", std::move(failures));
   co_return out;
 }
 
-Task<ClusterApi::Answer> ClusterApi::servers(bool local) {
+Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   api::Value out = co_await membership_.report();
   out.set("revision", registry_.store().revision());
   out.set("compacted", registry_.store().compacted());
   out.set("answeredBy", options_.node_name);
-  const auto turn = std::chrono::duration_cast<std::chrono::milliseconds>(LoopTurns::longest());
+  const auto turn = std::chrono::duration_cast<std::chrono::milliseconds>(LoopLatency::longest());
   out.set("longestTurnMs", static_cast<std::int64_t>(turn.count()));
   // How far behind the others are only the leader knows.
   const std::string leader = local ? "" : membership_.leader_address();
@@ -175,7 +175,7 @@ Task<ClusterApi::Answer> ClusterApi::servers(bool local) {
   co_return std::move(*theirs);
 }
 
-Task<ClusterApi::Answer> ClusterApi::encryption(const http::Request* request, std::string what) {
+Task<ClusterApi::Response> ClusterApi::encryption(const http::Request* request, std::string what) {
   const bool post = request->method == http::Method::post;
   if (what == "encryption" && !post) co_return encryption_.status();
   if (what == "encryption/reload" && post) {
@@ -186,8 +186,8 @@ Task<ClusterApi::Answer> ClusterApi::encryption(const http::Request* request, st
     const auto body = api::parse_json(request->body);
     if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
     std::string key = (*body)["key"].as_string();
-    const bool seal = (*body)["seal"].as_bool();
-    SKIFF_CO_CHECK(co_await encryption_.add_key(std::move(key), seal));
+    const bool encrypt = (*body)["seal"].as_bool();
+    SKIFF_CO_CHECK(co_await encryption_.add_key(std::move(key), encrypt));
     co_return encryption_.status();
   }
   co_return unknown();

@@ -37,13 +37,13 @@ class ClusterApi final : public http::Handler {
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
  private:
-  using Answer = Result<api::Value>;
-  Task<Answer> answer(const http::Request* request);
-  Task<Answer> join(const http::Request* request);
-  Task<Answer> node_certificate(const http::Request* request);
-  Task<Answer> status(bool local);
-  Task<Answer> servers(bool local);
-  Task<Answer> encryption(const http::Request* request, std::string what);
+  using Response = Result<api::Value>;
+  Task<Response> answer(const http::Request* request);
+  Task<Response> join(const http::Request* request);
+  Task<Response> node_certificate(const http::Request* request);
+  Task<Response> status(bool local);
+  Task<Response> servers(bool local);
+  Task<Response> encryption(const http::Request* request, std::string what);
 
   Env env_;
   const ServerOptions& options_;

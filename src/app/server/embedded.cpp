@@ -5,7 +5,7 @@
 namespace skiff::app {
 namespace {
 
-constexpr Duration kKindPatience = 10s;
+constexpr Duration kKindTimeout = 10s;
 constexpr const char* kApplyFieldManager = "apply";
 
 client::Ref ref_of(const api::Resource& resource) {
@@ -21,8 +21,8 @@ client::Ref ref_of(const api::Resource& resource) {
 
 struct Cluster::State {
   // Controllers, scheduler and nodes; made anew by a restart.
-  struct Parts {
-    Parts(const Env& env, client::Client& api, const ClusterOptions& options)
+  struct Components {
+    Components(const Env& env, client::Client& api, const ClusterOptions& options)
         : api(api), options(options), informers(env, client_of("")) {}
 
     client::Client& client_of(const std::string& who) {
@@ -47,7 +47,7 @@ struct Cluster::State {
             options.real_time ? static_cast<Clock*>(&real_clock) : &virtual_clock, &random,
             &metrics, &blocking},
         api_tasks(env.executor),
-        part_tasks(env.executor),
+        component_tasks(env.executor),
         node_tasks(env.executor),
         own_tasks(env.executor) {}
 
@@ -71,7 +71,7 @@ struct Cluster::State {
     while (!done) step();
   }
 
-  Task<void> note_time(TimePoint end, bool* over) {
+  Task<void> record_time(TimePoint end, bool* over) {
     co_await env.clock->sleep_until(end);
     *over = true;
   }
@@ -89,8 +89,8 @@ struct Cluster::State {
 
   Task<void> close() { co_await store->close(); }
 
-  void start_parts() {
-    parts = std::make_unique<Parts>(env, *client, options);
+  void start_components() {
+    parts = std::make_unique<Components>(env, *client, options);
     const auto client_of = [this](const std::string& account) -> client::Client& {
       return parts->client_of(account);
     };
@@ -98,9 +98,9 @@ struct Cluster::State {
         env, client_of, parts->informers, options.controllers);
     parts->scheduler = std::make_unique<scheduler::Scheduler>(env, parts->client_of("scheduler"),
                                                               parts->informers, options.scheduler);
-    parts->informers.start(part_tasks);
-    parts->controllers->start(part_tasks);
-    parts->scheduler->start(part_tasks);
+    parts->informers.start(component_tasks);
+    parts->controllers->start(component_tasks);
+    parts->scheduler->start(component_tasks);
   }
 
   // Nodes are other machines: they go on when the control plane is started anew.
@@ -122,7 +122,7 @@ struct Cluster::State {
     const std::string& kind = document["kind"].as_string();
     const std::string what = kind + " " + document["metadata"]["name"].as_string();
     if (!gv) co_return annotate(gv.error(), what);
-    const TimePoint end = env.clock->now() + kKindPatience;
+    const TimePoint end = env.clock->now() + kKindTimeout;
     api::ResourcePtr resource;
     while (!(resource = registry->catalog().find_kind(gv->group, gv->version, kind))) {
       if (env.clock->now() >= end) {
@@ -171,9 +171,9 @@ struct Cluster::State {
   std::unique_ptr<registry::DirectClient> client;
   std::unique_ptr<client::InformerFactory> node_informers;
   std::unique_ptr<simulated::Nodes> nodes;
-  std::unique_ptr<Parts> parts;
+  std::unique_ptr<Components> parts;
   TaskGroup api_tasks;
-  TaskGroup part_tasks;
+  TaskGroup component_tasks;
   TaskGroup node_tasks;
   TaskGroup own_tasks;
 };
@@ -181,12 +181,12 @@ struct Cluster::State {
 Cluster::Cluster(ClusterOptions options) : state_(std::make_unique<State>(std::move(options))) {
   state_->finish(state_->boot());
   state_->start_nodes();
-  state_->start_parts();
+  state_->start_components();
 }
 
 Cluster::~Cluster() {
   State& s = *state_;
-  for (TaskGroup* group : {&s.own_tasks, &s.part_tasks, &s.node_tasks, &s.api_tasks}) {
+  for (TaskGroup* group : {&s.own_tasks, &s.component_tasks, &s.node_tasks, &s.api_tasks}) {
     s.finish(s.stop(group));
   }
   s.parts.reset();
@@ -205,7 +205,7 @@ bool Cluster::run_until(const std::function<bool()>& done, Duration limit) {
   State& s = *state_;
   bool over = false;
   TaskGroup timer(s.env.executor);
-  timer.spawn("the limit", s.note_time(s.env.clock->now() + limit, &over));
+  timer.spawn("the limit", s.record_time(s.env.clock->now() + limit, &over));
   bool there = done();
   while (!there && !over) {
     s.step();
@@ -224,9 +224,9 @@ Result<void> Cluster::apply(std::string_view yaml) {
 
 void Cluster::restart_controllers() {
   State& s = *state_;
-  s.finish(s.stop(&s.part_tasks));
+  s.finish(s.stop(&s.component_tasks));
   s.parts.reset();
-  s.start_parts();
+  s.start_components();
 }
 
 }  // namespace skiff::app

@@ -68,7 +68,7 @@ Value running_status(const Value& pod, WallTime wall) {
   return Value::object({{"status", std::move(status)}});
 }
 
-Task<void> imitate_kubelets(Env env, client::Client* client) {
+Task<void> simulate_kubelets(Env env, client::Client* client) {
   for (;;) {
     // Whatever ended it (a watch that fell behind): from the beginning.
     (void)co_await follow(env, client);

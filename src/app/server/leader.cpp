@@ -7,8 +7,8 @@
 
 namespace skiff::app {
 
-struct Leader::Parts {
-  Parts(Env env, registry::Registry& registry, http::Handler& api)
+struct Leader::Components {
+  Components(Env env, registry::Registry& registry, http::Handler& api)
       : registry(registry),
         api(api),
         manager(registry, registry::component_user("system:kube-controller-manager")),
@@ -61,7 +61,7 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
       api_(api),
       autoscaler_api_(api, "system:serviceaccount:kube-system:horizontal-pod-autoscaler",
                       {"system:serviceaccounts", "system:serviceaccounts:kube-system"}),
-      autoscaler_period_(options.autoscaler_every),
+      autoscaler_period_(options.autoscaler_interval),
       cluster_cidr_(options.cluster_cidr),
       cluster_dns_(options.cluster_dns()),
       node_ports_in_use_{"TCP/" + std::to_string(options.https_port),
@@ -74,7 +74,7 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
       scheduler_(std::move(scheduler)),
       simulated_(std::move(simulated)),
       fork_(options.fork),
-      api_alone_(options.api_alone),
+      api_only_(options.api_only),
       identity_(identity),
       pki_directory_(options.data_dir + "/pki"),
       election_(election),
@@ -85,11 +85,11 @@ Leader::~Leader() = default;
 
 void Leader::start() { following_.spawn("leader", follow()); }
 
-Task<void> Leader::wait_to_lead() {
+Task<void> Leader::await_leadership() {
   constexpr Duration kRetry = 30s;
   store::Store& store = registry_.store();
   if (!election_) {
-    while (store.decider() != store::Decider::here) co_await store.decider_changed();
+    while (store.leader_role() != store::LeaderRole::here) co_await store.leader_changed();
     co_return;
   }
   for (;;) {
@@ -101,20 +101,20 @@ Task<void> Leader::wait_to_lead() {
   }
 }
 
-Task<void> Leader::wait_to_lose() {
+Task<void> Leader::await_leadership_loss() {
   if (election_) {
     co_await election_->lost();
     co_return;
   }
   store::Store& store = registry_.store();
-  while (store.decider() == store::Decider::here) co_await store.decider_changed();
+  while (store.leader_role() == store::LeaderRole::here) co_await store.leader_changed();
 }
 
 namespace {
 
 using Names = std::set<std::string, std::less<>>;
 
-Names all_but(const Names& some) {
+Names all_except(const Names& some) {
   Names out;
   for (const std::string_view name : controllers::Controllers::names()) {
     if (!some.contains(name)) out.emplace(name);
@@ -151,11 +151,11 @@ controllers::Options Leader::controller_options() const {
   };
   // A copy's nodes answer to nobody; that must not cost it its pods.
   if (fork_) o.disabled = {"nodelifecycle", "taint-eviction"};
-  if (!run_controllers_) o.disabled = all_but(no_controller_managers());
-  if (api_alone_) {
+  if (!run_controllers_) o.disabled = all_except(no_controller_managers());
+  if (api_only_) {
     Names own = api_servers_own();
     own.insert("serviceaccount");  // no pod can be made without its account
-    o.disabled = all_but(own);
+    o.disabled = all_except(own);
   }
   if (!serves_ingresses_) o.disabled.insert({"ingress", "gateway"});
   const auto pair = pki::load_key_pair(pki_directory_, "ca");
@@ -169,8 +169,8 @@ controllers::Options Leader::controller_options() const {
   return o;
 }
 
-void Leader::start_parts() {
-  parts_ = std::make_unique<Parts>(env_, registry_, api_);
+void Leader::start_components() {
+  parts_ = std::make_unique<Components>(env_, registry_, api_);
   const auto client_of = [this](const std::string& account) -> client::Client& {
     return parts_->controller_client(account);
   };
@@ -180,7 +180,7 @@ void Leader::start_parts() {
     parts_->helm = std::make_unique<controllers::HelmCharts>(
         env_, parts_->helm_client, parts_->informers, helm_settings(helm_job_image_));
   }
-  if (!api_alone_) {
+  if (!api_only_) {
     parts_->simulated = std::make_unique<simulated::Nodes>(
         env_, parts_->controller_client("simulated-node-controller"), parts_->informers,
         simulated_);
@@ -198,9 +198,9 @@ void Leader::start_parts() {
 
 Task<void> Leader::follow() {
   while (!stopping_) {
-    co_await wait_to_lead();
-    start_parts();
-    co_await wait_to_lose();
+    co_await await_leadership();
+    start_components();
+    co_await await_leadership_loss();
     log::info("app", "leadership lost; stopping controllers");
     co_await resign();
     // Joining a group makes the task deaf to cancellation, for good: what comes next must hear it.

@@ -33,18 +33,18 @@ class Leader {
   bool leading() const noexcept { return parts_ != nullptr; }
 
  private:
-  struct Parts;
+  struct Components;
   Task<void> follow();
-  Task<void> wait_to_lead();
-  Task<void> wait_to_lose();
-  void start_parts();
+  Task<void> await_leadership();
+  Task<void> await_leadership_loss();
+  void start_components();
   controllers::Options controller_options() const;
   Task<void> resign();
 
   Env env_;
   registry::Registry& registry_;
   http::Handler& api_;
-  InnerApi autoscaler_api_;
+  LoopbackClient autoscaler_api_;
   Duration autoscaler_period_;
   std::string cluster_cidr_;
   std::string cluster_dns_;
@@ -57,12 +57,12 @@ class Leader {
   scheduler::Options scheduler_;
   simulated::Options simulated_;
   bool fork_;
-  bool api_alone_;
+  bool api_only_;
   const Identity& identity_;
   std::string pki_directory_;
   etcd::Election* election_;
   bool stopping_ = false;
-  std::unique_ptr<Parts> parts_;
+  std::unique_ptr<Components> parts_;
   TaskGroup leading_;    // tasks that run while leader
   TaskGroup following_;  // watches for leadership changes
 };

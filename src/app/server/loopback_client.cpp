@@ -5,13 +5,13 @@
 namespace skiff::app {
 namespace {
 
-constexpr std::size_t kMaxAnswer = 64 << 20;
+constexpr std::size_t kMaxResponse = 64 << 20;
 
 // Keeps what would have been sent.
-class Kept : public http::Exchange {
+class BufferedExchange : public http::Exchange {
  public:
   void respond(http::Response response) override {
-    answer_ = std::move(response);
+    response_ = std::move(response);
     answered_ = true;
   }
   Task<Result<void>> start(http::Response response) override {
@@ -19,11 +19,11 @@ class Kept : public http::Exchange {
     co_return Result<void>();
   }
   Task<Result<void>> write(http::Buffers part) override {
-    if (http::total_size(answer_.body) + http::total_size(part) > kMaxAnswer) {
+    if (http::total_size(response_.body) + http::total_size(part) > kMaxResponse) {
       broken_ = true;
       co_return Error{Code::canceled, "the response is too long"};
     }
-    for (http::Buffer& piece : part) answer_.body.push_back(std::move(piece));
+    for (http::Buffer& piece : part) response_.body.push_back(std::move(piece));
     co_return Result<void>();
   }
   void abort() noexcept override { broken_ = true; }
@@ -33,49 +33,50 @@ class Kept : public http::Exchange {
   bool answered() const noexcept override { return answered_; }
 
   Result<api::Value> document() const {
-    const std::string body = http::join(answer_.body);
+    const std::string body = http::join(response_.body);
     if (!answered_ || broken_) return Error{Code::unavailable, "the response is incomplete"};
-    if (answer_.status / 100 != 2) return client::error_from_answer(answer_.status, body);
+    if (response_.status / 100 != 2) return client::error_from_response(response_.status, body);
     api::ParseLimits limits;
-    limits.max_bytes = kMaxAnswer;
+    limits.max_bytes = kMaxResponse;
     return api::parse_json(body, limits);
   }
 
  protected:
-  http::Response answer_;
+  http::Response response_;
   bool answered_ = false;
   bool broken_ = false;
 };
 
 // Has heard enough as soon as there is a whole line.
-class FirstLines final : public Kept {
+class FirstLines final : public BufferedExchange {
  public:
   Task<Result<void>> start(http::Response response) override {
     respond(std::move(response));
     co_return enough();
   }
   Task<Result<void>> write(http::Buffers part) override {
-    SKIFF_CO_CHECK(co_await Kept::write(std::move(part)));
+    SKIFF_CO_CHECK(co_await BufferedExchange::write(std::move(part)));
     co_return enough();
   }
   Result<std::string> lines() const {
     if (!answered_) return Error{Code::unavailable, "no response received"};
-    std::string body = http::join(answer_.body);
-    if (answer_.status != 200) return client::error_from_answer(answer_.status, body);
+    std::string body = http::join(response_.body);
+    if (response_.status != 200) return client::error_from_response(response_.status, body);
     return body;
   }
 
  private:
   // An error ends the answer.
   Result<void> enough() const {
-    const bool whole = answer_.status == 200 && http::join(answer_.body).ends_with('\n');
+    const bool whole = response_.status == 200 && http::join(response_.body).ends_with('\n');
     return whole ? Result<void>(Error{Code::canceled, "canceled by the receiver"}) : Result<void>();
   }
 };
 
 }  // namespace
 
-InnerApi::InnerApi(http::Handler& handler, std::string user, std::vector<std::string> groups)
+LoopbackClient::LoopbackClient(http::Handler& handler, std::string user,
+                               std::vector<std::string> groups)
     : handler_(handler) {
   auto who = std::make_shared<http::ConnectionInfo>();
   who->peer_address = "127.0.0.1";
@@ -88,37 +89,37 @@ InnerApi::InnerApi(http::Handler& handler, std::string user, std::vector<std::st
   who_ = std::move(who);
 }
 
-Task<Result<api::Value>> InnerApi::get(
+Task<Result<api::Value>> LoopbackClient::get(
     std::string path, std::vector<std::pair<std::string, std::string>> query) const {
   http::Request request;
   request.method_name = "GET";
   for (auto& [name, value] : query) request.query.add(std::move(name), std::move(value));
-  return ask(std::move(request), std::move(path));
+  return send_request(std::move(request), std::move(path));
 }
 
-Task<Result<api::Value>> InnerApi::create(std::string path, api::Value document) const {
+Task<Result<api::Value>> LoopbackClient::create(std::string path, api::Value document) const {
   return send(http::Method::post, "POST", std::move(path), std::move(document));
 }
 
-Task<Result<api::Value>> InnerApi::update(std::string path, api::Value document) const {
+Task<Result<api::Value>> LoopbackClient::update(std::string path, api::Value document) const {
   return send(http::Method::put, "PUT", std::move(path), std::move(document));
 }
 
-Task<Result<api::Value>> InnerApi::remove(std::string path, api::Value options) const {
+Task<Result<api::Value>> LoopbackClient::remove(std::string path, api::Value options) const {
   return send(http::Method::delete_, "DELETE", std::move(path), std::move(options));
 }
 
-Task<Result<api::Value>> InnerApi::send(http::Method method, std::string name, std::string path,
-                                        api::Value body) const {
+Task<Result<api::Value>> LoopbackClient::send(http::Method method, std::string name,
+                                              std::string path, api::Value body) const {
   http::Request request;
   request.method = method;
   request.method_name = std::move(name);
   request.headers.add("Content-Type", "application/json");
   request.body = api::to_json(body);
-  return ask(std::move(request), std::move(path));
+  return send_request(std::move(request), std::move(path));
 }
 
-Task<Result<std::string>> InnerApi::first_lines(
+Task<Result<std::string>> LoopbackClient::first_lines(
     std::string path, std::vector<std::pair<std::string, std::string>> query) const {
   http::Request request;
   request.method_name = "GET";
@@ -129,7 +130,7 @@ Task<Result<std::string>> InnerApi::first_lines(
   co_return exchange.lines();
 }
 
-http::Request InnerApi::made(http::Request request, std::string path) const {
+http::Request LoopbackClient::made(http::Request request, std::string path) const {
   request.target = http::percent_encode(path, "/");
   if (!request.query.empty()) request.target += "?" + request.query.to_string();
   request.path = std::move(path);
@@ -139,9 +140,10 @@ http::Request InnerApi::made(http::Request request, std::string path) const {
   return request;
 }
 
-Task<Result<api::Value>> InnerApi::ask(http::Request request, std::string path) const {
+Task<Result<api::Value>> LoopbackClient::send_request(http::Request request,
+                                                      std::string path) const {
   request = made(std::move(request), std::move(path));
-  Kept exchange;
+  BufferedExchange exchange;
   co_await handler_.handle(std::move(request), exchange);
   co_return exchange.document();
 }

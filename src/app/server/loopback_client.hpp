@@ -10,10 +10,10 @@
 
 namespace skiff::app {
 
-class InnerApi {
+class LoopbackClient {
  public:
   // Sends requests as `user` to `handler`, which must outlive this object.
-  InnerApi(http::Handler& handler, std::string user, std::vector<std::string> groups);
+  LoopbackClient(http::Handler& handler, std::string user, std::vector<std::string> groups);
 
   // GETs an unescaped path and parses the response. A non-2xx response becomes an Error.
   Task<Result<api::Value>> get(std::string path,
@@ -31,7 +31,7 @@ class InnerApi {
   http::Request made(http::Request request, std::string path) const;
   Task<Result<api::Value>> send(http::Method method, std::string name, std::string path,
                                 api::Value body) const;
-  Task<Result<api::Value>> ask(http::Request request, std::string path) const;
+  Task<Result<api::Value>> send_request(http::Request request, std::string path) const;
 
   http::Handler& handler_;
   std::shared_ptr<const http::ConnectionInfo> who_;

@@ -15,10 +15,10 @@ constexpr const char* kManager = "skiff-manifests";
 constexpr const char* kNamespace = "kube-system";
 const client::Ref kAddons{"k3s.cattle.io", "v1", "addons", kNamespace};
 
-constexpr Duration kSettle = 50ms;  // editors write in several steps
-constexpr Duration kFirstRetry = 200ms;
+constexpr Duration kSettleDelay = 50ms;  // editors write in several steps
+constexpr Duration kInitialRetry = 200ms;
 constexpr Duration kLastRetry = 30s;
-constexpr Duration kLookPeriod = 60s;  // where nothing tells of changes
+constexpr Duration kPollPeriod = 60s;  // where nothing tells of changes
 
 constexpr const char* kDefinition = R"(
 apiVersion: apiextensions.k8s.io/v1
@@ -80,22 +80,22 @@ Value status_of(const std::vector<ManifestObject>& objects, Value condition) {
 
 }  // namespace
 
-Manifests::Manifests(Env env, registry::Registry& registry, Options options)
+ManifestController::ManifestController(Env env, registry::Registry& registry, Options options)
     : env_(env),
       registry_(registry),
       options_(std::move(options)),
       direct_(registry, registry::master_user(kManager)),
       events_(env, client_, "manifests") {}
 
-void Manifests::start(TaskGroup& group) {
+void ManifestController::start(TaskGroup& group) {
   events_.start(group);
   group.spawn("manifests", run());
 }
 
-Task<void> Manifests::run() {
-  sys::DirectoryNotices notices(env_);
+Task<void> ManifestController::run() {
+  sys::DirectoryWatcher notices(env_);
   std::vector<std::string> watched;
-  Duration retry = kFirstRetry;
+  Duration retry = kInitialRetry;
   for (;;) {
     auto read = [directories = options_.directories] { return read_manifests(directories); };
     ManifestFiles seen = co_await env_.blocking->run(std::move(read));
@@ -109,22 +109,22 @@ Task<void> Manifests::run() {
     const bool blind = seen.has_links || missing || !noticed;
     const bool settled = co_await look(std::move(seen));
     std::optional<Duration> limit;
-    if (blind) limit = kLookPeriod;
+    if (blind) limit = kPollPeriod;
     if (!settled) limit = retry;
-    retry = settled ? kFirstRetry : std::min(retry * 2, kLastRetry);
+    retry = settled ? kInitialRetry : std::min(retry * 2, kLastRetry);
     const bool changed = co_await notices.changed(limit);
-    if (changed) co_await env_.clock->sleep_for(kSettle);
+    if (changed) co_await env_.clock->sleep_for(kSettleDelay);
   }
 }
 
-Task<void> Manifests::keep(const ManifestRecord* record) {
+Task<void> ManifestController::keep(const ManifestRecord* record) {
   auto write = [path = options_.record, copy = *record] { return copy.write(path); };
   const Result<void> written = co_await env_.blocking->run(std::move(write));
   if (!written)
     log::warn("app", "failed to save the list of applied manifests", {{"error", written.error()}});
 }
 
-Task<bool> Manifests::look(ManifestFiles seen) {
+Task<bool> ManifestController::look(ManifestFiles seen) {
   auto read = [path = options_.record] { return ManifestRecord::read(path); };
   const ManifestRecord before = co_await env_.blocking->run(std::move(read));
   const std::vector<std::string> removed = removed_manifests(before, seen);
@@ -167,13 +167,13 @@ Task<bool> Manifests::look(ManifestFiles seen) {
 }
 
 // Made when the first file is there: most clusters have none.
-Task<Result<void>> Manifests::define_addons() {
+Task<Result<void>> ManifestController::define_addons() {
   if (defined_) co_return Result<void>();
   if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
     Value definition = *api::parse_yaml(kDefinition);
     const client::Ref at = client::resources::kCustomResourceDefinitions;
-    const auto made = co_await client_.create(at, std::move(definition));
-    if (!made && made.error().code != Code::already_exists) co_return made.error();
+    const auto created = co_await client_.create(at, std::move(definition));
+    if (!created && created.error().code != Code::already_exists) co_return created.error();
     // Whoever accepts its names is a controller, perhaps on another server.
     if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
       co_return Error{Code::unavailable, "the kind Addon is not served yet"};
@@ -183,7 +183,7 @@ Task<Result<void>> Manifests::define_addons() {
   co_return Result<void>();
 }
 
-Task<Result<void>> Manifests::read_addons() {
+Task<Result<void>> ManifestController::read_addons() {
   const client::ListOptions all;
   SKIFF_CO_TRY(const client::List list, co_await client_.list(kAddons, all));
   addons_.clear();
@@ -191,7 +191,7 @@ Task<Result<void>> Manifests::read_addons() {
   co_return Result<void>();
 }
 
-ManifestObject Manifests::placed(ManifestObject object) const {
+ManifestObject ManifestController::placed(ManifestObject object) const {
   const auto gv = api::GroupVersion::parse(object.api_version);
   const auto resource =
       gv ? registry_.catalog().find_kind(gv->group, gv->version, object.kind) : api::ResourcePtr();
@@ -201,7 +201,7 @@ ManifestObject Manifests::placed(ManifestObject object) const {
   return object;
 }
 
-std::vector<ManifestObject> Manifests::objects_of(const std::string& addon) const {
+std::vector<ManifestObject> ManifestController::objects_of(const std::string& addon) const {
   std::vector<ManifestObject> out;
   const auto known = addons_.find(addon);
   if (known == addons_.end()) return out;
@@ -212,7 +212,7 @@ std::vector<ManifestObject> Manifests::objects_of(const std::string& addon) cons
 }
 
 // An object that moves from one file to another stays.
-std::set<std::string> Manifests::wanted_by_others(const std::string& addon) const {
+std::set<std::string> ManifestController::wanted_by_others(const std::string& addon) const {
   std::set<std::string> out;
   for (const auto& [name, identities] : now_) {
     if (name != addon) out.insert(identities.begin(), identities.end());
@@ -224,7 +224,7 @@ std::set<std::string> Manifests::wanted_by_others(const std::string& addon) cons
   return out;
 }
 
-Task<bool> Manifests::apply(const ManifestFile* file) {
+Task<bool> ManifestController::apply(const ManifestFile* file) {
   // Everything is applied once by each process; from then on, what changes.
   const std::string state = file->name + " " + file->checksum + file->problem;
   if (settled_.contains(state) && addons_.contains(file->name)) co_return true;
@@ -259,7 +259,7 @@ Task<bool> Manifests::apply(const ManifestFile* file) {
   co_return settled;
 }
 
-Task<Manifests::Outcome> Manifests::apply_objects(std::vector<Value> documents) {
+Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<Value> documents) {
   Outcome out;
   std::vector<std::string> warnings;
   std::size_t failed = 0;
@@ -282,7 +282,8 @@ Task<Manifests::Outcome> Manifests::apply_objects(std::vector<Value> documents) 
   co_return out;
 }
 
-Task<Result<void>> Manifests::apply_object(Value document, std::vector<std::string>* warnings) {
+Task<Result<void>> ManifestController::apply_object(Value document,
+                                                    std::vector<std::string>* warnings) {
   const ManifestObject object = placed(ManifestObject::of(document));
   SKIFF_CO_TRY(const auto gv, api::GroupVersion::parse(object.api_version));
   registry::Target target;
@@ -309,8 +310,8 @@ Task<Result<void>> Manifests::apply_object(Value document, std::vector<std::stri
   co_return Result<void>();
 }
 
-Task<Result<void>> Manifests::prune(std::vector<ManifestObject> objects,
-                                    const std::set<std::string>* kept) {
+Task<Result<void>> ManifestController::prune(std::vector<ManifestObject> objects,
+                                             const std::set<std::string>* kept) {
   Result<void> out;
   // The last first: namespaces and kinds after what was made in them.
   for (auto object = objects.rbegin(); object != objects.rend(); ++object) {
@@ -322,7 +323,7 @@ Task<Result<void>> Manifests::prune(std::vector<ManifestObject> objects,
   co_return out;
 }
 
-Task<Result<void>> Manifests::remove_object(ManifestObject object) {
+Task<Result<void>> ManifestController::remove_object(ManifestObject object) {
   SKIFF_CO_TRY(const auto gv, api::GroupVersion::parse(object.api_version));
   const auto resource = registry_.catalog().find_kind(gv.group, gv.version, object.kind);
   if (!resource) co_return Result<void>();  // went with its definition
@@ -345,7 +346,7 @@ Task<Result<void>> Manifests::remove_object(ManifestObject object) {
   co_return Result<void>();
 }
 
-Task<Result<void>> Manifests::remove_file(std::string name) {
+Task<Result<void>> ManifestController::remove_file(std::string name) {
   const auto known = addons_.find(name);
   if (known == addons_.end()) co_return Result<void>();
   const ObjectPtr addon = known->second;
@@ -361,7 +362,7 @@ Task<Result<void>> Manifests::remove_file(std::string name) {
 }
 
 // Writes the Addon, and an Event where something has changed.
-Task<Result<void>> Manifests::note(const ManifestFile* file, Outcome outcome) {
+Task<Result<void>> ManifestController::note(const ManifestFile* file, Outcome outcome) {
   const auto known = addons_.find(file->name);
   const Value none;
   const Value& before = known == addons_.end() ? none : known->second->root();

@@ -19,14 +19,14 @@
 
 namespace skiff::app {
 
-class Manifests {
+class ManifestController {
  public:
   struct Options {
     std::vector<std::string> directories;
     std::string record;  // the file that remembers what was applied from here
   };
   // `registry` outlives this, and this the group given to start().
-  Manifests(Env env, registry::Registry& registry, Options options);
+  ManifestController(Env env, registry::Registry& registry, Options options);
 
   void start(TaskGroup& group);
   // Reconciles the cluster with `seen`. Returns false after a retryable failure. Called by tests

@@ -7,7 +7,7 @@
 namespace skiff::app {
 namespace {
 
-http::Response not_yet() {
+http::Response not_ready_response() {
   http::Buffers body;
   body.push_back(http::Buffer::literal(
       R"({"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure",)"
@@ -18,14 +18,14 @@ http::Response not_yet() {
   return response;
 }
 
-Task<void> refuse(http::Exchange* exchange) {
-  exchange->respond(not_yet());
+Task<void> reject(http::Exchange* exchange) {
+  exchange->respond(not_ready_response());
   co_return;
 }
 
 }  // namespace
 
-void Front::mount(std::string prefix, http::Handler* handler) {
+void Mux::mount(std::string prefix, http::Handler* handler) {
   std::erase_if(mounts_, [&](const Mount& m) { return m.prefix == prefix; });
   mounts_.push_back({std::move(prefix), handler});
   std::stable_sort(mounts_.begin(), mounts_.end(), [](const Mount& a, const Mount& b) {
@@ -34,23 +34,23 @@ void Front::mount(std::string prefix, http::Handler* handler) {
 }
 
 // No coroutine itself: its frame would stand for as long as a watch lasts.
-Task<void> Front::handle(http::Request request, http::Exchange& exchange) {
+Task<void> Mux::handle(http::Request request, http::Exchange& exchange) {
   http::Handler* handler = handler_of(request);
-  if (handler == nullptr) return refuse(&exchange);
+  if (handler == nullptr) return reject(&exchange);
   return handler->handle(std::move(request), exchange);
 }
 
 // The API server, which has the shortest prefix, verifies tokens for every path.
-http::Authentication Front::authenticate(const http::Request& header) {
+http::Authentication Mux::authenticate(const http::Request& header) {
   http::Handler* root = mounts_.empty() ? nullptr : mounts_.back().handler;
   return root == nullptr ? http::Authentication::unknown : root->authenticate(header);
 }
 
-bool Front::reads_body(const http::Request& header) {
-  return apiserver::passes_body_on(header) && handler_of(header) != nullptr;
+bool Mux::reads_body(const http::Request& header) {
+  return apiserver::streams_request_body(header) && handler_of(header) != nullptr;
 }
 
-http::Handler* Front::handler_of(const http::Request& request) const {
+http::Handler* Mux::handler_of(const http::Request& request) const {
   const auto found = std::find_if(mounts_.begin(), mounts_.end(), [&](const Mount& m) {
     return request.path.starts_with(m.prefix);
   });

@@ -9,7 +9,7 @@
 
 namespace skiff::app {
 
-class Front final : public http::BodyHandler {
+class Mux final : public http::BodyHandler {
  public:
   // Paths that begin with `prefix` go to `handler`, which is unmounted or outlives this; the
   // longest prefix wins. Null unmounts it, and such requests get 503.

@@ -22,7 +22,7 @@
 #include "server/mux.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/files.hpp"
-#include "skiff/base/loop_turns.hpp"
+#include "skiff/base/loop_latency.hpp"
 #include "skiff/kubectl/kubeconfig_file.hpp"
 #include "skiff/raft/http_network.hpp"
 #include "skiff/store/format.hpp"
@@ -78,13 +78,13 @@ class Server {
       core_.spawn("reload", reload_on_signal());
       while (!over_) co_await ended_.wait();
       log::info("app", "stopping; pods keep running");
-      if (address_lost_) *exit_code = kStartAnew;
+      if (address_lost_) *exit_code = kRestartExitCode;
     }
-    if (worker_) co_await worker_->end_pods();
-    asio::steady_timer patience(env_.executor);
-    end_if_stuck(&patience, [this] { return std::string(stopping_) + ": " + running_tasks(); });
+    if (worker_) co_await worker_->kill_pods();
+    asio::steady_timer timeout(env_.executor);
+    exit_if_stuck(&timeout, [this] { return std::string(stopping_) + ": " + running_tasks(); });
     co_await stop();
-    patience.cancel();
+    timeout.cancel();
   }
 
  private:
@@ -111,14 +111,14 @@ class Server {
     membership_ = make_membership(env_, options_);
     SKIFF_CO_CHECK(co_await membership_->prepare());
     service_ip_ = netlink::nth_address(ranges_.service.list.front(), 1).to_string();
-    SKIFF_CO_TRY(identity_, load_or_make_identity(env_, options_, service_ip_));
+    SKIFF_CO_TRY(identity_, load_or_create_identity(env_, options_, service_ip_));
     SKIFF_CO_TRY(encryption_, Encryption::open(env_, options_));
     SKIFF_CO_CHECK(co_await open());
-    if (options_.cluster_reset) co_return co_await membership_->forget_others(store_.get());
+    if (options_.cluster_reset) co_return co_await membership_->remove_other_members(store_.get());
     co_await membership_->wait_for_state(store_.get());
     SKIFF_CO_CHECK(co_await start_api());
     SKIFF_CO_CHECK(write_kubeconfigs());
-    co_return co_await start_parts();
+    co_return co_await start_components();
   }
 
   void choose_node_ip() {
@@ -158,9 +158,9 @@ class Server {
     o.address = options_.bind_address;
     o.port = static_cast<std::uint16_t>(options_.https_port);
     o.tls = api_tls(identity_);
-    o.format_refusal = apiserver::ApiServer::format_refusal;
+    o.format_rejection = apiserver::ApiServer::format_rejection;
     o.name = "apiserver";
-    https_ = std::make_unique<http::Server>(env_, front_, std::move(o));
+    https_ = std::make_unique<http::Server>(env_, mux_, std::move(o));
     SKIFF_CHECK(https_->listen());
     listening_ = true;
     return {};
@@ -170,10 +170,10 @@ class Server {
   Task<Result<void>> open() {
     SKIFF_CO_TRY(http::Handler * peers, membership_->connect(identity_));
     if (peers) {
-      front_.mount(std::string(raft::kRaftPath), peers);
+      mux_.mount(std::string(raft::kRaftPath), peers);
       SKIFF_CO_CHECK(listen());
     }
-    SKIFF_CO_TRY(auto log, membership_->open_log(encryption_->sealer()));
+    SKIFF_CO_TRY(auto log, membership_->open_log(encryption_->encryptor()));
     const store::StoreOptions store_options;
     SKIFF_CO_TRY(store_, co_await store::Store::open(env_, std::move(log), store_options));
     if (!listening_) SKIFF_CO_CHECK(listen());
@@ -217,7 +217,7 @@ class Server {
     registry_ = std::make_unique<registry::Registry>(env_, *store_, std::move(registry_settings));
     SKIFF_CO_CHECK(co_await registry_->start(core_));
 
-    tunnels_ = std::make_unique<Tunnels>(env_, *registry_);
+    tunnels_ = std::make_unique<TunnelServer>(env_, *registry_);
     http::ClientOptions node_client;
     node_client.tls = node_client_tls(identity_);
     apiserver::Options api_options;
@@ -250,16 +250,16 @@ class Server {
     api_ = std::make_unique<apiserver::ApiServer>(env_, *registry_, tokens_.get(),
                                                   std::move(api_options));
     membership_->know(*registry_);
-    own_api_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_, *encryption_,
-                                            *snapshots_, *membership_);
+    loopback_client_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_,
+                                                    *encryption_, *snapshots_, *membership_);
     for (const std::string_view path : ClusterApi::kBootstrapPaths) {
-      front_.mount(std::string(path), own_api_.get());
+      mux_.mount(std::string(path), loopback_client_.get());
     }
     for (const std::string_view path : ClusterApi::kAuthorizedPaths) {
-      api_->mount(std::string(path), own_api_.get());
+      api_->mount(std::string(path), loopback_client_.get());
     }
     api_->mount(kTunnelPath, tunnels_.get());
-    front_.mount("/", api_.get());
+    mux_.mount("/", api_.get());
     api_->start(core_);
     api_->set_ready();
     co_return Result<void>();
@@ -272,7 +272,7 @@ class Server {
     const std::string none = membership_->outage_cause() + ": reads may be stale, writes fail";
     check.check = [store, none]() -> Result<void> {
       if (const auto error = store->failing()) return *error;
-      if (store->decider() != store::Decider::nobody) return {};
+      if (store->leader_role() != store::LeaderRole::nobody) return {};
       return Error{Code::unavailable, none};
     };
     return check;
@@ -288,7 +288,7 @@ class Server {
     return {};
   }
 
-  Task<Result<void>> start_parts() {
+  Task<Result<void>> start_components() {
     leader_ = std::make_unique<Leader>(env_, *registry_, *api_, options_, scheduler_, simulated_,
                                        identity_, membership_->election());
     leader_->start();
@@ -299,30 +299,29 @@ class Server {
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
     membership_->start(core_, [this] { end(); });
     encryption_->start(core_, *store_, [this] { return membership_->settled(); });
-    core_.spawn("certificates",
-                keep_identity_fresh(env_, options_, service_ip_, identity_.renew_at,
-                                    [this](const Identity& fresh) { adopt(fresh); }));
+    core_.spawn("certificates", rotate_identity(env_, options_, service_ip_, identity_.renew_at,
+                                                [this](const Identity& fresh) { adopt(fresh); }));
     snapshots_->start(core_, *registry_);
     // Servers of a cluster know each other by their addresses.
-    if (chose_address_ && !membership_->shared()) core_.spawn("own address", follow_address());
+    if (chose_address_ && !membership_->shared()) core_.spawn("own address", watch_address());
     if (options_.fork) {
       fork_client_ =
           std::make_unique<registry::DirectClient>(*registry_, registry::master_user("skiff:fork"));
-      parts_.spawn("pods of a fork", imitate_kubelets(env_, fork_client_.get()));
+      parts_.spawn("pods of a fork", simulate_kubelets(env_, fork_client_.get()));
     } else {
       SKIFF_CO_CHECK(start_manifests());
     }
-    parts_.spawn("slim down", slim_down(&clock_));
+    parts_.spawn("slim down", trim_memory(&clock_));
     co_return Result<void>();
   }
 
   Result<void> start_manifests() {
-    Manifests::Options o;
+    ManifestController::Options o;
     o.directories = options_.manifests;
     o.directories.push_back(options_.data_dir + "/manifests");
     SKIFF_CHECK(make_data_dir(o.directories.back()));
     o.record = options_.data_dir + "/manifests.json";
-    manifests_ = std::make_unique<Manifests>(env_, *registry_, std::move(o));
+    manifests_ = std::make_unique<ManifestController>(env_, *registry_, std::move(o));
     manifests_->start(parts_);
     return {};
   }
@@ -330,16 +329,16 @@ class Server {
   // Connections that stand keep what they have; new ones see the new certificates.
   void adopt(const Identity& fresh) {
     identity_ = fresh;
-    const auto told = [](const char* who, const Result<void>& ok) {
+    const auto notified = [](const char* who, const Result<void>& ok) {
       if (!ok)
         log::error("app", "failed to load the renewed certificate",
                    {{"component", who}, {"error", ok.error()}});
     };
-    told("API server", https_->set_tls(api_tls(fresh)));
-    told("kubelet client", nodes_->set_tls(node_client_tls(fresh)));
-    told("the kubeconfig", write_kubeconfigs());
+    notified("API server", https_->set_tls(api_tls(fresh)));
+    notified("kubelet client", nodes_->set_tls(node_client_tls(fresh)));
+    notified("the kubeconfig", write_kubeconfigs());
     api_->set_front_proxy(tls_identity(fresh.front_proxy));
-    told("Raft transport", membership_->set_identity(fresh));
+    notified("Raft transport", membership_->set_identity(fresh));
     worker_->set_identity(fresh);
   }
 
@@ -350,7 +349,7 @@ class Server {
 
   // Certificates, endpoints, routes and statuses speak of the node's address. Pods notice nothing
   // of a new start, and it leaves none of them behind.
-  Task<void> follow_address() {
+  Task<void> watch_address() {
     co_await address_lost(&clock_, options_.node_ip, "skiff0", true);
     log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     address_lost_ = true;
@@ -392,21 +391,22 @@ class Server {
     stopping_ = "etcd leader election";
     if (membership_) co_await membership_->leave_election();
     stopping_ = "node components";
-    co_await end_all(&parts_, &clock_);
+    co_await stop_all(&parts_, &clock_);
     stopping_ = "the container runtime";
     if (worker_) co_await worker_->stop();
     worker_.reset();
     manifests_.reset();
     leader_.reset();
     stopping_ = "leadership transfer";
-    if (membership_) co_await membership_->hand_over();  // while the others can still be heard
+    if (membership_)
+      co_await membership_->transfer_leadership();  // while the others can still be heard
     stopping_ = "open connections";
     if (tunnels_) co_await tunnels_->stop();
     if (listening_) co_await https_->stop(2s);
     https_.reset();
     stopping_ = "API server components";
-    co_await end_all(&core_, &clock_);
-    own_api_.reset();
+    co_await stop_all(&core_, &clock_);
+    loopback_client_.reset();
     api_.reset();
     snapshots_.reset();
     nodes_.reset();
@@ -426,7 +426,7 @@ class Server {
   RealClock clock_;
   SystemRandom random_;
   metrics::Registry metrics_;
-  std::optional<LoopTurns> turns_;
+  std::optional<LoopLatency> turns_;
   BlockingPool blocking_;
   Env env_;
   TaskGroup core_;   // the registry's tasks, and what looks after store and certificates
@@ -437,7 +437,7 @@ class Server {
   bool chose_address_ = false;  // nobody said which one this node has
   bool address_lost_ = false;
   const char* stopping_ = "nothing";  // the part that stop() waits for
-  WorkerRanges ranges_;
+  WorkerCidrs ranges_;
   std::string service_ip_;
   Identity identity_;
   std::unique_ptr<Encryption> encryption_;
@@ -445,13 +445,13 @@ class Server {
   std::unique_ptr<store::Store> store_;
   std::unique_ptr<apiserver::ServiceAccountTokens> tokens_;
   std::unique_ptr<registry::Registry> registry_;
-  std::unique_ptr<Tunnels> tunnels_;
+  std::unique_ptr<TunnelServer> tunnels_;
   std::unique_ptr<http::Client> nodes_;
   std::unique_ptr<ServerSnapshots> snapshots_;
   std::unique_ptr<apiserver::Access> access_;
   std::unique_ptr<apiserver::ApiServer> api_;
-  std::unique_ptr<ClusterApi> own_api_;
-  Front front_;
+  std::unique_ptr<ClusterApi> loopback_client_;
+  Mux mux_;
   std::unique_ptr<http::Server> https_;
   std::unique_ptr<AggregatedClient> node_client_;
   std::unique_ptr<registry::DirectClient> fork_client_;  // speaks for the nodes of a copy
@@ -459,7 +459,7 @@ class Server {
   simulated::Options simulated_;
   std::unique_ptr<Leader> leader_;
   std::unique_ptr<Worker> worker_;
-  std::unique_ptr<Manifests> manifests_;
+  std::unique_ptr<ManifestController> manifests_;
 };
 
 }  // namespace

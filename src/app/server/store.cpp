@@ -19,13 +19,13 @@ Result<std::string> text_of(const std::string& path, const char* flag) {
 }  // namespace
 
 store::SqliteOptions sqlite_options(const ServerOptions& options,
-                                    std::shared_ptr<const store::Sealer> sealer) {
+                                    std::shared_ptr<const store::Encryptor> encryptor) {
   store::SqliteOptions sqlite;
   sqlite.path = options.data_dir + "/state.db";
   if (options.durability == "relaxed") sqlite.durability = store::Durability::relaxed;
   sqlite.history = options.history_age;
   sqlite.history_bytes = options.history_size;
-  sqlite.sealer = std::move(sealer);
+  sqlite.encryptor = std::move(encryptor);
   return sqlite;
 }
 

@@ -15,6 +15,6 @@ Result<etcd::EtcdOptions> etcd_options(const ServerOptions& options, std::string
 
 // The settings of the local database.
 store::SqliteOptions sqlite_options(const ServerOptions& options,
-                                    std::shared_ptr<const store::Sealer> sealer);
+                                    std::shared_ptr<const store::Encryptor> encryptor);
 
 }  // namespace skiff::app

@@ -8,7 +8,7 @@
 namespace skiff::app {
 namespace {
 
-std::string span_text(Duration d) {
+std::string duration_text(Duration d) {
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(d).count();
   if (seconds < 60) return fmt::format("{}s", seconds);
   if (seconds < 3600) return fmt::format("{}m{:02}s", seconds / 60, seconds % 60);
@@ -59,7 +59,7 @@ std::string chart(const SimReport& report, const char* title, const char* unit, 
   for (const SimEvent& event : report.scenario.events) {
     if (event.at == Duration::zero()) continue;
     out += fmt::format("<path class=\"event\" d=\"M{:.1f} 0V{}\"><title>{}: {}</title></path>",
-                       x(event.at), kHeight, span_text(event.at), escaped(event.text));
+                       x(event.at), kHeight, duration_text(event.at), escaped(event.text));
   }
   for (const Line& line : lines) {
     std::string path;
@@ -72,7 +72,7 @@ std::string chart(const SimReport& report, const char* title, const char* unit, 
   constexpr int kMarks = 4;
   for (int i = 1; i <= kMarks; ++i) {
     out += fmt::format("<text x=\"{:.0f}\" y=\"{}\">{}</text>", kWidth * i / kMarks, kHeight + 16,
-                       span_text(report.scenario.lasts * i / kMarks));
+                       duration_text(report.scenario.lasts * i / kMarks));
   }
   return out + "</svg></figure>\n";
 }
@@ -107,7 +107,7 @@ td { border-top: 1px solid #8884; padding: 6px 12px 6px 0; vertical-align: top }
 
 std::string headline(const SimReport& r) {
   return fmt::format("{} nodes for {}, simulated in {:.1f} s. Seed {}, outcome {}.",
-                     r.scenario.nodes, span_text(r.scenario.lasts), r.seconds, r.scenario.seed,
+                     r.scenario.nodes, duration_text(r.scenario.lasts), r.seconds, r.scenario.seed,
                      r.state);
 }
 
@@ -123,12 +123,12 @@ std::string as_text(const SimReport& report) {
     if (i % stride != 0 && i + 1 != report.samples.size()) continue;
     const SimSample& s = report.samples[i];
     out += fmt::format("{:>7} {:>8} {:>9} {:>8} {:>10} {:>7} {:>6} {:>4.0f}% {:>6.0f}%\n",
-                       span_text(s.at), s.running, s.starting, s.pending, s.succeeded, s.failed,
+                       duration_text(s.at), s.running, s.starting, s.pending, s.succeeded, s.failed,
                        s.ready_nodes, s.cpu * 100, s.memory * 100);
   }
   if (!report.scenario.events.empty()) out += "\nScenario events:\n";
   for (const SimEvent& e : report.scenario.events) {
-    out += fmt::format("{:>7}  {}\n", span_text(e.at), e.text);
+    out += fmt::format("{:>7}  {}\n", duration_text(e.at), e.text);
   }
   if (!report.problems.empty()) out += "\nWarning events:\n";
   for (const SimProblem& p : report.problems) {
@@ -157,7 +157,7 @@ std::string as_html(const SimReport& report) {
   out += chart(report, "Nodes", "", 1, {{"ready", "d", count(&SimSample::ready_nodes)}});
   out += "<table>";
   for (const SimEvent& e : report.scenario.events) {
-    out += "<tr><td>" + span_text(e.at) + "<td>" + escaped(e.text);
+    out += "<tr><td>" + duration_text(e.at) + "<td>" + escaped(e.text);
   }
   for (const SimProblem& p : report.problems) {
     out += fmt::format("<tr><td>{}&times;<td><b>{}</b> {}", p.count, escaped(p.reason),

@@ -10,17 +10,17 @@
 namespace skiff::app {
 namespace {
 
-constexpr int kSpares = 2;       // connections that wait
-constexpr Duration kLook = 30s;  // whether one is needed by now
+constexpr int kIdleConnections = 2;    // connections that wait
+constexpr Duration kPollPeriod = 30s;  // whether one is needed by now
 constexpr Duration kConnectTimeout = 10s;
-constexpr Duration kFirstPause = 500ms;
-constexpr Duration kLongestPause = 30s;
-constexpr std::size_t kLongestTarget = 64;
+constexpr Duration kInitialDelay = 500ms;
+constexpr Duration kMaxDelay = 30s;
+constexpr std::size_t kMaxTargetLength = 64;
 
 // Up to the end of the line, and not one byte of what follows.
 Task<Result<std::string>> read_line(http::ByteStream* stream) {
   std::string line;
-  while (line.size() <= kLongestTarget) {
+  while (line.size() <= kMaxTargetLength) {
     char c = 0;
     const std::span<char> room(&c, 1);
     SKIFF_CO_TRY(const std::size_t bytes, co_await stream->read_some(room));
@@ -49,35 +49,35 @@ Result<TunnelTarget> TunnelTarget::parse(const std::string& text, const TunnelOp
   return out;
 }
 
-AgentTunnel::AgentTunnel(Env env, TunnelOptions options, http::TlsClientOptions tls)
+TunnelClient::TunnelClient(Env env, TunnelOptions options, http::TlsClientOptions tls)
     : env_(env), options_(std::move(options)), http_(env, {.tls = std::move(tls)}) {}
 
-void AgentTunnel::start(TaskGroup& group) {
-  for (int i = 0; i < kSpares; ++i) group.spawn("tunnel", keep(&group));
+void TunnelClient::start(TaskGroup& group) {
+  for (int i = 0; i < kIdleConnections; ++i) group.spawn("tunnel", keep(&group));
 }
 
-Task<Result<std::unique_ptr<http::ByteStream>>> AgentTunnel::open() {
+Task<Result<std::unique_ptr<http::ByteStream>>> TunnelClient::open() {
   http::ClientRequest request;
   request.url = options_.server + kTunnelPath;
   request.headers.add("Upgrade", kTunnelProtocol);
-  SKIFF_CO_TRY(const auto answer, co_await http_.stream(std::move(request)));
-  if (answer->status() == 101) co_return answer->upgraded();
-  if (answer->status() == 204) co_return nullptr;
-  co_return Error{Code::unavailable, "the server returned " + std::to_string(answer->status()) +
+  SKIFF_CO_TRY(const auto response, co_await http_.stream(std::move(request)));
+  if (response->status() == 101) co_return response->upgraded();
+  if (response->status() == 204) co_return nullptr;
+  co_return Error{Code::unavailable, "the server returned " + std::to_string(response->status()) +
                                          " for " + kTunnelPath};
 }
 
-Task<void> AgentTunnel::keep(TaskGroup* group) {
-  Duration pause = kFirstPause;
+Task<void> TunnelClient::keep(TaskGroup* group) {
+  Duration pause = kInitialDelay;
   for (;;) {
     auto stream = co_await open();
     if (stream && !*stream) {
-      co_await env_.clock->sleep_for(kLook);
+      co_await env_.clock->sleep_for(kPollPeriod);
       continue;
     }
     Result<std::string> target = std::string();
     if (stream) {
-      pause = kFirstPause;
+      pause = kInitialDelay;
       target = co_await read_line(stream->get());
     } else {
       target = stream.error();
@@ -90,17 +90,17 @@ Task<void> AgentTunnel::keep(TaskGroup* group) {
     log::debug("app", "failed to open a tunnel to the server",
                {{"server", options_.server}, {"error", target.error()}});
     co_await env_.clock->sleep_for(pause);
-    pause = std::min(pause * 2, kLongestPause);
+    pause = std::min(pause * 2, kMaxDelay);
   }
 }
 
-Task<void> AgentTunnel::lead(std::unique_ptr<http::ByteStream> server, std::string target) {
+Task<void> TunnelClient::lead(std::unique_ptr<http::ByteStream> server, std::string target) {
   const auto to = TunnelTarget::parse(target, options_);
   if (!to) {
     log::warn("app", "failed to connect to the tunnel target", {{"error", to.error()}});
     co_return;
   }
-  const auto there = co_await PlainStream::connect(env_, to->host, to->port, kConnectTimeout);
+  const auto there = co_await TcpStream::connect(env_, to->host, to->port, kConnectTimeout);
   // Closing tells the server enough: for it this is a connection that was refused.
   if (there) co_await http::join(env_.clock, server.get(), there->get());
 }

@@ -24,9 +24,9 @@ struct TunnelTarget {
   static Result<TunnelTarget> parse(const std::string& text, const TunnelOptions& options);
 };
 
-class AgentTunnel {
+class TunnelClient {
  public:
-  AgentTunnel(Env env, TunnelOptions options, http::TlsClientOptions tls);
+  TunnelClient(Env env, TunnelOptions options, http::TlsClientOptions tls);
 
   // Keeps connections until `group` is cancelled; *this outlives it.
   void start(TaskGroup& group);

@@ -18,7 +18,7 @@ constexpr Duration kSpareTimeout = 10s;         // for the node to open its next
 constexpr Duration kAcceptTimeout = 1min;       // for a caller of way() to connect
 constexpr Duration kMinProbeInterval = 1s;
 constexpr Duration kMaxProbeInterval = 10s;
-const std::string kHere = "127.0.0.1:";
+const std::string kLocal = "127.0.0.1:";
 
 std::string address_of(const api::Object& node) {
   for (const api::Value& a : node["status"]["addresses"].items()) {
@@ -29,7 +29,7 @@ std::string address_of(const api::Object& node) {
 
 }  // namespace
 
-struct Tunnels::Listener {
+struct TunnelServer::Listener {
   explicit Listener(const Executor& executor) : acceptor(executor), changed(executor) {}
   tcp::acceptor acceptor;
   Signal changed;
@@ -43,7 +43,7 @@ struct Tunnels::Listener {
 
 // An accepted connection. It keeps its listener open: HTTP clients pool connections by address, so
 // the port must not be reused for another target in the meantime.
-struct Tunnels::Connection {
+struct TunnelServer::Connection {
   Connection(std::shared_ptr<Listener> from, tcp::socket socket)
       : listener(std::move(from)), stream(std::move(socket)) {
     ++listener->connections;
@@ -53,32 +53,32 @@ struct Tunnels::Connection {
     listener->changed.notify_all();
   }
   std::shared_ptr<Listener> listener;
-  PlainStream stream;
+  TcpStream stream;
 };
 
 // A connection that waits to be used.
-struct Tunnels::Spare {
-  explicit Spare(Executor executor) : taken(std::move(executor)) {}
+struct TunnelServer::IdleConnection {
+  explicit IdleConnection(Executor executor) : taken(std::move(executor)) {}
   Signal taken;
   std::unique_ptr<Connection> other;  // what it is to be joined with
 };
 
 // A tunneled node. It outlives its connections, which may all end before their replacements arrive.
-struct Tunnels::Site {
+struct TunnelServer::Site {
   explicit Site(Executor executor) : changed(std::move(executor)) {}
   Signal changed;
-  std::list<Spare*> spares;
+  std::list<IdleConnection*> spares;
   std::string peer;       // source address of the latest connection
   TimePoint last_active;  // when a spare was last added or taken
   bool direct = false;    // result of the latest probe
   bool removed = false;
 };
 
-Tunnels::Tunnels(Env env, registry::Registry& registry)
+TunnelServer::TunnelServer(Env env, registry::Registry& registry)
     : env_(env), registry_(registry), tasks_(env.executor) {}
-Tunnels::~Tunnels() = default;
+TunnelServer::~TunnelServer() = default;
 
-std::string Tunnels::node_of(const http::Request& request) const {
+std::string TunnelServer::node_of(const http::Request& request) const {
   const auto& certificate = request.connection->client_certificate;
   if (!certificate || certificate->not_after < env_.clock->wall()) return "";
   const auto& groups = certificate->organizations;
@@ -88,18 +88,18 @@ std::string Tunnels::node_of(const http::Request& request) const {
 }
 
 // An address that the node calls its own but does not come from may well be another machine's here.
-Task<bool> Tunnels::reachable(std::string name, std::string peer) {
+Task<bool> TunnelServer::reachable(std::string name, std::string peer) {
   const auto item = registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""});
   if (!item) co_return false;
   const registry::ObjectPtr node = registry::object_of(*item);
   if (address_of(*node) != peer) co_return false;
   const auto port = (*node)["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_int(10250);
-  const auto connected = co_await PlainStream::connect(env_, peer, static_cast<std::uint16_t>(port),
-                                                       kDirectConnectTimeout);
+  const auto connected = co_await TcpStream::connect(env_, peer, static_cast<std::uint16_t>(port),
+                                                     kDirectConnectTimeout);
   co_return connected.has_value();
 }
 
-Task<void> Tunnels::monitor(std::string name, std::shared_ptr<Site> site) {
+Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<Site> site) {
   log::info("app", "node tunnel connected", {{"node", name}});
   for (Duration interval = kMinProbeInterval;;) {
     co_await env_.clock->sleep_for(interval);
@@ -117,10 +117,10 @@ Task<void> Tunnels::monitor(std::string name, std::shared_ptr<Site> site) {
   }
   sites_.erase(name);
   site->removed = true;
-  for (Spare* spare : site->spares) spare->taken.notify_all();
+  for (IdleConnection* spare : site->spares) spare->taken.notify_all();
 }
 
-Task<void> Tunnels::handle(http::Request request, http::Exchange& exchange) {
+Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange) {
   const std::string name = node_of(request);
   if (name.empty()) {
     const Error refused{Code::forbidden, "a node client certificate is required"};
@@ -145,19 +145,19 @@ Task<void> Tunnels::handle(http::Request request, http::Exchange& exchange) {
     tasks_.spawn("tunnel monitor", monitor(name, sites_[name]));
   }
   const std::shared_ptr<Site> site = sites_[name];
-  Spare spare(env_.executor);
+  IdleConnection spare(env_.executor);
   site->peer = peer;
   site->last_active = env_.clock->now();
   site->spares.push_back(&spare);
   site->changed.notify_all();
-  struct Leaver {
+  struct UnregisterGuard {
     Site* site;
-    Spare* spare;
-    ~Leaver() { site->spares.remove(spare); }
+    IdleConnection* spare;
+    ~UnregisterGuard() { site->spares.remove(spare); }
   } const leaver{site.get(), &spare};
   // The node says nothing before it is asked: whatever can be read is its leaving.
   auto gone = [](http::ByteStream* bytes) -> Task<void> { co_await bytes->read(); };
-  auto taken = [](Spare* s, Site* at) -> Task<void> {
+  auto taken = [](IdleConnection* s, Site* at) -> Task<void> {
     while (!s->other && !at->removed) co_await s->taken.wait();
   };
   auto leaving = gone(*stream);
@@ -170,7 +170,7 @@ Task<void> Tunnels::handle(http::Request request, http::Exchange& exchange) {
   if (sent) co_await http::join(env_.clock, *stream, &spare.other->stream);
 }
 
-std::string Tunnels::way(const std::string& node, const std::string& target) {
+std::string TunnelServer::way(const std::string& node, const std::string& target) {
   const auto site = sites_.find(node);
   if (site == sites_.end() || site->second->direct || stopped_) return "";
   const auto [entry, created] = listeners_.try_emplace({node, target});
@@ -187,16 +187,16 @@ std::string Tunnels::way(const std::string& node, const std::string& target) {
   if (ec) {
     log::warn("app", "failed to open a tunnel listener", {{"node", node}, {"error", ec.message()}});
     listeners_.erase(entry);
-    return kHere + "0";  // where nobody answers
+    return kLocal + "0";  // where nobody answers
   }
   listener->node = node;
   listener->target = target;
-  listener->address = kHere + std::to_string(listener->acceptor.local_endpoint(ec).port());
+  listener->address = kLocal + std::to_string(listener->acceptor.local_endpoint(ec).port());
   tasks_.spawn("tunnel to " + node, race(accept_all(listener), remove_when_unused(listener)));
   return listener->address;
 }
 
-Task<void> Tunnels::accept_all(std::shared_ptr<Listener> listener) {
+Task<void> TunnelServer::accept_all(std::shared_ptr<Listener> listener) {
   while (!stopped_) {
     boost::system::error_code ec;
     tcp::socket socket(env_.executor);
@@ -207,11 +207,11 @@ Task<void> Tunnels::accept_all(std::shared_ptr<Listener> listener) {
     }
     if (listener->expected > 0) --listener->expected;
     tasks_.spawn("tunnel connection",
-                 carry(std::make_unique<Connection>(listener, std::move(socket))));
+                 relay_stream(std::make_unique<Connection>(listener, std::move(socket))));
   }
 }
 
-Task<void> Tunnels::remove_when_unused(std::shared_ptr<Listener> listener) {
+Task<void> TunnelServer::remove_when_unused(std::shared_ptr<Listener> listener) {
   auto all_connected = [](Listener* l) -> Task<void> {
     while (l->expected > 0) co_await l->changed.wait();
   };
@@ -225,7 +225,7 @@ Task<void> Tunnels::remove_when_unused(std::shared_ptr<Listener> listener) {
   listeners_.erase({listener->node, listener->target});
 }
 
-Task<void> Tunnels::carry(std::unique_ptr<Connection> connection) {
+Task<void> TunnelServer::relay_stream(std::unique_ptr<Connection> connection) {
   const std::string node = connection->listener->node;
   if (!sites_.contains(node)) co_return;
   const std::shared_ptr<Site> site = sites_[node];
@@ -244,14 +244,14 @@ Task<void> Tunnels::carry(std::unique_ptr<Connection> connection) {
     auto timeout = env_.clock->sleep_until(deadline);
     co_await race(std::move(available), std::move(timeout));
   }
-  Spare* spare = site->spares.front();
+  IdleConnection* spare = site->spares.front();
   site->spares.pop_front();
   site->last_active = env_.clock->now();
   spare->other = std::move(connection);
   spare->taken.notify_all();
 }
 
-Task<void> Tunnels::stop() {
+Task<void> TunnelServer::stop() {
   stopped_ = true;
   tasks_.cancel();
   co_await tasks_.join();

@@ -27,11 +27,11 @@ namespace skiff::app {
 inline constexpr const char* kTunnelPath = "/skiff/v1/tunnel";
 inline constexpr const char* kTunnelProtocol = "skiff-tunnel";
 
-class Tunnels final : public http::Handler {
+class TunnelServer final : public http::Handler {
  public:
   // `registry` outlives this.
-  Tunnels(Env env, registry::Registry& registry);
-  ~Tunnels() override;  // after stop()
+  TunnelServer(Env env, registry::Registry& registry);
+  ~TunnelServer() override;  // after stop()
 
   // Accepts a node's tunnel connection and returns when it ends.
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
@@ -45,7 +45,7 @@ class Tunnels final : public http::Handler {
   Task<void> stop();
 
  private:
-  struct Spare;
+  struct IdleConnection;
   struct Site;
   struct Listener;
   struct Connection;
@@ -57,7 +57,7 @@ class Tunnels final : public http::Handler {
   Task<void> accept_all(std::shared_ptr<Listener> listener);
   Task<void> remove_when_unused(std::shared_ptr<Listener> listener);
   // Pairs `connection` with one that the node has opened.
-  Task<void> carry(std::unique_ptr<Connection> connection);
+  Task<void> relay_stream(std::unique_ptr<Connection> connection);
 
   Env env_;
   registry::Registry& registry_;

@@ -7,31 +7,32 @@ namespace {
 
 using asio::ip::tcp;
 
-Error broken(const boost::system::error_code& why) { return {Code::unavailable, why.message()}; }
+Error broken(const boost::system::error_code& reason) {
+  return {Code::unavailable, reason.message()};
+}
 
-Task<Result<std::unique_ptr<PlainStream>>> connect_to(Executor executor, tcp::endpoint there) {
+Task<Result<std::unique_ptr<TcpStream>>> connect_to(Executor executor, tcp::endpoint there) {
   tcp::socket socket(executor);
   boost::system::error_code ec;
   co_await socket.async_connect(there, asio::redirect_error(asio::use_awaitable, ec));
   if (ec) co_return broken(ec);
   socket.set_option(tcp::no_delay(true), ec);
-  co_return std::make_unique<PlainStream>(std::move(socket));
+  co_return std::make_unique<TcpStream>(std::move(socket));
 }
 
 }  // namespace
 
-Task<Result<std::unique_ptr<PlainStream>>> PlainStream::connect(Env env, std::string host,
-                                                                std::uint16_t port,
-                                                                Duration patience) {
+Task<Result<std::unique_ptr<TcpStream>>> TcpStream::connect(Env env, std::string host,
+                                                            std::uint16_t port, Duration timeout) {
   boost::system::error_code bad;
   const auto address = asio::ip::make_address(host, bad);
   if (bad) co_return Error{Code::bad_request, "\"" + host + "\" is not a valid IP address"};
   auto connecting = connect_to(env.executor, tcp::endpoint(address, port));
-  co_return co_await with_timeout(*env.clock, patience, std::string("connecting"),
+  co_return co_await with_timeout(*env.clock, timeout, std::string("connecting"),
                                   std::move(connecting));
 }
 
-Task<Result<std::size_t>> PlainStream::read_some(std::span<char> into) {
+Task<Result<std::size_t>> TcpStream::read_some(std::span<char> into) {
   boost::system::error_code ec;
   const auto room = asio::buffer(into.data(), into.size());
   const std::size_t bytes =
@@ -40,7 +41,7 @@ Task<Result<std::size_t>> PlainStream::read_some(std::span<char> into) {
   co_return bytes;
 }
 
-Task<Result<std::string>> PlainStream::read() {
+Task<Result<std::string>> TcpStream::read() {
   // Everything here belongs to one loop, and nothing waits between reading and copying.
   static char buffer[32 * 1024];
   boost::system::error_code ec;
@@ -55,7 +56,7 @@ Task<Result<std::string>> PlainStream::read() {
   co_return std::string(buffer, bytes);
 }
 
-Task<Result<void>> PlainStream::write(http::Buffers data) {
+Task<Result<void>> TcpStream::write(http::Buffers data) {
   for (const http::Buffer& piece : data) {
     const std::string_view bytes = piece.bytes();
     const asio::const_buffer buffer(bytes.data(), bytes.size());
@@ -66,12 +67,12 @@ Task<Result<void>> PlainStream::write(http::Buffers data) {
   co_return Result<void>();
 }
 
-void PlainStream::finish() noexcept {
+void TcpStream::finish() noexcept {
   boost::system::error_code ignored;
   socket_.shutdown(tcp::socket::shutdown_send, ignored);
 }
 
-void PlainStream::close() noexcept {
+void TcpStream::close() noexcept {
   boost::system::error_code ignored;
   socket_.close(ignored);
 }

@@ -8,13 +8,13 @@
 
 namespace skiff::app {
 
-class PlainStream final : public http::ByteStream {
+class TcpStream final : public http::ByteStream {
  public:
-  explicit PlainStream(asio::ip::tcp::socket socket) : socket_(std::move(socket)) {}
+  explicit TcpStream(asio::ip::tcp::socket socket) : socket_(std::move(socket)) {}
 
   // Connects to an IP address. Fails with unavailable or timeout.
-  static Task<Result<std::unique_ptr<PlainStream>>> connect(Env env, std::string host,
-                                                            std::uint16_t port, Duration patience);
+  static Task<Result<std::unique_ptr<TcpStream>>> connect(Env env, std::string host,
+                                                          std::uint16_t port, Duration timeout);
 
   Task<Result<std::size_t>> read_some(std::span<char> into) override;
   Task<Result<std::string>> read() override;

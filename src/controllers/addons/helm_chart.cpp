@@ -16,9 +16,9 @@ const Ref kConfigs{"helm.cattle.io", "v1", "helmchartconfigs"};
 const Ref kBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
 
 constexpr const char* kFinalizer = "helmcharts.helm.cattle.io/uninstall";
-constexpr Duration kFirstWait = 50ms;  // for the kinds to be served
-constexpr Duration kLongestWait = 10s;
-constexpr Duration kLookAtSecrets = 60s;
+constexpr Duration kInitialWait = 50ms;  // for the kinds to be served
+constexpr Duration kMaxWait = 10s;
+constexpr Duration kSecretPollPeriod = 60s;
 
 const Value& job_end_of(const Value& job, const char* type) {
   return api::find_condition(job["status"], type)["status"];
@@ -62,7 +62,7 @@ class HelmController final : public LoopController {
   Task<Result<Outcome>> uninstall(ObjectPtr chart);
   Task<Result<bool>> is_released(const api::Object* chart);
   Task<Result<void>> make(HelmInstall plan, Outcome* outcome);
-  Task<Result<Outcome>> set_finalizer(ObjectPtr chart, bool wanted);
+  Task<Result<Outcome>> set_finalizer(ObjectPtr chart, bool desired);
   Task<Result<void>> clean_up(const api::Object* chart);
 
   HelmSettings settings_;
@@ -80,8 +80,8 @@ Task<Result<void>> HelmController::define() {
     const auto present = co_await context_.client->get(at);
     if (present) continue;
     if (present.error().code != Code::not_found) co_return present.error();
-    const auto made = co_await create(all, std::move(definition));
-    if (!made && made.error().code != Code::already_exists) co_return made.error();
+    const auto created = co_await create(all, std::move(definition));
+    if (!created && created.error().code != Code::already_exists) co_return created.error();
   }
   client::ListOptions one;
   one.limit = 1;
@@ -94,7 +94,7 @@ Task<Result<void>> HelmController::define() {
 
 Task<void> HelmController::begin(TaskGroup* group) {
   co_await context_.informers->wait_synced();
-  for (Duration wait = kFirstWait;; wait = std::min(wait * 2, kLongestWait)) {
+  for (Duration wait = kInitialWait;; wait = std::min(wait * 2, kMaxWait)) {
     const Result<void> defined = co_await define();
     if (defined) break;
     co_await context_.env.clock->sleep_for(wait);
@@ -107,7 +107,7 @@ Task<void> HelmController::begin(TaskGroup* group) {
 Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
   Outcome outcome;
   const ObjectPtr chart = charts_.get(key);
-  if (!chart || !helm_not_ours(chart->root()).empty()) co_return outcome;
+  if (!chart || !helm_unmanaged(chart->root()).empty()) co_return outcome;
   if (chart->deleting()) co_return co_await uninstall(chart);
   const auto finalizers = chart->metadata()["finalizers"].items();
   if (std::find(finalizers.begin(), finalizers.end(), Value(kFinalizer)) == finalizers.end()) {
@@ -159,7 +159,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
           api::find_condition(status, "Failed")["message"].as_string());
   }
   SKIFF_CO_CHECK(co_await store_status(charts_, chart, std::move(status), &outcome));
-  if (!secrets.empty()) outcome.again_after = kLookAtSecrets;
+  if (!secrets.empty()) outcome.requeue_after = kSecretPollPeriod;
   co_return outcome;
 }
 
@@ -180,9 +180,9 @@ Task<Result<void>> HelmController::make(HelmInstall plan, Outcome* outcome) {
     if (!applied) co_return applied.error();
   }
   const Ref at = resources::kJobs.in(plan.job["metadata"]["namespace"].as_string());
-  const auto made = co_await create(at, std::move(plan.job));
-  if (!made) co_return made.error();
-  outcome->wrote(jobs_, **made);
+  const auto created = co_await create(at, std::move(plan.job));
+  if (!created) co_return created.error();
+  outcome->wrote(jobs_, **created);
   co_return Result<void>();
 }
 
@@ -224,10 +224,11 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   }
   if (job) co_return outcome;
   HelmInstall plan = plan_uninstall(*chart, settings_);
-  const Result<void> made = co_await make(std::move(plan), &outcome);
+  const Result<void> created = co_await make(std::move(plan), &outcome);
   // With its namespace everything of the release goes that is in it.
-  if (!made && namespace_terminating(made.error())) co_return co_await set_finalizer(chart, false);
-  if (!made) co_return made.error();
+  if (!created && namespace_terminating(created.error()))
+    co_return co_await set_finalizer(chart, false);
+  if (!created) co_return created.error();
   event(
       *chart, "Normal", "RemoveJob",
       "Uninstalling HelmChart using Job " + chart->ns() + "/" + uninstall_job_name(chart->root()));
@@ -248,17 +249,17 @@ Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
   co_return Result<void>();
 }
 
-Task<Result<Outcome>> HelmController::set_finalizer(ObjectPtr chart, bool wanted) {
+Task<Result<Outcome>> HelmController::set_finalizer(ObjectPtr chart, bool desired) {
   Outcome outcome;
   Value next = chart->root();
   auto& all = next.member("metadata").member("finalizers").mutable_items();
   std::erase(all, Value(kFinalizer));
-  if (wanted) all.emplace_back(kFinalizer);
+  if (desired) all.emplace_back(kFinalizer);
   const Ref at = kCharts.at(chart->key());
   const auto written = co_await update(at, std::move(next));
   if (!written && written.error().code != Code::not_found) co_return written.error();
-  if (wanted && written) outcome.wrote(charts_, **written);
-  if (!wanted) outcome.removed(charts_, *chart);
+  if (desired && written) outcome.wrote(charts_, **written);
+  if (!desired) outcome.removed(charts_, *chart);
   co_return outcome;
 }
 

@@ -316,7 +316,7 @@ std::string helm_target_namespace(const Value& chart) {
   return target.empty() ? ns_of(chart) : target;
 }
 
-std::string helm_not_ours(const Value& chart) {
+std::string helm_unmanaged(const Value& chart) {
   const Value& spec = chart["spec"];
   const Value& annotations = chart["metadata"]["annotations"];
   if (annotations.has(kUnmanaged)) return "it is annotated as unmanaged";

@@ -26,7 +26,7 @@ struct HelmInstall {
 };
 
 // Returns "" if this controller manages the chart, else the reason why not.
-std::string helm_not_ours(const Value& chart);
+std::string helm_unmanaged(const Value& chart);
 // Names of Secrets whose changes are to reach the release.
 std::vector<std::string> helm_watched_secrets(const Value& chart, const Value& config);
 

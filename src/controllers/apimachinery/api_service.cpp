@@ -59,18 +59,18 @@ class ApiServiceRegistration final : public LoopController {
     if (is_built_in(key.name)) co_return outcome;
     const ObjectPtr present = services_.get(key);
     const bool served = !definitions_.by_index(kByGroupVersion, key.name).empty();
-    Value wanted = custom_api_service(key.name);
+    Value desired = custom_api_service(key.name);
     const Value* root = present ? &present->root() : nullptr;
     Result<ObjectPtr> written{Error{}};
-    switch (plan_registration(root, wanted, served)) {
+    switch (plan_registration(root, desired, served)) {
       case Registration::leave:
         co_return outcome;
       case Registration::create:
-        written = co_await create(kApiServices, std::move(wanted));
+        written = co_await create(kApiServices, std::move(desired));
         break;
       case Registration::update: {
         Value next = *root;
-        next.set("spec", wanted["spec"]);
+        next.set("spec", desired["spec"]);
         Ref at = kApiServices.at(key);
         written = co_await update(std::move(at), std::move(next));
         break;
@@ -95,8 +95,8 @@ class ApiServiceRegistration final : public LoopController {
 
 // One that answers is asked again after a while: nobody tells when a network breaks.
 constexpr Duration kAvailabilityCheckPeriod = 30s;
-constexpr Duration kFirstRetry = 250ms;
-constexpr Duration kPatience = 5s;
+constexpr Duration kInitialRetry = 250ms;
+constexpr Duration kTimeout = 5s;
 constexpr std::size_t kAttempts = 5;
 
 class ApiServiceAvailability final : public LoopController {
@@ -116,7 +116,7 @@ class ApiServiceAvailability final : public LoopController {
     api_services_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (previous) forget(*previous);
       if (!current) return;
-      if (const std::string behind = service_behind(current->root()); !behind.empty()) {
+      if (const std::string behind = backing_service(current->root()); !behind.empty()) {
         behind_[behind].insert(current->name());
       }
       // Its own verdict is no news.
@@ -125,28 +125,28 @@ class ApiServiceAvailability final : public LoopController {
       if (!same) queue.add(current->key());
     });
     services_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      look_at(queue, (current ? current : previous)->key().to_string());
+      inspect(queue, (current ? current : previous)->key().to_string());
     });
     slices_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      look_at(queue, service_of_slice(current ? *current : *previous).front());
+      inspect(queue, service_of_slice(current ? *current : *previous).front());
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  static std::string service_behind(const Value& api_service) {
+  static std::string backing_service(const Value& api_service) {
     const Value& reference = api_service["spec"]["service"];
     if (reference.is_null()) return "";
     return reference["namespace"].as_string() + "/" + reference["name"].as_string();
   }
   void forget(const api::Object& api_service) {
-    const auto at = behind_.find(service_behind(api_service.root()));
+    const auto at = behind_.find(backing_service(api_service.root()));
     if (at == behind_.end()) return;
     at->second.erase(api_service.name());
     if (at->second.empty()) behind_.erase(at);
   }
-  void look_at(WorkQueue& queue, const std::string& service) {
+  void inspect(WorkQueue& queue, const std::string& service) {
     const auto at = behind_.find(service);
     if (at == behind_.end()) return;
     for (const std::string& name : at->second) queue.add({"", name});
@@ -172,13 +172,13 @@ Task<Result<Outcome>> ApiServiceAvailability::reconcile(NamespacedName key) {
   const NamespacedName behind{reference["namespace"].as_string(), reference["name"].as_string()};
   const ObjectPtr service = services_.get(behind);
   const auto slices = slices_.by_index(kByService, behind.to_string());
-  Reach reach =
-      plan_reach(api_service->root(), service ? &service->root() : nullptr, slices, now());
+  Availability reach =
+      plan_availability(api_service->root(), service ? &service->root() : nullptr, slices, now());
   if (!reach.endpoints.empty()) {
-    const Result<void> answers = co_await probe(api_service, std::move(reach.endpoints));
-    if (!answers) {
+    const Result<void> responses = co_await probe(api_service, std::move(reach.endpoints));
+    if (!responses) {
       reach.condition = make_condition("Available", "False", "FailedDiscoveryCheck",
-                                       answers.error().message, now());
+                                       responses.error().message, now());
     }
   }
   const bool available = reach.condition["status"].as_string() == "True";
@@ -188,11 +188,11 @@ Task<Result<Outcome>> ApiServiceAvailability::reconcile(NamespacedName key) {
   if (reference.is_null()) co_return outcome;
   if (available) {
     retries_.erase(key.name);
-    outcome.again_after = kAvailabilityCheckPeriod;
+    outcome.requeue_after = kAvailabilityCheckPeriod;
   } else {
     Duration& retry = retries_[key.name];
-    retry = retry == Duration{} ? kFirstRetry : std::min(retry * 2, kAvailabilityCheckPeriod);
-    outcome.again_after = retry;
+    retry = retry == Duration{} ? kInitialRetry : std::min(retry * 2, kAvailabilityCheckPeriod);
+    outcome.requeue_after = retry;
   }
   co_return outcome;
 }
@@ -202,7 +202,7 @@ Task<Result<void>> ApiServiceAvailability::probe(ObjectPtr api_service,
                                                  std::vector<std::string> endpoints) {
   const Value& spec = (*api_service)["spec"];
   http::ClientOptions options;
-  options.connect_timeout = kPatience;
+  options.connect_timeout = kTimeout;
   options.tls.identity = front_proxy_();
   options.tls.insecure_skip_verify = spec["insecureSkipTLSVerify"].as_bool();
   options.tls.server_name =
@@ -214,16 +214,16 @@ Task<Result<void>> ApiServiceAvailability::probe(ObjectPtr api_service,
   for (std::size_t i = 0; i < std::min(kAttempts, endpoints.size()); ++i) {
     http::ClientRequest request;
     request.url = probe_url(api_service->root(), endpoints[(first + i) % endpoints.size()]);
-    request.timeout = kPatience;
+    request.timeout = kTimeout;
     request.headers.add("X-Remote-User", "system:kube-aggregator");
     request.headers.add("X-Remote-Group", "system:masters");
     const std::string url = request.url;
-    const auto answer = co_await client.request(std::move(request));
-    if (answer && answer->status >= 200 && answer->status < 300) co_return Result<void>();
-    const std::string why = answer
-                                ? "bad status from " + url + ": " + std::to_string(answer->status)
-                                : "Get \"" + url + "\": " + answer.error().message;
-    last = Error{Code::unavailable, "failing or missing response from " + url + ": " + why};
+    const auto response = co_await client.request(std::move(request));
+    if (response && response->status >= 200 && response->status < 300) co_return Result<void>();
+    const std::string reason =
+        response ? "bad status from " + url + ": " + std::to_string(response->status)
+                 : "Get \"" + url + "\": " + response.error().message;
+    last = Error{Code::unavailable, "failing or missing response from " + url + ": " + reason};
   }
   co_return last;
 }

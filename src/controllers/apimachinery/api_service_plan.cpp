@@ -22,18 +22,19 @@ Value custom_api_service(const std::string& name) {
   return out;
 }
 
-Registration plan_registration(const Value* present, const Value& wanted, bool served) {
+Registration plan_registration(const Value* present, const Value& desired, bool served) {
   if (!present) return served ? Registration::create : Registration::leave;
   if (!(*present)["metadata"]["labels"].has(kManaged)) return Registration::leave;
   if (!served) return Registration::remove;
-  return (*present)["spec"] == wanted["spec"] ? Registration::leave : Registration::update;
+  return (*present)["spec"] == desired["spec"] ? Registration::leave : Registration::update;
 }
 
-Reach plan_reach(const Value& api_service, const Value* service, std::span<const ObjectPtr> slices,
-                 WallTime now) {
+Availability plan_availability(const Value& api_service, const Value* service,
+                               std::span<const ObjectPtr> slices, WallTime now) {
   const Value& reference = api_service["spec"]["service"];
   const auto says = [&](bool good, std::string_view reason, const std::string& message) {
-    return Reach{make_condition("Available", good ? "True" : "False", reason, message, now), {}};
+    return Availability{make_condition("Available", good ? "True" : "False", reason, message, now),
+                        {}};
   };
   if (reference.is_null()) {
     return says(true, "Local", "Local APIServices are always available");
@@ -43,7 +44,7 @@ Reach plan_reach(const Value& api_service, const Value* service, std::span<const
   const std::int64_t port = reference["port"].as_int();
   const std::string which = "service/" + name + " in \"" + ns + "\"";
   if (!service) return says(false, "ServiceNotFound", which + " is not present");
-  Reach out = says(true, "Passed", "all checks passed");
+  Availability out = says(true, "Passed", "all checks passed");
   if ((*service)["spec"]["type"].as_string() == "ExternalName") {
     out.endpoints.push_back(
         client::host_and_port((*service)["spec"]["externalName"].as_string(), port));

@@ -18,16 +18,16 @@ enum class Registration { leave, create, update, remove };
 Value custom_api_service(const std::string& name);
 // `present` may be null. `served` is true if a CRD serves this group-version. APIServices without
 // the automanaged label are left alone.
-Registration plan_registration(const Value* present, const Value& wanted, bool served);
+Registration plan_registration(const Value* present, const Value& desired, bool served);
 
 // Whether an APIService's backend can be probed.
-struct Reach {
+struct Availability {
   Value condition;                     // Available, as far as the cluster's objects tell
   std::vector<std::string> endpoints;  // "10.42.0.7:8443": one of these has to answer; empty: none
 };
 // `service` may be null: it does not exist. `slices` are its EndpointSlices.
-Reach plan_reach(const Value& api_service, const Value* service, std::span<const ObjectPtr> slices,
-                 WallTime now);
+Availability plan_availability(const Value& api_service, const Value* service,
+                               std::span<const ObjectPtr> slices, WallTime now);
 
 // Returns the discovery URL to probe: "https://10.42.0.7:8443/apis/example.com/v1".
 std::string probe_url(const Value& api_service, const std::string& endpoint);

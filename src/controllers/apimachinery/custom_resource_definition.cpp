@@ -21,9 +21,9 @@ bool is_cleaned_up_by_us(const api::Object& definition) {
   return std::find(finalizers.begin(), finalizers.end(), Value(kCleanup)) != finalizers.end();
 }
 
-class DefinitionController final : public LoopController {
+class CrdController final : public LoopController {
  public:
-  explicit DefinitionController(Context context)
+  explicit CrdController(Context context)
       : LoopController(context), definitions_(informer(resources::kCustomResourceDefinitions)) {}
 
   std::string_view name() const override { return "customresourcedefinition"; }
@@ -42,15 +42,15 @@ class DefinitionController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  TakenNames taken_beside(const api::Object& definition) const;
+  UsedNames names_in_use(const api::Object& definition) const;
   Task<Result<Outcome>> clean_up(ObjectPtr definition);
   Task<Result<std::size_t>> remove_objects(CustomResource custom);
 
   Informer& definitions_;
 };
 
-TakenNames DefinitionController::taken_beside(const api::Object& definition) const {
-  TakenNames taken;
+UsedNames CrdController::names_in_use(const api::Object& definition) const {
+  UsedNames taken;
   for (const auto& [key, other] : definitions_.all()) {
     const bool same = other->uid() == definition.uid();
     if (!same && (*other)["spec"]["group"] == definition["spec"]["group"]) taken.add(other->root());
@@ -58,7 +58,7 @@ TakenNames DefinitionController::taken_beside(const api::Object& definition) con
   return taken;
 }
 
-Task<Result<Outcome>> DefinitionController::reconcile(NamespacedName key) {
+Task<Result<Outcome>> CrdController::reconcile(NamespacedName key) {
   Outcome outcome;
   const ObjectPtr definition = definitions_.get(key);
   if (!definition) co_return outcome;
@@ -67,7 +67,7 @@ Task<Result<Outcome>> DefinitionController::reconcile(NamespacedName key) {
   const bool settled = root["spec"]["names"] == root["status"]["acceptedNames"] &&
                        has_condition(root, "Established", "True");
   if (settled) co_return outcome;
-  Value status = definition_status(root, taken_beside(*definition), now());
+  Value status = crd_status(root, names_in_use(*definition), now());
   if (status == root["status"]) co_return outcome;
   SKIFF_CO_TRY(
       const ObjectPtr written,
@@ -77,7 +77,7 @@ Task<Result<Outcome>> DefinitionController::reconcile(NamespacedName key) {
 }
 
 // Deletes what there is; returns how many objects remain.
-Task<Result<std::size_t>> DefinitionController::remove_objects(CustomResource custom) {
+Task<Result<std::size_t>> CrdController::remove_objects(CustomResource custom) {
   std::size_t remain = 0;
   client::ListOptions options;
   options.limit = kPage;
@@ -102,13 +102,13 @@ Task<Result<std::size_t>> DefinitionController::remove_objects(CustomResource cu
   co_return remain;
 }
 
-Task<Result<Outcome>> DefinitionController::clean_up(ObjectPtr definition) {
+Task<Result<Outcome>> CrdController::clean_up(ObjectPtr definition) {
   Outcome outcome;
   if (!is_cleaned_up_by_us(*definition)) co_return outcome;
   if (const auto custom = custom_resource(definition->root())) {
     SKIFF_CO_TRY(const std::size_t remain, co_await remove_objects(*custom));
     if (remain != 0) {
-      outcome.again_after = kFinalizerPollPeriod;
+      outcome.requeue_after = kFinalizerPollPeriod;
       co_return outcome;
     }
   }
@@ -141,7 +141,7 @@ std::optional<CustomResource> custom_resource(const Value& definition) {
   return out;
 }
 
-void TakenNames::add(const Value& definition) {
+void UsedNames::add(const Value& definition) {
   const Value& names = definition["status"]["acceptedNames"];
   for (const char* name : {"plural", "singular"}) resources.insert(names[name].as_string());
   for (const Value& name : names["shortNames"].items()) resources.insert(name.as_string());
@@ -150,19 +150,19 @@ void TakenNames::add(const Value& definition) {
   kinds.erase("");
 }
 
-Value definition_status(const Value& definition, const TakenNames& taken, WallTime now) {
-  const Value& wanted = definition["spec"]["names"];
+Value crd_status(const Value& definition, const UsedNames& taken, WallTime now) {
+  const Value& desired = definition["spec"]["names"];
   Value status = definition["status"];
   if (!status.is_object()) status = Value::object();
   Value accepted = status["acceptedNames"];
   std::string reason = "NoConflicts";
   std::string message = "no conflicts found";
-  const auto refuse = [&](std::string_view why, const std::string& name) {
-    reason = why;
+  const auto refuse = [&](std::string_view cause, const std::string& name) {
+    reason = cause;
     message = '"' + name + "\" is already in use";
   };
   const auto take = [&](std::string_view field, const auto& used, std::string_view conflict) {
-    const std::string& name = wanted[field].as_string();
+    const std::string& name = desired[field].as_string();
     const bool mine = accepted[field].as_string() == name;
     if (!mine && used.contains(name)) return refuse(conflict, name);
     accepted.set(field, name);
@@ -172,7 +172,7 @@ Value definition_status(const Value& definition, const TakenNames& taken, WallTi
   take("kind", taken.kinds, "KindConflict");
   take("listKind", taken.kinds, "ListKindConflict");
   bool short_names_free = true;
-  for (const Value& name : wanted["shortNames"].items()) {
+  for (const Value& name : desired["shortNames"].items()) {
     const auto mine = accepted["shortNames"].items();
     if (std::find(mine.begin(), mine.end(), name) != mine.end()) continue;
     if (!taken.resources.contains(name.as_string())) continue;
@@ -181,8 +181,8 @@ Value definition_status(const Value& definition, const TakenNames& taken, WallTi
   }
   for (const char* list : {"shortNames", "categories"}) {
     if (std::string_view(list) == "shortNames" && !short_names_free) continue;
-    if (wanted.has(list)) {
-      accepted.set(list, wanted[list]);
+    if (desired.has(list)) {
+      accepted.set(list, desired[list]);
     } else {
       accepted.erase(list);
     }
@@ -202,7 +202,7 @@ Value definition_status(const Value& definition, const TakenNames& taken, WallTi
 }
 
 std::unique_ptr<Controller> make_custom_resource_definition(Context context, const Options&) {
-  return std::make_unique<DefinitionController>(context);
+  return std::make_unique<CrdController>(context);
 }
 
 }  // namespace skiff::controllers

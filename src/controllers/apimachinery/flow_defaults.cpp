@@ -36,14 +36,14 @@ struct Schema {
   bool mandatory = false;
 };
 
-constexpr std::string_view kEverybody = "Group:system:unauthenticated,Group:system:authenticated";
+constexpr std::string_view kAllSubjects = "Group:system:unauthenticated,Group:system:authenticated";
 constexpr std::string_view kAll = "* * * c";
 constexpr std::string_view kAnyPath = "* *";
 
 constexpr Schema kDefaultSchemas[] = {
     {"exempt", "exempt", 1, "", "Group:system:masters", kAll, kAnyPath, true},
-    {"catch-all", "catch-all", 10000, "ByUser", kEverybody, kAll, kAnyPath, true},
-    {"probes", "exempt", 2, "", kEverybody, "", "get /healthz,/readyz,/livez"},
+    {"catch-all", "catch-all", 10000, "ByUser", kAllSubjects, kAll, kAnyPath, true},
+    {"probes", "exempt", 2, "", kAllSubjects, "", "get /healthz,/readyz,/livez"},
     {"system-leader-election", "leader-election", 100, "ByUser",
      "User:system:kube-controller-manager,User:system:kube-scheduler,Account:kube-system/*",
      "get,create,update coordination.k8s.io leases n", ""},
@@ -58,7 +58,7 @@ constexpr Schema kDefaultSchemas[] = {
      kAll, kAnyPath},
     {"service-accounts", "workload-low", 9000, "ByUser", "Group:system:serviceaccounts", kAll,
      kAnyPath},
-    {"global-default", "global-default", 9900, "ByUser", kEverybody, kAll, kAnyPath},
+    {"global-default", "global-default", 9900, "ByUser", kAllSubjects, kAll, kAnyPath},
 };
 
 std::vector<std::string_view> split(std::string_view text, char at) {
@@ -164,16 +164,16 @@ const std::vector<FlowDefault>& flow_defaults() {
   return all;
 }
 
-Value revised(const FlowDefault& wanted, const Value* present) {
-  if (!present) return wanted.document;
-  const bool follow = wanted.mandatory || follows(*present);
+Value revised(const FlowDefault& desired, const Value* present) {
+  if (!present) return desired.document;
+  const bool follow = desired.mandatory || follows(*present);
   const char* says = follow ? "true" : "false";
-  const bool told = (*present)["metadata"]["annotations"][kAutoUpdate].as_string() == says;
-  const bool same = !follow || (*present)["spec"] == wanted.document["spec"];
-  if (told && same) return {};
+  const bool notified = (*present)["metadata"]["annotations"][kAutoUpdate].as_string() == says;
+  const bool same = !follow || (*present)["spec"] == desired.document["spec"];
+  if (notified && same) return {};
   Value out = *present;
   out.member("metadata").member("annotations").set(kAutoUpdate, says);
-  if (!same) out.set("spec", wanted.document["spec"]);
+  if (!same) out.set("spec", desired.document["spec"]);
   return out;
 }
 

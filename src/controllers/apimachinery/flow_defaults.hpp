@@ -16,7 +16,7 @@ struct FlowDefault {
 const std::vector<FlowDefault>& flow_defaults();
 
 // Returns the replacement for `present` (null if missing), or null if no change is needed.
-Value revised(const FlowDefault& wanted, const Value* present);
+Value revised(const FlowDefault& desired, const Value* present);
 
 // The FlowSchema's status, which says whether its priority level exists.
 Value flow_schema_status(const Value& schema, bool level_exists, WallTime now);

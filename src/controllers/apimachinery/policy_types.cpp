@@ -11,7 +11,7 @@ using api::cel::Type;
 using api::cel::TypePtr;
 using api::cel::Variables;
 
-constexpr std::size_t kMostTypes = 10;
+constexpr std::size_t kMaxTypes = 10;
 
 TypePtr object(std::string_view name, std::map<std::string, TypePtr, std::less<>> fields) {
   auto out = std::make_shared<Type>();
@@ -61,7 +61,7 @@ std::vector<std::string> sorted(const Value& list) {
   return out;
 }
 
-bool has_star(const std::vector<std::string>& names) {
+bool has_wildcard(const std::vector<std::string>& names) {
   return std::any_of(names.begin(), names.end(),
                      [](const std::string& n) { return n.find('*') != std::string::npos; });
 }
@@ -72,11 +72,11 @@ std::vector<NamedType> types_of(const Value& policy, const FindType& find) {
   for (const Value& rule : policy["spec"]["matchConstraints"]["resourceRules"].items()) {
     const auto groups = sorted(rule["apiGroups"]);
     const auto versions = sorted(rule["apiVersions"]);
-    if (has_star(groups) || has_star(versions)) continue;
+    if (has_wildcard(groups) || has_wildcard(versions)) continue;
     for (const std::string& group : groups) {
       for (const std::string& version : versions) {
         for (const std::string& resource : sorted(rule["resources"])) {
-          if (resource.find_first_of("*/") != std::string::npos || out.size() == kMostTypes) {
+          if (resource.find_first_of("*/") != std::string::npos || out.size() == kMaxTypes) {
             continue;
           }
           NamedType found = find(group, version, resource, "");

@@ -14,7 +14,7 @@ namespace {
 using api::GroupResource;
 using api::QuotaTally;
 
-Value quantities(const api::Amounts& amounts) {
+Value quantities(const api::ResourceList& amounts) {
   Value out = Value::object();
   for (const auto& [name, quantity] : amounts) out.set(name, quantity.to_string());
   return out;
@@ -45,7 +45,7 @@ class ResourceQuotaController final : public LoopController {
       queue.add((current ? current : previous)->key());
     });
     definitions_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
-      definition_changed(previous, current);
+      crd_changed(previous, current);
     });
   }
 
@@ -55,7 +55,7 @@ class ResourceQuotaController final : public LoopController {
   // Has the informer tell the totals of what changes.
   void follow(Informer& source);
   void changed(const GroupResource& kind, const ObjectPtr& previous, const ObjectPtr& current);
-  void definition_changed(const ObjectPtr& previous, const ObjectPtr& current);
+  void crd_changed(const ObjectPtr& previous, const ObjectPtr& current);
   std::optional<Ref> ref_of(const GroupResource& kind) const;
   Task<void> open_sources(std::set<GroupResource> kinds);
   static Task<void> run(Informer* source, Signal* closed);
@@ -97,8 +97,7 @@ void ResourceQuotaController::changed(const GroupResource& kind, const ObjectPtr
 }
 
 // A CRD was added or removed, so recount the quotas that refer to it.
-void ResourceQuotaController::definition_changed(const ObjectPtr& previous,
-                                                 const ObjectPtr& current) {
+void ResourceQuotaController::crd_changed(const ObjectPtr& previous, const ObjectPtr& current) {
   const auto custom = custom_resource((current ? current : previous)->root());
   if (!custom) return;
   const GroupResource kind{custom->ref.group, custom->ref.resource};
@@ -193,9 +192,9 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   }
   QuotaTally& tally = at->second;
   tally.forget_stuck(now());
-  if (const auto next = tally.next_stuck()) outcome.again_after = *next - now() + 1s;
+  if (const auto next = tally.next_stuck()) outcome.requeue_after = *next - now() + 1s;
 
-  api::Amounts used = tally.used();
+  api::ResourceList used = tally.used();
   std::erase_if(used, [&](const auto& entry) {
     return !sources_.contains(api::quota_kind(entry.first).value_or(GroupResource()));
   });

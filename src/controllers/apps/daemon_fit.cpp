@@ -9,11 +9,11 @@ namespace {
 
 constexpr const char* kNodeName = "metadata.name";
 
-struct Trouble {
+struct DefaultToleration {
   const char* taint;
   const char* effect;
 };
-constexpr Trouble kTolerated[] = {
+constexpr DefaultToleration kTolerated[] = {
     {"node.kubernetes.io/not-ready", "NoExecute"},
     {"node.kubernetes.io/unreachable", "NoExecute"},
     {"node.kubernetes.io/disk-pressure", "NoSchedule"},
@@ -21,15 +21,15 @@ constexpr Trouble kTolerated[] = {
     {"node.kubernetes.io/pid-pressure", "NoSchedule"},
     {"node.kubernetes.io/unschedulable", "NoSchedule"},
 };
-constexpr Trouble kNoNetwork{"node.kubernetes.io/network-unavailable", "NoSchedule"};
+constexpr DefaultToleration kNoNetwork{"node.kubernetes.io/network-unavailable", "NoSchedule"};
 
-void tolerate(Value& spec, const Trouble& trouble) {
-  const Value wanted =
-      Value::object({{"key", trouble.taint}, {"operator", "Exists"}, {"effect", trouble.effect}});
+void tolerate(Value& spec, const DefaultToleration& failure) {
+  const Value desired =
+      Value::object({{"key", failure.taint}, {"operator", "Exists"}, {"effect", failure.effect}});
   for (const Value& present : spec["tolerations"].items()) {
-    if (present == wanted) return;
+    if (present == desired) return;
   }
-  spec.member("tolerations").push_back(wanted);
+  spec.member("tolerations").push_back(desired);
 }
 
 const Value& required_terms(const Value& spec) {
@@ -40,7 +40,7 @@ const Value& required_terms(const Value& spec) {
 }  // namespace
 
 Value daemon_spec(Value spec) {
-  for (const Trouble& trouble : kTolerated) tolerate(spec, trouble);
+  for (const DefaultToleration& failure : kTolerated) tolerate(spec, failure);
   if (spec["hostNetwork"].as_bool()) tolerate(spec, kNoNetwork);
   return spec;
 }

@@ -8,7 +8,7 @@ namespace skiff::controllers {
 namespace {
 
 // One node with the set's pods on it, the oldest first, bound ones before others.
-struct Place {
+struct NodePods {
   std::string node;
   NodeFit::Verdict verdict = NodeFit::Verdict::no;
   std::vector<ObjectPtr> pods;
@@ -29,12 +29,12 @@ class DaemonPlanner {
         strategy_(set_["spec"]["updateStrategy"]),
         now_(now),
         min_ready_(std::chrono::seconds(set_["spec"]["minReadySeconds"].as_int())) {
-    lay_out();
+    group_by_node();
   }
 
   DaemonPlan run() {
-    for (const Place& place : places_) tend(place);
-    const bool settled = plan_.new_on.empty() && plan_.removed.empty();
+    for (const NodePods& place : places_) sync_node(place);
+    const bool settled = plan_.create_on.empty() && plan_.removed.empty();
     if (settled && strategy_["type"].as_string() != "OnDelete") {
       surge() > 0 ? update_with_surge() : update_within_unavailable();
     }
@@ -47,12 +47,12 @@ class DaemonPlanner {
   struct Pair {
     ObjectPtr fresh;
     ObjectPtr old;
-    bool too_many = false;  // left to tend()
+    bool too_many = false;  // left to sync_node()
   };
 
-  void lay_out();
-  void tend(const Place& place);
-  void tend_failed(const ObjectPtr& pod, const std::string& node);
+  void group_by_node();
+  void sync_node(const NodePods& place);
+  void handle_failed_pod(const ObjectPtr& pod, const std::string& node);
   void prune(std::vector<ObjectPtr> running);
   void update_within_unavailable();
   void update_with_surge();
@@ -63,9 +63,9 @@ class DaemonPlanner {
     return hash == view_.hash || view_.same.contains(hash);
   }
   bool available(const ObjectPtr& pod) {
-    return pod_available(pod->root(), min_ready_, now_, &plan_.look_again);
+    return pod_available(pod->root(), min_ready_, now_, &plan_.requeue_after);
   }
-  Pair pair_on(const Place& place) const;
+  Pair pair_on(const NodePods& place) const;
   std::int64_t rolling(const char* field) const {
     if (strategy_["type"].as_string() == "OnDelete") return 0;
     return int_or_percent(strategy_["rollingUpdate"][field], desired_, true, 0);
@@ -80,12 +80,12 @@ class DaemonPlanner {
   const Value& strategy_;
   WallTime now_;
   Duration min_ready_;
-  std::vector<Place> places_;
+  std::vector<NodePods> places_;
   std::int64_t desired_ = 0;  // nodes that are to have a pod
   DaemonPlan plan_;
 };
 
-void DaemonPlanner::lay_out() {
+void DaemonPlanner::group_by_node() {
   const NodeFit fit(daemon_spec(set_["spec"]["template"]["spec"]));
   std::unordered_map<std::string, std::size_t> at;
   for (const ObjectPtr& node : view_.nodes) {
@@ -102,11 +102,11 @@ void DaemonPlanner::lay_out() {
       plan_.removed.push_back(pod);  // waits for a node that is gone
     }
   }
-  for (Place& place : places_) std::ranges::sort(place.pods, older);
+  for (NodePods& place : places_) std::ranges::sort(place.pods, older);
 }
 
 // Makes a pod where there ought to be one, deletes those that ought not to be.
-void DaemonPlanner::tend(const Place& place) {
+void DaemonPlanner::sync_node(const NodePods& place) {
   if (place.verdict == NodeFit::Verdict::no) {
     for (const ObjectPtr& pod : place.pods) {
       if (!pod->deleting()) plan_.removed.push_back(pod);
@@ -114,13 +114,13 @@ void DaemonPlanner::tend(const Place& place) {
     return;
   }
   const bool run = place.verdict == NodeFit::Verdict::run;
-  if (run && place.pods.empty()) return plan_.new_on.push_back(place.node);
+  if (run && place.pods.empty()) return plan_.create_on.push_back(place.node);
   std::vector<ObjectPtr> running;
   bool failed = false;
   for (const ObjectPtr& pod : place.pods) {
     if (pod->deleting()) continue;
     if (api::is_pod_terminal(pod->root())) {
-      tend_failed(pod, place.node);
+      handle_failed_pod(pod, place.node);
       failed = true;
     } else {
       running.push_back(pod);
@@ -128,16 +128,16 @@ void DaemonPlanner::tend(const Place& place) {
   }
   // With a surge the next pod need not wait until the last one is gone.
   if (running.empty() && run && !failed && surge() > 0) {
-    return plan_.new_on.push_back(place.node);
+    return plan_.create_on.push_back(place.node);
   }
   prune(std::move(running));
 }
 
-void DaemonPlanner::tend_failed(const ObjectPtr& pod, const std::string& node) {
+void DaemonPlanner::handle_failed_pod(const ObjectPtr& pod, const std::string& node) {
   if ((*pod)["status"]["phase"].as_string() == "Failed") {
-    const Duration wait = view_.failure_wait(node);
+    const Duration wait = view_.failure_delay(node);
     if (wait > Duration{}) {
-      if (!plan_.look_again || wait < *plan_.look_again) plan_.look_again = wait;
+      if (!plan_.requeue_after || wait < *plan_.requeue_after) plan_.requeue_after = wait;
       return;
     }
     plan_.failed.push_back(pod);
@@ -166,7 +166,7 @@ void DaemonPlanner::prune(std::vector<ObjectPtr> running) {
     plan_.removed.push_back(old);
 }
 
-DaemonPlanner::Pair DaemonPlanner::pair_on(const Place& place) const {
+DaemonPlanner::Pair DaemonPlanner::pair_on(const NodePods& place) const {
   Pair pair;
   for (const ObjectPtr& pod : place.pods) {
     if (pod->deleting()) continue;
@@ -177,11 +177,11 @@ DaemonPlanner::Pair DaemonPlanner::pair_on(const Place& place) const {
   return pair;
 }
 
-// Deletes old pods, as many as may be missing at once; tend() makes their successors.
+// Deletes old pods, as many as may be missing at once; sync_node() makes their successors.
 void DaemonPlanner::update_within_unavailable() {
   std::int64_t missing = 0;
   std::vector<ObjectPtr> candidates;
-  for (const Place& place : places_) {
+  for (const NodePods& place : places_) {
     if (place.verdict != NodeFit::Verdict::run && place.pods.empty()) continue;
     const Pair pair = pair_on(place);
     if (pair.too_many || (pair.fresh == nullptr) == (pair.old == nullptr)) {
@@ -201,14 +201,14 @@ void DaemonPlanner::update_within_unavailable() {
                        candidates.begin() + static_cast<std::ptrdiff_t>(room));
 }
 
-// Makes successors beside old pods; an old one goes when its successor is available, which tend()
-// sees to.
+// Makes successors beside old pods; an old one goes when its successor is available, which
+// sync_node() sees to.
 void DaemonPlanner::update_with_surge() {
   std::int64_t surging = 0;
   std::int64_t now_available = 0;
   std::vector<std::string> candidates;
   std::vector<ObjectPtr> misplaced;  // available, on nodes that are none for it any more
-  for (const Place& place : places_) {
+  for (const NodePods& place : places_) {
     const Pair pair = pair_on(place);
     if (pair.too_many) {
       ++surging;
@@ -225,13 +225,13 @@ void DaemonPlanner::update_with_surge() {
     } else if (up) {
       candidates.push_back(place.node);
     } else {
-      plan_.new_on.push_back(place.node);
+      plan_.create_on.push_back(place.node);
     }
   }
   const auto spare = std::clamp<std::int64_t>(now_available - desired_, 0, std::ssize(misplaced));
   plan_.removed.insert(plan_.removed.end(), misplaced.begin(), misplaced.begin() + spare);
   const auto room = std::clamp<std::int64_t>(surge() - surging, 0, std::ssize(candidates));
-  plan_.new_on.insert(plan_.new_on.end(), candidates.begin(), candidates.begin() + room);
+  plan_.create_on.insert(plan_.create_on.end(), candidates.begin(), candidates.begin() + room);
 }
 
 void DaemonPlanner::write_status() {
@@ -240,7 +240,7 @@ void DaemonPlanner::write_status() {
   std::int64_t ready = 0;
   std::int64_t now_available = 0;
   std::int64_t fresh = 0;
-  for (const Place& place : places_) {
+  for (const NodePods& place : places_) {
     if (place.pods.empty()) continue;
     if (place.verdict != NodeFit::Verdict::run) {
       ++misscheduled;

@@ -9,8 +9,8 @@ namespace skiff::controllers {
 namespace {
 
 constexpr std::size_t kDaemonSetBurst = 250;  // pods made or deleted at a time, as upstream
-constexpr Duration kFirstWait = 1s;
-constexpr Duration kLongestWait = 15min;
+constexpr Duration kInitialWait = 1s;
+constexpr Duration kMaxWait = 15min;
 
 class DaemonSetController final : public LoopController {
  public:
@@ -37,13 +37,13 @@ class DaemonSetController final : public LoopController {
   };
 
   void node_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue) const;
-  Duration failure_wait(const NamespacedName& set, const std::string& node) const;
-  void note_failures(const ObjectPtr& set, const DaemonPlan& plan);
-  Task<Result<void>> carry_out(ObjectPtr set, std::string hash, DaemonPlan plan, Outcome* outcome);
+  Duration failure_delay(const NamespacedName& set, const std::string& node) const;
+  void record_failures(const ObjectPtr& set, const DaemonPlan& plan);
+  Task<Result<void>> apply_plan(ObjectPtr set, std::string hash, DaemonPlan plan, Outcome* outcome);
 
   Informer& sets_;
   Informer& nodes_;
-  Children pods_;
+  ControllerRefManager pods_;
   Revisions revisions_;
   PodControl control_;
   std::map<NamespacedName, std::map<std::string, Failures>> failures_;
@@ -76,7 +76,7 @@ void DaemonSetController::node_changed(const ObjectPtr& previous, const ObjectPt
     const NodeFit fit(daemon_spec((*set)["spec"]["template"]["spec"]));
     const auto before = previous ? fit(*previous) : NodeFit::Verdict::no;
     const auto after = current ? fit(*current) : NodeFit::Verdict::no;
-    if (before != after) queue.add_after(key, gathering_time(nodes_.all().size()));
+    if (before != after) queue.add_after(key, batch_period(nodes_.all().size()));
   }
 }
 
@@ -99,15 +99,15 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
     }
   }
   for (const auto& [name, node] : nodes_.all()) view.nodes.push_back(node);
-  view.failure_wait = [this, key](const std::string& node) { return failure_wait(key, node); };
+  view.failure_delay = [this, key](const std::string& node) { return failure_delay(key, node); };
   DaemonPlan plan = plan_daemon_set(view, now());
-  outcome.again_after = plan.look_again;
-  note_failures(set, plan);
+  outcome.requeue_after = plan.requeue_after;
+  record_failures(set, plan);
   Value status = std::move(plan.status);
-  const auto done = co_await carry_out(set, view.hash, std::move(plan), &outcome);
+  const auto done = co_await apply_plan(set, view.hash, std::move(plan), &outcome);
   if (!done) outcome.retry = done.error();
-  const auto told = co_await store_status(sets_, set, std::move(status), &outcome);
-  if (!told) outcome.retry = told.error();
+  const auto notified = co_await store_status(sets_, set, std::move(status), &outcome);
+  if (!notified) outcome.retry = notified.error();
   std::set<std::string> hashes{view.hash};
   for (const ObjectPtr& pod : view.pods) {
     hashes.insert(pod->labels()[kRevisionLabel].as_string());
@@ -122,20 +122,20 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
   co_return outcome;
 }
 
-Task<Result<void>> DaemonSetController::carry_out(ObjectPtr set, std::string hash, DaemonPlan plan,
-                                                  Outcome* outcome) {
+Task<Result<void>> DaemonSetController::apply_plan(ObjectPtr set, std::string hash, DaemonPlan plan,
+                                                   Outcome* outcome) {
   const std::size_t limit = burst_size(set->root(), kDaemonSetBurst);
-  if (plan.new_on.size() > limit) plan.new_on.resize(limit);
+  if (plan.create_on.size() > limit) plan.create_on.resize(limit);
   if (plan.removed.size() > kDaemonSetBurst) plan.removed.resize(kDaemonSetBurst);
   std::vector<Value> fresh;
-  for (const std::string& node : plan.new_on) fresh.push_back(daemon_pod(*set, hash, node));
-  const auto made = co_await control_.create(set, std::move(fresh), outcome);
+  for (const std::string& node : plan.create_on) fresh.push_back(daemon_pod(*set, hash, node));
+  const auto created = co_await control_.create(set, std::move(fresh), outcome);
   const auto gone = co_await control_.remove(set, std::move(plan.removed), outcome);
-  co_return made ? gone : made;
+  co_return created ? gone : created;
 }
 
-Duration DaemonSetController::failure_wait(const NamespacedName& set,
-                                           const std::string& node) const {
+Duration DaemonSetController::failure_delay(const NamespacedName& set,
+                                            const std::string& node) const {
   const auto nodes = failures_.find(set);
   if (nodes == failures_.end()) return Duration{};
   const auto at = nodes->second.find(node);
@@ -143,12 +143,12 @@ Duration DaemonSetController::failure_wait(const NamespacedName& set,
   return at->second.last + at->second.wait - context_.env.clock->now();
 }
 
-void DaemonSetController::note_failures(const ObjectPtr& set, const DaemonPlan& plan) {
+void DaemonSetController::record_failures(const ObjectPtr& set, const DaemonPlan& plan) {
   if (plan.failed.empty()) return;
   const TimePoint moment = context_.env.clock->now();
   auto& nodes = failures_[set->key()];
   // Whoever has not failed for long starts anew.
-  std::erase_if(nodes, [&](const auto& f) { return moment > f.second.last + 2 * kLongestWait; });
+  std::erase_if(nodes, [&](const auto& f) { return moment > f.second.last + 2 * kMaxWait; });
   for (const ObjectPtr& pod : plan.failed) {
     const std::string node = daemon_node(pod->root());
     event(*set, "Warning", "FailedDaemonPod",
@@ -156,7 +156,7 @@ void DaemonSetController::note_failures(const ObjectPtr& set, const DaemonPlan& 
               ", will try to kill it");
     const auto at = nodes.find(node);
     const Duration wait =
-        at == nodes.end() ? kFirstWait : std::min(2 * at->second.wait, kLongestWait);
+        at == nodes.end() ? kInitialWait : std::min(2 * at->second.wait, kMaxWait);
     nodes.insert_or_assign(node, Failures{moment, wait});
   }
 }

@@ -42,15 +42,15 @@ struct DaemonView {
   std::set<std::string> same;   // labels of duplicate revisions with that template
   // Returns the remaining backoff before a failed pod on this node may be replaced, which prevents
   // a create and delete loop.
-  std::function<Duration(const std::string& node)> failure_wait;
+  std::function<Duration(const std::string& node)> failure_delay;
 };
 
 struct DaemonPlan {
-  std::vector<std::string> new_on;  // names of nodes
+  std::vector<std::string> create_on;  // names of nodes
   std::vector<ObjectPtr> removed;
   std::vector<ObjectPtr> failed;  // subset of `removed` whose node's backoff grows
   Value status;                   // equal to the present one when nothing changed
-  std::optional<Duration> look_again;
+  std::optional<Duration> requeue_after;
 };
 
 DaemonPlan plan_daemon_set(const DaemonView& view, WallTime now);

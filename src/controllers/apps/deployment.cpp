@@ -1,13 +1,13 @@
 // The Deployment controller: rolls out changes by scaling ReplicaSets.
 #include "apps/deployment_plan.hpp"
 
-#include "children.hpp"
+#include "controller_ref_manager.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 // One reconcile's state: what the cache shows, kept up to date with what is written on the way.
-struct Work {
+struct SyncContext {
   ObjectPtr object;  // the Deployment as last read or written
   Rollout rollout;
   Outcome outcome;
@@ -22,7 +22,7 @@ class DeploymentController final : public LoopController {
         sets_(
             context, deployments_, informer(resources::kReplicaSets), "Deployment",
             [](const api::Object& d) { return api::LabelSelector::from(d["spec"]["selector"]); }) {
-    pods_.add_index(Children::kIndex, Children::index_keys);
+    pods_.add_index(ControllerRefManager::kIndex, ControllerRefManager::index_keys);
   }
 
   std::string_view name() const override { return "deployment"; }
@@ -31,23 +31,23 @@ class DeploymentController final : public LoopController {
 
  private:
   void pod_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue) const;
-  Task<Result<void>> steer(Work* work, std::optional<Duration>* look_again);
-  Task<Result<void>> roll(Work* work);
-  Task<Result<void>> recreate(Work* work);
-  Task<Result<void>> note_pause(Work* work);
-  Task<Result<void>> sync_revision(Work* work, bool create_missing);
-  Task<Result<void>> renew_set(Work* work, std::int64_t revision);
-  Task<Result<void>> create_set(Work* work, std::int64_t revision);
-  Task<Result<void>> collided(Work* work, Ref at, Value wanted, Error error);
-  Task<Result<void>> set_revision(Work* work, std::string revision);
-  Task<Result<void>> scale(Work* work, std::vector<Scale> plan);
-  Task<Result<void>> clean_up(Work* work);
-  Task<Result<void>> write_status(Work* work, Value status);
+  Task<Result<void>> sync_rollout(SyncContext* work, std::optional<Duration>* requeue_after);
+  Task<Result<void>> rollout_rolling(SyncContext* work);
+  Task<Result<void>> recreate(SyncContext* work);
+  Task<Result<void>> record_pause(SyncContext* work);
+  Task<Result<void>> sync_revision(SyncContext* work, bool create_missing);
+  Task<Result<void>> update_replica_set(SyncContext* work, std::int64_t revision);
+  Task<Result<void>> create_replica_set(SyncContext* work, std::int64_t revision);
+  Task<Result<void>> handle_collision(SyncContext* work, Ref at, Value desired, Error error);
+  Task<Result<void>> set_revision(SyncContext* work, std::string revision);
+  Task<Result<void>> scale(SyncContext* work, std::vector<Scale> plan);
+  Task<Result<void>> clean_up(SyncContext* work);
+  Task<Result<void>> write_status(SyncContext* work, Value status);
   bool old_pods_running(const Rollout& rollout) const;
 
   Informer& deployments_;
   Informer& pods_;
-  Children sets_;
+  ControllerRefManager sets_;
 };
 
 void DeploymentController::watch(WorkQueue& queue) {
@@ -90,18 +90,19 @@ Task<Result<Outcome>> DeploymentController::reconcile(NamespacedName key) {
   std::vector<ObjectPtr> candidates = sets_.candidates(*object);
   SKIFF_CO_TRY(std::vector<ObjectPtr> mine,
                co_await sets_.claim(object, selector, std::move(candidates), &claimed));
-  Work work{object, Rollout(object->root(), std::move(mine)), std::move(claimed)};
-  std::optional<Duration> look_again;
-  const Result<void> done = co_await steer(&work, &look_again);
+  SyncContext work{object, Rollout(object->root(), std::move(mine)), std::move(claimed)};
+  std::optional<Duration> requeue_after;
+  const Result<void> done = co_await sync_rollout(&work, &requeue_after);
   if (!done) work.outcome.retry = done.error();
-  work.outcome.again_after = look_again;
+  work.outcome.requeue_after = requeue_after;
   co_return std::move(work.outcome);
 }
 
-Task<Result<void>> DeploymentController::steer(Work* work, std::optional<Duration>* look_again) {
+Task<Result<void>> DeploymentController::sync_rollout(SyncContext* work,
+                                                      std::optional<Duration>* requeue_after) {
   const Rollout& r = work->rollout;
   if (work->object->deleting()) co_return co_await write_status(work, plan_status(r, now()));
-  SKIFF_CO_CHECK(co_await note_pause(work));
+  SKIFF_CO_CHECK(co_await record_pause(work));
   const bool scaling = scaling_event(r);
   if (r.paused() || scaling) {
     SKIFF_CO_CHECK(co_await sync_revision(work, false));
@@ -110,14 +111,14 @@ Task<Result<void>> DeploymentController::steer(Work* work, std::optional<Duratio
     co_return co_await write_status(work, plan_status(r, now()));
   }
   if (r.rolling()) {
-    SKIFF_CO_CHECK(co_await roll(work));
+    SKIFF_CO_CHECK(co_await rollout_rolling(work));
   } else {
     SKIFF_CO_CHECK(co_await recreate(work));
   }
-  co_return co_await write_status(work, plan_rollout_status(r, now(), look_again));
+  co_return co_await write_status(work, plan_rollout_status(r, now(), requeue_after));
 }
 
-Task<Result<void>> DeploymentController::roll(Work* work) {
+Task<Result<void>> DeploymentController::rollout_rolling(SyncContext* work) {
   SKIFF_CO_CHECK(co_await sync_revision(work, true));
   std::vector<Scale> plan = plan_rolling(work->rollout);
   if (!plan.empty()) co_return co_await scale(work, std::move(plan));
@@ -126,7 +127,7 @@ Task<Result<void>> DeploymentController::roll(Work* work) {
   co_return Result<void>{};
 }
 
-Task<Result<void>> DeploymentController::recreate(Work* work) {
+Task<Result<void>> DeploymentController::recreate(SyncContext* work) {
   SKIFF_CO_CHECK(co_await sync_revision(work, false));
   std::vector<Scale> down = plan_recreate_down(work->rollout);
   if (!down.empty()) co_return co_await scale(work, std::move(down));
@@ -144,7 +145,8 @@ Task<Result<void>> DeploymentController::recreate(Work* work) {
 bool DeploymentController::old_pods_running(const Rollout& r) const {
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
     if (r.is_new(i)) continue;
-    for (const ObjectPtr& pod : pods_.by_index(Children::kIndex, r.sets[i].object->uid())) {
+    for (const ObjectPtr& pod :
+         pods_.by_index(ControllerRefManager::kIndex, r.sets[i].object->uid())) {
       if (!api::is_pod_terminal(pod->root())) return true;
     }
   }
@@ -152,7 +154,7 @@ bool DeploymentController::old_pods_running(const Rollout& r) const {
 }
 
 // A pause stops the progress deadline, and says so.
-Task<Result<void>> DeploymentController::note_pause(Work* work) {
+Task<Result<void>> DeploymentController::record_pause(SyncContext* work) {
   Rollout& r = work->rollout;
   if (!r.has_deadline()) co_return Result<void>{};
   Value status = r.deployment["status"];
@@ -172,21 +174,22 @@ Task<Result<void>> DeploymentController::note_pause(Work* work) {
 
 // Gives the new set the next revision number and the Deployment's annotations, making it if need
 // be.
-Task<Result<void>> DeploymentController::sync_revision(Work* work, bool create_missing) {
+Task<Result<void>> DeploymentController::sync_revision(SyncContext* work, bool create_missing) {
   const Rollout& r = work->rollout;
   std::int64_t revision = 0;
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
     if (!r.is_new(i)) revision = std::max(revision, revision_of_set(*r.sets[i].object));
   }
   ++revision;
-  if (r.newest) co_return co_await renew_set(work, revision);
-  if (create_missing) co_return co_await create_set(work, revision);
+  if (r.newest) co_return co_await update_replica_set(work, revision);
+  if (create_missing) co_return co_await create_replica_set(work, revision);
   co_return Result<void>{};
 }
 
-Task<Result<void>> DeploymentController::renew_set(Work* work, std::int64_t revision) {
+Task<Result<void>> DeploymentController::update_replica_set(SyncContext* work,
+                                                            std::int64_t revision) {
   Rollout& r = work->rollout;
-  SetView& set = r.sets[*r.newest];
+  ReplicaSetInfo& set = r.sets[*r.newest];
   const Value annotations = new_set_annotations(r, set.object->annotations(), revision, true);
   const std::int64_t min_ready = r.deployment["spec"]["minReadySeconds"].as_int();
   const bool same_min_ready = (*set.object)["spec"]["minReadySeconds"].as_int() == min_ready;
@@ -209,7 +212,7 @@ Task<Result<void>> DeploymentController::renew_set(Work* work, std::int64_t revi
 }
 
 // The number `kubectl rollout` shows, on the Deployment itself.
-Task<Result<void>> DeploymentController::set_revision(Work* work, std::string revision) {
+Task<Result<void>> DeploymentController::set_revision(SyncContext* work, std::string revision) {
   if (work->object->annotations()[kRevision].as_string() == revision) co_return Result<void>{};
   Value patch;
   patch.member("metadata").set("uid", work->object->uid());
@@ -252,17 +255,19 @@ Value new_set(const Rollout& r, const api::Object& deployment, std::int64_t revi
                         {"spec", std::move(set_spec)}});
 }
 
-Task<Result<void>> DeploymentController::create_set(Work* work, std::int64_t revision) {
+Task<Result<void>> DeploymentController::create_replica_set(SyncContext* work,
+                                                            std::int64_t revision) {
   Rollout& r = work->rollout;
-  Value wanted = new_set(r, *work->object, revision);
-  const std::string set_name = wanted["metadata"]["name"].as_string();
+  Value desired = new_set(r, *work->object, revision);
+  const std::string set_name = desired["metadata"]["name"].as_string();
   Ref in = resources::kReplicaSets.in(work->object->ns());
-  auto created = co_await create(in, wanted);
+  auto created = co_await create(in, desired);
   if (!created) {
     Error error = created.error();
     if (error.code == Code::already_exists) {
       Ref at = in.at(work->object->ns(), set_name);
-      co_return co_await collided(work, std::move(at), std::move(wanted), std::move(error));
+      co_return co_await handle_collision(work, std::move(at), std::move(desired),
+                                          std::move(error));
     }
     if (namespace_terminating(error)) co_return Result<void>{};
     const std::string message =
@@ -293,11 +298,12 @@ Task<Result<void>> DeploymentController::create_set(Work* work, std::int64_t rev
 
 // The name is taken: by our own set that the cache does not show yet, or by one whose template has
 // the same hash; then the hash is salted with a count.
-Task<Result<void>> DeploymentController::collided(Work* work, Ref at, Value wanted, Error error) {
+Task<Result<void>> DeploymentController::handle_collision(SyncContext* work, Ref at, Value desired,
+                                                          Error error) {
   SKIFF_CO_TRY(const ObjectPtr taken, co_await context_.client->get(at));
   Rollout& r = work->rollout;
   if (controlled_by(taken->root(), work->object->uid()) &&
-      same_template((*taken)["spec"]["template"], wanted["spec"]["template"])) {
+      same_template((*taken)["spec"]["template"], desired["spec"]["template"])) {
     work->outcome.wrote(sets_.informer(), *taken);
     r.newest = r.sets.size();
     r.sets.emplace_back(taken);
@@ -309,17 +315,17 @@ Task<Result<void>> DeploymentController::collided(Work* work, Ref at, Value want
   co_return error;
 }
 
-Task<Result<void>> DeploymentController::scale(Work* work, std::vector<Scale> plan) {
+Task<Result<void>> DeploymentController::scale(SyncContext* work, std::vector<Scale> plan) {
   Rollout& r = work->rollout;
   const std::string desired = std::to_string(r.wanted());
-  const std::string most = std::to_string(r.wanted() + r.max_surge());
+  const std::string limit = std::to_string(r.wanted() + r.max_surge());
   std::vector<Write> writes;
   std::vector<Scale> written;
   for (const Scale& change : plan) {
-    const SetView& set = r.sets[change.set];
+    const ReplicaSetInfo& set = r.sets[change.set];
     const Value& annotations = set.object->annotations();
     if (set.replicas == change.to && annotations[kDesiredReplicas].as_string() == desired &&
-        annotations[kMaxReplicas].as_string() == most) {
+        annotations[kMaxReplicas].as_string() == limit) {
       continue;
     }
     Write write;
@@ -329,7 +335,7 @@ Task<Result<void>> DeploymentController::scale(Work* work, std::vector<Scale> pl
     write.object.member("spec").set("replicas", change.to);
     Value& noted = write.object.member("metadata").member("annotations");
     noted.set(kDesiredReplicas, desired);
-    noted.set(kMaxReplicas, most);
+    noted.set(kMaxReplicas, limit);
     writes.push_back(std::move(write));
     written.push_back(change);
   }
@@ -341,7 +347,7 @@ Task<Result<void>> DeploymentController::scale(Work* work, std::vector<Scale> pl
       failure = results[i].error();
       continue;
     }
-    SetView& set = r.sets[written[i].set];
+    ReplicaSetInfo& set = r.sets[written[i].set];
     const std::int64_t before = std::exchange(set.replicas, written[i].to);
     set.object = *results[i];
     work->outcome.wrote(sets_.informer(), *set.object);
@@ -355,7 +361,7 @@ Task<Result<void>> DeploymentController::scale(Work* work, std::vector<Scale> pl
   co_return Result<void>{};
 }
 
-Task<Result<void>> DeploymentController::clean_up(Work* work) {
+Task<Result<void>> DeploymentController::clean_up(SyncContext* work) {
   const std::vector<ObjectPtr> excess = plan_cleanup(work->rollout);
   for (const ObjectPtr& set : excess) {
     const auto removed = co_await remove(resources::kReplicaSets, set);
@@ -365,7 +371,7 @@ Task<Result<void>> DeploymentController::clean_up(Work* work) {
   co_return Result<void>{};
 }
 
-Task<Result<void>> DeploymentController::write_status(Work* work, Value status) {
+Task<Result<void>> DeploymentController::write_status(SyncContext* work, Value status) {
   if (status == (*work->object)["status"]) co_return Result<void>{};
   SKIFF_CO_TRY(const ObjectPtr written,
                co_await update_status(resources::kDeployments, work->object, std::move(status)));

@@ -26,7 +26,7 @@ std::int64_t resolved(const Rollout& r, const char* field, bool round_up) {
                         int_or_percent(Value("25%"), r.wanted(), round_up, 0));
 }
 
-std::optional<std::int64_t> annotation(const SetView& set, const char* name) {
+std::optional<std::int64_t> annotation(const ReplicaSetInfo& set, const char* name) {
   return to_int(set.object->annotations()[name].as_string());
 }
 
@@ -44,13 +44,13 @@ std::optional<std::size_t> active_or_latest(const Rollout& r) {
 // Nothing is left of the rollout but old pods that the change of size makes superfluous.
 bool saturated(const Rollout& r) {
   if (!r.newest) return false;
-  const SetView& set = r.sets[*r.newest];
+  const ReplicaSetInfo& set = r.sets[*r.newest];
   return annotation(set, kDesiredReplicas) == r.wanted() && set.replicas == r.wanted() &&
          set.available == r.wanted();
 }
 
 // How much of `to_add` (perhaps negative) falls to this set, `added` being given out already.
-std::int64_t proportion(const Rollout& r, const SetView& set, std::int64_t to_add,
+std::int64_t proportion(const Rollout& r, const ReplicaSetInfo& set, std::int64_t to_add,
                         std::int64_t added) {
   if (set.replicas == 0 || to_add == 0 || to_add == added) return 0;
   std::int64_t fraction = -set.replicas;
@@ -68,7 +68,7 @@ std::int64_t proportion(const Rollout& r, const SetView& set, std::int64_t to_ad
 
 }  // namespace
 
-SetView::SetView(ObjectPtr rs) : object(std::move(rs)) {
+ReplicaSetInfo::ReplicaSetInfo(ObjectPtr rs) : object(std::move(rs)) {
   const Value& status = (*object)["status"];
   replicas = (*object)["spec"]["replicas"].as_int(1);
   current = status["replicas"].as_int();
@@ -100,7 +100,7 @@ bool Rollout::rolling() const {
 
 std::int64_t Rollout::total() const {
   std::int64_t sum = 0;
-  for (const SetView& set : sets) sum += set.replicas;
+  for (const ReplicaSetInfo& set : sets) sum += set.replicas;
   return sum;
 }
 
@@ -133,7 +133,7 @@ std::int64_t new_set_size(const Rollout& r, std::int64_t present) {
 }
 
 bool scaling_event(const Rollout& r) {
-  return std::ranges::any_of(r.sets, [&](const SetView& set) {
+  return std::ranges::any_of(r.sets, [&](const ReplicaSetInfo& set) {
     const auto desired = annotation(set, kDesiredReplicas);
     return set.replicas > 0 && desired && *desired != r.wanted();
   });
@@ -176,7 +176,7 @@ std::vector<Scale> plan_proportional(const Rollout& r) {
 
 std::vector<Scale> plan_rolling(const Rollout& r) {
   if (!r.newest) return {};
-  const SetView& fresh = r.sets[*r.newest];
+  const ReplicaSetInfo& fresh = r.sets[*r.newest];
   if (fresh.replicas > r.wanted()) return {{*r.newest, r.wanted()}};
   if (fresh.replicas < r.wanted()) {
     const std::int64_t size = new_set_size(r, fresh.replicas);
@@ -186,13 +186,13 @@ std::vector<Scale> plan_rolling(const Rollout& r) {
   // healthy first, then available ones.
   const std::int64_t minimum = r.wanted() - r.max_unavailable();
   std::int64_t available = 0;
-  for (const SetView& set : r.sets) available += set.available;
+  for (const ReplicaSetInfo& set : r.sets) available += set.available;
   const std::int64_t fresh_unavailable = fresh.replicas - fresh.available;
-  const std::int64_t most = r.total() - minimum - fresh_unavailable;
-  if (most <= 0) return {};
+  const std::int64_t limit = r.total() - minimum - fresh_unavailable;
+  if (limit <= 0) return {};
   std::vector<std::int64_t> size;
-  for (const SetView& set : r.sets) size.push_back(set.replicas);
-  std::int64_t left = most;
+  for (const ReplicaSetInfo& set : r.sets) size.push_back(set.replicas);
+  std::int64_t left = limit;
   for (std::size_t i = 0; i < r.sets.size() && left > 0; ++i) {
     if (r.is_new(i)) continue;
     const std::int64_t sick = std::clamp<std::int64_t>(size[i] - r.sets[i].available, 0, left);
@@ -276,15 +276,16 @@ Value new_set_annotations(const Rollout& r, const Value& present, std::int64_t r
 std::vector<ObjectPtr> plan_cleanup(const Rollout& r) {
   const Value& limit = r.deployment["spec"]["revisionHistoryLimit"];
   if (limit.is_null() || limit.as_int() == kForever) return {};
-  std::vector<const SetView*> old;
+  std::vector<const ReplicaSetInfo*> old;
   for (std::size_t i = 0; i < r.sets.size(); ++i) {
     if (!r.is_new(i) && !r.sets[i].object->deleting()) old.push_back(&r.sets[i]);
   }
   const auto excess = static_cast<std::int64_t>(old.size()) - limit.as_int();
-  std::ranges::stable_sort(old, {}, [](const SetView* s) { return revision_of_set(*s->object); });
+  std::ranges::stable_sort(old, {},
+                           [](const ReplicaSetInfo* s) { return revision_of_set(*s->object); });
   std::vector<ObjectPtr> out;
   for (std::int64_t i = 0; i < excess; ++i) {
-    const SetView& set = *old[static_cast<std::size_t>(i)];
+    const ReplicaSetInfo& set = *old[static_cast<std::size_t>(i)];
     const std::int64_t observed = (*set.object)["status"]["observedGeneration"].as_int();
     if (set.current != 0 || set.replicas != 0 || set.object->generation() > observed) continue;
     out.push_back(set.object);

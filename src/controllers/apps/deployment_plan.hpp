@@ -19,7 +19,7 @@ inline constexpr const char* kMaxReplicas = "deployment.kubernetes.io/max-replic
 
 // A ReplicaSet of the Deployment. `replicas` is spec.replicas, and follows what a plan changes; the
 // others are its status.
-struct SetView {
+struct ReplicaSetInfo {
   ObjectPtr object;
   std::int64_t replicas = 0;
   std::int64_t current = 0;
@@ -27,13 +27,13 @@ struct SetView {
   std::int64_t available = 0;
   std::optional<std::int64_t> terminating;
 
-  explicit SetView(ObjectPtr rs);
+  explicit ReplicaSetInfo(ObjectPtr rs);
 };
 
 // A Deployment with its ReplicaSets, oldest first.
 struct Rollout {
   Value deployment;
-  std::vector<SetView> sets;
+  std::vector<ReplicaSetInfo> sets;
   std::optional<std::size_t> newest;  // the one with the Deployment's template
 
   Rollout(Value d, std::vector<ObjectPtr> replica_sets);
@@ -87,8 +87,8 @@ void set_progress(Value& status, std::string_view type, std::string_view value,
 bool complete(const Rollout& r, const Value& status);
 // The counts and the Available condition.
 Value plan_status(const Rollout& r, WallTime now);
-// The same with the Progressing and ReplicaFailure conditions. `look_again`: when a deadline may
+// The same with the Progressing and ReplicaFailure conditions. `requeue_after`: when a deadline may
 // have passed.
-Value plan_rollout_status(const Rollout& r, WallTime now, std::optional<Duration>* look_again);
+Value plan_rollout_status(const Rollout& r, WallTime now, std::optional<Duration>* requeue_after);
 
 }  // namespace skiff::controllers

@@ -7,10 +7,10 @@ namespace {
 constexpr const char* kSetAvailable = "NewReplicaSetAvailable";
 constexpr const char* kTimedOut = "ProgressDeadlineExceeded";
 
-void put_condition(Value& status, Value wanted) {
-  const std::string type = wanted["type"].as_string();
+void upsert_condition(Value& status, Value desired) {
+  const std::string type = desired["type"].as_string();
   erase_condition(status, type);
-  status.member("conditions").push_back(std::move(wanted));
+  status.member("conditions").push_back(std::move(desired));
 }
 
 Value progress_condition(std::string_view type, std::string_view value, std::string_view reason,
@@ -51,7 +51,7 @@ bool timed_out(const Rollout& r, const Value& status, WallTime now) {
   return since && *since + r.deadline() < now;
 }
 
-void judge_progress(const Rollout& r, Value& status, WallTime now) {
+void evaluate_progress(const Rollout& r, Value& status, WallTime now) {
   const Value current = api::find_condition(status, "Progressing");
   // A finished rollout stays finished: pods that fail later are no new rollout.
   if (status["replicas"] == status["updatedReplicas"] &&
@@ -67,7 +67,7 @@ void judge_progress(const Rollout& r, Value& status, WallTime now) {
     if (current["status"].as_string() == "True") {
       next.set("lastTransitionTime", current["lastTransitionTime"]);
     }
-    put_condition(status, std::move(next));
+    upsert_condition(status, std::move(next));
   } else if (timed_out(r, status, now)) {
     set_progress(status, "Progressing", "False", kTimedOut,
                  subject(r) + " has timed out progressing.", now);
@@ -81,7 +81,7 @@ const Value& replica_failure(const Rollout& r) {
     const Value& c = api::find_condition((*r.sets[*r.newest].object)["status"], "ReplicaFailure");
     if (!c.is_null()) return c;
   }
-  for (const SetView& set : r.sets) {
+  for (const ReplicaSetInfo& set : r.sets) {
     const Value& c = api::find_condition((*set.object)["status"], "ReplicaFailure");
     if (!c.is_null()) return c;
   }
@@ -99,7 +99,7 @@ void set_progress(Value& status, std::string_view type, std::string_view value,
   if (current["status"].as_string() == value) {
     next.set("lastTransitionTime", current["lastTransitionTime"]);
   }
-  put_condition(status, std::move(next));
+  upsert_condition(status, std::move(next));
 }
 
 bool complete(const Rollout& r, const Value& status) {
@@ -114,7 +114,7 @@ Value plan_status(const Rollout& r, WallTime now) {
   std::int64_t ready = 0;
   std::int64_t available = 0;
   std::optional<std::int64_t> terminating = 0;
-  for (const SetView& set : r.sets) {
+  for (const ReplicaSetInfo& set : r.sets) {
     current += set.current;
     ready += set.ready;
     available += set.available;
@@ -145,10 +145,10 @@ Value plan_status(const Rollout& r, WallTime now) {
   return status;
 }
 
-Value plan_rollout_status(const Rollout& r, WallTime now, std::optional<Duration>* look_again) {
+Value plan_rollout_status(const Rollout& r, WallTime now, std::optional<Duration>* requeue_after) {
   Value status = plan_status(r, now);
   if (r.has_deadline()) {
-    judge_progress(r, status, now);
+    evaluate_progress(r, status, now);
   } else {
     erase_condition(status, "Progressing");
   }
@@ -160,15 +160,15 @@ Value plan_rollout_status(const Rollout& r, WallTime now, std::optional<Duration
     next.set("lastUpdateTime", failure["lastTransitionTime"]);
     const Value& present = api::find_condition(status, "ReplicaFailure");
     if (!(present["status"] == next["status"] && present["reason"] == next["reason"])) {
-      put_condition(status, std::move(next));
+      upsert_condition(status, std::move(next));
     }
   }
   const Value& c = api::find_condition(status, "Progressing");
-  if (look_again != nullptr && r.has_deadline() && !c.is_null() && !complete(r, status) &&
+  if (requeue_after != nullptr && r.has_deadline() && !c.is_null() && !complete(r, status) &&
       c["reason"].as_string() != kTimedOut && c["reason"].as_string() != kSetAvailable) {
     const WallTime since = time_of(c["lastUpdateTime"]).value_or(now);
     // A second later, as the times in conditions have lost their fractions.
-    *look_again = std::max<Duration>(since + r.deadline() - now, Duration{}) + 1s;
+    *requeue_after = std::max<Duration>(since + r.deadline() - now, Duration{}) + 1s;
   }
   return status;
 }

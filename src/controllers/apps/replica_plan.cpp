@@ -17,11 +17,11 @@ std::int64_t age_bucket(std::optional<WallTime> since, WallTime now) {
 }
 
 std::int64_t restarts(const Value& pod) {
-  std::int64_t most = 0;
+  std::int64_t limit = 0;
   for (const Value& c : pod["status"]["containerStatuses"].items()) {
-    most = std::max(most, c["restartCount"].as_int());
+    limit = std::max(limit, c["restartCount"].as_int());
   }
-  return most;
+  return limit;
 }
 
 int phase_rank(const std::string& phase) {
@@ -63,7 +63,7 @@ Rank rank_of(const api::Object& pod, const std::map<std::string, int>& doubled, 
 
 }  // namespace
 
-std::vector<ObjectPtr> choose_victims(std::vector<ObjectPtr> active, std::size_t count,
+std::vector<ObjectPtr> pods_to_delete(std::vector<ObjectPtr> active, std::size_t count,
                                       const std::map<std::string, int>& doubled, WallTime now) {
   if (count >= active.size()) return active;
   std::vector<std::pair<Rank, ObjectPtr>> ranked;
@@ -80,12 +80,12 @@ std::vector<ObjectPtr> choose_victims(std::vector<ObjectPtr> active, std::size_t
 
 ReplicaCounts count_replicas(const Value& owner, std::span<const ObjectPtr> active,
                              std::span<const ObjectPtr> terminating, WallTime now) {
-  const Value& wanted = owner["spec"]["template"]["metadata"]["labels"];
+  const Value& desired = owner["spec"]["template"]["metadata"]["labels"];
   const Duration min_ready = std::chrono::seconds(owner["spec"]["minReadySeconds"].as_int());
   ReplicaCounts counts;
   for (const ObjectPtr& pod : active) {
     ++counts.replicas;
-    const bool labeled = std::ranges::all_of(wanted.members(), [&](const api::Member& m) {
+    const bool labeled = std::ranges::all_of(desired.members(), [&](const api::Member& m) {
       const Value* have = pod->labels().find(m.name);
       return have != nullptr && *have == m.value;
     });

@@ -2,7 +2,7 @@
 #include "apps/replica_set.hpp"
 
 #include "burst.hpp"
-#include "children.hpp"
+#include "controller_ref_manager.hpp"
 #include "pod_control.hpp"
 
 namespace skiff::controllers {
@@ -10,7 +10,7 @@ namespace {
 
 constexpr std::int64_t kReplicaSetBurst = 500;  // pods made or deleted at a time, as upstream
 
-struct Flavor {
+struct KindTraits {
   const char* name;
   const char* kind;
   Ref ref;
@@ -18,13 +18,13 @@ struct Flavor {
   bool with_terminating;  // the status has terminatingReplicas
 };
 
-const Flavor kReplicaSet{"replicaset", "ReplicaSet", resources::kReplicaSets, false, true};
-const Flavor kReplicationController{"replicationcontroller", "ReplicationController",
-                                    resources::kReplicationControllers, true, false};
+const KindTraits kReplicaSet{"replicaset", "ReplicaSet", resources::kReplicaSets, false, true};
+const KindTraits kReplicationController{"replicationcontroller", "ReplicationController",
+                                        resources::kReplicationControllers, true, false};
 
 class ReplicaSetController final : public LoopController {
  public:
-  ReplicaSetController(Context context, const Flavor& flavor)
+  ReplicaSetController(Context context, const KindTraits& flavor)
       : LoopController(context),
         flavor_(flavor),
         owners_(informer(flavor.ref)),
@@ -41,7 +41,7 @@ class ReplicaSetController final : public LoopController {
                         previous->generation() == current->generation();
       const auto pods =
           static_cast<std::size_t>(same ? (*current)["status"]["replicas"].as_int() : 0);
-      queue.add_after((current ? current : previous)->key(), gathering_time(pods));
+      queue.add_after((current ? current : previous)->key(), batch_period(pods));
     });
     pods_.watch(queue);
   }
@@ -54,14 +54,14 @@ class ReplicaSetController final : public LoopController {
     if (flavor_.plain_selector) return api::LabelSelector::from_map(selector);
     return api::LabelSelector::from(selector);
   }
-  Task<Result<void>> manage(ObjectPtr owner, std::vector<ObjectPtr> active, Outcome* outcome,
-                            ManageFailure* failure);
-  std::map<std::string, int> crowding(const api::Object& owner,
-                                      std::span<const ObjectPtr> active) const;
+  Task<Result<void>> manage_replicas(ObjectPtr owner, std::vector<ObjectPtr> active,
+                                     Outcome* outcome, ManageFailure* failure);
+  std::map<std::string, int> pods_per_node(const api::Object& owner,
+                                           std::span<const ObjectPtr> active) const;
 
-  const Flavor& flavor_;
+  const KindTraits& flavor_;
   Informer& owners_;
-  Children pods_;
+  ControllerRefManager pods_;
   PodControl control_;
 };
 
@@ -83,29 +83,30 @@ Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
                co_await pods_.claim(owner, selector, std::move(candidates), &outcome));
   ManageFailure failure;
   if (!owner->deleting()) {
-    const Result<void> managed = co_await manage(owner, active, &outcome, &failure);
+    const Result<void> managed = co_await manage_replicas(owner, active, &outcome, &failure);
     if (!managed) outcome.retry = managed.error();
   }
   const ReplicaCounts counts = count_replicas(owner->root(), active, terminating, now());
-  if (!outcome.again_after) outcome.again_after = counts.next_available;
+  if (!outcome.requeue_after) outcome.requeue_after = counts.next_available;
   Value status = replica_status(owner->root(), counts, failure, flavor_.with_terminating, now());
-  const auto told = co_await store_status(owners_, owner, std::move(status), &outcome);
-  if (!told) outcome.retry = told.error();
+  const auto notified = co_await store_status(owners_, owner, std::move(status), &outcome);
+  if (!notified) outcome.retry = notified.error();
   co_return outcome;
 }
 
-Task<Result<void>> ReplicaSetController::manage(ObjectPtr owner, std::vector<ObjectPtr> active,
-                                                Outcome* outcome, ManageFailure* failure) {
-  const std::int64_t wanted = (*owner)["spec"]["replicas"].as_int(1);
-  const std::int64_t missing = wanted - static_cast<std::int64_t>(active.size());
+Task<Result<void>> ReplicaSetController::manage_replicas(ObjectPtr owner,
+                                                         std::vector<ObjectPtr> active,
+                                                         Outcome* outcome, ManageFailure* failure) {
+  const std::int64_t desired = (*owner)["spec"]["replicas"].as_int(1);
+  const std::int64_t missing = desired - static_cast<std::int64_t>(active.size());
   const std::int64_t limit =
       missing > 0 ? burst_size(owner->root(), kReplicaSetBurst) : kReplicaSetBurst;
   // A large set does several bursts for one look at all of its pods; the next look follows at once.
   const std::int64_t count = std::min(std::abs(missing), std::max(limit, std::ssize(active) / 2));
   std::vector<ObjectPtr> victims;
   if (missing < 0) {
-    const std::map<std::string, int> crowded = crowding(*owner, active);
-    victims = choose_victims(std::move(active), static_cast<std::size_t>(count), crowded, now());
+    const std::map<std::string, int> crowded = pods_per_node(*owner, active);
+    victims = pods_to_delete(std::move(active), static_cast<std::size_t>(count), crowded, now());
   }
   for (std::int64_t at = 0; at < count; at += limit) {
     const std::int64_t burst = std::min(limit, count - at);
@@ -122,14 +123,14 @@ Task<Result<void>> ReplicaSetController::manage(ObjectPtr owner, std::vector<Obj
     const ObjectPtr newest = owners_.get(owner->key());
     if (!done || !newest || newest->generation() != owner->generation()) co_return done;
   }
-  if (count < std::abs(missing) && !outcome->empty()) outcome->again_after = Duration{};
+  if (count < std::abs(missing) && !outcome->empty()) outcome->requeue_after = Duration{};
   co_return Result<void>{};
 }
 
 // How many active pods of this owner and its siblings (the other ReplicaSets of one Deployment) run
 // on each node.
-std::map<std::string, int> ReplicaSetController::crowding(const api::Object& owner,
-                                                          std::span<const ObjectPtr> active) const {
+std::map<std::string, int> ReplicaSetController::pods_per_node(
+    const api::Object& owner, std::span<const ObjectPtr> active) const {
   std::map<std::string, int> nodes;
   const auto count = [&](const ObjectPtr& pod) {
     const std::string& node = (*pod)["spec"]["nodeName"].as_string();

@@ -16,7 +16,7 @@ namespace skiff::controllers {
 // before Unknown before Running, not ready, low controller.kubernetes.io/pod-deletion-cost, crowded
 // node, ready for a shorter time, more restarts, younger; times count by their logarithm, so that
 // equals are chosen among at random (KEP-2185, KEP-2255).
-std::vector<ObjectPtr> choose_victims(std::vector<ObjectPtr> active, std::size_t count,
+std::vector<ObjectPtr> pods_to_delete(std::vector<ObjectPtr> active, std::size_t count,
                                       const std::map<std::string, int>& doubled, WallTime now);
 
 struct ReplicaCounts {

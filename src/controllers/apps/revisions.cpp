@@ -7,7 +7,7 @@ namespace skiff::controllers {
 namespace {
 
 constexpr int kNameAttempts = 10;
-constexpr std::size_t kLongestPrefix = 223;  // of a revision's name, as upstream cuts it
+constexpr std::size_t kMaxPrefixLength = 223;  // of a revision's name, as upstream cuts it
 
 std::int64_t number_of(const api::Object& revision) { return revision["revision"].as_int(); }
 
@@ -42,9 +42,9 @@ bool same_with_defaults(const api::Object& owner, const api::Object& revision, c
 }  // namespace
 
 Value revision_data(const Value& pod_template) {
-  Value wanted = pod_template;
-  wanted.set("$patch", "replace");
-  Value spec = Value::object({{"template", sorted_members(wanted)}});
+  Value desired = pod_template;
+  desired.set("$patch", "replace");
+  Value spec = Value::object({{"template", sorted_members(desired)}});
   return Value::object({{"spec", std::move(spec)}});
 }
 
@@ -82,7 +82,7 @@ Value new_revision(const api::Object& owner, std::string_view hash_label, std::i
   const std::string hash = template_hash(data, collisions);
   Value labels = owner["spec"]["template"]["metadata"]["labels"];
   labels.set(hash_label, hash);
-  Value meta = Value::object({{"name", owner.name().substr(0, kLongestPrefix) + "-" + hash},
+  Value meta = Value::object({{"name", owner.name().substr(0, kMaxPrefixLength) + "-" + hash},
                               {"namespace", owner.ns()},
                               {"labels", std::move(labels)}});
   if (!owner.annotations().empty()) meta.set("annotations", owner.annotations());
@@ -151,10 +151,10 @@ Task<Result<ObjectPtr>> Revisions::make(ObjectPtr owner, std::int64_t number,
   Ref in = resources::kControllerRevisions.in(owner->ns());
   std::optional<Error> taken;
   for (int attempt = 0; attempt < kNameAttempts; ++attempt) {
-    Value wanted = new_revision(*owner, hash_label_, number, *collisions);
-    auto made = co_await context_.client->create(in, std::move(wanted));
-    if (made || made.error().code != Code::already_exists) co_return made;
-    taken = made.error();
+    Value desired = new_revision(*owner, hash_label_, number, *collisions);
+    auto created = co_await context_.client->create(in, std::move(desired));
+    if (created || created.error().code != Code::already_exists) co_return created;
+    taken = created.error();
     ++*collisions;
   }
   co_return *taken;

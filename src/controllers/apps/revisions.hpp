@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "children.hpp"
+#include "controller_ref_manager.hpp"
 #include "objects.hpp"
 
 namespace skiff::controllers {
@@ -64,7 +64,7 @@ class Revisions {
 
   Context context_;
   std::string hash_label_;
-  Children children_;
+  ControllerRefManager children_;
 };
 
 }  // namespace skiff::controllers

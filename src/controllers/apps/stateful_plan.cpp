@@ -85,12 +85,12 @@ class ClaimOwners {
       if (!of_set && !of_pod) controlled = controlled || o["controller"].as_bool();
       (of_set || of_pod ? ours : others).push_back(o);
     }
-    std::vector<Value> wanted;
+    std::vector<Value> desired;
     const bool to_pod = when_scaled_ && scaled_down;
-    if (!controlled && when_deleted_ && !to_pod) wanted.push_back(controller_reference(set_));
-    if (!controlled && to_pod) wanted.push_back(controller_reference(pod));
-    if (ours == wanted) return std::nullopt;
-    others.insert(others.end(), wanted.begin(), wanted.end());
+    if (!controlled && when_deleted_ && !to_pod) desired.push_back(controller_reference(set_));
+    if (!controlled && to_pod) desired.push_back(controller_reference(pod));
+    if (ours == desired) return std::nullopt;
+    others.insert(others.end(), desired.begin(), desired.end());
     Value next = claim.root();
     next.member("metadata").set("ownerReferences", Value::array(std::move(others)));
     return next;
@@ -133,11 +133,11 @@ class StatefulPlanner {
   }
 
   StatefulPlan run() {
-    if (!set_.deleting() && keep_replicas() == Next::go_on && remove_condemned() == Next::go_on) {
+    if (!set_.deleting() && ensure_replicas() == Next::go_on && remove_condemned() == Next::go_on) {
       update();
     }
     write_status();
-    if (full()) plan_.look_again = Duration{};
+    if (full()) plan_.requeue_after = Duration{};
     return std::move(plan_);
   }
 
@@ -158,7 +158,7 @@ class StatefulPlanner {
 
   bool full() const { return memory_.exceeded() || plan_.new_pods.size() >= kStatefulSetBurst; }
 
-  Next keep_replicas();
+  Next ensure_replicas();
   Next keep(ObjectPtr& pod, std::int64_t ordinal);
   void make(std::int64_t ordinal);
   bool add_missing_claims(std::int64_t ordinal);
@@ -183,7 +183,7 @@ class StatefulPlanner {
   StatefulPlan plan_;
 };
 
-StatefulPlanner::Next StatefulPlanner::keep_replicas() {
+StatefulPlanner::Next StatefulPlanner::ensure_replicas() {
   std::int64_t next = start_;
   const auto make_below = [&](std::int64_t end) {
     for (; next < end; ++next) {
@@ -286,9 +286,9 @@ StatefulPlanner::Next StatefulPlanner::remove_condemned() {
 void StatefulPlanner::update() {
   const Value& strategy = spec_["updateStrategy"];
   if (strategy["type"].as_string() == "OnDelete") return;
-  const Value& most = strategy["rollingUpdate"]["maxUnavailable"];
-  if (!most.is_null()) {
-    return update_within(std::max<std::int64_t>(1, int_or_percent(most, wanted(), false, 1)));
+  const Value& limit = strategy["rollingUpdate"]["maxUnavailable"];
+  if (!limit.is_null()) {
+    return update_within(std::max<std::int64_t>(1, int_or_percent(limit, wanted(), false, 1)));
   }
   for (std::int64_t i = wanted() - 1; i >= partition(); --i) {
     const auto found = replicas_.find(start_ + i);
@@ -324,7 +324,7 @@ void StatefulPlanner::write_status() {
   for (const ObjectPtr& pod : view_.pods) {
     if (running_and_ready(pod->root())) {
       ++ready;
-      if (pod_available(pod->root(), min_ready_, now_, &plan_.look_again)) ++now_available;
+      if (pod_available(pod->root(), min_ready_, now_, &plan_.requeue_after)) ++now_available;
     }
     if (pod->deleting()) continue;
     if (revision_of_pod(*pod) == view_.current.name) ++current;

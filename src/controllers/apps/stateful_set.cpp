@@ -32,15 +32,15 @@ class StatefulSetController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  void claim_gone(const api::Object& claim, WorkQueue& queue) const;
+  void pvc_deleted(const api::Object& claim, WorkQueue& queue) const;
   StatefulView look(const ObjectPtr& set, std::vector<ObjectPtr> pods,
                     const History& history) const;
-  Task<Result<void>> carry_out(ObjectPtr set, StatefulPlan plan, Outcome* outcome);
+  Task<Result<void>> apply_plan(ObjectPtr set, StatefulPlan plan, Outcome* outcome);
   Task<Result<void>> write(ObjectPtr set, std::vector<Step> steps, Outcome* outcome);
 
   Informer& sets_;
   Informer& claims_;
-  Children pods_;
+  ControllerRefManager pods_;
   Revisions revisions_;
 };
 
@@ -51,13 +51,13 @@ void StatefulSetController::watch(WorkQueue& queue) {
   pods_.watch(queue);
   revisions_.watch(queue);
   claims_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-    if (!current) claim_gone(*previous, queue);
+    if (!current) pvc_deleted(*previous, queue);
   });
 }
 
 // A pod may have waited for its old claim to go. Claims are named TEMPLATE-SET-ORDINAL, and each of
 // the first two may have dashes.
-void StatefulSetController::claim_gone(const api::Object& claim, WorkQueue& queue) const {
+void StatefulSetController::pvc_deleted(const api::Object& claim, WorkQueue& queue) const {
   const std::string owner = claim.name().substr(0, claim.name().rfind('-'));
   for (std::size_t dash = owner.find('-'); dash != std::string::npos;
        dash = owner.find('-', dash + 1)) {
@@ -102,12 +102,12 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   }
   const StatefulView view = look(set, std::move(pods), history);
   StatefulPlan plan = plan_stateful_set(view, now());
-  outcome.again_after = plan.look_again;
+  outcome.requeue_after = plan.requeue_after;
   Value status = std::move(plan.status);
-  const Result<void> done = co_await carry_out(set, std::move(plan), &outcome);
+  const Result<void> done = co_await apply_plan(set, std::move(plan), &outcome);
   if (!done) outcome.retry = done.error();
-  const auto told = co_await store_status(sets_, set, std::move(status), &outcome);
-  if (!told) outcome.retry = told.error();
+  const auto notified = co_await store_status(sets_, set, std::move(status), &outcome);
+  if (!notified) outcome.retry = notified.error();
   std::set<std::string> live{view.current.name, view.update.name};
   for (const ObjectPtr& pod : view.pods) live.insert(pod->labels()[kRevisionLabel].as_string());
   const Result<void> cut = co_await revisions_.truncate(set, history, std::move(live), &outcome);
@@ -115,8 +115,8 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   co_return outcome;
 }
 
-Task<Result<void>> StatefulSetController::carry_out(ObjectPtr set, StatefulPlan plan,
-                                                    Outcome* outcome) {
+Task<Result<void>> StatefulSetController::apply_plan(ObjectPtr set, StatefulPlan plan,
+                                                     Outcome* outcome) {
   std::vector<Step> first;
   std::vector<Step> then;
   const auto add = [&](std::vector<Step>& to, Write::Type type, const Informer& cache,

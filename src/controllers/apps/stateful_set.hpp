@@ -39,8 +39,8 @@ struct StatefulPlan {
   std::vector<Value> new_pods;
   std::vector<Value> changed_pods;
   std::vector<ObjectPtr> removed_pods;
-  Value status;                        // equal to the present one when nothing changed
-  std::optional<Duration> look_again;  // when a ready pod becomes available
+  Value status;                           // equal to the present one when nothing changed
+  std::optional<Duration> requeue_after;  // when a ready pod becomes available
 };
 
 StatefulPlan plan_stateful_set(const StatefulView& view, WallTime now);

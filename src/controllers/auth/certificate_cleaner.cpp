@@ -6,17 +6,17 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr std::chrono::hours kKeepDecided{1};
-constexpr std::chrono::hours kKeepPending{24};
+constexpr std::chrono::hours kDecidedTtl{1};
+constexpr std::chrono::hours kPendingTtl{24};
 
-WallTime outdated_at(const api::Object& request) {
+WallTime expires_at(const api::Object& request) {
   const bool has_certificate = !request["status"]["certificate"].as_string().empty();
-  WallTime end = created_at(request) + kKeepPending;
+  WallTime end = created_at(request) + kPendingTtl;
   for (const Value& c : request["status"]["conditions"].items()) {
     const auto since =
         time_of(c.has("lastUpdateTime") ? c["lastUpdateTime"] : c["lastTransitionTime"]);
     const bool waits = c["type"].as_string() == "Approved" && !has_certificate;
-    if (since) end = *since + (waits ? kKeepPending : kKeepDecided);
+    if (since) end = *since + (waits ? kPendingTtl : kDecidedTtl);
   }
   return end;
 }
@@ -38,9 +38,9 @@ class CertificateCleaner final : public LoopController {
     Outcome outcome;
     const ObjectPtr request = requests_.get(key);
     if (!request || request->deleting()) co_return outcome;
-    const WallTime end = outdated_at(*request);
+    const WallTime end = expires_at(*request);
     if (now() <= end) {
-      outcome.again_after = end - now() + 1s;
+      outcome.requeue_after = end - now() + 1s;
       co_return outcome;
     }
     SKIFF_CO_CHECK(co_await remove(kSigningRequests, request));

@@ -31,7 +31,7 @@ bool decided(const Value& request, std::string_view type) {
   return api::find_condition(request["status"], type)["status"].as_string() == "True";
 }
 
-bool nameless(const pki::SigningRequest& r) {
+bool has_no_sans(const pki::SigningRequest& r) {
   return r.dns_names.empty() && r.ip_addresses.empty() && r.email_addresses.empty() &&
          r.uris.empty();
 }
@@ -79,11 +79,11 @@ bool awaits_signature(const Value& request) {
          !decided(request, "Failed") && request["status"]["certificate"].as_string().empty();
 }
 
-std::optional<std::string> approval(const Value& request, const pki::SigningRequest& wanted,
+std::optional<std::string> approval(const Value& request, const pki::SigningRequest& desired,
                                     const std::function<bool(const std::string&)>& taken) {
-  if (!certificate_for(request, wanted)) return std::nullopt;
+  if (!certificate_for(request, desired)) return std::nullopt;
   const std::string& signer = request["spec"]["signerName"].as_string();
-  const std::string& name = wanted.subject.common_name;
+  const std::string& name = desired.subject.common_name;
   const bool itself = in_group(request, kNodes) && request["spec"]["username"].as_string() == name;
   if (signer == kNodeClient) {
     if (itself) return "Auto-approved renewal of a node client certificate";
@@ -93,37 +93,37 @@ std::optional<std::string> approval(const Value& request, const pki::SigningRequ
   if (signer != kNodeServer || !itself) return std::nullopt;
   const std::string own = name.substr(kNodePrefix.size());
   const bool others =
-      std::ranges::any_of(wanted.dns_names, [&](const std::string& n) { return n != own; }) ||
-      std::ranges::any_of(wanted.ip_addresses, taken);
+      std::ranges::any_of(desired.dns_names, [&](const std::string& n) { return n != own; }) ||
+      std::ranges::any_of(desired.ip_addresses, taken);
   if (others) return std::nullopt;
   return "Auto-approved serving certificate for the node's own name and addresses";
 }
 
-Result<pki::LeafOptions> certificate_for(const Value& request, const pki::SigningRequest& wanted) {
+Result<pki::LeafOptions> certificate_for(const Value& request, const pki::SigningRequest& desired) {
   const std::string& signer = request["spec"]["signerName"].as_string();
   const Usages usages = usages_of(request);
   pki::LeafOptions leaf;
-  leaf.subject = wanted.subject;
-  leaf.dns_names = wanted.dns_names;
-  leaf.ip_addresses = wanted.ip_addresses;
+  leaf.subject = desired.subject;
+  leaf.dns_names = desired.dns_names;
+  leaf.ip_addresses = desired.ip_addresses;
   leaf.lifetime = kLifetime;
-  if (const Value& asked = request["spec"]["expirationSeconds"]; !asked.is_null()) {
-    leaf.lifetime = std::min<Duration>(kLifetime, std::chrono::seconds(asked.as_int()));
+  if (const Value& requested = request["spec"]["expirationSeconds"]; !requested.is_null()) {
+    leaf.lifetime = std::min<Duration>(kLifetime, std::chrono::seconds(requested.as_int()));
   }
   if (signer == kClient) {
     SKIFF_CHECK(check_client_usages(usages));
     leaf.client = true;
   } else if (signer == kNodeClient) {
-    SKIFF_CHECK(check_node_name(wanted.subject));
+    SKIFF_CHECK(check_node_name(desired.subject));
     SKIFF_CHECK(check_usages(usages, "client auth"));
-    if (!nameless(wanted))
+    if (!has_no_sans(desired))
       return invalid("subject alternative names are not allowed in a client certificate");
     leaf.client = true;
   } else if (signer == kNodeServer) {
-    SKIFF_CHECK(check_node_name(wanted.subject));
+    SKIFF_CHECK(check_node_name(desired.subject));
     SKIFF_CHECK(check_usages(usages, "server auth"));
-    const bool none = wanted.dns_names.empty() && wanted.ip_addresses.empty();
-    if (none || !wanted.email_addresses.empty() || !wanted.uris.empty()) {
+    const bool none = desired.dns_names.empty() && desired.ip_addresses.empty();
+    if (none || !desired.email_addresses.empty() || !desired.uris.empty()) {
       return invalid(
           "subject alternative names are required and must be DNS names or IP addresses");
     }

@@ -23,11 +23,11 @@ bool awaits_signature(const Value& request);
 // A bootstrap token holder may request a node client certificate. A node may renew its own, and
 // request a serving certificate for its own name and addresses. `taken` reports whether an address
 // belongs to another node or a Service.
-std::optional<std::string> approval(const Value& request, const pki::SigningRequest& wanted,
+std::optional<std::string> approval(const Value& request, const pki::SigningRequest& desired,
                                     const std::function<bool(const std::string&)>& taken);
 
 // Returns the certificate options under the request's signer. Fails with not_found for an unknown
 // signer, and permanently with invalid if the request violates the signer's rules.
-Result<pki::LeafOptions> certificate_for(const Value& request, const pki::SigningRequest& wanted);
+Result<pki::LeafOptions> certificate_for(const Value& request, const pki::SigningRequest& desired);
 
 }  // namespace skiff::controllers

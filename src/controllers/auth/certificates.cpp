@@ -14,9 +14,9 @@ Result<pki::SigningRequest> wanted_by(const api::Object& request) {
 }
 
 // Looks at requests in one state, and writes one subresource of them.
-class RequestController : public LoopController {
+class CsrController : public LoopController {
  public:
-  explicit RequestController(Context context)
+  explicit CsrController(Context context)
       : LoopController(context), requests_(informer(kSigningRequests)) {}
 
   void watch(WorkQueue& queue) override {
@@ -48,10 +48,10 @@ class RequestController : public LoopController {
   Informer& requests_;
 };
 
-class Approver final : public RequestController {
+class CsrApprover final : public CsrController {
  public:
-  explicit Approver(Context context)
-      : RequestController(context),
+  explicit CsrApprover(Context context)
+      : CsrController(context),
         nodes_(informer(resources::kNodes)),
         services_(informer(resources::kServices)) {}
 
@@ -61,13 +61,13 @@ class Approver final : public RequestController {
   bool concerns(const Value& request) const override { return undecided(request); }
 
   const char* decide(const api::Object& request, Value& status) override {
-    const auto wanted = wanted_by(request);
-    if (!wanted) return nullptr;
-    const auto why = approval(request.root(), *wanted, [&](const std::string& address) {
-      return belongs_to_others(address, wanted->subject.common_name);
+    const auto desired = wanted_by(request);
+    if (!desired) return nullptr;
+    const auto reason = approval(request.root(), *desired, [&](const std::string& address) {
+      return belongs_to_others(address, desired->subject.common_name);
     });
-    if (!why) return nullptr;
-    set_condition(status, make_condition("Approved", "True", "AutoApproved", *why, now()));
+    if (!reason) return nullptr;
+    set_condition(status, make_condition("Approved", "True", "AutoApproved", *reason, now()));
     return "approval";
   }
 
@@ -91,10 +91,10 @@ class Approver final : public RequestController {
   Informer& services_;
 };
 
-class Signer final : public RequestController {
+class CsrSigner final : public CsrController {
  public:
-  Signer(Context context, pki::CertificateAuthority authority)
-      : RequestController(context), authority_(std::move(authority)) {}
+  CsrSigner(Context context, pki::CertificateAuthority authority)
+      : CsrController(context), authority_(std::move(authority)) {}
 
   std::string_view name() const override { return "csrsigning"; }
 
@@ -115,9 +115,9 @@ class Signer final : public RequestController {
 
  private:
   Result<std::string> sign(const api::Object& request) const {
-    SKIFF_TRY(const pki::SigningRequest wanted, wanted_by(request));
-    SKIFF_TRY(const pki::LeafOptions leaf, certificate_for(request.root(), wanted));
-    SKIFF_TRY(const auto key, pki::PublicKey::from_pem(wanted.public_key_pem));
+    SKIFF_TRY(const pki::SigningRequest desired, wanted_by(request));
+    SKIFF_TRY(const pki::LeafOptions leaf, certificate_for(request.root(), desired));
+    SKIFF_TRY(const auto key, pki::PublicKey::from_pem(desired.public_key_pem));
     return authority_.sign(*context_.env.clock, *context_.env.random, key, leaf);
   }
 
@@ -127,12 +127,12 @@ class Signer final : public RequestController {
 }  // namespace
 
 std::unique_ptr<Controller> make_certificate_approver(Context context, const Options&) {
-  return std::make_unique<Approver>(context);
+  return std::make_unique<CsrApprover>(context);
 }
 
 std::unique_ptr<Controller> make_certificate_signer(Context context, const Options& options) {
   if (!options.authority) return nullptr;
-  return std::make_unique<Signer>(context, *options.authority);
+  return std::make_unique<CsrSigner>(context, *options.authority);
 }
 
 }  // namespace skiff::controllers

@@ -10,9 +10,10 @@ namespace {
 
 const Ref kRoles{"rbac.authorization.k8s.io", "v1", "clusterroles", "", "", ""};
 
-class RoleAggregation final : public LoopController {
+class RoleAggregationController final : public LoopController {
  public:
-  explicit RoleAggregation(Context context) : LoopController(context), roles_(informer(kRoles)) {}
+  explicit RoleAggregationController(Context context)
+      : LoopController(context), roles_(informer(kRoles)) {}
 
   std::string_view name() const override { return "clusterrole-aggregation"; }
 
@@ -86,7 +87,7 @@ class RoleAggregation final : public LoopController {
 }  // namespace
 
 std::unique_ptr<Controller> make_cluster_role(Context context, const Options&) {
-  return std::make_unique<RoleAggregation>(context);
+  return std::make_unique<RoleAggregationController>(context);
 }
 
 }  // namespace skiff::controllers

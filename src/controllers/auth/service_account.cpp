@@ -48,13 +48,13 @@ class PerNamespace : public LoopController {
     if (!ns || ns->deleting()) co_return outcome;
     const ObjectPtr present = objects_.get(key.name, object_name_);
     if (present && fits(*present)) co_return outcome;
-    Value wanted = make(key.name, present);
+    Value desired = make(key.name, present);
     Ref at = ref_.at(key.name, present ? object_name_ : "");
     Result<ObjectPtr> written{Error{}};
     if (present) {
-      written = co_await update(at, std::move(wanted));
+      written = co_await update(at, std::move(desired));
     } else {
-      written = co_await create(at, std::move(wanted));
+      written = co_await create(at, std::move(desired));
     }
     if (written) {
       outcome.wrote(objects_, **written);

@@ -95,8 +95,8 @@ class TokenController final : public LoopController {
     request.member("spec").set("expirationSeconds", kHundredYears);
     request.member("spec").set("boundObjectRef", std::move(bound));
     Ref at = resources::kServiceAccounts.at(account->key()).sub("token");
-    SKIFF_CO_TRY(const ObjectPtr answer, co_await create(std::move(at), std::move(request)));
-    co_return (*answer)["status"]["token"].as_string();
+    SKIFF_CO_TRY(const ObjectPtr response, co_await create(std::move(at), std::move(request)));
+    co_return (*response)["status"]["token"].as_string();
   }
 
   std::string ca_pem_;

@@ -33,7 +33,7 @@ class TokenCleaner final : public LoopController {
     const auto end = text ? parse_time(*text) : text.error();
     // An unparsable expiration counts as expired, as in authentication.
     if (end && now() < *end) {
-      outcome.again_after = *end - now();
+      outcome.requeue_after = *end - now();
       co_return outcome;
     }
     SKIFF_CO_CHECK(co_await remove(resources::kSecrets, token));

@@ -8,7 +8,7 @@ namespace skiff::controllers {
 namespace {
 
 const Ref kAutoscalers{"autoscaling", "v2", "horizontalpodautoscalers", "", "", ""};
-constexpr std::chrono::hours kLongestPolicy{1};  // validation allows no longer window
+constexpr std::chrono::hours kMaxPolicy{1};  // validation allows no longer window
 constexpr int kWriteAttempts = 5;
 
 // Who scales which pods: two autoscalers that pull at the same ones would fight for ever.
@@ -43,9 +43,9 @@ class Claims {
   std::map<NamespacedName, std::vector<std::string>> pods_;
 };
 
-class Autoscaler final : public LoopController {
+class HpaController final : public LoopController {
  public:
-  Autoscaler(Context context, const Options& options)
+  HpaController(Context context, const Options& options)
       : LoopController(context),
         autoscalers_(informer(kAutoscalers)),
         pods_(informer(resources::kPods)),
@@ -71,55 +71,55 @@ class Autoscaler final : public LoopController {
  private:
   struct Decision {
     std::int64_t replicas = 0;
-    std::string why;
+    std::string reason;
   };
   // What it sees and what it will say about it.
-  struct Look {
+  struct SyncState {
     ObjectPtr autoscaler;
     ScaleTarget target;
     Value status;
   };
-  void say(Look& look, std::string_view type, bool is, std::string_view reason,
-           std::string_view message) const {
+  void report(SyncState& look, std::string_view type, bool is, std::string_view reason,
+              std::string_view message) const {
     set_condition(look.status, make_condition(type, is ? "True" : "False", reason, message, now()));
   }
   // An event and the condition ScalingActive that say the same.
-  void give_up(Look& look, std::string_view reason, const std::string& event_reason,
+  void give_up(SyncState& look, std::string_view reason, const std::string& event_reason,
                const std::string& message) const {
     event(*look.autoscaler, "Warning", event_reason, message);
-    say(look, "ScalingActive", false, reason, message);
+    report(look, "ScalingActive", false, reason, message);
   }
 
-  Task<Result<void>> find_target(Look* look);
-  Result<void> check_selector(Look& look);
-  bool stopped_by_hand(Look& look) const;
-  Task<Decision> decide(Look* look);
-  Task<Result<Decision>> ask_metrics(Look* look);
-  Task<bool> rescale(Look* look, const Decision* decision);
-  void note_zero(Look& look, std::int64_t replicas) const;
+  Task<Result<void>> find_target(SyncState* look);
+  Result<void> check_selector(SyncState& look);
+  bool scaling_disabled(SyncState& look) const;
+  Task<Decision> decide(SyncState* look);
+  Task<Result<Decision>> compute_replicas(SyncState* look);
+  Task<bool> rescale(SyncState* look, const Decision* decision);
+  void record_zero(SyncState& look, std::int64_t replicas) const;
 
   Informer& autoscalers_;
   Informer& pods_;
   Kinds kinds_;
-  MetricsReader metrics_;
+  MetricsClient metrics_;
   Duration period_;
   std::map<NamespacedName, ScaleHistory> histories_;
   Claims claims_;
 };
 
-bool knows_load_without_pods(const Value& spec) {
+bool can_scale_from_zero(const Value& spec) {
   return std::ranges::any_of(spec["metrics"].items(), [](const Value& metric) {
     const std::string& type = metric["type"].as_string();
     return type == "Object" || type == "External";
   });
 }
 
-Task<Result<void>> Autoscaler::find_target(Look* look) {
-  const Value& wanted = (*look->autoscaler)["spec"]["scaleTargetRef"];
+Task<Result<void>> HpaController::find_target(SyncState* look) {
+  const Value& desired = (*look->autoscaler)["spec"]["scaleTargetRef"];
   ScaleTarget& target = look->target;
   SKIFF_CO_TRY(target.ref,
-               kinds_.find(wanted["apiVersion"].as_string(), wanted["kind"].as_string()));
-  target.ref = target.ref.at(look->autoscaler->ns(), wanted["name"].as_string()).sub("scale");
+               kinds_.find(desired["apiVersion"].as_string(), desired["kind"].as_string()));
+  target.ref = target.ref.at(look->autoscaler->ns(), desired["name"].as_string()).sub("scale");
   SKIFF_CO_TRY(target.scale, co_await context_.client->get(target.ref));
   target.replicas = (*target.scale)["spec"]["replicas"].as_int();
   target.present = (*target.scale)["status"]["replicas"].as_int();
@@ -127,12 +127,12 @@ Task<Result<void>> Autoscaler::find_target(Look* look) {
   co_return Result<void>();
 }
 
-Result<void> Autoscaler::check_selector(Look& look) {
+Result<void> HpaController::check_selector(SyncState& look) {
   const std::string& text = look.target.selector;
   if (text.empty()) {
     event(*look.autoscaler, "Warning", "SelectorRequired", "selector is required");
-    say(look, "ScalingActive", false, "InvalidSelector",
-        "the HPA target's scale is missing a selector");
+    report(look, "ScalingActive", false, "InvalidSelector",
+           "the HPA target's scale is missing a selector");
     return Error{Code::invalid, "selector is required"};
   }
   const auto selector = api::LabelSelector::parse(text);
@@ -155,15 +155,15 @@ Result<void> Autoscaler::check_selector(Look& look) {
 }
 
 // The most that any metric asks for. When one cannot be read, there will not be fewer replicas.
-Task<Result<Autoscaler::Decision>> Autoscaler::ask_metrics(Look* look) {
+Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState* look) {
   SKIFF_CO_CHECK(check_selector(*look));
   const Value& metrics = (*look->autoscaler)["spec"]["metrics"];
-  std::optional<std::int64_t> most;
+  std::optional<std::int64_t> limit;
   std::string decisive;
   std::size_t failures = 0;
   std::string first_reason;
   std::string first_why;
-  std::string complaint;
+  std::string error_message;
   Value current = Value::array();
   for (const Value& metric : metrics.items()) {
     Measured measured =
@@ -171,84 +171,85 @@ Task<Result<Autoscaler::Decision>> Autoscaler::ask_metrics(Look* look) {
     current.push_back(std::move(measured.current));
     if (!measured.proposal) {
       const std::string reason = "FailedGet" + metric["type"].as_string() + "Metric";
-      const std::string& why = measured.proposal.error().message;
-      event(*look->autoscaler, "Warning", reason, why);
+      const std::string& cause = measured.proposal.error().message;
+      event(*look->autoscaler, "Warning", reason, cause);
       if (failures++ > 0) continue;
       first_reason = reason;
-      first_why = why;
-      complaint = "failed to get " + measured.value + ": " + why;
-    } else if (!most || measured.proposal->replicas > *most) {
-      most = measured.proposal->replicas;
+      first_why = cause;
+      error_message = "failed to get " + measured.value + ": " + cause;
+    } else if (!limit || measured.proposal->replicas > *limit) {
+      limit = measured.proposal->replicas;
       decisive = std::move(measured.name);
     }
   }
   look->status.set("currentMetrics", std::move(current));
-  if (failures > 0 && (!most || *most < look->target.replicas)) {
-    complaint = "invalid metrics (" + std::to_string(failures) + " invalid out of " +
-                std::to_string(metrics.size()) + "), first error is: " + complaint;
-    event(*look->autoscaler, "Warning", "FailedComputeMetricsReplicas", complaint);
-    say(*look, "ScalingActive", false, first_reason,
-        "the HPA was unable to compute the replica count: " + first_why);
-    co_return Error{Code::unavailable, std::move(complaint)};
+  if (failures > 0 && (!limit || *limit < look->target.replicas)) {
+    error_message = "invalid metrics (" + std::to_string(failures) + " invalid out of " +
+                    std::to_string(metrics.size()) + "), first error is: " + error_message;
+    event(*look->autoscaler, "Warning", "FailedComputeMetricsReplicas", error_message);
+    report(*look, "ScalingActive", false, first_reason,
+           "the HPA was unable to compute the replica count: " + first_why);
+    co_return Error{Code::unavailable, std::move(error_message)};
   }
-  say(*look, "ScalingActive", true, "ValidMetricFound",
-      "the HPA was able to successfully calculate a replica count from " + decisive);
-  const bool up = most.value_or(0) > look->target.replicas;
-  co_return Decision{most.value_or(0),
+  report(*look, "ScalingActive", true, "ValidMetricFound",
+         "the HPA was able to successfully calculate a replica count from " + decisive);
+  const bool up = limit.value_or(0) > look->target.replicas;
+  co_return Decision{limit.value_or(0),
                      up ? decisive + " above target" : "All metrics below target"};
 }
 
 // A target without replicas is left alone, unless it was scaled to zero by this autoscaler and some
 // metric says when it is needed again.
-bool Autoscaler::stopped_by_hand(Look& look) const {
+bool HpaController::scaling_disabled(SyncState& look) const {
   const Value& spec = (*look.autoscaler)["spec"];
   const bool by_us =
       api::find_condition(look.status, "ScaledToZero")["status"].as_string() == "True";
   if (look.target.replicas > 0 ||
-      (by_us && (spec["minReplicas"].as_int(1) > 0 || knows_load_without_pods(spec)))) {
+      (by_us && (spec["minReplicas"].as_int(1) > 0 || can_scale_from_zero(spec)))) {
     return false;
   }
-  say(look, "ScalingActive", false, "ScalingDisabled",
-      "scaling is disabled since the replica count of the target is zero");
+  report(look, "ScalingActive", false, "ScalingDisabled",
+         "scaling is disabled since the replica count of the target is zero");
   return true;
 }
 
 // How many replicas there shall be, and why not as many as there are.
-Task<Autoscaler::Decision> Autoscaler::decide(Look* look) {
+Task<HpaController::Decision> HpaController::decide(SyncState* look) {
   const Value& spec = (*look->autoscaler)["spec"];
   const std::int64_t current = look->target.replicas;
-  const std::int64_t least = spec["minReplicas"].as_int(1);
-  const std::int64_t most = spec["maxReplicas"].as_int();
-  if (stopped_by_hand(*look)) co_return Decision{current, ""};
-  if (current > most) co_return Decision{most, "Current number of replicas above Spec.MaxReplicas"};
-  if (current > 0 && current < least) {
-    co_return Decision{least, "Current number of replicas below Spec.MinReplicas"};
+  const std::int64_t minimum = spec["minReplicas"].as_int(1);
+  const std::int64_t limit = spec["maxReplicas"].as_int();
+  if (scaling_disabled(*look)) co_return Decision{current, ""};
+  if (current > limit)
+    co_return Decision{limit, "Current number of replicas above Spec.MaxReplicas"};
+  if (current > 0 && current < minimum) {
+    co_return Decision{minimum, "Current number of replicas below Spec.MinReplicas"};
   }
   ScaleHistory& before = histories_[look->autoscaler->key()];
   // Who has just started to look must not think that nobody has ever needed what there is.
   if (before.proposals.empty()) before.proposals.push_back({now(), current});
-  auto asked = co_await ask_metrics(look);
-  if (!asked) co_return Decision{current, ""};
+  auto requested = co_await compute_replicas(look);
+  if (!requested) co_return Decision{current, ""};
   ScaleHistory& history = histories_[look->autoscaler->key()];
-  history.forget_before(now() - kLongestPolicy);
-  Limited limited = limit_scaling(spec, current, asked->replicas, history, now());
+  history.prune_before(now() - kMaxPolicy);
+  Limited limited = limit_scaling(spec, current, requested->replicas, history, now());
   set_condition(look->status, std::move(limited.able_to_scale));
   set_condition(look->status, std::move(limited.scaling_limited));
-  co_return Decision{limited.replicas, std::move(asked->why)};
+  co_return Decision{limited.replicas, std::move(requested->reason)};
 }
 
 // Only of those that may scale to zero: who did it?
-void Autoscaler::note_zero(Look& look, std::int64_t replicas) const {
+void HpaController::record_zero(SyncState& look, std::int64_t replicas) const {
   const Value& spec = (*look.autoscaler)["spec"];
   const bool known = !api::find_condition(look.status, "ScaledToZero").is_null();
   if (spec["minReplicas"].as_int(1) > 0 && !known) return;
   const bool zero = replicas == 0;
-  say(look, "ScaledToZero", zero, zero ? "ScaledToZero" : "NotScaledToZero",
-      zero ? "the HPA controller scaled the workload to zero"
-           : "the HPA controller did not scale the workload to zero");
+  report(look, "ScaledToZero", zero, zero ? "ScaledToZero" : "NotScaledToZero",
+         zero ? "the HPA controller scaled the workload to zero"
+              : "the HPA controller did not scale the workload to zero");
 }
 
-Task<bool> Autoscaler::rescale(Look* look, const Decision* decision) {
+Task<bool> HpaController::rescale(SyncState* look, const Decision* decision) {
   const std::int64_t replicas = decision->replicas;
   const std::int64_t before = look->target.replicas;
   Result<ObjectPtr> written = look->target.scale;
@@ -261,18 +262,19 @@ Task<bool> Autoscaler::rescale(Look* look, const Decision* decision) {
     if (!fresh) break;
     if (attempt + 1 < kWriteAttempts) written = std::move(fresh);
   }
-  const std::string size = "New size: " + std::to_string(replicas) + "; reason: " + decision->why;
+  const std::string size =
+      "New size: " + std::to_string(replicas) + "; reason: " + decision->reason;
   if (!written) {
     const std::string& message = written.error().message;
     event(*look->autoscaler, "Warning", "FailedRescale", size + "; error: " + message);
-    say(*look, "AbleToScale", false, "FailedUpdateScale",
-        "the HPA controller was unable to update the target scale: " + message);
+    report(*look, "AbleToScale", false, "FailedUpdateScale",
+           "the HPA controller was unable to update the target scale: " + message);
     co_return false;
   }
   event(*look->autoscaler, "Normal", "SuccessfulRescale", size);
-  say(*look, "AbleToScale", true, "SucceededRescale",
-      "the HPA controller was able to update the target scale to " + std::to_string(replicas));
-  note_zero(*look, replicas);
+  report(*look, "AbleToScale", true, "SucceededRescale",
+         "the HPA controller was able to update the target scale to " + std::to_string(replicas));
+  record_zero(*look, replicas);
   look->status.set("lastScaleTime", format_time(now()));
   ScaleHistory& history = histories_[look->autoscaler->key()];
   auto& changes = replicas > before ? history.added : history.removed;
@@ -280,18 +282,18 @@ Task<bool> Autoscaler::rescale(Look* look, const Decision* decision) {
   co_return true;
 }
 
-Task<Result<Outcome>> Autoscaler::reconcile(NamespacedName key) {
+Task<Result<Outcome>> HpaController::reconcile(NamespacedName key) {
   Outcome outcome;
-  Look look;
+  SyncState look;
   look.autoscaler = autoscalers_.get(key);
   if (!look.autoscaler || look.autoscaler->deleting()) co_return outcome;
-  outcome.again_after = period_;
+  outcome.requeue_after = period_;
   look.status = (*look.autoscaler)["status"];
   look.status.set("observedGeneration", look.autoscaler->generation());
   const auto found = co_await find_target(&look);
   if (found) {
-    say(look, "AbleToScale", true, "SucceededGetScale",
-        "the HPA controller was able to get the target's current scale");
+    report(look, "AbleToScale", true, "SucceededGetScale",
+           "the HPA controller was able to get the target's current scale");
     const std::int64_t current = look.target.replicas;
     Decision decision = co_await decide(&look);
     if (decision.replicas != current) {
@@ -301,10 +303,10 @@ Task<Result<Outcome>> Autoscaler::reconcile(NamespacedName key) {
     look.status.set("currentReplicas", current);
     look.status.set("desiredReplicas", decision.replicas);
   } else {
-    const std::string& why = found.error().message;
-    event(*look.autoscaler, "Warning", "FailedGetScale", why);
-    say(look, "AbleToScale", false, "FailedGetScale",
-        "the HPA controller was unable to get the target's current scale: " + why);
+    const std::string& reason = found.error().message;
+    event(*look.autoscaler, "Warning", "FailedGetScale", reason);
+    report(look, "AbleToScale", false, "FailedGetScale",
+           "the HPA controller was unable to get the target's current scale: " + reason);
   }
   SKIFF_CO_CHECK(
       co_await store_status(autoscalers_, look.autoscaler, std::move(look.status), &outcome));
@@ -314,7 +316,7 @@ Task<Result<Outcome>> Autoscaler::reconcile(NamespacedName key) {
 }  // namespace
 
 std::unique_ptr<Controller> make_autoscaler(Context context, const Options& options) {
-  return std::make_unique<Autoscaler>(context, options);
+  return std::make_unique<HpaController>(context, options);
 }
 
 }  // namespace skiff::controllers

@@ -9,7 +9,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr Duration kUsualWindow = 1min;  // of adapters that do not say
+constexpr Duration kTypicalWindow = 1min;  // of adapters that do not say
 
 std::optional<std::int64_t> parse_milli(const Value& text) {
   const auto q = api::Quantity::parse(text.as_string());
@@ -35,23 +35,23 @@ std::optional<std::int64_t> usage_of(const Value& pod, const std::string& resour
   return sum;
 }
 
-Error nothing_from(std::string_view which) {
+Error no_metrics_error(std::string_view which) {
   return {Code::unavailable, "no metrics returned from " + std::string(which) + " metrics API"};
 }
 
-Error unreachable(std::string_view which, const Error& why) {
+Error unreachable(std::string_view which, const Error& reason) {
   return {Code::unavailable,
-          "unable to fetch metrics from " + std::string(which) + " metrics API: " + why.message};
+          "unable to fetch metrics from " + std::string(which) + " metrics API: " + reason.message};
 }
 
 }  // namespace
 
-Task<Result<Value>> MetricsReader::get(std::string path, ApiQuery query) const {
+Task<Result<Value>> MetricsClient::get(std::string path, ApiQuery query) const {
   if (!read_) co_return Error{Code::unavailable, "no metrics API client is configured"};
   co_return co_await read_(std::move(path), std::move(query));
 }
 
-Task<Result<Samples>> MetricsReader::of_resource(std::string ns, std::string pods,
+Task<Result<Samples>> MetricsClient::of_resource(std::string ns, std::string pods,
                                                  std::string resource,
                                                  std::string container) const {
   std::string path = "/apis/metrics.k8s.io/v1beta1/namespaces/" + ns + "/pods";
@@ -59,7 +59,7 @@ Task<Result<Samples>> MetricsReader::of_resource(std::string ns, std::string pod
   query.emplace_back("labelSelector", std::move(pods));
   const auto list = co_await get(std::move(path), std::move(query));
   if (!list) co_return unreachable("resource", list.error());
-  if ((*list)["items"].empty()) co_return nothing_from("resource");
+  if ((*list)["items"].empty()) co_return no_metrics_error("resource");
   Samples out;
   for (const Value& pod : (*list)["items"].items()) {
     const auto used = usage_of(pod, resource, container);
@@ -68,13 +68,13 @@ Task<Result<Samples>> MetricsReader::of_resource(std::string ns, std::string pod
     Sample sample;
     sample.value = *used;
     sample.at = time_of(pod["timestamp"]).value_or(WallTime::max());
-    sample.window = window ? *window : kUsualWindow;
+    sample.window = window ? *window : kTypicalWindow;
     out[pod["metadata"]["name"].as_string()] = sample;
   }
   co_return out;
 }
 
-Task<Result<std::string>> MetricsReader::custom_path(std::string ns) const {
+Task<Result<std::string>> MetricsClient::custom_path(std::string ns) const {
   ApiQuery nothing;
   const auto group = co_await get("/apis/custom.metrics.k8s.io", std::move(nothing));
   if (!group) co_return unreachable("custom", group.error());
@@ -83,7 +83,7 @@ Task<Result<std::string>> MetricsReader::custom_path(std::string ns) const {
   co_return "/apis/custom.metrics.k8s.io/" + version + "/namespaces/" + ns + "/";
 }
 
-Task<Result<Samples>> MetricsReader::of_pods(std::string ns, std::string pods, Value metric) const {
+Task<Result<Samples>> MetricsClient::of_pods(std::string ns, std::string pods, Value metric) const {
   SKIFF_CO_TRY(std::string path, co_await custom_path(std::move(ns)));
   path += "pods/*/" + metric["name"].as_string();
   ApiQuery query;
@@ -97,14 +97,14 @@ Task<Result<Samples>> MetricsReader::of_pods(std::string ns, std::string pods, V
     Sample sample;
     sample.value = parse_milli(item["value"]).value_or(0);
     sample.at = time_of(item["timestamp"]).value_or(WallTime::max());
-    sample.window = seconds.is_int() ? std::chrono::seconds(seconds.as_int()) : kUsualWindow;
+    sample.window = seconds.is_int() ? std::chrono::seconds(seconds.as_int()) : kTypicalWindow;
     out[item["describedObject"]["name"].as_string()] = sample;
   }
-  if (out.empty()) co_return nothing_from("custom");
+  if (out.empty()) co_return no_metrics_error("custom");
   co_return out;
 }
 
-Task<Result<std::int64_t>> MetricsReader::of_object(std::string ns, std::string resource,
+Task<Result<std::int64_t>> MetricsClient::of_object(std::string ns, std::string resource,
                                                     std::string name, Value metric) const {
   SKIFF_CO_TRY(std::string path, co_await custom_path(std::move(ns)));
   path += resource == "namespaces" ? "metrics" : resource + "/" + name;
@@ -121,14 +121,14 @@ Task<Result<std::int64_t>> MetricsReader::of_object(std::string ns, std::string 
                                          " results when we asked for exactly one"};
 }
 
-Task<Result<std::int64_t>> MetricsReader::external(std::string ns, Value metric) const {
+Task<Result<std::int64_t>> MetricsClient::external(std::string ns, Value metric) const {
   std::string path =
       "/apis/external.metrics.k8s.io/v1beta1/namespaces/" + ns + "/" + metric["name"].as_string();
   ApiQuery query;
   query.emplace_back("labelSelector", selector_text(metric["selector"]));
   const auto list = co_await get(std::move(path), std::move(query));
   if (!list) co_return unreachable("external", list.error());
-  if ((*list)["items"].empty()) co_return nothing_from("external");
+  if ((*list)["items"].empty()) co_return no_metrics_error("external");
   std::int64_t sum = 0;
   for (const Value& item : (*list)["items"].items()) {
     const std::int64_t value = parse_milli(item["value"]).value_or(0);

@@ -10,9 +10,9 @@
 
 namespace skiff::controllers {
 
-class MetricsReader {
+class MetricsClient {
  public:
-  explicit MetricsReader(ReadApi read) : read_(std::move(read)) {}
+  explicit MetricsClient(ReadApi read) : read_(std::move(read)) {}
 
   // How much of a resource the selected pods use, or one container of each ("": all of them).
   Task<Result<Samples>> of_resource(std::string ns, std::string pods, std::string resource,

@@ -10,8 +10,8 @@ namespace {
 
 // A pod that starts uses more CPU than it will later: for so long only samples from after it became
 // ready count.
-constexpr Duration kStarting = 5min;
-constexpr Duration kFirstReady = 30s;
+constexpr Duration kCpuInitPeriod = 5min;
+constexpr Duration kInitialReadinessDelay = 30s;
 constexpr std::int64_t kPercent = 100;
 // So many pods may always be added at once, however few there are.
 constexpr std::int64_t kFirstPods = 4;
@@ -22,14 +22,14 @@ struct Groups {
   std::set<std::string> missing;  // they run, and nobody knows what they use
 };
 
-bool speaks_too_early(const Value& pod, const Sample& sample, WallTime now) {
+bool is_unready_sample(const Value& pod, const Sample& sample, WallTime now) {
   const Value& ready = api::find_condition(pod["status"], "Ready");
   const auto started = time_of(pod["status"]["startTime"]);
   if (ready.is_null() || !started) return true;
   const bool is_ready = ready["status"].as_string() == "True";
   const WallTime since = time_of(ready["lastTransitionTime"]).value_or(*started);
-  if (*started + kStarting > now) return !is_ready || sample.at < since + sample.window;
-  return !is_ready && *started + kFirstReady > since;
+  if (*started + kCpuInitPeriod > now) return !is_ready || sample.at < since + sample.window;
+  return !is_ready && *started + kInitialReadinessDelay > since;
 }
 
 // Leaves only the samples of ready pods.
@@ -46,7 +46,7 @@ Groups group(std::span<const ObjectPtr> pods, Samples& samples, const std::strin
       out.unready.insert(name);
     } else if (sample == samples.end()) {
       out.missing.insert(name);
-    } else if (resource == "cpu" && speaks_too_early(pod->root(), sample->second, now)) {
+    } else if (resource == "cpu" && is_unready_sample(pod->root(), sample->second, now)) {
       out.unready.insert(name);
     } else {
       ++out.ready;
@@ -60,7 +60,7 @@ Groups group(std::span<const ObjectPtr> pods, Samples& samples, const std::strin
 Result<std::int64_t> request_of(const api::Object& pod, const PodTarget& target) {
   const Value& spec = pod["spec"];
   if (target.container.empty() && !spec["resources"]["requests"].empty()) {
-    const api::Amounts all = api::pod_requests(pod.root());
+    const api::ResourceList all = api::pod_requests(pod.root());
     const auto at = all.find(target.resource);
     if (at != all.end()) return at->second.milli_value();
   }
@@ -72,7 +72,7 @@ Result<std::int64_t> request_of(const api::Object& pod, const PodTarget& target)
       const std::string& name = c["name"].as_string();
       if (!target.container.empty() && name != target.container) continue;
       found = true;
-      const api::Amounts requests = api::amounts_of(c["resources"]["requests"]);
+      const api::ResourceList requests = api::amounts_of(c["resources"]["requests"]);
       const auto at = requests.find(target.resource);
       if (at == requests.end()) {
         return Error{Code::invalid, "missing request for " + target.resource + " in container " +
@@ -134,8 +134,8 @@ std::int64_t pods_for(double ratio, std::int64_t pods) {
       std::min(std::ceil(ratio * static_cast<double>(pods)), static_cast<double>(INT32_MAX)));
 }
 
-Value say(std::string_view type, bool is, std::string_view reason, std::string_view message,
-          WallTime now) {
+Value report(std::string_view type, bool is, std::string_view reason, std::string_view message,
+             WallTime now) {
   return make_condition(type, is ? "True" : "False", reason, message, now);
 }
 
@@ -192,24 +192,24 @@ std::int64_t rate_limit(const Value& rules, bool up, std::int64_t current,
 
 // The proposals of a while ago that ask for less of a change count as well.
 std::int64_t stabilize(const Value& up, const Value& down, std::int64_t current,
-                       std::int64_t wanted, const ScaleHistory& history, WallTime now) {
-  std::int64_t least = wanted;
-  std::int64_t most = wanted;
+                       std::int64_t desired, const ScaleHistory& history, WallTime now) {
+  std::int64_t minimum = desired;
+  std::int64_t limit = desired;
   const auto window = [](const Value& rules) {
     return std::chrono::seconds(rules["stabilizationWindowSeconds"].as_int());
   };
   for (const auto& e : history.proposals) {
-    if (e.at > now - window(up)) least = std::min(least, e.count);
-    if (e.at > now - window(down)) most = std::max(most, e.count);
+    if (e.at > now - window(up)) minimum = std::min(minimum, e.count);
+    if (e.at > now - window(down)) limit = std::max(limit, e.count);
   }
-  return std::min(std::max(current, least), most);
+  return std::min(std::max(current, minimum), limit);
 }
 
 }  // namespace
 
-Result<Proposal> propose_for_pods(std::span<const ObjectPtr> pods, Samples samples,
-                                  std::int64_t replicas, const PodTarget& target,
-                                  Tolerance tolerance, WallTime now) {
+Result<Recommendation> replicas_for_pods(std::span<const ObjectPtr> pods, Samples samples,
+                                         std::int64_t replicas, const PodTarget& target,
+                                         Tolerance tolerance, WallTime now) {
   if (pods.empty()) {
     return Error{Code::invalid, "no pods returned by selector while calculating replica count"};
   }
@@ -225,7 +225,7 @@ Result<Proposal> propose_for_pods(std::span<const ObjectPtr> pods, Samples sampl
     }
   }
   const Ratio ratio = ratio_of(samples, requests, target);
-  Proposal out{replicas, ratio.average, ratio.utilization};
+  Recommendation out{replicas, ratio.average, ratio.utilization};
   const bool held_back = ratio.value > 1.0 && !groups.unready.empty();
   if (!held_back && groups.missing.empty()) {
     if (!tolerance.allows(ratio.value)) out.replicas = pods_for(ratio.value, groups.ready);
@@ -241,10 +241,10 @@ Result<Proposal> propose_for_pods(std::span<const ObjectPtr> pods, Samples sampl
   return out;
 }
 
-Proposal propose_for_value(std::int64_t value, std::int64_t target, std::int64_t replicas,
-                           std::int64_t ready, Tolerance tolerance) {
+Recommendation replicas_for_value(std::int64_t value, std::int64_t target, std::int64_t replicas,
+                                  std::int64_t ready, Tolerance tolerance) {
   const double ratio = static_cast<double>(value) / static_cast<double>(target);
-  Proposal out{replicas, value, std::nullopt};
+  Recommendation out{replicas, value, std::nullopt};
   if (replicas == 0) {
     out.replicas = pods_for(ratio, 1);
   } else if (!tolerance.allows(ratio)) {
@@ -253,45 +253,46 @@ Proposal propose_for_value(std::int64_t value, std::int64_t target, std::int64_t
   return out;
 }
 
-Proposal propose_for_average(std::int64_t value, std::int64_t target, std::int64_t replicas,
-                             Tolerance tolerance) {
+Recommendation replicas_for_average(std::int64_t value, std::int64_t target, std::int64_t replicas,
+                                    Tolerance tolerance) {
   const double needed = static_cast<double>(value) / static_cast<double>(target);
-  Proposal out{replicas, replicas == 0 ? value : (value + replicas - 1) / replicas, std::nullopt};
+  Recommendation out{replicas, replicas == 0 ? value : (value + replicas - 1) / replicas,
+                     std::nullopt};
   if (replicas == 0 || !tolerance.allows(needed / static_cast<double>(replicas))) {
     out.replicas = pods_for(needed, 1);
   }
   return out;
 }
 
-void ScaleHistory::forget_before(WallTime time) {
+void ScaleHistory::prune_before(WallTime time) {
   for (auto* list : {&proposals, &added, &removed}) {
     std::erase_if(*list, [&](const Entry& e) { return e.at < time; });
   }
 }
 
-Limited limit_scaling(const Value& spec, std::int64_t current, std::int64_t wanted,
+Limited limit_scaling(const Value& spec, std::int64_t current, std::int64_t desired,
                       ScaleHistory& history, WallTime now) {
   const Value up = rules_of(spec, true);
   const Value down = rules_of(spec, false);
-  const std::int64_t stable = stabilize(up, down, current, wanted, history, now);
-  history.proposals.push_back({now, wanted});
+  const std::int64_t stable = stabilize(up, down, current, desired, history, now);
+  history.proposals.push_back({now, desired});
   Limited out;
-  if (stable == wanted) {
-    out.able_to_scale =
-        say("AbleToScale", true, "ReadyForNewScale", "recommended size matches current size", now);
-  } else if (wanted >= current) {
-    out.able_to_scale = say("AbleToScale", true, "ScaleUpStabilized",
-                            "recent recommendations were lower than current one, applying the "
-                            "lowest recent recommendation",
-                            now);
+  if (stable == desired) {
+    out.able_to_scale = report("AbleToScale", true, "ReadyForNewScale",
+                               "recommended size matches current size", now);
+  } else if (desired >= current) {
+    out.able_to_scale = report("AbleToScale", true, "ScaleUpStabilized",
+                               "recent recommendations were lower than current one, applying the "
+                               "lowest recent recommendation",
+                               now);
   } else {
-    out.able_to_scale = say("AbleToScale", true, "ScaleDownStabilized",
-                            "recent recommendations were higher than current one, applying the "
-                            "highest recent recommendation",
-                            now);
+    out.able_to_scale = report("AbleToScale", true, "ScaleDownStabilized",
+                               "recent recommendations were higher than current one, applying the "
+                               "highest recent recommendation",
+                               now);
   }
-  const std::int64_t least = spec["minReplicas"].as_int(1);
-  const std::int64_t most = spec["maxReplicas"].as_int();
+  const std::int64_t minimum = spec["minReplicas"].as_int(1);
+  const std::int64_t limit = spec["maxReplicas"].as_int();
   out.replicas = stable;
   if (spec["behavior"].is_null()) {
     // Without rules of its own: at most twice as many at a time, and down at once.
@@ -309,15 +310,15 @@ Limited limit_scaling(const Value& spec, std::int64_t current, std::int64_t want
                   ? "the desired replica count is increasing faster than the maximum scale rate"
                   : "the desired replica count is decreasing faster than the maximum scale rate";
   }
-  if (out.replicas > most) {
+  if (out.replicas > limit) {
     reason = "TooManyReplicas";
     message = "the desired replica count is more than the maximum replica count";
-  } else if (out.replicas < least) {
+  } else if (out.replicas < minimum) {
     reason = "TooFewReplicas";
     message = "the desired replica count is less than the minimum replica count";
   }
-  out.replicas = std::clamp(out.replicas, std::min(least, most), most);
-  out.scaling_limited = say("ScalingLimited", out.replicas != stable, reason, message, now);
+  out.replicas = std::clamp(out.replicas, std::min(minimum, limit), limit);
+  out.scaling_limited = report("ScalingLimited", out.replicas != stable, reason, message, now);
   return out;
 }
 

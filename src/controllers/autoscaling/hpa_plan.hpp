@@ -28,7 +28,7 @@ struct Sample {
 using Samples = std::map<std::string, Sample>;  // by the pod's name
 
 // The replica count that one metric proposes.
-struct Proposal {
+struct Recommendation {
   std::int64_t replicas = 0;
   // Per pod; the total for Object and External metrics with a Value target.
   std::int64_t average = 0;
@@ -46,16 +46,16 @@ struct PodTarget {
 // Computes replicas from a per-pod metric. Pods without samples are counted conservatively, and
 // newly started pods are excluded. Fails with Code::invalid and the reason if there is too little
 // data.
-Result<Proposal> propose_for_pods(std::span<const ObjectPtr> pods, Samples samples,
-                                  std::int64_t replicas, const PodTarget& target,
-                                  Tolerance tolerance, WallTime now);
+Result<Recommendation> replicas_for_pods(std::span<const ObjectPtr> pods, Samples samples,
+                                         std::int64_t replicas, const PodTarget& target,
+                                         Tolerance tolerance, WallTime now);
 
 // Computes replicas from the ratio of a single `value` to `target`, for `ready` pods.
-Proposal propose_for_value(std::int64_t value, std::int64_t target, std::int64_t replicas,
-                           std::int64_t ready, Tolerance tolerance);
+Recommendation replicas_for_value(std::int64_t value, std::int64_t target, std::int64_t replicas,
+                                  std::int64_t ready, Tolerance tolerance);
 // The same, where `target` is a per-pod average.
-Proposal propose_for_average(std::int64_t value, std::int64_t target, std::int64_t replicas,
-                             Tolerance tolerance);
+Recommendation replicas_for_average(std::int64_t value, std::int64_t target, std::int64_t replicas,
+                                    Tolerance tolerance);
 
 // An HPA's state between reconciles.
 struct ScaleHistory {
@@ -66,7 +66,7 @@ struct ScaleHistory {
   std::vector<Entry> proposals;
   std::vector<Entry> added;    // pods
   std::vector<Entry> removed;  // pods
-  void forget_before(WallTime time);
+  void prune_before(WallTime time);
 };
 
 struct Limited {
@@ -75,9 +75,9 @@ struct Limited {
   Value scaling_limited;  // null if not applicable
 };
 
-// Limits `wanted` by the HPA's spec.behavior (or its defaults) and replica bounds, and records the
+// Limits `desired` by the HPA's spec.behavior (or its defaults) and replica bounds, and records the
 // recommendation.
-Limited limit_scaling(const Value& spec, std::int64_t current, std::int64_t wanted,
+Limited limit_scaling(const Value& spec, std::int64_t current, std::int64_t desired,
                       ScaleHistory& history, WallTime now);
 
 Tolerance tolerance_of(const Value& spec);

@@ -7,8 +7,8 @@ namespace skiff::controllers {
 namespace {
 
 // What every source of metrics needs to know.
-struct Question {
-  const MetricsReader* metrics;
+struct MetricQuery {
+  const MetricsClient* metrics;
   const Kinds* kinds;
   const api::Object* autoscaler;
   const Value* source;  // the member of the metric that its type names
@@ -31,8 +31,8 @@ std::int64_t milli_of(const Value& quantity) {
   return std::max<std::int64_t>(1, q ? q->milli_value() : 1);
 }
 
-Error failed(std::string what, const Error& why) {
-  return {why.code, std::move(what) + ": " + why.message};
+Error failed(std::string what, const Error& reason) {
+  return {reason.code, std::move(what) + ": " + reason.message};
 }
 
 std::int64_t ready_pods(const ScaleTarget& target) {
@@ -41,55 +41,55 @@ std::int64_t ready_pods(const ScaleTarget& target) {
   });
 }
 
-Task<void> measure_resource(Question q, bool of_container, Measured* out) {
+Task<void> measure_resource(MetricQuery q, bool of_container, Measured* out) {
   const Value& source = *q.source;
   const Value& goal = source["target"];
-  PodTarget wanted;
-  wanted.resource = source["name"].as_string();
-  wanted.container = source["container"].as_string();
+  PodTarget desired;
+  desired.resource = source["name"].as_string();
+  desired.container = source["container"].as_string();
   const bool percent = goal["averageValue"].is_null();
   if (percent) {
-    wanted.utilization = std::max<std::int64_t>(1, goal["averageUtilization"].as_int());
+    desired.utilization = std::max<std::int64_t>(1, goal["averageUtilization"].as_int());
   } else {
-    wanted.average = milli_of(goal["averageValue"]);
+    desired.average = milli_of(goal["averageValue"]);
   }
-  out->value = of_container ? wanted.container + " container metric value"
-                            : wanted.resource + " resource metric value";
-  out->name = wanted.resource + (of_container && percent ? " container" : "") + " resource" +
+  out->value = of_container ? desired.container + " container metric value"
+                            : desired.resource + " resource metric value";
+  out->name = desired.resource + (of_container && percent ? " container" : "") + " resource" +
               (percent ? " utilization (percentage of request)" : "");
   const std::string what =
-      "failed to get " + wanted.resource + (percent ? " utilization" : " usage");
+      "failed to get " + desired.resource + (percent ? " utilization" : " usage");
   std::string ns = q.autoscaler->ns();
   std::string pods = q.target->selector;
-  std::string resource = wanted.resource;
-  std::string container = wanted.container;
+  std::string resource = desired.resource;
+  std::string container = desired.container;
   auto samples = co_await q.metrics->of_resource(std::move(ns), std::move(pods),
                                                  std::move(resource), std::move(container));
   if (!samples) {
     out->proposal =
-        failed(what + ": unable to get metrics for resource " + wanted.resource, samples.error());
+        failed(what + ": unable to get metrics for resource " + desired.resource, samples.error());
     co_return;
   }
-  out->proposal = propose_for_pods(q.target->pods, std::move(*samples), q.target->replicas, wanted,
-                                   q.tolerance, q.now);
+  out->proposal = replicas_for_pods(q.target->pods, std::move(*samples), q.target->replicas,
+                                    desired, q.tolerance, q.now);
   if (!out->proposal) {
     out->proposal = failed(what, out->proposal.error());
     co_return;
   }
   Value current =
-      Value::object({{"averageValue", amount(wanted.resource, out->proposal->average)}});
+      Value::object({{"averageValue", amount(desired.resource, out->proposal->average)}});
   if (percent) current.set("averageUtilization", out->proposal->utilization.value_or(0));
-  out->current = Value::object({{"name", wanted.resource}, {"current", std::move(current)}});
-  if (of_container) out->current.set("container", wanted.container);
+  out->current = Value::object({{"name", desired.resource}, {"current", std::move(current)}});
+  if (of_container) out->current.set("container", desired.container);
 }
 
-Task<void> measure_pods(Question q, Measured* out) {
+Task<void> measure_pods(MetricQuery q, Measured* out) {
   const Value& metric = (*q.source)["metric"];
   const std::string& name = metric["name"].as_string();
   out->name = "pods metric " + name;
   out->value = "pods metric value";
-  PodTarget wanted;
-  wanted.average = milli_of((*q.source)["target"]["averageValue"]);
+  PodTarget desired;
+  desired.average = milli_of((*q.source)["target"]["averageValue"]);
   std::string ns = q.autoscaler->ns();
   std::string pods = q.target->selector;
   auto samples = co_await q.metrics->of_pods(std::move(ns), std::move(pods), metric);
@@ -97,30 +97,30 @@ Task<void> measure_pods(Question q, Measured* out) {
     out->proposal = failed("unable to get metric " + name, samples.error());
     co_return;
   }
-  out->proposal = propose_for_pods(q.target->pods, std::move(*samples), q.target->replicas, wanted,
-                                   q.tolerance, q.now);
+  out->proposal = replicas_for_pods(q.target->pods, std::move(*samples), q.target->replicas,
+                                    desired, q.tolerance, q.now);
   if (!out->proposal) co_return;
   out->current = Value::object({{"metric", metric}});
   out->current.member("current").set("averageValue", milli(out->proposal->average));
 }
 
 // From one number for all pods.
-void weigh(const Question& q, std::int64_t value, Measured& out) {
+void weigh(const MetricQuery& q, std::int64_t value, Measured& out) {
   const Value& goal = (*q.source)["target"];
   const ScaleTarget& target = *q.target;
   out.current = Value::object({{"metric", (*q.source)["metric"]}});
   if (!goal["averageValue"].is_null()) {
     out.proposal =
-        propose_for_average(value, milli_of(goal["averageValue"]), target.present, q.tolerance);
+        replicas_for_average(value, milli_of(goal["averageValue"]), target.present, q.tolerance);
     out.current.member("current").set("averageValue", milli(out.proposal->average));
     return;
   }
-  out.proposal = propose_for_value(value, milli_of(goal["value"]), target.replicas,
-                                   ready_pods(target), q.tolerance);
+  out.proposal = replicas_for_value(value, milli_of(goal["value"]), target.replicas,
+                                    ready_pods(target), q.tolerance);
   out.current.member("current").set("value", milli(value));
 }
 
-Task<void> measure_object(Question q, Measured* out) {
+Task<void> measure_object(MetricQuery q, Measured* out) {
   const Value& object = (*q.source)["describedObject"];
   const Value& metric = (*q.source)["metric"];
   const std::string& kind = object["kind"].as_string();
@@ -147,7 +147,7 @@ Task<void> measure_object(Question q, Measured* out) {
   out->current.set("describedObject", object);
 }
 
-Task<void> measure_external(Question q, Measured* out) {
+Task<void> measure_external(MetricQuery q, Measured* out) {
   const Value& metric = (*q.source)["metric"];
   const std::string& name = metric["name"].as_string();
   const auto selector = api::LabelSelector::from(metric["selector"]);
@@ -168,13 +168,13 @@ Task<void> measure_external(Question q, Measured* out) {
 
 }  // namespace
 
-Task<Measured> measure(const MetricsReader* metrics, const Kinds* kinds,
+Task<Measured> measure(const MetricsClient* metrics, const Kinds* kinds,
                        const api::Object* autoscaler, const Value* metric,
                        const ScaleTarget* target, WallTime now) {
   const std::string& type = (*metric)["type"].as_string();
   std::string member = type;  // "ContainerResource" is described by "containerResource"
   if (!member.empty()) member.front() = static_cast<char>(member.front() - 'A' + 'a');
-  Question q{metrics, kinds, autoscaler, &(*metric)[member], target, {}, now};
+  MetricQuery q{metrics, kinds, autoscaler, &(*metric)[member], target, {}, now};
   q.tolerance = tolerance_of((*autoscaler)["spec"]);
   Measured out;
   if (type == "Resource" || type == "ContainerResource") {

@@ -18,14 +18,14 @@ struct ScaleTarget {
 };
 
 struct Measured {
-  Result<Proposal> proposal{Error{}};
+  Result<Recommendation> proposal{Error{}};
   std::string name;   // "cpu resource utilization (percentage of request)"
   std::string value;  // for error messages: "cpu resource metric value"
   Value current;      // for status.currentMetrics
 };
 
 // `metric` of `autoscaler`; everything pointed to outlives the task.
-Task<Measured> measure(const MetricsReader* metrics, const Kinds* kinds,
+Task<Measured> measure(const MetricsClient* metrics, const Kinds* kinds,
                        const api::Object* autoscaler, const Value* metric,
                        const ScaleTarget* target, WallTime now);
 

@@ -1,7 +1,7 @@
 // The CronJob controller: creates Jobs on a schedule.
 #include "batch/cron_job.hpp"
 
-#include "children.hpp"
+#include "controller_ref_manager.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -29,7 +29,7 @@ class CronJobController final : public LoopController {
   Task<Result<ObjectPtr>> start_job(ObjectPtr cron, Value job, Outcome* outcome);
 
   Informer& crons_;
-  Children jobs_;
+  ControllerRefManager jobs_;
 };
 
 Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {
@@ -39,7 +39,7 @@ Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {
   const std::string& name = (*cron)["spec"]["timeZone"].as_string();
   const Result<TimeZone> zone = name.empty() ? TimeZone() : TimeZone::find(name);
   CronPlan plan = plan_cron_job(*cron, jobs_.of(*cron), zone, now());
-  outcome.again_after = plan.look_again;
+  outcome.requeue_after = plan.requeue_after;
   for (Notice& n : plan.notices) event(*cron, n.type, n.reason, std::move(n.message));
   const auto removed = co_await remove_jobs(cron, std::move(plan.removed), &outcome);
   if (!removed) outcome.retry = removed.error();
@@ -51,8 +51,8 @@ Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {
       outcome.retry = job.error();
     }
   }
-  const auto told = co_await store_status(crons_, cron, std::move(plan.status), &outcome);
-  if (!told) outcome.retry = told.error();
+  const auto notified = co_await store_status(crons_, cron, std::move(plan.status), &outcome);
+  if (!notified) outcome.retry = notified.error();
   co_return outcome;
 }
 
@@ -75,20 +75,20 @@ Task<Result<void>> CronJobController::remove_jobs(ObjectPtr cron, std::vector<Ob
 Task<Result<ObjectPtr>> CronJobController::start_job(ObjectPtr cron, Value job, Outcome* outcome) {
   Ref in = resources::kJobs.in(cron->ns());
   Ref at = in.at(cron->ns(), job["metadata"]["name"].as_string());
-  auto made = co_await create(in, std::move(job));
-  if (made) {
-    outcome->wrote(jobs_.informer(), **made);
-    event(*cron, "Normal", "SuccessfulCreate", "Created job " + (*made)->name());
-    co_return made;
+  auto created = co_await create(in, std::move(job));
+  if (created) {
+    outcome->wrote(jobs_.informer(), **created);
+    event(*cron, "Normal", "SuccessfulCreate", "Created job " + (*created)->name());
+    co_return created;
   }
-  if (made.error().code == Code::already_exists) {
+  if (created.error().code == Code::already_exists) {
     auto present = co_await context_.client->get(at);
     if (present && controlled_by((*present)->root(), cron->uid())) co_return present;
   }
-  if (!namespace_terminating(made.error())) {
-    event(*cron, "Warning", "FailedCreate", "Error creating job: " + made.error().message);
+  if (!namespace_terminating(created.error())) {
+    event(*cron, "Warning", "FailedCreate", "Error creating job: " + created.error().message);
   }
-  co_return made;
+  co_return created;
 }
 
 }  // namespace

@@ -33,7 +33,7 @@ struct CronPlan {
   Value job;                       // the Job to create, or null
   std::vector<Notice> notices;
   Value status;  // without the new Job; see started()
-  std::optional<Duration> look_again;
+  std::optional<Duration> requeue_after;
 };
 
 // `jobs`: controlled by `cron`. `zone`: of spec.timeZone, or why there is none.

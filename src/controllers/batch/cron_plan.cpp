@@ -11,7 +11,7 @@ using std::chrono::sys_seconds;
 constexpr const char* kScheduledAt = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 constexpr int kManyMissed = 100;
 // Timers stand still while the machine sleeps: how late a run may be after that.
-constexpr Duration kLongestWait = 1min;
+constexpr Duration kMaxWait = 1min;
 
 api::CivilMinute to_civil(sys_seconds t) {
   const auto day = std::chrono::floor<std::chrono::days>(t);
@@ -78,7 +78,7 @@ class CronPlanner {
   }
 
   CronPlan run(const Result<TimeZone>& zone) {
-    look_at_jobs();
+    sync_jobs();
     trim_history(true, "successfulJobsHistoryLimit");
     trim_history(false, "failedJobsHistoryLimit");
     if (!cron_.deleting() && !spec_["suspend"].as_bool()) schedule(zone);
@@ -87,13 +87,13 @@ class CronPlanner {
   }
 
  private:
-  void look_at_jobs();
-  void saw_end(const api::Object& job, bool listed);
+  void sync_jobs();
+  void on_job_finished(const api::Object& job, bool listed);
   void trim_history(bool success, const char* limit);
   void schedule(const Result<TimeZone>& zone);
   void start(WallTime run, const TimeZone& zone);
   void write_active();
-  void tell(const char* type, const char* reason, std::string message) {
+  void report(const char* type, const char* reason, std::string message) {
     plan_.notices.push_back({type, reason, std::move(message)});
   }
 
@@ -106,7 +106,7 @@ class CronPlanner {
   CronPlan plan_;
 };
 
-void CronPlanner::look_at_jobs() {
+void CronPlanner::sync_jobs() {
   last_ = time_of(plan_.status["lastScheduleTime"]);
   std::set<std::string> listed;
   for (const Value& job : plan_.status["active"].items()) listed.insert(job["uid"].as_string());
@@ -117,23 +117,23 @@ void CronPlanner::look_at_jobs() {
     if (run) last_ = std::max(last_.value_or(*run), *run);
     const bool known = listed.erase(job->uid()) > 0;
     if (!job_end(job->root()).is_null()) {
-      saw_end(*job, known);
+      on_job_finished(*job, known);
     } else if (run || known) {
       active_.push_back(job);
     }
   }
   for (const Value& job : plan_.status["active"].items()) {
     if (listed.contains(job["uid"].as_string())) {
-      tell("Normal", "MissingJob", "Active job went missing: " + job["name"].as_string());
+      report("Normal", "MissingJob", "Active job went missing: " + job["name"].as_string());
     }
   }
   if (last_) plan_.status.set("lastScheduleTime", format_time(*last_));
 }
 
-void CronPlanner::saw_end(const api::Object& job, bool listed) {
+void CronPlanner::on_job_finished(const api::Object& job, bool listed) {
   const std::string& how = job_end(job.root())["type"].as_string();
   if (listed) {
-    tell("Normal", "SawCompletedJob", "Saw completed job: " + job.name() + ", condition: " + how);
+    report("Normal", "SawCompletedJob", "Saw completed job: " + job.name() + ", condition: " + how);
   }
   const auto completed = time_of(job["status"]["completionTime"]);
   if (how != "Complete" || !completed) return;
@@ -144,15 +144,15 @@ void CronPlanner::saw_end(const api::Object& job, bool listed) {
 }
 
 void CronPlanner::trim_history(bool success, const char* limit) {
-  const Value& most = spec_[limit];
-  if (most.is_null()) return;
+  const Value& maximum = spec_[limit];
+  if (maximum.is_null()) return;
   std::vector<ObjectPtr> ended;
   for (const ObjectPtr& job : jobs_) {
     const Value& end = job_end(job->root());
     if (end.is_null() || job->deleting()) continue;
     if ((end["type"].as_string() == "Complete") == success) ended.push_back(job);
   }
-  const std::int64_t excess = std::ssize(ended) - most.as_int();
+  const std::int64_t excess = std::ssize(ended) - maximum.as_int();
   if (excess <= 0) return;
   std::ranges::sort(ended, {}, [](const ObjectPtr& job) {
     return std::pair(time_of((*job)["status"]["startTime"]).value_or(WallTime::max()), job->name());
@@ -162,15 +162,15 @@ void CronPlanner::trim_history(bool success, const char* limit) {
 
 void CronPlanner::schedule(const Result<TimeZone>& zone) {
   if (!zone) {
-    return tell(
+    return report(
         "Warning", "UnknownTimeZone",
         "invalid timeZone: \"" + spec_["timeZone"].as_string() + "\": " + zone.error().message);
   }
   const auto parsed = api::Schedule::parse(spec_["schedule"].as_string());
   if (!parsed) {
-    return tell("Warning", "UnparseableSchedule",
-                "unparseable schedule: \"" + spec_["schedule"].as_string() +
-                    "\" : " + parsed.error().message);
+    return report("Warning", "UnparseableSchedule",
+                  "unparseable schedule: \"" + spec_["schedule"].as_string() +
+                      "\" : " + parsed.error().message);
   }
   WallTime after = last_.value_or(created_at(cron_));
   const Value& deadline = spec_["startingDeadlineSeconds"];
@@ -183,9 +183,9 @@ void CronPlanner::schedule(const Result<TimeZone>& zone) {
       ++missed;
     }
     if (missed > kManyMissed) {
-      tell("Warning", "TooManyMissedTimes",
-           "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check "
-           "clock skew");
+      report("Warning", "TooManyMissedTimes",
+             "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check "
+             "clock skew");
     }
     start(*run, *zone);
   }
@@ -193,11 +193,11 @@ void CronPlanner::schedule(const Result<TimeZone>& zone) {
   const bool counts = parsed->every() > Duration{};
   const auto next = next_run(*parsed, *zone, counts ? run.value_or(after) : now_);
   if (next) {
-    plan_.look_again = std::clamp<Duration>(*next - now_, 1ms, kLongestWait);
+    plan_.requeue_after = std::clamp<Duration>(*next - now_, 1ms, kMaxWait);
   } else {  // 31 February
-    tell("Warning", "InvalidSchedule",
-         "invalid schedule: " + spec_["schedule"].as_string() +
-             " : time difference between two schedules is less than 1 second");
+    report("Warning", "InvalidSchedule",
+           "invalid schedule: " + spec_["schedule"].as_string() +
+               " : time difference between two schedules is less than 1 second");
   }
 }
 
@@ -207,9 +207,9 @@ void CronPlanner::start(WallTime run, const TimeZone& zone) {
   if (last_ && minute(*last_) == minute(run)) return;
   const std::string& policy = spec_["concurrencyPolicy"].as_string();
   if (policy == "Forbid" && !active_.empty()) {
-    return tell("Normal", "JobAlreadyActive",
-                "Not starting job because prior execution is running and concurrency policy is "
-                "Forbid");
+    return report("Normal", "JobAlreadyActive",
+                  "Not starting job because prior execution is running and concurrency policy is "
+                  "Forbid");
   }
   if (policy == "Replace") {
     plan_.removed.insert(plan_.removed.end(), active_.begin(), active_.end());

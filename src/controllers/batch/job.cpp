@@ -1,39 +1,39 @@
 // The Job controller: runs pods to completion.
 #include "batch/job.hpp"
 
-#include "children.hpp"
+#include "controller_ref_manager.hpp"
 #include "pod_control.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kOurName = "kubernetes.io/job-controller";  // in spec.managedBy
+constexpr const char* kControllerName = "kubernetes.io/job-controller";  // in spec.managedBy
 
-bool managed_elsewhere(const api::Object& job) {
-  return job["spec"]["managedBy"].as_string_or(kOurName) != kOurName;
+bool managed_externally(const api::Object& job) {
+  return job["spec"]["managedBy"].as_string_or(kControllerName) != kControllerName;
 }
 
 // Pods keep their finalizer until their Job has counted them. When there is no such Job any more,
 // nobody will: this takes the finalizer off, or they could never be deleted. Its keys are pods.
-class StrayPods final : public LoopController {
+class OrphanPodController final : public LoopController {
  public:
-  explicit StrayPods(Context context)
+  explicit OrphanPodController(Context context)
       : LoopController(context),
         jobs_(informer(resources::kJobs)),
         pods_(informer(resources::kPods)) {
-    pods_.add_index(Children::kIndex, Children::index_keys);
+    pods_.add_index(ControllerRefManager::kIndex, ControllerRefManager::index_keys);
   }
 
   std::string_view name() const override { return "job-stray-pods"; }
 
   void watch(WorkQueue& queue) override {
     pods_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
-      if (current && stray(*current)) queue.add(current->key());
+      if (current && is_orphan(*current)) queue.add(current->key());
     });
     jobs_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (current && job_end(current->root()).is_null()) return;
       const api::Object& job = current ? *current : *previous;
-      for (const ObjectPtr& pod : pods_.by_index(Children::kIndex, job.uid())) {
+      for (const ObjectPtr& pod : pods_.by_index(ControllerRefManager::kIndex, job.uid())) {
         if (has_job_finalizer(pod->root())) queue.add(pod->key());
       }
     });
@@ -42,7 +42,7 @@ class StrayPods final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
     const ObjectPtr pod = pods_.get(key);
-    if (!pod || !stray(*pod)) co_return outcome;
+    if (!pod || !is_orphan(*pod)) co_return outcome;
     Ref at = resources::kPods.at(key);
     client::WriteOptions options;
     const auto released = co_await context_.client->patch(at, api::PatchType::strategic,
@@ -56,14 +56,14 @@ class StrayPods final : public LoopController {
   }
 
  private:
-  bool stray(const api::Object& pod) const {
+  bool is_orphan(const api::Object& pod) const {
     if (!has_job_finalizer(pod.root())) return false;
     const Value* owner = api::controller_of(pod.root());
     if (owner == nullptr) return true;
     if ((*owner)["kind"].as_string() != "Job") return false;
     const ObjectPtr job = jobs_.get(pod.ns(), (*owner)["name"].as_string());
     if (!job || job->uid() != (*owner)["uid"].as_string()) return true;
-    return !managed_elsewhere(*job) && !job_end(job->root()).is_null();
+    return !managed_externally(*job) && !job_end(job->root()).is_null();
   }
 
   Informer& jobs_;
@@ -99,14 +99,14 @@ class JobController final : public LoopController {
 
  private:
   Task<Result<Outcome>> expire(ObjectPtr job);
-  Task<Result<void>> carry_out(ObjectPtr job, JobPlan plan, Outcome* outcome);
+  Task<Result<void>> apply_plan(ObjectPtr job, JobPlan plan, Outcome* outcome);
   Task<Result<void>> release(std::vector<ObjectPtr> pods, Outcome* outcome);
-  void tell(const api::Object& job, const Value& status) const;
+  void report(const api::Object& job, const Value& status) const;
 
   Informer& jobs_;
-  Children pods_;
+  ControllerRefManager pods_;
   PodControl control_;
-  StrayPods strays_;
+  OrphanPodController strays_;
 };
 
 Task<Result<Outcome>> JobController::reconcile(NamespacedName key) {
@@ -117,15 +117,15 @@ Task<Result<Outcome>> JobController::reconcile(NamespacedName key) {
     auto expired = co_await expire(job);
     co_return expired;
   }
-  if (managed_elsewhere(*job)) co_return outcome;
+  if (managed_externally(*job)) co_return outcome;
   SKIFF_CO_TRY(const api::LabelSelector selector,
                api::LabelSelector::from((*job)["spec"]["selector"]));
   std::vector<ObjectPtr> candidates = pods_.candidates(*job);
   SKIFF_CO_TRY(std::vector<ObjectPtr> pods,
                co_await pods_.claim(job, selector, std::move(candidates), &outcome));
   JobPlan plan = plan_job(*job, std::move(pods), now());
-  outcome.again_after = plan.look_again;
-  const auto done = co_await carry_out(job, std::move(plan), &outcome);
+  outcome.requeue_after = plan.requeue_after;
+  const auto done = co_await apply_plan(job, std::move(plan), &outcome);
   if (!done) outcome.retry = done.error();
   co_return outcome;
 }
@@ -138,7 +138,7 @@ Task<Result<Outcome>> JobController::expire(ObjectPtr job) {
   const WallTime ended = time_of(job_end(job->root())["lastTransitionTime"]).value_or(now());
   const Duration left = ended + std::chrono::seconds(seconds.as_int()) - now();
   if (left > Duration{}) {
-    outcome.again_after = left;
+    outcome.requeue_after = left;
     co_return outcome;
   }
   client::DeleteOptions options;
@@ -156,7 +156,7 @@ Task<Result<Outcome>> JobController::expire(ObjectPtr job) {
   co_return outcome;
 }
 
-Task<Result<void>> JobController::carry_out(ObjectPtr job, JobPlan plan, Outcome* outcome) {
+Task<Result<void>> JobController::apply_plan(ObjectPtr job, JobPlan plan, Outcome* outcome) {
   std::vector<ObjectPtr> held;
   for (const ObjectPtr& pod : plan.uncounted) {
     if (has_job_finalizer(pod->root())) held.push_back(pod);
@@ -165,16 +165,16 @@ Task<Result<void>> JobController::carry_out(ObjectPtr job, JobPlan plan, Outcome
   SKIFF_CO_CHECK(co_await control_.remove(job, std::move(plan.uncounted), outcome));
   SKIFF_CO_CHECK(co_await control_.remove(job, std::move(plan.removed), outcome));
   const auto planned = static_cast<std::int64_t>(plan.created.size());
-  const auto made = co_await control_.create(job, std::move(plan.created), outcome);
-  if (!made) {
+  const auto created = co_await control_.create(job, std::move(plan.created), outcome);
+  if (!created) {
     // How many there are is told next time, when the cache shows them.
     set_count(plan.status, "active", plan.status["active"].as_int() - planned);
   }
   const Value status = plan.status;
   SKIFF_CO_CHECK(co_await store_status(jobs_, job, std::move(plan.status), outcome));
-  tell(*job, status);
+  report(*job, status);
   SKIFF_CO_CHECK(co_await release(std::move(plan.released), outcome));
-  co_return made;
+  co_return created;
 }
 
 Task<Result<void>> JobController::release(std::vector<ObjectPtr> pods, Outcome* outcome) {
@@ -200,7 +200,7 @@ Task<Result<void>> JobController::release(std::vector<ObjectPtr> pods, Outcome* 
 }
 
 // Events for what the new status says and the old one did not.
-void JobController::tell(const api::Object& job, const Value& status) const {
+void JobController::report(const api::Object& job, const Value& status) const {
   const auto turned = [&](const char* type, const char* to) {
     const Value& before = api::find_condition(job["status"], type);
     const Value& after = api::find_condition(status, type);
@@ -210,8 +210,8 @@ void JobController::tell(const api::Object& job, const Value& status) const {
   if (turned("Suspended", "False")) event(job, "Normal", "Resumed", "Job resumed");
   if (turned("Complete", "True")) event(job, "Normal", "Completed", "Job completed");
   if (turned("Failed", "True")) {
-    const Value& why = api::find_condition(status, "Failed");
-    event(job, "Warning", why["reason"].as_string(), why["message"].as_string());
+    const Value& reason = api::find_condition(status, "Failed");
+    event(job, "Warning", reason["reason"].as_string(), reason["message"].as_string());
   }
 }
 

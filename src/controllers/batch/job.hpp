@@ -20,16 +20,16 @@ namespace skiff::controllers {
 inline constexpr const char* kJobFinalizer = "batch.kubernetes.io/job-tracking";
 
 // The result of applying a Job's podFailurePolicy to a failed pod.
-struct FailureVerdict {
+struct FailurePolicyMatch {
   enum class Action : std::uint8_t { count, ignore, fail_index, fail_job };
   Action action = Action::count;
   std::string message;  // fail_job: why
 };
-FailureVerdict judge_failure(const Value& policy, const Value& pod);
+FailurePolicyMatch match_failure_policy(const Value& policy, const Value& pod);
 
 // The message of the rule of a Job's successPolicy that is met, if any.
-std::optional<std::string> met_success_rule(const Value& policy, std::int64_t completions,
-                                            const IndexSet& succeeded);
+std::optional<std::string> match_success_policy(const Value& policy, std::int64_t completions,
+                                                const IndexSet& succeeded);
 
 // When a finished (or deleted) pod ended.
 WallTime finished_at(const Value& pod);
@@ -49,7 +49,7 @@ struct JobPlan {
   std::vector<Value> created;
   Value status;                     // equal to the present one when nothing changed
   std::vector<ObjectPtr> released;  // finalizers to remove once the status is written
-  std::optional<Duration> look_again;
+  std::optional<Duration> requeue_after;
 };
 
 // `pods` are the Job's pods. Must not be called for a finished Job.

@@ -12,9 +12,9 @@ constexpr const char* kIndexLabel = "batch.kubernetes.io/job-completion-index";
 constexpr const char* kFailureCount = "batch.kubernetes.io/job-index-failure-count";
 constexpr const char* kIgnoredCount = "batch.kubernetes.io/job-index-ignored-failure-count";
 constexpr const char* kIndexVariable = "JOB_COMPLETION_INDEX";
-constexpr std::size_t kMostReleased = 500;  // at a time: their UIDs are 20 KB of status
-constexpr std::int64_t kBurst = 500;        // pods made or deleted at a time
-constexpr std::size_t kLongestPrefix = 58;  // of a generated name
+constexpr std::size_t kMaxReleased = 500;     // at a time: their UIDs are 20 KB of status
+constexpr std::int64_t kBurst = 500;          // pods made or deleted at a time
+constexpr std::size_t kMaxPrefixLength = 58;  // of a generated name
 
 Value job_condition(std::string_view type, std::string_view status, std::string_view reason,
                     std::string_view message, WallTime now) {
@@ -70,34 +70,34 @@ class JobPlanner {
     const std::string& phase = pod["status"]["phase"].as_string();
     return phase == "Failed" || (!replaces_failed_only_ && pod.deleting() && phase != "Succeeded");
   }
-  FailureVerdict verdict(const api::Object& pod) const {
-    return judge_failure(spec_["podFailurePolicy"], pod.root());
+  FailurePolicyMatch verdict(const api::Object& pod) const {
+    return match_failure_policy(spec_["podFailurePolicy"], pod.root());
   }
-  void look_again(Duration after) {
-    if (!plan_.look_again || after < *plan_.look_again) plan_.look_again = after;
+  void requeue_after(Duration after) {
+    if (!plan_.requeue_after || after < *plan_.requeue_after) plan_.requeue_after = after;
   }
 
-  void settle_uncounted();
+  void flush_uncounted();
   void tally();
   void tally_indexes();
   void find_waiting();
-  std::optional<End> judge();
-  std::optional<End> judge_past() const;
-  std::optional<End> judge_limits();
-  std::optional<End> judge_indexes() const;
+  std::optional<End> evaluate();
+  std::optional<End> existing_outcome() const;
+  std::optional<End> evaluate_limits();
+  std::optional<End> evaluate_indexes() const;
   std::int64_t restarts() const;
-  void manage();
-  std::int64_t wanted_active() const;
+  void manage_replicas();
+  std::int64_t desired_active() const;
   std::vector<ObjectPtr> misplaced();
   void make(std::int64_t count);
-  Duration backoff_left() const;
+  Duration remaining_backoff() const;
   void make_indexed(std::int64_t count);
   Value new_pod() const;
   Value new_indexed_pod(std::int64_t index) const;
   void collect();
   bool collectable(const ObjectPtr& pod) const;
   void count(const api::Object& pod);
-  void note_suspension();
+  void record_suspension();
   void write_status();
   void write_end();
 
@@ -146,20 +146,20 @@ JobPlanner::JobPlanner(const api::Object& job, std::vector<ObjectPtr> pods, Wall
 }
 
 JobPlan JobPlanner::run() {
-  settle_uncounted();
+  flush_uncounted();
   tally();
   if (status_["startTime"].is_null() && !suspended()) status_.set("startTime", format_time(now_));
-  end_ = judge();
+  end_ = evaluate();
   if (end_) {
     terminating_ += std::ssize(active_);
     plan_.removed = std::exchange(active_, {});
   } else {
-    if (!job_.deleting()) manage();
+    if (!job_.deleting()) manage_replicas();
     const bool enough = completions_ < 0 ? succeeded_ > 0 : succeeded_ >= completions_;
     if (enough && active_.empty() && plan_.created.empty()) {
       end_ = End{true, "CompletionsReached", "Reached expected number of succeeded pods"};
     } else if (!job_.deleting()) {
-      note_suspension();
+      record_suspension();
     }
   }
   collect();
@@ -169,7 +169,7 @@ JobPlan JobPlanner::run() {
 }
 
 // Pods that were noted as finished and have lost their finalizer since move to the counters.
-void JobPlanner::settle_uncounted() {
+void JobPlanner::flush_uncounted() {
   std::set<std::string> held;
   for (const ObjectPtr& pod : pods_) {
     if (has_job_finalizer(pod->root())) held.insert(pod->uid());
@@ -200,7 +200,7 @@ void JobPlanner::tally() {
     const bool fresh = has_job_finalizer(pod->root()) && !known_.contains(pod->uid());
     if (!fresh || !valid_index(*pod)) continue;
     if (succeeded(*pod)) ++succeeded_;
-    if (failed(*pod) && verdict(*pod).action != FailureVerdict::Action::ignore) ++failed_;
+    if (failed(*pod) && verdict(*pod).action != FailurePolicyMatch::Action::ignore) ++failed_;
   }
   if (indexed_) tally_indexes();
 }
@@ -218,7 +218,7 @@ void JobPlanner::tally_indexes() {
     const std::int64_t index = *index_of(*pod);
     if (succeeded(*pod)) succeeded_indexes_.insert(index);
     if (!per_index_ || !failed(*pod)) continue;
-    using enum FailureVerdict::Action;
+    using enum FailurePolicyMatch::Action;
     const auto action = verdict(*pod).action;
     const bool spent = action != ignore && number_in(*pod, kFailureCount) >= limit;
     if (action == fail_index || spent) failed_indexes_.insert(index);
@@ -244,20 +244,20 @@ void JobPlanner::find_waiting() {
 }
 
 // Whether the job has to end now. What an earlier plan decided stands.
-std::optional<JobPlanner::End> JobPlanner::judge() {
-  if (auto end = judge_past()) return end;
+std::optional<JobPlanner::End> JobPlanner::evaluate() {
+  if (auto end = existing_outcome()) return end;
   for (const ObjectPtr& pod : pods_) {
     if (!failed(*pod)) continue;
-    FailureVerdict v = verdict(*pod);
-    if (v.action == FailureVerdict::Action::fail_job) {
+    FailurePolicyMatch v = verdict(*pod);
+    if (v.action == FailurePolicyMatch::Action::fail_job) {
       return End{false, "PodFailurePolicy", std::move(v.message)};
     }
   }
-  if (auto end = judge_limits()) return end;
-  return indexed_ ? judge_indexes() : std::nullopt;
+  if (auto end = evaluate_limits()) return end;
+  return indexed_ ? evaluate_indexes() : std::nullopt;
 }
 
-std::optional<JobPlanner::End> JobPlanner::judge_past() const {
+std::optional<JobPlanner::End> JobPlanner::existing_outcome() const {
   for (const bool success : {true, false}) {
     const Value& c = api::find_condition(status_, success ? "SuccessCriteriaMet" : "FailureTarget");
     if (c["status"].as_string() != "True") continue;
@@ -266,7 +266,7 @@ std::optional<JobPlanner::End> JobPlanner::judge_past() const {
   return std::nullopt;
 }
 
-std::optional<JobPlanner::End> JobPlanner::judge_limits() {
+std::optional<JobPlanner::End> JobPlanner::evaluate_limits() {
   const std::int64_t limit = spec_["backoffLimit"].as_int(6);
   const std::int64_t again = restarts();
   if (failed_ > limit || (again > 0 && again >= limit)) {
@@ -279,7 +279,7 @@ std::optional<JobPlanner::End> JobPlanner::judge_limits() {
   if (left <= Duration{}) {
     return End{false, "DeadlineExceeded", "Job was active longer than specified deadline"};
   }
-  look_again(left);
+  requeue_after(left);
   return std::nullopt;
 }
 
@@ -296,28 +296,28 @@ std::int64_t JobPlanner::restarts() const {
   return sum;
 }
 
-std::optional<JobPlanner::End> JobPlanner::judge_indexes() const {
-  const Value& most = spec_["maxFailedIndexes"];
+std::optional<JobPlanner::End> JobPlanner::evaluate_indexes() const {
+  const Value& limit = spec_["maxFailedIndexes"];
   const std::int64_t lost = failed_indexes_.size();
-  if (per_index_ && !most.is_null() && lost > most.as_int()) {
+  if (per_index_ && !limit.is_null() && lost > limit.as_int()) {
     return End{false, "MaxFailedIndexesExceeded",
                "Job has exceeded the specified maximal number of failed indexes"};
   }
   if (lost > 0 && lost + succeeded_indexes_.size() >= completions_) {
     return End{false, "FailedIndexes", "Job has failed indexes"};
   }
-  auto met = met_success_rule(spec_["successPolicy"], completions_, succeeded_indexes_);
+  auto met = match_success_policy(spec_["successPolicy"], completions_, succeeded_indexes_);
   if (!met) return std::nullopt;
   return End{true, "SuccessPolicy", std::move(*met)};
 }
 
 // As many pods as may run; in one plan it either takes some away or makes some.
-void JobPlanner::manage() {
-  const std::int64_t wanted = suspended() ? 0 : wanted_active();
+void JobPlanner::manage_replicas() {
+  const std::int64_t desired = suspended() ? 0 : desired_active();
   std::vector<ObjectPtr> surplus = misplaced();
-  const std::int64_t more = std::ssize(active_) - wanted;
+  const std::int64_t more = std::ssize(active_) - desired;
   if (more > 0) {
-    auto victims = choose_victims(active_, static_cast<std::size_t>(more), {}, now_);
+    auto victims = pods_to_delete(active_, static_cast<std::size_t>(more), {}, now_);
     surplus.insert(surplus.end(), victims.begin(), victims.end());
   }
   if (!surplus.empty()) {
@@ -330,11 +330,11 @@ void JobPlanner::manage() {
     return;
   }
   const std::int64_t away = replaces_failed_only_ ? terminating_ : 0;
-  const std::int64_t missing = wanted - std::ssize(active_) - away;
+  const std::int64_t missing = desired - std::ssize(active_) - away;
   if (missing > 0) make(std::min(missing, burst_size(spec_, kBurst)));
 }
 
-std::int64_t JobPlanner::wanted_active() const {
+std::int64_t JobPlanner::desired_active() const {
   const std::int64_t parallelism = spec_["parallelism"].as_int(1);
   // Without a number of completions the first success ends it: the others may finish.
   if (completions_ < 0) return succeeded_ > 0 ? std::ssize(active_) : parallelism;
@@ -352,7 +352,7 @@ std::vector<ObjectPtr> JobPlanner::misplaced() {
   for (auto& [index, pods] : at) {
     if (pods.size() < 2) continue;
     const std::size_t others = pods.size() - 1;
-    for (ObjectPtr& pod : choose_victims(std::move(pods), others, {}, now_)) out.push_back(pod);
+    for (ObjectPtr& pod : pods_to_delete(std::move(pods), others, {}, now_)) out.push_back(pod);
   }
   std::erase_if(active_,
                 [&](const ObjectPtr& pod) { return std::ranges::find(out, pod) != out.end(); });
@@ -361,7 +361,7 @@ std::vector<ObjectPtr> JobPlanner::misplaced() {
 
 void JobPlanner::make(std::int64_t count) {
   if (!per_index_) {
-    if (const Duration left = backoff_left(); left > Duration{}) return look_again(left);
+    if (const Duration left = remaining_backoff(); left > Duration{}) return requeue_after(left);
   }
   if (indexed_) return make_indexed(count);
   plan_.created.assign(static_cast<std::size_t>(count), new_pod());
@@ -369,7 +369,7 @@ void JobPlanner::make(std::int64_t count) {
 
 // The pods themselves tell how many failed since the last success, so a new controller waits as
 // long as the old one would have.
-Duration JobPlanner::backoff_left() const {
+Duration JobPlanner::remaining_backoff() const {
   WallTime success{};
   WallTime last{};
   for (const ObjectPtr& pod : pods_) {
@@ -402,7 +402,7 @@ void JobPlanner::make_indexed(std::int64_t count) {
       const Duration left = finished_at(last->second->root()) +
                             failure_backoff(failures_at_index(*last->second) + 1) - now_;
       if (left > Duration{}) {
-        look_again(left);
+        requeue_after(left);
         continue;
       }
     }
@@ -423,7 +423,7 @@ Value JobPlanner::new_indexed_pod(std::int64_t index) const {
   const std::string number = std::to_string(index);
   const std::string tail = "-" + number + "-";
   Value& meta = pod.member("metadata");
-  meta.set("generateName", job_.name().substr(0, kLongestPrefix - tail.size()) + tail);
+  meta.set("generateName", job_.name().substr(0, kMaxPrefixLength - tail.size()) + tail);
   meta.member("labels").set(kIndexLabel, number);
   Value& annotations = meta.member("annotations");
   annotations.set(kIndexLabel, number);
@@ -448,7 +448,7 @@ Value JobPlanner::new_indexed_pod(std::int64_t index) const {
   if (const auto last = waiting_.find(index); last != waiting_.end()) {
     failures = number_in(*last->second, kFailureCount);
     ignored = number_in(*last->second, kIgnoredCount);
-    const bool counts = verdict(*last->second).action != FailureVerdict::Action::ignore;
+    const bool counts = verdict(*last->second).action != FailurePolicyMatch::Action::ignore;
     ++(counts ? failures : ignored);
   }
   annotations.set(kFailureCount, std::to_string(failures));
@@ -462,7 +462,7 @@ void JobPlanner::collect() {
     if (!has_job_finalizer(pod->root()) || !collectable(pod)) continue;
     plan_.released.push_back(pod);
     if (!known_.contains(pod->uid())) count(*pod);
-    if (plan_.released.size() >= kMostReleased) break;  // the others next time
+    if (plan_.released.size() >= kMaxReleased) break;  // the others next time
   }
 }
 
@@ -484,7 +484,7 @@ void JobPlanner::count(const api::Object& pod) {
     uncounted_succeeded_.push_back(pod.uid());
   } else if (failed(pod) || (end_ && !end_->success)) {
     // When the job has failed, so have all that were running.
-    if (!valid_index(pod) || verdict(pod).action == FailureVerdict::Action::ignore) return;
+    if (!valid_index(pod) || verdict(pod).action == FailurePolicyMatch::Action::ignore) return;
     uncounted_failed_.push_back(pod.uid());
   } else {
     return;
@@ -492,7 +492,7 @@ void JobPlanner::count(const api::Object& pod) {
   known_.insert(pod.uid());
 }
 
-void JobPlanner::note_suspension() {
+void JobPlanner::record_suspension() {
   const Value& present = api::find_condition(status_, "Suspended");
   if (suspended() == (present["status"].as_string() == "True")) return;
   if (suspended()) {

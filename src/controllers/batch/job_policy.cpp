@@ -4,17 +4,17 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr Duration kFirstBackoff = 10s;
-constexpr Duration kLongestBackoff = 10min;
+constexpr Duration kInitialBackoff = 10s;
+constexpr Duration kMaxBackoff = 10min;
 
 // The first container that ended with an exit code of the rule.
 const Value* container_with_code(const Value& statuses, const Value& rule) {
-  const std::string& wanted = rule["containerName"].as_string();
+  const std::string& desired = rule["containerName"].as_string();
   const bool in = rule["operator"].as_string() == "In";
   for (const Value& container : statuses.items()) {
     const Value& ended = container["state"]["terminated"];
     if (!ended.is_object() || ended["exitCode"].as_int() == 0) continue;
-    if (!wanted.empty() && wanted != container["name"].as_string()) continue;
+    if (!desired.empty() && desired != container["name"].as_string()) continue;
     const bool listed = std::ranges::any_of(
         rule["values"].items(), [&](const Value& code) { return code == ended["exitCode"]; });
     if (listed == in) return &container;
@@ -37,10 +37,10 @@ std::optional<std::string> match(const Value& rule, const Value& pod) {
            " failed with exit code " +
            std::to_string((*container)["state"]["terminated"]["exitCode"].as_int());
   }
-  for (const Value& wanted : rule["onPodConditions"].items()) {
-    const Value& present = api::find_condition(status, wanted["type"].as_string());
-    if (!present.is_null() && present["status"] == wanted["status"]) {
-      return "Pod " + name + " has condition " + wanted["type"].as_string();
+  for (const Value& desired : rule["onPodConditions"].items()) {
+    const Value& present = api::find_condition(status, desired["type"].as_string());
+    if (!present.is_null() && present["status"] == desired["status"]) {
+      return "Pod " + name + " has condition " + desired["type"].as_string();
     }
   }
   return std::nullopt;
@@ -58,24 +58,24 @@ std::optional<WallTime> containers_finished_at(const Value& statuses) {
 
 }  // namespace
 
-FailureVerdict judge_failure(const Value& policy, const Value& pod) {
-  using enum FailureVerdict::Action;
+FailurePolicyMatch match_failure_policy(const Value& policy, const Value& pod) {
+  using enum FailurePolicyMatch::Action;
   std::size_t index = 0;
   for (const Value& rule : policy["rules"].items()) {
     const std::size_t at = index++;
-    const std::optional<std::string> why = match(rule, pod);
-    if (!why) continue;
+    const std::optional<std::string> reason = match(rule, pod);
+    if (!reason) continue;
     const std::string& action = rule["action"].as_string();
     if (action == "Ignore") return {ignore, ""};
     if (action == "FailIndex") return {fail_index, ""};
     if (action != "FailJob") return {};
-    return {fail_job, *why + " matching FailJob rule at index " + std::to_string(at)};
+    return {fail_job, *reason + " matching FailJob rule at index " + std::to_string(at)};
   }
   return {};
 }
 
-std::optional<std::string> met_success_rule(const Value& policy, std::int64_t completions,
-                                            const IndexSet& succeeded) {
+std::optional<std::string> match_success_policy(const Value& policy, std::int64_t completions,
+                                                const IndexSet& succeeded) {
   if (succeeded.empty()) return std::nullopt;
   std::size_t index = 0;
   for (const Value& rule : policy["rules"].items()) {
@@ -85,10 +85,10 @@ std::optional<std::string> met_success_rule(const Value& policy, std::int64_t co
       if (!count.is_null() && succeeded.size() >= count.as_int()) return message;
       continue;
     }
-    const auto wanted = IndexSet::parse(rule["succeededIndexes"].as_string(), completions);
-    if (wanted.empty()) continue;
-    const std::int64_t have = wanted.common(succeeded);
-    if (have == wanted.size() || (!count.is_null() && have >= count.as_int())) return message;
+    const auto desired = IndexSet::parse(rule["succeededIndexes"].as_string(), completions);
+    if (desired.empty()) continue;
+    const std::int64_t have = desired.common(succeeded);
+    if (have == desired.size() || (!count.is_null() && have >= count.as_int())) return message;
   }
   return std::nullopt;
 }
@@ -108,9 +108,9 @@ WallTime finished_at(const Value& pod) {
 
 Duration failure_backoff(std::int64_t failures) {
   if (failures <= 0) return Duration{};
-  Duration wait = kFirstBackoff;
-  for (std::int64_t i = 1; i < failures && wait < kLongestBackoff; ++i) wait *= 2;
-  return std::min(wait, kLongestBackoff);
+  Duration wait = kInitialBackoff;
+  for (std::int64_t i = 1; i < failures && wait < kMaxBackoff; ++i) wait *= 2;
+  return std::min(wait, kMaxBackoff);
 }
 
 const Value& job_end(const Value& job) {

@@ -8,7 +8,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr Duration kAskScaleAgain = 30s;
+constexpr Duration kScaleRetryDelay = 30s;
 
 class DisruptionController final : public LoopController {
  public:
@@ -129,8 +129,8 @@ Task<Result<std::int64_t>> DisruptionController::expected_scale(
     std::string ns, std::map<std::string, Value> owners) const {
   std::int64_t sum = 0;
   for (const auto& [uid, owner] : owners) {
-    if (const auto wanted = wanted_by(ns, owner)) {
-      sum += *wanted;
+    if (const auto desired = wanted_by(ns, owner)) {
+      sum += *desired;
       continue;
     }
     SKIFF_CO_TRY(Ref ref, kinds_.find(owner["apiVersion"].as_string(), owner["kind"].as_string()));
@@ -163,7 +163,7 @@ Task<Result<Outcome>> DisruptionController::reconcile(NamespacedName key) {
   if (!scale) event(*budget, "Warning", "CalculateExpectedPodCountFailed", scale.error().message);
   // While nobody knows how many pods there should be, none may be evicted.
   BudgetPlan plan = plan_budget(budget->root(), selected, scale ? *scale : 0, now());
-  outcome.again_after = scale ? plan.look_again : kAskScaleAgain;
+  outcome.requeue_after = scale ? plan.requeue_after : kScaleRetryDelay;
   if (plan.status == (*budget)["status"]) co_return outcome;
   SKIFF_CO_TRY(const ObjectPtr written, co_await update_status(resources::kPodDisruptionBudgets,
                                                                budget, std::move(plan.status)));

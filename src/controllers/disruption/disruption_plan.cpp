@@ -10,7 +10,7 @@ constexpr Duration kDeletionTimeout = 2min;
 
 // Evictions that were granted and are still to show.
 Value pending_evictions(const Value& budget, std::span<const ObjectPtr> pods, WallTime now,
-                        std::optional<Duration>& look_again) {
+                        std::optional<Duration>& requeue_after) {
   std::map<std::string, const ObjectPtr*> by_name;
   for (const ObjectPtr& pod : pods) by_name[pod->name()] = &pod;
   Value out;
@@ -21,7 +21,7 @@ Value pending_evictions(const Value& budget, std::span<const ObjectPtr> pods, Wa
     const Duration left = *granted + kDeletionTimeout - now;
     if (left <= Duration{}) continue;
     out.set(m.name, m.value);
-    look_again = std::min(look_again.value_or(left), left);
+    requeue_after = std::min(requeue_after.value_or(left), left);
   }
   return out;
 }
@@ -32,14 +32,14 @@ struct Goal {
 };
 
 Goal goal_of(const Value& spec, std::int64_t pods, std::int64_t scale) {
-  const Value& most = spec["maxUnavailable"];
-  if (!most.is_null()) {
-    const std::int64_t down = int_or_percent(most, scale, true, 0);
+  const Value& limit = spec["maxUnavailable"];
+  if (!limit.is_null()) {
+    const std::int64_t down = int_or_percent(limit, scale, true, 0);
     return {scale, std::max<std::int64_t>(0, scale - down)};
   }
-  const Value& least = spec["minAvailable"];
-  if (least.is_string()) return {scale, int_or_percent(least, scale, true, 0)};
-  return {pods, least.is_null() ? 1 : least.as_int()};
+  const Value& minimum = spec["minAvailable"];
+  if (minimum.is_string()) return {scale, int_or_percent(minimum, scale, true, 0)};
+  return {pods, minimum.is_null() ? 1 : minimum.as_int()};
 }
 
 }  // namespace
@@ -52,7 +52,7 @@ bool needs_scale(const Value& budget) {
 BudgetPlan plan_budget(const Value& budget, std::span<const ObjectPtr> pods, std::int64_t scale,
                        WallTime now) {
   BudgetPlan plan;
-  Value pending = pending_evictions(budget, pods, now, plan.look_again);
+  Value pending = pending_evictions(budget, pods, now, plan.requeue_after);
   const Goal goal = goal_of(budget["spec"], static_cast<std::int64_t>(pods.size()), scale);
   std::int64_t healthy = 0;
   for (const ObjectPtr& pod : pods) {

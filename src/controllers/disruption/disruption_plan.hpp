@@ -13,7 +13,7 @@ bool needs_scale(const Value& budget);
 
 struct BudgetPlan {
   Value status;
-  std::optional<Duration> look_again;  // when an eviction that never happened is forgotten
+  std::optional<Duration> requeue_after;  // when an eviction that never happened is forgotten
 };
 
 // `pods`: all that the budget selects. `scale`: how many pods their owners want together.

@@ -37,7 +37,7 @@ class StaleDisruption final : public LoopController {
     const auto since = marked_since(pod);
     if (!since) co_return outcome;
     if (now() < *since + kStaleAfter) {
-      outcome.again_after = *since + kStaleAfter - now();
+      outcome.requeue_after = *since + kStaleAfter - now();
       co_return outcome;
     }
     Value status = (*pod)["status"];

@@ -53,8 +53,8 @@ std::optional<WallTime> claim_eviction(const api::Object& claim, const DeviceTai
         if (!meant) continue;
         const Value& limit = toleration["tolerationSeconds"];
         always = always || !limit.is_int();
-        const std::int64_t patience = std::max<std::int64_t>(limit.as_int(), 0);
-        seconds = std::min(seconds.value_or(patience), patience);
+        const std::int64_t timeout = std::max<std::int64_t>(limit.as_int(), 0);
+        seconds = std::min(seconds.value_or(timeout), timeout);
       }
       if (always) continue;
       const WallTime when = time_of(taint["timeAdded"]).value_or(WallTime{}) +
@@ -145,7 +145,7 @@ class DeviceTaintEviction final : public LoopController {
     std::optional<WallTime> first;
     if (pod["spec"]["nodeName"].as_string().empty()) return first;
     for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
-      const auto name = device_claim_name(pod, entry);
+      const auto name = resource_claim_name(pod, entry);
       const ObjectPtr claim = name && !name->empty() ? claims_.get(pod.ns(), *name) : nullptr;
       if (!claim || !reserved_for(*claim, pod.uid())) continue;
       const auto when = eviction_of(*claim);
@@ -177,7 +177,7 @@ Task<Result<Outcome>> DeviceTaintEviction::reconcile(NamespacedName key) {
   const auto left = *when - now();
   if (left > Duration{}) {
     waiting_.insert(key);
-    outcome.again_after = left;
+    outcome.requeue_after = left;
     co_return outcome;
   }
   waiting_.erase(key);

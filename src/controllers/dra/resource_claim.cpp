@@ -22,7 +22,7 @@ bool has_claims(const api::Object& pod) {
 std::vector<std::string> claims_of(const api::Object& pod) {
   std::vector<std::string> out;
   for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
-    const auto name = device_claim_name(pod, entry);
+    const auto name = resource_claim_name(pod, entry);
     if (name && !name->empty()) out.push_back(*name);
   }
   const Value& extended = pod["status"]["extendedResourceClaimStatus"]["resourceClaimName"];
@@ -54,12 +54,12 @@ const Value* owning_pod(const api::Object& claim) {
 // "web-gpu-" for the server to finish. Of long names each gives up its share, so that both can
 // still be read.
 std::string generated_name(const std::string& pod, const std::string& entry) {
-  constexpr std::size_t kMost = 57;
+  constexpr std::size_t kMax = 57;
   std::string out = pod + "-" + entry + "-";
   const std::size_t size = out.size();
-  if (size <= kMost) return out;
-  return pod.substr(0, pod.size() * kMost / size) + "-" +
-         entry.substr(0, entry.size() * kMost / size);
+  if (size <= kMax) return out;
+  return pod.substr(0, pod.size() * kMax / size) + "-" +
+         entry.substr(0, entry.size() * kMax / size);
 }
 
 Value claim_from(const api::Object& pod, const std::string& entry, const api::Object& pattern) {
@@ -83,8 +83,9 @@ Value claim_from(const api::Object& pod, const std::string& entry, const api::Ob
 }
 
 bool is_protected(const api::Object& claim) {
-  return std::ranges::any_of(claim["metadata"]["finalizers"].items(),
-                             [](const Value& f) { return f.as_string() == kDeviceClaimFinalizer; });
+  return std::ranges::any_of(claim["metadata"]["finalizers"].items(), [](const Value& f) {
+    return f.as_string() == kResourceClaimFinalizer;
+  });
 }
 
 Value consumer(const api::Object& pod) {
@@ -96,7 +97,7 @@ Value consumer(const api::Object& pod) {
 
 }  // namespace
 
-std::optional<std::string> device_claim_name(const api::Object& pod, const Value& entry) {
+std::optional<std::string> resource_claim_name(const api::Object& pod, const Value& entry) {
   if (entry["resourceClaimName"].is_string()) return entry["resourceClaimName"].as_string();
   for (const Value& status : pod["status"]["resourceClaimStatuses"].items()) {
     if (status["name"] != entry["name"]) continue;
@@ -106,7 +107,7 @@ std::optional<std::string> device_claim_name(const api::Object& pod, const Value
   return "";
 }
 
-bool device_claim_fits(const api::Object& pod, const Value& entry, const api::Object& claim) {
+bool resource_claim_fits(const api::Object& pod, const Value& entry, const api::Object& claim) {
   return entry["resourceClaimName"].is_string() || controlled_by(claim.root(), pod.uid());
 }
 
@@ -128,10 +129,10 @@ PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_cla
   if (pod.deleting() || api::is_pod_terminal(pod.root())) return plan;
   const bool bound = !pod["spec"]["nodeName"].as_string().empty();
   for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
-    const auto name = device_claim_name(pod, entry);
+    const auto name = resource_claim_name(pod, entry);
     if (!name) continue;
     const ObjectPtr claim = name->empty() ? nullptr : find_claim(*name);
-    if (claim && device_claim_fits(pod, entry, *claim)) {
+    if (claim && resource_claim_fits(pod, entry, *claim)) {
       const bool allocated = (*claim)["status"]["allocation"].is_object();
       if (bound && allocated && !reserved_for(*claim, pod.uid())) plan.reserve.push_back(claim);
       continue;
@@ -140,11 +141,11 @@ PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_cla
     if (pattern_name.empty()) continue;  // its user makes it
     const std::string& entry_name = entry["name"].as_string();
     // Made already, but the pod's status was not told.
-    const auto made = std::ranges::find_if(owned, [&](const ObjectPtr& c) {
+    const auto created = std::ranges::find_if(owned, [&](const ObjectPtr& c) {
       return c->annotations()[kEntryAnnotation].as_string() == entry_name && !c->deleting();
     });
-    if (made != owned.end()) {
-      plan.found.emplace_back(entry_name, (*made)->name());
+    if (created != owned.end()) {
+      plan.found.emplace_back(entry_name, (*created)->name());
     } else if (const ObjectPtr pattern = find_template(pattern_name)) {
       plan.create.push_back({entry_name, claim_from(pod, entry_name, *pattern)});
     } else {
@@ -154,9 +155,9 @@ PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_cla
   return plan;
 }
 
-DeviceClaimPlan plan_claim(const api::Object& claim, const std::set<std::string>& done,
-                           const ObjectPtr& owner) {
-  DeviceClaimPlan plan;
+ResourceClaimPlan plan_claim(const api::Object& claim, const std::set<std::string>& done,
+                             const ObjectPtr& owner) {
+  ResourceClaimPlan plan;
   const Value& consumers = claim["status"]["reservedFor"];
   Value left = Value::array();
   for (const Value& consumer : consumers.items()) {
@@ -176,7 +177,7 @@ DeviceClaimPlan plan_claim(const api::Object& claim, const std::set<std::string>
       plan.status->set("reservedFor", std::move(left));
     }
   }
-  plan.unprotect = unused && released && is_protected(claim);
+  plan.remove_finalizer = unused && released && is_protected(claim);
   const Value* reference = owning_pod(claim);
   plan.remove = unused && !claim.deleting() && owner != nullptr && reference != nullptr &&
                 (owner->uid() != (*reference)["uid"].as_string() || pod_done(*owner));
@@ -186,9 +187,9 @@ DeviceClaimPlan plan_claim(const api::Object& claim, const std::set<std::string>
 namespace {
 
 // Pods get the claims they need.
-class PodClaims final : public LoopController {
+class PodClaimController final : public LoopController {
  public:
-  explicit PodClaims(Context context)
+  explicit PodClaimController(Context context)
       : LoopController(context),
         pods_(informer(resources::kPods)),
         claims_(informer(kResourceClaims)),
@@ -230,10 +231,12 @@ class PodClaims final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  Task<Result<void>> tell(ObjectPtr pod, std::vector<std::pair<std::string, std::string>> claims,
-                          Outcome* outcome) const;
-  void complain(const api::Object& pod, const std::string& entry, const std::string& why) const {
-    event(pod, "Warning", "FailedResourceClaimCreation", "PodResourceClaim " + entry + ": " + why);
+  Task<Result<void>> report(ObjectPtr pod, std::vector<std::pair<std::string, std::string>> claims,
+                            Outcome* outcome) const;
+  void report_error(const api::Object& pod, const std::string& entry,
+                    const std::string& reason) const {
+    event(pod, "Warning", "FailedResourceClaimCreation",
+          "PodResourceClaim " + entry + ": " + reason);
   }
 
   Informer& pods_;
@@ -241,7 +244,7 @@ class PodClaims final : public LoopController {
   Informer& templates_;
 };
 
-Task<Result<Outcome>> PodClaims::reconcile(NamespacedName key) {
+Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
   Outcome outcome;
   const ObjectPtr pod = pods_.get(key);
   if (!pod) co_return outcome;
@@ -251,25 +254,25 @@ Task<Result<Outcome>> PodClaims::reconcile(NamespacedName key) {
       claims_.by_index(kClaimsByPod, pod->uid()));
   // The template's appearance asks again.
   for (const auto& [entry, pattern] : plan.no_template) {
-    complain(*pod, entry,
-             "resource claim template \"" + pattern +
-                 "\": resourceclaimtemplate.resource.k8s.io \"" + pattern + "\" not found");
+    report_error(*pod, entry,
+                 "resource claim template \"" + pattern +
+                     "\": resourceclaimtemplate.resource.k8s.io \"" + pattern + "\" not found");
   }
   for (PodClaimsPlan::Missing& missing : plan.create) {
     Ref at = kResourceClaims.in(key.ns);
-    const auto made = co_await create(std::move(at), std::move(missing.claim));
-    if (made) {
-      outcome.wrote(claims_, **made);
-      plan.found.emplace_back(missing.entry, (*made)->name());
-    } else if (!namespace_terminating(made.error())) {
-      complain(*pod, missing.entry, "create ResourceClaim : " + made.error().message);
-      outcome.retry = made.error();
+    const auto created = co_await create(std::move(at), std::move(missing.claim));
+    if (created) {
+      outcome.wrote(claims_, **created);
+      plan.found.emplace_back(missing.entry, (*created)->name());
+    } else if (!namespace_terminating(created.error())) {
+      report_error(*pod, missing.entry, "create ResourceClaim : " + created.error().message);
+      outcome.retry = created.error();
     }
   }
   if (!plan.found.empty()) {
     std::vector<std::pair<std::string, std::string>> found = std::move(plan.found);
-    const auto told = co_await tell(pod, std::move(found), &outcome);
-    if (!told) outcome.retry = told.error();
+    const auto notified = co_await report(pod, std::move(found), &outcome);
+    if (!notified) outcome.retry = notified.error();
   }
   for (const ObjectPtr& claim : plan.reserve) {
     Value status = (*claim)["status"];
@@ -280,9 +283,9 @@ Task<Result<Outcome>> PodClaims::reconcile(NamespacedName key) {
   co_return outcome;
 }
 
-Task<Result<void>> PodClaims::tell(ObjectPtr pod,
-                                   std::vector<std::pair<std::string, std::string>> claims,
-                                   Outcome* outcome) const {
+Task<Result<void>> PodClaimController::report(
+    ObjectPtr pod, std::vector<std::pair<std::string, std::string>> claims,
+    Outcome* outcome) const {
   Value patch = Value::object();
   patch.member("metadata").set("uid", pod->uid());
   Value& statuses = patch.member("status").member("resourceClaimStatuses");
@@ -292,20 +295,20 @@ Task<Result<void>> PodClaims::tell(ObjectPtr pod,
   }
   Ref at = resources::kPods.at(pod->key()).sub("status");
   client::WriteOptions options;
-  const auto told = co_await context_.client->patch(std::move(at), api::PatchType::strategic,
-                                                    std::move(patch), options);
-  if (told) {
-    outcome->wrote(pods_, **told);
-  } else if (told.error().code != Code::not_found) {
-    co_return told.error();
+  const auto notified = co_await context_.client->patch(std::move(at), api::PatchType::strategic,
+                                                        std::move(patch), options);
+  if (notified) {
+    outcome->wrote(pods_, **notified);
+  } else if (notified.error().code != Code::not_found) {
+    co_return notified.error();
   }
   co_return Result<void>{};
 }
 
 // Claims are given back when their last pod is done.
-class ClaimKeeper final : public LoopController {
+class ResourceClaimController final : public LoopController {
  public:
-  explicit ClaimKeeper(Context context)
+  explicit ResourceClaimController(Context context)
       : LoopController(context),
         pods_(informer(resources::kPods)),
         claims_(informer(kResourceClaims)) {}
@@ -327,14 +330,15 @@ class ClaimKeeper final : public LoopController {
 
  private:
   Task<Result<bool>> is_done(std::string ns, std::string name, std::string uid) const;
-  Task<Result<void>> unprotect(ObjectPtr claim, Outcome* outcome) const;
+  Task<Result<void>> remove_finalizer(ObjectPtr claim, Outcome* outcome) const;
 
   Informer& pods_;
   Informer& claims_;
 };
 
 // A pod that the cache does not know may be too new for it.
-Task<Result<bool>> ClaimKeeper::is_done(std::string ns, std::string name, std::string uid) const {
+Task<Result<bool>> ResourceClaimController::is_done(std::string ns, std::string name,
+                                                    std::string uid) const {
   ObjectPtr pod = pods_.get(ns, name);
   if (!pod) {
     Ref at = resources::kPods.at(ns, name);
@@ -345,7 +349,7 @@ Task<Result<bool>> ClaimKeeper::is_done(std::string ns, std::string name, std::s
   co_return !pod || pod->uid() != uid || pod_done(*pod);
 }
 
-Task<Result<Outcome>> ClaimKeeper::reconcile(NamespacedName key) {
+Task<Result<Outcome>> ResourceClaimController::reconcile(NamespacedName key) {
   Outcome outcome;
   ObjectPtr claim = claims_.get(key);
   if (!claim) co_return outcome;
@@ -360,7 +364,7 @@ Task<Result<Outcome>> ClaimKeeper::reconcile(NamespacedName key) {
     if (ended) done.insert(uid);
   }
   const Value* owner = owning_pod(*claim);
-  DeviceClaimPlan plan = plan_claim(
+  ResourceClaimPlan plan = plan_claim(
       *claim, done, owner != nullptr ? pods_.get(key.ns, (*owner)["name"].as_string()) : nullptr);
   if (plan.status) {
     const auto written = co_await update_status(kResourceClaims, claim, std::move(*plan.status));
@@ -369,8 +373,8 @@ Task<Result<Outcome>> ClaimKeeper::reconcile(NamespacedName key) {
     claim = *written;
     outcome.wrote(claims_, *claim);
   }
-  if (plan.unprotect) {
-    SKIFF_CO_CHECK(co_await unprotect(claim, &outcome));
+  if (plan.remove_finalizer) {
+    SKIFF_CO_CHECK(co_await remove_finalizer(claim, &outcome));
   }
   if (plan.remove) {
     const auto removed = co_await remove(kResourceClaims, claim);
@@ -380,11 +384,12 @@ Task<Result<Outcome>> ClaimKeeper::reconcile(NamespacedName key) {
   co_return outcome;
 }
 
-Task<Result<void>> ClaimKeeper::unprotect(ObjectPtr claim, Outcome* outcome) const {
+Task<Result<void>> ResourceClaimController::remove_finalizer(ObjectPtr claim,
+                                                             Outcome* outcome) const {
   Value document = claim->root();
   Value left = Value::array();
   for (const Value& f : document["metadata"]["finalizers"].items()) {
-    if (f.as_string() != kDeviceClaimFinalizer) left.push_back(f);
+    if (f.as_string() != kResourceClaimFinalizer) left.push_back(f);
   }
   const bool goes = left.empty() && claim->deleting();
   Value& metadata = document.member("metadata");
@@ -407,12 +412,12 @@ Task<Result<void>> ClaimKeeper::unprotect(ObjectPtr claim, Outcome* outcome) con
 
 }  // namespace
 
-std::unique_ptr<Controller> make_pod_device_claims(Context context, const Options&) {
-  return std::make_unique<PodClaims>(context);
+std::unique_ptr<Controller> make_pod_resource_claims(Context context, const Options&) {
+  return std::make_unique<PodClaimController>(context);
 }
 
-std::unique_ptr<Controller> make_device_claim_keeper(Context context, const Options&) {
-  return std::make_unique<ClaimKeeper>(context);
+std::unique_ptr<Controller> make_resource_claim_controller(Context context, const Options&) {
+  return std::make_unique<ResourceClaimController>(context);
 }
 
 }  // namespace skiff::controllers

@@ -13,13 +13,13 @@
 
 namespace skiff::controllers {
 
-inline constexpr const char* kDeviceClaimFinalizer = "resource.kubernetes.io/delete-protection";
+inline constexpr const char* kResourceClaimFinalizer = "resource.kubernetes.io/delete-protection";
 
 // Returns the ResourceClaim name for an entry of spec.resourceClaims: "" if not yet created,
 // nullopt if none is needed.
-std::optional<std::string> device_claim_name(const api::Object& pod, const Value& entry);
+std::optional<std::string> resource_claim_name(const api::Object& pod, const Value& entry);
 // Whether a pod's entry may use the claim: one made from a template belongs to its pod.
-bool device_claim_fits(const api::Object& pod, const Value& entry, const api::Object& claim);
+bool resource_claim_fits(const api::Object& pod, const Value& entry, const api::Object& claim);
 bool reserved_for(const api::Object& claim, const std::string& pod_uid);
 
 // What a pod's claims need.
@@ -44,17 +44,17 @@ PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_cla
 // None of its containers runs or ever will.
 bool pod_done(const api::Object& pod);
 
-struct DeviceClaimPlan {
-  std::optional<Value> status;  // replaces the present one
-  bool unprotect = false;       // nothing is allocated: the finalizer can go
-  bool remove = false;          // made for a pod that does not need it any more
+struct ResourceClaimPlan {
+  std::optional<Value> status;    // replaces the present one
+  bool remove_finalizer = false;  // nothing is allocated: the finalizer can go
+  bool remove = false;            // made for a pod that does not need it any more
 };
 // `done` holds the UIDs of finished consumers. `owner` is the pod named by the claim's owner
 // reference, or null.
-DeviceClaimPlan plan_claim(const api::Object& claim, const std::set<std::string>& done,
-                           const ObjectPtr& owner);
+ResourceClaimPlan plan_claim(const api::Object& claim, const std::set<std::string>& done,
+                             const ObjectPtr& owner);
 
-std::unique_ptr<Controller> make_pod_device_claims(Context context, const Options& options);
-std::unique_ptr<Controller> make_device_claim_keeper(Context context, const Options& options);
+std::unique_ptr<Controller> make_pod_resource_claims(Context context, const Options& options);
+std::unique_ptr<Controller> make_resource_claim_controller(Context context, const Options& options);
 
 }  // namespace skiff::controllers

@@ -14,8 +14,8 @@ namespace {
 constexpr const char* kForeground = "foregroundDeletion";
 constexpr const char* kOrphan = "orphan";
 constexpr const char* kServer = "server";  // as a key's namespace: look what an APIService has
-constexpr Duration kLookAgain = 1min;      // nobody tells when another server learns a kind
-constexpr Duration kPatience = 30s;        // for the first list of another server's kind
+constexpr Duration kRecheckPeriod = 1min;  // nobody tells when another server learns a kind
+constexpr Duration kTimeout = 30s;         // for the first list of another server's kind
 constexpr std::size_t kWorkers = 16;
 
 struct Resource {
@@ -126,19 +126,19 @@ class GarbageCollector final : public LoopController {
     std::set<std::string> present;  // UIDs of a list that is not the first
   };
 
-  void enqueue(const Suspects& suspects) {
-    for (const Suspect& s : suspects) queue_->add({s.orphan ? kOrphan : "", s.uid});
+  void enqueue(const GcCandidates& suspects) {
+    for (const GcCandidate& s : suspects) queue_->add({s.orphan ? kOrphan : "", s.uid});
   }
   std::optional<std::uint16_t> resource_of(const Value& reference) const;
   // Handles a custom resource being added or removed.
   void follow(const CustomResource& custom, bool served, bool remote = false);
   // Those of other API servers too.
-  Task<Result<Outcome>> look_at_server(std::string service);
-  Task<void> lose_patience(Sink* sink);
+  Task<Result<Outcome>> inspect_server(std::string service);
+  Task<void> enforce_timeout(Sink* sink);
   Task<void> reflect_while_served(Sink* sink);
   Ref at(const GraphNode& node) const { return resources_[node.resource].ref.at(node.key); }
 
-  Task<Result<void>> examine(GraphNode node);
+  Task<Result<void>> attempt_to_delete(GraphNode node);
   Task<Result<Owners>> classify(ObjectPtr object, bool namespaced);
   Task<Result<void>> wait_for_dependents(GraphNode node);
   Task<Result<void>> delete_object(Ref ref, ObjectPtr object, std::string policy);
@@ -161,7 +161,7 @@ class GarbageCollector final : public LoopController {
 
 // Whether the graph may care, told from the bytes: most objects have no owner and are never parsed
 // for the collector. Both names stand escaped where they are part of a string, and so do not match.
-bool looks_interesting(const api::Object& object) {
+bool needs_processing(const api::Object& object) {
   const std::string_view json = object.json();
   return json.find("\"ownerReferences\"") != std::string_view::npos ||
          json.find("\"deletionTimestamp\"") != std::string_view::npos;
@@ -170,7 +170,7 @@ bool looks_interesting(const api::Object& object) {
 void GarbageCollector::Sink::list_page(std::vector<ObjectPtr> objects) {
   for (const ObjectPtr& object : objects) {
     if (synced) present.insert(object->uid());
-    if (!looks_interesting(*object)) continue;
+    if (!needs_processing(*object)) continue;
     owner->enqueue(owner->graph_.put(GraphNode::from(resource, *object)));
   }
 }
@@ -190,7 +190,7 @@ void GarbageCollector::Sink::changes(std::span<const client::WatchEvent> events)
     const api::Object& object = *event.object;
     if (event.type == client::WatchEvent::Type::deleted) {
       owner->enqueue(owner->graph_.erase(object.uid()));
-    } else if (looks_interesting(object) || owner->graph_.has_any(resource)) {
+    } else if (needs_processing(object) || owner->graph_.has_any(resource)) {
       owner->enqueue(owner->graph_.put(GraphNode::from(resource, object)));
     }
   }
@@ -219,7 +219,7 @@ void GarbageCollector::follow(const CustomResource& custom, bool served, bool re
   resources_[index] = {custom.ref, custom.kind, custom.namespaced};
   sink->gone = sink->synced = sink->overdue = false;
   sink->remote = remote;
-  if (remote) group_->spawn("patience with " + custom.ref.resource, lose_patience(sink));
+  if (remote) group_->spawn("patience with " + custom.ref.resource, enforce_timeout(sink));
   group_->spawn("garbage collector " + custom.ref.resource, reflect_while_served(sink));
 }
 
@@ -235,14 +235,14 @@ Task<void> GarbageCollector::reflect_while_served(Sink* sink) {
   co_await race(std::move(following), until_gone(this, sink));
 }
 
-Task<void> GarbageCollector::lose_patience(Sink* sink) {
-  co_await context_.env.clock->sleep_for(kPatience);
+Task<void> GarbageCollector::enforce_timeout(Sink* sink) {
+  co_await context_.env.clock->sleep_for(kTimeout);
   sink->overdue = true;
   synced_.notify_all();
 }
 
 // One that does not answer keeps what it had: its objects still own what is here.
-Task<Result<Outcome>> GarbageCollector::look_at_server(std::string name) {
+Task<Result<Outcome>> GarbageCollector::inspect_server(std::string name) {
   Outcome outcome;
   const ObjectPtr service = services_.get("", name);
   std::vector<CustomResource> now;
@@ -254,7 +254,7 @@ Task<Result<Outcome>> GarbageCollector::look_at_server(std::string name) {
     SKIFF_CO_TRY(const Value list,
                  co_await read_api_("/apis/" + group + "/" + version, ApiQuery()));
     now = collectable_of(group, version, list);
-    outcome.again_after = kLookAgain;
+    outcome.requeue_after = kRecheckPeriod;
   }
   std::vector<CustomResource>& before = elsewhere_[name];
   for (const CustomResource& had : before) {
@@ -268,7 +268,7 @@ Task<Result<Outcome>> GarbageCollector::look_at_server(std::string name) {
 }
 
 Task<Result<Outcome>> GarbageCollector::reconcile(NamespacedName key) {
-  if (key.ns == kServer) co_return co_await look_at_server(std::move(key.name));
+  if (key.ns == kServer) co_return co_await inspect_server(std::move(key.name));
   // A graph with gaps would take owners for absent.
   const auto known = [](const auto& s) { return s->synced || s->gone || s->overdue; };
   while (!std::ranges::all_of(sinks_, known)) co_await synced_.wait();
@@ -278,12 +278,12 @@ Task<Result<Outcome>> GarbageCollector::reconcile(NamespacedName key) {
   if (key.ns == kOrphan) {
     SKIFF_CO_CHECK(co_await orphan_dependents(std::move(copy)));
   } else {
-    SKIFF_CO_CHECK(co_await examine(std::move(copy)));
+    SKIFF_CO_CHECK(co_await attempt_to_delete(std::move(copy)));
   }
   co_return Outcome{};
 }
 
-Task<Result<void>> GarbageCollector::examine(GraphNode node) {
+Task<Result<void>> GarbageCollector::attempt_to_delete(GraphNode node) {
   if (node.deleting && !node.foreground) co_return Result<void>{};
   const Ref ref = at(node);
   const auto live = co_await context_.client->get(ref);

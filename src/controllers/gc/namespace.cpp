@@ -12,8 +12,8 @@ constexpr std::string_view kFinalizer = "kubernetes";
 constexpr std::int64_t kPage = 500;
 // Content that is on its way out but held by finalizers or grace periods: pods tell us when they
 // are gone, for the rest we look again, ever less often.
-constexpr Duration kFirstLook = 500ms;
-constexpr Duration kLongestLook = 30s;
+constexpr Duration kInitialRecheck = 500ms;
+constexpr Duration kMaxRecheck = 30s;
 
 bool holds(const Value& ns) {
   return std::ranges::any_of(ns["spec"]["finalizers"].items(),
@@ -65,11 +65,11 @@ class NamespaceController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  Task<Result<Remains>> empty(std::string ns);
-  Task<void> add_aggregated(std::vector<ContentResource>* contents, Remains* remains);
-  Task<Result<void>> empty_one(Ref ref, Remains* remains);
-  Task<Result<void>> count(Ref ref, Remains* remains);
-  Task<Result<void>> delete_all(Ref ref, std::vector<ObjectPtr> items, Remains* remains);
+  Task<Result<RemainingContent>> empty(std::string ns);
+  Task<void> add_aggregated(std::vector<ContentResource>* contents, RemainingContent* remains);
+  Task<Result<void>> delete_content(Ref ref, RemainingContent* remains);
+  Task<Result<void>> count(Ref ref, RemainingContent* remains);
+  Task<Result<void>> delete_all(Ref ref, std::vector<ObjectPtr> items, RemainingContent* remains);
   Task<Result<void>> finalize(ObjectPtr ns);
 
   Informer& namespaces_;
@@ -84,7 +84,7 @@ Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
   Outcome outcome;
   ObjectPtr ns = namespaces_.get(key);
   if (!ns || !ns->deleting() || !holds(ns->root())) co_return outcome;
-  SKIFF_CO_TRY(const Remains remains, co_await empty(ns->name()));
+  SKIFF_CO_TRY(const RemainingContent remains, co_await empty(ns->name()));
   Value status = namespace_status(ns->root(), remains, now());
   if (!(status == (*ns)["status"])) {
     SKIFF_CO_TRY(const ObjectPtr written,
@@ -98,14 +98,14 @@ Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
     co_return outcome;
   }
   Duration& look = looks_[ns->name()];
-  look = look == Duration{} ? kFirstLook : std::min(look * 2, kLongestLook);
-  outcome.again_after = look;
+  look = look == Duration{} ? kInitialRecheck : std::min(look * 2, kMaxRecheck);
+  outcome.requeue_after = look;
   co_return outcome;
 }
 
 // Pods go first and alone (KEP-5080): what they use must not vanish under them.
-Task<Result<Remains>> NamespaceController::empty(std::string ns) {
-  Remains remains;
+Task<Result<RemainingContent>> NamespaceController::empty(std::string ns) {
+  RemainingContent remains;
   std::vector<ContentResource> contents = namespace_content();
   for (const auto& [key, definition] : definitions_.all()) {
     const auto custom = custom_resource(definition->root());
@@ -116,7 +116,7 @@ Task<Result<Remains>> NamespaceController::empty(std::string ns) {
   for (const ContentResource& content : contents) {
     const bool pods = content.group.empty() && content.plural == "pods";
     Ref ref{content.group, content.version, content.plural, ns, "", ""};
-    const Result<void> done = co_await empty_one(std::move(ref), &remains);
+    const Result<void> done = co_await delete_content(std::move(ref), &remains);
     // A CRD and all its objects may be deleted at any time.
     if (!done && done.error().code != Code::not_found) {
       remains.failure = done.error().message;
@@ -130,7 +130,7 @@ Task<Result<Remains>> NamespaceController::empty(std::string ns) {
 
 // What other API servers keep in namespaces.
 Task<void> NamespaceController::add_aggregated(std::vector<ContentResource>* contents,
-                                               Remains* remains) {
+                                               RemainingContent* remains) {
   if (!read_api_) co_return;
   std::vector<std::pair<std::string, std::string>> elsewhere;
   for (const auto& [key, service] : services_.all()) {
@@ -151,7 +151,7 @@ Task<void> NamespaceController::add_aggregated(std::vector<ContentResource>* con
 }
 
 // Deletes everything, then counts what is still there.
-Task<Result<void>> NamespaceController::empty_one(Ref ref, Remains* remains) {
+Task<Result<void>> NamespaceController::delete_content(Ref ref, RemainingContent* remains) {
   client::ListOptions options;
   options.limit = kPage;
   bool any = false;
@@ -165,7 +165,7 @@ Task<Result<void>> NamespaceController::empty_one(Ref ref, Remains* remains) {
   co_return Result<void>{};
 }
 
-Task<Result<void>> NamespaceController::count(Ref ref, Remains* remains) {
+Task<Result<void>> NamespaceController::count(Ref ref, RemainingContent* remains) {
   client::ListOptions options;
   options.limit = kPage;
   do {
@@ -182,7 +182,7 @@ Task<Result<void>> NamespaceController::count(Ref ref, Remains* remains) {
 }
 
 Task<Result<void>> NamespaceController::delete_all(Ref ref, std::vector<ObjectPtr> items,
-                                                   Remains* remains) {
+                                                   RemainingContent* remains) {
   std::vector<Write> writes;
   for (const ObjectPtr& object : items) {
     if (object->deleting()) continue;
@@ -243,7 +243,7 @@ std::vector<ContentResource> namespace_content() {
   return out;
 }
 
-Value namespace_status(const Value& ns, const Remains& remains, WallTime now) {
+Value namespace_status(const Value& ns, const RemainingContent& remains, WallTime now) {
   Value status = ns["status"];
   status.set("phase", "Terminating");
   const auto say = [&](std::string_view type, bool yes, std::string_view reason,

@@ -10,7 +10,7 @@
 namespace skiff::controllers {
 
 // What was found in a namespace that is being deleted.
-struct Remains {
+struct RemainingContent {
   std::map<std::string, std::int64_t> instances;   // "pods." -> how many
   std::map<std::string, std::int64_t> finalizers;  // finalizer -> how many objects have it
   std::string failure;                             // why something could not be deleted
@@ -19,7 +19,7 @@ struct Remains {
 };
 
 // The five conditions of a Terminating namespace.
-Value namespace_status(const Value& ns, const Remains& remains, WallTime now);
+Value namespace_status(const Value& ns, const RemainingContent& remains, WallTime now);
 
 // Namespaced resources whose objects live and die with their namespace, pods first.
 struct ContentResource {

@@ -58,12 +58,12 @@ bool OwnerGraph::has_any(std::uint16_t resource) const {
 }
 
 // An owner that waits for its dependents has one less.
-void OwnerGraph::released(const std::string& owner, Suspects& out) const {
+void OwnerGraph::released(const std::string& owner, GcCandidates& out) const {
   const GraphNode* node = find(owner);
   if (node != nullptr && node->foreground) out.push_back({owner});
 }
 
-void OwnerGraph::link(const GraphNode& node, const OwnerReference& owner, Suspects& out) {
+void OwnerGraph::link(const GraphNode& node, const OwnerReference& owner, GcCandidates& out) {
   Owner& entry = owners_[owner.uid];
   entry.dependents.insert(node.uid);
   const GraphNode* seen = find(owner.uid);
@@ -72,7 +72,7 @@ void OwnerGraph::link(const GraphNode& node, const OwnerReference& owner, Suspec
   if (!entry.verified || waits) out.push_back({node.uid});
 }
 
-void OwnerGraph::unlink(const std::string& dependent, const std::string& owner, Suspects& out) {
+void OwnerGraph::unlink(const std::string& dependent, const std::string& owner, GcCandidates& out) {
   const auto it = owners_.find(owner);
   if (it == owners_.end()) return;
   it->second.dependents.erase(dependent);
@@ -80,17 +80,17 @@ void OwnerGraph::unlink(const std::string& dependent, const std::string& owner, 
   released(owner, out);
 }
 
-Suspects OwnerGraph::put(GraphNode node) {
+GcCandidates OwnerGraph::put(GraphNode node) {
   if (!node.needed()) {
     if (find(node.uid) == nullptr) return {};
     // Its dependents keep their owner: only its own node goes.
-    Suspects out;
+    GcCandidates out;
     const GraphNode old = std::move(nodes_.extract(node.uid).mapped());
     --counts_[old.resource];
     for (const OwnerReference& owner : old.owners) unlink(old.uid, owner.uid, out);
     return out;
   }
-  Suspects out;
+  GcCandidates out;
   const std::string uid = node.uid;
   const auto [it, added] = nodes_.try_emplace(uid);
   if (added) ++counts_[node.resource];
@@ -117,8 +117,8 @@ Suspects OwnerGraph::put(GraphNode node) {
   return out;
 }
 
-Suspects OwnerGraph::erase(const std::string& uid) {
-  Suspects out;
+GcCandidates OwnerGraph::erase(const std::string& uid) {
+  GcCandidates out;
   if (auto node = nodes_.extract(uid)) {
     --counts_[node.mapped().resource];
     for (const OwnerReference& owner : node.mapped().owners) unlink(uid, owner.uid, out);
@@ -130,7 +130,7 @@ Suspects OwnerGraph::erase(const std::string& uid) {
   return out;
 }
 
-Suspects OwnerGraph::replace(std::uint16_t resource, const std::set<std::string>& present) {
+GcCandidates OwnerGraph::replace(std::uint16_t resource, const std::set<std::string>& present) {
   std::set<std::string> gone;
   for (const auto& [uid, node] : nodes_) {
     if (node.resource == resource && !present.contains(uid)) gone.insert(uid);
@@ -138,9 +138,9 @@ Suspects OwnerGraph::replace(std::uint16_t resource, const std::set<std::string>
   for (const auto& [uid, owner] : owners_) {
     if (owner.verified == resource && !present.contains(uid)) gone.insert(uid);
   }
-  Suspects out;
+  GcCandidates out;
   for (const std::string& uid : gone) {
-    const Suspects more = erase(uid);
+    const GcCandidates more = erase(uid);
     out.insert(out.end(), more.begin(), more.end());
   }
   return out;

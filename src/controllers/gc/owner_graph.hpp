@@ -38,21 +38,21 @@ struct GraphNode {
 };
 
 // A work item for the garbage collector.
-struct Suspect {
+struct GcCandidate {
   std::string uid;
   bool orphan = false;  // orphan its dependents; otherwise consider deleting it
-  auto operator<=>(const Suspect&) const = default;
+  auto operator<=>(const GcCandidate&) const = default;
 };
-using Suspects = std::vector<Suspect>;
+using GcCandidates = std::vector<GcCandidate>;
 
 class OwnerGraph {
  public:
   // An object appeared or changed.
-  Suspects put(GraphNode node);
+  GcCandidates put(GraphNode node);
   // The object with this UID is gone.
-  Suspects erase(const std::string& uid);
+  GcCandidates erase(const std::string& uid);
   // All objects of `resource` that exist, by UID: those that are known but missing are gone.
-  Suspects replace(std::uint16_t resource, const std::set<std::string>& present);
+  GcCandidates replace(std::uint16_t resource, const std::set<std::string>& present);
 
   const GraphNode* find(const std::string& uid) const;
   std::vector<const GraphNode*> dependents(const std::string& uid) const;  // by UID
@@ -71,9 +71,9 @@ class OwnerGraph {
     std::set<std::string> dependents;
     std::optional<std::uint16_t> verified;
   };
-  void link(const GraphNode& node, const OwnerReference& owner, Suspects& out);
-  void unlink(const std::string& dependent, const std::string& owner, Suspects& out);
-  void released(const std::string& owner, Suspects& out) const;
+  void link(const GraphNode& node, const OwnerReference& owner, GcCandidates& out);
+  void unlink(const std::string& dependent, const std::string& owner, GcCandidates& out);
+  void released(const std::string& owner, GcCandidates& out) const;
 
   std::unordered_map<std::string, GraphNode> nodes_;
   std::unordered_map<std::string, Owner> owners_;

@@ -16,9 +16,9 @@ bool out_of_service(const api::Object& node) {
                              [](const Value& t) { return t["key"].as_string() == kOutOfService; });
 }
 
-class PodCleanupController final : public LoopController {
+class PodGcController final : public LoopController {
  public:
-  PodCleanupController(Context context, std::size_t limit)
+  PodGcController(Context context, std::size_t limit)
       : LoopController(context),
         limit_(limit),
         nodes_(informer(resources::kNodes)),
@@ -56,8 +56,8 @@ class PodCleanupController final : public LoopController {
   std::size_t finished_ = 0;
 };
 
-void PodCleanupController::pod_changed(const ObjectPtr& previous, const ObjectPtr& current,
-                                       WorkQueue& queue) {
+void PodGcController::pod_changed(const ObjectPtr& previous, const ObjectPtr& current,
+                                  WorkQueue& queue) {
   if (previous && api::is_pod_terminal(previous->root())) --finished_;
   if (!current) return;
   if (api::is_pod_terminal(current->root())) ++finished_;
@@ -75,7 +75,7 @@ void PodCleanupController::pod_changed(const ObjectPtr& previous, const ObjectPt
   }
 }
 
-Task<Result<Outcome>> PodCleanupController::reconcile(NamespacedName key) {
+Task<Result<Outcome>> PodGcController::reconcile(NamespacedName key) {
   if (key == kFinished) {
     auto trimmed = co_await trim();
     co_return trimmed;
@@ -101,7 +101,7 @@ Task<Result<Outcome>> PodCleanupController::reconcile(NamespacedName key) {
   co_return done;
 }
 
-Task<Result<bool>> PodCleanupController::node_gone(std::string node) {
+Task<Result<bool>> PodGcController::node_gone(std::string node) {
   Ref at = resources::kNodes.at("", node);
   const auto found = co_await context_.client->get(std::move(at));
   if (found) co_return false;
@@ -110,8 +110,8 @@ Task<Result<bool>> PodCleanupController::node_gone(std::string node) {
 }
 
 // There is no kubelet to confirm the pod's end: it is declared over and deleted.
-Task<Result<Outcome>> PodCleanupController::force(ObjectPtr pod, std::string reason,
-                                                  std::string message) {
+Task<Result<Outcome>> PodGcController::force(ObjectPtr pod, std::string reason,
+                                             std::string message) {
   Outcome outcome;
   Value status = disrupted_status(pod->root(), reason, message, true, now());
   if (!(status == (*pod)["status"])) {
@@ -129,7 +129,7 @@ Task<Result<Outcome>> PodCleanupController::force(ObjectPtr pod, std::string rea
 }
 
 // Deletes the oldest finished pods until `limit_` are left.
-Task<Result<Outcome>> PodCleanupController::trim() {
+Task<Result<Outcome>> PodGcController::trim() {
   Outcome outcome;
   std::vector<ObjectPtr> finished;
   for (const auto& [key, pod] : pods_.all()) {
@@ -161,7 +161,7 @@ Task<Result<Outcome>> PodCleanupController::trim() {
 }  // namespace
 
 std::unique_ptr<Controller> make_pod_cleanup(Context context, const Options& options) {
-  return std::make_unique<PodCleanupController>(context, options.terminated_pods);
+  return std::make_unique<PodGcController>(context, options.terminated_pods);
 }
 
 }  // namespace skiff::controllers

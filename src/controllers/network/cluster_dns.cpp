@@ -103,9 +103,9 @@ class ClusterDnsController final : public LoopController {
     if (!service) {
       Value document = service_document(addresses_);
       const Ref at = resources::kServices.in(key.ns);
-      const Result<ObjectPtr> made = co_await create(at, std::move(document));
-      if (!made) co_return made.error();
-      outcome.wrote(services_, **made);
+      const Result<ObjectPtr> created = co_await create(at, std::move(document));
+      if (!created) co_return created.error();
+      outcome.wrote(services_, **created);
       co_return outcome;
     }
     const bool ours = (*service)["spec"]["selector"].empty() &&
@@ -126,9 +126,9 @@ class ClusterDnsController final : public LoopController {
       if (slices_.get(key.ns, slice_name(*service, address))) continue;
       Value document = slice_document(*service, address);
       const Ref at = resources::kEndpointSlices.in(key.ns);
-      const Result<ObjectPtr> made = co_await create(at, std::move(document));
-      if (!made) co_return made.error();
-      outcome.wrote(slices_, **made);
+      const Result<ObjectPtr> created = co_await create(at, std::move(document));
+      if (!created) co_return created.error();
+      outcome.wrote(slices_, **created);
     }
     co_return outcome;
   }

@@ -68,22 +68,22 @@ class EndpointPlanner {
     }
   }
 
-  void group(EndpointGroup wanted) {
-    const auto found = drafts_.find(group_key(wanted.address_type, wanted.ports));
+  void group(EndpointGroup desired) {
+    const auto found = drafts_.find(group_key(desired.address_type, desired.ports));
     std::vector<Draft> drafts;
     if (found != drafts_.end()) {
       drafts = std::move(found->second);
       drafts_.erase(found);
     }
-    std::vector<Value> left = keep_known(drafts, std::move(wanted.endpoints));
+    std::vector<Value> left = keep_known(drafts, std::move(desired.endpoints));
     place(drafts, left);
     for (Draft& draft : drafts) {
       if (draft.endpoints.empty()) {
         spare_.push_back(std::move(draft));
       } else {
-        ++families_[wanted.address_type];
+        ++families_[desired.address_type];
         if (draft.changed) {
-          out_.update.push_back(updated(draft, frame_, std::move(draft.endpoints), wanted.ports));
+          out_.update.push_back(updated(draft, frame_, std::move(draft.endpoints), desired.ports));
         }
       }
     }
@@ -92,7 +92,7 @@ class EndpointPlanner {
       std::vector<Value> part(std::make_move_iterator(left.end() - static_cast<long>(count)),
                               std::make_move_iterator(left.end()));
       left.resize(left.size() - count);
-      add(wanted.address_type, wanted.ports, std::move(part));
+      add(desired.address_type, desired.ports, std::move(part));
     }
   }
 
@@ -124,9 +124,9 @@ class EndpointPlanner {
   };
 
   // Leaves in each draft what is still wanted, in its new state; returns what no draft has.
-  static std::vector<Value> keep_known(std::vector<Draft>& drafts, std::vector<Value> wanted) {
+  static std::vector<Value> keep_known(std::vector<Draft>& drafts, std::vector<Value> desired) {
     std::map<std::string, Value> by_identity;
-    for (Value& endpoint : wanted) {
+    for (Value& endpoint : desired) {
       std::string id = identity(endpoint);
       by_identity.insert_or_assign(std::move(id), std::move(endpoint));
     }
@@ -202,10 +202,10 @@ std::vector<std::string> service_of_slice(const api::Object& slice) {
   return {key.to_string()};
 }
 
-SliceChanges plan_slices(std::vector<EndpointGroup> wanted, std::span<const ObjectPtr> existing,
+SliceChanges plan_slices(std::vector<EndpointGroup> desired, std::span<const ObjectPtr> existing,
                          const Value& frame, std::span<const std::string> placeholders) {
   EndpointPlanner planner(frame, existing);
-  for (EndpointGroup& group : wanted) planner.group(std::move(group));
+  for (EndpointGroup& group : desired) planner.group(std::move(group));
   return planner.finish(placeholders);
 }
 

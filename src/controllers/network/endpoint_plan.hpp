@@ -56,7 +56,7 @@ struct SliceChanges {
 
 // `frame`: a slice without endpoints: its generateName, namespace, labels, annotations, owner.
 // `placeholders`: address families that get an empty slice when they would have none.
-SliceChanges plan_slices(std::vector<EndpointGroup> wanted, std::span<const ObjectPtr> existing,
+SliceChanges plan_slices(std::vector<EndpointGroup> desired, std::span<const ObjectPtr> existing,
                          const Value& frame, std::span<const std::string> placeholders);
 
 // spec of the legacy Endpoints object: its subsets. `truncated`: more than 1000 addresses.

@@ -10,7 +10,7 @@ constexpr const char* kManagedByLabel = "endpoints.kubernetes.io/managed-by";
 constexpr const char* kManagerName = "endpoint-controller";
 constexpr const char* kOverCapacity = "endpoints.kubernetes.io/over-capacity";
 
-bool ours(const api::Object& endpoints) {
+bool is_managed(const api::Object& endpoints) {
   return endpoints.labels()[kManagedByLabel].as_string() == kManagerName;
 }
 
@@ -24,7 +24,7 @@ class EndpointsController final : public LoopController {
   void watch(WorkQueue& queue) override {
     pods_.watch(queue);
     endpoints_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if ((previous && ours(*previous)) || (current && ours(*current))) {
+      if ((previous && is_managed(*previous)) || (current && is_managed(*current))) {
         queue.add((current ? current : previous)->key());
       }
     });

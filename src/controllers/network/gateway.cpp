@@ -42,7 +42,7 @@ class GatewayController final : public Controller, public client::Reconciler {
     for (Informer* i : {&known_.services, &known_.namespaces}) i->add_handler(beside);
     nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (known_.gateways.all().empty() || !moves_addresses(previous, current)) return;
-      queue.add_after({"", kGatewayClass}, gathering_time(nodes_.all().size()));
+      queue.add_after({"", kGatewayClass}, batch_period(nodes_.all().size()));
     });
     queue.add({"", kGatewayClass});
   }
@@ -53,12 +53,12 @@ class GatewayController final : public Controller, public client::Reconciler {
   Task<void> begin(TaskGroup* group);
   Task<bool> is_served(Ref ref) const;
   Task<Result<void>> make_class(Outcome* outcome);
-  Task<void> look_at_certificates();
-  GatewayWorld world() const;
+  Task<void> inspect_certificates();
+  GatewayInputs world() const;
   Value addresses() const;
-  void set(Value& conditions_of, const Verdicts& verdicts, const api::Object& object) const;
-  Value status_of(const api::Object& gateway, const GatewayVerdict& verdict) const;
-  Value status_of(const api::Object& route, const std::vector<ParentVerdict>& verdicts) const;
+  void set(Value& conditions_of, const Conditions& verdicts, const api::Object& object) const;
+  Value status_of(const api::Object& gateway, const GatewayResult& verdict) const;
+  Value status_of(const api::Object& route, const std::vector<ParentResult>& verdicts) const;
   Task<Result<void>> store(Informer* cache, Ref ref, ObjectPtr object, Value status,
                            Outcome* outcome);
 
@@ -80,10 +80,10 @@ Task<bool> GatewayController::is_served(Ref ref) const {
 Task<void> GatewayController::begin(TaskGroup* group) {
   constexpr Duration kPause = 200ms;
   for (Value& definition : gateway_definitions()) {
-    const auto made = co_await context_.client->create(resources::kCustomResourceDefinitions,
-                                                       std::move(definition));
-    if (!made && made.error().code != Code::already_exists) {
-      log::warn("controllers", "failed to install Gateway API CRD", {{"error", made.error()}});
+    const auto created = co_await context_.client->create(resources::kCustomResourceDefinitions,
+                                                          std::move(definition));
+    if (!created && created.error().code != Code::already_exists) {
+      log::warn("controllers", "failed to install Gateway API CRD", {{"error", created.error()}});
     }
   }
   const std::vector<Ref> needed = {gateway_kind("gatewayclasses"), gateway_kind("gateways"),
@@ -103,8 +103,8 @@ Task<void> GatewayController::begin(TaskGroup* group) {
   informers_.start(*group);
 }
 
-GatewayWorld GatewayController::world() const {
-  GatewayWorld world = known_.world();
+GatewayInputs GatewayController::world() const {
+  GatewayInputs world = known_.world();
   world.certificate_problem = [this](const NamespacedName& key) {
     const auto known = certificates_.find(key);
     return known == certificates_.end() ? std::string() : known->second;
@@ -112,7 +112,7 @@ GatewayWorld GatewayController::world() const {
   return world;
 }
 
-Task<void> GatewayController::look_at_certificates() {
+Task<void> GatewayController::inspect_certificates() {
   certificates_.clear();
   for (const ObjectPtr& gateway : oldest_first(known_.gateways)) {
     for (const Value& listener : (*gateway)["spec"]["listeners"].items()) {
@@ -136,9 +136,9 @@ Task<void> GatewayController::look_at_certificates() {
   }
 }
 
-void GatewayController::set(Value& status, const Verdicts& verdicts,
+void GatewayController::set(Value& status, const Conditions& verdicts,
                             const api::Object& object) const {
-  for (const Verdict& v : verdicts) {
+  for (const Condition& v : verdicts) {
     set_condition(status, make_condition(v.type, v.good ? "True" : "False", v.reason, v.message,
                                          context_.env.clock->wall()));
   }
@@ -161,14 +161,13 @@ Value GatewayController::addresses() const {
   return out;
 }
 
-Value GatewayController::status_of(const api::Object& gateway,
-                                   const GatewayVerdict& verdict) const {
+Value GatewayController::status_of(const api::Object& gateway, const GatewayResult& verdict) const {
   Value status = gateway["status"];
   set(status, verdict.conditions, gateway);
   status.set("addresses", addresses());
   const Value before = status["listeners"];
   Value listeners = Value::array();
-  for (const ListenerVerdict& l : verdict.listeners) {
+  for (const ListenerResult& l : verdict.listeners) {
     Value one = Value::object({{"name", l.name}});
     for (const Value& old : before.items()) {
       if (old["name"].as_string() == l.name) one.set("conditions", old["conditions"]);
@@ -187,14 +186,14 @@ Value GatewayController::status_of(const api::Object& gateway,
 }
 
 Value GatewayController::status_of(const api::Object& route,
-                                   const std::vector<ParentVerdict>& verdicts) const {
+                                   const std::vector<ParentResult>& verdicts) const {
   Value status = Value::object();
   Value parents = Value::array();
   const Value& before = route["status"]["parents"];
   for (const Value& old : before.items()) {
     if (old["controllerName"].as_string() != kGatewayController) parents.push_back(old);
   }
-  for (const ParentVerdict& v : verdicts) {
+  for (const ParentResult& v : verdicts) {
     Value one = Value::object({{"parentRef", v.parent}, {"controllerName", kGatewayController}});
     for (const Value& old : before.items()) {
       const bool same =
@@ -227,26 +226,26 @@ Task<Result<void>> GatewayController::make_class(Outcome* outcome) {
   document.set("metadata", Value::object({{"name", kGatewayClass}}));
   document.set("spec", Value::object({{"controllerName", kGatewayController}}));
   const Ref ref = gateway_kind("gatewayclasses");
-  const auto made = co_await context_.client->create(ref, std::move(document));
-  if (!made) co_return made.error();
-  outcome->wrote(known_.classes, **made);
+  const auto created = co_await context_.client->create(ref, std::move(document));
+  if (!created) co_return created.error();
+  outcome->wrote(known_.classes, **created);
   co_return Result<void>{};
 }
 
 Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
   Outcome outcome;
   SKIFF_CO_CHECK(co_await make_class(&outcome));
-  co_await look_at_certificates();
+  co_await inspect_certificates();
   for (const ObjectPtr& one : oldest_first(known_.classes)) {
     if ((*one)["spec"]["controllerName"].as_string() != kGatewayController) continue;
     Value status = (*one)["status"];
-    const Verdicts accepted = {
+    const Conditions accepted = {
         {"Accepted", true, "Accepted", "Handled by the built-in ingress proxy"}};
     set(status, accepted, *one);
     SKIFF_CO_CHECK(co_await store(&known_.classes, gateway_kind("gatewayclasses"), one,
                                   std::move(status), &outcome));
   }
-  const GatewayVerdicts verdicts = judge_gateways(world());
+  const GatewayResults verdicts = evaluate_gateways(world());
   for (const auto& [key, verdict] : verdicts.gateways) {
     const ObjectPtr gateway = known_.gateways.get(key);
     if (!gateway) continue;  // deleted while an earlier status was being written
@@ -262,13 +261,13 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
     if (found != verdicts.routes.end()) {
       unsupported_.report(*route, api::unsupported_in_http_route(route->root()));
     }
-    static const std::vector<ParentVerdict> none;
+    static const std::vector<ParentResult> none;
     Value status = status_of(*route, found == verdicts.routes.end() ? none : found->second);
     SKIFF_CO_CHECK(co_await store(&known_.routes, gateway_kind("httproutes"), route,
                                   std::move(status), &outcome));
   }
   // Secrets are read, not watched: there may be many, and few are certificates.
-  if (!certificates_.empty()) outcome.again_after = 15s;
+  if (!certificates_.empty()) outcome.requeue_after = 15s;
   co_return outcome;
 }
 

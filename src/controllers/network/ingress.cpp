@@ -47,14 +47,14 @@ class IngressController final : public LoopController {
     });
     nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (!moves_addresses(previous, current)) return;
-      const Duration wait = gathering_time(nodes_.all().size());
+      const Duration wait = batch_period(nodes_.all().size());
       for (const auto& [key, ingress] : ingresses_.all()) queue.add_after(key, wait);
     });
     queue.add({"", api::kIngressClass});
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
-    if (key.ns.empty()) co_return co_await keep_class();
+    if (key.ns.empty()) co_return co_await ensure_class();
     Outcome outcome;
     const ObjectPtr ingress = ingresses_.get(key);
     if (!ingress || ingress->deleting()) co_return outcome;
@@ -74,13 +74,13 @@ class IngressController final : public LoopController {
   }
 
  private:
-  Task<Result<Outcome>> keep_class() {
+  Task<Result<Outcome>> ensure_class() {
     Outcome outcome;
     if (classes_.get("", api::kIngressClass)) co_return outcome;
     Value document = class_document();
-    const Result<ObjectPtr> made = co_await create(kClasses, std::move(document));
-    if (!made) co_return made.error();
-    outcome.wrote(classes_, **made);
+    const Result<ObjectPtr> created = co_await create(kClasses, std::move(document));
+    if (!created) co_return created.error();
+    outcome.wrote(classes_, **created);
     co_return outcome;
   }
 

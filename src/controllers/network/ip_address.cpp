@@ -9,9 +9,9 @@ namespace {
 
 constexpr const char* kAddressesByService = "address-service";
 
-class ServiceAddressController final : public LoopController {
+class IpAddressController final : public LoopController {
  public:
-  explicit ServiceAddressController(Context context)
+  explicit IpAddressController(Context context)
       : LoopController(context),
         services_(informer(resources::kServices)),
         addresses_(informer(kIpAddresses)) {
@@ -37,13 +37,13 @@ class ServiceAddressController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
     const ObjectPtr service = services_.get(key);
-    std::vector<std::string> wanted;
-    if (service) wanted = cluster_ips(service->root());
+    std::vector<std::string> desired;
+    if (service) desired = cluster_ips(service->root());
     std::vector<Write> writes;
     for (const ObjectPtr& known : addresses_.by_index(kAddressesByService, key.to_string())) {
-      const auto it = std::find(wanted.begin(), wanted.end(), known->name());
-      if (it != wanted.end()) {
-        wanted.erase(it);
+      const auto it = std::find(desired.begin(), desired.end(), known->name());
+      if (it != desired.end()) {
+        desired.erase(it);
         continue;
       }
       Write write;
@@ -53,7 +53,7 @@ class ServiceAddressController final : public LoopController {
       writes.push_back(std::move(write));
       outcome.removed(addresses_, *known);
     }
-    for (const std::string& address : wanted) {
+    for (const std::string& address : desired) {
       Write write;
       write.ref = kIpAddresses;
       write.object = address_document(address, *service);
@@ -80,7 +80,7 @@ class ServiceAddressController final : public LoopController {
 }  // namespace
 
 std::unique_ptr<Controller> make_service_address(Context context, const Options& /*options*/) {
-  return std::make_unique<ServiceAddressController>(context);
+  return std::make_unique<IpAddressController>(context);
 }
 
 }  // namespace skiff::controllers

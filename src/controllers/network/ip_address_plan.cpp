@@ -62,8 +62,8 @@ bool range_contains_range(std::string_view outer, std::string_view inner) {
   return a && b && b->length >= a->length && a->contains(b->address);
 }
 
-bool may_go(const api::Object& range, std::span<const ObjectPtr> ranges,
-            std::span<const ObjectPtr> addresses) {
+bool can_delete(const api::Object& range, std::span<const ObjectPtr> ranges,
+                std::span<const ObjectPtr> addresses) {
   std::vector<ObjectPtr> others;
   for (const ObjectPtr& r : ranges) {
     if (r->uid() != range.uid()) others.push_back(r);

@@ -25,7 +25,7 @@ bool range_contains_range(std::string_view outer, std::string_view inner);
 
 // Returns true if `range` can be deleted: other ServiceCIDRs cover all of it, or all its allocated
 // addresses.
-bool may_go(const api::Object& range, std::span<const ObjectPtr> ranges,
-            std::span<const ObjectPtr> addresses);
+bool can_delete(const api::Object& range, std::span<const ObjectPtr> ranges,
+                std::span<const ObjectPtr> addresses);
 
 }  // namespace skiff::controllers

@@ -44,7 +44,7 @@ class LoadBalancerController final : public LoopController {
       if (!moves_addresses(previous, current)) return;
       for (const auto& [key, service] : services_.all()) {
         if (wants_balancer(service->root()))
-          queue.add_after(key, gathering_time(nodes_.all().size()));
+          queue.add_after(key, batch_period(nodes_.all().size()));
       }
     });
   }
@@ -60,10 +60,10 @@ class LoadBalancerController final : public LoopController {
     if (!ours && (spec["type"].as_string() == "LoadBalancer" || before["ingress"].empty())) {
       co_return outcome;
     }
-    Value wanted = ours ? wanted_status(*service) : Value::object();
-    if (wanted["ingress"] == before["ingress"]) co_return outcome;
+    Value desired = ours ? desired_status(*service) : Value::object();
+    if (desired["ingress"] == before["ingress"]) co_return outcome;
     Value status = (*service)["status"];
-    status.set("loadBalancer", std::move(wanted));
+    status.set("loadBalancer", std::move(desired));
     const Ref at = resources::kServices.at(key);
     const Result<ObjectPtr> written = co_await update_status(at, service, std::move(status));
     if (!written) co_return written.error();
@@ -79,11 +79,11 @@ class LoadBalancerController final : public LoopController {
   }
 
   // Who has a port of this service already; "" when all are free.
-  std::string holder_of_ports(const api::Object& service) const {
+  std::string port_owner(const api::Object& service) const {
     for (const std::string& port : balancer_ports(service.root())) {
       if (reserved_.contains(port)) return port + " is reserved by the nodes";
       for (const ObjectPtr& rival : services_.by_index(kByPort, port)) {
-        if (rival->uid() != service.uid() && came_first(*rival, service)) {
+        if (rival->uid() != service.uid() && is_older(*rival, service)) {
           return port + " belongs to Service " + rival->key().to_string();
         }
       }
@@ -91,8 +91,8 @@ class LoadBalancerController final : public LoopController {
     return "";
   }
 
-  Value wanted_status(const api::Object& service) const {
-    const std::string holder = holder_of_ports(service);
+  Value desired_status(const api::Object& service) const {
+    const std::string holder = port_owner(service);
     if (!holder.empty()) {
       event(service, "Warning", "PortNotAvailable",
             "no address for this load balancer: port " + holder);

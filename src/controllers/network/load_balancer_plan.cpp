@@ -8,7 +8,7 @@ namespace {
 
 constexpr const char* kExcluded = "node.kubernetes.io/exclude-from-external-load-balancers";
 
-bool takes_traffic(const ObjectPtr& node) {
+bool accepts_traffic(const ObjectPtr& node) {
   return node && !node->labels().has(kExcluded) && !node->deleting() && api::is_ready(node->root());
 }
 
@@ -39,15 +39,15 @@ std::vector<std::string> balancer_ports(const Value& service) {
   return ports;
 }
 
-bool came_first(const api::Object& a, const api::Object& b) {
+bool is_older(const api::Object& a, const api::Object& b) {
   const std::string& at_a = a.metadata()["creationTimestamp"].as_string();
   const std::string& at_b = b.metadata()["creationTimestamp"].as_string();
   return at_a != at_b ? at_a < at_b : a.uid() < b.uid();
 }
 
 bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current) {
-  const bool takes = takes_traffic(current);
-  if (takes != takes_traffic(previous)) return true;
+  const bool takes = accepts_traffic(current);
+  if (takes != accepts_traffic(previous)) return true;
   return takes && (*previous)["status"]["addresses"] != (*current)["status"]["addresses"];
 }
 
@@ -57,7 +57,7 @@ Value balancer_status(const Value& service, std::span<const ObjectPtr> nodes,
   Value ingress = Value::array();
   for (const ObjectPtr& node : nodes) {
     if (ingress.size() == kMaxBalancers) break;
-    if (!takes_traffic(node)) continue;
+    if (!accepts_traffic(node)) continue;
     if (local && !with_endpoints.contains(node->name())) continue;
     for (const Value& family : service["spec"]["ipFamilies"].items()) {
       const std::string address = address_of(node->root(), family.as_string());

@@ -22,7 +22,7 @@ bool wants_balancer(const Value& service);
 std::vector<std::string> balancer_ports(const Value& service);
 
 // Returns true if `a` is older than `b` and so wins a port conflict.
-bool came_first(const api::Object& a, const api::Object& b);
+bool is_older(const api::Object& a, const api::Object& b);
 
 // Whether a change of a node may change such a status. Either may be null.
 bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current);

@@ -7,9 +7,9 @@
 namespace skiff::controllers {
 namespace {
 
-const Ref kRanges{"networking.k8s.io", "v1", "servicecidrs"};
+const Ref kServiceCidrs{"networking.k8s.io", "v1", "servicecidrs"};
 constexpr const char* kFinalizer = "networking.k8s.io/service-cidr-finalizer";
-constexpr Duration kSettle = 10s;  // until every server has stopped to take addresses from it
+constexpr Duration kSettleDelay = 10s;  // until every server has stopped to take addresses from it
 
 std::vector<ObjectPtr> all_of(const Informer& informer) {
   std::vector<ObjectPtr> out;
@@ -20,23 +20,25 @@ std::vector<ObjectPtr> all_of(const Informer& informer) {
 class ServiceCidrController final : public LoopController {
  public:
   explicit ServiceCidrController(Context context)
-      : LoopController(context), ranges_(informer(kRanges)), addresses_(informer(kIpAddresses)) {}
+      : LoopController(context),
+        ranges_(informer(kServiceCidrs)),
+        addresses_(informer(kIpAddresses)) {}
 
   std::string_view name() const override { return "service-cidr"; }
 
   void watch(WorkQueue& queue) override {
     // Another range, or an address less, may be what a deletion waits for.
-    const auto look_at_leaving = [this, &queue] {
+    const auto inspect_leaving = [this, &queue] {
       for (const auto& [key, range] : ranges_.all()) {
         if (range->deleting()) queue.add(key);
       }
     };
-    ranges_.add_handler([&queue, look_at_leaving](const ObjectPtr&, const ObjectPtr& current) {
+    ranges_.add_handler([&queue, inspect_leaving](const ObjectPtr&, const ObjectPtr& current) {
       if (current) queue.add(current->key());
-      look_at_leaving();
+      inspect_leaving();
     });
-    addresses_.add_handler([look_at_leaving](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (!previous || !current) look_at_leaving();
+    addresses_.add_handler([inspect_leaving](const ObjectPtr& previous, const ObjectPtr& current) {
+      if (!previous || !current) inspect_leaving();
     });
   }
 
@@ -44,16 +46,16 @@ class ServiceCidrController final : public LoopController {
     Outcome outcome;
     const ObjectPtr range = ranges_.get(key);
     if (!range) co_return outcome;
-    if (range->deleting()) co_return co_await let_go(range);
+    if (range->deleting()) co_return co_await remove_finalizer(range);
     if (!has_finalizer(*range)) {
       Value document = range->root();
       document.member("metadata").member("finalizers").push_back(kFinalizer);
-      const auto written = co_await update(kRanges.at(key), std::move(document));
+      const auto written = co_await update(kServiceCidrs.at(key), std::move(document));
       if (!written) co_return written.error();
       outcome.wrote(ranges_, **written);
       co_return outcome;
     }
-    co_return co_await say(range, "True", "", "Kubernetes Service CIDR is ready");
+    co_return co_await report(range, "True", "", "Kubernetes Service CIDR is ready");
   }
 
  private:
@@ -62,8 +64,8 @@ class ServiceCidrController final : public LoopController {
     return std::find(finalizers.begin(), finalizers.end(), Value(kFinalizer)) != finalizers.end();
   }
 
-  Task<Result<Outcome>> say(ObjectPtr range, std::string status, std::string reason,
-                            std::string message) {
+  Task<Result<Outcome>> report(ObjectPtr range, std::string status, std::string reason,
+                               std::string message) {
     Outcome outcome;
     Value now_said = (*range)["status"];
     set_condition(now_said, make_condition("Ready", status, reason, message, now()));
@@ -73,24 +75,24 @@ class ServiceCidrController final : public LoopController {
     co_return outcome;
   }
 
-  Task<Result<Outcome>> let_go(ObjectPtr range) {
+  Task<Result<Outcome>> remove_finalizer(ObjectPtr range) {
     Outcome outcome;
     if (!has_finalizer(*range)) co_return outcome;
-    if (!may_go(*range, all_of(ranges_), all_of(addresses_))) {
-      co_return co_await say(range, "False", "Terminating",
-                             "There are still IPAddresses referencing the ServiceCIDR, please "
-                             "remove them or create a new ServiceCIDR");
+    if (!can_delete(*range, all_of(ranges_), all_of(addresses_))) {
+      co_return co_await report(range, "False", "Terminating",
+                                "There are still IPAddresses referencing the ServiceCIDR, please "
+                                "remove them or create a new ServiceCIDR");
     }
     const auto since = time_of(range->metadata()["deletionTimestamp"]);
-    const Duration left = since ? Duration(*since + kSettle - now()) : Duration::zero();
+    const Duration left = since ? Duration(*since + kSettleDelay - now()) : Duration::zero();
     if (left > Duration::zero()) {
-      outcome.again_after = left;
+      outcome.requeue_after = left;
       co_return outcome;
     }
     Value document = range->root();
     auto& finalizers = document.member("metadata").member("finalizers").mutable_items();
     std::erase(finalizers, Value(kFinalizer));
-    const auto written = co_await update(kRanges.at(range->key()), std::move(document));
+    const auto written = co_await update(kServiceCidrs.at(range->key()), std::move(document));
     if (!written && written.error().code != Code::not_found) co_return written.error();
     if (written) outcome.removed(ranges_, *range);
     co_return outcome;

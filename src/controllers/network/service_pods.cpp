@@ -16,7 +16,7 @@ std::vector<std::string> label_keys(const std::string& ns, const Value& labels) 
 }
 
 // What of a pod shows in endpoints, its labels aside.
-bool looks_the_same(const Value& a, const Value& b) {
+bool endpoints_unchanged(const Value& a, const Value& b) {
   return a["status"]["podIPs"] == b["status"]["podIPs"] &&
          a["status"]["podIP"] == b["status"]["podIP"] && api::is_ready(a) == api::is_ready(b) &&
          api::is_pod_terminal(a) == api::is_pod_terminal(b) &&
@@ -60,17 +60,17 @@ void ServicePods::service_changed(const ObjectPtr& previous, const ObjectPtr& cu
 
 void ServicePods::pod_changed(const ObjectPtr& previous, const ObjectPtr& current) {
   const bool moved = previous && current && !(previous->labels() == current->labels());
-  if (previous && current && !moved && looks_the_same(previous->root(), current->root())) return;
+  if (previous && current && !moved && endpoints_unchanged(previous->root(), current->root()))
+    return;
   enqueue_services_of(current ? *current : *previous);
   if (moved) enqueue_services_of(*previous);
 }
 
 void ServicePods::enqueue_services_of(const api::Object& pod) {
   // Traffic goes to a dead pod for as long as this waits.
-  constexpr Duration kLongest = 1s;
+  constexpr Duration kMax = 1s;
   for (const std::string& label : label_keys(pod.ns(), pod.labels())) {
-    const Duration wait =
-        std::min(kLongest, gathering_time(pods_->count_by_index(kByLabel, label)));
+    const Duration wait = std::min(kMax, batch_period(pods_->count_by_index(kByLabel, label)));
     for (const ObjectPtr& service : services_->by_index(kByLabel, label)) {
       const auto selector = selectors_.find(service->key());
       if (selector != selectors_.end() && selector->second.matches(pod.labels())) {

@@ -18,7 +18,7 @@ class UnsupportedReporter {
     const std::vector<std::string> warnings = settings.warnings();
     if (warnings.empty()) return forget(object);
     if (std::exchange(reported_[object.uid()], warnings) == warnings) return;
-    emit(object, "TrafficRefused", settings.refusal_message());
+    emit(object, "TrafficRefused", settings.rejection_message());
     emit(object, "SettingsIgnored", settings.ignored_message());
   }
   // Call when the object has been deleted.

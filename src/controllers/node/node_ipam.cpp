@@ -12,11 +12,11 @@ namespace {
 // Who gets what depends on what all others have: one key, so that one plan is made at a time.
 const NamespacedName kAllNodes{"", "all nodes"};
 // Pods of a node that is gone are removed meanwhile, and its range comes free.
-constexpr Duration kLookAgain = 15s;
+constexpr Duration kRecheckPeriod = 15s;
 
-constexpr const char* kPodsByRange = "nodeipam: family and number of the range";
+constexpr const char* kPodsByCidr = "nodeipam: family and number of the range";
 
-bool same_ranges(const api::Object& a, const api::Object& b) {
+bool same_cidrs(const api::Object& a, const api::Object& b) {
   return a.uid() == b.uid() && a["spec"]["podCIDRs"] == b["spec"]["podCIDRs"];
 }
 
@@ -26,11 +26,11 @@ bool has_machine(const api::Object& node) {
   return !node["status"]["nodeInfo"]["kubeletVersion"].as_string().empty();
 }
 
-using Ranges = std::vector<AddressRange>;
+using Ranges = std::vector<Cidr>;
 
 Write ranges_write(const api::Object& node, const Ranges& ranges) {
   Value spec = Value::object({{"podCIDR", Value(ranges.front().to_string())}});
-  for (const AddressRange& range : ranges) spec.member("podCIDRs").push_back(range.to_string());
+  for (const Cidr& range : ranges) spec.member("podCIDRs").push_back(range.to_string());
   Write write;
   write.type = Write::Type::patch;
   write.ref = resources::kNodes.at("", node.name());
@@ -43,7 +43,7 @@ class NodeIpamController final : public LoopController {
  public:
   // One of the cluster's ranges.
   struct Family {
-    RangeBook book;
+    CidrAllocator book;
     std::uint32_t next = 0;
   };
 
@@ -54,7 +54,7 @@ class NodeIpamController final : public LoopController {
         nodes_(informer(resources::kNodes)),
         pods_(informer(resources::kPods)) {
     pods_.add_index(kPodsByNode, node_of_pod);
-    pods_.add_index(kPodsByRange, [this](const api::Object& pod) {
+    pods_.add_index(kPodsByCidr, [this](const api::Object& pod) {
       std::vector<std::string> keys;
       for (const std::string& address : addresses_of(pod)) {
         for (std::size_t i = 0; i < families_.size(); ++i) {
@@ -71,7 +71,7 @@ class NodeIpamController final : public LoopController {
 
   void watch(WorkQueue& queue) override {
     nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (!previous || !current || !same_ranges(*previous, *current) ||
+      if (!previous || !current || !same_cidrs(*previous, *current) ||
           has_machine(*previous) != has_machine(*current)) {
         note(previous, current);
         if (!without_.empty()) queue.add(kAllNodes);
@@ -101,8 +101,8 @@ class NodeIpamController final : public LoopController {
     for (Family& f : families_) f.book.remove(node);
   }
   std::vector<NodeInUse> look() const;
-  Given give(const std::vector<NodeInUse>& nodes, std::vector<ObjectPtr>* left_out);
-  void tell(const std::vector<ObjectPtr>& left_out);
+  Given give(const std::vector<NodeInUse>& nodes, std::vector<ObjectPtr>* omitted);
+  void report(const std::vector<ObjectPtr>& omitted);
 
   std::string cluster_;
   std::vector<Family> families_;
@@ -155,16 +155,16 @@ std::vector<NodeInUse> NodeIpamController::look() const {
 
 // A node has a range of every family or none at all.
 NodeIpamController::Given NodeIpamController::give(const std::vector<NodeInUse>& nodes,
-                                                   std::vector<ObjectPtr>* left_out) {
+                                                   std::vector<ObjectPtr>* omitted) {
   std::map<std::string, std::pair<ObjectPtr, Ranges>> given;
   for (std::size_t i = 0; i < families_.size(); ++i) {
     const auto haunted = [&](std::uint32_t number) {
-      return std::ranges::any_of(pods_.by_index(kPodsByRange, key_of(i, number)),
+      return std::ranges::any_of(pods_.by_index(kPodsByCidr, key_of(i, number)),
                                  [&](const ObjectPtr& pod) {
                                    return !nodes_.get("", (*pod)["spec"]["nodeName"].as_string());
                                  });
     };
-    const RangePlan plan = families_[i].book.give(nodes, families_[i].next, haunted);
+    const CidrPlan plan = families_[i].book.give(nodes, families_[i].next, haunted);
     families_[i].next = plan.next;
     for (const auto& [node, range] : plan.give) {
       auto& entry = given[node->name()];
@@ -179,32 +179,32 @@ NodeIpamController::Given NodeIpamController::give(const std::vector<NodeInUse>&
       out.push_back(std::move(entry));
     } else {
       forget(n.node->name());
-      left_out->push_back(n.node);
+      omitted->push_back(n.node);
     }
   }
   return out;
 }
 
-void NodeIpamController::tell(const std::vector<ObjectPtr>& left_out) {
-  std::set<std::string> troubled;
-  for (const ObjectPtr& node : left_out) {
-    troubled.insert(node->uid());
+void NodeIpamController::report(const std::vector<ObjectPtr>& omitted) {
+  std::set<std::string> failured;
+  for (const ObjectPtr& node : omitted) {
+    failured.insert(node->uid());
     if (told_.contains(node->uid())) continue;
     event(*node, "Normal", "CIDRNotAvailable",
           "Node " + node->name() + " status is now: CIDRNotAvailable");
     log::error("controllers", "failed to allocate pod CIDR: the cluster CIDR is exhausted",
                {{"node", node->name()}, {"clusterCIDR", cluster_}});
   }
-  told_ = std::move(troubled);
+  told_ = std::move(failured);
 }
 
 Task<Result<Outcome>> NodeIpamController::reconcile(NamespacedName) {
   Outcome outcome;
   const std::vector<NodeInUse> nodes = look();
-  std::vector<ObjectPtr> left_out;
-  const Given given = give(nodes, &left_out);
-  tell(left_out);
-  if (!left_out.empty()) outcome.again_after = kLookAgain;
+  std::vector<ObjectPtr> omitted;
+  const Given given = give(nodes, &omitted);
+  report(omitted);
+  if (!omitted.empty()) outcome.requeue_after = kRecheckPeriod;
   std::vector<Write> writes;
   for (const auto& [node, ranges] : given) writes.push_back(ranges_write(*node, ranges));
   if (writes.empty()) co_return outcome;
@@ -238,9 +238,9 @@ std::unique_ptr<Controller> make_node_ipam(Context context, const Options& optio
   std::vector<NodeIpamController::Family> families;
   std::istringstream list(options.cluster_cidr);
   for (std::string text; std::getline(list, text, ',');) {
-    const auto range = AddressRange::parse(text);
+    const auto range = Cidr::parse(text);
     if (!range) return nullptr;
-    families.push_back({RangeBook(*range, range->v6 ? kLengthV6 : options.node_cidr_length)});
+    families.push_back({CidrAllocator(*range, range->v6 ? kLengthV6 : options.node_cidr_length)});
   }
   if (families.empty()) return nullptr;
   return std::make_unique<NodeIpamController>(context, options.cluster_cidr, std::move(families));

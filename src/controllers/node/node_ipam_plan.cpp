@@ -8,25 +8,25 @@ namespace skiff::controllers {
 namespace {
 
 // More nodes than the largest clusters have: of an IPv6 range no more is used.
-constexpr unsigned kMostBits = 16;
+constexpr unsigned kMaxBits = 16;
 
 bool older(const ObjectPtr& a, const ObjectPtr& b) {
   return std::pair(created_at(*a), a->name()) < std::pair(created_at(*b), b->name());
 }
 
-std::vector<AddressRange> ranges_of(const api::Object& node) {
-  std::vector<AddressRange> out;
+std::vector<Cidr> ranges_of(const api::Object& node) {
+  std::vector<Cidr> out;
   for (const Value& cidr : node["spec"]["podCIDRs"].items()) {
-    if (const auto range = AddressRange::parse(cidr.as_string())) out.push_back(*range);
+    if (const auto range = Cidr::parse(cidr.as_string())) out.push_back(*range);
   }
   return out;
 }
 
 }  // namespace
 
-std::optional<AddressRange> AddressRange::parse(std::string_view text) {
+std::optional<Cidr> Cidr::parse(std::string_view text) {
   const bool alone = text.find('/') == std::string_view::npos;
-  AddressRange out;
+  Cidr out;
   netlink::IpAddress address;
   if (alone) {
     const auto parsed = netlink::IpAddress::parse(text);
@@ -44,16 +44,16 @@ std::optional<AddressRange> AddressRange::parse(std::string_view text) {
   return out;
 }
 
-AddressRange::Number AddressRange::last() const noexcept {
+Cidr::Number Cidr::last() const noexcept {
   const unsigned free = width() - length;
   return free == 128 ? ~Number{0} : first | ((Number{1} << free) - 1);
 }
 
-bool AddressRange::overlaps(const AddressRange& other) const noexcept {
+bool Cidr::overlaps(const Cidr& other) const noexcept {
   return v6 == other.v6 && first <= other.last() && other.first <= last();
 }
 
-std::string AddressRange::to_string() const {
+std::string Cidr::to_string() const {
   netlink::Prefix out;
   out.length = length;
   out.address.v6 = v6;
@@ -63,30 +63,30 @@ std::string AddressRange::to_string() const {
   return out.to_string();
 }
 
-RangeBook::RangeBook(const AddressRange& cluster, std::uint8_t length)
+CidrAllocator::CidrAllocator(const Cidr& cluster, std::uint8_t length)
     : cluster_(cluster),
       length_(std::max(length, cluster.length)),
-      bits_(std::min<unsigned>(length_ - cluster.length, kMostBits)) {}
+      bits_(std::min<unsigned>(length_ - cluster.length, kMaxBits)) {}
 
-AddressRange RangeBook::at(std::uint32_t number) const {
-  const AddressRange::Number offset = number;
+Cidr CidrAllocator::at(std::uint32_t number) const {
+  const Cidr::Number offset = number;
   return {cluster_.first + (offset << (cluster_.width() - length_)), length_, cluster_.v6};
 }
 
 // The last one for addresses behind those that are used.
-std::uint32_t RangeBook::number_at(AddressRange::Number address) const {
-  const AddressRange::Number number = (address - cluster_.first) >> (cluster_.width() - length_);
+std::uint32_t CidrAllocator::number_at(Cidr::Number address) const {
+  const Cidr::Number number = (address - cluster_.first) >> (cluster_.width() - length_);
   return number < count() ? static_cast<std::uint32_t>(number) : count() - 1;
 }
 
-std::optional<std::uint32_t> RangeBook::number_of(const std::string& address) const {
-  const auto range = AddressRange::parse(address);
+std::optional<std::uint32_t> CidrAllocator::number_of(const std::string& address) const {
+  const auto range = Cidr::parse(address);
   if (!range || !range->overlaps(cluster_)) return std::nullopt;
   return number_at(range->first);
 }
 
 // All that `range` touches.
-std::vector<std::uint32_t> RangeBook::numbers(const AddressRange& range) const {
+std::vector<std::uint32_t> CidrAllocator::numbers(const Cidr& range) const {
   std::vector<std::uint32_t> out;
   if (!range.overlaps(cluster_)) return out;
   const std::uint32_t begin = number_at(std::max(range.first, cluster_.first));
@@ -95,15 +95,15 @@ std::vector<std::uint32_t> RangeBook::numbers(const AddressRange& range) const {
   return out;
 }
 
-void RangeBook::take(std::uint32_t number, const ObjectPtr& node) {
+void CidrAllocator::take(std::uint32_t number, const ObjectPtr& node) {
   owners_[number].push_back(node);
   numbers_of_[node->name()].push_back(number);
 }
 
-std::optional<std::pair<ObjectPtr, ObjectPtr>> RangeBook::set(const ObjectPtr& node) {
+std::optional<std::pair<ObjectPtr, ObjectPtr>> CidrAllocator::set(const ObjectPtr& node) {
   remove(node->name());
   std::optional<std::pair<ObjectPtr, ObjectPtr>> doubled;
-  for (const AddressRange& range : ranges_of(*node)) {
+  for (const Cidr& range : ranges_of(*node)) {
     for (const std::uint32_t number : numbers(range)) {
       const auto owner = owners_.find(number);
       if (owner != owners_.end() && owner->second.front()->name() != node->name()) {
@@ -116,7 +116,7 @@ std::optional<std::pair<ObjectPtr, ObjectPtr>> RangeBook::set(const ObjectPtr& n
   return doubled;
 }
 
-void RangeBook::remove(const std::string& node) {
+void CidrAllocator::remove(const std::string& node) {
   const auto at = numbers_of_.find(node);
   if (at == numbers_of_.end()) return;
   for (const std::uint32_t number : at->second) {
@@ -127,9 +127,9 @@ void RangeBook::remove(const std::string& node) {
   numbers_of_.erase(at);
 }
 
-RangePlan RangeBook::give(std::span<const NodeInUse> nodes, std::uint32_t next,
-                          const std::function<bool(std::uint32_t)>& haunted) {
-  RangePlan plan;
+CidrPlan CidrAllocator::give(std::span<const NodeInUse> nodes, std::uint32_t next,
+                             const std::function<bool(std::uint32_t)>& haunted) {
+  CidrPlan plan;
   const auto give_one = [&](const ObjectPtr& node, std::uint32_t number) {
     take(number, node);
     plan.give.emplace_back(node, at(number));
@@ -152,7 +152,7 @@ RangePlan RangeBook::give(std::span<const NodeInUse> nodes, std::uint32_t next,
     const auto taken = [&](std::uint32_t number) { return !free(number) || haunted(number); };
     while (tried < count() && taken((next + tried) % count())) ++tried;
     if (tried == count()) {
-      plan.left_out.push_back(node);
+      plan.omitted.push_back(node);
       continue;
     }
     give_one(node, (next + tried) % count());

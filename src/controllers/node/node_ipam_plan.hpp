@@ -16,19 +16,19 @@
 namespace skiff::controllers {
 
 // Addresses of one family that share their first `length` bits, as numbers.
-struct AddressRange {
+struct Cidr {
   __extension__ using Number = unsigned __int128;
   Number first = 0;
   std::uint8_t length = 32;
   bool v6 = false;
 
   // "10.42.0.0/16"; an address alone is a range of one. Bits behind the prefix are cleared.
-  static std::optional<AddressRange> parse(std::string_view text);
+  static std::optional<Cidr> parse(std::string_view text);
   unsigned width() const noexcept { return v6 ? 128 : 32; }  // bits of an address
   Number last() const noexcept;
-  bool overlaps(const AddressRange& other) const noexcept;
+  bool overlaps(const Cidr& other) const noexcept;
   std::string to_string() const;
-  bool operator==(const AddressRange&) const = default;
+  bool operator==(const Cidr&) const = default;
 };
 
 // A node, and the addresses that pods on it hold already.
@@ -37,17 +37,17 @@ struct NodeInUse {
   std::vector<std::string> pod_ips;
 };
 
-struct RangePlan {
-  std::vector<std::pair<ObjectPtr, AddressRange>> give;
-  std::vector<ObjectPtr> left_out;  // no range is left for these
-  std::uint32_t next = 0;           // where the next search begins
+struct CidrPlan {
+  std::vector<std::pair<ObjectPtr, Cidr>> give;
+  std::vector<ObjectPtr> omitted;  // no range is left for these
+  std::uint32_t next = 0;          // where the next search begins
 };
 
 // Allocates subnets of `length` bits from `cluster`. Updated incrementally, so an allocation's cost
 // does not depend on other nodes.
-class RangeBook {
+class CidrAllocator {
  public:
-  RangeBook(const AddressRange& cluster, std::uint8_t length);
+  CidrAllocator(const Cidr& cluster, std::uint8_t length);
 
   // Records a node's spec.podCIDRs. If they overlap another node's, returns the older and the newer
   // node.
@@ -61,18 +61,18 @@ class RangeBook {
   // containing them, if free. Others get the next free CIDR, round-robin from `next`, so a
   // just-released one is reused last; CIDRs still used by pods of a deleted node (`haunted`) are
   // skipped. The CIDRs stay reserved until the caller has written them and calls set().
-  RangePlan give(std::span<const NodeInUse> nodes, std::uint32_t next,
-                 const std::function<bool(std::uint32_t)>& haunted);
+  CidrPlan give(std::span<const NodeInUse> nodes, std::uint32_t next,
+                const std::function<bool(std::uint32_t)>& haunted);
 
  private:
   std::uint32_t count() const { return std::uint32_t{1} << bits_; }
-  std::uint32_t number_at(AddressRange::Number address) const;
-  AddressRange at(std::uint32_t number) const;
+  std::uint32_t number_at(Cidr::Number address) const;
+  Cidr at(std::uint32_t number) const;
   bool free(std::uint32_t number) const { return !owners_.contains(number); }
-  std::vector<std::uint32_t> numbers(const AddressRange& range) const;
+  std::vector<std::uint32_t> numbers(const Cidr& range) const;
   void take(std::uint32_t number, const ObjectPtr& node);
 
-  AddressRange cluster_;
+  Cidr cluster_;
   std::uint8_t length_;
   unsigned bits_;  // of the ranges' numbers
   // By number; more than one is a conflict.

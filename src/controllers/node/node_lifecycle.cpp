@@ -9,8 +9,8 @@ namespace {
 
 constexpr const char* kLeaseNamespace = "kube-node-lease";
 constexpr Duration kStartupGrace = 60s;        // for a node that never reported
-constexpr Duration kEvictionPause = 10s;       // between two nodes of a zone: 0.1 a second
-constexpr Duration kSlowEvictionPause = 100s;  // in a large zone that is failing
+constexpr Duration kEvictionDelay = 10s;       // between two nodes of a zone: 0.1 a second
+constexpr Duration kSlowEvictionDelay = 100s;  // in a large zone that is failing
 constexpr std::size_t kLargeZone = 50;
 
 std::string zone_of(const api::Object& node) {
@@ -20,7 +20,7 @@ std::string zone_of(const api::Object& node) {
 }
 
 // Anything new that a kubelet says about its node. It never says Unknown: that was us.
-bool sign_of_life(const ObjectPtr& previous, const api::Object& current) {
+bool last_heartbeat(const ObjectPtr& previous, const api::Object& current) {
   if (!previous) return true;
   return node_readiness(current.root()) != "Unknown" &&
          !((*previous)["status"]["conditions"] == current["status"]["conditions"]);
@@ -60,13 +60,13 @@ class NodeLifecycleController final : public LoopController {
 
   void node_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue);
   void count(Health& health, const api::Object* node);
-  bool blackout() const;
+  bool full_disruption() const;
   std::optional<Duration> time_left(const api::Object& node, const Health& health) const;
   std::optional<Duration> eviction_delay(const std::string& node);
-  void wait_no_longer(const std::string& node);
+  void cancel_eviction(const std::string& node);
   void wake_first(const Zone& zone);
-  Task<Result<ObjectPtr>> silence(ObjectPtr node, Outcome* outcome);
-  Task<Result<void>> mark_pods(ObjectPtr node);
+  Task<Result<ObjectPtr>> mark_unknown(ObjectPtr node, Outcome* outcome);
+  Task<Result<void>> mark_pods_not_ready(ObjectPtr node);
 
   Duration grace_;
   Informer& nodes_;
@@ -94,7 +94,7 @@ void NodeLifecycleController::watch(WorkQueue& queue) {
 void NodeLifecycleController::node_changed(const ObjectPtr& previous, const ObjectPtr& current,
                                            WorkQueue& queue) {
   if (!current) {
-    wait_no_longer(previous->name());
+    cancel_eviction(previous->name());
     if (const auto gone = health_.find(previous->name()); gone != health_.end()) {
       count(gone->second, nullptr);
       health_.erase(gone);
@@ -105,7 +105,7 @@ void NodeLifecycleController::node_changed(const ObjectPtr& previous, const Obje
     return;
   }
   const auto [health, added] = health_.try_emplace(current->name());
-  if (added || sign_of_life(previous, *current)) {
+  if (added || last_heartbeat(previous, *current)) {
     health->second.seen = context_.env.clock->now();
   }
   if (added && !previous) {
@@ -123,7 +123,7 @@ void NodeLifecycleController::count(Health& health, const api::Object* node) {
   const bool ready = node != nullptr && node_readiness(node->root()) == "True";
   const std::string name = node != nullptr ? zone_of(*node) : "";
   if (node != nullptr && name == health.zone && ready == health.ready) return;
-  const bool dark = blackout();
+  const bool dark = full_disruption();
   std::set<std::string> changed;
   const auto add = [&](const std::string& zone_name, bool counts_as_ready, std::size_t n) {
     Zone& zone = zones_[zone_name];
@@ -135,14 +135,14 @@ void NodeLifecycleController::count(Health& health, const api::Object* node) {
   if (node != nullptr) add(name, ready, 1);
   health.zone = name;
   health.ready = ready;
-  const bool light = dark != blackout();
+  const bool light = dark != full_disruption();
   for (const auto& [zone_name, zone] : zones_) {
     if (light || changed.contains(zone_name)) wake_first(zone);
   }
 }
 
 // Where nothing at all is ready it is more likely us who are cut off.
-bool NodeLifecycleController::blackout() const {
+bool NodeLifecycleController::full_disruption() const {
   return std::ranges::none_of(zones_, [](const auto& zone) { return zone.second.ready > 0; });
 }
 
@@ -150,7 +150,7 @@ void NodeLifecycleController::wake_first(const Zone& zone) {
   if (!zone.waiting.empty()) queue_->add({"", *zone.waiting.begin()});
 }
 
-void NodeLifecycleController::wait_no_longer(const std::string& node) {
+void NodeLifecycleController::cancel_eviction(const std::string& node) {
   const auto health = health_.find(node);
   if (health == health_.end()) return;
   Zone& zone = zones_[health->second.zone];
@@ -174,9 +174,9 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   if (!node || health == health_.end()) co_return outcome;
   // A simulated node has no kubelet that could fall silent, and no Lease.
   const bool simulated = api::is_simulated(node->root());
-  if (!simulated) outcome.again_after = time_left(*node, health->second);
-  if (!simulated && !outcome.again_after) {
-    SKIFF_CO_TRY(node, co_await silence(node, &outcome));
+  if (!simulated) outcome.requeue_after = time_left(*node, health->second);
+  if (!simulated && !outcome.requeue_after) {
+    SKIFF_CO_TRY(node, co_await mark_unknown(node, &outcome));
   }
   const std::string ready = node_readiness(node->root());
   const bool up = ready == "True" || ready.empty();
@@ -186,7 +186,7 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   if (up) {
     still->second.pods_marked = false;
   } else if (!still->second.pods_marked) {
-    SKIFF_CO_CHECK(co_await mark_pods(node));
+    SKIFF_CO_CHECK(co_await mark_pods_not_ready(node));
     if (const auto again = health_.find(key.name); again != health_.end()) {
       again->second.pods_marked = true;
     }
@@ -196,9 +196,9 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
     const std::optional<Duration> delay = eviction_delay(key.name);
     evict = delay == Duration{};
     if (delay && !evict)
-      outcome.again_after = std::min(outcome.again_after.value_or(*delay), *delay);
+      outcome.requeue_after = std::min(outcome.requeue_after.value_or(*delay), *delay);
   } else {
-    wait_no_longer(key.name);
+    cancel_eviction(key.name);
   }
   Value taints = node_taints(node->root(), evict, now());
   const Value& present = (*node)["spec"]["taints"];
@@ -219,8 +219,8 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   co_return outcome;
 }
 
-Task<Result<ObjectPtr>> NodeLifecycleController::silence(ObjectPtr node, Outcome* outcome) {
-  Value status = silent_status(node->root(), now());
+Task<Result<ObjectPtr>> NodeLifecycleController::mark_unknown(ObjectPtr node, Outcome* outcome) {
+  Value status = unknown_status(node->root(), now());
   if (status == (*node)["status"]) co_return node;
   const auto written = co_await update_status(resources::kNodes, node, std::move(status));
   if (!written) co_return written.error();
@@ -231,7 +231,7 @@ Task<Result<ObjectPtr>> NodeLifecycleController::silence(ObjectPtr node, Outcome
   co_return *written;
 }
 
-Task<Result<void>> NodeLifecycleController::mark_pods(ObjectPtr node) {
+Task<Result<void>> NodeLifecycleController::mark_pods_not_ready(ObjectPtr node) {
   std::vector<Write> writes;
   for (const ObjectPtr& pod : pods_.by_index(kPodsByNode, node->name())) {
     if (!api::is_ready(pod->root())) continue;
@@ -262,11 +262,11 @@ std::optional<Duration> NodeLifecycleController::eviction_delay(const std::strin
   if (health == health_.end()) return std::nullopt;
   Zone& zone = zones_[health->second.zone];
   zone.waiting.insert(node);
-  if (blackout()) return std::nullopt;
-  Duration pause = kEvictionPause;
+  if (full_disruption()) return std::nullopt;
+  Duration pause = kEvictionDelay;
   if (zone.state() == ZoneState::partial) {
     if (zone.ready + zone.not_ready <= kLargeZone) return std::nullopt;
-    pause = kSlowEvictionPause;
+    pause = kSlowEvictionDelay;
   }
   const TimePoint moment = context_.env.clock->now();
   if (zone.next_eviction > moment) {

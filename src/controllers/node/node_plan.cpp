@@ -30,9 +30,9 @@ bool has_taint(const Value& taints, std::string_view key, std::string_view effec
   });
 }
 
-void put_taint(Value& taints, const char* key, const char* effect, bool wanted, WallTime now) {
-  if (wanted == has_taint(taints, key, effect)) return;
-  if (wanted) {
+void add_taint(Value& taints, const char* key, const char* effect, bool desired, WallTime now) {
+  if (desired == has_taint(taints, key, effect)) return;
+  if (desired) {
     taints.push_back(
         Value::object({{"key", key}, {"effect", effect}, {"timeAdded", format_time(now)}}));
     return;
@@ -54,7 +54,7 @@ std::string node_readiness(const Value& node) {
   return api::find_condition(node["status"], "Ready")["status"].as_string();
 }
 
-Value silent_status(const Value& node, WallTime now) {
+Value unknown_status(const Value& node, WallTime now) {
   Value status = node["status"];
   for (const char* type : kReported) {
     const Value& present = api::find_condition(status, type);
@@ -82,17 +82,17 @@ bool wants_eviction_taint(const Value& node) {
 Value node_taints(const Value& node, bool evict, WallTime now) {
   Value taints = node["spec"]["taints"].is_array() ? node["spec"]["taints"] : Value::array();
   for (const ConditionTaint& c : kConditionTaints) {
-    const bool wanted =
+    const bool desired =
         api::find_condition(node["status"], c.condition)["status"].as_string() == c.status;
-    put_taint(taints, c.taint, "NoSchedule", wanted, now);
+    add_taint(taints, c.taint, "NoSchedule", desired, now);
   }
-  put_taint(taints, kUnschedulable, "NoSchedule", node["spec"]["unschedulable"].as_bool(), now);
+  add_taint(taints, kUnschedulable, "NoSchedule", node["spec"]["unschedulable"].as_bool(), now);
   const std::string ready = node_readiness(node);
   const bool marked =
       has_taint(taints, kNotReady, "NoExecute") || has_taint(taints, kUnreachable, "NoExecute");
   // A node that turns from not ready to unreachable keeps being evicted without a new permit.
-  put_taint(taints, kNotReady, "NoExecute", (evict || marked) && ready == "False", now);
-  put_taint(taints, kUnreachable, "NoExecute", (evict || marked) && ready == "Unknown", now);
+  add_taint(taints, kNotReady, "NoExecute", (evict || marked) && ready == "False", now);
+  add_taint(taints, kUnreachable, "NoExecute", (evict || marked) && ready == "Unknown", now);
   return taints;
 }
 

@@ -22,7 +22,7 @@ std::string node_readiness(const Value& node);
 
 // Returns the status of an unresponsive node, with its conditions set to Unknown. Unchanged if they
 // already are.
-Value silent_status(const Value& node, WallTime now);
+Value unknown_status(const Value& node, WallTime now);
 
 // Returns spec.taints reconciled with the node's conditions and spec.unschedulable (KEP-382). With
 // `evict`, adds the NoExecute taint if the node is not ready. An existing one stays while its cause

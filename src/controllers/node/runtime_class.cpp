@@ -29,11 +29,11 @@ class RuntimeClassController final : public LoopController {
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     const Ref classes{"node.k8s.io", "v1", "runtimeclasses"};
-    Value wanted = Value::object({{"apiVersion", "node.k8s.io/v1"}, {"kind", "RuntimeClass"}});
-    wanted.set("metadata", Value::object({{"name", key.name}}));
-    wanted.set("handler", key.name);
-    const Result<ObjectPtr> made = co_await create(classes, std::move(wanted));
-    if (!made && made.error().code != Code::already_exists) co_return made.error();
+    Value desired = Value::object({{"apiVersion", "node.k8s.io/v1"}, {"kind", "RuntimeClass"}});
+    desired.set("metadata", Value::object({{"name", key.name}}));
+    desired.set("handler", key.name);
+    const Result<ObjectPtr> created = co_await create(classes, std::move(desired));
+    if (!created && created.error().code != Code::already_exists) co_return created.error();
     co_return Outcome();
   }
 

@@ -56,14 +56,15 @@ class TaintEvictionController final : public LoopController {
  private:
   Task<Result<Outcome>> evict(ObjectPtr pod);
 
-  struct Met {
+  struct TaintObservation {
     std::string uid;
     TimePoint since;
   };
 
   Informer& nodes_;
   Informer& pods_;
-  std::map<NamespacedName, Met> met_;  // since when a pod is on a node with such taints
+  std::map<NamespacedName, TaintObservation>
+      met_;  // since when a pod is on a node with such taints
 };
 
 Task<Result<Outcome>> TaintEvictionController::reconcile(NamespacedName key) {
@@ -81,11 +82,11 @@ Task<Result<Outcome>> TaintEvictionController::reconcile(NamespacedName key) {
     co_return outcome;
   }
   const TimePoint moment = context_.env.clock->now();
-  Met& met = met_[key];
+  TaintObservation& met = met_[key];
   if (met.uid != pod->uid()) met = {pod->uid(), moment};
   const Duration left = met.since + plan->after - moment;
   if (left > Duration{}) {
-    outcome.again_after = left;
+    outcome.requeue_after = left;
     co_return outcome;
   }
   auto evicted = co_await evict(pod);

@@ -19,9 +19,9 @@ constexpr Duration kBlocked = 2s;  // until it is looked whether another node ha
 
 bool ended(const api::Object& pod) { return api::is_pod_terminal(pod.root()); }
 
-class AttachDetach final : public LoopController {
+class AttachDetachController final : public LoopController {
  public:
-  explicit AttachDetach(Context context)
+  explicit AttachDetachController(Context context)
       : LoopController(context),
         pods_(informer(resources::kPods)),
         claims_(informer(resources::kPersistentVolumeClaims)),
@@ -80,28 +80,28 @@ class AttachDetach final : public LoopController {
     if (node) {
       for (const Value& v : (*node)["status"]["volumesInUse"].items()) in_use.insert(v.as_string());
     }
-    const std::vector<Attachable> wanted = node ? wanted_on(key.name) : std::vector<Attachable>();
-    const AttachmentPlan plan = plan_attachments(key.name, wanted, present, in_use);
+    const std::vector<Attachable> desired = node ? desired_on(key.name) : std::vector<Attachable>();
+    const AttachmentPlan plan = plan_attachments(key.name, desired, present, in_use);
     for (const Attachable& volume : plan.attach) {
       if (elsewhere(volume, key.name)) {
-        outcome.again_after = kBlocked;
+        outcome.requeue_after = kBlocked;
         continue;
       }
-      const auto made = co_await create(kAttachments, attachment(volume, key.name));
-      if (!made && made.error().code != Code::already_exists) co_return made.error();
-      if (made) outcome.wrote(attachments_, **made);
+      const auto created = co_await create(kAttachments, attachment(volume, key.name));
+      if (!created && created.error().code != Code::already_exists) co_return created.error();
+      if (created) outcome.wrote(attachments_, **created);
     }
     for (const ObjectPtr& old : plan.detach) {
       const auto gone = co_await remove(kAttachments, old);
       if (!gone && gone.error().code != Code::not_found) co_return gone.error();
       if (gone) outcome.removed(attachments_, *old);
     }
-    if (node) SKIFF_CO_CHECK(co_await tell_node(node, present, &outcome));
+    if (node) SKIFF_CO_CHECK(co_await update_node_status(node, present, &outcome));
     co_return outcome;
   }
 
  private:
-  std::vector<Attachable> wanted_on(const std::string& node) const {
+  std::vector<Attachable> desired_on(const std::string& node) const {
     std::vector<Attachable> out;
     for (const ObjectPtr& pod : pods_.by_index(kPodsByNode, node)) {
       if (ended(*pod)) continue;
@@ -141,7 +141,8 @@ class AttachDetach final : public LoopController {
   }
 
   // Node.status.volumesAttached, which kubectl describe shows.
-  Task<Result<void>> tell_node(ObjectPtr node, std::vector<ObjectPtr> present, Outcome* outcome) {
+  Task<Result<void>> update_node_status(ObjectPtr node, std::vector<ObjectPtr> present,
+                                        Outcome* outcome) {
     Value attached = Value::array();
     for (const ObjectPtr& a : present) {
       const std::string& source = (*a)["spec"]["source"]["persistentVolumeName"].as_string();
@@ -174,7 +175,7 @@ class AttachDetach final : public LoopController {
 }  // namespace
 
 std::unique_ptr<Controller> make_attach_detach(Context context, const Options&) {
-  return std::make_unique<AttachDetach>(context);
+  return std::make_unique<AttachDetachController>(context);
 }
 
 }  // namespace skiff::controllers

@@ -43,12 +43,12 @@ Value attachment(const Attachable& volume, const std::string& node) {
   return out;
 }
 
-AttachmentPlan plan_attachments(const std::string& node, std::span<const Attachable> wanted,
+AttachmentPlan plan_attachments(const std::string& node, std::span<const Attachable> desired,
                                 std::span<const ObjectPtr> present,
                                 const std::set<std::string>& in_use) {
   AttachmentPlan out;
   std::set<std::string> names;
-  for (const Attachable& volume : wanted) {
+  for (const Attachable& volume : desired) {
     const std::string name = attachment_name(volume, node);
     if (!names.insert(name).second) continue;
     const bool there = std::any_of(present.begin(), present.end(),

@@ -35,9 +35,9 @@ struct AttachmentPlan {
   std::vector<Attachable> attach;
   std::vector<ObjectPtr> detach;
 };
-// `wanted`: volumes of the node's pods. `present`: its VolumeAttachments. `in_use`: volumes that it
-// reports as mounted, which must not be detached.
-AttachmentPlan plan_attachments(const std::string& node, std::span<const Attachable> wanted,
+// `desired`: volumes of the node's pods. `present`: its VolumeAttachments. `in_use`: volumes that
+// it reports as mounted, which must not be detached.
+AttachmentPlan plan_attachments(const std::string& node, std::span<const Attachable> desired,
                                 std::span<const ObjectPtr> present,
                                 const std::set<std::string>& in_use);
 

@@ -29,25 +29,26 @@ class EphemeralVolumeController final : public LoopController {
     Outcome outcome;
     const ObjectPtr pod = pods_.get(key);
     if (!pod || pod->deleting() || api::is_pod_terminal(pod->root())) co_return outcome;
-    std::vector<Value> wanted = ephemeral_claims(*pod);
-    for (Value& claim : wanted) {
+    std::vector<Value> desired = ephemeral_claims(*pod);
+    for (Value& claim : desired) {
       const std::string name = claim["metadata"]["name"].as_string();
       if (const ObjectPtr present = claims_.get(key.ns, name)) {
         if (controlled_by(present->root(), pod->uid())) continue;
-        const std::string why = "PVC " + present->key().to_string() + " was not created for pod " +
-                                key.to_string() + " (pod is not owner)";
-        event(*pod, "Warning", "FailedBinding", "ephemeral volume: " + why);
-        outcome.retry = Error{Code::conflict, why};
+        const std::string reason = "PVC " + present->key().to_string() +
+                                   " was not created for pod " + key.to_string() +
+                                   " (pod is not owner)";
+        event(*pod, "Warning", "FailedBinding", "ephemeral volume: " + reason);
+        outcome.retry = Error{Code::conflict, reason};
         continue;
       }
       Ref at = resources::kPersistentVolumeClaims.in(key.ns);
-      const auto made = co_await create(std::move(at), std::move(claim));
-      if (made) {
-        outcome.wrote(claims_, **made);
-      } else if (!namespace_terminating(made.error())) {
+      const auto created = co_await create(std::move(at), std::move(claim));
+      if (created) {
+        outcome.wrote(claims_, **created);
+      } else if (!namespace_terminating(created.error())) {
         event(*pod, "Warning", "FailedBinding",
-              "ephemeral volume: create PVC " + name + ": " + made.error().message);
-        outcome.retry = made.error();
+              "ephemeral volume: create PVC " + name + ": " + created.error().message);
+        outcome.retry = created.error();
       }
     }
     co_return outcome;

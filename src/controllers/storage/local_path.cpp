@@ -13,9 +13,9 @@ bool is_ours(const api::Object& volume) {
 }
 
 // Keys with a namespace are claims, the others volumes.
-class LocalPath final : public LoopController {
+class LocalPathProvisioner final : public LoopController {
  public:
-  explicit LocalPath(Context context)
+  explicit LocalPathProvisioner(Context context)
       : LoopController(context),
         claims_(informer(resources::kPersistentVolumeClaims)),
         volumes_(informer(resources::kPersistentVolumes)),
@@ -45,7 +45,7 @@ class LocalPath final : public LoopController {
     }
     const ObjectPtr volume = volumes_.get(key);
     if (!volume) co_return Outcome();
-    if (volume->deleting()) co_return co_await let_go(volume);
+    if (volume->deleting()) co_return co_await remove_finalizer(volume);
     co_return co_await reclaim(volume);
   }
 
@@ -56,17 +56,17 @@ class LocalPath final : public LoopController {
     const ObjectPtr storage_class = classes_.get("", api::storage_class_of(claim->root()));
     if (!storage_class) co_return Error{Code::not_found, "the PVC's StorageClass no longer exists"};
     const ObjectPtr node = nodes_.get("", claim->annotations()[kSelectedNode].as_string());
-    Result<Value> made = Error{Code::invalid,
-                               "local-path volumes are created on the first pod's node; the "
-                               "StorageClass needs volumeBindingMode WaitForFirstConsumer"};
-    if (node) made = local_volume(*claim, *storage_class, *node);
-    if (!made) {
+    Result<Value> created = Error{Code::invalid,
+                                  "local-path volumes are created on the first pod's node; the "
+                                  "StorageClass needs volumeBindingMode WaitForFirstConsumer"};
+    if (node) created = local_volume(*claim, *storage_class, *node);
+    if (!created) {
       event(*claim, "Warning", "ProvisioningFailed",
             "failed to provision volume with StorageClass \"" + storage_class->name() +
-                "\": " + made.error().message);
+                "\": " + created.error().message);
       co_return outcome;
     }
-    const auto written = co_await create(resources::kPersistentVolumes, std::move(*made));
+    const auto written = co_await create(resources::kPersistentVolumes, std::move(*created));
     if (!written && written.error().code != Code::already_exists) co_return written.error();
     if (!written) co_return outcome;
     event(*claim, "Normal", "ProvisioningSucceeded",
@@ -81,10 +81,10 @@ class LocalPath final : public LoopController {
     ObjectPtr volume = volumes_.get("", (*claim)["spec"]["volumeName"].as_string());
     const bool bound = (*claim)["status"]["phase"].as_string() == "Bound";
     if (!bound || !volume || !is_ours(*volume)) co_return outcome;
-    const Value& wanted = (*claim)["spec"]["resources"]["requests"]["storage"];
-    if (wanted != (*volume)["spec"]["capacity"]["storage"]) {
+    const Value& desired = (*claim)["spec"]["resources"]["requests"]["storage"];
+    if (desired != (*volume)["spec"]["capacity"]["storage"]) {
       Value next = volume->root();
-      next.member("spec").member("capacity").set("storage", wanted);
+      next.member("spec").member("capacity").set("storage", desired);
       Ref at = resources::kPersistentVolumes.at(volume->key());
       SKIFF_CO_TRY(volume, co_await update(std::move(at), std::move(next)));
       outcome.wrote(volumes_, *volume);
@@ -102,7 +102,7 @@ class LocalPath final : public LoopController {
     // The phase is stale if the volume was just assigned to another PVC.
     const Value& ref = (*volume)["spec"]["claimRef"];
     const ObjectPtr claim = claims_.get(ref["namespace"].as_string(), ref["name"].as_string());
-    if (ref["uid"].as_string().empty() || (claim && promised_to(volume->root(), *claim)))
+    if (ref["uid"].as_string().empty() || (claim && prebound_to(volume->root(), *claim)))
       co_return outcome;
     const auto removed = co_await remove(resources::kPersistentVolumes, volume);
     if (removed) outcome.removed(volumes_, *volume);
@@ -111,7 +111,7 @@ class LocalPath final : public LoopController {
   }
 
   // The node that has the directory removes it; one that is gone never will.
-  Task<Result<Outcome>> let_go(ObjectPtr volume) {
+  Task<Result<Outcome>> remove_finalizer(ObjectPtr volume) {
     Outcome outcome;
     const std::string& node = volume->labels()[kLocalNode].as_string();
     if (node.empty() || nodes_.get("", node)) co_return outcome;
@@ -136,7 +136,7 @@ class LocalPath final : public LoopController {
 }  // namespace
 
 std::unique_ptr<Controller> make_local_path(Context context, const Options&) {
-  return std::make_unique<LocalPath>(context);
+  return std::make_unique<LocalPathProvisioner>(context);
 }
 
 }  // namespace skiff::controllers

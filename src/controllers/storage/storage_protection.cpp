@@ -71,9 +71,9 @@ class ProtectionController : public LoopController {
   Informer& objects_;
 };
 
-class ClaimProtection final : public ProtectionController {
+class PvcProtection final : public ProtectionController {
  public:
-  explicit ClaimProtection(Context context)
+  explicit PvcProtection(Context context)
       : ProtectionController(context, resources::kPersistentVolumeClaims,
                              "kubernetes.io/pvc-protection"),
         pods_(informer(resources::kPods)) {
@@ -102,9 +102,9 @@ class ClaimProtection final : public ProtectionController {
   Informer& pods_;
 };
 
-class VolumeProtection final : public ProtectionController {
+class PvProtection final : public ProtectionController {
  public:
-  explicit VolumeProtection(Context context)
+  explicit PvProtection(Context context)
       : ProtectionController(context, resources::kPersistentVolumes,
                              "kubernetes.io/pv-protection") {}
 
@@ -166,11 +166,11 @@ std::unique_ptr<Controller> make_attributes_class_protection(Context context, co
 }
 
 std::unique_ptr<Controller> make_claim_protection(Context context, const Options&) {
-  return std::make_unique<ClaimProtection>(context);
+  return std::make_unique<PvcProtection>(context);
 }
 
 std::unique_ptr<Controller> make_volume_protection(Context context, const Options&) {
-  return std::make_unique<VolumeProtection>(context);
+  return std::make_unique<PvProtection>(context);
 }
 
 }  // namespace skiff::controllers

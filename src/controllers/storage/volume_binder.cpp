@@ -22,9 +22,9 @@ bool delayed(const ObjectPtr& storage_class) {
          (*storage_class)["volumeBindingMode"].as_string() == "WaitForFirstConsumer";
 }
 
-class ClaimBinder final : public LoopController {
+class PvcBinder final : public LoopController {
  public:
-  explicit ClaimBinder(Context context)
+  explicit PvcBinder(Context context)
       : LoopController(context),
         claims_(informer(resources::kPersistentVolumeClaims)),
         volumes_(informer(resources::kPersistentVolumes)),
@@ -48,9 +48,9 @@ class ClaimBinder final : public LoopController {
 
  private:
   Task<Result<void>> find_volume(ObjectPtr claim, Outcome* outcome);
-  Task<Result<void>> choose_again(ObjectPtr claim, Outcome* outcome);
+  Task<Result<void>> reschedule(ObjectPtr claim, Outcome* outcome);
   Task<Result<void>> bind(ObjectPtr claim, ObjectPtr volume, Outcome* outcome);
-  Task<Result<void>> lose(ObjectPtr claim, Outcome* outcome);
+  Task<Result<void>> mark_lost(ObjectPtr claim, Outcome* outcome);
 
   Informer& claims_;
   Informer& volumes_;
@@ -58,7 +58,7 @@ class ClaimBinder final : public LoopController {
   Informer& nodes_;
 };
 
-void ClaimBinder::watch(WorkQueue& queue) {
+void PvcBinder::watch(WorkQueue& queue) {
   claims_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
     if (current) queue.add(current->key());
   });
@@ -78,7 +78,7 @@ void ClaimBinder::watch(WorkQueue& queue) {
   });
 }
 
-Task<Result<Outcome>> ClaimBinder::reconcile(NamespacedName key) {
+Task<Result<Outcome>> PvcBinder::reconcile(NamespacedName key) {
   Outcome outcome;
   const ObjectPtr claim = claims_.get(key);
   if (!claim || claim->deleting()) co_return outcome;
@@ -89,10 +89,10 @@ Task<Result<Outcome>> ClaimBinder::reconcile(NamespacedName key) {
   } else {
     const ObjectPtr volume = volumes_.get("", name);
     const bool free = volume && (*volume)["spec"]["claimRef"].is_null();
-    if (volume && (free || promised_to(volume->root(), *claim))) {
+    if (volume && (free || prebound_to(volume->root(), *claim))) {
       done = co_await bind(claim, volume, &outcome);
     } else if (claim->annotations().has(kBindCompleted)) {
-      done = co_await lose(claim, &outcome);
+      done = co_await mark_lost(claim, &outcome);
     }
   }
   if (!done && outcome.empty()) co_return done.error();
@@ -100,11 +100,11 @@ Task<Result<Outcome>> ClaimBinder::reconcile(NamespacedName key) {
   co_return outcome;
 }
 
-Task<Result<void>> ClaimBinder::find_volume(ObjectPtr claim, Outcome* outcome) {
+Task<Result<void>> PvcBinder::find_volume(ObjectPtr claim, Outcome* outcome) {
   const ObjectPtr storage_class = classes_.get("", api::storage_class_of(claim->root()));
   const std::string& selected = claim->annotations()[kSelectedNode].as_string();
   const ObjectPtr node = selected.empty() ? nullptr : nodes_.get("", selected);
-  if (!selected.empty() && !node) co_return co_await choose_again(claim, outcome);
+  if (!selected.empty() && !node) co_return co_await reschedule(claim, outcome);
   std::vector<ObjectPtr> candidates =
       volumes_.by_index(kByClaim, claim->ns() + "/" + claim->name());
   const bool waits = delayed(storage_class) && !node;
@@ -145,7 +145,7 @@ Task<Result<void>> ClaimBinder::find_volume(ObjectPtr claim, Outcome* outcome) {
 }
 
 // The node that was chosen is gone: the scheduler chooses another.
-Task<Result<void>> ClaimBinder::choose_again(ObjectPtr claim, Outcome* outcome) {
+Task<Result<void>> PvcBinder::reschedule(ObjectPtr claim, Outcome* outcome) {
   Value next = claim->root();
   next.member("metadata").member("annotations").erase(kSelectedNode);
   Ref at = resources::kPersistentVolumeClaims.at(claim->key());
@@ -155,7 +155,7 @@ Task<Result<void>> ClaimBinder::choose_again(ObjectPtr claim, Outcome* outcome) 
 }
 
 // Both say so, the volume first: a claim that two volumes are promised to would be worse than none.
-Task<Result<void>> ClaimBinder::bind(ObjectPtr claim, ObjectPtr volume, Outcome* outcome) {
+Task<Result<void>> PvcBinder::bind(ObjectPtr claim, ObjectPtr volume, Outcome* outcome) {
   if ((*volume)["spec"]["claimRef"]["uid"].as_string() != claim->uid()) {
     Ref at = resources::kPersistentVolumes.at(volume->key());
     SKIFF_CO_TRY(volume, co_await update(std::move(at), bound_volume(*volume, *claim)));
@@ -176,7 +176,7 @@ Task<Result<void>> ClaimBinder::bind(ObjectPtr claim, ObjectPtr volume, Outcome*
   co_return Result<void>();
 }
 
-Task<Result<void>> ClaimBinder::lose(ObjectPtr claim, Outcome* outcome) {
+Task<Result<void>> PvcBinder::mark_lost(ObjectPtr claim, Outcome* outcome) {
   Value status = (*claim)["status"];
   if (status["phase"].as_string() == "Lost") co_return Result<void>();
   status.set("phase", "Lost");
@@ -189,9 +189,9 @@ Task<Result<void>> ClaimBinder::lose(ObjectPtr claim, Outcome* outcome) {
 }
 
 // What a volume says of itself.
-class VolumeKeeper final : public LoopController {
+class PersistentVolumeController final : public LoopController {
  public:
-  explicit VolumeKeeper(Context context)
+  explicit PersistentVolumeController(Context context)
       : LoopController(context),
         claims_(informer(resources::kPersistentVolumeClaims)),
         volumes_(informer(resources::kPersistentVolumes)) {}
@@ -250,11 +250,11 @@ class VolumeKeeper final : public LoopController {
 }  // namespace
 
 std::unique_ptr<Controller> make_claim_binder(Context context, const Options&) {
-  return std::make_unique<ClaimBinder>(context);
+  return std::make_unique<PvcBinder>(context);
 }
 
-std::unique_ptr<Controller> make_volume_keeper(Context context, const Options&) {
-  return std::make_unique<VolumeKeeper>(context);
+std::unique_ptr<Controller> make_persistent_volume_controller(Context context, const Options&) {
+  return std::make_unique<PersistentVolumeController>(context);
 }
 
 }  // namespace skiff::controllers

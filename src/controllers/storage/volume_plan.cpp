@@ -8,7 +8,7 @@
 
 namespace skiff::controllers {
 
-bool promised_to(const Value& volume, const api::Object& claim) {
+bool prebound_to(const Value& volume, const api::Object& claim) {
   const Value& ref = volume["spec"]["claimRef"];
   const std::string& uid = ref["uid"].as_string();
   return ref["name"].as_string() == claim.name() && ref["namespace"].as_string() == claim.ns() &&
@@ -25,10 +25,10 @@ ObjectPtr best_volume(const api::Object& claim, std::span<const ObjectPtr> volum
   for (const ObjectPtr& volume : volumes) {
     if (volume->deleting()) continue;
     if (!(*volume)["spec"]["claimRef"].is_null()) {
-      if (promised_to(volume->root(), claim)) return volume;
+      if (prebound_to(volume->root(), claim)) return volume;
       continue;
     }
-    if (!api::volume_serves(volume->root(), claim.root())) continue;
+    if (!api::volume_matches_claim(volume->root(), claim.root())) continue;
     if (node != nullptr && !reaches(volume->root(), *node)) continue;
     const auto size = api::storage_size((*volume)["spec"]["capacity"]);
     if (!best || size < api::storage_size((*best)["spec"]["capacity"])) best = volume;

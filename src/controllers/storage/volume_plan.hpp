@@ -25,7 +25,7 @@ inline constexpr const char* kBoundByController = "pv.kubernetes.io/bound-by-con
 inline constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
 
 // Returns true if the PV is pre-bound to this PVC by name and, if set, UID.
-bool promised_to(const Value& volume, const api::Object& claim);
+bool prebound_to(const Value& volume, const api::Object& claim);
 
 // Whether the volume can be used on this node.
 bool reaches(const Value& volume, const api::Object& node);

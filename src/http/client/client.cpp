@@ -30,8 +30,8 @@ std::string origin_of(const Url& url) {
 
 }  // namespace
 
-void Pool::use_tls(std::shared_ptr<const TlsContext> made) {
-  tls = std::move(made);
+void Pool::use_tls(std::shared_ptr<const TlsContext> created) {
+  tls = std::move(created);
   kept.clear();
   ++generation;
 }
@@ -39,9 +39,9 @@ void Pool::use_tls(std::shared_ptr<const TlsContext> made) {
 // Reading the system's CAs takes a while: away from the loop, and only for the first HTTPS request.
 Task<Result<void>> Pool::make_tls() {
   auto work = [settings = options.tls] { return TlsContext::for_client(settings); };
-  auto made = co_await env.blocking->run(std::move(work));
-  if (!made) co_return made.error();
-  if (!tls) use_tls(std::move(*made));
+  auto created = co_await env.blocking->run(std::move(work));
+  if (!created) co_return created.error();
+  if (!tls) use_tls(std::move(*created));
   co_return Result<void>{};
 }
 
@@ -52,11 +52,11 @@ std::unique_ptr<Stream> Pool::take(const std::string& origin) {
   std::unique_ptr<Stream> found;
   // The most recently used one is the least likely to have been closed.
   while (!found && !it->second.empty()) {
-    Kept last = std::move(it->second.back());
+    IdleConnection last = std::move(it->second.back());
     it->second.pop_back();
     if (last.since >= oldest && !is_stale(last.stream->native())) found = std::move(last.stream);
   }
-  std::erase_if(it->second, [&](const Kept& k) { return k.since < oldest; });
+  std::erase_if(it->second, [&](const IdleConnection& k) { return k.since < oldest; });
   if (it->second.empty()) kept.erase(it);
   return found;
 }
@@ -70,9 +70,9 @@ void Pool::give_back(const std::string& origin, std::unique_ptr<Stream> stream,
     std::erase_if(
         kept, [&](const auto& entry) { return now - entry.second.back().since > options.keep; });
   }
-  if (made_in != generation || options.max_kept_per_host == 0) return;
-  std::vector<Kept>& list = kept[origin];
-  if (list.size() < options.max_kept_per_host) list.push_back({std::move(stream), now});
+  if (made_in != generation || options.max_idle_per_host == 0) return;
+  std::vector<IdleConnection>& list = kept[origin];
+  if (list.size() < options.max_idle_per_host) list.push_back({std::move(stream), now});
 }
 
 Task<Result<std::vector<Endpoint>>> Pool::look_up(Url url) {
@@ -116,8 +116,8 @@ Client::Client(Env env, ClientOptions options)
 Client::~Client() = default;
 
 Result<void> Client::set_tls(TlsClientOptions tls) {
-  SKIFF_TRY(auto made, TlsContext::for_client(tls));
-  pool_->use_tls(std::move(made));
+  SKIFF_TRY(auto created, TlsContext::for_client(tls));
+  pool_->use_tls(std::move(created));
   pool_->options.tls = std::move(tls);
   return {};
 }
@@ -159,8 +159,9 @@ Task<Result<std::unique_ptr<Stream>>> connect(std::shared_ptr<Pool> pool, Url ur
 
 // Sends and reads up to the end of the answer's header. `again`: the connection was a kept one that
 // had died, and the request may be repeated.
-Task<Result<std::unique_ptr<Answer>>> try_once(std::shared_ptr<Pool> pool, Url url,
-                                               ClientRequest request, bool fresh, bool* again) {
+Task<Result<std::unique_ptr<ResponseReader>>> try_once(std::shared_ptr<Pool> pool, Url url,
+                                                       ClientRequest request, bool fresh,
+                                                       bool* again) {
   const std::string origin = origin_of(url);
   std::unique_ptr<Stream> stream;
   const std::string* follows = request.headers.find(kBodyFollows);
@@ -173,26 +174,27 @@ Task<Result<std::unique_ptr<Answer>>> try_once(std::shared_ptr<Pool> pool, Url u
   }
   const Method method = request.method;
   if (request.sent != nullptr) *request.sent = true;
-  auto answer = std::make_unique<Answer>(pool, origin, std::move(stream), method == Method::head);
+  auto response =
+      std::make_unique<ResponseReader>(pool, origin, std::move(stream), method == Method::head);
   if (follows != nullptr) {
     Framing framing;
     framing.chunked = follows->empty();
     if (!framing.chunked) framing.length = std::stoul(*follows);
     std::string header = header_of(pool->options, url, request, framing);
-    co_await answer->send_header(std::move(header), framing.chunked);
-    co_return answer;
+    co_await response->send_header(std::move(header), framing.chunked);
+    co_return response;
   }
   Outgoing out = outgoing(pool->options, url, std::move(request));
-  co_await answer->send(std::move(out));
+  co_await response->send(std::move(out));
   // A server that refuses a request early closes while the body is being sent: its answer counts.
-  const Result<void> read = co_await answer->read_header();
-  if (read) co_return answer;
-  *again = kept && idempotent(method) && !answer->heard();
+  const Result<void> read = co_await response->read_header();
+  if (read) co_return response;
+  *again = kept && idempotent(method) && !response->heard();
   co_return read.error();
 }
 
-Task<Result<std::unique_ptr<Answer>>> perform(std::shared_ptr<Pool> pool, Url url,
-                                              ClientRequest request) {
+Task<Result<std::unique_ptr<ResponseReader>>> perform(std::shared_ptr<Pool> pool, Url url,
+                                                      ClientRequest request) {
   if (url.tls && !pool->tls) {
     const Result<void> ready = co_await pool->make_tls();
     if (!ready) co_return ready.error();
@@ -202,22 +204,22 @@ Task<Result<std::unique_ptr<Answer>>> perform(std::shared_ptr<Pool> pool, Url ur
     co_return co_await try_once(std::move(pool), url, std::move(request), false, &again);
   }
   ClientRequest copy = request;
-  auto answer = co_await try_once(pool, url, std::move(copy), false, &again);
-  if (answer || !again) co_return answer;
-  answer = co_await try_once(pool, url, std::move(request), true, &again);
-  co_return answer;
+  auto response = co_await try_once(pool, url, std::move(copy), false, &again);
+  if (response || !again) co_return response;
+  response = co_await try_once(pool, url, std::move(request), true, &again);
+  co_return response;
 }
 
-Task<Result<ClientResponse>> perform_whole(std::shared_ptr<Pool> pool, Url url,
-                                           ClientRequest request) {
+Task<Result<ClientResponse>> perform_buffered(std::shared_ptr<Pool> pool, Url url,
+                                              ClientRequest request) {
   const std::size_t limit = request.max_body;
-  auto answer = co_await perform(std::move(pool), std::move(url), std::move(request));
-  if (!answer) co_return answer.error();
+  auto reply = co_await perform(std::move(pool), std::move(url), std::move(request));
+  if (!reply) co_return reply.error();
   ClientResponse response;
-  response.status = (*answer)->status();
-  auto body = co_await (*answer)->read_all(limit);
+  response.status = (*reply)->status();
+  auto body = co_await (*reply)->read_all(limit);
   if (!body) co_return body.error();
-  response.headers = (*answer)->headers();
+  response.headers = (*reply)->headers();
   response.body = std::move(*body);
   co_return response;
 }
@@ -229,7 +231,7 @@ Task<Result<ClientResponse>> Client::request(ClientRequest request) {
   const std::string what = std::string(name_of(request.method)) + " " + request.url;
   const Duration timeout = request.timeout;
   Clock& clock = *pool_->env.clock;
-  auto work = perform_whole(pool_, url, std::move(request));
+  auto work = perform_buffered(pool_, url, std::move(request));
   if (timeout <= Duration::zero()) {
     auto response = co_await std::move(work);
     if (!response) co_return annotate(response.error(), what);
@@ -249,9 +251,9 @@ Task<Result<std::unique_ptr<ResponseStream>>> Client::stream(ClientRequest reque
   auto limited = timeout > Duration::zero()
                      ? with_timeout(clock, timeout, std::string("waiting"), std::move(work))
                      : std::move(work);
-  auto answer = co_await std::move(limited);
-  if (!answer) co_return annotate(answer.error(), what);
-  co_return std::unique_ptr<ResponseStream>(std::move(*answer));
+  auto response = co_await std::move(limited);
+  if (!response) co_return annotate(response.error(), what);
+  co_return std::unique_ptr<ResponseStream>(std::move(*response));
 }
 
 Task<Result<std::unique_ptr<RequestStream>>> begin_request(Client* client, ClientRequest request,

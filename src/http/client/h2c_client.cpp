@@ -53,16 +53,16 @@ class Link {
   std::int32_t submit(OutgoingFields fields, Transfer& transfer);
   void resume(std::int32_t stream) {
     nghttp2_session_resume_data(session_, stream);
-    to_say_.notify_all();
+    pending_output_.notify_all();
   }
   void consume(std::int32_t stream, std::size_t bytes) {
     nghttp2_session_consume_stream(session_, stream, bytes);
-    to_say_.notify_all();
+    pending_output_.notify_all();
   }
   void forget(std::int32_t stream) {
     if (transfers_.erase(stream) == 0) return;
     nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream, NGHTTP2_CANCEL);
-    to_say_.notify_all();
+    pending_output_.notify_all();
   }
 
   // Until it breaks or has not been used for a while.
@@ -79,7 +79,7 @@ class Link {
   const ClientOptions& options_;
   Scratch& scratch_;
   Stream stream_;
-  Signal to_say_;
+  Signal pending_output_;
   nghttp2_session* session_ = nullptr;
   std::map<std::int32_t, Transfer*> transfers_;
 };
@@ -164,7 +164,7 @@ Link::Link(const Env& env, const ClientOptions& options, int fd, Scratch& scratc
       options_(options),
       scratch_(scratch),
       stream_(env.executor, fd, scratch),
-      to_say_(env.executor) {
+      pending_output_(env.executor) {
   ::setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnacknowledgedMs, sizeof kUnacknowledgedMs);
   nghttp2_session_callbacks* c = nullptr;
   nghttp2_option* o = nullptr;
@@ -193,7 +193,7 @@ std::int32_t Link::submit(OutgoingFields fields, Transfer& transfer) {
                                                      transfer.finished ? nullptr : &body, nullptr);
   transfer.closed = stream < 0;
   if (!transfer.closed) transfers_[stream] = &transfer;
-  to_say_.notify_all();
+  pending_output_.notify_all();
   return stream;
 }
 
@@ -215,7 +215,7 @@ Task<void> Link::read() {
     const auto* bytes = reinterpret_cast<const std::uint8_t*>(scratch_.input.data());
     if (got.status != IoStatus::ok || nghttp2_session_mem_recv(session_, bytes, got.bytes) < 0)
       break;
-    to_say_.notify_all();
+    pending_output_.notify_all();
   }
 }
 
@@ -231,7 +231,7 @@ Task<void> Link::write() {
     }
     if (out.head.empty()) {
       if (nghttp2_session_want_read(session_) == 0) co_return;
-      co_await to_say_.wait();
+      co_await pending_output_.wait();
       continue;
     }
     IoStatus status = stream_.write_now(out);

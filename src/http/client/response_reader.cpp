@@ -58,8 +58,8 @@ class ClientBytes final : public ByteStream {
 
 }  // namespace
 
-Answer::Answer(std::shared_ptr<Pool> pool, std::string origin, std::unique_ptr<Stream> stream,
-               bool no_body)
+ResponseReader::ResponseReader(std::shared_ptr<Pool> pool, std::string origin,
+                               std::unique_ptr<Stream> stream, bool no_body)
     : pool_(std::move(pool)),
       origin_(std::move(origin)),
       stream_(std::move(stream)),
@@ -67,11 +67,11 @@ Answer::Answer(std::shared_ptr<Pool> pool, std::string origin, std::unique_ptr<S
       generation_(pool_->generation),
       no_body_(no_body) {}
 
-Task<void> Answer::send(Outgoing out) {
+Task<void> ResponseReader::send(Outgoing out) {
   while (stream_->write_now(out) == IoStatus::would_block) co_await stream_->writable();
 }
 
-Task<void> Answer::send_header(std::string header, bool chunked) {
+Task<void> ResponseReader::send_header(std::string header, bool chunked) {
   chunked_ = chunked;
   sending_ = true;
   Outgoing out;
@@ -79,7 +79,7 @@ Task<void> Answer::send_header(std::string header, bool chunked) {
   return send(std::move(out));
 }
 
-Task<Result<void>> Answer::send_part(Outgoing out) {
+Task<Result<void>> ResponseReader::send_part(Outgoing out) {
   for (;;) {
     const IoStatus status = stream_->write_now(out);
     if (status == IoStatus::ok) co_return Result<void>{};
@@ -90,7 +90,7 @@ Task<Result<void>> Answer::send_part(Outgoing out) {
   }
 }
 
-Task<Result<void>> Answer::write(std::string part) {
+Task<Result<void>> ResponseReader::write(std::string part) {
   Outgoing out;
   if (chunked_) {
     out.head = chunk_head(part.size());
@@ -100,7 +100,7 @@ Task<Result<void>> Answer::write(std::string part) {
   return send_part(std::move(out));
 }
 
-Task<Result<void>> Answer::finish() {
+Task<Result<void>> ResponseReader::finish() {
   Outgoing out;
   if (chunked_) out.head = kLastChunk;
   const Result<void> sent = co_await send_part(std::move(out));
@@ -108,7 +108,7 @@ Task<Result<void>> Answer::finish() {
   co_return sent;
 }
 
-ParseStatus Answer::feed_once(std::string_view bytes) {
+ParseStatus ResponseReader::feed_once(std::string_view bytes) {
   const bool held = !input_.empty();
   if (held) input_ += bytes;
   const ParseStep step = parser_->feed(held ? std::string_view(input_) : bytes);
@@ -120,7 +120,7 @@ ParseStatus Answer::feed_once(std::string_view bytes) {
   return step.status;
 }
 
-ParseStatus Answer::feed(std::string_view bytes) {
+ParseStatus ResponseReader::feed(std::string_view bytes) {
   ParseStatus status = feed_once(bytes);
   // Interim answers (100 Continue and the like) come before the one that counts.
   while (status == ParseStatus::complete && parser_->status() < 200) {
@@ -134,7 +134,7 @@ ParseStatus Answer::feed(std::string_view bytes) {
   return status;
 }
 
-void Answer::completed() {
+void ResponseReader::completed() {
   complete_ = true;
   if (parser_->status() == 101) return;
   // The request is only partly sent, and a task may be waiting to write the rest.
@@ -146,13 +146,13 @@ void Answer::completed() {
 }
 
 // Reads once more and parses what came.
-Task<Result<void>> Answer::advance() {
+Task<Result<void>> ResponseReader::advance() {
   const IoResult read = co_await stream_->read_some(pool_->scratch.input);
   ParseStatus status = ParseStatus::failed;
   if (read.status == IoStatus::ok) {
     heard_ = true;
     status = feed(std::string_view(pool_->scratch.input.data(), read.bytes));
-  } else if (read.status == IoStatus::closed && stream_->ended_properly()) {
+  } else if (read.status == IoStatus::closed && stream_->closed_cleanly()) {
     status = parser_->finish();
   }
   if (status == ParseStatus::need_more) co_return Result<void>{};
@@ -169,7 +169,7 @@ Task<Result<void>> Answer::advance() {
   co_return Error{Code::unavailable, problem.empty() ? "the connection was lost" : problem};
 }
 
-Task<Result<void>> Answer::read_header() {
+Task<Result<void>> ResponseReader::read_header() {
   while (!parser_->header_done() && !complete_) {
     const Result<void> moved = co_await advance();
     if (!moved) co_return moved.error();
@@ -177,7 +177,7 @@ Task<Result<void>> Answer::read_header() {
   co_return Result<void>{};
 }
 
-Task<Result<std::string>> Answer::read() {
+Task<Result<std::string>> ResponseReader::read() {
   while (parser_->body().empty() && !complete_) {
     const Result<void> moved = co_await advance();
     if (!moved) co_return moved.error();
@@ -187,7 +187,7 @@ Task<Result<std::string>> Answer::read() {
   co_return part;
 }
 
-Task<Result<std::string>> Answer::read_all(std::size_t limit) {
+Task<Result<std::string>> ResponseReader::read_all(std::size_t limit) {
   std::string whole;
   for (;;) {
     auto part = co_await read();
@@ -205,7 +205,7 @@ Task<Result<std::string>> Answer::read_all(std::size_t limit) {
   }
 }
 
-std::unique_ptr<ByteStream> Answer::upgraded() {
+std::unique_ptr<ByteStream> ResponseReader::upgraded() {
   SKIFF_ASSERT(complete_ && stream_ && status() == 101,
                "the connection can only be taken after an upgrade");
   return std::make_unique<ClientBytes>(pool_, std::move(stream_), std::move(input_));

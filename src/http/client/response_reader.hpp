@@ -16,7 +16,7 @@ namespace skiff::http {
 struct Pool {
   Pool(Env e, ClientOptions o) : env(std::move(e)), options(std::move(o)) {}
 
-  struct Kept {
+  struct IdleConnection {
     std::unique_ptr<Stream> stream;
     TimePoint since;
   };
@@ -24,12 +24,12 @@ struct Pool {
   Env env;
   ClientOptions options;
   Scratch scratch;
-  std::shared_ptr<const TlsContext> tls;          // null until the first HTTPS request
-  std::map<std::string, std::vector<Kept>> kept;  // by origin, the latest used last
-  std::uint64_t generation = 0;                   // of the TLS settings
-  TimePoint last_sweep;                           // of expired connections in `kept`
+  std::shared_ptr<const TlsContext> tls;                    // null until the first HTTPS request
+  std::map<std::string, std::vector<IdleConnection>> kept;  // by origin, the latest used last
+  std::uint64_t generation = 0;                             // of the TLS settings
+  TimePoint last_sweep;                                     // of expired connections in `kept`
 
-  void use_tls(std::shared_ptr<const TlsContext> made);
+  void use_tls(std::shared_ptr<const TlsContext> created);
   Task<Result<void>> make_tls();
   std::unique_ptr<Stream> take(const std::string& origin);  // null: connect
   void give_back(const std::string& origin, std::unique_ptr<Stream> stream, std::uint64_t made_in);
@@ -37,10 +37,10 @@ struct Pool {
   Task<Result<std::unique_ptr<Stream>>> connect(Url url);
 };
 
-class Answer final : public RequestStream {
+class ResponseReader final : public RequestStream {
  public:
-  Answer(std::shared_ptr<Pool> pool, std::string origin, std::unique_ptr<Stream> stream,
-         bool no_body);
+  ResponseReader(std::shared_ptr<Pool> pool, std::string origin, std::unique_ptr<Stream> stream,
+                 bool no_body);
 
   // Errors are reported when the response is read.
   Task<void> send(Outgoing out);

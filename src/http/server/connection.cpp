@@ -85,7 +85,7 @@ Task<void> Connection::run(Version plain) {
       self->stream.shutdown_write();
       self->stream.close();
       self->core.ended.push_back(self);
-      self->core.someone_ended.notify_all();
+      self->core.connection_closed.notify_all();
     }
   } const closer{this};
   Version version = plain;
@@ -141,7 +141,7 @@ Task<void> Connection::linger() {
   disarm();
 }
 
-bool handled_well(const std::exception_ptr& error) {
+bool handler_succeeded(const std::exception_ptr& error) {
   if (!error) return true;
   std::string what;
   try {

@@ -73,6 +73,6 @@ class Connection {
 };
 
 // Logs a handler's failure and returns false. Cancellation is not a failure.
-bool handled_well(const std::exception_ptr& error);
+bool handler_succeeded(const std::exception_ptr& error);
 
 }  // namespace skiff::http

@@ -34,7 +34,7 @@ Task<void> Http1::serve() {
   } const end{this};
   while (!core_.stopping) {
     const Next next = co_await next_request();
-    if (next == Next::refuse) co_await refuse();
+    if (next == Next::reject) co_await reject();
     if (next != Next::request) break;
     if (!co_await exchange()) break;
   }
@@ -59,7 +59,7 @@ void Http1::charge_input() {
   input_charge_.set(input_.capacity() + (parser_ ? request_memory(parser_->request()) : 0));
 }
 
-std::optional<Refusal> Http1::check_budget() {
+std::optional<Rejection> Http1::check_budget() {
   if (!parser_->header_done()) return std::nullopt;
   if (!authentication_) authentication_ = connection_.authenticate(parser_->request());
   return connection_.memory.check(parser_->request(), *authentication_);
@@ -69,11 +69,11 @@ void Http1::notify_eviction() {
   if (phase_ != Phase::reading) return;
   keep_alive_ = false;
   method_ = Method::get;
-  Outgoing out = whole_answer(core_.refusal(overload_refusal()));
+  Outgoing out = buffered_response(core_.rejection(overload_rejection()));
   stream_.write_now(out);
 }
 
-void Http1::tell_to_continue() {
+void Http1::send_continue() {
   if (continue_sent_ || !parser_->expects_continue() || parser_->body_started()) return;
   continue_sent_ = true;
   Outgoing out;
@@ -83,9 +83,9 @@ void Http1::tell_to_continue() {
 
 Http1::Next Http1::after_failed_read(IoStatus status, bool begun) {
   if (status != IoStatus::interrupted || !begun) return Next::close;
-  refusal_ = {408, parser_->header_done() ? "the request's body did not arrive in time"
-                                          : "the request's header did not arrive in time"};
-  return Next::refuse;
+  rejection_ = {408, parser_->header_done() ? "the request's body did not arrive in time"
+                                            : "the request's header did not arrive in time"};
+  return Next::reject;
 }
 
 Task<Http1::Next> Http1::next_request() {
@@ -108,13 +108,13 @@ Task<Http1::Next> Http1::next_request() {
   release_buffer(pipelined);
   if (status == ParseStatus::need_more) connection_.arm(begun ? limits.header_read : limits.idle);
   while (status != ParseStatus::failed) {
-    if (auto refusal = check_budget()) {
-      refusal_ = std::move(*refusal);
-      co_return Next::refuse;
+    if (auto rejection = check_budget()) {
+      rejection_ = std::move(*rejection);
+      co_return Next::reject;
     }
     if (status == ParseStatus::complete || parser_->streams()) break;
     if (parser_->header_done()) {
-      tell_to_continue();
+      send_continue();
       connection_.arm(limits.body_stall);
     }
     const IoResult read = co_await stream_.read_some(core_.scratch.input);
@@ -127,8 +127,8 @@ Task<Http1::Next> Http1::next_request() {
   }
   connection_.disarm();
   if (status != ParseStatus::failed) co_return Next::request;
-  refusal_ = parser_->refusal();
-  co_return Next::refuse;
+  rejection_ = parser_->rejection();
+  co_return Next::reject;
 }
 
 // No coroutine itself: an idle watch should not hold a second request in its frame.
@@ -143,7 +143,7 @@ Task<void> Http1::start_handler() {
   Request request = body_follows_ ? parser_->take_header() : parser_->take();
   request.connection = connection_.info;
   read_ahead_ = 0;
-  connection_.memory.note_progress();
+  connection_.memory.record_progress();
   charge_input();
   handler_charge_.set(handler_memory(request));
   method_ = request.method;
@@ -161,7 +161,7 @@ Task<bool> Http1::exchange() {
     error = std::current_exception();
   }
   handler_charge_.set(0);
-  if (!handled_well(error)) aborted_ = true;
+  if (!handler_succeeded(error)) aborted_ = true;
   const auto state = co_await asio::this_coro::cancellation_state;
   // Once cancelled, a task can await nothing more.
   const bool canceled = state.cancelled() != asio::cancellation_type::none;
@@ -184,10 +184,10 @@ Task<bool> Http1::finish() {
   if (form_ == Form::streamed) co_return co_await finish_stream();
   if (form_ == Form::none || aborted_) {
     keep_alive_ = keep_alive_ && !aborted_;
-    response_ = core_.refusal({500, "the handler sent no response"});
+    response_ = core_.rejection({500, "the handler sent no response"});
     form_ = Form::whole;
   }
-  co_return co_await finish_whole();
+  co_return co_await finish_buffered();
 }
 
 // The server stops, or the client has left: what the kernel takes at once is what the client gets.
@@ -198,7 +198,7 @@ void Http1::finish_canceled() {
   }
   Outgoing out;
   if (form_ == Form::streamed && chunked_) out.head = kLastChunk;
-  if (form_ == Form::whole) out = whole_answer(std::move(response_));
+  if (form_ == Form::whole) out = buffered_response(std::move(response_));
   stream_.write_now(out);
 }
 
@@ -220,11 +220,11 @@ Task<bool> Http1::finish_stream() {
   co_return keep_alive_ && !body_follows_ && (chunked_ || left_);
 }
 
-Task<bool> Http1::finish_whole() {
-  if (accepts_gzip_ && method_ != Method::head && worth_compressing(response_)) {
+Task<bool> Http1::finish_buffered() {
+  if (accepts_gzip_ && method_ != Method::head && should_compress(response_)) {
     co_await compress(core_.env.blocking, &response_);
   }
-  Outgoing out = whole_answer(std::move(response_));
+  Outgoing out = buffered_response(std::move(response_));
   response_ = Response();
   if (stream_.write_now(out) != IoStatus::ok) {
     const Result<void> sent = co_await send(std::move(out));
@@ -238,7 +238,7 @@ std::string_view Http1::connection_header() const noexcept {
   return minor_version_ == 0 ? "keep-alive" : "";
 }
 
-Outgoing Http1::whole_answer(Response response) {
+Outgoing Http1::buffered_response(Response response) {
   const bool bodiless = response.status == 204 || response.status == 304;
   Framing framing;
   framing.length = total_size(response.body);
@@ -251,8 +251,8 @@ Outgoing Http1::whole_answer(Response response) {
   return out;
 }
 
-Task<void> Http1::refuse() {
-  if (core_.refusals != nullptr) core_.refusals->add();
+Task<void> Http1::reject() {
+  if (core_.rejections != nullptr) core_.rejections->add();
   phase_ = Phase::closing;
   parser_.reset();
   release_buffer(input_);
@@ -260,7 +260,7 @@ Task<void> Http1::refuse() {
   keep_alive_ = false;
   method_ = Method::get;
   expired_ = false;
-  Outgoing out = whole_answer(core_.refusal(refusal_));
+  Outgoing out = buffered_response(core_.rejection(rejection_));
   const Result<void> sent = co_await send(std::move(out));
   if (sent) co_await connection_.linger();
 }

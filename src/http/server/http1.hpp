@@ -36,28 +36,28 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   friend class UpgradedStream;
   enum class Phase : std::uint8_t { idle, reading, handling, closing };
   enum class Form : std::uint8_t { none, whole, streamed, upgraded };
-  enum class Next : std::uint8_t { request, refuse, close };
+  enum class Next : std::uint8_t { request, reject, close };
 
   Task<Next> next_request();
   Next after_failed_read(IoStatus status, bool begun);
   ParseStatus feed(std::string_view bytes);
   void charge_input();
-  std::optional<Refusal> check_budget();
-  void tell_to_continue();
+  std::optional<Rejection> check_budget();
+  void send_continue();
   Task<bool> exchange();
   Task<void> start_handler();
   Task<bool> finish();
-  Task<bool> finish_whole();
+  Task<bool> finish_buffered();
   Task<bool> finish_stream();
   void finish_canceled();
-  void body_has_come();
-  Task<void> refuse();
+  void body_received();
+  Task<void> reject();
   Task<void> monitor(std::uint64_t exchange);
 
-  Outgoing whole_answer(Response response);
+  Outgoing buffered_response(Response response);
   std::string_view connection_header() const noexcept;
   Task<Result<void>> send(Outgoing out);
-  Error gone_error() const;
+  Error disconnected_error() const;
 
   Connection& connection_;
   ServerCore& core_;
@@ -66,7 +66,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   std::string input_;  // read but not parsed: the start of a request, pipelined ones
   MemoryCharge input_charge_{connection_.memory};
   MemoryCharge handler_charge_{connection_.memory};
-  Refusal refusal_;
+  Rejection rejection_;
   Phase phase_ = Phase::idle;
   bool expired_ = false;  // a deadline passed
 
@@ -81,10 +81,10 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   bool continue_sent_ = false;
   bool chunked_ = false;
   bool aborted_ = false;
-  bool patient_ = false;             // no write timeout
-  bool writing_ = false;             // a chunk is partly written
-  bool gone_ = false;                // the client has disconnected
-  std::optional<std::size_t> left_;  // remaining bytes of the declared length
+  bool patient_ = false;                          // no write timeout
+  bool writing_ = false;                          // a chunk is partly written
+  bool gone_ = false;                             // the client has disconnected
+  std::optional<std::size_t> left_;               // remaining bytes of the declared length
   std::optional<Authentication> authentication_;  // set once the header is complete
   std::size_t read_ahead_ = 0;
   Response response_;

@@ -20,7 +20,7 @@ class UpgradedStream final : public ByteStream {
       read = co_await connection_.stream_.read_some(into);
     }
     if (read.status == IoStatus::ok || read.status == IoStatus::closed) co_return read.bytes;
-    co_return connection_.gone_error();
+    co_return connection_.disconnected_error();
   }
 
   Task<Result<std::string>> read() override {
@@ -48,7 +48,7 @@ class UpgradedStream final : public ByteStream {
   Http1& connection_;
 };
 
-Error Http1::gone_error() const {
+Error Http1::disconnected_error() const {
   return expired_ ? Error{Code::canceled, "timed out writing the response to the client"}
                   : Error{Code::canceled, "the client disconnected"};
 }
@@ -58,7 +58,7 @@ Task<Result<void>> Http1::send(Outgoing out) {
   for (;;) {
     const IoStatus status = stream_.write_now(out);
     if (status == IoStatus::ok) {
-      connection_.memory.note_progress();
+      connection_.memory.record_progress();
       connection_.disarm();
       co_return Result<void>{};
     }
@@ -71,7 +71,7 @@ Task<Result<void>> Http1::send(Outgoing out) {
     connection_.disarm();
     gone_ = true;
     stream_.close();
-    co_return gone_error();
+    co_return disconnected_error();
   }
 }
 
@@ -121,7 +121,7 @@ Task<Result<void>> Http1::start(Response response) {
 
 Task<Result<void>> Http1::write(Buffers part) {
   SKIFF_ASSERT(form_ == Form::streamed, "write() needs start() before it");
-  if (gone_) co_return gone_error();
+  if (gone_) co_return disconnected_error();
   const std::size_t size = total_size(part);
   // An empty chunk would end the body.
   if (size == 0 || method_ == Method::head) co_return Result<void>{};
@@ -147,25 +147,25 @@ Task<Result<void>> Http1::write(Buffers part) {
 Task<Result<std::string>> Http1::read_body() {
   while (body_follows_) {
     std::string part = parser_->take_body();
-    if (parser_->complete()) body_has_come();
+    if (parser_->complete()) body_received();
     if (!part.empty()) co_return part;
     if (!body_follows_) break;
-    if (form_ == Form::none) tell_to_continue();
+    if (form_ == Form::none) send_continue();
     const IoResult read = co_await stream_.read_some(core_.scratch.input);
     if (read.status == IoStatus::interrupted && !expired_) continue;
     if (read.status != IoStatus::ok) {
       gone_ = true;
-      co_return gone_error();
+      co_return disconnected_error();
     }
-    connection_.memory.note_progress();
+    connection_.memory.record_progress();
     if (feed({core_.scratch.input.data(), read.bytes}) == ParseStatus::failed) {
-      co_return Error{Code::bad_request, parser_->refusal().message};
+      co_return Error{Code::bad_request, parser_->rejection().message};
     }
   }
   co_return std::string();
 }
 
-void Http1::body_has_come() {
+void Http1::body_received() {
   body_follows_ = false;
   if (form_ != Form::streamed) {
     parser_->take();  // ready for the next request

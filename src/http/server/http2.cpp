@@ -81,7 +81,7 @@ struct Http2::Callbacks {
     Http2Exchange* x = exchange(session, stream);
     const std::string_view part(reinterpret_cast<const char*>(bytes), size);
     // Unread body data counts against the stream's flow control window, never the connection's.
-    if (x != nullptr && x->body_arrived(part) == Http2Exchange::Arrived::waits) {
+    if (x != nullptr && x->body_received(part) == Http2Exchange::Arrived::waits) {
       nghttp2_session_consume_connection(session, size);
     } else {
       nghttp2_session_consume(session, stream, size);
@@ -96,14 +96,14 @@ struct Http2::Callbacks {
                           ? frame->hd.length == 0 && !last
                           : !carries && frame->hd.type != NGHTTP2_WINDOW_UPDATE &&
                                 frame->hd.type != NGHTTP2_RST_STREAM;
-    if (idle && !http2(self).bears_idle_frame()) {
+    if (idle && !http2(self).allow_idle_frame()) {
       nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM);
       return 0;
     }
     Http2Exchange* x = carries ? exchange(session, frame->hd.stream_id) : nullptr;
     if (x == nullptr) return 0;
     const bool begins = opens(frame);
-    if (begins && x->incoming() != nullptr) x->header_arrived(last);
+    if (begins && x->incoming() != nullptr) x->header_received(last);
     const bool enough = x->streams() ? begins : last;
     if (enough && x->incoming() != nullptr) http2(self).ready_.push_back(x);
     if (last) x->request_ended();
@@ -116,7 +116,7 @@ struct Http2::Callbacks {
     const std::int32_t stream = frame->hd.stream_id;
     Http2Exchange* x = exchange(session, stream);
     const bool early = nghttp2_session_get_stream_remote_close(session, stream) == 0;
-    if (x != nullptr && early) x->answered_early();
+    if (x != nullptr && early) x->responded_early();
     return 0;
   }
 
@@ -154,10 +154,10 @@ Http2::Http2(Connection& connection)
   nghttp2_option_set_max_continuations(options, limits.header_bytes / kFrame + 1);
   nghttp2_option_set_stream_reset_rate_limit(options, kResets, kResetsPerSecond);
   nghttp2_mem allocator = counting_allocator(&session_bytes_);
-  const int made =
+  const int created =
       nghttp2_session_server_new3(&session_, Callbacks::all(), this, options, &allocator);
   nghttp2_option_del(options);
-  SKIFF_ASSERT(made == 0, "nghttp2 is out of memory");
+  SKIFF_ASSERT(created == 0, "nghttp2 is out of memory");
   const nghttp2_settings_entry settings[] = {
       {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, static_cast<std::uint32_t>(limits.streams)},
       {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kWindow},
@@ -185,7 +185,7 @@ Task<void> Http2::serve() {
   }
   if (!lost_ && !connection_.core.stopping) co_await connection_.linger();
   lose();
-  forget_ended();
+  remove_closed();
   while (!exchanges_.empty()) {
     co_await exchanges_.begin()->second->join();
     exchanges_.erase(exchanges_.begin());
@@ -201,28 +201,28 @@ void Http2::take(std::span<const char> bytes) {
   for (Http2Exchange* x : ready) x->handle();
   send();
   if (taken < 0) lose();
-  forget_ended();
+  remove_closed();
   update_charge();
   // Only the newest stream can have an incomplete header.
   if (!exchanges_.empty()) exchanges_.rbegin()->second->charge_request();
 }
 
 void Http2::begin_exchange(std::int32_t stream) {
-  const std::size_t most = connection_.core.options.limits.streams;
+  const std::size_t limit = connection_.core.options.limits.streams;
   // A reset stream no longer counts for nghttp2, while its handler may still be at work.
-  if (connection_.core.stopping || open_ >= 2 * most) {
+  if (connection_.core.stopping || open_ >= 2 * limit) {
     nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream, NGHTTP2_REFUSED_STREAM);
     return;
   }
-  auto made = std::make_unique<Http2Exchange>(*this, stream);
-  nghttp2_session_set_stream_user_data(session_, stream, made.get());
+  auto created = std::make_unique<Http2Exchange>(*this, stream);
+  nghttp2_session_set_stream_user_data(session_, stream, created.get());
   static constexpr nghttp2_extpri kInTurns{NGHTTP2_EXTPRI_DEFAULT_URGENCY, 1};
   nghttp2_session_change_extpri_stream_priority(session_, stream, &kInTurns, 1);
-  exchanges_.emplace(stream, std::move(made));
+  exchanges_.emplace(stream, std::move(created));
   ++open_;
 }
 
-bool Http2::bears_idle_frame() {
+bool Http2::allow_idle_frame() {
   const TimePoint now = connection_.core.env.clock->now();
   const std::chrono::duration<double> passed = now - idle_frames_at_;
   idle_frames_at_ = now;
@@ -302,7 +302,7 @@ void Http2::exchange_ended() {
   if (--open_ == 0) connection_.arm(connection_.core.options.limits.idle);
 }
 
-void Http2::forget_ended() {
+void Http2::remove_closed() {
   std::erase_if(exchanges_, [](const auto& x) { return x.second->ended(); });
 }
 

@@ -54,11 +54,11 @@ class Http2 final : public Protocol {
   Task<void> write_rest();
   bool over() const noexcept;
   void begin_exchange(std::int32_t stream);
-  void forget_ended();
+  void remove_closed();
   // Sends GOAWAY: no new requests are accepted, and the client learns which to retry.
   void go_away();
   // Counts a frame that causes work without progress. Returns false if there are too many.
-  bool bears_idle_frame();
+  bool allow_idle_frame();
 
   Connection& connection_;
   MemoryCharge charge_{connection_.memory};
@@ -70,7 +70,7 @@ class Http2 final : public Protocol {
   Signal progress_;
   std::size_t open_ = 0;      // exchanges that have not ended
   std::size_t handlers_ = 0;  // running handlers
-  double idle_frames_ = 0;    // see bears_idle_frame
+  double idle_frames_ = 0;    // see allow_idle_frame
   TimePoint idle_frames_at_{};
   bool talking_ = false;  // inside nghttp2, which must not be re-entered to send
   bool writing_ = false;  // write_rest() runs

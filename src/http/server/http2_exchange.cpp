@@ -47,10 +47,10 @@ void Http2Exchange::charge_request() {
 
 bool Http2Exchange::admit() {
   charge_request();
-  std::optional<Refusal> refusal = incoming_->refusal();
-  if (!refusal) refusal = memory().check(incoming_->request(), authentication_);
-  if (refusal) refuse(*refusal);
-  return !refusal;
+  std::optional<Rejection> rejection = incoming_->rejection();
+  if (!rejection) rejection = memory().check(incoming_->request(), authentication_);
+  if (rejection) reject(*rejection);
+  return !rejection;
 }
 
 // An exchange that has ended is destroyed only when the client next sends something.
@@ -63,9 +63,9 @@ void Http2Exchange::release_buffers() {
   charge_request();
 }
 
-void Http2Exchange::header_arrived(bool last) {
+void Http2Exchange::header_received(bool last) {
   incoming_->finish_header();
-  if (!incoming_->refusal()) {
+  if (!incoming_->rejection()) {
     authentication_ = http2_.connection().authenticate(incoming_->request());
   }
   if (!admit()) return;
@@ -81,7 +81,7 @@ void Http2Exchange::header_arrived(bool last) {
                          list.size(), nullptr);
 }
 
-Http2Exchange::Arrived Http2Exchange::body_arrived(std::string_view bytes) {
+Http2Exchange::Arrived Http2Exchange::body_received(std::string_view bytes) {
   if (streams_) {
     unread_ += bytes;
     charge_request();
@@ -105,10 +105,10 @@ Task<Result<std::string>> Http2Exchange::read_body() {
   while (streams_ && unread_.empty() && !request_ended_ && !closed_) {
     co_await http2_.progress().wait();
   }
-  if (closed_ && !request_ended_) co_return gone_error();
+  if (closed_ && !request_ended_) co_return disconnected_error();
   std::string part = std::exchange(unread_, std::string());
   last_read_bytes_ = part.capacity();
-  memory().note_progress();
+  memory().record_progress();
   if (part.empty() || closed_) co_return part;
   nghttp2_session_consume_stream(http2_.session(), stream_, part.size());
   http2_.send();  // sends the window update
@@ -116,26 +116,26 @@ Task<Result<std::string>> Http2Exchange::read_body() {
 }
 
 // What has not been read of the request is of no interest any more.
-void Http2Exchange::leave_body() {
+void Http2Exchange::discard_body() {
   if (!std::exchange(streams_, false) || closed_) return;
   nghttp2_session_consume_stream(http2_.session(), stream_, unread_.size());
   release_buffer(unread_);
 }
 
-void Http2Exchange::refuse(Refusal refusal) {
+void Http2Exchange::reject(Rejection rejection) {
   ServerCore& core = http2_.connection().core;
-  if (core.refusals != nullptr) core.refusals->add();
+  if (core.rejections != nullptr) core.rejections->add();
   incoming_.reset();
   charge_request();
   form_ = Form::whole;
-  send_whole(core.refusal(refusal));
+  send_buffered(core.rejection(rejection));
 }
 
 void Http2Exchange::handle() {
   if (closed_ || !incoming_) return;  // the client has taken it back, or it was refused
   deadline_ = TimePoint::max();
   handling_ = true;
-  memory().note_progress();
+  memory().record_progress();
   handler_charge_.set(handler_memory(incoming_->request()));
   http2_.handler_begins();
   tasks_.spawn("http request", run());
@@ -164,16 +164,16 @@ Task<void> Http2Exchange::run() {
   } catch (...) {
     error = std::current_exception();
   }
-  if (!handled_well(error)) aborted_ = true;
+  if (!handler_succeeded(error)) aborted_ = true;
   if (form_ == Form::none || (form_ == Form::whole && aborted_)) {
     form_ = Form::whole;
-    response_ = http2_.connection().core.refusal({500, "the handler sent no response"});
+    response_ = http2_.connection().core.rejection({500, "the handler sent no response"});
   }
   const auto state = co_await asio::this_coro::cancellation_state;
   // Once cancelled, a task can await nothing more.
   const bool canceled = state.cancelled() != asio::cancellation_type::none;
   if (form_ == Form::whole && accepts_gzip_ && !head_only_ && !canceled &&
-      worth_compressing(response_)) {
+      should_compress(response_)) {
     co_await compress(http2_.connection().core.env.blocking, &response_);
   }
   finish();
@@ -182,14 +182,14 @@ Task<void> Http2Exchange::run() {
 
 void Http2Exchange::finish() {
   handling_ = false;
-  leave_body();
+  discard_body();
   handler_charge_.set(0);
   if (closed_) {
     release_buffers();
     return http2_.exchange_ended();
   }
   if (form_ == Form::whole) {
-    send_whole(std::move(response_));
+    send_buffered(std::move(response_));
   } else if (aborted_) {
     reset(NGHTTP2_INTERNAL_ERROR);
   } else {
@@ -219,7 +219,7 @@ void Http2Exchange::send_head(const Response& response, std::optional<std::size_
                           body_follows ? &body : nullptr);
 }
 
-void Http2Exchange::send_whole(Response response) {
+void Http2Exchange::send_buffered(Response response) {
   const bool bodiless = response.status == 204 || response.status == 304;
   const std::size_t size = total_size(response.body);
   const bool body_follows = size > 0 && !bodiless && !head_only_;
@@ -240,7 +240,7 @@ Task<Result<void>> Http2Exchange::start(Response response) {
   SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
   form_ = Form::streamed;
   patient_ = response.patient;
-  if (closed_) co_return gone_error();
+  if (closed_) co_return disconnected_error();
   body_ = Outgoing();
   // A streamed answer to HEAD ends with its header.
   send_head(response, response.length, !head_only_);
@@ -252,7 +252,7 @@ Task<Result<void>> Http2Exchange::start(Response response) {
 
 Task<Result<void>> Http2Exchange::write(Buffers part) {
   SKIFF_ASSERT(form_ == Form::streamed, "write() needs start() before it");
-  if (closed_) co_return gone_error();
+  if (closed_) co_return disconnected_error();
   if (head_only_ || total_size(part) == 0) co_return Result<void>{};
   body_ = Outgoing();
   body_.keep = std::move(part);
@@ -275,10 +275,10 @@ Task<Result<void>> Http2Exchange::send_part() {
   deadline_ = TimePoint::max();
   if (!body_.done()) {
     cancel();
-    co_return gone_error();
+    co_return disconnected_error();
   }
   response_charge_.set(0);
-  memory().note_progress();
+  memory().record_progress();
   body_ = Outgoing();
   co_return Result<void>{};
 }
@@ -320,7 +320,7 @@ Task<Result<ByteStream*>> Http2Exchange::upgrade(Headers /*headers*/) {
 
 // --- the end -------------------------------------------------------------------------------------
 
-Error Http2Exchange::gone_error() const {
+Error Http2Exchange::disconnected_error() const {
   return expired_ ? Error{Code::canceled, "timed out writing the response to the client"}
                   : Error{Code::canceled, "the client disconnected"};
 }
@@ -329,7 +329,7 @@ void Http2Exchange::reset(std::uint32_t error_code) {
   nghttp2_submit_rst_stream(http2_.session(), NGHTTP2_FLAG_NONE, stream_, error_code);
 }
 
-void Http2Exchange::answered_early() { arm(kStreamLinger); }
+void Http2Exchange::responded_early() { arm(kStreamLinger); }
 
 void Http2Exchange::closed() {
   if (std::exchange(closed_, true)) return;
@@ -355,7 +355,7 @@ void Http2Exchange::expire() {
   if (incoming_) {
     // Nothing else can arrive in the middle of a header.
     if (!incoming_->header_done()) return http2_.lose();
-    return refuse({408, "the request's body did not arrive in time"});
+    return reject({408, "the request's body did not arrive in time"});
   }
   body_.front();  // done() knows since the last look
   if (body_complete_ && body_.done()) return reset(NGHTTP2_NO_ERROR);

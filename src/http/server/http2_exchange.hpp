@@ -36,9 +36,9 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   // While the request arrives; null afterwards.
   IncomingRequest* incoming() noexcept { return incoming_.get(); }
   void charge_request();  // call after the buffered part of the request has changed
-  void header_arrived(bool last);
+  void header_received(bool last);
   enum class Arrived : std::uint8_t { taken, waits };
-  Arrived body_arrived(std::string_view bytes);
+  Arrived body_received(std::string_view bytes);
   void request_ended();
   bool streams() const noexcept { return streams_; }  // the handler reads the body itself
   // Starts the handler, once enough of the request has arrived.
@@ -52,7 +52,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   bool send_trailers();  // after the last of them; false: there are none
 
   // The answer is sent, and the request still arriving.
-  void answered_early();
+  void responded_early();
   void closed();  // the stream was closed by either side
   void stop();    // see Protocol
   void cancel() { tasks_.cancel(); }
@@ -71,13 +71,13 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   Task<void> run();
   Task<void> start_handler();
   void finish();
-  void leave_body();
-  void refuse(Refusal refusal);
-  void send_whole(Response response);
+  void discard_body();
+  void reject(Rejection rejection);
+  void send_buffered(Response response);
   void send_head(const Response& response, std::optional<std::size_t> length, bool body_follows);
   void reset(std::uint32_t error_code);
   Task<Result<void>> send_part();
-  Error gone_error() const;
+  Error disconnected_error() const;
   void arm(Duration limit);
 
   Http2& http2_;

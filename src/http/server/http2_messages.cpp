@@ -11,7 +11,7 @@ constexpr std::size_t kFieldCost = 32;
 
 // Not the handler's to say: fields that speak of one connection have no place in HTTP/2 (RFC 9113
 // section 8.2.2), and two the server adds itself.
-bool left_out(std::string_view name) noexcept {
+bool omitted(std::string_view name) noexcept {
   static constexpr std::string_view kNames[] = {
       "Connection",     "Keep-Alive", "Proxy-Connection", "Transfer-Encoding", "Upgrade",
       "Content-Length", "Date"};
@@ -21,16 +21,16 @@ bool left_out(std::string_view name) noexcept {
 
 }  // namespace
 
-void IncomingRequest::refuse(int status, std::string message) {
-  if (!refusal_) refusal_ = {status, std::move(message)};
+void IncomingRequest::reject(int status, std::string message) {
+  if (!rejection_) rejection_ = {status, std::move(message)};
 }
 
 void IncomingRequest::add_field(std::string_view name, std::string_view value) {
   header_bytes_ += name.size() + value.size() + kFieldCost;
-  if (refusal_) return;
-  if (header_bytes_ > limits_.header_bytes) return refuse(431, "the request header is too large");
+  if (rejection_) return;
+  if (header_bytes_ > limits_.header_bytes) return reject(431, "the request header is too large");
   if (request_.headers.size() >= limits_.header_fields) {
-    return refuse(431, "the request has too many header fields");
+    return reject(431, "the request has too many header fields");
   }
   if (name == ":method") {
     request_.method = parse_method(value);
@@ -58,16 +58,16 @@ void IncomingRequest::add_header(std::string_view name, std::string_view value) 
 
 void IncomingRequest::finish_header() {
   header_done_ = true;
-  if (refusal_) return;
-  if (!request_.headers.has("Host")) return refuse(400, "the request must have one Host header");
+  if (rejection_) return;
+  if (!request_.headers.has("Host")) return reject(400, "the request must have one Host header");
   if (request_.method == Method::connect) request_.target = request_.headers.get("Host");
-  if (auto bad = split_target(request_)) refuse(bad->status, std::move(bad->message));
+  if (auto bad = split_target(request_)) reject(bad->status, std::move(bad->message));
 }
 
 void IncomingRequest::add_body(std::string_view bytes) {
-  if (refusal_) return;
+  if (rejection_) return;
   if (request_.body.size() + bytes.size() > limits_.body_bytes) {
-    return refuse(413, "Request entity too large: limit exceeded");
+    return reject(413, "Request entity too large: limit exceeded");
   }
   request_.body += bytes;
 }
@@ -99,7 +99,7 @@ OutgoingFields response_fields(int status, const Headers& headers,
   fields.add(":status", std::to_string(status));
   fields.add("date", date);
   for (const Headers::Field& f : headers) {
-    if (!left_out(f.name)) fields.add(f.name, f.value);
+    if (!omitted(f.name)) fields.add(f.name, f.value);
   }
   if (length) fields.add("content-length", std::to_string(*length));
   return fields;

@@ -25,19 +25,19 @@ class IncomingRequest {
   bool header_done() const noexcept { return header_done_; }
   // After the header: the client waits for "100 Continue" before it sends the body.
   bool expects_continue() const noexcept;
-  const std::optional<Refusal>& refusal() const noexcept { return refusal_; }
+  const std::optional<Rejection>& rejection() const noexcept { return rejection_; }
   const Request& request() const noexcept { return request_; }
   Request take() { return std::move(request_); }
 
  private:
-  void refuse(int status, std::string message);
+  void reject(int status, std::string message);
   void add_header(std::string_view name, std::string_view value);
 
   const Limits& limits_;
   Request request_;
   std::size_t header_bytes_ = 0;
   bool header_done_ = false;
-  std::optional<Refusal> refusal_;
+  std::optional<Rejection> rejection_;
 };
 
 // Fields in the form nghttp2 takes them; they live as long as this and are not changed any more

@@ -50,7 +50,7 @@ void MemoryAccount::exempt() noexcept {
   state_ = State::exempt;
 }
 
-void MemoryAccount::note_progress() {
+void MemoryAccount::record_progress() {
   if (state_ == State::open) last_progress_ = clock_.now();
 }
 
@@ -62,18 +62,19 @@ void MemoryAccount::replace(std::size_t before, std::size_t after) {
   if (after > before && budget_.open_bytes_ > budget_.limit_) budget_.evict(clock_.now());
 }
 
-std::optional<Refusal> MemoryAccount::check(const Request& request,
-                                            Authentication authentication) const {
+std::optional<Rejection> MemoryAccount::check(const Request& request,
+                                              Authentication authentication) const {
   if (is_exempt()) return std::nullopt;
   const bool failed = authentication == Authentication::failed;
   // Not 413: a client whose token has expired refreshes it only after a 401.
   if (failed && request.body.size() > kMaxUnauthenticatedBodyBytes) {
-    return Refusal{401, "Unauthorized"};
+    return Rejection{401, "Unauthorized"};
   }
   const std::size_t connection_limit =
       failed ? kMaxUnauthenticatedConnectionBytes : budget_.limit_ / kConnectionShareDivisor;
   const bool exhausted = budget_.open_bytes_ + budget_.evicted_bytes_ > budget_.limit_ / 4 * 5;
-  if (state_ == State::evicted || bytes_ > connection_limit || exhausted) return overload_refusal();
+  if (state_ == State::evicted || bytes_ > connection_limit || exhausted)
+    return overload_rejection();
   return std::nullopt;
 }
 
@@ -100,7 +101,7 @@ std::size_t response_memory(const Buffers& body) noexcept {
   return std::min(total_size(body), kMaxCharge);
 }
 
-Refusal overload_refusal() {
+Rejection overload_rejection() {
   return {429, "unauthenticated requests exceed the server's memory budget; try again later"};
 }
 

@@ -41,9 +41,9 @@ class MemoryAccount {
   void exempt() noexcept;
   bool is_exempt() const noexcept { return state_ == State::exempt; }
   // Connections that made progress recently are evicted last.
-  void note_progress();
+  void record_progress();
   // Why a request, as far as it has been received, must be refused; empty if it may continue.
-  std::optional<Refusal> check(const Request& request, Authentication authentication) const;
+  std::optional<Rejection> check(const Request& request, Authentication authentication) const;
 
  private:
   friend class MemoryBudget;
@@ -80,6 +80,6 @@ std::size_t request_memory(const Request& request) noexcept;
 std::size_t handler_memory(const Request& request) noexcept;
 std::size_t response_memory(const Buffers& body) noexcept;
 
-Refusal overload_refusal();
+Rejection overload_rejection();
 
 }  // namespace skiff::http

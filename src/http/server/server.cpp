@@ -16,13 +16,14 @@
 namespace skiff::http {
 namespace {
 
-constexpr Duration kSweepEvery = 100ms;  // deadlines are kept to within this
-constexpr Duration kAcceptPause = 100ms;
+constexpr Duration kSweepInterval = 100ms;  // deadlines are kept to within this
+constexpr Duration kAcceptDelay = 100ms;
 // Between accepts while the budget is nearly full, so that clients have time to authenticate before
 // newer connections displace them.
 constexpr Duration kAcceptThrottle = 20ms;
-constexpr int kAcceptsPerTurn = 64;   // then others have theirs
-constexpr std::size_t kCrowd = 1000;  // connections whose leaving frees memory worth giving back
+constexpr int kAcceptsPerIteration = 64;  // then others have theirs
+constexpr std::size_t kTrimThreshold =
+    1000;  // connections whose leaving frees memory worth giving back
 
 }  // namespace
 
@@ -36,11 +37,11 @@ const std::string& ServerCore::date_line() {
   return date_line_;
 }
 
-Response ServerCore::refusal(const Refusal& refusal) const {
-  Response response = options.format_refusal
-                          ? options.format_refusal(refusal)
-                          : Response::text(refusal.status, refusal.message + "\n");
-  if (refusal.status == 429) response.headers.set("Retry-After", "1");
+Response ServerCore::rejection(const Rejection& rejection) const {
+  Response response = options.format_rejection
+                          ? options.format_rejection(rejection)
+                          : Response::text(rejection.status, rejection.message + "\n");
+  if (rejection.status == 429) response.headers.set("Retry-After", "1");
   return response;
 }
 
@@ -63,7 +64,8 @@ struct Server::Impl : ServerCore {
 };
 
 bool Server::Impl::accept_some() {
-  for (int i = 0; i < kAcceptsPerTurn && connections.size() < options.limits.connections; ++i) {
+  for (int i = 0; i < kAcceptsPerIteration && connections.size() < options.limits.connections;
+       ++i) {
     const int fd = accept_one(acceptor->native_handle());
     if (fd >= 0) {
       auto connection = std::make_unique<Connection>(*this, fd);
@@ -90,7 +92,7 @@ Task<void> Server::Impl::accept_all() {
     co_await acceptor->async_wait(asio::posix::descriptor_base::wait_read,
                                   asio::redirect_error(asio::use_awaitable, ec));
     if (ec || stopping) co_return;
-    if (!accept_some()) co_await env.clock->sleep_for(kAcceptPause);
+    if (!accept_some()) co_await env.clock->sleep_for(kAcceptDelay);
     if (options.budget->nearly_full()) co_await env.clock->sleep_for(kAcceptThrottle);
   }
 }
@@ -99,7 +101,7 @@ Task<void> Server::Impl::reap() {
   // Joining makes this task deaf to cancellation: it looks for the end itself.
   while (!stopping || !connections.empty()) {
     if (ended.empty()) {
-      co_await someone_ended.wait();
+      co_await connection_closed.wait();
       continue;
     }
     Connection* connection = ended.back();
@@ -114,7 +116,7 @@ Task<void> Server::Impl::reap() {
 // malloc keeps what lies between other things until it is asked: after a crowd has left, that is
 // most of what it had.
 void Server::Impl::give_back() {
-  if (crowd < kCrowd || connections.size() > crowd / 4) return;
+  if (crowd < kTrimThreshold || connections.size() > crowd / 4) return;
   crowd = connections.size();
   ::malloc_trim(0);
 }
@@ -138,7 +140,7 @@ Task<void> Server::Impl::sweep() {
       if (connection->deadline() <= now) connection->expire();
       next = std::min(next, connection->deadline());
     }
-    next_deadline = next == TimePoint::max() ? next : std::max(next, now + kSweepEvery);
+    next_deadline = next == TimePoint::max() ? next : std::max(next, now + kSweepInterval);
   }
 }
 
@@ -156,9 +158,9 @@ void Server::Impl::register_metrics() {
   evictions = &env.metrics->counter(
       "skiff_http_evictions_total",
       "Anonymous connections closed to stay within the memory budget.", {"server"}, {options.name});
-  refusals = &env.metrics->counter("skiff_http_refusals_total",
-                                   "Requests refused as malformed, too large or too slow.",
-                                   {"server"}, {options.name});
+  rejections = &env.metrics->counter("skiff_http_refusals_total",
+                                     "Requests refused as malformed, too large or too slow.",
+                                     {"server"}, {options.name});
 }
 
 Server::Server(Env env, Handler& handler, ServerOptions options)
@@ -197,7 +199,7 @@ Result<void> Server::set_tls(TlsServerOptions tls) {
 Task<void> Server::stop(Duration grace) {
   Impl& impl = *impl_;
   impl.stopping = true;
-  impl.someone_ended.notify_all();
+  impl.connection_closed.notify_all();
   if (impl.acceptor) {
     boost::system::error_code ignored;
     impl.acceptor->close(ignored);

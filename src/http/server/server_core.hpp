@@ -21,7 +21,7 @@ struct ServerCore {
         body_handler(dynamic_cast<BodyHandler*>(&h)),
         options(std::move(o)),
         tasks(env.executor),
-        someone_ended(env.executor),
+        connection_closed(env.executor),
         earlier_deadline(env.executor),
         slot_free(env.executor) {
     constexpr std::size_t kDefaultBudgetBytes = 32 * 1024 * 1024;
@@ -39,7 +39,7 @@ struct ServerCore {
   std::map<Connection*, std::unique_ptr<Connection>> connections;
   // Those whose coroutine is ending; one task joins and frees them.
   std::vector<Connection*> ended;
-  Signal someone_ended;
+  Signal connection_closed;
 
   // The earliest deadline of any connection, as far as the sweeper knows. One task watches over all
   // of them: a timer per connection would be set and reset with every request.
@@ -49,12 +49,12 @@ struct ServerCore {
 
   metrics::Gauge* open_connections = nullptr;  // null without a registry
   metrics::Counter* requests = nullptr;
-  metrics::Counter* refusals = nullptr;
+  metrics::Counter* rejections = nullptr;
   metrics::Counter* evictions = nullptr;
 
   // "Date: ...\r\n", made once a second.
   const std::string& date_line();
-  Response refusal(const Refusal& refusal) const;
+  Response rejection(const Rejection& rejection) const;
 
  private:
   std::int64_t date_second_ = -1;

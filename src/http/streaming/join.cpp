@@ -5,7 +5,7 @@ namespace skiff::http {
 namespace {
 
 // How long a side may go on speaking when the other one has ended.
-constexpr Duration kLastWords = 5s;
+constexpr Duration kHalfCloseTimeout = 5s;
 
 Task<void> pass_on(ByteStream* from, ByteStream* to, bool* one_ended, Clock* clock) {
   for (;;) {
@@ -18,7 +18,7 @@ Task<void> pass_on(ByteStream* from, ByteStream* to, bool* one_ended, Clock* clo
   }
   to->finish();
   if (std::exchange(*one_ended, true)) co_return;
-  co_await clock->sleep_for(kLastWords);
+  co_await clock->sleep_for(kHalfCloseTimeout);
 }
 
 }  // namespace

@@ -8,12 +8,12 @@ namespace {
 
 constexpr std::uint32_t kClose = 255;
 // A message in base64 is decoded whole; those of Kubernetes' clients are a few KiB long.
-constexpr std::size_t kLongestText = 1024 * 1024;
+constexpr std::size_t kMaxTextLength = 1024 * 1024;
 
 class MessageChannels final : public Channels {
  public:
-  MessageChannels(Env env, std::unique_ptr<WebSocket> socket, MessageForm form)
-      : socket_(std::move(socket)), form_(form), turns_(env.executor) {}
+  MessageChannels(Env env, std::unique_ptr<WebSocket> socket, Subprotocol form)
+      : socket_(std::move(socket)), form_(form), write_lock_(env.executor) {}
 
   Task<Result<Event>> next() override {
     for (;;) {
@@ -22,14 +22,14 @@ class MessageChannels final : public Channels {
       const std::string_view bytes(buffer_.data(), piece->size);
       auto event = form_.base64 ? take_text(bytes, piece->last) : take(bytes, piece->last);
       // Interactive input needs only a small buffer; grow it for bulk transfers.
-      if (piece->size == buffer_.size() && buffer_.size() < kLargest) buffer_.resize(kLargest);
+      if (piece->size == buffer_.size() && buffer_.size() < kMaxSize) buffer_.resize(kMaxSize);
       if (!event) co_return event.error();
       if (*event) co_return std::move(**event);
     }
   }
 
   Task<Result<void>> write(std::uint32_t channel, std::string bytes) override {
-    const Turns::Turn turn = co_await turns_.wait();
+    const WriteLock::Guard turn = co_await write_lock_.wait();
     Buffers message;
     if (form_.base64) {
       message.emplace_back(static_cast<char>('0' + channel) + base64_encode(bytes));
@@ -47,7 +47,7 @@ class MessageChannels final : public Channels {
   Task<void> close() override { return socket_->close(); }
 
  private:
-  static constexpr std::size_t kLargest = 32 * 1024;
+  static constexpr std::size_t kMaxSize = 32 * 1024;
 
   Result<std::optional<Event>> take(std::string_view bytes, bool last) {
     if (!channel_ && !bytes.empty()) {
@@ -71,7 +71,7 @@ class MessageChannels final : public Channels {
 
   Result<std::optional<Event>> take_text(std::string_view bytes, bool last) {
     text_ += bytes;
-    if (text_.size() > kLongestText) {
+    if (text_.size() > kMaxTextLength) {
       return Error{Code::too_large, "a message in base64 is longer than 1 MiB"};
     }
     std::optional<Event> event;
@@ -87,8 +87,8 @@ class MessageChannels final : public Channels {
   }
 
   std::unique_ptr<WebSocket> socket_;
-  MessageForm form_;
-  Turns turns_;
+  Subprotocol form_;
+  WriteLock write_lock_;
   std::string buffer_ = std::string(1024, '\0');
   std::optional<std::uint32_t> channel_;  // of the message that is being read
   std::string text_;                      // the same, in base64
@@ -100,19 +100,19 @@ std::vector<std::string> offers_of(const Headers& headers, std::string_view name
   std::vector<std::string> out;
   for (std::string_view rest : headers.all(name)) {
     while (!rest.empty()) {
-      const std::string_view offer = trim(take_part(rest, ','));
+      const std::string_view offer = trim(next_token(rest, ','));
       if (!offer.empty()) out.emplace_back(offer);
     }
   }
   return out;
 }
 
-Result<MessageForm> choose_form(const Request& request, std::span<const MessageForm> known) {
+Result<Subprotocol> choose_subprotocol(const Request& request, std::span<const Subprotocol> known) {
   const auto offers = offers_of(request.headers, "Sec-WebSocket-Protocol");
   if (offers.empty()) return known.front();
   std::string names;
   for (const std::string& offer : offers) {
-    for (const MessageForm& form : known) {
+    for (const Subprotocol& form : known) {
       if (form.protocol == offer) return form;
     }
     names += (names.empty() ? "" : " ") + offer;
@@ -121,7 +121,7 @@ Result<MessageForm> choose_form(const Request& request, std::span<const MessageF
 }
 
 std::unique_ptr<Channels> message_channels(Env env, std::unique_ptr<WebSocket> socket,
-                                           MessageForm form) {
+                                           Subprotocol form) {
   return std::make_unique<MessageChannels>(env, std::move(socket), form);
 }
 

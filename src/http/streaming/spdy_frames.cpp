@@ -75,7 +75,7 @@ const std::string& dictionary() {
     std::string out;
     std::string_view words = kWords;
     while (!words.empty()) {
-      std::string word(take_part(words, ' '));
+      std::string word(next_token(words, ' '));
       std::replace(word.begin(), word.end(), '_', ' ');
       put32(out, static_cast<std::uint32_t>(word.size()));
       out += word;
@@ -118,7 +118,7 @@ Result<std::string> Inflater::inflate(std::string_view block, std::size_t limit)
 }
 
 Result<Headers> Decoder::headers(std::string_view block) {
-  SKIFF_TRY(const std::string text, inflater_.inflate(block, kLongestControl));
+  SKIFF_TRY(const std::string text, inflater_.inflate(block, kMaxControl));
   std::string_view rest = text;
   const auto take_text = [&rest]() -> std::optional<std::string_view> {
     if (rest.size() < 4) return std::nullopt;
@@ -130,14 +130,14 @@ Result<Headers> Decoder::headers(std::string_view block) {
   };
   if (rest.size() < 4) return broken("it has no headers");
   const std::uint32_t count = take32(rest);
-  if (count > kMostHeaders) return broken("it has too many headers");
+  if (count > kMaxHeaders) return broken("it has too many headers");
   Headers out;
   for (std::uint32_t i = 0; i < count; ++i) {
     const auto name = take_text();
     auto value = name ? take_text() : std::nullopt;
     if (!value || name->empty()) return broken("its headers are truncated");
     while (!value->empty()) {  // several values of one name are divided by a zero byte
-      out.add(std::string(*name), std::string(take_part(*value, '\0')));
+      out.add(std::string(*name), std::string(next_token(*value, '\0')));
     }
   }
   return out;
@@ -204,7 +204,7 @@ Result<std::optional<Frame>> Decoder::next(std::string_view& input) {
       break;
     }
     if ((first >> 16U & 0x7fffU) != kVersion) return broken("it is not of version 3");
-    if (size > kLongestControl) return broken("it is too long");
+    if (size > kMaxControl) return broken("it is too long");
     if (input.size() < kHead + size) return std::optional<Frame>();
     const std::string_view body = input.substr(kHead, size);
     input.remove_prefix(kHead + size);

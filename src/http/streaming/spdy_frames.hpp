@@ -60,8 +60,8 @@ class Decoder {
   Result<std::optional<Frame>> next(std::string_view& input);
 
   // Control frames are buffered whole, up to this size.
-  static constexpr std::size_t kLongestControl = 64 * 1024;
-  static constexpr std::size_t kMostHeaders = 100;
+  static constexpr std::size_t kMaxControl = 64 * 1024;
+  static constexpr std::size_t kMaxHeaders = 100;
 
  private:
   Result<std::optional<Frame>> control(std::uint16_t type, std::uint8_t flags,

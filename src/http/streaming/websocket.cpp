@@ -57,8 +57,8 @@ Task<WebSocketLower::Moved> WebSocketLower::write(Buffers bytes) {
   } else if (bytes_ != nullptr) {
     const Result<void> written = co_await bytes_->write(std::move(bytes));
     if (written) co_return moved;
-  } else if (!answer_.empty()) {
-    auto upgraded = co_await exchange_->upgrade(std::move(answer_));
+  } else if (!response_.empty()) {
+    auto upgraded = co_await exchange_->upgrade(std::move(response_));
     if (upgraded) {
       bytes_ = *upgraded;
       co_return moved;
@@ -71,7 +71,7 @@ Task<WebSocketLower::Moved> WebSocketLower::write(Buffers bytes) {
 
 namespace {
 
-constexpr Duration kGoodbye = 2s;
+constexpr Duration kCloseTimeout = 2s;
 
 beast::http::request<beast::http::empty_body> handshake_of(const Request& request) {
   beast::http::request<beast::http::empty_body> out;
@@ -86,12 +86,12 @@ Error gone() { return {Code::canceled, "the WebSocket is closed"}; }
 
 }  // namespace
 
-bool asks_for_upgrade(const Request& request) noexcept {
+bool is_upgrade_request(const Request& request) noexcept {
   return request.headers.has_token("Connection", "upgrade") && request.headers.has("Upgrade");
 }
 
-bool asks_for_websocket(const Request& request) noexcept {
-  return asks_for_upgrade(request) && iequals(trim(request.headers.get("Upgrade")), "websocket");
+bool is_websocket_request(const Request& request) noexcept {
+  return is_upgrade_request(request) && iequals(trim(request.headers.get("Upgrade")), "websocket");
 }
 
 struct WebSocket::Impl {
@@ -113,14 +113,14 @@ Task<Result<std::unique_ptr<WebSocket>>> WebSocket::accept(Env env, Request requ
   const auto handshake = handshake_of(request);
   auto impl = std::make_unique<Impl>(env, exchange);
   WebSocketLower& lower = impl->stream.next_layer();
-  auto compose = [&lower, protocol](ws::response_type& answer) {
-    if (answer.result() != beast::http::status::switching_protocols) return;  // a refusal
-    if (!protocol.empty()) answer.set(beast::http::field::sec_websocket_protocol, protocol);
+  auto compose = [&lower, protocol](ws::response_type& response) {
+    if (response.result() != beast::http::status::switching_protocols) return;  // a refusal
+    if (!protocol.empty()) response.set(beast::http::field::sec_websocket_protocol, protocol);
     Headers headers;
-    for (const auto& field : answer) {
+    for (const auto& field : response) {
       headers.add(std::string(field.name_string()), std::string(field.value()));
     }
-    lower.set_answer(std::move(headers));
+    lower.set_response(std::move(headers));
   };
   impl->stream.set_option(ws::stream_base::decorator(std::move(compose)));
   beast::error_code error;
@@ -184,8 +184,8 @@ Task<void> WebSocket::close() {
     co_await stream->async_close(ws::close_code::normal,
                                  asio::redirect_error(asio::use_awaitable, ignored));
   };
-  auto said = goodbye(&impl_->stream);
-  co_await race(std::move(said), impl_->env.clock->sleep_for(kGoodbye));
+  auto reported = goodbye(&impl_->stream);
+  co_await race(std::move(reported), impl_->env.clock->sleep_for(kCloseTimeout));
 }
 
 namespace {
@@ -207,7 +207,7 @@ class WebSocketBytes final : public ByteStream {
     const auto n = co_await read_some(bytes);
     if (!n) co_return n.error();
     // Use a small buffer for interactive input and a large one for bulk transfers.
-    size_ = *n == size_ ? std::min(kLargest, size_ * 4) : std::max(kSmallest, *n);
+    size_ = *n == size_ ? std::min(kMaxSize, size_ * 4) : std::max(kMin, *n);
     bytes.resize(*n);
     co_return bytes;
   }
@@ -218,10 +218,10 @@ class WebSocketBytes final : public ByteStream {
   void close() noexcept override {}
 
  private:
-  static constexpr std::size_t kSmallest = 1024;
-  static constexpr std::size_t kLargest = 32 * 1024;
+  static constexpr std::size_t kMin = 1024;
+  static constexpr std::size_t kMaxSize = 32 * 1024;
   std::unique_ptr<WebSocket> socket_;
-  std::size_t size_ = kSmallest;
+  std::size_t size_ = kMin;
 };
 
 }  // namespace

@@ -25,7 +25,7 @@ class WebSocketLower {
 
   // Sets the headers of Beast's 101 response, which the Exchange sends in place of Beast's first
   // write. If they are not set, Beast is rejecting the handshake and nothing is sent.
-  void set_answer(Headers headers) { answer_ = std::move(headers); }
+  void set_response(Headers headers) { response_ = std::move(headers); }
   // Null before the answer is sent.
   ByteStream* bytes() const noexcept { return bytes_; }
 
@@ -91,7 +91,7 @@ class WebSocketLower {
 
   Executor executor_;
   Exchange* exchange_;
-  Headers answer_;
+  Headers response_;
   ByteStream* bytes_ = nullptr;
 };
 

@@ -7,7 +7,7 @@ namespace skiff::ingress {
 namespace {
 
 constexpr std::size_t kBatch = 16 * 1024;
-constexpr Duration kLongest = 500ms;  // that a line waits
+constexpr Duration kMax = 500ms;  // that a line waits
 
 std::string or_dash(std::string text) { return text.empty() ? "-" : std::move(text); }
 
@@ -34,7 +34,7 @@ void AccessLog::write_to(int fd) {
   fd_ = fd;
 }
 
-void AccessLog::add(const Visit& v) {
+void AccessLog::add(const AccessLogEntry& v) {
   if (fd_ < 0) return;
   const double seconds = std::chrono::duration<double>(env_.clock->now() - v.begun).count();
   lines_ += fmt::format("{} - - [{}] \"{} {} HTTP/{}\" {} {} \"{}\" \"{}\" {:.3f} {} {} {}\n",
@@ -53,7 +53,7 @@ void AccessLog::add(const Visit& v) {
 Task<void> AccessLog::run() {
   for (;;) {
     while (lines_.empty()) co_await something_.wait();
-    co_await env_.clock->sleep_for(kLongest);
+    co_await env_.clock->sleep_for(kMax);
     flush();
   }
 }

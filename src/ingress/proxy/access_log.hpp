@@ -10,7 +10,7 @@
 namespace skiff::ingress {
 
 // The access log fields of a request, collected while it is served.
-struct Visit {
+struct AccessLogEntry {
   std::string peer, method, target, host, referrer, agent;
   int minor_version = 1;
   int status = 0;
@@ -26,7 +26,7 @@ class AccessLog {
 
   // Takes the file over; -1: nothing is written.
   void write_to(int fd);
-  void add(const Visit& visit);
+  void add(const AccessLogEntry& visit);
   // Writes the buffered lines.
   void flush();
   // Flushes lines after a short delay. Runs until cancelled.

@@ -7,7 +7,7 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr Duration kShun = 5s;
+constexpr Duration kEjectionTime = 5s;
 
 }  // namespace
 
@@ -47,6 +47,8 @@ EndpointPtr Backends::pick(const std::string& pool, const std::set<std::string>&
   return other->active < one->active ? other : one;
 }
 
-void Backends::shun(Endpoint& endpoint) const { endpoint.shunned = env_.clock->now() + kShun; }
+void Backends::eject(Endpoint& endpoint) const {
+  endpoint.shunned = env_.clock->now() + kEjectionTime;
+}
 
 }  // namespace skiff::ingress

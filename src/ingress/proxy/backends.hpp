@@ -29,7 +29,7 @@ class Backends {
 
   // Picks the less loaded of two random endpoints. Returns null if all were already tried.
   EndpointPtr pick(const std::string& pool, const std::set<std::string>& tried) const;
-  void shun(Endpoint& endpoint) const;
+  void eject(Endpoint& endpoint) const;
 
  private:
   Env env_;

@@ -11,18 +11,19 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr std::size_t kMostTried = 4;  // endpoints for one request
-constexpr Duration kConnect = 3s;      // beyond: another endpoint
-constexpr Duration kPatience = 120s;   // for the first word of an answer
+constexpr std::size_t kMaxTried = 4;  // endpoints for one request
+constexpr Duration kConnect = 3s;     // beyond: another endpoint
+constexpr Duration kTimeout = 120s;   // for the first word of an answer
 // Shorter answers are sent in one piece, shorter requests held until they are whole.
 constexpr std::size_t kWhole = 64 * 1024;
-constexpr Duration kLookAfter = 3s;  // whether the endpoint that lets one wait is still there
+constexpr Duration kEndpointCheckPeriod =
+    3s;  // whether the endpoint that lets one wait is still there
 
 http::ClientOptions client_options() {
   http::ClientOptions o;
   o.connect_timeout = kConnect;
   o.keep = 30s;  // less than servers keep them
-  o.max_kept_per_host = 256;
+  o.max_idle_per_host = 256;
   o.user_agent.clear();
   return o;
 }
@@ -35,8 +36,8 @@ std::optional<std::size_t> length_of(const http::Headers& headers) {
   return length;
 }
 
-Duration patience_of(const Route& route) {
-  return route.patience == 0 ? kPatience : Duration(std::chrono::milliseconds(route.patience));
+Duration timeout_of(const Route& route) {
+  return route.timeout == 0 ? kTimeout : Duration(std::chrono::milliseconds(route.timeout));
 }
 
 // It has no other way than HTTP/2, whatever the Service says. gRPC-Web has.
@@ -45,7 +46,7 @@ bool is_grpc(const http::Request& request) {
   return type == "application/grpc" || type.starts_with("application/grpc+");
 }
 
-Task<bool> takes_connections(Executor executor, asio::ip::tcp::endpoint to) {
+Task<bool> accepts_connections(Executor executor, asio::ip::tcp::endpoint to) {
   asio::ip::tcp::socket socket(executor);
   boost::system::error_code ec;
   co_await socket.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
@@ -55,17 +56,17 @@ Task<bool> takes_connections(Executor executor, asio::ip::tcp::endpoint to) {
 }  // namespace
 
 // One request on its way.
-struct Forwarder::Work {
+struct Forwarder::RequestState {
   std::shared_ptr<const Router> router;  // keeps `route`
   const Route* route = nullptr;
-  const Share* share = nullptr;
+  const WeightedBackend* share = nullptr;
   http::Request request;
   http::Exchange* exchange = nullptr;
-  Visit visit;
+  AccessLogEntry visit;
   http::BodyReader* body = nullptr;  // the rest of the request; null: all of it is here
   bool answered = false;
-  bool h2c = false;        // towards the endpoint
-  bool may_trail = false;  // fields may follow the answer's body
+  bool h2c = false;              // towards the endpoint
+  bool allows_trailers = false;  // fields may follow the answer's body
 };
 
 Forwarder::Forwarder(Env env, TaskGroup& group)
@@ -83,9 +84,9 @@ bool Forwarder::reads_body(const http::Request& header) {
   return !length || *length > kWhole;
 }
 
-void Forwarder::refuse(Work* work, int status, std::string_view why) {
+void Forwarder::reject(RequestState* work, int status, std::string_view reason) {
   std::string text = std::to_string(status) + " " + std::string(http::reason_of(status));
-  text += "\n" + std::string(why) + "\n";
+  text += "\n" + std::string(reason) + "\n";
   work->visit.status = status;
   work->visit.bytes = text.size();
   work->answered = true;
@@ -93,7 +94,7 @@ void Forwarder::refuse(Work* work, int status, std::string_view why) {
 }
 
 Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
-  Work work;
+  RequestState work;
   work.router = router_;
   work.exchange = &exchange;
   work.visit.begun = env_.clock->now();
@@ -111,21 +112,21 @@ Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
   // Written also when the client leaves and this coroutine is ended.
   struct Note {
     AccessLog& log;
-    const Visit& visit;
+    const AccessLogEntry& visit;
     ~Note() { log.add(visit); }
   } const note{log_, work.visit};
   co_await forward(&work);
 }
 
-Task<void> Forwarder::forward(Work* work) {
+Task<void> Forwarder::forward(RequestState* work) {
   const Route* route = work->route;
   if (route == nullptr) {
-    refuse(work, 404, "No Ingress or Gateway serves this host and path.");
+    reject(work, 404, "No Ingress or Gateway serves this host and path.");
     co_return;
   }
   work->visit.route = route->name;
   if (route->refused) {
-    refuse(work, 403,
+    reject(work, 403,
            "The route has access restrictions that this proxy does not implement; see its Events.");
     co_return;
   }
@@ -137,55 +138,56 @@ Task<void> Forwarder::forward(Work* work) {
     co_return;
   }
   std::uint64_t all = 0;
-  for (const Share& share : route->shares) all += share.weight;
+  for (const WeightedBackend& share : route->shares) all += share.weight;
   if (all == 0) {
-    refuse(work, 500, "The route has no backend.");
+    reject(work, 500, "The route has no backend.");
     co_return;
   }
   std::uint64_t drawn = env_.random->below(all);
-  for (const Share& share : route->shares) {
+  for (const WeightedBackend& share : route->shares) {
     work->share = &share;
     if (drawn < share.weight) break;
     drawn -= share.weight;
   }
   if (work->share->pool.empty()) {
-    refuse(work, 500, "The route's backend is invalid; see the route's status.");
+    reject(work, 500, "The route's backend is invalid; see the route's status.");
     co_return;
   }
   mirror(*work);
   std::set<std::string> tried;
-  while (!work->answered && tried.size() < kMostTried) {
+  while (!work->answered && tried.size() < kMaxTried) {
     EndpointPtr endpoint = backends_.pick(work->share->pool, tried);
     if (!endpoint) break;
     tried.insert(endpoint->authority);
-    work->h2c = (endpoint->h2c || is_grpc(work->request)) && !http::asks_for_upgrade(work->request);
+    work->h2c =
+        (endpoint->h2c || is_grpc(work->request)) && !http::is_upgrade_request(work->request);
     if (work->body != nullptr || work->h2c) {
       co_await pass_through(work, std::move(endpoint));
     } else {
-      co_await ask(work, std::move(endpoint));
+      co_await send_request(work, std::move(endpoint));
     }
   }
   if (work->answered) co_return;
-  refuse(work, 503,
+  reject(work, 503,
          tried.empty() ? "The service has no ready endpoints."
                        : "No endpoint of the service accepts connections.");
 }
 
 // Copies for whoever is to see what real clients ask. Large requests are not copied.
-void Forwarder::mirror(const Work& work) {
-  constexpr std::size_t kMostCopies = 200;
+void Forwarder::mirror(const RequestState& work) {
+  constexpr std::size_t kMaxCopies = 200;
   for (const Mirror& m : work.route->mirrors) {
-    if (work.body != nullptr || copies_ >= kMostCopies || m.whole == 0) continue;
+    if (work.body != nullptr || copies_ >= kMaxCopies || m.whole == 0) continue;
     if (env_.random->below(m.whole) >= m.part) continue;
     const EndpointPtr endpoint = backends_.pick(m.pool, {});
     if (!endpoint) continue;
     http::ClientRequest request = request_for(work, *endpoint);
     request.body = work.request.body;
-    group_.spawn("copy of a request", send_copy(std::move(request)));
+    group_.spawn("copy of a request", send_mirror(std::move(request)));
   }
 }
 
-Task<void> Forwarder::send_copy(http::ClientRequest request) {
+Task<void> Forwarder::send_mirror(http::ClientRequest request) {
   struct Count {
     std::size_t& copies;
     explicit Count(std::size_t& c) : copies(c) { ++copies; }
@@ -194,13 +196,14 @@ Task<void> Forwarder::send_copy(http::ClientRequest request) {
   (void)co_await client_.request(std::move(request));
 }
 
-http::ClientRequest Forwarder::request_for(const Work& work, const Endpoint& endpoint) const {
+http::ClientRequest Forwarder::request_for(const RequestState& work,
+                                           const Endpoint& endpoint) const {
   http::ClientRequest request;
   request.method = work.request.method;
   request.method_name = work.request.method_name;
   request.url = "http://" + endpoint.authority + target_for(work.request, *work.route);
   request.headers = request_headers(work.request, *work.route, *work.share);
-  request.timeout = patience_of(*work.route);
+  request.timeout = timeout_of(*work.route);
   return request;
 }
 
@@ -215,7 +218,7 @@ struct Busy {
 
 }  // namespace
 
-Task<void> Forwarder::ask(Work* work, EndpointPtr endpoint) {
+Task<void> Forwarder::send_request(RequestState* work, EndpointPtr endpoint) {
   const Busy busy(*endpoint);
   work->visit.endpoint = endpoint->authority;
   bool sent = false;
@@ -230,25 +233,25 @@ Task<void> Forwarder::ask(Work* work, EndpointPtr endpoint) {
   const TimePoint limit = env_.clock->now() + request.timeout;
   if (safe) request.timeout = {};
   Task<Result<std::unique_ptr<http::ResponseStream>>> asking = client_.stream(std::move(request));
-  Result<std::unique_ptr<http::ResponseStream>> answer =
+  Result<std::unique_ptr<http::ResponseStream>> response =
       Error{Code::unavailable, "the backend is unavailable"};
   if (safe) {
     auto in_time = co_await race_for(std::move(asking), watch(endpoint, limit));
-    if (env_.clock->now() >= limit) answer = Error{Code::timeout, "no response"};
-    if (in_time) answer = std::move(*in_time);
+    if (env_.clock->now() >= limit) response = Error{Code::timeout, "no response"};
+    if (in_time) response = std::move(*in_time);
   } else {
-    answer = co_await std::move(asking);
+    response = co_await std::move(asking);
   }
-  if (answer) {
+  if (response) {
     work->answered = true;
-    co_await relay(work, answer->get());
+    co_await relay(work, response->get());
     co_return;
   }
-  if (!sent || (safe && answer.error().code == Code::unavailable)) {
-    backends_.shun(*endpoint);
+  if (!sent || (safe && response.error().code == Code::unavailable)) {
+    backends_.eject(*endpoint);
     co_return;  // the next one
   }
-  give_up(work, answer.error());
+  give_up(work, response.error());
 }
 
 // Returns at `limit`, or when nobody takes connections there any more. A machine that vanishes says
@@ -262,24 +265,24 @@ Task<void> Forwarder::watch(EndpointPtr endpoint, TimePoint limit) const {
       asio::ip::make_address(host),
       static_cast<std::uint16_t>(std::atoi(authority.c_str() + colon + 1)));
   for (;;) {
-    co_await env_.clock->sleep_until(std::min(limit, env_.clock->now() + kLookAfter));
+    co_await env_.clock->sleep_until(std::min(limit, env_.clock->now() + kEndpointCheckPeriod));
     if (env_.clock->now() >= limit) co_return;
     const auto there =
-        co_await race_for(takes_connections(env_.executor, to), env_.clock->sleep_for(kConnect));
+        co_await race_for(accepts_connections(env_.executor, to), env_.clock->sleep_for(kConnect));
     if (!there || !*there) co_return;
   }
 }
 
-void Forwarder::give_up(Work* work, const Error& error) {
+void Forwarder::give_up(RequestState* work, const Error& error) {
   if (error.code == Code::timeout) {
-    refuse(work, 504, "The service did not respond in time.");
+    reject(work, 504, "The service did not respond in time.");
   } else {
-    refuse(work, 502, "The service closed the connection before responding.");
+    reject(work, 502, "The service closed the connection before responding.");
   }
 }
 
 // A large request, or one over HTTP/2: it goes on as it comes, while the answer may begin.
-Task<void> Forwarder::pass_through(Work* work, EndpointPtr endpoint) {
+Task<void> Forwarder::pass_through(RequestState* work, EndpointPtr endpoint) {
   const Busy busy(*endpoint);
   work->visit.endpoint = endpoint->authority;
   bool sent = false;
@@ -290,7 +293,7 @@ Task<void> Forwarder::pass_through(Work* work, EndpointPtr endpoint) {
                              : http::begin_request(&client_, std::move(request), length);
   auto stream = co_await std::move(beginning);
   if (!stream && !sent) {
-    backends_.shun(*endpoint);
+    backends_.eject(*endpoint);
     co_return;  // the next one
   }
   if (!stream) {
@@ -298,21 +301,21 @@ Task<void> Forwarder::pass_through(Work* work, EndpointPtr endpoint) {
     co_return;
   }
   http::RequestStream* to = stream->get();
-  Task<void> passing = race(answer_upload(work, &*stream), upload(work, to));
+  Task<void> passing = race(handle_upload(work, &*stream), upload(work, to));
   auto* client = dynamic_cast<http::Http2Stream*>(work->exchange);
   Task<void> whole = client ? race(std::move(passing), client->abandoned()) : std::move(passing);
   co_await std::move(whole);
-  if (!work->exchange->answered()) refuse(work, 400, "The request was canceled.");
+  if (!work->exchange->answered()) reject(work, 400, "The request was canceled.");
 }
 
 // Ends only when the client breaks off or no answer comes: otherwise the answer says when all is
 // over.
-Task<void> Forwarder::upload(Work* work, http::RequestStream* to) {
+Task<void> Forwarder::upload(RequestState* work, http::RequestStream* to) {
   for (;;) {
     Result<std::string> part = std::exchange(work->request.body, std::string());
     if (part->empty() && work->body != nullptr) part = co_await work->body->read_body();
     if (!part) {
-      if (!work->answered) refuse(work, 400, "The request body is incomplete.");
+      if (!work->answered) reject(work, 400, "The request body is incomplete.");
       co_return;
     }
     const bool last = part->empty();
@@ -320,22 +323,23 @@ Task<void> Forwarder::upload(Work* work, http::RequestStream* to) {
     const Result<void> taken = co_await std::move(sending);
     if (last || !taken) break;  // who takes no more has an answer
   }
-  co_await lose_patience(work);
+  co_await enforce_timeout(work);
 }
 
-Task<void> Forwarder::lose_patience(Work* work) {
+Task<void> Forwarder::enforce_timeout(RequestState* work) {
   // A call of gRPC brings its own deadline, and a stream may be silent for hours.
   const bool endless =
       is_grpc(work->request) && dynamic_cast<http::Http2Stream*>(work->exchange) != nullptr;
-  if (work->route->patience != 0 || !endless) {
-    co_await env_.clock->sleep_for(patience_of(*work->route));
+  if (work->route->timeout != 0 || !endless) {
+    co_await env_.clock->sleep_for(timeout_of(*work->route));
     if (!work->answered) co_return give_up(work, {Code::timeout, ""});
   }
   Signal never(env_.executor);
   co_await never.wait();
 }
 
-Task<void> Forwarder::answer_upload(Work* work, std::unique_ptr<http::RequestStream>* stream) {
+Task<void> Forwarder::handle_upload(RequestState* work,
+                                    std::unique_ptr<http::RequestStream>* stream) {
   const Result<void> header = co_await (*stream)->answered();
   if (work->answered) co_return;  // by upload(), in this very turn
   if (!header) {
@@ -343,31 +347,32 @@ Task<void> Forwarder::answer_upload(Work* work, std::unique_ptr<http::RequestStr
     co_return;
   }
   work->answered = true;
-  work->may_trail = work->h2c && !(*stream)->header_only();
+  work->allows_trailers = work->h2c && !(*stream)->header_only();
   co_await relay(work, stream->get());
   auto* client = dynamic_cast<http::Http2Stream*>(work->exchange);
   if (client != nullptr) client->set_trailers((*stream)->trailers());
 }
 
-Task<void> Forwarder::relay(Work* work, http::ResponseStream* answer) {
-  if (answer->status() == 101) {
-    co_await switch_over(work, answer);
+Task<void> Forwarder::relay(RequestState* work, http::ResponseStream* reply) {
+  if (reply->status() == 101) {
+    co_await proxy_upgrade(work, reply);
     co_return;
   }
   http::Response response;
-  response.status = answer->status();
-  response.headers = response_headers(answer->headers(), *work->route, *work->share);
+  response.status = reply->status();
+  response.headers = response_headers(reply->headers(), *work->route, *work->share);
   response.compressible = false;
   work->visit.status = response.status;
-  response.length = length_of(answer->headers());
+  response.length = length_of(reply->headers());
   const bool bodiless = response.status == 204 || response.status == 304 ||
                         work->request.method == http::Method::head;
   // gRPC tells an error by a header that ends the stream, and all else by trailers.
-  const bool whole = work->h2c ? !work->may_trail : response.length && *response.length <= kWhole;
+  const bool whole =
+      work->h2c ? !work->allows_trailers : response.length && *response.length <= kWhole;
   if (bodiless || whole) {
-    auto body = co_await answer->read_all(kWhole);
+    auto body = co_await reply->read_all(kWhole);
     if (!body) {
-      refuse(work, 502, "The service sent an incomplete response.");
+      reject(work, 502, "The service sent an incomplete response.");
       co_return;
     }
     work->visit.bytes = body->size();
@@ -378,7 +383,7 @@ Task<void> Forwarder::relay(Work* work, http::ResponseStream* answer) {
   if (work->h2c) work->exchange->set_read_ahead(http::kH2cWindowBytes);
   Result<void> taken = co_await work->exchange->start(std::move(response));
   while (taken) {
-    auto part = co_await answer->read();
+    auto part = co_await reply->read();
     if (!part) work->exchange->abort();
     if (!part || part->empty()) co_return;
     work->visit.bytes += part->size();
@@ -389,13 +394,13 @@ Task<void> Forwarder::relay(Work* work, http::ResponseStream* answer) {
 }
 
 // WebSocket and whatever else begins with an upgrade: bytes both ways from here on.
-Task<void> Forwarder::switch_over(Work* work, http::ResponseStream* answer) {
-  http::Headers headers = response_headers(answer->headers(), *work->route, *work->share);
-  headers.add("Upgrade", std::string(answer->headers().get("Upgrade")));
+Task<void> Forwarder::proxy_upgrade(RequestState* work, http::ResponseStream* response) {
+  http::Headers headers = response_headers(response->headers(), *work->route, *work->share);
+  headers.add("Upgrade", std::string(response->headers().get("Upgrade")));
   work->visit.status = 101;
   auto client = co_await work->exchange->upgrade(std::move(headers));
   if (!client) co_return;
-  const std::unique_ptr<http::ByteStream> backend = answer->upgraded();
+  const std::unique_ptr<http::ByteStream> backend = response->upgraded();
   co_await http::join(env_.clock, *client, backend.get());
 }
 

@@ -28,21 +28,21 @@ class Forwarder final : public http::BodyHandler {
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
  private:
-  struct Work;
-  Task<void> forward(Work* work);
-  void mirror(const Work& work);
-  Task<void> send_copy(http::ClientRequest request);
-  http::ClientRequest request_for(const Work& work, const Endpoint& endpoint) const;
-  Task<void> ask(Work* work, EndpointPtr endpoint);
+  struct RequestState;
+  Task<void> forward(RequestState* work);
+  void mirror(const RequestState& work);
+  Task<void> send_mirror(http::ClientRequest request);
+  http::ClientRequest request_for(const RequestState& work, const Endpoint& endpoint) const;
+  Task<void> send_request(RequestState* work, EndpointPtr endpoint);
   Task<void> watch(EndpointPtr endpoint, TimePoint limit) const;
-  Task<void> pass_through(Work* work, EndpointPtr endpoint);
-  Task<void> upload(Work* work, http::RequestStream* to);
-  Task<void> lose_patience(Work* work);
-  Task<void> answer_upload(Work* work, std::unique_ptr<http::RequestStream>* stream);
-  void give_up(Work* work, const Error& error);
-  Task<void> relay(Work* work, http::ResponseStream* answer);
-  Task<void> switch_over(Work* work, http::ResponseStream* answer);
-  void refuse(Work* work, int status, std::string_view why);
+  Task<void> pass_through(RequestState* work, EndpointPtr endpoint);
+  Task<void> upload(RequestState* work, http::RequestStream* to);
+  Task<void> enforce_timeout(RequestState* work);
+  Task<void> handle_upload(RequestState* work, std::unique_ptr<http::RequestStream>* stream);
+  void give_up(RequestState* work, const Error& error);
+  Task<void> relay(RequestState* work, http::ResponseStream* response);
+  Task<void> proxy_upgrade(RequestState* work, http::ResponseStream* response);
+  void reject(RequestState* work, int status, std::string_view reason);
 
   Env env_;
   TaskGroup& group_;

@@ -10,11 +10,11 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr std::array<std::string_view, 10> kOfConnection = {
+constexpr std::array<std::string_view, 10> kHopByHopHeaders = {
     "connection", "keep-alive", "proxy-connection",  "proxy-authenticate", "te",
     "trailer",    "upgrade",    "transfer-encoding", "content-length",     "expect"};
 // Only the proxy can know.
-constexpr std::array<std::string_view, 7> kForged = {
+constexpr std::array<std::string_view, 7> kUntrustedHeaders = {
     "x-forwarded-for",    "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto",
     "x-forwarded-scheme", "x-real-ip",        "forwarded"};
 
@@ -34,7 +34,7 @@ http::Headers passed_on(const http::Headers& headers) {
   out.reserve(headers.size() + 8);
   for (const http::Headers::Field& field : headers) {
     const std::string name = lower(field.name);
-    if (is_one_of(name, kOfConnection) || headers.has_token("Connection", name)) continue;
+    if (is_one_of(name, kHopByHopHeaders) || headers.has_token("Connection", name)) continue;
     out.add(field.name, field.value);
   }
   return out;
@@ -56,8 +56,8 @@ std::string changed(std::string_view path, const Route& route, const PathChange&
 }
 
 std::string_view query_of(std::string_view target) {
-  const std::size_t question = target.find('?');
-  return question == std::string_view::npos ? std::string_view{} : target.substr(question);
+  const std::size_t request = target.find('?');
+  return request == std::string_view::npos ? std::string_view{} : target.substr(request);
 }
 
 constexpr std::string_view kKeptInPaths = "/:@!$&'()*+,;=";
@@ -83,9 +83,9 @@ std::string matched_path(const http::Request& request, const Route& route) {
 }  // namespace
 
 http::Headers request_headers(const http::Request& request, const Route& route,
-                              const Share& share) {
+                              const WeightedBackend& share) {
   http::Headers out = passed_on(request.headers);
-  for (const std::string_view name : kForged) out.erase(name);
+  for (const std::string_view name : kUntrustedHeaders) out.erase(name);
   const http::ConnectionInfo& from = *request.connection;
   const std::string host(request.headers.get("Host"));
   out.add("X-Forwarded-For", from.peer_address);
@@ -94,7 +94,7 @@ http::Headers request_headers(const http::Request& request, const Route& route,
   out.add("X-Forwarded-Proto", over_tls(request) ? "https" : "http");
   out.add("X-Real-IP", from.peer_address);
   if (!route.new_host.empty()) out.set("Host", route.new_host);
-  if (http::asks_for_upgrade(request)) {
+  if (http::is_upgrade_request(request)) {
     out.add("Upgrade", std::string(request.headers.get("Upgrade")));
   }
   apply(route.request, out);
@@ -102,9 +102,9 @@ http::Headers request_headers(const http::Request& request, const Route& route,
   return out;
 }
 
-http::Headers response_headers(const http::Headers& answer, const Route& route,
-                               const Share& share) {
-  http::Headers out = passed_on(answer);
+http::Headers response_headers(const http::Headers& response, const Route& route,
+                               const WeightedBackend& share) {
+  http::Headers out = passed_on(response);
   out.erase("Date");  // the server writes its own
   apply(route.response, out);
   apply(share.response, out);

@@ -8,10 +8,12 @@ namespace skiff::ingress {
 
 // Returns the headers for the backend: removes hop-by-hop and spoofable ones, and adds
 // X-Forwarded-For, -Host, -Port, -Proto and X-Real-IP.
-http::Headers request_headers(const http::Request& request, const Route& route, const Share& share);
+http::Headers request_headers(const http::Request& request, const Route& route,
+                              const WeightedBackend& share);
 
 // For the client.
-http::Headers response_headers(const http::Headers& answer, const Route& route, const Share& share);
+http::Headers response_headers(const http::Headers& response, const Route& route,
+                               const WeightedBackend& share);
 
 // Path and query for the backend.
 std::string target_for(const http::Request& request, const Route& route);

@@ -8,7 +8,7 @@
 
 #include "frames.hpp"
 #include "proxy/forward.hpp"
-#include "proxy/jail.hpp"
+#include "proxy/sandbox.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/ingress/ingress.hpp"
@@ -55,7 +55,7 @@ class Proxy {
       identities_.clear();
       for (const api::Value& i : v["identities"].items()) identities_.push_back(identity_from(i));
       for (auto& [port, listener] : listeners_) {
-        if (listener.tls) told(port, listener.server->set_tls(tls_for(port)));
+        if (listener.tls) log_listen_result(port, listener.server->set_tls(tls_for(port)));
       }
     } else if (v.has("pools")) {
       forwarder_.backends().update(v["pools"]);
@@ -97,11 +97,11 @@ class Proxy {
     if (tls) options.tls = tls_for(port);
     auto server = std::make_unique<http::Server>(env_, forwarder_, std::move(options));
     const Result<void> open = server->listen();
-    told(port, open);
+    log_listen_result(port, open);
     if (open) listeners_[port] = {tls, std::move(server)};
   }
 
-  static void told(std::uint16_t port, const Result<void>& done) {
+  static void log_listen_result(std::uint16_t port, const Result<void>& done) {
     if (done) return;
     log::error("ingress", "failed to serve ingress port",
                {{"port", port}, {"error", done.error()}});
@@ -123,14 +123,14 @@ class Proxy {
 }  // namespace
 
 int proxy_main() {
-  if (const auto jailed = enter_jail(); !jailed) {
+  if (const auto jailed = enter_sandbox(); !jailed) {
     log::error("ingress", "failed to sandbox the ingress proxy; exiting",
                {{"error", jailed.error()}});
     return 1;
   }
   asio::io_context io(1);
   Proxy proxy(io);
-  run_to_end(io, proxy.run());
+  run_to_completion(io, proxy.run());
   return 0;
 }
 

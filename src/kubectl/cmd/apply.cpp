@@ -35,7 +35,7 @@ Result<Value> changes(const api::Resource& r, const Value& wanted, const api::Ob
   return api::strategic_three_way(*r.type, original, wanted, live.root());
 }
 
-Task<Result<Applied>> apply_by_server(Session* s, client::Ref ref, Value object) {
+Task<Result<Applied>> server_side_apply(Session* s, client::Ref ref, Value object) {
   client::WriteOptions options = write_options(*s);
   if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl";
   // The client has no word for force: the request is made here.
@@ -48,9 +48,9 @@ Task<Result<Applied>> apply_by_server(Session* s, client::Ref ref, Value object)
   request.url = client::path_of(ref) + "?" + query.to_string();
   request.headers.add("Content-Type", "application/apply-patch+yaml");
   request.body = api::to_json(object);
-  SKIFF_CO_TRY(const auto answer, co_await s->client.request(std::move(request)));
-  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
-  SKIFF_CO_TRY(Value now, api::parse_json(answer.body, {1U << 28U, 1000}));
+  SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  SKIFF_CO_TRY(Value now, api::parse_json(response.body, {1U << 28U, 1000}));
   Applied out;
   out.what = "serverside-applied";
   out.object = std::move(now);
@@ -66,30 +66,31 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
   }
   const client::Ref ref = ref_for(*s, r, object);
   if (s->request.options.on("server-side")) {
-    co_return co_await apply_by_server(s, ref, std::move(object));
+    co_return co_await server_side_apply(s, ref, std::move(object));
   }
   client::WriteOptions options = write_options(*s);
   if (s->request.options.text("field-manager").empty()) {
     options.field_manager = "kubectl-client-side-apply";
   }
-  const bool on_paper = s->request.dry_run == "client";
+  const bool is_client_dry_run = s->request.dry_run == "client";
   Applied out;
   out.object = annotated(object);
   const Result<ObjectPtr> live = co_await s->client.get(ref);
   if (!live) {
     if (live.error().code != Code::not_found) co_return live.error();
     out.what = "created";
-    if (on_paper) co_return out;
+    if (is_client_dry_run) co_return out;
     client::Ref collection = ref;
     collection.name.clear();
-    SKIFF_CO_TRY(const ObjectPtr made, co_await s->client.create(collection, out.object, options));
-    out.object = made->root();
+    SKIFF_CO_TRY(const ObjectPtr created,
+                 co_await s->client.create(collection, out.object, options));
+    out.object = created->root();
     co_return out;
   }
   SKIFF_CO_TRY(Value patch, changes(r, out.object, **live));
   out.object = (*live)->root();
   out.what = patch.empty() ? "unchanged" : "configured";
-  if (patch.empty() || on_paper) co_return out;
+  if (patch.empty() || is_client_dry_run) co_return out;
   const auto type = r.type == nullptr ? api::PatchType::merge : api::PatchType::strategic;
   SKIFF_CO_TRY(const ObjectPtr now, co_await s->client.patch(ref, type, std::move(patch), options));
   if (now->resource_version() == (*live)->resource_version()) out.what = "unchanged";
@@ -103,7 +104,7 @@ const char* dry_run_suffix(const Request& r) {
   return r.dry_run == "server" ? " (server dry run)" : r.dry_run == "client" ? " (dry run)" : "";
 }
 
-Task<Result<void>> wait_gone(Session* s, client::Ref ref, std::string uid) {
+Task<Result<void>> wait_deleted(Session* s, client::Ref ref, std::string uid) {
   for (;;) {
     const Result<ObjectPtr> now = co_await s->client.get(ref);
     if (!now) {
@@ -125,9 +126,9 @@ Task<Result<void>> delete_one(Session* s, const api::Resource* r, client::Ref re
                                : cascade == "foreground" ? "Foreground"
                                                          : "Background";
   options.dry_run = s->request.dry_run == "server";
-  const bool on_paper = s->request.dry_run == "client";
+  const bool is_client_dry_run = s->request.dry_run == "client";
   Result<ObjectPtr> gone = ObjectPtr();
-  if (on_paper) {
+  if (is_client_dry_run) {
     gone = co_await s->client.get(ref);
   } else {
     gone = co_await s->client.remove(ref, options);
@@ -142,9 +143,10 @@ Task<Result<void>> delete_one(Session* s, const api::Resource* r, client::Ref re
               ref.name.c_str(), r->namespaced ? (" from " + ref.ns + " namespace").c_str() : "",
               dry_run_suffix(s->request));
   std::fflush(stdout);
-  if (!s->request.wait || options.dry_run || on_paper || s->request.force) co_return Result<void>();
+  if (!s->request.wait || options.dry_run || is_client_dry_run || s->request.force)
+    co_return Result<void>();
   const std::string uid = (*gone)->uid();
-  co_return co_await wait_gone(s, ref, uid);
+  co_return co_await wait_deleted(s, ref, uid);
 }
 
 }  // namespace
@@ -157,7 +159,7 @@ Task<Result<int>> run_apply(Session* s) {
     const api::Resource& r = *resource_of(object);
     const auto done = co_await apply_one(s, std::move(object));
     if (done) {
-      tell(*s, r, done->object, done->what);
+      report(*s, r, done->object, done->what);
     } else {
       std::fprintf(stderr, "%s\n", error_line(done.error()).c_str());
       exit_code = 1;

@@ -14,14 +14,14 @@ namespace {
 namespace fs = std::filesystem;
 
 // [[NAMESPACE/]POD:]PATH
-struct Place {
+struct FileSpec {
   std::string ns;
   std::string pod;
   std::string path;
 };
 
-Place parse_place(const std::string& text) {
-  Place out;
+FileSpec parse_place(const std::string& text) {
+  FileSpec out;
   const std::size_t colon = text.find(':');
   if (colon == std::string::npos || text.starts_with('/') || text.starts_with('.')) {
     out.path = text;
@@ -41,7 +41,7 @@ std::string base_of(std::string path) {
   return path.substr(path.rfind('/') + 1);
 }
 
-Task<Result<int>> copy_in(Session* s, std::string from, Place to) {
+Task<Result<int>> copy_in(Session* s, std::string from, FileSpec to) {
   std::error_code ec;
   if (!fs::exists(from, ec)) co_return bad_request(from + " doesn't exist in local filesystem");
   Output quiet;
@@ -75,7 +75,7 @@ Task<void> extract_in_pool(Env env, int fd, std::string source, fs::path target,
   co_await env.blocking->run(work);
 }
 
-Task<Result<int>> copy_out(Session* s, Place from, std::string to) {
+Task<Result<int>> copy_out(Session* s, FileSpec from, std::string to) {
   // The base name becomes part of the target, so it must not be ".." or empty.
   if (base_of(from.path) == ".." || base_of(from.path).empty()) from.path += "/.";
   fs::path target = to;
@@ -110,12 +110,12 @@ Task<Result<int>> copy_out(Session* s, Place from, std::string to) {
 
 Task<Result<int>> run_cp(Session* s) {
   if (s->request.words.size() != 2) co_return bad_request("source and destination are required");
-  const Place from = parse_place(s->request.words[0]);
-  const Place to = parse_place(s->request.words[1]);
+  const FileSpec from = parse_place(s->request.words[0]);
+  const FileSpec to = parse_place(s->request.words[1]);
   if (from.pod.empty() == to.pod.empty()) {
     co_return bad_request("one of src or dest must be a local file specification");
   }
-  const Place& there = from.pod.empty() ? to : from;
+  const FileSpec& there = from.pod.empty() ? to : from;
   if (from.path.empty() || to.path.empty()) co_return bad_request("filepath can not be empty");
   if (!there.ns.empty()) s->ns = there.ns;
   SKIFF_CO_CHECK(co_await choose_container(s, there.pod));

@@ -21,8 +21,8 @@ Task<Result<int>> create_token(Session* s, std::string account) {
                                std::chrono::duration_cast<std::chrono::seconds>(d).count());
   }
   const client::Ref ref = client::resources::kServiceAccounts.at(s->ns, account).sub("token");
-  SKIFF_CO_TRY(const auto made, co_await s->client.create(ref, std::move(request)));
-  std::printf("%s\n", (*made)["status"]["token"].as_string().c_str());
+  SKIFF_CO_TRY(const auto created, co_await s->client.create(ref, std::move(request)));
+  std::printf("%s\n", (*created)["status"]["token"].as_string().c_str());
   co_return 0;
 }
 
@@ -91,7 +91,7 @@ Value run_pod(const std::string& name, const Request& r, const std::string& imag
 }
 
 // A short command is over before anybody can attach: what it said, and its exit code.
-Task<Result<int>> after_the_end(Session* s, client::Ref ref, Error refusal) {
+Task<Result<int>> after_the_end(Session* s, client::Ref ref, Error rejection) {
   for (const TimePoint limit = s->env.clock->now() + 5s; s->env.clock->now() < limit;) {
     SKIFF_CO_TRY(const auto pod, co_await s->client.get(ref));
     const Value& status = (*pod)["status"]["containerStatuses"][std::size_t{0}];
@@ -103,11 +103,11 @@ Task<Result<int>> after_the_end(Session* s, client::Ref ref, Error refusal) {
     }
     co_await s->env.clock->sleep_for(50ms);
   }
-  co_return refusal;
+  co_return rejection;
 }
 
 // With -i: waits for the pod, joins its terminal, and with --rm removes it.
-Task<Result<int>> join_pod(Session* s, std::string name) {
+Task<Result<int>> attach_to_pod(Session* s, std::string name) {
   const client::Ref ref = client::resources::kPods.at(s->ns, name);
   for (;;) {
     SKIFF_CO_TRY(const auto pod, co_await s->client.get(ref));
@@ -226,17 +226,17 @@ Task<Result<int>> run_create(Session* s) {
   if (words.size() == 2 && words[0] == "token") co_return co_await create_token(s, words[1]);
   std::vector<Value> objects;
   if (words.size() == 2 && words[0] == "job" && !s->request.options.text("from").empty()) {
-    SKIFF_CO_TRY(Value made, co_await job_from_cron_job(s, words[1]));
-    objects.push_back(std::move(made));
+    SKIFF_CO_TRY(Value created, co_await job_from_cron_job(s, words[1]));
+    objects.push_back(std::move(created));
   } else if (s->request.files.empty()) {
-    SKIFF_CO_TRY(Value made, generate(words, s->request));
-    objects.push_back(std::move(made));
+    SKIFF_CO_TRY(Value created, generate(words, s->request));
+    objects.push_back(std::move(created));
   } else {
     SKIFF_CO_TRY(objects, co_await find_manifests(s));
   }
   int exit_code = 0;
   for (Value& object : objects) {
-    const auto done = co_await create_and_tell(s, std::move(object), "created");
+    const auto done = co_await create_and_print(s, std::move(object), "created");
     if (done) continue;
     if (objects.size() == 1) co_return refused(done.error(), words);
     std::fprintf(stderr, "%s\n", error_line(done.error()).c_str());
@@ -257,11 +257,11 @@ Task<Result<int>> run_run(Session* s) {
   }
   const bool joins = s->request.options.on("stdin") && s->request.dry_run == "none";
   if (!joins) {
-    SKIFF_CO_CHECK(co_await create_and_tell(s, std::move(pod), "created"));
+    SKIFF_CO_CHECK(co_await create_and_print(s, std::move(pod), "created"));
     co_return 0;
   }
   SKIFF_CO_CHECK(co_await s->client.create(client::resources::kPods.in(s->ns), std::move(pod)));
-  co_return co_await join_pod(s, name);
+  co_return co_await attach_to_pod(s, name);
 }
 
 Task<Result<int>> run_expose(Session* s) {
@@ -283,7 +283,7 @@ Task<Result<int>> run_expose(Session* s) {
   }
   for (const Value& object : objects) {
     SKIFF_CO_TRY(Value service, service_for(object, s->request));
-    SKIFF_CO_CHECK(co_await create_and_tell(s, std::move(service), "exposed"));
+    SKIFF_CO_CHECK(co_await create_and_print(s, std::move(service), "exposed"));
   }
   co_return 0;
 }
@@ -314,7 +314,7 @@ Task<Result<int>> run_autoscale(Session* s) {
     spec.set("scaleTargetRef", Value::object({{"apiVersion", t.object->api_version()},
                                               {"kind", t.object->kind()},
                                               {"name", t.ref.name}}));
-    SKIFF_CO_CHECK(co_await create_and_tell(s, std::move(v), "autoscaled"));
+    SKIFF_CO_CHECK(co_await create_and_print(s, std::move(v), "autoscaled"));
   }
   co_return 0;
 }

@@ -27,8 +27,8 @@ struct Choice {
 // Which of a node's pods go, as kubectl's filters have it.
 Choice choose(const std::vector<ObjectPtr>& pods, const Options& options) {
   Choice out;
-  const auto refuse = [&](const char* why, const ObjectPtr& pod) {
-    std::string& list = out.refused[why];
+  const auto refuse = [&](const char* reason, const ObjectPtr& pod) {
+    std::string& list = out.refused[reason];
     list += (list.empty() ? "" : ", ") + pod->ns() + "/" + pod->name();
   };
   for (const ObjectPtr& pod : pods) {
@@ -94,11 +94,11 @@ Task<Result<void>> drain_one(Session* s, std::string node, TimePoint end) {
   SKIFF_CO_TRY(const auto pods, co_await s->client.list(client::resources::kPods, options));
   const Choice choice = choose(pods.items, s->request.options);
   if (!choice.refused.empty()) {
-    std::string why;
+    std::string cause;
     for (const auto& [reason, which] : choice.refused) {
-      why += (why.empty() ? "" : ", ") + reason + ": " + which;
+      cause += (cause.empty() ? "" : ", ") + reason + ": " + which;
     }
-    co_return bad_request("unable to drain node \"" + node + "\" due to error: " + why);
+    co_return bad_request("unable to drain node \"" + node + "\" due to error: " + cause);
   }
   if (!choice.ignored.empty()) {
     std::fprintf(stderr, "Warning: ignoring DaemonSet-managed Pods: %s\n", choice.ignored.c_str());
@@ -134,7 +134,7 @@ Task<Result<int>> run_drain(Session* s) {
   SKIFF_CO_TRY(const auto nodes, co_await find_targets(s, words));
   for (const Target& node : nodes) {
     SKIFF_CO_CHECK(co_await drain_one(s, node.ref.name, end));
-    tell(*s, *node.resource, node.object->root(), "drained");
+    report(*s, *node.resource, node.object->root(), "drained");
   }
   co_return 0;
 }

@@ -19,19 +19,19 @@ namespace fs = std::filesystem;
 using api::Value;
 
 // A directory that goes when the command ends.
-class Scratch {
+class TempFile {
  public:
-  explicit Scratch(const std::string& name) {
+  explicit TempFile(const std::string& name) {
     std::error_code ec;
     path_ = fs::temp_directory_path(ec).string() + "/" + name + "-XXXXXX";
     if (::mkdtemp(path_.data()) == nullptr) path_.clear();
   }
-  ~Scratch() {
+  ~TempFile() {
     std::error_code ec;
     if (!path_.empty()) fs::remove_all(path_, ec);
   }
-  Scratch(const Scratch&) = delete;
-  Scratch& operator=(const Scratch&) = delete;
+  TempFile(const TempFile&) = delete;
+  TempFile& operator=(const TempFile&) = delete;
   const std::string& path() const { return path_; }
 
  private:
@@ -66,7 +66,7 @@ std::string file_name(const api::Resource& r, const Value& object) {
 
 Task<Result<void>> edit_one(Session* s, Target target) {
   const std::string before = render("yaml", target.object->root()).value();
-  const Scratch scratch("kubectl-edit");
+  const TempFile scratch("kubectl-edit");
   if (scratch.path().empty()) co_return bad_request("failed to create a temporary directory");
   const std::string file = scratch.path() + "/" + target.ref.name + ".yaml";
   std::ofstream(file) << "# Please edit the object below. Lines beginning with a '#' will be "
@@ -83,7 +83,7 @@ Task<Result<void>> edit_one(Session* s, Target target) {
     co_return Result<void>();
   }
   Value patch = api::create_merge_patch(old, wanted);
-  co_return co_await patch_and_tell(s, target, api::PatchType::merge, std::move(patch), "edited");
+  co_return co_await patch_and_print(s, target, api::PatchType::merge, std::move(patch), "edited");
 }
 
 Result<api::PatchType> patch_type(const std::string& name) {
@@ -116,7 +116,7 @@ Task<Result<int>> run_patch(Session* s) {
       type = api::PatchType::merge;
     const std::string before = t.object->resource_version();
     Value copy = patch;
-    SKIFF_CO_CHECK(co_await patch_and_tell(s, t, type, std::move(copy), "patched"));
+    SKIFF_CO_CHECK(co_await patch_and_print(s, t, type, std::move(copy), "patched"));
   }
   co_return 0;
 }
@@ -136,7 +136,7 @@ Task<Result<int>> run_replace(Session* s) {
       const auto gone = co_await s->client.remove(ref, now);
       if (!gone && gone.error().code != Code::not_found) co_return gone.error();
       Value fresh = object;
-      SKIFF_CO_CHECK(co_await create_and_tell(s, std::move(fresh), "replaced"));
+      SKIFF_CO_CHECK(co_await create_and_print(s, std::move(fresh), "replaced"));
       continue;
     }
     Value fresh = object;
@@ -149,7 +149,7 @@ Task<Result<int>> run_replace(Session* s) {
       SKIFF_CO_TRY(const auto now, co_await s->client.update(ref, std::move(fresh), options));
       fresh = now->root();
     }
-    tell(*s, r, fresh, "replaced");
+    report(*s, r, fresh, "replaced");
   }
   co_return 0;
 }
@@ -163,8 +163,8 @@ Task<Result<int>> run_edit(Session* s) {
 Task<Result<int>> run_diff(Session* s) {
   if (s->request.files.empty()) co_return bad_request("must specify one of -f and -k");
   SKIFF_CO_TRY(std::vector<Value> objects, co_await find_manifests(s));
-  const Scratch live("LIVE");
-  const Scratch merged("MERGED");
+  const TempFile live("LIVE");
+  const TempFile merged("MERGED");
   if (live.path().empty() || merged.path().empty())
     co_return bad_request("failed to create a temporary directory");
   s->request.dry_run = "server";

@@ -82,13 +82,13 @@ Task<Result<Value>> fetch_metrics(Session* s, std::string path) {
   http::Query query;
   if (!s->request.selector.empty()) query.add("labelSelector", s->request.selector);
   if (!query.empty()) path += "?" + query.to_string();
-  SKIFF_CO_TRY(const auto answer,
+  SKIFF_CO_TRY(const auto response,
                co_await s->get("/apis/metrics.k8s.io/v1beta1/" + path, "application/json"));
-  if (answer.status == 404 && path.find('/') == std::string::npos) {
+  if (response.status == 404 && path.find('/') == std::string::npos) {
     co_return Error{Code::bad_request, "Metrics API not available"};
   }
-  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
-  co_return api::parse_json(answer.body, {1U << 28U, 1000});
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  co_return api::parse_json(response.body, {1U << 28U, 1000});
 }
 
 std::span<const Value> items_of(const Value& v) {

@@ -79,7 +79,7 @@ Result<int> exit_code_of(const std::string& text, bool quiet) {
   return Error{Code::internal, (*status)["message"].as_string()};
 }
 
-Task<Result<int>> pass_output(ChannelClient* channels, Output* out) {
+Task<Result<int>> copy_output(ChannelClient* channels, Output* out) {
   std::string status;
   for (;;) {
     SKIFF_CO_TRY(auto piece, co_await channels->next());
@@ -114,7 +114,7 @@ Task<Result<int>> join_streams(Session* s, std::string path, Streams streams, In
     const RawTerminal raw(streams.terminal && ::isatty(STDIN_FILENO) == 1);
     if (streams.terminal) group.spawn("size", send_size(channels.get(), s->env.executor));
     if (streams.input) group.spawn("input", send_input(channels.get(), input));
-    code = co_await pass_output(channels.get(), output);
+    code = co_await copy_output(channels.get(), output);
   }
   channels->close();
   group.cancel();
@@ -135,7 +135,7 @@ http::Query query_for(const Session& s, Streams streams) {
   return query;
 }
 
-Streams asked_streams(const Session& s) {
+Streams requested_streams(const Session& s) {
   Streams out;
   out.input = s.request.options.on("stdin");
   out.terminal = s.request.options.on("tty");
@@ -206,7 +206,7 @@ Task<Result<int>> run_exec(Session* s) {
   }
   SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.words[0]));
   SKIFF_CO_CHECK(co_await choose_container(s, pod));
-  const Streams streams = asked_streams(*s);
+  const Streams streams = requested_streams(*s);
   http::Query query = query_for(*s, streams);
   for (const std::string& word : command) query.add("command", word);
   const std::string path = client::path_of(client::resources::kPods.at(s->ns, pod).sub("exec"));
@@ -221,7 +221,7 @@ Task<Result<int>> run_attach(Session* s) {
   }
   SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, s->request.words[0]));
   SKIFF_CO_CHECK(co_await choose_container(s, pod));
-  const Streams streams = asked_streams(*s);
+  const Streams streams = requested_streams(*s);
   const http::Query query = query_for(*s, streams);
   const std::string path = client::path_of(client::resources::kPods.at(s->ns, pod).sub("attach"));
   Input input(s->env.executor);

@@ -154,10 +154,10 @@ Task<Result<int>> run_explain(Session* s) {
   }
   const api::Resource& r = *names->front().resource;
   const std::string group = r.group.empty() ? "api/" : "apis/" + std::string(r.group) + "/";
-  SKIFF_CO_TRY(const auto answer, co_await s->get("/openapi/v3/" + group + std::string(r.version),
-                                                  "application/json"));
-  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
-  SKIFF_CO_TRY(const Value document, api::parse_json(answer.body, {1U << 28U, 1000}));
+  SKIFF_CO_TRY(const auto response, co_await s->get("/openapi/v3/" + group + std::string(r.version),
+                                                    "application/json"));
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  SKIFF_CO_TRY(const Value document, api::parse_json(response.body, {1U << 28U, 1000}));
   const Explainer explainer(document);
   const Value* schema = explainer.find_kind(r);
   if (schema == nullptr)

@@ -130,9 +130,9 @@ Task<Result<Value>> fetch(Session* s, Named named, std::string accept) {
   const std::string& part = s->request.options.text("subresource");
   if (!part.empty() && !named.name.empty()) path += "/" + part;
   path += query_of(s->request);
-  SKIFF_CO_TRY(auto answer, co_await s->get(std::move(path), std::move(accept)));
-  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
-  co_return api::parse_json(answer.body, {1U << 30U, 1000});
+  SKIFF_CO_TRY(auto response, co_await s->get(std::move(path), std::move(accept)));
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  co_return api::parse_json(response.body, {1U << 30U, 1000});
 }
 
 // -o json, yaml, name, jsonpath, custom-columns.
@@ -211,7 +211,7 @@ Task<Result<int>> watch_changes(Session* s, Named named, std::string revision,
   SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(request)));
   if (stream->status() >= 400) {
     SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
-    co_return client::error_from_answer(stream->status(), body);
+    co_return client::error_from_response(stream->status(), body);
   }
   std::string buffer;
   for (;;) {
@@ -228,10 +228,10 @@ Task<Result<int>> watch_changes(Session* s, Named named, std::string revision,
 }
 
 Task<Result<int>> print_raw(Session* s) {
-  SKIFF_CO_TRY(const auto answer,
+  SKIFF_CO_TRY(const auto response,
                co_await s->get(s->request.options.text("raw"), "application/json"));
-  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
-  std::fwrite(answer.body.data(), 1, answer.body.size(), stdout);
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  std::fwrite(response.body.data(), 1, response.body.size(), stdout);
   co_return 0;
 }
 

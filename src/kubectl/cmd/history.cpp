@@ -77,7 +77,7 @@ std::string short_time(const std::string& time) {
 // What a change did, without the noise unless it is asked for; "" when nothing is left.
 std::string changes_text(const Change& c, bool all) {
   const bool secret = c.resource->is("", "secrets");
-  const Value after = all ? c.object : without_noise(c.object);
+  const Value after = all ? c.object : strip_volatile(c.object);
   if (c.verb == "deleted" || c.verb == "kept") return " ";
   if (c.verb == "created") {
     // A new object is told by what it was made with, as removed from nothing.
@@ -92,7 +92,7 @@ std::string changes_text(const Change& c, bool all) {
     return found.empty() ? " " : diff_text(found, secret);
   }
   if (c.previous.is_null()) return "  (the previous version has been compacted)\n";
-  const Value before = all ? c.previous : without_noise(c.previous);
+  const Value before = all ? c.previous : strip_volatile(c.previous);
   return diff_text(differences(before, after), secret);
 }
 
@@ -186,11 +186,11 @@ Task<Result<History>> fetch_history(Session* s, Named named, std::int64_t limit)
   const bool everywhere = named.name.empty() && s->request.all_namespaces;
   if (scoped && !everywhere) query.add("namespace", s->ns);
   query.add("limit", std::to_string(limit));
-  SKIFF_CO_TRY(const auto answer,
+  SKIFF_CO_TRY(const auto response,
                co_await s->get("/skiff/v1/history?" + query.to_string(), "application/json"));
-  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
-  SKIFF_CO_TRY(const Value doc, api::parse_json(answer.body, limits));
+  SKIFF_CO_TRY(const Value doc, api::parse_json(response.body, limits));
   History out;
   out.revision = doc["revision"].as_int();
   out.compacted = doc["compacted"].as_int();
@@ -232,8 +232,8 @@ Task<Result<int>> run_history(Session* s) {
     SKIFF_CO_TRY(named, parse_one(r.words, true));
   }
   // What is noise is only known here: more is asked for than will be shown.
-  const std::int64_t asked = documents ? r.limit : r.limit * 10;
-  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, asked));
+  const std::int64_t requested = documents ? r.limit : r.limit * 10;
+  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, requested));
   if (h.changes.empty()) co_return nothing_found(*s, named, h.compacted);
   if (documents) {
     print_documents(h, r);

@@ -65,10 +65,10 @@ Task<Result<void>> choose_container(Session* s, std::string pod) {
   const ObjectPtr& object = *found;
   const auto containers = (*object)["spec"]["containers"].items();
   if (containers.size() < 2) co_return Result<void>();
-  const std::string& wish =
+  const std::string& request =
       object->annotations()["kubectl.kubernetes.io/default-container"].as_string();
-  s->request.container = wish.empty() ? containers[0]["name"].as_string() : wish;
-  if (!wish.empty()) co_return Result<void>();
+  s->request.container = request.empty() ? containers[0]["name"].as_string() : request;
+  if (!request.empty()) co_return Result<void>();
   std::string all;
   for (const Value& c : containers) all += (all.empty() ? "" : ", ") + c["name"].as_string();
   std::fprintf(stderr, "Defaulted container \"%s\" out of: %s\n", s->request.container.c_str(),
@@ -91,7 +91,7 @@ Task<Result<void>> copy_log(Session* s, Source source, bool prefixed) {
   SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(get)));
   if (stream->status() >= 400) {
     SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
-    co_return client::error_from_answer(stream->status(), body);
+    co_return client::error_from_response(stream->status(), body);
   }
   const std::string prefix = "[pod/" + source.pod + "/" + source.container + "] ";
   bool fresh = true;  // a line begins

@@ -72,9 +72,10 @@ Task<Result<int>> change_metadata(Session* s, std::string field, std::string wha
       removes |= now.has(key);
       map.set(key, Value());
     }
-    std::string said = done;
-    if (field == "labels") said = adds ? "labeled" : removes ? "unlabeled" : "not labeled";
-    SKIFF_CO_CHECK(co_await patch_and_tell(s, t, api::PatchType::merge, std::move(patch), said));
+    std::string reported = done;
+    if (field == "labels") reported = adds ? "labeled" : removes ? "unlabeled" : "not labeled";
+    SKIFF_CO_CHECK(
+        co_await patch_and_print(s, t, api::PatchType::merge, std::move(patch), reported));
   }
   co_return 0;
 }
@@ -138,7 +139,8 @@ Task<Result<int>> set_schedulable(Session* s, bool wanted) {
     }
     Value patch = Value::object();
     patch.member("spec").set("unschedulable", wanted ? Value() : Value(true));
-    SKIFF_CO_CHECK(co_await patch_and_tell(s, node, api::PatchType::merge, std::move(patch), word));
+    SKIFF_CO_CHECK(
+        co_await patch_and_print(s, node, api::PatchType::merge, std::move(patch), word));
   }
   co_return 0;
 }
@@ -186,7 +188,8 @@ Task<Result<int>> run_taint(Session* s) {
     Value patch = Value::object();
     patch.member("spec").set("taints", taints.empty() ? Value() : Value::array(std::move(taints)));
     const std::string done = added ? "tainted" : modified ? "modified" : "untainted";
-    SKIFF_CO_CHECK(co_await patch_and_tell(s, node, api::PatchType::merge, std::move(patch), done));
+    SKIFF_CO_CHECK(
+        co_await patch_and_print(s, node, api::PatchType::merge, std::move(patch), done));
   }
   co_return 0;
 }

@@ -15,7 +15,7 @@ using asio::ip::tcp;
 constexpr int kData = 0;
 constexpr int kErrors = 1;
 
-struct Door {
+struct PortMapping {
   std::uint16_t local = 0;
   std::uint16_t remote = 0;
 };
@@ -43,17 +43,18 @@ Result<std::uint16_t> find_port(const std::string& text, const Value& pod, const
   return bad_request("invalid port format '" + text + "'");
 }
 
-Result<Door> parse_door(const std::string& text, const Value& pod, const Value& service) {
+Result<PortMapping> parse_port_mapping(const std::string& text, const Value& pod,
+                                       const Value& service) {
   const std::size_t colon = text.find(':');
-  Door door;
-  SKIFF_TRY(door.remote,
+  PortMapping mapping;
+  SKIFF_TRY(mapping.remote,
             find_port(text.substr(colon == std::string::npos ? 0 : colon + 1), pod, service));
   const std::string local = text.substr(0, colon);
   const bool numeric = !local.empty() && local.find_first_not_of("0123456789") == std::string::npos;
-  door.local = numeric      ? static_cast<std::uint16_t>(std::atoi(local.c_str()))
-               : colon == 0 ? std::uint16_t{0}
-                            : door.remote;
-  return door;
+  mapping.local = numeric      ? static_cast<std::uint16_t>(std::atoi(local.c_str()))
+                  : colon == 0 ? std::uint16_t{0}
+                               : mapping.remote;
+  return mapping;
 }
 
 Task<void> send_data(ChannelClient* channels, tcp::socket* socket) {
@@ -101,11 +102,11 @@ Task<void> forward(Session* s, std::string path, tcp::socket socket) {
   co_await group.join();
 }
 
-Task<void> accept(Session* s, tcp::acceptor* acceptor, Door door, std::string path,
+Task<void> accept(Session* s, tcp::acceptor* acceptor, PortMapping mapping, std::string path,
                   TaskGroup* connections) {
   for (;;) {
     tcp::socket socket = co_await acceptor->async_accept(asio::use_awaitable);
-    std::printf("Handling connection for %u\n", static_cast<unsigned>(door.local));
+    std::printf("Handling connection for %u\n", static_cast<unsigned>(mapping.local));
     std::fflush(stdout);
     connections->spawn("connection", forward(s, path, std::move(socket)));
   }
@@ -131,33 +132,34 @@ Task<Result<int>> run_port_forward(Session* s) {
   std::vector<std::unique_ptr<tcp::acceptor>> acceptors;
   TaskGroup tasks(s->env.executor);
   TaskGroup connections(s->env.executor);
-  const std::string& asked = s->request.options.text("address");
-  const std::string address = asked.empty() || asked == "localhost" ? "127.0.0.1" : asked;
+  const std::string& requested = s->request.options.text("address");
+  const std::string address =
+      requested.empty() || requested == "localhost" ? "127.0.0.1" : requested;
   Result<void> good;
   for (std::size_t i = 1; i < words.size() && good; ++i) {
-    auto door = parse_door(words[i], object->root(), service);
-    if (!door) {
-      good = door.error();
+    auto mapping = parse_port_mapping(words[i], object->root(), service);
+    if (!mapping) {
+      good = mapping.error();
       break;
     }
     auto acceptor = std::make_unique<tcp::acceptor>(s->env.executor);
     boost::system::error_code ec;
-    const tcp::endpoint at(asio::ip::make_address(address, ec), door->local);
+    const tcp::endpoint at(asio::ip::make_address(address, ec), mapping->local);
     if (!ec) acceptor->open(at.protocol(), ec);
     if (!ec) acceptor->set_option(tcp::acceptor::reuse_address(true), ec);
     if (!ec) acceptor->bind(at, ec);
     if (!ec) acceptor->listen(tcp::acceptor::max_listen_connections, ec);
     if (ec) {
-      good = errno_error(ec.value(), "unable to listen on port " + std::to_string(door->local));
+      good = errno_error(ec.value(), "unable to listen on port " + std::to_string(mapping->local));
       break;
     }
-    door->local = acceptor->local_endpoint().port();
+    mapping->local = acceptor->local_endpoint().port();
     std::printf("Forwarding from %s:%u -> %u\n", address.c_str(),
-                static_cast<unsigned>(door->local), static_cast<unsigned>(door->remote));
+                static_cast<unsigned>(mapping->local), static_cast<unsigned>(mapping->remote));
     std::fflush(stdout);
     const client::Ref ref = client::resources::kPods.at(s->ns, pod).sub("portforward");
-    const std::string path = client::path_of(ref) + "?ports=" + std::to_string(door->remote);
-    tasks.spawn("port", accept(s, acceptor.get(), *door, path, &connections));
+    const std::string path = client::path_of(ref) + "?ports=" + std::to_string(mapping->remote);
+    tasks.spawn("port", accept(s, acceptor.get(), *mapping, path, &connections));
     acceptors.push_back(std::move(acceptor));
   }
   if (!good) tasks.cancel();

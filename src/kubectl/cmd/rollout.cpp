@@ -119,12 +119,12 @@ Task<Result<int>> status(Session* s, Named named) {
   const client::Ref ref = s->ref_of(*named.resource, named.name);
   SKIFF_CO_TRY(const Duration limit, parse_duration(s->request.timeout));
   const TimePoint end = limit > Duration(0) ? s->env.clock->now() + limit : TimePoint::max();
-  std::string said;
+  std::string reported;
   for (;;) {
     SKIFF_CO_TRY(const ObjectPtr object, co_await s->client.get(ref));
     SKIFF_CO_TRY(const Progress progress, progress_of(*object));
-    if (progress.text != said) std::printf("%s\n", progress.text.c_str());
-    said = progress.text;
+    if (progress.text != reported) std::printf("%s\n", progress.text.c_str());
+    reported = progress.text;
     std::fflush(stdout);
     if (progress.done) co_return 0;
     if (s->env.clock->now() >= end) co_return bad_request("timed out waiting for the condition");
@@ -134,14 +134,14 @@ Task<Result<int>> status(Session* s, Named named) {
 }
 
 // A Deployment's ReplicaSets, the others' ControllerRevisions: by their numbers.
-using Past = std::map<std::int64_t, ObjectPtr>;
+using RolloutRevision = std::map<std::int64_t, ObjectPtr>;
 
-Task<Result<Past>> past_of(Session* s, ObjectPtr workload) {
+Task<Result<RolloutRevision>> revisions_of(Session* s, ObjectPtr workload) {
   const client::ListOptions all;
   client::Ref ref = kReplicaSets.in(s->ns);
   if (workload->kind() != "Deployment") ref.resource = "controllerrevisions";
   SKIFF_CO_TRY(const auto list, co_await s->client.list(ref, all));
-  Past out;
+  RolloutRevision out;
   for (const ObjectPtr& one : list.items) {
     const Value* owner = api::controller_of(one->root());
     if (owner == nullptr || (*owner)["uid"].as_string() != workload->uid()) continue;
@@ -160,7 +160,7 @@ Value template_of(const api::Object& past) {
 
 Task<Result<int>> history(Session* s, Named named) {
   SKIFF_CO_TRY(const ObjectPtr d, co_await s->client.get(s->ref_of(*named.resource, named.name)));
-  SKIFF_CO_TRY(const Past past, co_await past_of(s, d));
+  SKIFF_CO_TRY(const RolloutRevision past, co_await revisions_of(s, d));
   std::printf("%s \nREVISION  CHANGE-CAUSE\n", display_name(*named.resource, named.name).c_str());
   for (const auto& [number, one] : past) {
     std::printf("%-9s %s\n", std::to_string(number).c_str(),
@@ -173,7 +173,7 @@ Task<Result<int>> history(Session* s, Named named) {
 Task<Result<int>> rollout_undo(Session* s, Named named) {
   const client::Ref ref = s->ref_of(*named.resource, named.name);
   SKIFF_CO_TRY(const ObjectPtr d, co_await s->client.get(ref));
-  SKIFF_CO_TRY(const Past past, co_await past_of(s, d));
+  SKIFF_CO_TRY(const RolloutRevision past, co_await revisions_of(s, d));
   const std::int64_t want = s->request.to_revision;
   const auto target = want == 0 && past.size() >= 2 ? std::prev(past.end(), 2) : past.find(want);
   if (target == past.end()) {
@@ -193,12 +193,12 @@ Task<Result<int>> rollout_undo(Session* s, Named named) {
     SKIFF_CO_CHECK(
         co_await s->client.patch(ref, api::PatchType::json, std::move(operations), options));
   }
-  tell(*s, *named.resource, d->root(), "rolled back");
+  report(*s, *named.resource, d->root(), "rolled back");
   co_return 0;
 }
 
 // restart, pause, resume: one merge patch each.
-Task<Result<int>> nudge(Session* s, Named named, std::string what) {
+Task<Result<int>> patch_rollout(Session* s, Named named, std::string what) {
   const bool dry = s->request.dry_run == "client" || s->request.dry_run == "server";
   if (dry) co_return bad_request("rollout " + what + " does not support --dry-run");
   Value patch = Value::object();
@@ -222,7 +222,7 @@ Task<Result<int>> roll(Session* s, Named named, const std::string& what) {
   if (what == "status") return status(s, std::move(named));
   if (what == "history") return history(s, std::move(named));
   if (what == "undo") return rollout_undo(s, std::move(named));
-  return nudge(s, std::move(named), what);
+  return patch_rollout(s, std::move(named), what);
 }
 
 }  // namespace
@@ -275,7 +275,7 @@ Task<Result<int>> run_scale(Session* s) {
       SKIFF_CO_CHECK(
           co_await s->client.patch(ref, api::PatchType::merge, std::move(patch), options));
     }
-    tell(*s, *t.resource, t.object->root(), "scaled");
+    report(*s, *t.resource, t.object->root(), "scaled");
   }
   co_return 0;
 }

@@ -10,15 +10,15 @@ namespace {
 
 using api::Value;
 
-Task<Result<Value>> ask(Session* s, std::string path) {
-  SKIFF_CO_TRY(const auto answer, co_await s->get(std::move(path), "application/json"));
-  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
-  co_return api::parse_json(answer.body, {1U << 28U, 1000});
+Task<Result<Value>> send_request(Session* s, std::string path) {
+  SKIFF_CO_TRY(const auto response, co_await s->get(std::move(path), "application/json"));
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  co_return api::parse_json(response.body, {1U << 28U, 1000});
 }
 
 Task<Result<std::vector<std::string>>> versions(Session* s) {
   std::vector<std::string> out = {"v1"};
-  SKIFF_CO_TRY(const Value groups, co_await ask(s, "/apis"));
+  SKIFF_CO_TRY(const Value groups, co_await send_request(s, "/apis"));
   for (const Value& group : groups["groups"].items()) {
     for (const Value& v : group["versions"].items()) out.push_back(v["groupVersion"].as_string());
   }
@@ -49,18 +49,18 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> words) {
       resource = std::string(names->front().resource->plural);
       group = std::string(names->front().resource->group);
     }
-    Value asked = Value::object({{"verb", words[0]}, {"resource", resource}, {"group", group}});
-    if (!s->request.all_namespaces) asked.set("namespace", s->ns);
-    if (slash != std::string::npos) asked.set("name", words[1].substr(slash + 1));
-    if (words.size() > 2) asked.set("name", words[2]);
+    Value requested = Value::object({{"verb", words[0]}, {"resource", resource}, {"group", group}});
+    if (!s->request.all_namespaces) requested.set("namespace", s->ns);
+    if (slash != std::string::npos) requested.set("name", words[1].substr(slash + 1));
+    if (words.size() > 2) requested.set("name", words[2]);
     const std::string& part = s->request.options.text("subresource");
-    if (!part.empty()) asked.set("subresource", part);
-    spec.set("resourceAttributes", std::move(asked));
+    if (!part.empty()) requested.set("subresource", part);
+    spec.set("resourceAttributes", std::move(requested));
   }
   const client::Ref ref{"authorization.k8s.io", "v1", "selfsubjectaccessreviews"};
-  SKIFF_CO_TRY(const auto answer, co_await s->client.create(ref, std::move(review)));
-  const bool allowed = (*answer)["status"]["allowed"].as_bool();
-  const std::string& reason = (*answer)["status"]["reason"].as_string();
+  SKIFF_CO_TRY(const auto response, co_await s->client.create(ref, std::move(review)));
+  const bool allowed = (*response)["status"]["allowed"].as_bool();
+  const std::string& reason = (*response)["status"]["reason"].as_string();
   std::printf("%s%s\n", allowed ? "yes" : "no",
               !allowed && !reason.empty() ? (" - " + reason).c_str() : "");
   co_return allowed ? 0 : 1;
@@ -70,13 +70,13 @@ Task<Result<int>> who_am_i(Session* s) {
   Value review =
       Value::object({{"apiVersion", "authentication.k8s.io/v1"}, {"kind", "SelfSubjectReview"}});
   const client::Ref ref{"authentication.k8s.io", "v1", "selfsubjectreviews"};
-  SKIFF_CO_TRY(const auto answer, co_await s->client.create(ref, std::move(review)));
+  SKIFF_CO_TRY(const auto response, co_await s->client.create(ref, std::move(review)));
   if (!s->request.output.empty()) {
-    SKIFF_CO_TRY(const std::string text, render(s->request.output, answer->root()));
+    SKIFF_CO_TRY(const std::string text, render(s->request.output, response->root()));
     std::fputs(text.c_str(), stdout);
     co_return 0;
   }
-  const Value& user = (*answer)["status"]["userInfo"];
+  const Value& user = (*response)["status"]["userInfo"];
   std::vector<Row> rows = {{"ATTRIBUTE", "VALUE"}, {"Username", user["username"].as_string()}};
   std::string groups = joined(user["groups"]);
   for (std::size_t at = 0; (at = groups.find(',', at)) != std::string::npos; at += 2) {
@@ -101,7 +101,7 @@ Task<Result<int>> run_api_versions(Session* s) {
 Task<Result<int>> run_api_resources(Session* s) {
   const bool wide = s->request.output == "wide";
   const Options& o = s->request.options;
-  SKIFF_CO_TRY(const Value groups, co_await ask(s, "/apis"));
+  SKIFF_CO_TRY(const Value groups, co_await send_request(s, "/apis"));
   std::vector<std::string> preferred = {"v1"};
   for (const Value& group : groups["groups"].items()) {
     preferred.push_back(group["preferredVersion"]["groupVersion"].as_string());
@@ -109,7 +109,7 @@ Task<Result<int>> run_api_resources(Session* s) {
   std::vector<std::pair<std::string, Row>> found;  // sorted by group, then name
   for (const std::string& version : preferred) {
     const std::string path = version == "v1" ? "/api/v1" : "/apis/" + version;
-    const auto list = co_await ask(s, path);
+    const auto list = co_await send_request(s, path);
     if (!list) continue;  // an aggregated API that is away
     const std::string group = version == "v1" ? "" : version.substr(0, version.find('/'));
     const std::string& only = o.text("api-group");
@@ -117,9 +117,9 @@ Task<Result<int>> run_api_resources(Session* s) {
     for (const Value& r : (*list)["resources"].items()) {
       const std::string& name = r["name"].as_string();
       const bool namespaced = r["namespaced"].as_bool();
-      const std::string& wish = o.text("namespaced");
+      const std::string& request = o.text("namespaced");
       if (name.find('/') != std::string::npos || r["verbs"].empty()) continue;
-      if (!wish.empty() && (wish == "true") != namespaced) continue;
+      if (!request.empty() && (request == "true") != namespaced) continue;
       if (s->request.output == "name") {
         found.emplace_back(group + " " + name, Row{name + (group.empty() ? "" : "." + group)});
         continue;
@@ -146,7 +146,7 @@ Task<Result<int>> run_api_resources(Session* s) {
 }
 
 Task<Result<int>> run_version(Session* s) {
-  SKIFF_CO_TRY(const Value server, co_await ask(s, "/version"));
+  SKIFF_CO_TRY(const Value server, co_await send_request(s, "/version"));
   const std::string version = server["gitVersion"].as_string();
   if (!s->request.output.empty()) {
     const Value both = Value::object({{"serverVersion", server}});

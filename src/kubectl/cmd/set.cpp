@@ -161,7 +161,7 @@ Task<Result<int>> run_set(Session* s) {
                                                  : "serviceaccount updated";
     Value patch = patch_of(object, std::move(*pod));
     SKIFF_CO_CHECK(
-        co_await patch_and_tell(s, t, api::PatchType::strategic, std::move(patch), done));
+        co_await patch_and_print(s, t, api::PatchType::strategic, std::move(patch), done));
   }
   co_return 0;
 }

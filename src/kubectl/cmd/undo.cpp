@@ -14,27 +14,27 @@ using api::Value;
 constexpr const char* kManager = "skiff-undo";
 constexpr int kMaxAttempts = 10;
 
-std::string not_kept(std::int64_t revision, std::int64_t compacted) {
+std::string compacted_error(std::int64_t revision, std::int64_t compacted) {
   return "revision " + std::to_string(revision) + " has been compacted: the oldest that can be " +
          "restored is " + std::to_string(compacted) +
          " (raise --history and --history-bytes on the server to retain more)";
 }
 
 // The store's own word on what it retains; 0 when it does not say.
-Task<std::int64_t> oldest_kept(Session* s) {
-  const auto answer = co_await s->get("/skiff/v1/store", "application/json");
-  if (!answer || answer->status != 200) co_return 0;
-  const auto doc = api::parse_json(answer->body);
+Task<std::int64_t> oldest_retained(Session* s) {
+  const auto response = co_await s->get("/skiff/v1/store", "application/json");
+  if (!response || response->status != 200) co_return 0;
+  const auto doc = api::parse_json(response->body);
   co_return doc ? (*doc)["compacted"].as_int() : 0;
 }
 
 // GET with a query; null when there is none.
 Task<Result<Value>> read(Session* s, std::string path) {
-  SKIFF_CO_TRY(const auto answer, co_await s->get(std::move(path), "application/json"));
-  if (answer.status == 404) co_return Value();
-  if (answer.status >= 400) co_return client::error_from_answer(answer.status, answer.body);
+  SKIFF_CO_TRY(const auto response, co_await s->get(std::move(path), "application/json"));
+  if (response.status == 404) co_return Value();
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
-  co_return api::parse_json(answer.body, limits);
+  co_return api::parse_json(response.body, limits);
 }
 
 std::string exactly(std::int64_t revision) {
@@ -56,7 +56,7 @@ const Change* change_to_undo(const History& h) {
   for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
     if (c->verb == "kept") continue;
     const bool noise = c->verb == "modified" && !c->previous.is_null() &&
-                       same_but_noise(*c->resource, c->previous, c->object);
+                       equal_ignoring_volatile(*c->resource, c->previous, c->object);
     if (noise) continue;
     if (!by_component(*c)) return &*c;
     if (fallback == nullptr) fallback = &*c;
@@ -64,8 +64,8 @@ const Change* change_to_undo(const History& h) {
   return fallback;
 }
 
-Task<Result<void>> create_again(Session* s, const RestoreStep* step, client::Ref ref,
-                                client::WriteOptions options) {
+Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref,
+                            client::WriteOptions options) {
   client::Ref place = ref;
   place.name.clear();
   Value document = step->document;
@@ -83,8 +83,8 @@ Task<Result<void>> create_again(Session* s, const RestoreStep* step, client::Ref
     // It was created concurrently, e.g. a new namespace's ServiceAccount by a controller. That is
     // fine if the object is the same.
     const auto there = co_await read(s, client::path_of(ref));
-    const bool same =
-        there && !there->is_null() && same_but_noise(*step->resource, step->document, *there);
+    const bool same = there && !there->is_null() &&
+                      equal_ignoring_volatile(*step->resource, step->document, *there);
     if (same) co_return Result<void>();
   }
   co_return done.error();
@@ -114,7 +114,7 @@ Task<Result<void>> write_over(Session* s, const RestoreStep* step, client::Ref r
     if (done.error().code != Code::conflict || attempt == kMaxAttempts) co_return done.error();
     SKIFF_CO_TRY(now, co_await read(s, client::path_of(ref)));
     const bool same = now["metadata"]["uid"] == seen["metadata"]["uid"] &&
-                      same_but_noise(*step->resource, seen, now);
+                      equal_ignoring_volatile(*step->resource, seen, now);
     if (!same) co_return done.error();
   }
 }
@@ -127,7 +127,7 @@ Task<Result<void>> perform(Session* s, const RestoreStep* step) {
   options.field_manager = kManager;
   Result<void> done;
   if (step->type == RestoreStep::Type::create) {
-    done = co_await create_again(s, step, ref, options);
+    done = co_await recreate(s, step, ref, options);
   } else {
     done = co_await write_over(s, step, ref, options);
   }
@@ -140,7 +140,7 @@ Task<Result<void>> perform(Session* s, const RestoreStep* step) {
   co_return annotate(std::move(e), display_name(*step->resource, step->name));
 }
 
-void say(const Session& s, const RestoreStep& step, UndoReport* report) {
+void emit(const Session& s, const RestoreStep& step, UndoReport* report) {
   const char* verb = step.type == RestoreStep::Type::create   ? "recreated"
                      : step.type == RestoreStep::Type::update ? "restored"
                                                               : "deleted";
@@ -149,8 +149,8 @@ void say(const Session& s, const RestoreStep& step, UndoReport* report) {
   ++report->changes;
   if (step.type != RestoreStep::Type::update) return;
   const bool secret = step.resource->is("", "secrets");
-  const Value before = without_noise(step.before);
-  const Value after = without_noise(step.document);
+  const Value before = strip_volatile(step.before);
+  const Value after = strip_volatile(step.document);
   const auto found = differences(before, after);
   report->text += diff_text(found, secret);
 }
@@ -165,8 +165,8 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
   if (to > 0) {
     auto old = co_await read(s, path + exactly(to));
     if (!old && old.error().code == Code::expired) {
-      const std::int64_t oldest = co_await oldest_kept(s);
-      co_return Error{Code::bad_request, not_kept(to, oldest)};
+      const std::int64_t oldest = co_await oldest_retained(s);
+      co_return Error{Code::bad_request, compacted_error(to, oldest)};
     }
     if (!old) co_return old.error();
     if (old->is_null()) {
@@ -196,10 +196,10 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
     }
     was = c->verb == "deleted" && c->previous.is_null() ? c->object : c->previous;
     if (was.is_null()) {
-      co_return Error{Code::bad_request, not_kept(c->revision - 1, h.compacted)};
+      co_return Error{Code::bad_request, compacted_error(c->revision - 1, h.compacted)};
     }
   }
-  if (!now.is_null() && same_but_noise(r, was, now)) {
+  if (!now.is_null() && equal_ignoring_volatile(r, was, now)) {
     report->text += name + " unchanged\n";
     co_return Result<void>();
   }
@@ -215,7 +215,7 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
   step.document = now.is_null() ? recreated(r, was) : restored(r, was, now);
   step.before = now;
   SKIFF_CO_CHECK(co_await perform(s, &step));
-  say(*s, step, report);
+  emit(*s, step, report);
   co_return Result<void>();
 }
 
@@ -263,7 +263,7 @@ Task<Result<bool>> restore_namespace(Session* s, std::int64_t revision, UndoRepo
   step.name = s->ns;
   step.document = recreated(r, was);
   SKIFF_CO_CHECK(co_await perform(s, &step));
-  say(*s, step, report);
+  emit(*s, step, report);
   co_return true;
 }
 
@@ -276,36 +276,36 @@ Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
   }
   const auto was = co_await read_namespace(s, to);
   if (!was && was.error().code == Code::expired) {
-    const std::int64_t oldest = co_await oldest_kept(s);
-    co_return Error{Code::bad_request, not_kept(to, oldest)};
+    const std::int64_t oldest = co_await oldest_retained(s);
+    co_return Error{Code::bad_request, compacted_error(to, oldest)};
   }
   if (!was) co_return was.error();
-  SKIFF_CO_TRY(const bool made, co_await restore_namespace(s, to, report));
+  SKIFF_CO_TRY(const bool created, co_await restore_namespace(s, to, report));
   SKIFF_CO_TRY(const std::vector<Dated> now, co_await read_namespace(s, 0));
   const std::vector<RestoreStep> steps = plan_restore(*was, now);
-  if (steps.empty() && !made) {
+  if (steps.empty() && !created) {
     report->text += "namespace " + s->ns + " unchanged\n";
     co_return Result<void>();
   }
   for (const RestoreStep& step : steps) {
     // Nothing can be tried in a namespace that is only thought of.
-    const bool untried = made && s->request.all;
+    const bool untried = created && s->request.all;
     Result<void> done;
     if (!untried) done = co_await perform(s, &step);
     if (done) {
-      say(*s, step, report);
+      emit(*s, step, report);
     } else {
-      report->refusals.push_back(done.error().message);
+      report->rejections.push_back(done.error().message);
     }
   }
   report->text += "namespace " + s->ns + ": " +
-                  std::to_string(steps.size() - report->refusals.size()) + " changes" +
+                  std::to_string(steps.size() - report->rejections.size()) + " changes" +
                   (s->request.all ? " would be made, " : " made, ") +
-                  std::to_string(report->refusals.size()) + " failed\n";
+                  std::to_string(report->rejections.size()) + " failed\n";
   co_return Result<void>();
 }
 
-Task<Result<UndoReport>> undo_asked(Session* s) {
+Task<Result<UndoReport>> undo_requested(Session* s) {
   if (s->request.to_revision < 0) {
     co_return Error{Code::bad_request,
                     "--to-revision: expected a revision number from skiff history"};
@@ -324,23 +324,23 @@ Task<Result<UndoReport>> undo_asked(Session* s) {
 }  // namespace
 
 Task<Result<int>> run_undo(Session* s) {
-  SKIFF_CO_TRY(const UndoReport report, co_await undo_asked(s));
-  for (const std::string& refusal : report.refusals) {
-    std::fprintf(stderr, "error: %s\n", refusal.c_str());
+  SKIFF_CO_TRY(const UndoReport report, co_await undo_requested(s));
+  for (const std::string& rejection : report.rejections) {
+    std::fprintf(stderr, "error: %s\n", rejection.c_str());
   }
   std::fputs(report.text.c_str(), stdout);
-  co_return report.refusals.empty() ? 0 : 1;
+  co_return report.rejections.empty() ? 0 : 1;
 }
 
-Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoQuestion question) {
+Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest query) {
   Request request;
   request.verb = "undo";
-  request.ns = question.ns;
-  request.to_revision = question.to_revision;
-  request.all = question.dry_run;
-  if (!question.resource.empty()) request.words = {question.resource, question.name};
+  request.ns = query.ns;
+  request.to_revision = query.to_revision;
+  request.all = query.dry_run;
+  if (!query.resource.empty()) request.words = {query.resource, query.name};
   Session session(env, std::move(access), std::move(request));
-  co_return co_await undo_asked(&session);
+  co_return co_await undo_requested(&session);
 }
 
 }  // namespace skiff::kubectl

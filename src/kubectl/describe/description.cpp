@@ -53,8 +53,8 @@ std::vector<std::string_view> split(std::string_view text, char at) {
   }
 }
 
-std::string shortened(std::string_view text, std::size_t most) {
-  return text.size() <= most ? std::string(text) : std::string(text.substr(0, most)) + "...";
+std::string shortened(std::string_view text, std::size_t limit) {
+  return text.size() <= limit ? std::string(text) : std::string(text.substr(0, limit)) + "...";
 }
 
 }  // namespace

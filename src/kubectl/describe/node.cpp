@@ -12,15 +12,15 @@ namespace {
 using api::Quantity;
 using api::Value;
 
-Quantity amount(const api::Amounts& amounts, std::string_view resource) {
+Quantity amount(const api::ResourceList& amounts, std::string_view resource) {
   const auto found = amounts.find(resource);
   return found == amounts.end() ? Quantity() : found->second;
 }
 
 // "250m (12%)" of what the node has for pods.
 std::string share(const Quantity& part, const Quantity& whole) {
-  const double most = whole.as_double();
-  const auto percent = most > 0 ? static_cast<std::int64_t>(part.as_double() / most * 100) : 0;
+  const double limit = whole.as_double();
+  const auto percent = limit > 0 ? static_cast<std::int64_t>(part.as_double() / limit * 100) : 0;
   return fmt::format("{} ({}%)", part.to_string(), percent);
 }
 
@@ -73,15 +73,15 @@ void system_info(Description& out, const Value& info) {
   }
 }
 
-void pod_table(Description& out, const std::vector<Value>& pods, const api::Amounts& whole,
+void pod_table(Description& out, const std::vector<Value>& pods, const api::ResourceList& whole,
                WallTime now) {
   out.line(0, fmt::format("Non-terminated Pods:\t({} in total)", pods.size()));
   out.line(1, "Namespace\tName\t\tCPU Requests\tCPU Limits\tMemory Requests\tMemory Limits\tAge");
   out.line(1, "---------\t----\t\t------------\t----------\t---------------\t-------------\t---");
   for (const Value& pod : pods) {
-    const api::Amounts requests = api::pod_requests(pod);
-    const api::Amounts limits = api::pod_limits(pod);
-    const auto cell = [&](const api::Amounts& amounts, const char* resource) {
+    const api::ResourceList requests = api::pod_requests(pod);
+    const api::ResourceList limits = api::pod_limits(pod);
+    const auto cell = [&](const api::ResourceList& amounts, const char* resource) {
       return share(amount(amounts, resource), amount(whole, resource));
     };
     const Value& metadata = pod["metadata"];
@@ -92,9 +92,9 @@ void pod_table(Description& out, const std::vector<Value>& pods, const api::Amou
   }
 }
 
-void allocated(Description& out, const std::vector<Value>& pods, const api::Amounts& whole) {
-  api::Amounts requests;
-  api::Amounts limits;
+void allocated(Description& out, const std::vector<Value>& pods, const api::ResourceList& whole) {
+  api::ResourceList requests;
+  api::ResourceList limits;
   for (const Value& pod : pods) {
     api::add(requests, api::pod_requests(pod));
     api::add(limits, api::pod_limits(pod));
@@ -104,15 +104,15 @@ void allocated(Description& out, const std::vector<Value>& pods, const api::Amou
   out.line(1, "Resource\tRequests\tLimits");
   out.line(1, "--------\t--------\t------");
   const auto shares = [&](const std::string& name) {
-    const Quantity most = amount(whole, name);
-    out.line(1, fmt::format("{}\t{}\t{}", name, share(amount(requests, name), most),
-                            share(amount(limits, name), most)));
+    const Quantity limit = amount(whole, name);
+    out.line(1, fmt::format("{}\t{}\t{}", name, share(amount(requests, name), limit),
+                            share(amount(limits, name), limit)));
   };
   for (const char* name : {"cpu", "memory", "ephemeral-storage"}) shares(name);
-  for (const auto& [name, most] : whole) {
+  for (const auto& [name, limit] : whole) {
     if (name.starts_with("hugepages-")) shares(name);
   }
-  for (const auto& [name, most] : whole) {
+  for (const auto& [name, limit] : whole) {
     if (name.find('/') == std::string::npos) continue;
     out.line(1, fmt::format("{}\t{}\t{}", name, amount(requests, name).to_string(),
                             amount(limits, name).to_string()));
@@ -163,7 +163,7 @@ void describe_node(Description& out, const Value& node, const Value& lease,
     out.field(0, "PodCIDRs", ranges);
   }
   if (spec.has("providerID")) out.field(0, "ProviderID", spec["providerID"].as_string());
-  const api::Amounts whole = api::amounts_of(status["allocatable"]);
+  const api::ResourceList whole = api::amounts_of(status["allocatable"]);
   pod_table(out, pods, whole, now);
   allocated(out, pods, whole);
 }

@@ -8,13 +8,13 @@ namespace {
 
 using grpc::Fields;
 
-constexpr Duration kAgain = 5s;         // a driver that stopped telling
-constexpr Duration kLasting = 30s;      // what it said counts so long, unless it says otherwise
-constexpr std::size_t kLongest = 1024;  // message, bytes
+constexpr Duration kRetryDelay = 5s;      // a driver that stopped telling
+constexpr Duration kHealthTimeout = 30s;  // what it said counts so long, unless it says otherwise
+constexpr std::size_t kMax = 1024;        // message, bytes
 
 std::string shorten(std::string message) {
-  if (message.size() <= kLongest) return message;
-  std::size_t end = kLongest - 3;
+  if (message.size() <= kMax) return message;
+  std::size_t end = kMax - 3;
   while (end > 0 && (static_cast<unsigned char>(message[end]) & 0xC0) == 0x80) --end;
   return message.substr(0, end) + "...";
 }
@@ -47,7 +47,7 @@ Task<void> DeviceHealth::listen(std::string driver, std::string socket, std::uin
       if (is_current()) note(driver, **report);
     }
     if (known_.erase(driver) > 0 && changed_) changed_(driver);
-    if (is_current()) co_await env_.clock->sleep_for(kAgain);
+    if (is_current()) co_await env_.clock->sleep_for(kRetryDelay);
   }
 }
 
@@ -70,7 +70,7 @@ void DeviceHealth::note(const std::string& driver, const std::string& report) {
     const auto seconds = static_cast<std::int64_t>(device->number(4));
     constexpr std::int64_t kYear = 365 * 24 * 3600;
     health.until = env_.clock->now() +
-                   (seconds > 0 ? std::chrono::seconds(std::min(seconds, kYear)) : kLasting);
+                   (seconds > 0 ? std::chrono::seconds(std::min(seconds, kYear)) : kHealthTimeout);
     Health& before = known[id->text(1) + "/" + id->text(2)];
     changed = changed || !(before == health);
     before = std::move(health);

@@ -33,8 +33,8 @@ std::map<std::string, std::int64_t> extended_resources(const Value& container) {
   return out;
 }
 
-Result<DeviceEdits> edits_of(const std::string& answer, const std::vector<Value>& cdi) {
-  SKIFF_TRY(const Fields fields, Fields::read(answer));
+Result<DeviceEdits> edits_of(const std::string& response, const std::vector<Value>& cdi) {
+  SKIFF_TRY(const Fields fields, Fields::read(response));
   DeviceEdits out;
   SKIFF_TRY(const grpc::Strings env, fields.map(1));
   out.env.assign(env.begin(), env.end());
@@ -60,7 +60,7 @@ Result<DeviceEdits> edits_of(const std::string& answer, const std::vector<Value>
 
 }  // namespace
 
-Devices::Devices(Env env, const Options& options)
+DeviceManager::DeviceManager(Env env, const Options& options)
     : env_(env),
       options_(options),
       directory_(options.root_dir + "/device-plugins"),
@@ -68,20 +68,20 @@ Devices::Devices(Env env, const Options& options)
                      [this](std::string request) { return on_register(std::move(request)); }}}),
       tasks_(env.executor) {}
 
-Result<void> Devices::start() {
+Result<void> DeviceManager::start() {
   std::error_code ec;
   fs::create_directories(directory_, ec);
   read_checkpoint();
   return server_.listen(directory_ + "/kubelet.sock");
 }
 
-Task<void> Devices::stop() {
+Task<void> DeviceManager::stop() {
   co_await server_.stop();
   tasks_.cancel();
   co_await tasks_.join();
 }
 
-std::map<std::string, Devices::Count> Devices::counts() const {
+std::map<std::string, DeviceManager::Count> DeviceManager::counts() const {
   std::map<std::string, Count> out;
   for (const auto& [name, resource] : resources_) {
     Count& count = out[name];
@@ -93,7 +93,7 @@ std::map<std::string, Devices::Count> Devices::counts() const {
   return out;
 }
 
-Task<Result<std::string>> Devices::on_register(std::string request) {
+Task<Result<std::string>> DeviceManager::on_register(std::string request) {
   SKIFF_CO_TRY(const Fields fields, Fields::read(request));
   const std::string name = fields.text(3);
   const std::string endpoint = fields.text(2);
@@ -118,7 +118,7 @@ Task<Result<std::string>> Devices::on_register(std::string request) {
 }
 
 // The plugin sends its full device list on every change.
-Task<void> Devices::follow(std::string name, std::uint64_t registration) {
+Task<void> DeviceManager::follow(std::string name, std::uint64_t registration) {
   const std::string socket = resources_.at(name).socket;
   auto opening = grpc::open_stream(env_, socket, "/v1beta1.DevicePlugin/ListAndWatch", "");
   auto stream = co_await std::move(opening);
@@ -144,10 +144,10 @@ Task<void> Devices::follow(std::string name, std::uint64_t registration) {
   if (changed_) changed_();
 }
 
-std::vector<std::string> Devices::free_ones(const std::string& resource,
-                                            const std::string& uid) const {
+std::vector<std::string> DeviceManager::free_devices(const std::string& resource,
+                                                     const std::string& uid) const {
   std::set<std::string> taken;
-  for (const Grant& g : grants_) {
+  for (const DeviceAllocation& g : grants_) {
     const bool mine = g.reusable && g.uid == uid;
     if (g.resource == resource && !mine) taken.insert(g.ids.begin(), g.ids.end());
   }
@@ -160,15 +160,16 @@ std::vector<std::string> Devices::free_ones(const std::string& resource,
   return out;
 }
 
-Devices::Grant* Devices::find(const std::string& uid, const std::string& container,
-                              const std::string& resource) {
-  for (Grant& g : grants_) {
+DeviceManager::DeviceAllocation* DeviceManager::find(const std::string& uid,
+                                                     const std::string& container,
+                                                     const std::string& resource) {
+  for (DeviceAllocation& g : grants_) {
     if (g.uid == uid && g.container == container && g.resource == resource) return &g;
   }
   return nullptr;
 }
 
-std::optional<Rejection> Devices::refuse(const Value& pod) const {
+std::optional<Rejection> DeviceManager::check_admission(const Value& pod) const {
   std::map<std::string, std::int64_t> wanted;
   for (const Value& c : pod["spec"]["containers"].items()) {
     for (const auto& [name, count] : extended_resources(c)) wanted[name] += count;
@@ -177,7 +178,7 @@ std::optional<Rejection> Devices::refuse(const Value& pod) const {
   for (const auto& [name, count] : wanted) {
     // Extended resources added to the Node by hand have no devices to allocate.
     const bool known = resources_.contains(name);
-    const auto free = static_cast<std::int64_t>(free_ones(name, uid).size());
+    const auto free = static_cast<std::int64_t>(free_devices(name, uid).size());
     if (!known || free >= count) continue;
     return Rejection{"UnexpectedAdmissionError",
                      "Allocate failed due to requested number of devices unavailable for " + name +
@@ -187,11 +188,11 @@ std::optional<Rejection> Devices::refuse(const Value& pod) const {
   return std::nullopt;
 }
 
-Task<Result<void>> Devices::grant(const Value* pod, std::string container, std::string resource,
-                                  std::int64_t count) {
+Task<Result<void>> DeviceManager::grant(const Value* pod, std::string container,
+                                        std::string resource, std::int64_t count) {
   const std::string uid = (*pod)["metadata"]["uid"].as_string();
   if (find(uid, container, resource) != nullptr) co_return Result<void>();
-  std::vector<std::string> ids = free_ones(resource, uid);
+  std::vector<std::string> ids = free_devices(resource, uid);
   if (static_cast<std::int64_t>(ids.size()) < count) {
     co_return Error{Code::unavailable, "requested number of devices unavailable for " + resource};
   }
@@ -206,7 +207,7 @@ Task<Result<void>> Devices::grant(const Value* pod, std::string container, std::
   auto calling = grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
                             Message().item(1, wanted.take()).take(), kDevicePluginTimeout);
   const auto answer = co_await std::move(calling);
-  Grant* grant = find(uid, container, resource);
+  DeviceAllocation* grant = find(uid, container, resource);
   if (grant == nullptr) co_return Error{Code::canceled, "the pod was deleted"};
   const auto fields = answer ? Fields::read(*answer) : answer.error();
   if (!fields || fields->items(1).size() != 1) {
@@ -221,7 +222,7 @@ Task<Result<void>> Devices::grant(const Value* pod, std::string container, std::
   co_return Result<void>();
 }
 
-Task<Result<DeviceEdits>> Devices::allocate(ObjectPtr pod, std::string container) {
+Task<Result<DeviceEdits>> DeviceManager::allocate(ObjectPtr pod, std::string container) {
   DeviceEdits out;
   const Value* spec = find_container(pod->root(), container);
   for (const auto& [resource, count] : extended_resources(*spec)) {
@@ -229,7 +230,7 @@ Task<Result<DeviceEdits>> Devices::allocate(ObjectPtr pod, std::string container
     const bool given = find(pod->uid(), container, resource) != nullptr;
     if (!given && !resources_.contains(resource)) continue;
     SKIFF_CO_CHECK(co_await grant(&pod->root(), container, resource, count));
-    const Grant* grant = find(pod->uid(), container, resource);
+    const DeviceAllocation* grant = find(pod->uid(), container, resource);
     const std::string answer = grant->answer;
     if (resources_.contains(resource) && resources_.at(resource).pre_start) {
       Message ids;
@@ -252,13 +253,14 @@ Task<Result<DeviceEdits>> Devices::allocate(ObjectPtr pod, std::string container
   co_return out;
 }
 
-void Devices::release(const std::string& uid) {
-  if (std::erase_if(grants_, [&](const Grant& g) { return g.uid == uid; }) > 0) write_checkpoint();
+void DeviceManager::release(const std::string& uid) {
+  if (std::erase_if(grants_, [&](const DeviceAllocation& g) { return g.uid == uid; }) > 0)
+    write_checkpoint();
 }
 
-Value Devices::health(const std::string& uid, const std::string& container) const {
+Value DeviceManager::health(const std::string& uid, const std::string& container) const {
   Value out = Value::array();
-  for (const Grant& g : grants_) {
+  for (const DeviceAllocation& g : grants_) {
     if (g.uid != uid || g.container != container) continue;
     const auto resource = resources_.find(g.resource);
     Value devices = Value::array();
@@ -278,12 +280,12 @@ Value Devices::health(const std::string& uid, const std::string& container) cons
   return out;
 }
 
-void Devices::read_checkpoint() {
+void DeviceManager::read_checkpoint() {
   const auto text = files::read(directory_ + "/kubelet_internal_checkpoint");
   const auto document = text ? api::parse_json(*text) : text.error();
   if (!document) return;
   for (const Value& g : (*document)["grants"].items()) {
-    Grant grant;
+    DeviceAllocation grant;
     grant.uid = g["podUID"].as_string();
     grant.container = g["containerName"].as_string();
     grant.resource = g["resourceName"].as_string();
@@ -297,9 +299,9 @@ void Devices::read_checkpoint() {
   }
 }
 
-void Devices::write_checkpoint() const {
+void DeviceManager::write_checkpoint() const {
   Value all = Value::array();
-  for (const Grant& grant : grants_) {
+  for (const DeviceAllocation& grant : grants_) {
     if (!grant.settled) continue;
     Value ids = Value::array();
     for (const std::string& id : grant.ids) ids.push_back(id);

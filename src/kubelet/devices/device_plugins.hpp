@@ -20,9 +20,9 @@
 
 namespace skiff::kubelet {
 
-class Devices {
+class DeviceManager {
  public:
-  Devices(Env env, const Options& options);
+  DeviceManager(Env env, const Options& options);
 
   // Opens the socket, replacing an earlier kubelet's. Plugins notice that and register again.
   Result<void> start();
@@ -37,7 +37,7 @@ class Devices {
   std::map<std::string, Count> counts() const;  // by resource, "example.com/gpu"
 
   // Returns a rejection if the pod's device requests cannot be met.
-  std::optional<Rejection> refuse(const Value& pod) const;
+  std::optional<Rejection> check_admission(const Value& pod) const;
   // Allocates devices to the container and returns their edits. A restarted container gets the same
   // devices.
   Task<Result<DeviceEdits>> allocate(ObjectPtr pod, std::string container);
@@ -52,7 +52,7 @@ class Devices {
     std::uint64_t registration = 0;       // a newer registration replaces an older one
     std::map<std::string, bool> devices;  // id -> healthy
   };
-  struct Grant {
+  struct DeviceAllocation {
     std::string uid;
     std::string container;
     std::string resource;
@@ -66,8 +66,9 @@ class Devices {
   Task<void> follow(std::string name, std::uint64_t registration);
   Task<Result<void>> grant(const Value* pod, std::string container, std::string resource,
                            std::int64_t count);
-  std::vector<std::string> free_ones(const std::string& resource, const std::string& uid) const;
-  Grant* find(const std::string& uid, const std::string& container, const std::string& resource);
+  std::vector<std::string> free_devices(const std::string& resource, const std::string& uid) const;
+  DeviceAllocation* find(const std::string& uid, const std::string& container,
+                         const std::string& resource);
   void read_checkpoint();
   void write_checkpoint() const;
 
@@ -76,7 +77,7 @@ class Devices {
   std::string directory_;
   std::function<void()> changed_;
   std::map<std::string, Resource> resources_;
-  std::vector<Grant> grants_;
+  std::vector<DeviceAllocation> grants_;
   std::uint64_t registrations_ = 0;
   grpc::Server server_;
   TaskGroup tasks_;

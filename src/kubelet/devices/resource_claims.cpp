@@ -16,10 +16,10 @@ using grpc::Message;
 
 const client::Ref kClaims{"resource.k8s.io", "v1", "resourceclaims"};
 const client::Ref kSlices{"resource.k8s.io", "v1", "resourceslices"};
-constexpr Duration kDraDriverTimeout = 45s;  // with a driver's answer
-constexpr Duration kAbsence = 30s;           // that a driver may take to start again
-constexpr Duration kLook = 5s;               // at drivers
-constexpr Duration kMostBackOff = 5min;
+constexpr Duration kDraDriverTimeout = 45s;   // with a driver's answer
+constexpr Duration kDriverGracePeriod = 30s;  // that a driver may take to start again
+constexpr Duration kPollPeriod = 5s;          // at drivers
+constexpr Duration kMaxBackOff = 5min;
 
 // What drivers may offer when they register, and what gRPC calls it.
 constexpr std::pair<std::string_view, std::string_view> kServices[] = {
@@ -61,12 +61,13 @@ std::set<std::string> drivers_of(const api::Object& claim) {
 }
 
 // Claim -> requests of it that the container is given; "" for all of them.
-std::multimap<std::string, std::string> wishes_of(const api::Object& pod, const Value& container) {
+std::multimap<std::string, std::string> requests_of(const api::Object& pod,
+                                                    const Value& container) {
   std::multimap<std::string, std::string> out;
-  for (const Value& wish : container["resources"]["claims"].items()) {
+  for (const Value& request : container["resources"]["claims"].items()) {
     for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
-      const auto name = entry["name"] == wish["name"] ? claim_name(pod, entry) : std::nullopt;
-      if (name) out.emplace(*name, wish["request"].as_string());
+      const auto name = entry["name"] == request["name"] ? claim_name(pod, entry) : std::nullopt;
+      if (name) out.emplace(*name, request["request"].as_string());
     }
   }
   const Value& extended = pod["status"]["extendedResourceClaimStatus"];
@@ -80,40 +81,40 @@ std::multimap<std::string, std::string> wishes_of(const api::Object& pod, const 
 }  // namespace
 
 // Holds claims until it goes out of scope.
-class ResourceClaims::Turn {
+class DraManager::ClaimLock {
  public:
-  Turn(ResourceClaims* owner, std::vector<std::string> claims)
+  ClaimLock(DraManager* owner, std::vector<std::string> claims)
       : owner_(owner), claims_(std::move(claims)) {
     owner_->busy_.insert(claims_.begin(), claims_.end());
   }
-  Turn(Turn&& other) noexcept
+  ClaimLock(ClaimLock&& other) noexcept
       : owner_(std::exchange(other.owner_, nullptr)), claims_(std::move(other.claims_)) {}
-  Turn& operator=(Turn&&) = delete;
-  ~Turn() {
+  ClaimLock& operator=(ClaimLock&&) = delete;
+  ~ClaimLock() {
     if (owner_ == nullptr) return;
     for (const std::string& claim : claims_) owner_->busy_.erase(claim);
     owner_->done_.notify_all();
   }
 
  private:
-  ResourceClaims* owner_;
+  DraManager* owner_;
   std::vector<std::string> claims_;
 };
 
-ResourceClaims::ResourceClaims(Env env, client::Client& client, const Options& options)
+DraManager::DraManager(Env env, client::Client& client, const Options& options)
     : env_(env), client_(client), options_(options), done_(env.executor), health_(env) {
   read_checkpoint();
 }
 
-Task<ResourceClaims::Turn> ResourceClaims::take_turn(std::vector<std::string> claims) {
+Task<DraManager::ClaimLock> DraManager::acquire_lock(std::vector<std::string> claims) {
   const auto taken = [&] {
     return std::ranges::any_of(claims, [&](const auto& claim) { return busy_.contains(claim); });
   };
   while (taken()) co_await done_.wait();
-  co_return Turn(this, std::move(claims));
+  co_return ClaimLock(this, std::move(claims));
 }
 
-Task<Result<void>> ResourceClaims::add(Plugin driver) {
+Task<Result<void>> DraManager::add(Plugin driver) {
   for (const auto& [offered, service] : kServices) {
     if (std::ranges::find(driver.versions, offered) == driver.versions.end()) continue;
     std::vector<Endpoint>& endpoints = drivers_[driver.name];
@@ -133,7 +134,7 @@ Task<Result<void>> ResourceClaims::add(Plugin driver) {
                                      "v1beta1.DRAPlugin])"};
 }
 
-void ResourceClaims::remove(const Plugin& driver) {
+void DraManager::remove(const Plugin& driver) {
   const auto known = drivers_.find(driver.name);
   if (known == drivers_.end()) return;
   health_.forget(driver.endpoint);
@@ -143,14 +144,14 @@ void ResourceClaims::remove(const Plugin& driver) {
   away_.emplace(driver.name, env_.clock->now());
 }
 
-Result<ResourceClaims::Endpoint> ResourceClaims::endpoint_of(const std::string& driver) const {
+Result<DraManager::Endpoint> DraManager::endpoint_of(const std::string& driver) const {
   const auto known = drivers_.find(driver);
   if (known != drivers_.end() && !known->second.empty()) return known->second.back();
   return Error{Code::unavailable, "DRA driver " + driver + " is not registered"};
 }
 
 // The claim behind an entry, once it is known that the pod may use it here.
-Task<Result<ObjectPtr>> ResourceClaims::read_claim(ObjectPtr pod, Value entry) const {
+Task<Result<ObjectPtr>> DraManager::read_claim(ObjectPtr pod, Value entry) const {
   const auto name = claim_name(*pod, entry);
   if (!name) co_return ObjectPtr();
   if (name->empty()) {
@@ -176,7 +177,7 @@ Task<Result<ObjectPtr>> ResourceClaims::read_claim(ObjectPtr pod, Value entry) c
   co_return *claim;
 }
 
-Task<Result<void>> ResourceClaims::prepare(ObjectPtr pod) {
+Task<Result<void>> DraManager::prepare(ObjectPtr pod) {
   std::vector<std::string> uids;
   std::vector<ObjectPtr> found;
   for (Value& entry : entries_of(*pod)) {
@@ -186,7 +187,7 @@ Task<Result<void>> ResourceClaims::prepare(ObjectPtr pod) {
     found.push_back(claim);
   }
   if (found.empty()) co_return Result<void>();
-  const Turn turn = co_await take_turn(uids);
+  const ClaimLock turn = co_await acquire_lock(uids);
   std::map<std::string, std::vector<std::string>> wanted;  // driver -> claims
   for (const ObjectPtr& object : found) {
     for (const auto& [uid, claim] : claims_) {
@@ -216,8 +217,8 @@ Task<Result<void>> ResourceClaims::prepare(ObjectPtr pod) {
   co_return Result<void>();
 }
 
-Task<Result<void>> ResourceClaims::call(std::string driver, std::string method,
-                                        std::vector<std::string> claims) {
+Task<Result<void>> DraManager::call(std::string driver, std::string method,
+                                    std::vector<std::string> claims) {
   SKIFF_CO_TRY(const Endpoint endpoint, endpoint_of(driver));
   Message request;
   for (const std::string& uid : claims) {
@@ -226,9 +227,9 @@ Task<Result<void>> ResourceClaims::call(std::string driver, std::string method,
   }
   auto asking = grpc::call(env_, endpoint.socket, "/" + endpoint.service + "/" + method,
                            request.take(), kDraDriverTimeout);
-  const auto answer = co_await std::move(asking);
-  if (!answer) co_return annotate(answer.error(), method);
-  SKIFF_CO_TRY(const Fields fields, Fields::read(*answer));
+  const auto response = co_await std::move(asking);
+  if (!response) co_return annotate(response.error(), method);
+  SKIFF_CO_TRY(const Fields fields, Fields::read(*response));
   SKIFF_CO_TRY(const grpc::Strings results, fields.map(1));
   const bool prepares = method == "NodePrepareResources";
   for (const std::string& uid : claims) {
@@ -242,14 +243,14 @@ Task<Result<void>> ResourceClaims::call(std::string driver, std::string method,
       co_return Error{Code::unavailable,
                       method + " failed for ResourceClaim " + claims_.at(uid).name + ": " + error};
     }
-    if (prepares) SKIFF_CO_CHECK(note_devices(driver, uid, result->second));
+    if (prepares) SKIFF_CO_CHECK(record_devices(driver, uid, result->second));
   }
   co_return Result<void>();
 }
 
-Result<void> ResourceClaims::note_devices(const std::string& driver, const std::string& claim,
-                                          const std::string& answer) {
-  SKIFF_TRY(const Fields fields, Fields::read(answer));
+Result<void> DraManager::record_devices(const std::string& driver, const std::string& claim,
+                                        const std::string& response) {
+  SKIFF_TRY(const Fields fields, Fields::read(response));
   std::vector<Device>& devices = claims_.at(claim).devices[driver];
   for (const std::string_view one : fields.items(1)) {
     SKIFF_TRY(const Fields device, Fields::read(one));
@@ -258,9 +259,8 @@ Result<void> ResourceClaims::note_devices(const std::string& driver, const std::
   return {};
 }
 
-std::optional<std::vector<std::pair<std::string, const ResourceClaims::Device*>>>
-ResourceClaims::given(const api::Object& pod, const std::string& claim,
-                      const std::string& request) const {
+std::optional<std::vector<std::pair<std::string, const DraManager::Device*>>> DraManager::given(
+    const api::Object& pod, const std::string& claim, const std::string& request) const {
   const auto known = std::ranges::find_if(claims_, [&](const auto& entry) {
     const Claim& c = entry.second;
     return c.name == claim && c.ns == pod.ns() && c.pods.contains(pod.uid());
@@ -279,11 +279,11 @@ ResourceClaims::given(const api::Object& pod, const std::string& claim,
   return out;
 }
 
-Task<Result<DeviceEdits>> ResourceClaims::edits(ObjectPtr pod, std::string container) {
+Task<Result<DeviceEdits>> DraManager::edits(ObjectPtr pod, std::string container) {
   DeviceEdits out;
-  const auto wishes = wishes_of(*pod, *find_container(pod->root(), container));
+  const auto requests = requests_of(*pod, *find_container(pod->root(), container));
   std::vector<std::string> names;  // of CDI devices, each once
-  for (const auto& [name, request] : wishes) {
+  for (const auto& [name, request] : requests) {
     const auto devices = given(*pod, name, request);
     if (!devices) co_return Error{Code::unavailable, "ResourceClaim " + name + " is not prepared"};
     for (const auto& [driver, device] : *devices) {
@@ -299,13 +299,13 @@ Task<Result<DeviceEdits>> ResourceClaims::edits(ObjectPtr pod, std::string conta
   co_return out;
 }
 
-Task<Result<void>> ResourceClaims::unprepare(std::string pod) {
+Task<Result<void>> DraManager::unprepare(std::string pod) {
   std::vector<std::string> uids;
   for (const auto& [uid, claim] : claims_) {
     if (claim.pods.contains(pod)) uids.push_back(uid);
   }
   if (uids.empty()) co_return Result<void>();
-  const Turn turn = co_await take_turn(uids);
+  const ClaimLock turn = co_await acquire_lock(uids);
   std::map<std::string, std::vector<std::string>> wanted;  // driver -> claims
   std::vector<std::string> unused;
   for (const std::string& uid : uids) {
@@ -326,18 +326,18 @@ Task<Result<void>> ResourceClaims::unprepare(std::string pod) {
   co_return Result<void>();
 }
 
-bool ResourceClaims::holds(const std::string& uid) const {
+bool DraManager::holds(const std::string& uid) const {
   return std::ranges::any_of(claims_,
                              [&](const auto& known) { return known.second.pods.contains(uid); });
 }
 
-std::set<std::string> ResourceClaims::pods() const {
+std::set<std::string> DraManager::pods() const {
   std::set<std::string> out;
   for (const auto& [uid, claim] : claims_) out.insert(claim.pods.begin(), claim.pods.end());
   return out;
 }
 
-void ResourceClaims::on_health(std::function<void(const std::string&)> callback) {
+void DraManager::on_health(std::function<void(const std::string&)> callback) {
   health_.on_change([this, callback = std::move(callback)](const std::string& driver) {
     std::set<std::string> affected;
     for (const auto& [uid, claim] : claims_) {
@@ -347,11 +347,12 @@ void ResourceClaims::on_health(std::function<void(const std::string&)> callback)
   });
 }
 
-Value ResourceClaims::health(const api::Object& pod, const Value& container) const {
+Value DraManager::health(const api::Object& pod, const Value& container) const {
   Value out = Value::array();
-  for (const Value& wish : container["resources"]["claims"].items()) {
-    const std::string& request = wish["request"].as_string();
-    const Value* entry = find_named(pod["spec"]["resourceClaims"], wish["name"].as_string());
+  for (const Value& request_spec : container["resources"]["claims"].items()) {
+    const std::string& request = request_spec["request"].as_string();
+    const Value* entry =
+        find_named(pod["spec"]["resourceClaims"], request_spec["name"].as_string());
     const auto claim = entry != nullptr ? claim_name(pod, *entry) : std::nullopt;
     const auto devices = claim ? given(pod, *claim, request) : std::nullopt;
     if (!devices || devices->empty()) continue;
@@ -365,8 +366,8 @@ Value ResourceClaims::health(const api::Object& pod, const Value& container) con
       if (!health.message.empty()) one.set("message", health.message);
       resources.push_back(std::move(one));
     }
-    Value of_claim = Value::object(
-        {{"name", "claim:" + wish["name"].as_string() + (request.empty() ? "" : "/" + request)}});
+    Value of_claim = Value::object({{"name", "claim:" + request_spec["name"].as_string() +
+                                                 (request.empty() ? "" : "/" + request)}});
     of_claim.set("resources", std::move(resources));
     out.push_back(std::move(of_claim));
   }
@@ -374,7 +375,7 @@ Value ResourceClaims::health(const api::Object& pod, const Value& container) con
 }
 
 // A killed driver leaves its sockets behind, so check that a connection is accepted.
-Task<bool> ResourceClaims::answers(std::string driver) const {
+Task<bool> DraManager::answers(std::string driver) const {
   const std::vector<Endpoint> endpoints = drivers_.at(driver);
   for (const Endpoint& endpoint : endpoints) {
     asio::local::stream_protocol::socket socket(env_.executor);
@@ -386,7 +387,7 @@ Task<bool> ResourceClaims::answers(std::string driver) const {
   co_return false;
 }
 
-Task<void> ResourceClaims::start() {
+Task<void> DraManager::start() {
   const Result<void> deleted = co_await delete_slices("");
   started_ = deleted.has_value();
   if (!started_) {
@@ -394,13 +395,13 @@ Task<void> ResourceClaims::start() {
   }
 }
 
-Task<void> ResourceClaims::run() {
-  for (Duration back_off = 1s; !started_; back_off = std::min(back_off * 2, kMostBackOff)) {
+Task<void> DraManager::run() {
+  for (Duration back_off = 1s; !started_; back_off = std::min(back_off * 2, kMaxBackOff)) {
     co_await env_.clock->sleep_for(back_off);
     co_await start();
   }
   for (;;) {
-    co_await env_.clock->sleep_for(kLook);
+    co_await env_.clock->sleep_for(kPollPeriod);
     std::vector<std::string> names;
     for (const auto& [driver, endpoints] : drivers_) names.push_back(driver);
     for (const std::string& driver : names) {
@@ -411,7 +412,7 @@ Task<void> ResourceClaims::run() {
         continue;
       }
       const auto since = away_.emplace(driver, now).first->second;
-      if (now - since < kAbsence) continue;
+      if (now - since < kDriverGracePeriod) continue;
       const Result<void> deleted = co_await delete_slices(driver);
       if (deleted && drivers_[driver].empty()) {
         drivers_.erase(driver);
@@ -421,7 +422,7 @@ Task<void> ResourceClaims::run() {
   }
 }
 
-Task<Result<void>> ResourceClaims::delete_slices(std::string driver) {
+Task<Result<void>> DraManager::delete_slices(std::string driver) {
   client::ListOptions options;
   options.field_selector = "spec.nodeName=" + options_.node_name;
   if (!driver.empty()) options.field_selector += ",spec.driver=" + driver;

@@ -24,9 +24,9 @@ namespace skiff::kubelet {
 using api::ObjectPtr;
 using api::Value;
 
-class ResourceClaims {
+class DraManager {
  public:
-  ResourceClaims(Env env, client::Client& client, const Options& options);
+  DraManager(Env env, client::Client& client, const Options& options);
 
   // Driver registration and deregistration.
   Task<Result<void>> add(Plugin driver);
@@ -69,7 +69,7 @@ class ResourceClaims {
     std::string socket;
     std::string service;  // "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin"
   };
-  class Turn;  // a per-claim lock
+  class ClaimLock;  // a per-claim lock
 
   // Returns the devices, with driver names, for one request of a claim ("" for all), or nullopt if
   // it is not prepared.
@@ -79,9 +79,9 @@ class ResourceClaims {
   Result<Endpoint> endpoint_of(const std::string& driver) const;
   Task<Result<ObjectPtr>> read_claim(ObjectPtr pod, Value entry) const;
   Task<Result<void>> call(std::string driver, std::string method, std::vector<std::string> claims);
-  Result<void> note_devices(const std::string& driver, const std::string& claim,
-                            const std::string& answer);
-  Task<Turn> take_turn(std::vector<std::string> claims);
+  Result<void> record_devices(const std::string& driver, const std::string& claim,
+                              const std::string& response);
+  Task<ClaimLock> acquire_lock(std::vector<std::string> claims);
   Task<Result<void>> delete_slices(std::string driver);
   Task<bool> answers(std::string driver) const;
   void read_checkpoint();

@@ -1,11 +1,11 @@
-// The checkpoint of prepared ResourceClaims.
+// The checkpoint of prepared DraManager.
 #include "devices/resource_claims.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::kubelet {
 
-void ResourceClaims::read_checkpoint() {
+void DraManager::read_checkpoint() {
   const auto text = files::read(options_.root_dir + "/dra_manager_state");
   const auto document = text ? api::parse_json(*text) : text.error();
   if (!document) return;
@@ -29,7 +29,7 @@ void ResourceClaims::read_checkpoint() {
   }
 }
 
-void ResourceClaims::write_checkpoint() const {
+void DraManager::write_checkpoint() const {
   const auto list = [](const auto& texts) {
     Value out = Value::array();
     for (const std::string& text : texts) out.push_back(text);

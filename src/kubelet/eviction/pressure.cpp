@@ -45,8 +45,8 @@ const Signal* find_signal(std::string_view name) {
 }
 
 Result<Threshold> parse_threshold(std::string_view text) {
-  const auto bad = [&](const char* why) {
-    return Error{Code::bad_request, "eviction threshold \"" + std::string(text) + "\": " + why};
+  const auto bad = [&](const char* reason) {
+    return Error{Code::bad_request, "eviction threshold \"" + std::string(text) + "\": " + reason};
   };
   const std::size_t less = text.find('<');
   if (less == std::string_view::npos) return bad("expected SIGNAL<QUANTITY or SIGNAL<PERCENT%");
@@ -84,8 +84,9 @@ Result<std::vector<Threshold>> parse_thresholds(std::string_view text) {
   return out;
 }
 
-std::vector<Shortage> shortages(const std::vector<Threshold>& thresholds, const Signals& signals) {
-  std::vector<Shortage> out;
+std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresholds,
+                                            const Signals& signals) {
+  std::vector<ThresholdBreach> out;
   for (const Threshold& t : thresholds) {
     const Signal* signal = find_signal(t.signal);
     const Reading now = signal->read(signals);
@@ -98,7 +99,7 @@ std::vector<Shortage> shortages(const std::vector<Threshold>& thresholds, const 
   return out;
 }
 
-std::size_t first_to_go(const std::vector<Candidate>& candidates) {
+std::size_t rank_for_eviction(const std::vector<Candidate>& candidates) {
   const auto rank = [](const Candidate& c) {
     const bool greedy = c.usage > c.request;
     const std::int64_t excess =

@@ -27,14 +27,15 @@ struct Threshold {
 // nodefs.available, nodefs.inodesFree, imagefs.available, imagefs.inodesFree, pid.available.
 Result<std::vector<Threshold>> parse_thresholds(std::string_view text);
 
-struct Shortage {
+struct ThresholdBreach {
   std::string condition;  // MemoryPressure, DiskPressure, PIDPressure
   std::string resource;   // memory, ephemeral-storage, inodes, pids
   std::string threshold;
   std::uint64_t available = 0;
   std::string signal;  // the threshold's
 };
-std::vector<Shortage> shortages(const std::vector<Threshold>& thresholds, const Signals& signals);
+std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresholds,
+                                            const Signals& signals);
 
 struct Candidate {
   std::string uid;
@@ -44,6 +45,6 @@ struct Candidate {
 };
 // Ranks pods by whether usage exceeds requests, then by priority, then by the excess. Returns the
 // index of the pod to evict, or candidates.size() if there is none.
-std::size_t first_to_go(const std::vector<Candidate>& candidates);
+std::size_t rank_for_eviction(const std::vector<Candidate>& candidates);
 
 }  // namespace skiff::kubelet

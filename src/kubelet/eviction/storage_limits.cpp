@@ -71,10 +71,10 @@ std::string over_storage_limit(const Value& pod, const DiskUse& use) {
          api::Quantity::of(static_cast<std::int64_t>(limits)).to_string() + ". ";
 }
 
-Fill fill_below(const std::string& path) {
+DirUsage dir_usage(const std::string& path) {
   struct stat top {};
   if (::lstat(path.c_str(), &top) != 0) return {};
-  Fill fill;
+  DirUsage fill;
   std::error_code ec;
   for (auto it = fs::recursive_directory_iterator(path, ec); it != fs::end(it); it.increment(ec)) {
     if (ec) break;

@@ -20,10 +20,10 @@ bool has_storage_limits(const Value& pod);
 std::string over_storage_limit(const Value& pod, const DiskUse& use);
 
 // Blocks below `path`, in bytes, and files; what is mounted there does not count. Blocking.
-struct Fill {
+struct DirUsage {
   std::uint64_t bytes = 0;
   std::uint64_t files = 0;
 };
-Fill fill_below(const std::string& path);
+DirUsage dir_usage(const std::string& path);
 
 }  // namespace skiff::kubelet

@@ -17,8 +17,8 @@ using api::Value;
 
 constexpr std::string_view kGroup = "credentialprovider.kubelet.k8s.io/";
 
-Error bad(const std::string& field, const std::string& why) {
-  return {Code::bad_request, field + ": " + why};
+Error bad(const std::string& field, const std::string& reason) {
+  return {Code::bad_request, field + ": " + reason};
 }
 
 Result<void> check_known(const std::string& field, const Value& value,

@@ -23,28 +23,28 @@ std::string key_of(std::initializer_list<std::string_view> parts) {
 std::string registry_of(const std::string& image) { return image.substr(0, image.find('/')); }
 
 // What the answer is good for: "" when it does not say so.
-std::string scope_of(const Value& answer, const std::string& image) {
-  const std::string& type = answer["cacheKeyType"].as_string();
+std::string scope_of(const Value& response, const std::string& image) {
+  const std::string& type = response["cacheKeyType"].as_string();
   if (type == "Image") return image;
   if (type == "Registry") return registry_of(image);
   return type == "Global" ? "*" : "";
 }
 
-Result<Value> read_answer(const CredentialProvider& provider, const sys::ProgramEnd& end) {
+Result<Value> read_response(const CredentialProvider& provider, const sys::ProgramResult& end) {
   if (end.status != 0) {
     return Error{Code::unavailable,
                  "exited with status " + std::to_string(end.status) + ": " + end.errors};
   }
   // What cannot be read may hold credentials all the same: it is not repeated.
-  auto answer = api::parse_json(end.output);
-  if (!answer || (*answer)["kind"].as_string() != "CredentialProviderResponse") {
+  auto response = api::parse_json(end.output);
+  if (!response || (*response)["kind"].as_string() != "CredentialProviderResponse") {
     return Error{Code::invalid, "printed no CredentialProviderResponse"};
   }
-  if ((*answer)["apiVersion"].as_string() != provider.api_version) {
-    return Error{Code::invalid, "returned apiVersion " + (*answer)["apiVersion"].as_string() +
+  if ((*response)["apiVersion"].as_string() != provider.api_version) {
+    return Error{Code::invalid, "returned apiVersion " + (*response)["apiVersion"].as_string() +
                                     " instead of " + provider.api_version};
   }
-  return answer;
+  return response;
 }
 
 }  // namespace
@@ -63,7 +63,7 @@ Task<runtime::Keyring> CredentialProviders::credentials(ObjectPtr pod, std::stri
     const auto matches = [&](const std::string& p) { return runtime::image_matches(p, image); };
     const auto& patterns = provider.match_images;
     if (std::none_of(patterns.begin(), patterns.end(), matches)) continue;
-    const auto keys = co_await ask(&provider, pod, image);
+    const auto keys = co_await try_allocate(&provider, pod, image);
     if (keys) {
       all.add(*keys);
     } else {
@@ -95,18 +95,18 @@ Task<Result<std::optional<CredentialProviders::Account>>> CredentialProviders::a
     if (value != nullptr) out.annotations.set(key, *value);
     if (value == nullptr && needed) co_return std::nullopt;
   }
-  SKIFF_CO_TRY(const ObjectPtr answer,
+  SKIFF_CO_TRY(const ObjectPtr response,
                co_await request_token(&client_, pod, provider->token_audience, kTokenSeconds));
-  out.token = (*answer)["status"]["token"].as_string();
+  out.token = (*response)["status"]["token"].as_string();
   out.key = key_of({pod->ns(), name, account->uid(), api::to_json(out.annotations)});
   // Answers that are themselves worth no more than the token are good for this pod alone.
   if (provider->cached_by_token) out.key += pod->uid();
   co_return out;
 }
 
-const CredentialProviders::Kept* CredentialProviders::find(const CredentialProvider& provider,
-                                                           const std::string& image,
-                                                           const std::string& account) {
+const CredentialProviders::CacheEntry* CredentialProviders::find(const CredentialProvider& provider,
+                                                                 const std::string& image,
+                                                                 const std::string& account) {
   std::erase_if(kept_, [now = env_.clock->now()](const auto& k) { return k.second.until <= now; });
   for (const std::string& scope : {image, registry_of(image), std::string("*")}) {
     const auto found = kept_.find(key_of({provider.name, account, scope}));
@@ -115,8 +115,8 @@ const CredentialProviders::Kept* CredentialProviders::find(const CredentialProvi
   return nullptr;
 }
 
-Task<Result<runtime::Keyring>> CredentialProviders::ask(const CredentialProvider* provider,
-                                                        ObjectPtr pod, std::string image) {
+Task<Result<runtime::Keyring>> CredentialProviders::try_allocate(const CredentialProvider* provider,
+                                                                 ObjectPtr pod, std::string image) {
   SKIFF_CO_TRY(std::optional<Account> account, co_await account_for(provider, pod));
   if (!account) co_return runtime::Keyring();
   const std::string turn = key_of({provider->name, account->key, image});
@@ -129,7 +129,7 @@ Task<Result<runtime::Keyring>> CredentialProviders::ask(const CredentialProvider
       self->free_.notify_all();
     }
   } const end{this, turn};
-  if (const Kept* kept = find(*provider, image, account->key)) co_return kept->keys;
+  if (const CacheEntry* kept = find(*provider, image, account->key)) co_return kept->keys;
   co_return co_await run(provider, std::move(image), std::move(*account));
 }
 
@@ -147,14 +147,14 @@ Task<Result<runtime::Keyring>> CredentialProviders::run(const CredentialProvider
   program.environment = provider->environment;
   program.input = api::to_json(request);
   auto work = [program] { return sys::run_program(program); };
-  SKIFF_CO_TRY(const sys::ProgramEnd end, co_await thread_.run(std::move(work)));
-  SKIFF_CO_TRY(const Value answer, read_answer(*provider, end));
-  const std::string scope = scope_of(answer, image);
+  SKIFF_CO_TRY(const sys::ProgramResult end, co_await thread_.run(std::move(work)));
+  SKIFF_CO_TRY(const Value response, read_response(*provider, end));
+  const std::string scope = scope_of(response, image);
   if (scope.empty()) {
     co_return Error{Code::invalid,
                     "returned an invalid cacheKeyType (expected Image, Registry or Global)"};
   }
-  for (const auto& [pattern, auth] : answer["auth"].members()) {
+  for (const auto& [pattern, auth] : response["auth"].members()) {
     const bool echo = !account.token.empty() && auth["password"].as_string() == account.token;
     if (echo && !provider->cached_by_token) {
       co_return Error{
@@ -162,10 +162,10 @@ Task<Result<runtime::Keyring>> CredentialProviders::run(const CredentialProvider
           "returned the ServiceAccount token as a password, which requires cacheType Token"};
     }
   }
-  Kept kept;
-  SKIFF_CO_CHECK(kept.keys.add_docker_cfg(api::to_json(answer["auth"])));
+  CacheEntry kept;
+  SKIFF_CO_CHECK(kept.keys.add_docker_cfg(api::to_json(response["auth"])));
   Duration lasts = provider->cache;
-  if (const Value* own = answer.find("cacheDuration"); own != nullptr && !own->is_null()) {
+  if (const Value* own = response.find("cacheDuration"); own != nullptr && !own->is_null()) {
     SKIFF_CO_TRY(lasts, parse_duration("cacheDuration", own->as_string()));
   }
   if (lasts > Duration::zero()) {

@@ -23,7 +23,7 @@ class CredentialProviders {
   Task<runtime::Keyring> credentials(ObjectPtr pod, std::string image);
 
  private:
-  struct Kept {
+  struct CacheEntry {
     runtime::Keyring keys;
     TimePoint until{};
   };
@@ -36,18 +36,18 @@ class CredentialProviders {
   // Returns nullopt if the plugin should not be called for this pod.
   Task<Result<std::optional<Account>>> account_for(const CredentialProvider* provider,
                                                    ObjectPtr pod);
-  Task<Result<runtime::Keyring>> ask(const CredentialProvider* provider, ObjectPtr pod,
-                                     std::string image);
+  Task<Result<runtime::Keyring>> try_allocate(const CredentialProvider* provider, ObjectPtr pod,
+                                              std::string image);
   Task<Result<runtime::Keyring>> run(const CredentialProvider* provider, std::string image,
                                      Account account);
-  const Kept* find(const CredentialProvider& provider, const std::string& image,
-                   const std::string& account);
+  const CacheEntry* find(const CredentialProvider& provider, const std::string& image,
+                         const std::string& account);
 
   Env env_;
   client::Client& client_;
   std::vector<CredentialProvider> providers_;
   BlockingPool thread_;  // dedicated, because a plugin may block for a minute
-  std::map<std::string, Kept> kept_;
+  std::map<std::string, CacheEntry> kept_;
   std::set<std::string> busy_;  // calls in progress, which equivalent requests wait for
   Signal free_;
 };

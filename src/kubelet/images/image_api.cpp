@@ -10,7 +10,7 @@ namespace skiff::kubelet {
 namespace {
 
 constexpr std::string_view kLayers = "/images/layers/";
-constexpr std::size_t kPiece = 1U << 20U;
+constexpr std::size_t kChunkBytes = 1U << 20U;
 
 struct OpenFile {
   int fd;
@@ -22,7 +22,7 @@ struct OpenFile {
 
 // Empty at the end.
 Result<std::string> read_piece(int fd, off_t from) {
-  std::string piece(kPiece, '\0');
+  std::string piece(kChunkBytes, '\0');
   const ssize_t n = ::pread(fd, piece.data(), piece.size(), from);
   if (n < 0) return errno_error(errno, "failed to read a layer");
   piece.resize(static_cast<std::size_t>(n));
@@ -94,7 +94,7 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageStore* images, http:
   }
 }
 
-Task<http::Response> answer_images(runtime::ImageStore* images, http::Request request) {
+Task<http::Response> handle_images(runtime::ImageStore* images, http::Request request) {
   const std::string ref(request.query.get("ref"));
   Result<std::vector<runtime::Image>> result = std::vector<runtime::Image>();
   if (request.method == http::Method::get && request.path == "/images") {

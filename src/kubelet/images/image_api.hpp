@@ -8,7 +8,7 @@ namespace skiff::kubelet {
 
 // GET /images lists, /images/pulls says how far pulls are; POST /images/import?path=&name=,
 // /images/pull?ref=, /images/tag?ref=&to=, /images/rm?ref=.
-Task<http::Response> answer_images(runtime::ImageStore* images, http::Request request);
+Task<http::Response> handle_images(runtime::ImageStore* images, http::Request request);
 
 // GET /images/layers/DIFFID/DIGEST?from=OFFSET: a packed layer, for another node. All outlive the
 // call.

@@ -10,7 +10,7 @@
 namespace skiff::kubelet {
 namespace {
 
-constexpr Duration kFirstBackOff = 10s;
+constexpr Duration kInitialBackOff = 10s;
 constexpr Duration kMaxBackOff = 300s;
 
 std::string seconds_text(Duration d) {
@@ -20,7 +20,7 @@ std::string seconds_text(Duration d) {
 }  // namespace
 
 ImagePuller::ImagePuller(Env env, client::Client& client, runtime::ImageStore& images,
-                         ObjectWatches& objects, client::EventRecorder& events,
+                         ObjectCache& objects, client::EventRecorder& events,
                          const Options& options)
     : env_(env),
       images_(images),
@@ -29,9 +29,9 @@ ImagePuller::ImagePuller(Env env, client::Client& client, runtime::ImageStore& i
       default_registry_(options.default_registry),
       providers_(env, client, options.credential_providers) {}
 
-Result<ImagePuller::Wanted> ImagePuller::wanted_of(std::string image, std::string policy,
-                                                   std::string field_path) {
-  Wanted out;
+Result<ImagePuller::PullRequest> ImagePuller::pull_request_of(std::string image, std::string policy,
+                                                              std::string field_path) {
+  PullRequest out;
   out.image = std::move(image);
   out.policy = std::move(policy);
   out.field_path = std::move(field_path);
@@ -40,16 +40,17 @@ Result<ImagePuller::Wanted> ImagePuller::wanted_of(std::string image, std::strin
   return out;
 }
 
-Result<ImagePuller::Wanted> ImagePuller::wanted(const Value& pod, const std::string& container) {
+Result<ImagePuller::PullRequest> ImagePuller::wanted(const Value& pod,
+                                                     const std::string& container) {
   const Value* spec = find_container(pod, container);
   if (spec == nullptr) return Error{Code::invalid, "container " + container + " not found"};
-  return wanted_of((*spec)["image"].as_string(), (*spec)["imagePullPolicy"].as_string(),
-                   container_field(pod, container));
+  return pull_request_of((*spec)["image"].as_string(), (*spec)["imagePullPolicy"].as_string(),
+                         container_field(pod, container));
 }
 
 // An imported or built-in image with a short name has no source registry. Pulling it from the
 // default registry would fetch an unrelated image.
-bool ImagePuller::wants_fresh(const Wanted& wanted, const runtime::Image& local) const {
+bool ImagePuller::always_pulls(const PullRequest& wanted, const runtime::Image& local) const {
   if (wanted.policy != "Always" || local.pinned) return false;
   if (wanted.has_registry) return true;
   const auto name = runtime::ImageReference::parse(wanted.image);
@@ -62,14 +63,14 @@ Task<bool> ImagePuller::would_pull(ObjectPtr pod, std::string container) {
   const auto want = wanted(pod->root(), container);
   if (!want) co_return false;
   const Result<runtime::Image> local = co_await images_.resolve(want->image);
-  co_return !local || wants_fresh(*want, *local);
+  co_return !local || always_pulls(*want, *local);
 }
 
 Task<PullOutcome> ImagePuller::ensure(ObjectPtr pod, std::string container) {
   const auto want = wanted(pod->root(), container);
   if (want) {
-    Wanted copy = *want;
-    co_return co_await bring(pod, std::move(copy));
+    PullRequest copy = *want;
+    co_return co_await pull_image(pod, std::move(copy));
   }
   const Value* spec = find_container(pod->root(), container);
   const std::string image = spec != nullptr ? (*spec)["image"].as_string() : "";
@@ -86,11 +87,12 @@ Task<PullOutcome> ImagePuller::ensure_volume(ObjectPtr pod, std::string containe
                                              std::string volume) {
   const Value* found = find_named((*pod)["spec"]["volumes"], volume);
   const Value& source = found != nullptr ? (*found)["image"] : Value();
-  const auto want = wanted_of(source["reference"].as_string(), source["pullPolicy"].as_string(),
-                              container_field(pod->root(), container));
+  const auto want =
+      pull_request_of(source["reference"].as_string(), source["pullPolicy"].as_string(),
+                      container_field(pod->root(), container));
   if (want) {
-    Wanted copy = *want;
-    co_return co_await bring(pod, std::move(copy));
+    PullRequest copy = *want;
+    co_return co_await pull_image(pod, std::move(copy));
   }
   PullOutcome out;
   out.problem = {"InvalidImageName", "image volume \"" + volume + "\": " + want.error().message,
@@ -98,10 +100,10 @@ Task<PullOutcome> ImagePuller::ensure_volume(ObjectPtr pod, std::string containe
   co_return out;
 }
 
-Task<PullOutcome> ImagePuller::bring(ObjectPtr pod, Wanted want) {
+Task<PullOutcome> ImagePuller::pull_image(ObjectPtr pod, PullRequest want) {
   PullOutcome out;
   Result<runtime::Image> local = co_await images_.resolve(want.image);
-  if (local && !wants_fresh(want, *local)) {
+  if (local && !always_pulls(want, *local)) {
     events_.event(*pod, "Normal", "Pulled",
                   "Container image \"" + want.image + "\" already present on machine",
                   want.field_path);
@@ -130,7 +132,7 @@ Task<PullOutcome> ImagePuller::bring(ObjectPtr pod, Wanted want) {
   co_return co_await pull(pod, std::move(want));
 }
 
-Task<PullOutcome> ImagePuller::pull(ObjectPtr pod, Wanted want) {
+Task<PullOutcome> ImagePuller::pull(ObjectPtr pod, PullRequest want) {
   PullOutcome out;
   events_.event(*pod, "Normal", "Pulling", "Pulling image \"" + want.image + "\"", want.field_path);
   const TimePoint start = env_.clock->now();
@@ -155,7 +157,7 @@ Task<PullOutcome> ImagePuller::pull(ObjectPtr pod, Wanted want) {
   }
   BackOff& back_off = back_off_[key];
   const Duration delay =
-      std::min<Duration>(kFirstBackOff * (1 << std::min(back_off.failures, 5)), kMaxBackOff);
+      std::min<Duration>(kInitialBackOff * (1 << std::min(back_off.failures, 5)), kMaxBackOff);
   ++back_off.failures;
   back_off.until = env_.clock->now() + delay;
   back_off.message = image.error().message;

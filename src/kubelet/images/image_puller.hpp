@@ -13,7 +13,7 @@
 namespace skiff::kubelet {
 
 // Why a container cannot have its image: a waiting reason with its message, and when to try again.
-struct PullProblem {
+struct PullError {
   std::string reason;
   std::string message;
   TimePoint retry_at{};
@@ -21,13 +21,13 @@ struct PullProblem {
 
 struct PullOutcome {
   std::optional<runtime::Image> image;
-  PullProblem problem;  // when there is no image
+  PullError problem;  // when there is no image
 };
 
 class ImagePuller {
  public:
   // All references outlive this.
-  ImagePuller(Env env, client::Client& client, runtime::ImageStore& images, ObjectWatches& objects,
+  ImagePuller(Env env, client::Client& client, runtime::ImageStore& images, ObjectCache& objects,
               client::EventRecorder& events, const Options& options);
 
   Task<PullOutcome> ensure(ObjectPtr pod, std::string container);
@@ -43,23 +43,24 @@ class ImagePuller {
     TimePoint until{};
     std::string message;
   };
-  struct Wanted {
+  struct PullRequest {
     std::string image;
     std::string policy;
     std::string field_path;
     bool has_registry = false;
   };
-  static Result<Wanted> wanted(const Value& pod, const std::string& container);
-  static Result<Wanted> wanted_of(std::string image, std::string policy, std::string field_path);
+  static Result<PullRequest> wanted(const Value& pod, const std::string& container);
+  static Result<PullRequest> pull_request_of(std::string image, std::string policy,
+                                             std::string field_path);
   // Returns true if the image should be pulled although it exists locally.
-  bool wants_fresh(const Wanted& wanted, const runtime::Image& local) const;
-  Task<PullOutcome> bring(ObjectPtr pod, Wanted wanted);
+  bool always_pulls(const PullRequest& wanted, const runtime::Image& local) const;
+  Task<PullOutcome> pull_image(ObjectPtr pod, PullRequest wanted);
   Task<Result<runtime::Keyring>> keyring(ObjectPtr pod, std::string image);
-  Task<PullOutcome> pull(ObjectPtr pod, Wanted wanted);
+  Task<PullOutcome> pull(ObjectPtr pod, PullRequest wanted);
 
   Env env_;
   runtime::ImageStore& images_;
-  ObjectWatches& objects_;
+  ObjectCache& objects_;
   client::EventRecorder& events_;
   std::string default_registry_;
   CredentialProviders providers_;

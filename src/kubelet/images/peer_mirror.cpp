@@ -12,10 +12,10 @@ using api::Value;
 
 namespace {
 
-constexpr std::size_t kMostAsked = 4;
-constexpr Duration kSilence = 5min;
+constexpr std::size_t kMaxPeers = 4;
+constexpr Duration kIdleTimeout = 5min;
 constexpr Duration kConnect = 1s;  // further away than that the registry is as good
-constexpr Duration kAnswer = 3s;
+constexpr Duration kResponseTimeout = 3s;
 
 http::ClientOptions client_options(const http::TlsClientOptions& tls) {
   http::ClientOptions out;
@@ -48,9 +48,8 @@ std::string url_of(const Value& node) {
 
 }  // namespace
 
-std::vector<std::string> neighbours_for(const std::string& image,
-                                        const std::vector<ObjectPtr>& nodes,
-                                        const std::string& own) {
+std::vector<std::string> peers_for(const std::string& image, const std::vector<ObjectPtr>& nodes,
+                                   const std::string& own) {
   std::vector<std::string> likely;
   std::vector<std::string> others;
   for (const ObjectPtr& node : nodes) {
@@ -64,19 +63,19 @@ std::vector<std::string> neighbours_for(const std::string& image,
   return likely;
 }
 
-Neighbours::Neighbours(Env env, const client::Informer& nodes, const Options& options)
+PeerImageMirror::PeerImageMirror(Env env, const client::Informer& nodes, const Options& options)
     : env_(env),
       nodes_(nodes),
       own_name_(options.node_name),
       tls_{options.tls.client_ca_pem, options.as_client},
       http_(env, client_options(tls_)) {}
 
-Result<void> Neighbours::set_identity(http::TlsIdentity identity) {
+Result<void> PeerImageMirror::set_identity(http::TlsIdentity identity) {
   tls_.identity = std::move(identity);
   return http_.set_tls(tls_);
 }
 
-std::vector<std::string> Neighbours::candidates(const std::string& image) const {
+std::vector<std::string> PeerImageMirror::candidates(const std::string& image) const {
   std::vector<ObjectPtr> nodes;
   for (const auto& [key, node] : nodes_.all()) nodes.push_back(node);
   // Not everybody shall ask the same one first.
@@ -84,30 +83,30 @@ std::vector<std::string> Neighbours::candidates(const std::string& image) const 
     const auto first = static_cast<std::ptrdiff_t>(env_.random->below(nodes.size()));
     std::rotate(nodes.begin(), nodes.begin() + first, nodes.end());
   }
-  std::vector<std::string> urls = neighbours_for(image, nodes, own_name_);
+  std::vector<std::string> urls = peers_for(image, nodes, own_name_);
   const TimePoint now = env_.clock->now();
   std::erase_if(urls, [&](const std::string& url) {
     const auto silent = silent_.find(url);
     return silent != silent_.end() && silent->second > now;
   });
-  if (urls.size() > kMostAsked) urls.resize(kMostAsked);
+  if (urls.size() > kMaxPeers) urls.resize(kMaxPeers);
   return urls;
 }
 
-Task<Result<std::unique_ptr<http::ResponseStream>>> Neighbours::ask(
-    std::shared_ptr<Neighbours> self, std::string image, runtime::LayerName layer,
+Task<Result<std::unique_ptr<http::ResponseStream>>> PeerImageMirror::try_allocate(
+    std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerName layer,
     std::uint64_t offset) {
   const std::vector<std::string> urls = self ? self->candidates(image) : std::vector<std::string>();
   for (const std::string& url : urls) {
     http::ClientRequest request;
     request.url = url + "/images/layers/" + layer.diff_id + "/" + layer.packed +
                   "?from=" + std::to_string(offset);
-    request.timeout = kAnswer;
-    auto answer = co_await self->http_.stream(std::move(request));
-    if (!answer) {
-      self->silent_[url] = self->env_.clock->now() + kSilence;
-    } else if ((*answer)->status() == 200 || (*answer)->status() == 206) {
-      co_return std::move(*answer);
+    request.timeout = kResponseTimeout;
+    auto response = co_await self->http_.stream(std::move(request));
+    if (!response) {
+      self->silent_[url] = self->env_.clock->now() + kIdleTimeout;
+    } else if ((*response)->status() == 200 || (*response)->status() == 206) {
+      co_return std::move(*response);
     }
   }
   co_return Error{Code::not_found, "no other node has the layer"};

@@ -15,21 +15,20 @@ namespace skiff::kubelet {
 
 // Returns the addresses ("https://10.0.0.2:10250") of ready, non-simulated nodes other than `own`,
 // starting with those that report the image. Pure.
-std::vector<std::string> neighbours_for(const std::string& image,
-                                        const std::vector<client::ObjectPtr>& nodes,
-                                        const std::string& own);
+std::vector<std::string> peers_for(const std::string& image,
+                                   const std::vector<client::ObjectPtr>& nodes,
+                                   const std::string& own);
 
-class Neighbours {
+class PeerImageMirror {
  public:
-  // `nodes` is looked at when ask() begins, and not later.
-  Neighbours(Env env, const client::Informer& nodes, const Options& options);
+  // `nodes` is looked at when try_allocate() begins, and not later.
+  PeerImageMirror(Env env, const client::Informer& nodes, const Options& options);
 
-  // Implements `runtime::Neighbours`. Fails with not_found if no peer has the layer or `self` is
-  // null. `self` is held because a pull may outlive the kubelet.
-  static Task<Result<std::unique_ptr<http::ResponseStream>>> ask(std::shared_ptr<Neighbours> self,
-                                                                 std::string image,
-                                                                 runtime::LayerName layer,
-                                                                 std::uint64_t offset);
+  // Implements `runtime::PeerImageMirror`. Fails with not_found if no peer has the layer or `self`
+  // is null. `self` is held because a pull may outlive the kubelet.
+  static Task<Result<std::unique_ptr<http::ResponseStream>>> try_allocate(
+      std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerName layer,
+      std::uint64_t offset);
   Result<void> set_identity(http::TlsIdentity identity);
 
  private:

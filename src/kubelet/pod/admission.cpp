@@ -18,10 +18,10 @@ constexpr std::string_view kSafeSysctls[] = {
     "net.ipv4.tcp_syncookies",          "net.ipv4.tcp_wmem",
 };
 
-std::optional<Rejection> refuse_sysctl(const Value& pod, const std::string& given) {
+std::optional<Rejection> check_sysctl(const Value& pod, const std::string& given) {
   const std::string name = sysctl_name(given);
-  const auto forbidden = [&](const std::string& why) {
-    return Rejection{"SysctlForbidden", "forbidden sysctl: \"" + name + "\" " + why};
+  const auto forbidden = [&](const std::string& reason) {
+    return Rejection{"SysctlForbidden", "forbidden sysctl: \"" + name + "\" " + reason};
   };
   if (std::find(std::begin(kSafeSysctls), std::end(kSafeSysctls), name) == std::end(kSafeSysctls)) {
     return forbidden("not allowlisted");
@@ -35,7 +35,7 @@ std::optional<Rejection> refuse_sysctl(const Value& pod, const std::string& give
 }
 
 // A profile that is asked for and not there would be a promise broken in silence.
-std::optional<Rejection> refuse_apparmor(const Value& pod) {
+std::optional<Rejection> check_apparmor(const Value& pod) {
   const Value& spec = pod["spec"];
   const std::string& of_pod = spec["securityContext"]["appArmorProfile"]["type"].as_string();
   bool wanted = !of_pod.empty() && of_pod != "Unconfined";
@@ -51,8 +51,8 @@ std::optional<Rejection> refuse_apparmor(const Value& pod) {
 
 }  // namespace
 
-std::optional<Rejection> refuse_under_pressure(const Value& pod,
-                                               const std::set<std::string>& pressures) {
+std::optional<Rejection> check_under_pressure(const Value& pod,
+                                              const std::set<std::string>& pressures) {
   constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
   if (pressures.empty() || pod["spec"]["priority"].as_int() >= kCritical) return std::nullopt;
   const bool only_memory = pressures.size() == 1 && pressures.contains("MemoryPressure");
@@ -76,7 +76,7 @@ std::string sysctl_name(std::string name) {
   return name;
 }
 
-std::optional<Rejection> refuse(const Value& pod) {
+std::optional<Rejection> check_admission(const Value& pod) {
   const Value& spec = pod["spec"];
   const Value& os_label = spec["nodeSelector"]["kubernetes.io/os"];
   if (os_label.is_string() && os_label.as_string() != "linux") {
@@ -89,9 +89,9 @@ std::optional<Rejection> refuse(const Value& pod) {
                      "Failed to admit pod as the OS field doesn't match node OS"};
   }
   for (const Value& s : spec["securityContext"]["sysctls"].items()) {
-    if (auto no = refuse_sysctl(pod, s["name"].as_string())) return no;
+    if (auto no = check_sysctl(pod, s["name"].as_string())) return no;
   }
-  return refuse_apparmor(pod);
+  return check_apparmor(pod);
 }
 
 std::string apparmor_of(const Value& pod, const Value& container) {
@@ -121,8 +121,9 @@ std::optional<Rejection> check_node_affinity(const Value& pod, const api::Object
   if (api::PodNodeAffinity::parse(pod["spec"]).allows(node.labels(), node.name())) {
     return std::nullopt;
   }
-  return Rejection{"NodeAffinity",
-                   "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector"};
+  return Rejection{
+      "NodeAffinity",
+      "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector"};
 }
 
 }  // namespace skiff::kubelet

@@ -16,7 +16,7 @@ struct Rejection {
 };
 
 // Pure but for one look at whether this kernel has AppArmor.
-std::optional<Rejection> refuse(const Value& pod);
+std::optional<Rejection> check_admission(const Value& pod);
 
 // Whether the pod has a nodeSelector or a required node affinity.
 bool has_node_constraints(const Value& pod);
@@ -25,8 +25,8 @@ std::optional<Rejection> check_node_affinity(const Value& pod, const api::Object
 
 // Rejects non-critical pods under node pressure. Under memory pressure alone, it rejects only
 // BestEffort pods that do not tolerate it.
-std::optional<Rejection> refuse_under_pressure(const Value& pod,
-                                               const std::set<std::string>& pressures);
+std::optional<Rejection> check_under_pressure(const Value& pod,
+                                              const std::set<std::string>& pressures);
 
 // The container's AppArmor profile as sys::apparmor_profile takes it; "" when nobody asks for one.
 std::string apparmor_of(const Value& pod, const Value& container);

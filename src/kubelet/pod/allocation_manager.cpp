@@ -17,9 +17,11 @@ std::string numbers(const char* resource, std::int64_t wanted, std::int64_t used
 
 }  // namespace
 
-Ledger::Ledger(const std::map<std::string, std::string>& allocatable) : allocatable_(allocatable) {}
+AllocationManager::AllocationManager(const std::map<std::string, std::string>& allocatable)
+    : allocatable_(allocatable) {}
 
-Ledger::Answer Ledger::ask(const std::string& uid, const Amounts& wanted) const {
+AllocationManager::AdmitResult AllocationManager::try_allocate(const std::string& uid,
+                                                               const Amounts& wanted) const {
   const auto of = [this](const char* name) {
     const auto it = allocatable_.find(name);
     const auto q = api::Quantity::parse(it != allocatable_.end() ? it->second : "");
@@ -39,13 +41,13 @@ Ledger::Answer Ledger::ask(const std::string& uid, const Amounts& wanted) const 
   for (const auto& r : rows) {
     // Asking for less, or for nothing, is always granted: a node may have been promised too much.
     if (r.capacity == 0 || r.wanted <= r.has || r.total - r.has + r.wanted <= r.capacity) continue;
-    const auto kind = r.wanted > r.capacity ? Answer::Kind::never : Answer::Kind::full;
+    const auto kind = r.wanted > r.capacity ? AdmitResult::Kind::never : AdmitResult::Kind::full;
     return {kind, r.name, numbers(r.name, r.wanted, r.total - r.has, r.capacity)};
   }
   return {};
 }
 
-void Ledger::promise(const std::string& uid, const Amounts& amounts) {
+void AllocationManager::reserve_resources(const std::string& uid, const Amounts& amounts) {
   Amounts& has = promised_[uid];
   const bool less = amounts.cpu_milli < has.cpu_milli || amounts.memory_bytes < has.memory_bytes;
   total_.cpu_milli += amounts.cpu_milli - has.cpu_milli;
@@ -55,7 +57,7 @@ void Ledger::promise(const std::string& uid, const Amounts& amounts) {
   if (less) wake();
 }
 
-bool Ledger::take_ports(const std::string& uid, const Value& pod) {
+bool AllocationManager::reserve_ports(const std::string& uid, const Value& pod) {
   std::vector<std::pair<std::pair<std::string, std::int64_t>, HostPort>> wanted;
   for (const Value& c : pod["spec"]["containers"].items()) {
     for (const Value& p : c["ports"].items()) {
@@ -80,7 +82,7 @@ bool Ledger::take_ports(const std::string& uid, const Value& pod) {
   return true;
 }
 
-void Ledger::release(const std::string& uid) {
+void AllocationManager::release(const std::string& uid) {
   waiting_.erase(uid);
   std::erase_if(ports_, [&](const auto& p) { return p.second.uid == uid; });
   const auto it = promised_.find(uid);
@@ -91,19 +93,19 @@ void Ledger::release(const std::string& uid) {
   wake();
 }
 
-void Ledger::on_room(std::function<void(const std::string&)> callback) {
+void AllocationManager::on_capacity(std::function<void(const std::string&)> callback) {
   callback_ = std::move(callback);
 }
 
-void Ledger::wait_for_room(const std::string& uid, std::int64_t priority) {
+void AllocationManager::wait_for_capacity(const std::string& uid, std::int64_t priority) {
   const auto [place, fresh] = waiting_.try_emplace(uid);
   place->second.priority = priority;
   if (fresh) place->second.since = ++arrivals_;
 }
 
-void Ledger::wake() {
+void AllocationManager::wake() {
   if (waking_ || waiting_.empty() || !callback_) return;
-  std::vector<std::pair<std::string, Place>> order(waiting_.begin(), waiting_.end());
+  std::vector<std::pair<std::string, PodAllocation>> order(waiting_.begin(), waiting_.end());
   std::sort(order.begin(), order.end(), [](const auto& a, const auto& b) {
     if (a.second.priority != b.second.priority) return a.second.priority > b.second.priority;
     return a.second.since < b.second.since;

@@ -10,32 +10,32 @@
 
 namespace skiff::kubelet {
 
-class Ledger {
+class AllocationManager {
  public:
   // `allocatable` holds quantities for "cpu", "memory" and "pods". It is read on each call and must
   // outlive this object.
-  explicit Ledger(const std::map<std::string, std::string>& allocatable);
+  explicit AllocationManager(const std::map<std::string, std::string>& allocatable);
 
-  struct Answer {
+  struct AdmitResult {
     enum class Kind : std::uint8_t { fits, full, never };
     Kind kind = Kind::fits;
     std::string resource;  // the first insufficient resource: "cpu", "memory", "pods"
     std::string message;
   };
   // Checks whether `wanted` fits in place of the pod's current allocation.
-  Answer ask(const std::string& uid, const Amounts& wanted) const;
-  void promise(const std::string& uid, const Amounts& amounts);
+  AdmitResult try_allocate(const std::string& uid, const Amounts& wanted) const;
+  void reserve_resources(const std::string& uid, const Amounts& amounts);
   // Reserves all of the pod's host ports, or none. Returns false on a conflict.
-  bool take_ports(const std::string& uid, const Value& pod);
+  bool reserve_ports(const std::string& uid, const Value& pod);
   void release(const std::string& uid);
 
   // `callback` notifies each waiting pod when resources are released, by priority and then by
   // waiting time. The pod must check again, and wait again if necessary.
-  void on_room(std::function<void(const std::string& uid)> callback);
-  void wait_for_room(const std::string& uid, std::int64_t priority);
+  void on_capacity(std::function<void(const std::string& uid)> callback);
+  void wait_for_capacity(const std::string& uid, std::int64_t priority);
 
  private:
-  struct Place {
+  struct PodAllocation {
     std::int64_t priority = 0;
     std::uint64_t since = 0;
   };
@@ -49,7 +49,7 @@ class Ledger {
   std::multimap<std::pair<std::string, std::int64_t>, HostPort> ports_;  // by protocol and port
   std::map<std::string, Amounts> promised_;
   Amounts total_;
-  std::map<std::string, Place> waiting_;
+  std::map<std::string, PodAllocation> waiting_;
   std::uint64_t arrivals_ = 0;
   bool waking_ = false;
   std::function<void(const std::string&)> callback_;

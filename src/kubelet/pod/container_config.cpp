@@ -113,7 +113,7 @@ Result<runtime::SandboxConfig> sandbox_config(const Value& pod, const Options& o
                      " characters requested)");
     }
   }
-  c.own_users = !spec["hostUsers"].as_bool(true);
+  c.user_namespace = !spec["hostUsers"].as_bool(true);
   c.log_directory = options.log_dir + "/" + log_directory_name(pod);
   c.qos_class = qos_class_of(pod);
   c.resources = pod_resources(pod);

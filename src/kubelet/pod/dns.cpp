@@ -26,23 +26,23 @@ void set_option(std::vector<std::string>& options, const std::string& option) {
   options.push_back(option);
 }
 
-bool asks_the_cluster(const Value& pod, const Options& options) {
+bool uses_cluster_dns(const Value& pod, const Options& options) {
   if (options.cluster_dns.empty()) return false;
   const std::string_view policy = pod["spec"]["dnsPolicy"].as_string_or("ClusterFirst");
   return policy == "ClusterFirstWithHostNet" || (policy == "ClusterFirst" && !is_host_network(pod));
 }
 
 std::string fit(runtime::DnsConfig& dns) {
-  std::string left_out;
+  std::string omitted;
   if (dns.servers.size() > kMaxServers) {
     dns.servers.resize(kMaxServers);
-    left_out = "some nameservers were omitted: the limit is 3";
+    omitted = "some nameservers were omitted: the limit is 3";
   }
   if (std::erase_if(dns.searches, [](const auto& s) {
         return s.size() - (s.ends_with('.') ? 1 : 0) > kMaxDomainBytes;
       }) > 0) {
-    left_out += left_out.empty() ? "" : "; ";
-    left_out += "search domains longer than 253 characters have been omitted";
+    omitted += omitted.empty() ? "" : "; ";
+    omitted += "search domains longer than 253 characters have been omitted";
   }
   std::size_t bytes = 0, kept = 0;
   for (; kept < std::min(dns.searches.size(), kMaxSearches); ++kept) {
@@ -51,10 +51,10 @@ std::string fit(runtime::DnsConfig& dns) {
   }
   if (kept < dns.searches.size()) {
     dns.searches.resize(kept);
-    left_out += left_out.empty() ? "" : "; ";
-    left_out += "some search domains were omitted: the limit is 32 domains and 2048 characters";
+    omitted += omitted.empty() ? "" : "; ";
+    omitted += "some search domains were omitted: the limit is 32 domains and 2048 characters";
   }
-  return left_out;
+  return omitted;
 }
 
 }  // namespace
@@ -62,7 +62,7 @@ std::string fit(runtime::DnsConfig& dns) {
 PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& host) {
   PodDns out;
   runtime::DnsConfig& dns = out.config;
-  if (asks_the_cluster(pod, options)) {
+  if (uses_cluster_dns(pod, options)) {
     const std::string& domain = options.cluster_domain;
     std::istringstream servers(options.cluster_dns);
     for (std::string server; std::getline(servers, server, ',');) dns.servers.push_back(server);
@@ -82,7 +82,7 @@ PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& 
     const std::string& value = v["value"].as_string();
     set_option(dns.options, v["name"].as_string() + (value.empty() ? "" : ":" + value));
   }
-  out.left_out = fit(dns);
+  out.omitted = fit(dns);
   return out;
 }
 

@@ -11,7 +11,7 @@ namespace skiff::kubelet {
 struct PodDns {
   runtime::DnsConfig config;
   // What had to be left out, for an Event; "" when everything fits.
-  std::string left_out;
+  std::string omitted;
 };
 
 // `host` is the node's configuration. Pods with dnsPolicy Default use it, and others append its

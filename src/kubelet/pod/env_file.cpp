@@ -16,14 +16,14 @@ std::string_view skip_blank(std::string_view line) {
 }  // namespace
 
 Result<std::optional<std::string>> env_file_value(std::string_view text, std::string_view name) {
-  const auto bad = [](int line, const char* why) {
+  const auto bad = [](int line, const char* reason) {
     return Error{Code::invalid, "invalid environment variable format at line " +
-                                    std::to_string(line) + ": " + why};
+                                    std::to_string(line) + ": " + reason};
   };
   int number = 0;
   while (!text.empty()) {
     const std::string_view whole = text;
-    const std::string_view line = skip_blank(take_part(text, '\n'));
+    const std::string_view line = skip_blank(next_token(text, '\n'));
     ++number;
     if (line.empty() || line.front() == '#') continue;
     const std::size_t equals = line.find('=');
@@ -45,7 +45,7 @@ Result<std::optional<std::string>> env_file_value(std::string_view text, std::st
     if (end == std::string_view::npos) return bad(number, "unclosed single quote");
     const std::string_view value = whole.substr(begin, end - begin);
     text = whole.substr(end + 1);
-    const std::string_view after = skip_blank(take_part(text, '\n'));
+    const std::string_view after = skip_blank(next_token(text, '\n'));
     number += static_cast<int>(std::count(value.begin(), value.end(), '\n'));
     if (!after.empty() && after.front() != '#') {
       return bad(number, "unexpected content after closing quote");

@@ -68,7 +68,7 @@ bool is_env_name(std::string_view name) {
 }
 
 Task<Result<void>> add_from(Environment* env, const Value* source, std::string ns,
-                            ObjectWatches* objects) {
+                            ObjectCache* objects) {
   for (const char* kind : {"configMapRef", "secretRef"}) {
     const Value& ref = (*source)[kind];
     if (!ref.is_object()) continue;
@@ -93,7 +93,7 @@ Task<Result<void>> add_from(Environment* env, const Value* source, std::string n
 
 // configMapKeyRef and secretKeyRef; an absent optional one leaves the variable undefined.
 Task<Result<std::optional<std::string>>> key_value(const Value* ref, bool secret, std::string ns,
-                                                   ObjectWatches* objects) {
+                                                   ObjectCache* objects) {
   const std::string& name = (*ref)["name"].as_string();
   const std::string& key = (*ref)["key"].as_string();
   const bool optional = (*ref)["optional"].as_bool();
@@ -285,7 +285,7 @@ Result<std::string> expand_path(std::string_view text, const Environment& enviro
 }
 
 Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
-                                           EnvironmentSources sources, ObjectWatches* objects) {
+                                           EnvironmentSources sources, ObjectCache* objects) {
   const Value& root = pod->root();
   const Value* spec = find_container(root, container);
   if (spec == nullptr) co_return invalid("container " + container + " not found");

@@ -53,7 +53,7 @@ class Environment {
 // Code::invalid when a reference cannot be resolved: the container waits with
 // CreateContainerConfigError.
 Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
-                                           EnvironmentSources sources, ObjectWatches* objects);
+                                           EnvironmentSources sources, ObjectCache* objects);
 
 // $(NAME) of what is defined; $$ is a dollar; unknown references stay as they are.
 // Substituted values are charged to `bytes`; Code::invalid if they exceed it.

@@ -37,16 +37,16 @@ Task<Result<void>> PodWorker::run_hook(ObjectPtr pod, std::string name, std::str
     SKIFF_CO_TRY(const std::int64_t port, port_of((*tcp)["port"], container));
     const std::string host((*tcp)["host"].as_string_or(own));
     Task<Result<void>> attempt = connect_tcp(host, static_cast<std::uint16_t>(port));
-    const Duration patience = limit > Duration(0) ? limit : kConnectLimit;
+    const Duration timeout = limit > Duration(0) ? limit : kConnectLimit;
     std::string what = "dial tcp " + host_port(host, port);
-    co_return co_await with_timeout<void>(*env_.clock, patience, std::move(what),
+    co_return co_await with_timeout<void>(*env_.clock, timeout, std::move(what),
                                           std::move(attempt));
   }
   if (!hook->has("httpGet")) co_return Result<void>();
   SKIFF_CO_TRY(http::ClientRequest request, http_request((*hook)["httpGet"], container, own));
   if (limit > Duration(0)) request.timeout = limit;
-  const Result<http::ClientResponse> answer = co_await ctx_.probes.request(std::move(request));
-  if (!answer && answer.error().code != Code::too_large) co_return answer.error();
+  const Result<http::ClientResponse> response = co_await ctx_.probes.request(std::move(request));
+  if (!response && response.error().code != Code::too_large) co_return response.error();
   co_return Result<void>();  // as upstream: any answer will do
 }
 

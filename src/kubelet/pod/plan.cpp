@@ -22,7 +22,7 @@ bool is_running(const ContainerStatus* s) {
   return s != nullptr && s->state == ContainerState::running;
 }
 
-bool exited_well(const ContainerStatus* s) {
+bool exited_successfully(const ContainerStatus* s) {
   return s != nullptr && s->state == ContainerState::exited && s->exit_code == 0;
 }
 
@@ -46,14 +46,14 @@ bool any_main_left(const Value& pod, const Observed& observed) {
 }
 
 // Whether a restart rule's exitCodes fit (KEP-5307).
-bool speaks_of(const Value& exit_codes, int code) {
+bool rule_matches(const Value& exit_codes, int code) {
   const auto values = exit_codes["values"].items();
   const bool listed = std::find(values.begin(), values.end(), Value(code)) != values.end();
   return listed == (exit_codes["operator"].as_string() != "NotIn");
 }
 
 // A container ended in a way that makes the whole pod start over.
-bool asks_to_restart_all(const Value& pod, const Observed& observed) {
+bool should_restart_all(const Value& pod, const Observed& observed) {
   for (const char* list : {"containers", "initContainers"}) {
     for (const Value& c : pod["spec"][list].items()) {
       if (c["restartPolicyRules"].empty()) continue;
@@ -123,7 +123,7 @@ bool plan_init(const Value& pod, const Observed& observed, Actions& actions) {
       if (!initialized_before && (health == nullptr || !health->started)) return false;
       continue;
     }
-    if (initialized_before || exited_well(s)) continue;
+    if (initialized_before || exited_successfully(s)) continue;
     if (is_running(s)) {
       check_running(c, observed, actions);
       return false;
@@ -138,7 +138,7 @@ bool plan_init(const Value& pod, const Observed& observed, Actions& actions) {
 
 AfterExit after_exit(const Value& pod, const Value& container, int exit_code) {
   for (const Value& rule : container["restartPolicyRules"].items()) {
-    if (!speaks_of(rule["exitCodes"], exit_code)) continue;
+    if (!rule_matches(rule["exitCodes"], exit_code)) continue;
     const bool all = rule["action"].as_string() == "RestartAllContainers";
     return all ? AfterExit::restart_all : AfterExit::restart;
   }
@@ -178,7 +178,7 @@ bool initialized(const Value& pod, const Observed& observed) {
     if (is_sidecar(c)) {
       const Health* health = health_of(observed, name);
       if (!is_running(s) || health == nullptr || !health->started) return false;
-    } else if (!exited_well(s)) {
+    } else if (!exited_successfully(s)) {
       return false;
     }
   }
@@ -187,7 +187,7 @@ bool initialized(const Value& pod, const Observed& observed) {
 
 Actions plan(const Value& pod, const Observed& observed) {
   Actions actions;
-  if (asks_to_restart_all(pod, observed)) {
+  if (should_restart_all(pod, observed)) {
     actions.restart_all = true;
     return actions;
   }

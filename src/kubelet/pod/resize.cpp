@@ -56,7 +56,7 @@ ObjectPtr with_resources(const ObjectPtr& pod, const Value& given) {
   return api::Object::make(std::move(root));
 }
 
-bool same_groups(const runtime::Resources& a, const runtime::Resources& b) {
+bool same_cgroup_limits(const runtime::Resources& a, const runtime::Resources& b) {
   return a.cpu_shares == b.cpu_shares && a.cpu_quota_us == b.cpu_quota_us &&
          a.memory_limit_bytes == b.memory_limit_bytes;
 }
@@ -89,8 +89,8 @@ runtime::Resources looser(const runtime::Resources& a, const runtime::Resources&
 
 }  // namespace
 
-void PodWorker::say_resize(const char* type, const char* reason, const std::string& what,
-                           const std::string& error) {
+void PodWorker::set_resize_status(const char* type, const char* reason, const std::string& what,
+                                  const std::string& error) {
   Value summary = Value::object();
   for (const char* list : {"initContainers", "containers"}) {
     for (const Value& c : (*wanted_)["spec"][list].items()) {
@@ -105,44 +105,47 @@ void PodWorker::say_resize(const char* type, const char* reason, const std::stri
 
 void PodWorker::allocate() {
   if (given_.is_null()) given_ = reported_resources(wanted_->root());
-  const Value asked = resources_by_name(wanted_->root());
+  const Value requested = resources_by_name(wanted_->root());
   const std::string& uid = wanted_->uid();
   const std::string before = resize_.pending_reason;
   resize_.pending_reason.clear();
   resize_.pending_message.clear();
-  if (asked != given_ && !admitted_) {
+  if (requested != given_ && !admitted_) {
     // Whether it fits is asked when the pod is let in.
     pod_ = with_resources(wanted_, given_);
     return;
   }
   const Amounts wanted = requests_of(wanted_->root());
-  const Ledger::Answer answer = asked == given_ ? Ledger::Answer{} : ctx_.ledger.ask(uid, wanted);
-  if (answer.kind == Ledger::Answer::Kind::fits) {
-    if (asked != given_) {
-      given_ = asked;
+  const AllocationManager::AdmitResult response = requested == given_
+                                                      ? AllocationManager::AdmitResult{}
+                                                      : ctx_.allocations.try_allocate(uid, wanted);
+  if (response.kind == AllocationManager::AdmitResult::Kind::fits) {
+    if (requested != given_) {
+      given_ = requested;
       resize_.in_progress = true;
       resize_.error.clear();
-      say_resize("Normal", "ResizeStarted", "Pod resize started", "");
+      set_resize_status("Normal", "ResizeStarted", "Pod resize started", "");
     }
     pod_ = wanted_;
-    if (admitted_ && !stopping() && !over_in_api()) ctx_.ledger.promise(uid, wanted);
+    if (admitted_ && !stopping() && !terminal_in_api())
+      ctx_.allocations.reserve_resources(uid, wanted);
     return;
   }
-  const bool never = answer.kind == Ledger::Answer::Kind::never;
+  const bool never = response.kind == AllocationManager::AdmitResult::Kind::never;
   resize_.pending_reason = never ? "Infeasible" : "Deferred";
-  resize_.pending_message = answer.message;
+  resize_.pending_message = response.message;
   pod_ = with_resources(wanted_, given_);
-  if (!never) ctx_.ledger.wait_for_room(uid, (*wanted_)["spec"]["priority"].as_int());
+  if (!never) ctx_.allocations.wait_for_capacity(uid, (*wanted_)["spec"]["priority"].as_int());
   if (before != resize_.pending_reason) {
-    say_resize("Warning", never ? "ResizeInfeasible" : "ResizeDeferred",
-               "Pod resize " + resize_.pending_reason, answer.message);
+    set_resize_status("Warning", never ? "ResizeInfeasible" : "ResizeDeferred",
+                      "Pod resize " + resize_.pending_reason, response.message);
   }
 }
 
 void PodWorker::try_resize() {
   if (resize_.pending_reason.empty() || stopping()) return;
   allocate();
-  poke();
+  request_sync();
 }
 
 // A limit below what is in use would have the kernel kill at once.
@@ -185,7 +188,7 @@ Task<Result<void>> PodWorker::set_resources(runtime::Resources of_pod,
     const runtime::Resources wanted = container_resources(pod_->root(), *container);
     const Value shown = (*container)["resources"];
     SKIFF_CO_CHECK(co_await ctx_.runtime.update_container_resources(id, wanted));
-    in_force_[name] = shown;
+    in_effect_[name] = shown;
   }
   co_return co_await ctx_.runtime.update_sandbox_resources(sandbox, of_pod);
 }
@@ -201,11 +204,11 @@ Task<Result<void>> PodWorker::apply_resources() {
       const auto status = instance(name, false);
       if (!status || status->state != runtime::ContainerState::running) continue;
       const runtime::Resources wanted = container_resources(pod_->root(), c);
-      const Value had = in_force_.contains(name) ? in_force_[name] : Value();
+      const Value had = in_effect_.contains(name) ? in_effect_[name] : Value();
       if (restarts(c, had, status->config.resources, wanted)) {
         kills.push_back({name, status->id, "Container " + name + " resize requires restart", true});
-      } else if (same_groups(status->config.resources, wanted)) {
-        in_force_[name] = c["resources"];
+      } else if (same_cgroup_limits(status->config.resources, wanted)) {
+        in_effect_[name] = c["resources"];
       } else {
         changed.push_back(name);
       }
@@ -218,7 +221,7 @@ Task<Result<void>> PodWorker::apply_resources() {
   }
   const runtime::Resources of_pod = pod_resources(pod_->root());
   const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);
-  const bool pod_changes = sandbox && !same_groups(sandbox->config.resources, of_pod);
+  const bool pod_changes = sandbox && !same_cgroup_limits(sandbox->config.resources, of_pod);
   if (!changed.empty() || pod_changes) {
     SKIFF_CO_CHECK(co_await check_memory_in_use(changed));
     SKIFF_CO_CHECK(co_await set_resources(of_pod, changed));
@@ -232,13 +235,13 @@ Task<TimePoint> PodWorker::actuate() {
   if (done) {
     resize_.in_progress = false;
     resize_.error.clear();
-    if (const Value& own = (*pod_)["spec"]["resources"]; own.is_object()) in_force_[""] = own;
-    say_resize("Normal", "ResizeCompleted", "Pod resize completed", "");
+    if (const Value& own = (*pod_)["spec"]["resources"]; own.is_object()) in_effect_[""] = own;
+    set_resize_status("Normal", "ResizeCompleted", "Pod resize completed", "");
     co_return TimePoint::max();
   }
   if (resize_.error != done.error().message) {
     resize_.error = done.error().message;
-    say_resize("Warning", "ResizeError", "Pod resize error", resize_.error);
+    set_resize_status("Warning", "ResizeError", "Pod resize error", resize_.error);
   }
   co_return env_.clock->now() + kResizeRetryDelay;
 }

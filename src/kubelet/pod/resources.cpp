@@ -40,11 +40,11 @@ std::int64_t oom_score_of(const std::string& qos, std::int64_t request_bytes) {
   return std::clamp<std::int64_t>(score, 3, 999);
 }
 
-Amounts cpu_and_memory(api::Amounts amounts) {
+Amounts cpu_and_memory(api::ResourceList amounts) {
   return {amounts["cpu"].milli_value(), amounts["memory"].value()};
 }
 
-void add_huge_pages(const api::Amounts& limits, runtime::Resources& to) {
+void add_huge_pages(const api::ResourceList& limits, runtime::Resources& to) {
   constexpr std::string_view kPrefix = "hugepages-";
   for (const auto& [name, amount] : limits) {
     if (name.starts_with(kPrefix)) to.huge_pages[name.substr(kPrefix.size())] = amount.to_string();
@@ -55,16 +55,16 @@ void add_huge_pages(const api::Amounts& limits, runtime::Resources& to) {
 // and what the pod asks for beyond its containers is shared among them.
 std::int64_t protecting_request(const Value& pod, const Value& container) {
   const Value& spec = pod["spec"];
-  const auto asked = [](const Value& by) {
+  const auto requested = [](const Value& by) {
     return bytes_of(by["resources"]["requests"], "memory");
   };
   const auto served = spec["containers"].items();
-  std::int64_t own = asked(container);
+  std::int64_t own = requested(container);
   if (served.empty()) return own;
   if (is_sidecar(container))
-    own = std::max(own, asked(*std::ranges::min_element(served, {}, asked)));
+    own = std::max(own, requested(*std::ranges::min_element(served, {}, requested)));
   const std::int64_t beyond =
-      std::max<std::int64_t>(0, asked(spec) - api::container_requests(spec)["memory"].value());
+      std::max<std::int64_t>(0, requested(spec) - api::container_requests(spec)["memory"].value());
   return own + beyond / (std::ssize(served) + std::ssize(spec["initContainers"].items()));
 }
 

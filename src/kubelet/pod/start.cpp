@@ -13,9 +13,10 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr Duration kFirstBackOff = 10s;
+constexpr Duration kInitialBackOff = 10s;
 constexpr Duration kMaxBackOff = 300s;
-constexpr Duration kForgiven = 600s;  // a container that ran this long starts with a clean slate
+constexpr Duration kBackoffReset =
+    600s;  // a container that ran this long starts with a clean slate
 
 Result<void> write_text(const std::string& path, const std::string& text, int mode) {
   std::error_code ec;
@@ -43,8 +44,8 @@ Result<network::Bandwidth> bandwidth_of(const Value& pod) {
     const std::string& text = annotations[name].as_string();
     if (text.empty()) continue;
     const auto rate = api::Quantity::parse(text);
-    constexpr std::int64_t kLeast = 1'000, kMost = 1'000'000'000'000'000;  // as upstream
-    if (!rate || rate->value() < kLeast || rate->value() > kMost) {
+    constexpr std::int64_t kMin = 1'000, kMax = 1'000'000'000'000'000;  // as upstream
+    if (!rate || rate->value() < kMin || rate->value() > kMax) {
       return Error{Code::invalid, std::string("annotation ") + name + ": \"" + text +
                                       "\" is not a rate between 1k and 1P bits per second"};
     }
@@ -57,7 +58,7 @@ Result<network::Bandwidth> bandwidth_of(const Value& pod) {
 
 // Picks up the address of a sandbox that an earlier kubelet made. One that is dead, or cannot be
 // given a network, is left to create_sandbox().
-Task<void> PodWorker::take_up_sandbox() {
+Task<void> PodWorker::adopt_sandbox() {
   const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);
   if (!sandbox || sandbox->state != runtime::SandboxState::ready) co_return;
   if (!is_host_network(pod_->root()) && ctx_.network != nullptr) {
@@ -116,8 +117,8 @@ Task<Result<runtime::SandboxConfig>> PodWorker::describe_sandbox() {
   if (!config) co_return config.error();
   PodDns dns = pod_dns(pod_->root(), ctx_.options, host_dns);
   config->dns = std::move(dns.config);
-  if (!dns.left_out.empty()) {
-    ctx_.events.event(*pod_, "Warning", "DNSConfigForming", std::move(dns.left_out));
+  if (!dns.omitted.empty()) {
+    ctx_.events.event(*pod_, "Warning", "DNSConfigForming", std::move(dns.omitted));
   }
   auto handler = co_await runtime_handler();
   if (!handler) co_return handler.error();
@@ -209,8 +210,8 @@ Task<Result<void>> PodWorker::create_sandbox() {
   const Result<network::Bandwidth> bandwidth = bandwidth_of(pod_->root());
   Result<network::PodAddress> address = Error{Code::unavailable, "the sandbox no longer exists"};
   if (sandbox && bandwidth) {
-    const network::Sandbox made{sandbox_id_, sandbox->netns_path, *bandwidth, pod_};
-    address = co_await ctx_.network->attach(made);
+    const network::Sandbox created{sandbox_id_, sandbox->netns_path, *bandwidth, pod_};
+    address = co_await ctx_.network->attach(created);
   } else if (sandbox) {
     address = bandwidth.error();
   }
@@ -233,7 +234,7 @@ Task<TimePoint> PodWorker::start_all(std::vector<std::string> names) {
   TimePoint next = TimePoint::max();
   for (const std::string& name : names) {
     if (stopping()) break;
-    const StartTry attempt = co_await start_container(name);
+    const StartAttempt attempt = co_await start_container(name);
     if (attempt.started) {
       waiting_.erase(name);
       sync_trigger_.request();
@@ -256,14 +257,14 @@ std::optional<TimePoint> PodWorker::restart_delay(const Value& container) {
   if (back_off.for_id != last->id) {
     // A new end. How long ago it was only the calendar knows.
     const bool ran_long = last->started_at && last->finished_at &&
-                          *last->finished_at - *last->started_at >= kForgiven;
+                          *last->finished_at - *last->started_at >= kBackoffReset;
     if (ran_long) back_off.count = 0;
     const Duration ago =
         last->finished_at ? Duration(env_.clock->wall() - *last->finished_at) : Duration(0);
     const Duration delay =
         back_off.count == 0
             ? Duration(0)
-            : std::min<Duration>(kFirstBackOff * (1 << std::min(back_off.count - 1, 5)),
+            : std::min<Duration>(kInitialBackOff * (1 << std::min(back_off.count - 1, 5)),
                                  kMaxBackOff);
     back_off.for_id = last->id;
     back_off.until = now + delay - std::clamp<Duration>(ago, Duration(0), delay);
@@ -294,7 +295,7 @@ Task<std::optional<PullOutcome>> PodWorker::pull(std::string name) {
 }
 
 // Images that the container mounts as volumes; empty when all are there.
-Task<std::optional<PullProblem>> PodWorker::bring_image_volumes(std::string name) {
+Task<std::optional<PullError>> PodWorker::pull_image_volumes(std::string name) {
   const ObjectPtr pod = pod_;
   for (const Value& m : (*find_container(pod->root(), name))["volumeMounts"].items()) {
     const std::string volume = m["name"].as_string();
@@ -302,23 +303,22 @@ Task<std::optional<PullProblem>> PodWorker::bring_image_volumes(std::string name
     if (found == nullptr || !found->has("image")) continue;
     Task<PullOutcome> pulling = ctx_.puller.ensure_volume(pod, name, volume);
     const auto outcome = co_await race_for(std::move(pulling), wait_stopping());
-    if (!outcome) co_return PullProblem{"ContainerCreating", "", TimePoint::max()};
+    if (!outcome) co_return PullError{"ContainerCreating", "", TimePoint::max()};
     if (!outcome->image) co_return outcome->problem;
     const std::string id = outcome->image->id;
     std::vector<std::string> layers = outcome->image->layers;
     const Result<void> mounted =
         co_await ctx_.volumes.mount_image(pod, volume, id, std::move(layers));
     if (!mounted) {
-      co_return PullProblem{"CreateContainerError", mounted.error().message,
-                            env_.clock->now() + 10s};
+      co_return PullError{"CreateContainerError", mounted.error().message, env_.clock->now() + 10s};
     }
     image_volumes_[volume] = id;
   }
   co_return std::nullopt;
 }
 
-Task<PodWorker::StartTry> PodWorker::start_container(std::string name) {
-  StartTry result;
+Task<PodWorker::StartAttempt> PodWorker::start_container(std::string name) {
+  StartAttempt result;
   const Value* container = find_container(pod_->root(), name);
   if (container == nullptr) {
     result.retry_at = TimePoint::max();
@@ -335,7 +335,7 @@ Task<PodWorker::StartTry> PodWorker::start_container(std::string name) {
     result.retry_at = outcome->problem.retry_at;
     co_return result;
   }
-  if (auto problem = co_await bring_image_volumes(name)) {
+  if (auto problem = co_await pull_image_volumes(name)) {
     set_waiting(name, problem->reason, problem->message);
     result.retry_at = problem->retry_at;
     co_return result;
@@ -406,7 +406,7 @@ Task<Result<void>> PodWorker::launch(std::string name, runtime::Image image) {
   }
   config->log_path = name + "/" + std::to_string(attempt) + ".log";
 
-  Volumes::Lock lock = co_await ctx_.volumes.lock(pod->uid());
+  VolumeManager::Lock lock = co_await ctx_.volumes.lock(pod->uid());
   const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config->mounts);
   if (!prepared) co_return refuse("CreateContainerError", prepared.error());
   runtime::ContainerConfig final_config = std::move(*config);
@@ -421,12 +421,12 @@ Task<Result<void>> PodWorker::launch(std::string name, runtime::Image image) {
   ctx_.events.event(*pod_, "Normal", "Created", "Container created", path);
   const std::string container_id = *id;
   instances_[name].push_back({container_id, attempt});
-  in_force_[name] = container["resources"];
+  in_effect_[name] = container["resources"];
   const Result<void> started = co_await ctx_.runtime.start_container(container_id);
   lock.reset();
   if (!started) co_return refuse("RunContainerError", started.error());
   ctx_.events.event(*pod_, "Normal", "Started", "Container started", path);
-  co_await forget_old_instances(name);
+  co_await prune_instances(name);
   if (container["lifecycle"].has("postStart")) co_await run_post_start(pod, name, container_id);
   co_return Result<void>();
 }
@@ -477,7 +477,7 @@ Task<Result<std::vector<runtime::Mount>>> PodWorker::extra_mounts(std::string na
 }
 
 // The newest instance and the one before stay: for `kubectl logs --previous` and lastState.
-Task<void> PodWorker::forget_old_instances(std::string name) {
+Task<void> PodWorker::prune_instances(std::string name) {
   auto& list = instances_[name];
   while (list.size() > 2) {
     const std::string id = list.front().id;

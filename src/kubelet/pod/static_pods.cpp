@@ -19,7 +19,7 @@ using client::resources::kPods;
 constexpr const char* kHash = "kubernetes.io/config.hash";
 constexpr const char* kMirror = "kubernetes.io/config.mirror";
 constexpr const char* kSource = "kubernetes.io/config.source";
-constexpr Duration kSettle = 100ms;  // editors write in several steps
+constexpr Duration kSettleDelay = 100ms;  // editors write in several steps
 constexpr Duration kStaticPodRetryDelay = 10s;
 constexpr std::size_t kMaxManifest = 1 << 20;
 
@@ -107,9 +107,10 @@ Task<void> StaticPods::reconcile() {
     }
     const client::Ref ref = kPods.at(pod["metadata"]["namespace"].as_string(), "");
     Value document = std::move(pod);
-    const auto made = co_await client_.create(ref, std::move(document));
-    if (!made && made.error().code != Code::already_exists) {
-      log::warn("kubelet", "failed to create static pod", {{"pod", key}, {"error", made.error()}});
+    const auto created = co_await client_.create(ref, std::move(document));
+    if (!created && created.error().code != Code::already_exists) {
+      log::warn("kubelet", "failed to create static pod",
+                {{"pod", key}, {"error", created.error()}});
     }
   }
 }
@@ -118,7 +119,7 @@ Task<void> StaticPods::run() {
   if (options_.static_pods.empty()) co_return;
   std::error_code ec;
   fs::create_directories(options_.static_pods, ec);
-  sys::DirectoryNotices notices(env_);
+  sys::DirectoryWatcher notices(env_);
   const bool watched = notices.watch({options_.static_pods});
   pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
     if (old && !now && old->annotations()[kSource].as_string() == "file") changed_.notify_all();
@@ -130,7 +131,7 @@ Task<void> StaticPods::run() {
     co_await reconcile();
     auto files = notices.changed(limit);
     co_await race_for(std::move(files), changed_.wait());
-    co_await env_.clock->sleep_for(kSettle);
+    co_await env_.clock->sleep_for(kSettleDelay);
   }
 }
 

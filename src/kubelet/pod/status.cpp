@@ -35,7 +35,7 @@ Value waiting_state(std::string_view reason, const std::string& message) {
 Value container_state(const Value& pod, const Value& container, const ContainerStatus* s,
                       const StatusInput& in) {
   const std::string& name = container["name"].as_string();
-  const auto why = in.waiting.find(name);
+  const auto reason = in.waiting.find(name);
   if (s != nullptr && s->state == ContainerState::running) {
     Value r = Value::object();
     if (s->started_at) r.set("startedAt", format_time(*s->started_at));
@@ -43,15 +43,16 @@ Value container_state(const Value& pod, const Value& container, const ContainerS
   }
   if (s != nullptr && s->state == ContainerState::exited) {
     // About to run again: what it waits for is the state, how it ended goes to lastState.
-    if (!in.ended && why != in.waiting.end() && !is_ephemeral(pod, name) &&
+    if (!in.ended && reason != in.waiting.end() && !is_ephemeral(pod, name) &&
         should_restart(pod, container, *s)) {
-      return waiting_state(why->second.reason, why->second.message);
+      return waiting_state(reason->second.reason, reason->second.message);
     }
     return terminated_state(*s, in);
   }
-  if (why != in.waiting.end()) return waiting_state(why->second.reason, why->second.message);
-  const bool made = s != nullptr;
-  const bool behind_others = !pod["spec"]["initContainers"].empty() && !made;
+  if (reason != in.waiting.end())
+    return waiting_state(reason->second.reason, reason->second.message);
+  const bool created = s != nullptr;
+  const bool behind_others = !pod["spec"]["initContainers"].empty() && !created;
   return waiting_state(behind_others ? "PodInitializing" : "ContainerCreating", "");
 }
 
@@ -127,7 +128,7 @@ Value container_status(const Value& pod, const Value& container, const StatusInp
 }
 
 // All of them have ended: whether one of them will run again.
-bool any_runs_again(const Value& pod, const StatusInput& in) {
+bool any_will_restart(const Value& pod, const StatusInput& in) {
   for (const Value& c : pod["spec"]["containers"].items()) {
     const auto it = in.observed.containers.find(c["name"].as_string());
     // One that is known from a former run only is about to begin anew.
@@ -157,7 +158,7 @@ std::string phase_of(const Value& pod, const StatusInput& in, const Value& mains
   if (in.ended) return running + waiting == 0 && ended == succeeded ? "Succeeded" : "Failed";
   if (waiting > 0) return "Pending";
   if (running > 0) return "Running";
-  if (any_runs_again(pod, in)) return "Running";
+  if (any_will_restart(pod, in)) return "Running";
   return ended == succeeded ? "Succeeded" : "Failed";
 }
 

@@ -106,7 +106,7 @@ Task<void> PodWorker::stop_and_count(std::string name, std::string id, Duration 
   Task<void> stopped = retry(stop);
   co_await std::move(stopped);
   --*left;
-  poke();
+  request_sync();
 }
 
 // All containers at once, sidecars after the others and in reverse order (KEP-753), within one
@@ -131,7 +131,7 @@ Task<void> PodWorker::stop_all() {
       sidecars.emplace_back(c["name"].as_string(), status->id);
     }
   }
-  Duration told = grace_period();
+  Duration notified = grace_period();
   const auto count_ready = [this] {
     return std::ranges::count_if(
         instances_, [this](const auto& one) { return prober_.health(one.first).ready; });
@@ -140,14 +140,14 @@ Task<void> PodWorker::stop_all() {
   while (*left > 0) {
     // A pod that drains says by its readiness probe when it serves no more.
     const auto was_ready = std::exchange(ready, count_ready());
-    if (ready != was_ready && failed_reason_.empty() && !over_in_api() && runs()) publish();
-    if (grace_period() < told) {
-      told = grace_period();
+    if (ready != was_ready && failed_reason_.empty() && !terminal_in_api() && runs()) publish();
+    if (grace_period() < notified) {
+      notified = grace_period();
       for (const auto& [name, list] : instances_) {
         const auto status = instance(name, false);
         if (status && status->state == runtime::ContainerState::running) {
           tasks_.spawn("hurry " + name, contain(env_, "kubelet", pod_->key().to_string(),
-                                                stop_container(name, status->id, told, false)));
+                                                stop_container(name, status->id, notified, false)));
         }
       }
     }
@@ -163,7 +163,7 @@ Task<void> PodWorker::stop_all() {
 
 // Drivers take the devices of its claims back: others may have them as soon as the pod says that it
 // has ended.
-Task<bool> PodWorker::give_devices_back() {
+Task<bool> PodWorker::release_devices() {
   if (ctx_.claims == nullptr) co_return true;
   const std::string uid = pod_->uid();
   const Result<void> done = co_await ctx_.claims->unprepare(uid);
@@ -197,7 +197,7 @@ Task<bool> PodWorker::clean_up() {
               {{"pod", pod_->key().to_string()}, {"error", volumes.error()}});
     clean = false;
   }
-  const bool devices = co_await give_devices_back();
+  const bool devices = co_await release_devices();
   clean = clean && devices;
   if (clean && ctx_.devices != nullptr) ctx_.devices->release(pod_->uid());
   co_return clean;
@@ -205,12 +205,12 @@ Task<bool> PodWorker::clean_up() {
 
 Task<void> PodWorker::terminate() {
   co_await stop_all();
-  ctx_.ledger.release(pod_->uid());
+  ctx_.allocations.release(pod_->uid());
   co_await read_termination_messages();
   std::optional<Value> last;
   // A pod that ended before keeps what was said of it then, also if finalizers hold it: whoever
   // looks at it again has no instances to tell from.
-  if (!gone_ && !(over_in_api() && instances_.empty())) {
+  if (!gone_ && !(terminal_in_api() && instances_.empty())) {
     last = final_status_.is_null() ? status(true) : final_status_;
   }
   // What a storage driver has mounted is waited for: others may not have the volume before.

@@ -17,7 +17,7 @@ PodWorker::PodWorker(const Context& context, ObjectPtr pod)
       sync_trigger_(env_),
       refresh_trigger_(env_),
       tasks_(env_.executor),
-      prober_(env_, ctx_.runtime, ctx_.probes, ctx_.events, [this] { poke(); }) {}
+      prober_(env_, ctx_.runtime, ctx_.probes, ctx_.events, [this] { request_sync(); }) {}
 
 PodWorker::~PodWorker() = default;
 
@@ -27,12 +27,12 @@ void PodWorker::update(ObjectPtr pod) {
     allocate();
   } else {
     gone_ = true;
-    ctx_.ledger.release(pod_->uid());
+    ctx_.allocations.release(pod_->uid());
   }
-  poke();
+  request_sync();
 }
 
-void PodWorker::poke() {
+void PodWorker::request_sync() {
   sync_trigger_.request();
   refresh_trigger_.request();
   changed_.notify_all();
@@ -91,7 +91,7 @@ Observed PodWorker::observe() const {
 }
 
 // The API says that the pod has ended: it must not be run again, whatever is here of it.
-bool PodWorker::over_in_api() const {
+bool PodWorker::terminal_in_api() const {
   const std::string& phase = (*pod_)["status"]["phase"].as_string();
   return api::is_terminal_phase(phase);
 }
@@ -157,7 +157,7 @@ void PodWorker::end(std::string reason, std::string message, Duration grace) {
   disrupted_grace_ = std::min(grace, grace_period());
   disrupted_ = true;
   fail(std::move(reason), std::move(message));
-  poke();
+  request_sync();
 }
 
 bool PodWorker::runs() const {
@@ -171,17 +171,17 @@ bool PodWorker::admit(const ObjectPtr& node) {
   if (admitted_) return true;
   // What an earlier kubelet let in stays in, even if the node has become smaller since.
   const bool runs = !sandbox_id_.empty();
-  std::optional<Rejection> no = runs ? std::nullopt : refuse(pod_->root());
+  std::optional<Rejection> no = runs ? std::nullopt : check_admission(pod_->root());
   if (!no && node) no = check_node_affinity(pod_->root(), *node);
-  if (const auto answer = ctx_.ledger.ask(pod_->uid(), requests_of(pod_->root()));
-      !no && !runs && answer.kind != Ledger::Answer::Kind::fits) {
-    no = Rejection{"OutOf" + answer.resource, answer.message};
+  if (const auto response = ctx_.allocations.try_allocate(pod_->uid(), requests_of(pod_->root()));
+      !no && !runs && response.kind != AllocationManager::AdmitResult::Kind::fits) {
+    no = Rejection{"OutOf" + response.resource, response.message};
   }
-  if (!ctx_.ledger.take_ports(pod_->uid(), pod_->root()) && !no && !runs) {
+  if (!ctx_.allocations.reserve_ports(pod_->uid(), pod_->root()) && !no && !runs) {
     no = Rejection{"NodePorts", "Predicate NodePorts failed"};
   }
-  if (!no && !runs) no = refuse_under_pressure(pod_->root(), ctx_.pressures);
-  if (!no && !runs && ctx_.devices != nullptr) no = ctx_.devices->refuse(pod_->root());
+  if (!no && !runs) no = check_under_pressure(pod_->root(), ctx_.pressures);
+  if (!no && !runs && ctx_.devices != nullptr) no = ctx_.devices->check_admission(pod_->root());
   if (no) {
     ctx_.events.event(*pod_, "Warning", no->reason, no->message);
     fail(no->reason, "Pod was rejected: " + no->message);
@@ -193,8 +193,8 @@ bool PodWorker::admit(const ObjectPtr& node) {
 }
 
 Task<TimePoint> PodWorker::sync() {
-  if (over_in_api()) {
-    ctx_.ledger.release(pod_->uid());
+  if (terminal_in_api()) {
+    ctx_.allocations.release(pod_->uid());
     if (!cleaned_) {
       co_await stop_all();
       cleaned_ = co_await clean_up();
@@ -218,7 +218,7 @@ Task<TimePoint> PodWorker::sync() {
     fail("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");
     ctx_.events.event(*pod_, "Normal", "DeadlineExceeded", failed_message_);
   }
-  if (std::exchange(sandbox_adopted_, false)) co_await take_up_sandbox();
+  if (std::exchange(sandbox_adopted_, false)) co_await adopt_sandbox();
   co_await read_termination_messages();
   refresh_probes();
   const Observed observed = observe();
@@ -254,7 +254,7 @@ Task<void> PodWorker::load_terminal_state() {
     log::warn("kubelet", "failed to read the terminal state of a pod",
               {{"pod", pod_->key().to_string()}, {"error", state.error()}});
   }
-  if (!terminal_ && sandbox_id_.empty() && !over_in_api()) {
+  if (!terminal_ && sandbox_id_.empty() && !terminal_in_api()) {
     final_status_ = final_status_after_reboot(pod_->root(), env_.clock->wall());
     terminal_ = !final_status_.is_null();
   }
@@ -269,9 +269,9 @@ Task<TimePoint> PodWorker::finish() {
     final_status_ = status(true);
     co_await save_terminal_state();
   }
-  const bool devices = co_await give_devices_back();
+  const bool devices = co_await release_devices();
   if (!devices) co_return env_.clock->now() + 2s;
-  ctx_.ledger.release(pod_->uid());  // before the scheduler hears of the end and sends others
+  ctx_.allocations.release(pod_->uid());  // before the scheduler hears of the end and sends others
   if (!gone_) ctx_.statuses.set(pod_, final_status_);
   if (!cleaned_) cleaned_ = co_await clean_up();
   co_return cleaned_ ? TimePoint::max() : env_.clock->now() + 10s;
@@ -289,8 +289,8 @@ Task<TimePoint> PodWorker::proceed(Actions actions) {
     // moment, unless the image has to be pulled.
     if (std::ranges::all_of(actions.kill, &Kill::replace)) co_return TimePoint::min();
   } else if (actions.create_sandbox) {
-    const Result<void> made = co_await create_sandbox();
-    if (made) {
+    const Result<void> created = co_await create_sandbox();
+    if (created) {
       sandbox_failures_ = 0;
       sync_trigger_.request();
       co_return TimePoint::min();  // nothing to report yet: containers start in the same turn
@@ -348,7 +348,7 @@ Value PodWorker::status(bool ended) const {
     if (!list.empty()) in.restarts[name] = list.back().attempt;
   }
   in.waiting = waiting_;
-  in.resources = in_force_;
+  in.resources = in_effect_;
   in.device_health = device_health();
   in.resize = resize_;
   in.termination_messages = messages_;

@@ -22,7 +22,7 @@ class PodWorker {
   // The newest state of the pod; null: it is gone from the API. Latest wins.
   void update(ObjectPtr pod);
   // Something it depends on changed: a container ended, a ConfigMap was updated, ...
-  void poke();
+  void request_sync();
   // Retries a deferred resize after resources were freed on the node.
   void try_resize();
   // Evicts the pod to relieve node pressure.
@@ -52,7 +52,7 @@ class PodWorker {
     int attempt = 0;
     bool replaced = false;  // superseded: the container starts over
   };
-  struct StartTry {
+  struct StartAttempt {
     TimePoint retry_at{};  // min(): at once
     bool started = false;
   };
@@ -64,7 +64,7 @@ class PodWorker {
 
   bool stopping() const { return gone_ || pod_->deleting(); }
   Observed observe() const;
-  bool over_in_api() const;
+  bool terminal_in_api() const;
   Task<void> live();
 
   // Syncs the pod once. Returns the time of the next sync, unless woken earlier.
@@ -85,12 +85,12 @@ class PodWorker {
   Task<Result<void>> set_resources(runtime::Resources of_pod, std::vector<std::string> names);
   Task<Result<void>> check_memory_in_use(std::vector<std::string> names);
   Task<TimePoint> actuate();
-  void say_resize(const char* type, const char* reason, const std::string& what,
-                  const std::string& error);
+  void set_resize_status(const char* type, const char* reason, const std::string& what,
+                         const std::string& error);
   Task<TimePoint> start_all(std::vector<std::string> names);
   Task<void> kill(std::vector<Kill> kills);
   Task<void> restart_all();
-  Task<void> take_up_sandbox();
+  Task<void> adopt_sandbox();
   Task<void> restore_network(std::string netns_path);
   Task<Result<void>> guard(network::PodAddress address);
   void set_address(const network::PodAddress& address);
@@ -98,8 +98,8 @@ class PodWorker {
   Task<Result<std::string>> runtime_handler();
   Task<Result<void>> create_sandbox();
   Task<void> retire_sandbox();
-  Task<StartTry> start_container(std::string name);
-  Task<std::optional<PullProblem>> bring_image_volumes(std::string name);
+  Task<StartAttempt> start_container(std::string name);
+  Task<std::optional<PullError>> pull_image_volumes(std::string name);
   // Reports the error in the status and as an Event, and returns it.
   Error start_failed(const std::string& name, const char* reason, const Error& error);
   Task<Result<void>> launch(std::string name, runtime::Image image);
@@ -128,14 +128,14 @@ class PodWorker {
   // Repeats `step`, with back-off, while it throws.
   Task<void> retry(std::function<Task<void>(PodWorker*)> step);
   Task<Result<void>> prepare_devices();
-  Task<bool> give_devices_back();
+  Task<bool> release_devices();
   Task<bool> clean_up();
   Duration grace_period() const;
   TimePoint deadline() const;
 
   void refresh_probes();
   Task<void> read_termination_messages();
-  Task<void> forget_old_instances(std::string name);
+  Task<void> prune_instances(std::string name);
   void publish();
   Value status(bool ended) const;
   std::map<std::string, Value> device_health() const;
@@ -146,7 +146,7 @@ class PodWorker {
   ObjectPtr wanted_;  // as the API has it
   bool admitted_ = false;
   Value given_;  // allocation by container ("": pod-level); null before the first sync
-  std::map<std::string, Value> in_force_;  // the same, as applied to the cgroups
+  std::map<std::string, Value> in_effect_;  // the same, as applied to the cgroups
   ResizeStatus resize_;
   bool gone_ = false;
   bool terminal_ = false;  // no container may start again; never reset

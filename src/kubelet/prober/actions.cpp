@@ -78,7 +78,7 @@ Task<Result<void>> connect_tcp(std::string host, std::uint16_t port) {
   co_return co_await connect(&socket, host, port);
 }
 
-Task<Result<void>> ask_grpc_health(std::string host, std::uint16_t port, std::string service) {
+Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::string service) {
   Socket socket(co_await asio::this_coro::executor);
   SKIFF_CO_CHECK(co_await connect(&socket, host, port));
   grpc::CallHeaders headers;

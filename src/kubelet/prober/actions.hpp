@@ -14,6 +14,6 @@ Result<http::ClientRequest> http_request(const Value& get, const Value& containe
                                          const std::string& address);
 Task<Result<void>> connect_tcp(std::string host, std::uint16_t port);
 // Asks grpc.health.v1.Health/Check; success when the service (or, with "", the server) is serving.
-Task<Result<void>> ask_grpc_health(std::string host, std::uint16_t port, std::string service);
+Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::string service);
 
 }  // namespace skiff::kubelet

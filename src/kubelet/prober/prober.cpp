@@ -1,8 +1,8 @@
 #include "prober/prober.hpp"
 
 #include "prober/actions.hpp"
-#include "skiff/http/redirect.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/http/redirect.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -25,10 +25,11 @@ const Value* reported_status(const Value& pod, const std::string& container_id) 
 constexpr int kMaxRedirects = 10;
 
 // Where a probe goes on. Nowhere when it is sent to another host: that says nothing about the pod.
-std::optional<std::string> redirect_of(const std::string& url, const http::ClientResponse& answer) {
-  std::string next(answer.headers.get("Location"));
+std::optional<std::string> redirect_of(const std::string& url,
+                                       const http::ClientResponse& response) {
+  std::string next(response.headers.get("Location"));
   const auto from = http::Url::parse(url);
-  if (answer.status / 100 != 3 || next.empty() || !from) return std::nullopt;
+  if (response.status / 100 != 3 || next.empty() || !from) return std::nullopt;
   next = http::resolve_location(*from, next);
   const auto to = http::Url::parse(next);
   if (!to || to->host != from->host) return std::nullopt;
@@ -113,7 +114,7 @@ Task<void> Prober::run(WatchedPtr w, Kind kind) {
       early = period;
       bad = 0;
       ++good;
-      if (good >= good_enough) judge(w, kind, true, good);
+      if (good >= good_enough) evaluate(w, kind, true, good);
       if (kind == Kind::startup && w->health.started) co_return;
     } else if (early >= period) {
       good = 0;
@@ -125,14 +126,14 @@ Task<void> Prober::run(WatchedPtr w, Kind kind) {
           *w->pod, "Warning", "Unhealthy",
           std::string(shown) + " probe failed: " + verdict.error().message,
           std::string(is_init ? "spec.initContainers{" : "spec.containers{") + w->container + "}");
-      if (bad >= bad_enough) judge(w, kind, false, bad);
+      if (bad >= bad_enough) evaluate(w, kind, false, bad);
     }
     co_await env_.clock->sleep_for(std::min(early, period));
     if (early < period) early *= 2;
   }
 }
 
-void Prober::judge(const WatchedPtr& w, Kind kind, bool good, int count) {
+void Prober::evaluate(const WatchedPtr& w, Kind kind, bool good, int count) {
   const Health before = w->health;
   if (kind == Kind::readiness) {
     w->health.ready = good;
@@ -169,18 +170,19 @@ Task<Result<void>> Prober::probe_http(WatchedPtr w, const Value* probe, Duration
   const TimePoint end = env_.clock->now() + timeout;
   for (int i = 0; i <= kMaxRedirects; ++i) {
     request.timeout = std::max<Duration>(end - env_.clock->now(), 1ms);
-    const Result<http::ClientResponse> answer = co_await http_.request(request);
-    if (!answer) {
-      if (answer.error().code == Code::too_large) co_return Result<void>();  // it does answer
-      co_return unavailable("Get \"" + request.url + "\": " + answer.error().message);
+    const Result<http::ClientResponse> response = co_await http_.request(request);
+    if (!response) {
+      if (response.error().code == Code::too_large) co_return Result<void>();  // it does answer
+      co_return unavailable("Get \"" + request.url + "\": " + response.error().message);
     }
-    if (answer->status < 200 || answer->status >= 400) {
-      co_return unavailable("HTTP probe failed with statuscode: " + std::to_string(answer->status));
+    if (response->status < 200 || response->status >= 400) {
+      co_return unavailable("HTTP probe failed with statuscode: " +
+                            std::to_string(response->status));
     }
-    auto next = redirect_of(request.url, *answer);
-    if (!next && answer->status >= 300) {
+    auto next = redirect_of(request.url, *response);
+    if (!next && response->status >= 300) {
       events_.event(*w->pod, "Warning", "ProbeWarning",
-                    "Probe terminated redirects, Response body: " + answer->body.substr(0, 256));
+                    "Probe terminated redirects, Response body: " + response->body.substr(0, 256));
     }
     if (!next) co_return Result<void>();
     request.url = std::move(*next);
@@ -204,7 +206,7 @@ Task<Result<void>> Prober::probe_grpc(WatchedPtr w, const Value* probe, Duration
   const Value& grpc = (*probe)["grpc"];
   const auto port = static_cast<std::uint16_t>(grpc["port"].as_int());
   const std::string host = w->address;
-  Task<Result<void>> attempt = ask_grpc_health(host, port, grpc["service"].as_string());
+  Task<Result<void>> attempt = check_grpc_health(host, port, grpc["service"].as_string());
   std::string what = "health rpc of " + host_port(host, port);
   co_return co_await with_timeout<void>(*env_.clock, timeout, std::move(what), std::move(attempt));
 }

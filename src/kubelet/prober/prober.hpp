@@ -39,7 +39,7 @@ class Prober {
   using WatchedPtr = std::shared_ptr<Watched>;
 
   Task<void> run(WatchedPtr watched, Kind kind);
-  void judge(const WatchedPtr& watched, Kind kind, bool good, int count);
+  void evaluate(const WatchedPtr& watched, Kind kind, bool good, int count);
   // Success, or what went wrong as upstream words it.
   Task<Result<void>> probe_once(WatchedPtr watched, const Value* probe);
   Task<Result<void>> probe_http(WatchedPtr watched, const Value* probe, Duration timeout);

@@ -10,11 +10,11 @@ namespace {
 
 using api::Value;
 
-constexpr std::size_t kMostVerdicts = 1024;
+constexpr std::size_t kMaxDecisions = 1024;
 // Each review may hold a connection to the API server, and any client can cause one.
 constexpr std::size_t kMaxPendingReviews = 256;
 // As upstream's defaults for webhooks have it.
-constexpr Duration kAllowedFor = 2min, kRefusedFor = 30s;
+constexpr Duration kAuthorizedTtl = 2min, kUnauthorizedTtl = 30s;
 
 const client::Ref kTokenReviews{"authentication.k8s.io", "v1", "tokenreviews"};
 const client::Ref kAccessReviews{"authorization.k8s.io", "v1", "subjectaccessreviews"};
@@ -73,10 +73,10 @@ std::vector<std::string> subresources_for(std::string_view path) {
   return {"proxy"};
 }
 
-NodeAccess::NodeAccess(Env env, client::Client& client, const Options& options)
+KubeletAuth::KubeletAuth(Env env, client::Client& client, const Options& options)
     : env_(env), client_(client), options_(options) {}
 
-http::Authentication NodeAccess::authenticate(const http::Request& header) const {
+http::Authentication KubeletAuth::authenticate(const http::Request& header) const {
   using enum http::Authentication;
   const std::string token = bearer_token(header);
   if (token.empty()) return failed;
@@ -85,7 +85,7 @@ http::Authentication NodeAccess::authenticate(const http::Request& header) const
   return known->second.allowed ? succeeded : failed;
 }
 
-Task<Result<void>> NodeAccess::check(const http::Request* request) {
+Task<Result<void>> KubeletAuth::check(const http::Request* request) {
   const auto& certificate = request->connection->client_certificate;
   if (certificate) {
     const auto& groups = certificate->organizations;
@@ -117,26 +117,26 @@ Task<Result<void>> NodeAccess::check(const http::Request* request) {
     std::size_t& count;
     ~Pending() { --count; }
   } const pending{++pending_reviews_};
-  const Result<void> allowed = co_await ask(request);
+  const Result<void> allowed = co_await try_allocate(request);
   remember(std::move(key), allowed);
   co_return allowed;
 }
 
-Task<Result<void>> NodeAccess::ask(const http::Request* request) {
-  SKIFF_CO_TRY(const Asked asked, co_await who(request));
+Task<Result<void>> KubeletAuth::try_allocate(const http::Request* request) {
+  SKIFF_CO_TRY(const RequestAttributes requested, co_await who(request));
   const std::string verb = verb_of(*request);
   const std::vector<std::string> names = subresources_for(request->path);
   for (const std::string& name : names) {
-    SKIFF_CO_TRY(const bool allowed, co_await may(asked, verb, name));
+    SKIFF_CO_TRY(const bool allowed, co_await may(requested, verb, name));
     if (allowed) co_return Result<void>();
   }
-  co_return Error{Code::forbidden, "Forbidden (user=" + asked.name + ", verb=" + verb +
+  co_return Error{Code::forbidden, "Forbidden (user=" + requested.name + ", verb=" + verb +
                                        ", resource=nodes, subresource(s)=[" + names.front() + "])"};
 }
 
-Task<Result<NodeAccess::Asked>> NodeAccess::who(const http::Request* request) {
+Task<Result<KubeletAuth::RequestAttributes>> KubeletAuth::who(const http::Request* request) {
   const auto& certificate = request->connection->client_certificate;
-  Asked out;
+  RequestAttributes out;
   if (certificate) {
     out.name = certificate->common_name;
     out.groups = certificate->organizations;
@@ -146,8 +146,8 @@ Task<Result<NodeAccess::Asked>> NodeAccess::who(const http::Request* request) {
   Value review =
       Value::object({{"apiVersion", "authentication.k8s.io/v1"}, {"kind", "TokenReview"}});
   review.member("spec").set("token", bearer_token(*request));
-  SKIFF_CO_TRY(const ObjectPtr answer, co_await client_.create(kTokenReviews, std::move(review)));
-  const Value& status = answer->root()["status"];
+  SKIFF_CO_TRY(const ObjectPtr response, co_await client_.create(kTokenReviews, std::move(review)));
+  const Value& status = response->root()["status"];
   if (!status["authenticated"].as_bool()) co_return Error{Code::unauthorized, "Unauthorized"};
   out.name = status["user"]["username"].as_string();
   out.uid = status["user"]["uid"].as_string();
@@ -157,7 +157,8 @@ Task<Result<NodeAccess::Asked>> NodeAccess::who(const http::Request* request) {
   co_return out;
 }
 
-Task<Result<bool>> NodeAccess::may(Asked who, std::string verb, std::string subresource) {
+Task<Result<bool>> KubeletAuth::may(RequestAttributes who, std::string verb,
+                                    std::string subresource) {
   Value groups = Value::array();
   for (const std::string& group : who.groups) groups.push_back(group);
   Value wanted = Value::object({{"verb", verb},
@@ -173,24 +174,25 @@ Task<Result<bool>> NodeAccess::may(Asked who, std::string verb, std::string subr
   if (who.extra.is_object()) spec.set("extra", who.extra);
   spec.set("groups", std::move(groups));
   spec.set("resourceAttributes", std::move(wanted));
-  SKIFF_CO_TRY(const ObjectPtr answer, co_await client_.create(kAccessReviews, std::move(review)));
-  co_return answer->root()["status"]["allowed"].as_bool();
+  SKIFF_CO_TRY(const ObjectPtr response,
+               co_await client_.create(kAccessReviews, std::move(review)));
+  co_return response->root()["status"]["allowed"].as_bool();
 }
 
-void NodeAccess::remember(std::string key, const Result<void>& allowed) {
+void KubeletAuth::remember(std::string key, const Result<void>& allowed) {
   // That the API could not be asked says nothing about the client.
   const Code code = allowed ? Code::unauthorized : allowed.error().code;
   if (code != Code::unauthorized && code != Code::forbidden) return;
   const TimePoint now = env_.clock->now();
-  if (verdicts_.size() >= kMostVerdicts) {
+  if (verdicts_.size() >= kMaxDecisions) {
     // Invalid tokens must not displace valid ones.
     std::erase_if(verdicts_, [now](const auto& entry) {
-      return !entry.second.allowed || entry.second.until + kAllowedFor <= now;
+      return !entry.second.allowed || entry.second.until + kAuthorizedTtl <= now;
     });
   }
-  if (verdicts_.size() >= kMostVerdicts) verdicts_.clear();
-  verdicts_.insert_or_assign(std::move(key),
-                             Verdict{allowed, now + (allowed ? kAllowedFor : kRefusedFor)});
+  if (verdicts_.size() >= kMaxDecisions) verdicts_.clear();
+  verdicts_.insert_or_assign(
+      std::move(key), CachedDecision{allowed, now + (allowed ? kAuthorizedTtl : kUnauthorizedTtl)});
 }
 
 }  // namespace skiff::kubelet

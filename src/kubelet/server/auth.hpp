@@ -17,10 +17,10 @@
 
 namespace skiff::kubelet {
 
-class NodeAccess {
+class KubeletAuth {
  public:
   // Both outlive this.
-  NodeAccess(Env env, client::Client& client, const Options& options);
+  KubeletAuth(Env env, client::Client& client, const Options& options);
 
   // Fails with unauthorized if authentication fails, forbidden without permission, and other codes
   // if the API server is unreachable. `request` must outlive the call.
@@ -29,26 +29,26 @@ class NodeAccess {
   http::Authentication authenticate(const http::Request& header) const;
 
  private:
-  struct Asked {
+  struct RequestAttributes {
     std::string name;
     std::vector<std::string> groups;
     std::string uid;
     api::Value extra;
   };
-  struct Verdict {
+  struct CachedDecision {
     Result<void> allowed;
     TimePoint until;
   };
-  Task<Result<void>> ask(const http::Request* request);
-  Task<Result<Asked>> who(const http::Request* request);
-  Task<Result<bool>> may(Asked who, std::string verb, std::string subresource);
+  Task<Result<void>> try_allocate(const http::Request* request);
+  Task<Result<RequestAttributes>> who(const http::Request* request);
+  Task<Result<bool>> may(RequestAttributes who, std::string verb, std::string subresource);
   void remember(std::string key, const Result<void>& allowed);
 
   Env env_;
   client::Client& client_;
   const Options& options_;
   std::size_t pending_reviews_ = 0;
-  std::map<std::string, Verdict> verdicts_;  // by identity and requested access
+  std::map<std::string, CachedDecision> verdicts_;  // by identity and requested access
 };
 
 // Returns the `nodes` subresources, any of which authorizes a path. Pure.

@@ -50,7 +50,7 @@ Value taints(const std::vector<std::string>& given) {
 
 }  // namespace
 
-Value shown_configuration(const Options& o) {
+Value configz(const Options& o) {
   Value config = Value::object({{"address", o.bind_address},
                                 {"port", std::int64_t{o.port}},
                                 {"clusterDomain", o.cluster_domain},

@@ -8,6 +8,6 @@
 namespace skiff::kubelet {
 
 // Pure: {"kubeletconfig": {...}}.
-api::Value shown_configuration(const Options& options);
+api::Value configz(const Options& options);
 
 }  // namespace skiff::kubelet

@@ -161,7 +161,7 @@ class DirectoryWatch {
   asio::posix::stream_descriptor descriptor_;
 };
 
-bool renamed_away(int fd, const std::string& path) {
+bool was_rotated(int fd, const std::string& path) {
   struct stat open_file {};
   struct stat named {};
   if (::fstat(fd, &open_file) != 0 || ::stat(path.c_str(), &named) != 0) return false;
@@ -223,7 +223,7 @@ Task<Result<void>> read_log(Env env, std::string path, LogOptions options,
         continue;
       }
       if (!newest || !options.follow || !alive) break;
-      if (fd.get() < 0 || renamed_away(fd.get(), path)) {
+      if (fd.get() < 0 || was_rotated(fd.get(), path)) {
         fd = Fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
         offset = 0;
         if (fd.get() >= 0) continue;

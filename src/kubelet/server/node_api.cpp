@@ -36,12 +36,12 @@ http::Response json(Value v) {
   return http::Response::make(200, "application/json", std::move(body));
 }
 
-http::Response error_response(const Error& why) {
+http::Response error_response(const Error& reason) {
   int status = 500;
-  if (why.code == Code::unauthorized) status = 401;
-  if (why.code == Code::forbidden) status = 403;
-  if (why.code == Code::too_many_requests) status = 429;
-  return http::Response::text(status, why.message + "\n");
+  if (reason.code == Code::unauthorized) status = 401;
+  if (reason.code == Code::forbidden) status = 403;
+  if (reason.code == Code::too_many_requests) status = 429;
+  return http::Response::text(status, reason.message + "\n");
 }
 
 }  // namespace
@@ -90,7 +90,7 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     co_return;
   }
   if (request.path.rfind("/images", 0) == 0) {
-    exchange.respond(co_await answer_images(&images_, std::move(request)));
+    exchange.respond(co_await handle_images(&images_, std::move(request)));
     co_return;
   }
   if (is_stream_path(request.path)) {
@@ -113,7 +113,7 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     list.set("items", std::move(items));
     exchange.respond(json(std::move(list)));
   } else if (request.path == "/configz") {
-    exchange.respond(json(shown_configuration(options_)));
+    exchange.respond(json(configz(options_)));
   } else if (request.path == "/stats/summary") {
     exchange.respond(
         json(co_await stats_.summary(http::is_on(request.query, "only_cpu_and_memory"))));

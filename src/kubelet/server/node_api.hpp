@@ -31,12 +31,12 @@ class NodeApi final : public http::Handler {
 
   Env env_;
   const Options& options_;
-  NodeAccess access_;
+  KubeletAuth access_;
   runtime::Runtime& runtime_;
   runtime::ImageStore& images_;
   FindWorker find_;
   ListPods list_;
-  Stats stats_;
+  StatsProvider stats_;
   NodeStreams streams_;
 };
 

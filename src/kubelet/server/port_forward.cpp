@@ -8,7 +8,7 @@ using http::Channels;
 
 namespace {
 
-constexpr std::size_t kMostConnections = 1000;  // of one client, whose second stream is missing
+constexpr std::size_t kMaxConnections = 1000;  // of one client, whose second stream is missing
 
 Result<std::uint16_t> parse_port(std::string_view text) {
   std::uint16_t port = 0;
@@ -20,7 +20,7 @@ Result<std::uint16_t> parse_port(std::string_view text) {
 }
 
 // What the client says goes to the pod, until the client ends it.
-Task<void> pass_in(Channel<std::string>* from, Descriptor* to) {
+Task<void> forward_input(Channel<std::string>* from, Descriptor* to) {
   while (auto bytes = co_await from->pop()) {
     const bool taken = co_await to->write(std::move(*bytes));
     if (!taken) break;
@@ -86,8 +86,8 @@ Task<void> PortForward::run(std::vector<std::uint16_t> ports) {
   co_await tasks_.join();
 }
 
-Task<void> PortForward::refuse(std::uint32_t channel, std::string why) {
-  co_await link_->write(channel, std::move(why));
+Task<void> PortForward::check_admission(std::uint32_t channel, std::string reason) {
+  co_await link_->write(channel, std::move(reason));
   co_await link_->finish(channel);
 }
 
@@ -96,9 +96,9 @@ Task<void> PortForward::open(const Channels::Event* event) {
   const http::Headers& headers = event->headers;
   const std::string type(headers.get("streamType"));
   const Result<std::uint16_t> port = parse_port(headers.get("port"));
-  if (!port) co_return co_await refuse(event->channel, port.error().message);
+  if (!port) co_return co_await check_admission(event->channel, port.error().message);
   if (type != "data" && type != "error") {
-    co_return co_await refuse(event->channel, "invalid stream type \"" + type + "\"");
+    co_return co_await check_admission(event->channel, "invalid stream type \"" + type + "\"");
   }
   std::string request(headers.get("requestID"));
   // Clients of old open the stream for errors first and say nothing of a request.
@@ -112,9 +112,9 @@ Task<void> PortForward::open(const Channels::Event* event) {
   if (connection->data && connection->errors) {
     begin(connection);
     half_.erase(request);
-  } else if (half_.size() > kMostConnections) {
+  } else if (half_.size() > kMaxConnections) {
     half_.erase(request);
-    co_await refuse(event->channel, "too many unpaired port-forward streams");
+    co_await check_admission(event->channel, "too many unpaired port-forward streams");
   }
 }
 
@@ -129,7 +129,7 @@ Task<void> PortForward::forward(ConnectionPtr connection) {
   const auto dialed = co_await runtime_.dial(sandbox_id_, connection->port);
   if (dialed) {
     Descriptor socket(env_.executor, *dialed);
-    auto answer = [](Descriptor* from, Channels* link, std::uint32_t channel) -> Task<void> {
+    auto response = [](Descriptor* from, Channels* link, std::uint32_t channel) -> Task<void> {
       for (;;) {
         std::string bytes = co_await from->read();
         if (bytes.empty()) co_return;
@@ -138,11 +138,11 @@ Task<void> PortForward::forward(ConnectionPtr connection) {
       }
     };
     auto ask = [](Channel<std::string>* from, Descriptor* to, Signal* never) -> Task<void> {
-      co_await pass_in(from, to);
+      co_await forward_input(from, to);
       co_await never->wait();  // a client that has said all still hears the answer
     };
     Signal never(env_.executor);
-    auto answering = answer(&socket, link_.get(), data);
+    auto answering = response(&socket, link_.get(), data);
     auto asking = ask(&connection->from_client, &socket, &never);
     co_await race(std::move(answering), std::move(asking));
   } else {

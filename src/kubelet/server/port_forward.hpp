@@ -37,7 +37,7 @@ class PortForward {
   Task<void> open(const http::Channels::Event* event);
   void begin(const ConnectionPtr& connection);
   Task<void> forward(ConnectionPtr connection);
-  Task<void> refuse(std::uint32_t channel, std::string why);
+  Task<void> check_admission(std::uint32_t channel, std::string reason);
 
   Env env_;
   runtime::Runtime& runtime_;

@@ -12,7 +12,7 @@ namespace {
 // How long a process's output may still be on its way when it has ended: a terminal passes it on in
 // its own time, and children that it left may hold the pipe for ever.
 constexpr Duration kLastWords = 100ms;
-constexpr std::size_t kLongestSize = 1024;
+constexpr std::size_t kMaxSize = 1024;
 
 Value status_of(std::string_view status) {
   Value out = Value::object();
@@ -42,12 +42,12 @@ Value exit_status(int code) {
   return with_cause(std::move(status), "ExitCode", number);
 }
 
-Value failure_status(const std::string& why) {
+Value failure_status(const std::string& reason) {
   Value status = status_of("Failure");
-  status.set("message", "Internal error occurred: " + why);
+  status.set("message", "Internal error occurred: " + reason);
   status.set("reason", "InternalError");
   status.set("code", 500);
-  return with_cause(std::move(status), "", why);
+  return with_cause(std::move(status), "", reason);
 }
 
 std::optional<runtime::TerminalSize> SizeReader::feed(std::string_view bytes) {
@@ -63,7 +63,7 @@ std::optional<runtime::TerminalSize> SizeReader::feed(std::string_view bytes) {
     };
     size = runtime::TerminalSize{side("Width"), side("Height")};
   }
-  if (pending_.size() > kLongestSize) pending_.clear();
+  if (pending_.size() > kMaxSize) pending_.clear();
   return size;
 }
 
@@ -86,11 +86,11 @@ Task<void> RemoteCommand::run(Start start) {
       ++speaking_;
       tasks_.spawn("remote output", pass_on(output));
     }
-    tasks_.spawn("remote end", see_it_end());
+    tasks_.spawn("remote end", wait_for_exit());
   } else {
     const std::string verb = mode_ == Mode::exec ? "executing command in" : "attaching to";
-    tasks_.spawn("remote end",
-                 tell(failure_status("error " + verb + " container: " + started.error().message)));
+    tasks_.spawn("remote end", report(failure_status("error " + verb +
+                                                     " container: " + started.error().message)));
   }
   co_await listen();
   tasks_.cancel();
@@ -145,7 +145,7 @@ Task<void> RemoteCommand::pass_on(Output* output) {
   spoken_.notify_all();
 }
 
-Task<void> RemoteCommand::see_it_end() {
+Task<void> RemoteCommand::wait_for_exit() {
   const Result<int> code = co_await process_->wait();
   Value status =
       code ? exit_status(mode_ == Mode::exec ? *code : 0) : failure_status(code.error().message);
@@ -157,10 +157,10 @@ Task<void> RemoteCommand::finish(Value status) {
   out_->descriptor.wake();
   err_->descriptor.wake();
   while (speaking_ > 0) co_await spoken_.wait();
-  co_await tell(std::move(status));
+  co_await report(std::move(status));
 }
 
-Task<void> RemoteCommand::tell(Value status) {
+Task<void> RemoteCommand::report(Value status) {
   const auto channel = channels_.of(Role::status);
   const bool good = status["status"].as_string() == "Success";
   std::string text = channels_.status_documents ? api::to_json(status)

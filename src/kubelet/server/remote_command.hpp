@@ -33,7 +33,7 @@ struct RemoteChannels {
 
 // The Status for an exit code, and for a process that could not be run.
 api::Value exit_status(int code);
-api::Value failure_status(const std::string& why);
+api::Value failure_status(const std::string& reason);
 
 // Parses terminal resize messages: a stream of JSON documents, split arbitrarily.
 class SizeReader {
@@ -71,9 +71,9 @@ class RemoteCommand {
 
   Task<void> listen();
   Task<void> pass_on(Output* output);
-  Task<void> see_it_end();
+  Task<void> wait_for_exit();
   Task<void> finish(api::Value status);
-  Task<void> tell(api::Value status);
+  Task<void> report(api::Value status);
 
   Env env_;
   RemoteChannels channels_;

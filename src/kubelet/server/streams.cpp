@@ -13,12 +13,12 @@ using http::MessageForm;
 
 namespace {
 
-constexpr Duration kStreamsToCome = 30s;  // for a client to open those that it wants
+constexpr Duration kStreamCreationTimeout = 30s;  // for a client to open those that it wants
 constexpr std::string_view kSpdy = "SPDY/3.1";
 constexpr std::string_view kVersionHeader = "X-Stream-Protocol-Version";
 
 // By what clients offer, the forms of messages that a server knows.
-constexpr MessageForm kCommandForms[] = {
+constexpr MessageForm kCommandProtocols[] = {
     {"", false, false},
     {"channel.k8s.io", false, false},
     {"base64.channel.k8s.io", true, false},
@@ -26,7 +26,7 @@ constexpr MessageForm kCommandForms[] = {
     {"v4.base64.channel.k8s.io", true, false},
     {"v5.channel.k8s.io", false, true},
 };
-constexpr MessageForm kForwardForms[] = {
+constexpr MessageForm kForwardProtocols[] = {
     {"", false, false},
     {"v4.channel.k8s.io", false, false},
     {"v4.base64.channel.k8s.io", true, false},
@@ -40,24 +40,24 @@ constexpr std::string_view kForwardVersions[] = {"portforward.k8s.io"};
 Task<Result<http::ByteStream*>> accept_spdy(http::Request request, http::Exchange* exchange,
                                             std::span<const std::string_view> known,
                                             std::string* chosen) {
-  const auto wishes = http::offers_of(request.headers, kVersionHeader);
+  const auto requests = http::offers_of(request.headers, kVersionHeader);
   if (request.headers.get("Upgrade") != kSpdy) {
     co_return Error{Code::bad_request, "Upgrade request required: WebSocket or SPDY/3.1"};
   }
-  if (wishes.empty()) {
+  if (requests.empty()) {
     co_return Error{Code::bad_request, "unable to upgrade: header " + std::string(kVersionHeader) +
                                            " does not exist in request"};
   }
-  const auto is_known = [&](const std::string& wish) {
-    return std::find(known.begin(), known.end(), wish) != known.end();
+  const auto is_known = [&](const std::string& request_spec) {
+    return std::find(known.begin(), known.end(), request_spec) != known.end();
   };
-  const auto wish = std::find_if(wishes.begin(), wishes.end(), is_known);
-  if (wish == wishes.end()) {
+  const auto request_spec = std::find_if(requests.begin(), requests.end(), is_known);
+  if (request_spec == requests.end()) {
     co_return Error{Code::forbidden,
                     "unable to upgrade: unable to negotiate protocol: client supports [" +
-                        join(wishes, " ") + "]"};
+                        join(requests, " ") + "]"};
   }
-  *chosen = *wish;
+  *chosen = *request_spec;
   http::Headers headers;
   headers.add("Upgrade", std::string(kSpdy));
   headers.add(std::string(kVersionHeader), *chosen);
@@ -66,13 +66,13 @@ Task<Result<http::ByteStream*>> accept_spdy(http::Request request, http::Exchang
 }
 
 // What the client wants to see of a command.
-struct Wants {
+struct StreamOptions {
   bool in = false;
   bool out = false;
   bool err = false;
   bool tty = false;
 
-  explicit Wants(const http::Query& q)
+  explicit StreamOptions(const http::Query& q)
       : in(q.get("input") == "1"),
         out(q.get("output") == "1"),
         err(q.get("error") == "1" && q.get("tty") != "1"),  // a terminal has no stderr
@@ -80,8 +80,8 @@ struct Wants {
 };
 
 Task<Result<RemoteChannels>> accept_messages(Env env, http::Request request,
-                                             http::Exchange* exchange, Wants wants) {
-  SKIFF_CO_TRY(const MessageForm form, http::choose_form(request, kCommandForms));
+                                             http::Exchange* exchange, StreamOptions wants) {
+  SKIFF_CO_TRY(const MessageForm form, http::choose_subprotocol(request, kCommandProtocols));
   auto socket = co_await http::WebSocket::accept(env, std::move(request), exchange,
                                                  std::string(form.protocol));
   if (!socket) co_return socket.error();
@@ -94,8 +94,8 @@ Task<Result<RemoteChannels>> accept_messages(Env env, http::Request request,
   }
   // Clients take the first message, of any channel, for a sign that the other side is there.
   const Role first = wants.out ? Role::out : wants.err ? Role::err : Role::status;
-  const Result<void> said = co_await channels.link->write(*channels.of(first), std::string());
-  if (!said) co_return said.error();
+  const Result<void> reported = co_await channels.link->write(*channels.of(first), std::string());
+  if (!reported) co_return reported.error();
   co_return channels;
 }
 
@@ -118,7 +118,7 @@ Task<Result<void>> await_streams(RemoteChannels* channels, std::size_t count) {
 }
 
 Task<Result<RemoteChannels>> accept_streams(Env env, http::Request request,
-                                            http::Exchange* exchange, Wants wants) {
+                                            http::Exchange* exchange, StreamOptions wants) {
   std::string version;
   auto bytes = co_await accept_spdy(std::move(request), exchange, kCommandVersions, &version);
   if (!bytes) co_return bytes.error();
@@ -128,18 +128,18 @@ Task<Result<RemoteChannels>> accept_streams(Env env, http::Request request,
   const bool resizes = wants.tty && (version.starts_with("v4") || version.starts_with("v3"));
   const int count = 1 + int{wants.in} + int{wants.out} + int{wants.err} + int{resizes};
   auto waiting = await_streams(&channels, static_cast<std::size_t>(count));
-  const Result<void> there =
-      co_await with_timeout(*env.clock, kStreamsToCome, "the client's streams", std::move(waiting));
+  const Result<void> there = co_await with_timeout(*env.clock, kStreamCreationTimeout,
+                                                   "the client's streams", std::move(waiting));
   if (!there) co_return there.error();
   co_return channels;
 }
 
-http::Response stream_error_response(const Error& why) {
-  const int status = why.code == Code::bad_request ? 400
-                     : why.code == Code::forbidden ? 403
-                     : why.code == Code::not_found ? 404
-                                                   : 500;
-  return http::Response::text(status, why.message);
+http::Response stream_error_response(const Error& reason) {
+  const int status = reason.code == Code::bad_request ? 400
+                     : reason.code == Code::forbidden ? 403
+                     : reason.code == Code::not_found ? 404
+                                                      : 500;
+  return http::Response::text(status, reason.message);
 }
 
 }  // namespace
@@ -180,7 +180,7 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
                                         std::string id, bool exec) {
   runtime::ExecRequest what;
   for (const std::string_view part : request.query.all("command")) what.command.emplace_back(part);
-  const Wants wants(request.query);
+  const StreamOptions wants(request.query);
   what.tty = wants.tty;
   what.stdin_open = wants.in;
   if (!wants.in && !wants.out && !wants.err) {
@@ -193,7 +193,7 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   // From here on closing the connection is what ends this, also when the server stops: the streams'
   // tasks have to be joined.
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-  const bool messages = http::asks_for_websocket(request);
+  const bool messages = http::is_websocket_request(request);
   auto accepting = messages ? accept_messages(env_, std::move(request), exchange, wants)
                             : accept_streams(env_, std::move(request), exchange, wants);
   auto channels = co_await std::move(accepting);
@@ -217,8 +217,8 @@ Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* e
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   std::unique_ptr<http::ByteStream> tunnel;  // SPDY within WebSocket, as kubectl has it
   std::unique_ptr<Channels> link;
-  if (http::asks_for_websocket(request)) {
-    SKIFF_CO_TRY(const MessageForm form, http::choose_form(request, kForwardForms));
+  if (http::is_websocket_request(request)) {
+    SKIFF_CO_TRY(const MessageForm form, http::choose_subprotocol(request, kForwardProtocols));
     const bool tunnelled = form.protocol.starts_with(kSpdy);
     if (!tunnelled && ports.empty()) {
       co_return Error{Code::bad_request, "query parameter \"port\" is required"};

@@ -8,7 +8,7 @@ namespace {
 using runtime::ContainerUsage;
 using runtime::SandboxStatus;
 
-constexpr Duration kForgetAfter = 10min;  // what is no longer measured
+constexpr Duration kSampleTtl = 10min;  // what is no longer measured
 
 std::int64_t number(std::uint64_t n) { return static_cast<std::int64_t>(n); }
 
@@ -53,11 +53,12 @@ class Family {
 
 }  // namespace
 
-Stats::Stats(Env env, const Options& options, runtime::Runtime& runtime,
-             runtime::ImageStore& images)
+StatsProvider::StatsProvider(Env env, const Options& options, runtime::Runtime& runtime,
+                             runtime::ImageStore& images)
     : env_(env), options_(options), runtime_(runtime), images_(images), began_(env.clock->wall()) {}
 
-std::uint64_t Stats::rate_of(const std::string& key, WallTime at, std::uint64_t cpu_nanoseconds) {
+std::uint64_t StatsProvider::rate_of(const std::string& key, WallTime at,
+                                     std::uint64_t cpu_nanoseconds) {
   Sample& last = samples_[key];
   const auto passed = std::chrono::duration_cast<std::chrono::milliseconds>(at - last.at).count();
   const bool comparable = last.at != WallTime{} && cpu_nanoseconds >= last.cpu_nanoseconds;
@@ -71,7 +72,7 @@ std::uint64_t Stats::rate_of(const std::string& key, WallTime at, std::uint64_t 
   return last.rate;
 }
 
-Value Stats::usage_of(const std::string& key, const runtime::Usage& usage) {
+Value StatsProvider::usage_of(const std::string& key, const runtime::Usage& usage) {
   const std::string at = format_time(usage.at);
   Value cpu = Value::object({{"time", Value(at)}});
   cpu.set("usageNanoCores", number(rate_of(key, usage.at, usage.cpu_nanoseconds)));
@@ -90,7 +91,7 @@ Value Stats::usage_of(const std::string& key, const runtime::Usage& usage) {
   return out;
 }
 
-Value Stats::container_stats(const ContainerUsage& usage) {
+Value StatsProvider::container_stats(const ContainerUsage& usage) {
   Value out = Value::object({{"name", usage.name}});
   const auto status = runtime_.container_status(usage.container_id);
   const WallTime started = status && status->started_at ? *status->started_at : usage.usage.at;
@@ -104,7 +105,7 @@ Value Stats::container_stats(const ContainerUsage& usage) {
   return out;
 }
 
-Value Stats::node_stats(const NodeUsage& usage, WallTime at) {
+Value StatsProvider::node_stats(const NodeUsage& usage, WallTime at) {
   const std::string now = format_time(at);
   Value out = Value::object({{"nodeName", options_.node_name}, {"startTime", format_time(began_)}});
   Value cpu = Value::object({{"time", Value(now)}});
@@ -128,7 +129,7 @@ Value Stats::node_stats(const NodeUsage& usage, WallTime at) {
   return out;
 }
 
-Task<Value> Stats::summary(bool only_cpu_and_memory) {
+Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
   const auto containers = co_await runtime_.container_stats("");
   struct Seen {
     NodeUsage node;
@@ -137,7 +138,7 @@ Task<Value> Stats::summary(bool only_cpu_and_memory) {
   auto look = [root = options_.root_dir] { return Seen{read_node_usage(), read_disk_usage(root)}; };
   const Seen seen = co_await env_.blocking->run(std::move(look));
   const WallTime at = env_.clock->wall();
-  std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kForgetAfter; });
+  std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });
   Value node = node_stats(seen.node, at);
   if (!only_cpu_and_memory) {
     const std::string now = format_time(at);
@@ -175,7 +176,7 @@ Task<Value> Stats::summary(bool only_cpu_and_memory) {
   co_return out;
 }
 
-Task<std::string> Stats::resource_metrics() {
+Task<std::string> StatsProvider::resource_metrics() {
   Family container_cpu("container_cpu_usage_seconds_total", "counter",
                        "Cumulative cpu time consumed by the container in core-seconds");
   Family container_memory("container_memory_working_set_bytes", "gauge",
@@ -190,7 +191,7 @@ Task<std::string> Stats::resource_metrics() {
                   "Cumulative cpu time consumed by the node in core-seconds");
   Family node_memory("node_memory_working_set_bytes", "gauge",
                      "Current working set of the node in bytes");
-  Family trouble("resource_scrape_error", "gauge",
+  Family failure("resource_scrape_error", "gauge",
                  "1 if there was an error while getting container metrics, 0 otherwise");
   const auto containers = co_await runtime_.container_stats("");
   std::map<std::string, std::string> pods;  // labels by sandbox
@@ -219,16 +220,16 @@ Task<std::string> Stats::resource_metrics() {
   const WallTime now = env_.clock->wall();
   node_cpu.add("", seconds(node.cpu_nanoseconds), now);
   node_memory.add("", static_cast<double>(node.memory_total - node.memory_available), now);
-  trouble.add(containers ? 0 : 1);
+  failure.add(containers ? 0 : 1);
   std::string out;
   for (const Family* f : {&container_cpu, &container_memory, &container_start, &node_cpu,
-                          &node_memory, &pod_cpu, &pod_memory, &trouble}) {
+                          &node_memory, &pod_cpu, &pod_memory, &failure}) {
     out += f->text();
   }
   co_return out;
 }
 
-Task<std::string> Stats::cadvisor_metrics() {
+Task<std::string> StatsProvider::cadvisor_metrics() {
   Family cpu("container_cpu_usage_seconds_total", "counter",
              "Cumulative cpu time consumed in seconds.");
   Family usage("container_memory_usage_bytes", "gauge", "Current memory usage in bytes.");

@@ -13,10 +13,11 @@
 
 namespace skiff::kubelet {
 
-class Stats {
+class StatsProvider {
  public:
   // All references outlive this.
-  Stats(Env env, const Options& options, runtime::Runtime& runtime, runtime::ImageStore& images);
+  StatsProvider(Env env, const Options& options, runtime::Runtime& runtime,
+                runtime::ImageStore& images);
 
   // `only_cpu_and_memory`: without file systems, which take longer to measure.
   Task<Value> summary(bool only_cpu_and_memory);

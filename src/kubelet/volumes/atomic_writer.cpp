@@ -44,7 +44,7 @@ Result<void> write_file(const fs::path& path, const VolumeFile& file, std::int64
   return {};
 }
 
-bool holds_already(const fs::path& data, const VolumeFiles& files) {
+bool is_up_to_date(const fs::path& data, const VolumeFiles& files) {
   std::error_code ec;
   std::size_t found = 0;
   for (fs::recursive_directory_iterator it(data, ec), end; !ec && it != end; it.increment(ec)) {
@@ -111,20 +111,20 @@ Result<void> make_real_entry(const fs::path& path, const fs::path& data, bool di
   const fs::file_status status = fs::symlink_status(path, ec);
   const bool replace = fs::is_symlink(status);
   if (fs::exists(status) && !replace) return {};
-  const fs::path made = replace ? path.parent_path() / "..mount_tmp" : path;
-  fs::remove_all(made, ec);
+  const fs::path created = replace ? path.parent_path() / "..mount_tmp" : path;
+  fs::remove_all(created, ec);
   if (!directory) {
-    SKIFF_CHECK(copy_key(path, made));
-  } else if (::mkdir(made.c_str(), 0755) != 0 || ::chmod(made.c_str(), 0755) != 0) {
-    return errno_error(errno, "mkdir " + made.string());
+    SKIFF_CHECK(copy_key(path, created));
+  } else if (::mkdir(created.c_str(), 0755) != 0 || ::chmod(created.c_str(), 0755) != 0) {
+    return errno_error(errno, "mkdir " + created.string());
   }
   if (!replace) return {};
-  if (directory) SKIFF_CHECK(link_names(made, ".." / data));
+  if (directory) SKIFF_CHECK(link_names(created, ".." / data));
   // Other containers may be reading through the link.
-  if (::renameat2(AT_FDCWD, made.c_str(), AT_FDCWD, path.c_str(), RENAME_EXCHANGE) != 0) {
+  if (::renameat2(AT_FDCWD, created.c_str(), AT_FDCWD, path.c_str(), RENAME_EXCHANGE) != 0) {
     return errno_error(errno, "rename " + path.string());
   }
-  fs::remove(made, ec);
+  fs::remove(created, ec);
   return {};
 }
 
@@ -182,10 +182,11 @@ Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
     const runtime::Mount* outer = parents.empty() ? nullptr : by_path.at(parents.back());
     if (outer != nullptr && volumes.contains(outer->host_path)) {
       const fs::path inside = fs::path(outer->sub_path) / path.substr(parents.back().size());
-      const Result<void> made = make_mount_point(
+      const Result<void> created = make_mount_point(
           outer->host_path, inside.lexically_normal().parent_path(), source_is_directory(*mount));
-      if (!made) {
-        return annotate(made.error(), "failed to create the mount point " + mount->container_path);
+      if (!created) {
+        return annotate(created.error(),
+                        "failed to create the mount point " + mount->container_path);
       }
     }
     parents.push_back(path);
@@ -200,7 +201,7 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   std::error_code ec;
   fs::create_directories(root, ec);
   if (ec) return errno_error(ec.value(), "mkdir " + directory);
-  if (fs::exists(data, ec) && holds_already(data, files)) return link_names(root, "..data");
+  if (fs::exists(data, ec) && is_up_to_date(data, files)) return link_names(root, "..data");
 
   std::string fresh = (root / "..XXXXXX").string();
   if (::mkdtemp(fresh.data()) == nullptr) return errno_error(errno, "mkdir " + fresh);

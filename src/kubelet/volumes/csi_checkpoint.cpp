@@ -23,7 +23,7 @@ std::string pods_volumes(const std::string& root, const std::string& uid) {
   return root + "/pods/" + uid + "/volumes/kubernetes.io~csi";
 }
 
-std::string directory_of(const std::string& root, const CsiRecord& r) {
+std::string directory_of(const std::string& root, const CsiCheckpoint& r) {
   return pods_volumes(root, r.uid) + "/" + r.name;
 }
 
@@ -33,13 +33,13 @@ Result<void> make(const std::string& path) {
   return ec ? Result<void>(errno_error(ec.value(), "mkdir " + path)) : Result<void>();
 }
 
-std::optional<CsiRecord> read_record(const fs::path& directory, const std::string& uid) {
+std::optional<CsiCheckpoint> read_record(const fs::path& directory, const std::string& uid) {
   std::ifstream in(directory.string() + kFile);
   std::stringstream text;
   text << in.rdbuf();
   const auto document = api::parse_json(text.str());
   if (!document) return std::nullopt;
-  CsiRecord r;
+  CsiCheckpoint r;
   r.uid = uid;
   r.name = directory.filename();
   r.driver = (*document)["driverName"].as_string();
@@ -54,7 +54,7 @@ std::optional<CsiRecord> read_record(const fs::path& directory, const std::strin
 }
 
 // As group of a file that it may read, write, and enter where it is a directory.
-Result<void> give_one(const std::string& path, std::int64_t group) {
+Result<void> chown_entry(const std::string& path, std::int64_t group) {
   struct stat now {};
   if (::lstat(path.c_str(), &now) != 0) return errno_error(errno, "stat " + path);
   if (::lchown(path.c_str(), static_cast<uid_t>(-1), static_cast<gid_t>(group)) != 0) {
@@ -69,7 +69,7 @@ Result<void> give_one(const std::string& path, std::int64_t group) {
 
 }  // namespace
 
-Result<void> write_csi_record(const std::string& root, const CsiRecord& r) {
+Result<void> write_csi_record(const std::string& root, const CsiCheckpoint& r) {
   const std::string directory = directory_of(root, r);
   SKIFF_CHECK(make(directory));
   SKIFF_CHECK(make(fs::path(r.target).parent_path()));
@@ -85,8 +85,8 @@ Result<void> write_csi_record(const std::string& root, const CsiRecord& r) {
   return files::write_private(directory + kFile, api::to_json(out));
 }
 
-std::vector<CsiRecord> read_csi_records(const std::string& root, const std::string& uid) {
-  std::vector<CsiRecord> out;
+std::vector<CsiCheckpoint> read_csi_records(const std::string& root, const std::string& uid) {
+  std::vector<CsiCheckpoint> out;
   std::error_code ec;
   for (const auto& entry : fs::directory_iterator(pods_volumes(root, uid), ec)) {
     if (auto record = read_record(entry.path(), uid)) out.push_back(std::move(*record));
@@ -94,23 +94,25 @@ std::vector<CsiRecord> read_csi_records(const std::string& root, const std::stri
   return out;
 }
 
-std::vector<CsiRecord> read_all_csi_records(const std::string& root) {
-  std::vector<CsiRecord> out;
+std::vector<CsiCheckpoint> read_all_csi_records(const std::string& root) {
+  std::vector<CsiCheckpoint> out;
   std::error_code ec;
   for (const auto& pod : fs::directory_iterator(root + "/pods", ec)) {
-    for (CsiRecord& r : read_csi_records(root, pod.path().filename())) out.push_back(std::move(r));
+    for (CsiCheckpoint& r : read_csi_records(root, pod.path().filename()))
+      out.push_back(std::move(r));
   }
   return out;
 }
 
-bool csi_volume_used_by_others(const std::string& root, const CsiRecord& record) {
-  const std::vector<CsiRecord> all = read_all_csi_records(root);
-  return std::any_of(all.begin(), all.end(), [&](const CsiRecord& r) {
+bool csi_volume_used_by_others(const std::string& root, const CsiCheckpoint& record) {
+  const std::vector<CsiCheckpoint> all = read_all_csi_records(root);
+  return std::any_of(all.begin(), all.end(), [&](const CsiCheckpoint& r) {
     return r.driver == record.driver && r.handle == record.handle && r.uid != record.uid;
   });
 }
 
-Result<void> remove_csi_record(const std::string& root, const CsiRecord& record, bool last) {
+Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint& record,
+                                   bool last) {
   std::error_code ec;
   const std::string directory = directory_of(root, record);
   // Drivers may leave the mount point itself, which is empty then.
@@ -126,7 +128,7 @@ Result<void> remove_csi_record(const std::string& root, const CsiRecord& record,
   return ec ? Result<void>(errno_error(ec.value(), "remove " + directory)) : Result<void>();
 }
 
-Result<void> give_to_group(const std::string& path, std::int64_t group, bool always) {
+Result<void> apply_fs_group(const std::string& path, std::int64_t group, bool always) {
   struct stat top {};
   if (::stat(path.c_str(), &top) != 0) return errno_error(errno, "stat " + path);
   const bool right = static_cast<std::int64_t>(top.st_gid) == group &&
@@ -135,9 +137,9 @@ Result<void> give_to_group(const std::string& path, std::int64_t group, bool alw
   std::error_code ec;
   for (auto it = fs::recursive_directory_iterator(path, ec); it != fs::end(it); it.increment(ec)) {
     if (ec) return errno_error(ec.value(), "read " + path);
-    SKIFF_CHECK(give_one(it->path(), group));
+    SKIFF_CHECK(chown_entry(it->path(), group));
   }
-  return give_one(path, group);  // last: it says that all is done
+  return chown_entry(path, group);  // last: it says that all is done
 }
 
 }  // namespace skiff::kubelet

@@ -9,7 +9,7 @@
 
 namespace skiff::kubelet {
 
-struct CsiRecord {
+struct CsiCheckpoint {
   std::string uid;   // the pod's
   std::string name;  // of the PersistentVolume, or of the pod's own volume
   std::string driver;
@@ -24,16 +24,16 @@ struct CsiRecord {
 };
 
 // Makes the directories that a driver expects, too.
-Result<void> write_csi_record(const std::string& root, const CsiRecord& record);
-std::vector<CsiRecord> read_csi_records(const std::string& root, const std::string& uid);
-std::vector<CsiRecord> read_all_csi_records(const std::string& root);
+Result<void> write_csi_record(const std::string& root, const CsiCheckpoint& record);
+std::vector<CsiCheckpoint> read_csi_records(const std::string& root, const std::string& uid);
+std::vector<CsiCheckpoint> read_all_csi_records(const std::string& root);
 // Whether another pod of this node has the same volume.
-bool csi_volume_used_by_others(const std::string& root, const CsiRecord& record);
+bool csi_volume_used_by_others(const std::string& root, const CsiCheckpoint& record);
 // After unpublishing, and with `last` after unstaging. conflict: something is still mounted there.
-Result<void> remove_csi_record(const std::string& root, const CsiRecord& record, bool last);
+Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint& record, bool last);
 
 // Lets `group` read and write all files below `path`. Unless `always`, nothing is done when the
 // directory itself looks right already.
-Result<void> give_to_group(const std::string& path, std::int64_t group, bool always);
+Result<void> apply_fs_group(const std::string& path, std::int64_t group, bool always);
 
 }  // namespace skiff::kubelet

@@ -43,7 +43,7 @@ std::string CsiDriver::capability(const CsiUse& use) const {
     mount.text(3, use.mount_group);
     out.item(2, mount.take());
   }
-  const bool apart = can(CsiAbility::single_node_multi_writer);
+  const bool apart = has_capability(CsiCapability::single_node_multi_writer);
   out.item(3, Message().number(1, access_mode(use.access_mode, apart)).take());
   return out.take();
 }
@@ -57,11 +57,11 @@ Task<Result<CsiNodeInfo>> CsiDriver::introduce() {
     SKIFF_CO_TRY(const Fields capability, Fields::read(one));
     const std::string text = capability.text(1);
     SKIFF_CO_TRY(const Fields rpc, Fields::read(text));
-    abilities_.insert(static_cast<CsiAbility>(rpc.number(1)));
+    abilities_.insert(static_cast<CsiCapability>(rpc.number(1)));
   }
   auto asking_who = call("/csi.v1.Node/NodeGetInfo", "");
-  SKIFF_CO_TRY(const std::string answer, co_await std::move(asking_who));
-  SKIFF_CO_TRY(const Fields info, Fields::read(answer));
+  SKIFF_CO_TRY(const std::string response, co_await std::move(asking_who));
+  SKIFF_CO_TRY(const Fields info, Fields::read(response));
   CsiNodeInfo out;
   out.node_id = info.text(1);
   out.max_volumes = static_cast<std::int64_t>(info.number(2));
@@ -115,8 +115,8 @@ Task<Result<std::int64_t>> CsiDriver::expand(CsiVolume v, std::string staging, s
   request.item(3, Message().number(1, static_cast<std::uint64_t>(bytes)).take());
   request.text(4, staging).item(5, capability(v.use)).map(6, secrets);
   auto calling = call("/csi.v1.Node/NodeExpandVolume", request.take());
-  SKIFF_CO_TRY(const std::string answer, co_await std::move(calling));
-  SKIFF_CO_TRY(const Fields fields, Fields::read(answer));
+  SKIFF_CO_TRY(const std::string response, co_await std::move(calling));
+  SKIFF_CO_TRY(const Fields fields, Fields::read(response));
   co_return static_cast<std::int64_t>(fields.number(1));
 }
 

@@ -15,7 +15,7 @@ namespace skiff::kubelet {
 using grpc::Strings;
 
 // NodeServiceCapability.RPC.Type
-enum class CsiAbility : std::uint8_t {
+enum class CsiCapability : std::uint8_t {
   stage = 1,
   stats = 2,
   expand = 3,
@@ -29,7 +29,7 @@ struct CsiUse {
   bool block = false;
   std::string fs_type;
   std::vector<std::string> mount_options;
-  std::string mount_group;  // only for drivers with CsiAbility::mount_group
+  std::string mount_group;  // only for drivers with CsiCapability::mount_group
   std::string access_mode;  // "ReadWriteOnce"
 };
 
@@ -53,7 +53,7 @@ class CsiDriver {
 
   const std::string& name() const noexcept { return name_; }
   const std::string& socket() const noexcept { return socket_; }
-  bool can(CsiAbility ability) const { return abilities_.contains(ability); }
+  bool has_capability(CsiCapability ability) const { return abilities_.contains(ability); }
 
   // Queries the driver's capabilities and node information. Call first.
   Task<Result<CsiNodeInfo>> introduce();
@@ -75,7 +75,7 @@ class CsiDriver {
   Env env_;
   std::string name_;
   std::string socket_;
-  std::set<CsiAbility> abilities_;
+  std::set<CsiCapability> abilities_;
 };
 
 }  // namespace skiff::kubelet

@@ -32,7 +32,7 @@ Task<Result<void>> CsiDrivers::add(std::string name, std::string socket) {
   if (info.max_volumes > 0) {
     entry.set("allocatable", Value::object({{"count", info.max_volumes}}));
   }
-  SKIFF_CO_CHECK(co_await tell(name, std::move(entry)));
+  SKIFF_CO_CHECK(co_await report(name, std::move(entry)));
   drivers_[name] = driver;
   log::info("kubelet", "CSI driver registered", {{"driver", name}, {"socket", socket}});
   co_return Result<void>();
@@ -41,10 +41,10 @@ Task<Result<void>> CsiDrivers::add(std::string name, std::string socket) {
 Task<Result<void>> CsiDrivers::remove(std::string name) {
   if (drivers_.erase(name) == 0) co_return Result<void>();
   log::info("kubelet", "CSI driver unregistered", {{"driver", name}});
-  co_return co_await tell(std::move(name), Value());
+  co_return co_await report(std::move(name), Value());
 }
 
-Task<Result<void>> CsiDrivers::tell(std::string name, Value entry) {
+Task<Result<void>> CsiDrivers::report(std::string name, Value entry) {
   const client::Ref ref = kCsiNodes.at("", options_.node_name);
   for (int attempt = 0;; ++attempt) {
     const auto known = co_await client_.get(ref);

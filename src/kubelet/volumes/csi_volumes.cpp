@@ -30,7 +30,7 @@ Strings strings_in(const Value& map) {
 
 struct CsiVolumes::Mount {
   ObjectPtr pod;
-  CsiRecord record;
+  CsiCheckpoint record;
   CsiVolume volume;
   bool read_only = false;
   bool attach = true;     // it has to be attached before it can be mounted
@@ -49,7 +49,7 @@ struct CsiVolumes::Mount {
   std::string place() const { return record.uid + "/" + record.name; }
 };
 
-CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectWatches& objects, CsiDrivers& drivers,
+CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectCache& objects, CsiDrivers& drivers,
                        const Options& options)
     : env_(env),
       client_(client),
@@ -57,7 +57,7 @@ CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectWatches& objects, 
       drivers_(drivers),
       options_(options),
       free_(env.executor) {
-  for (const CsiRecord& r : read_all_csi_records(options_.root_dir)) {
+  for (const CsiCheckpoint& r : read_all_csi_records(options_.root_dir)) {
     if (!r.attachment.empty()) in_use_.emplace(r.uid, r.key());
   }
 }
@@ -74,15 +74,15 @@ Task<void> CsiVolumes::release_unmounted(std::string uid, std::string key) {
   };
   if (std::ranges::none_of(in_use_, selected)) co_return;
   auto read = [root = options_.root_dir, uid] { return read_csi_records(root, uid); };
-  const std::vector<CsiRecord> records = co_await env_.blocking->run(std::move(read));
+  const std::vector<CsiCheckpoint> records = co_await env_.blocking->run(std::move(read));
   const std::size_t released = std::erase_if(in_use_, [&](const auto& use) {
-    return selected(use) && std::ranges::count(records, use.second, &CsiRecord::key) == 0;
+    return selected(use) && std::ranges::count(records, use.second, &CsiCheckpoint::key) == 0;
   });
   if (released > 0 && report_) co_await report_();
 }
 
 void CsiVolumes::place(Mount& mount) const {
-  CsiRecord& r = mount.record;
+  CsiCheckpoint& r = mount.record;
   const std::string root = options_.root_alias.empty() ? options_.root_dir : options_.root_alias;
   const std::string plugins = root + "/plugins/kubernetes.io/csi/";
   if (r.block) {
@@ -99,7 +99,7 @@ Task<Result<std::string>> CsiVolumes::publish_claim(ObjectPtr pod, std::string n
   const auto known = mounted_.find(pod->uid() + "/" + volume->name());
   if (known != mounted_.end()) {
     const MountPtr mount = known->second;
-    SKIFF_CO_CHECK(co_await grow(mount, claim, volume));
+    SKIFF_CO_CHECK(co_await expand_volume(mount, claim, volume));
     if (mount->next <= env_.clock->now()) co_return co_await publish(mount);
     co_return mount->record.target;
   }
@@ -122,16 +122,17 @@ Task<Result<std::string>> CsiVolumes::publish_claim(ObjectPtr pod, std::string n
   }
   const auto modes = spec["accessModes"].items();
   if (!modes.empty()) use.access_mode = modes.front().as_string();
-  const Value* asked = find_named((*pod)["spec"]["volumes"], name);
-  mount->read_only = csi["readOnly"].as_bool() ||
-                     (asked != nullptr && (*asked)["persistentVolumeClaim"]["readOnly"].as_bool());
+  const Value* requested = find_named((*pod)["spec"]["volumes"], name);
+  mount->read_only =
+      csi["readOnly"].as_bool() ||
+      (requested != nullptr && (*requested)["persistentVolumeClaim"]["readOnly"].as_bool());
   mount->stage_secret = csi["nodeStageSecretRef"];
   mount->publish_secret = csi["nodePublishSecretRef"];
   mount->expand_secret = csi["nodeExpandSecretRef"];
   // From now on this pod hears of the claim's growth.
   objects_.use(pod->uid(), kPersistentVolumeClaims.at(claim->ns(), claim->name()));
   SKIFF_CO_TRY(std::string target, co_await publish(mount));
-  SKIFF_CO_CHECK(co_await grow(mount, claim, volume));
+  SKIFF_CO_CHECK(co_await expand_volume(mount, claim, volume));
   co_return target;
 }
 
@@ -161,7 +162,7 @@ Task<Result<std::string>> CsiVolumes::publish_inline(ObjectPtr pod, std::string 
 }
 
 // What the cluster's CSIDriver object says of the driver; without one, what upstream assumes.
-Task<Result<void>> CsiVolumes::consult_driver_object(MountPtr mount) {
+Task<Result<void>> CsiVolumes::read_csi_driver(MountPtr mount) {
   const client::Ref ref = kCsiDrivers.at("", mount->record.driver);
   const auto object = co_await client_.get(ref);
   if (!object && object.error().code != Code::not_found) co_return object.error();
@@ -185,7 +186,7 @@ Task<Result<void>> CsiVolumes::consult_driver_object(MountPtr mount) {
 
 // The attach/detach controller asks for it, and the driver's own controller says when it is done.
 Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
-  const CsiRecord& r = mount->record;
+  const CsiCheckpoint& r = mount->record;
   // Before it counts as attached: nobody may detach it under us.
   if (in_use_.emplace(r.uid, mount->key()).second && report_) co_await report_();
   const std::string name = "csi-" + pki::sha256_hex(r.handle + r.driver + options_.node_name);
@@ -195,10 +196,10 @@ Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
   const auto attachment = co_await client_.get(ref);
   if (!attachment && attachment.error().code != Code::not_found) co_return attachment.error();
   if (!attachment || (*attachment)->deleting() || !(**attachment)["status"]["attached"].as_bool()) {
-    const std::string why =
+    const std::string reason =
         attachment ? (**attachment)["status"]["attachError"]["message"].as_string() : "";
     co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet" +
-                                           (why.empty() ? "" : ": " + why)};
+                                           (reason.empty() ? "" : ": " + reason)};
   }
   mount->volume.publish_context = strings_in((**attachment)["status"]["attachmentMetadata"]);
   co_return Result<void>();
@@ -223,8 +224,9 @@ Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount) {
   for (const Value& wanted : mount->token_requests.items()) {
     const std::string& audience = wanted["audience"].as_string();
     const std::int64_t seconds = wanted["expirationSeconds"].as_int(3600);
-    SKIFF_CO_TRY(const ObjectPtr answer, co_await request_token(&client_, pod, audience, seconds));
-    const Value& status = (*answer)["status"];
+    SKIFF_CO_TRY(const ObjectPtr response,
+                 co_await request_token(&client_, pod, audience, seconds));
+    const Value& status = (*response)["status"];
     tokens.set(audience, Value::object({{"token", status["token"]},
                                         {"expirationTimestamp", status["expirationTimestamp"]}}));
   }
@@ -233,18 +235,18 @@ Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount) {
   co_return Result<void>();
 }
 
-Task<void> CsiVolumes::take_turn(std::string volume) {
+Task<void> CsiVolumes::acquire_lock(std::string volume) {
   while (!busy_.insert(volume).second) co_await free_.wait();
 }
 
-void CsiVolumes::end_turn(const std::string& volume) {
+void CsiVolumes::release_lock(const std::string& volume) {
   busy_.erase(volume);
   free_.notify_all();
 }
 
 Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
   SKIFF_CO_TRY(const auto driver, drivers_.find(mount->record.driver));
-  SKIFF_CO_CHECK(co_await consult_driver_object(mount));
+  SKIFF_CO_CHECK(co_await read_csi_driver(mount));
   const std::string key = mount->key();
   if (mount->attach) {
     SKIFF_CO_CHECK(co_await attach(mount));
@@ -253,12 +255,13 @@ Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
     co_await release_unmounted(mount->record.uid, key);
   }
   place(*mount);
-  if (!driver->can(CsiAbility::stage) || mount->record.ephemeral) mount->record.staging.clear();
-  co_await take_turn(key);
+  if (!driver->has_capability(CsiCapability::stage) || mount->record.ephemeral)
+    mount->record.staging.clear();
+  co_await acquire_lock(key);
   struct End {
     CsiVolumes* self;
     const std::string& key;
-    ~End() { self->end_turn(key); }
+    ~End() { self->release_lock(key); }
   } const end{this, key};
   SKIFF_CO_CHECK(co_await this->mount(mount, driver));
   mount->next = mount->republish ? env_.clock->now() + kRepublish : TimePoint::max();
@@ -269,7 +272,7 @@ Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
 Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> driver) {
   const ObjectPtr pod = mount->pod;
   const std::int64_t group = (*pod)["spec"]["securityContext"]["fsGroup"].as_int(-1);
-  const bool by_driver = group >= 0 && driver->can(CsiAbility::mount_group);
+  const bool by_driver = group >= 0 && driver->has_capability(CsiCapability::mount_group);
   if (by_driver) mount->volume.use.mount_group = std::to_string(group);
   if (mount->pod_info) {
     Strings& context = mount->volume.volume_context;
@@ -305,18 +308,18 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
   }
   const bool always =
       (*pod)["spec"]["securityContext"]["fsGroupChangePolicy"].as_string() != "OnRootMismatch";
-  auto own = [target, group, always] { return give_to_group(target, group, always); };
+  auto own = [target, group, always] { return apply_fs_group(target, group, always); };
   co_return co_await env_.blocking->run(std::move(own));
 }
 
 // The volume is larger than the claim says: the driver makes the file system fill it.
-Task<Result<void>> CsiVolumes::grow(MountPtr mount, ObjectPtr claim, ObjectPtr volume) {
+Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ObjectPtr claim, ObjectPtr volume) {
   const Value& wanted = (*volume)["spec"]["capacity"]["storage"];
   const auto size = api::Quantity::parse(wanted.as_string());
   const auto has = api::Quantity::parse((*claim)["status"]["capacity"]["storage"].as_string());
   if (!size || !has || !(*has < *size)) co_return Result<void>();
   SKIFF_CO_TRY(const auto driver, drivers_.find(mount->record.driver));
-  if (driver->can(CsiAbility::expand)) {
+  if (driver->has_capability(CsiCapability::expand)) {
     SKIFF_CO_TRY(Strings secret, co_await secrets(mount->expand_secret, claim->ns()));
     const CsiVolume what = mount->volume;
     const auto grown = co_await driver->expand(what, mount->record.staging, mount->record.target,
@@ -334,15 +337,15 @@ Task<Result<void>> CsiVolumes::grow(MountPtr mount, ObjectPtr claim, ObjectPtr v
   status.set("conditions", std::move(conditions));
   status.set("allocatedResourceStatuses", Value());
   const client::Ref ref = kPersistentVolumeClaims.at(claim->key()).sub("status");
-  const auto told = co_await client_.patch(ref, api::PatchType::merge, std::move(patch));
-  co_return told ? Result<void>() : told.error();
+  const auto notified = co_await client_.patch(ref, api::PatchType::merge, std::move(patch));
+  co_return notified ? Result<void>() : notified.error();
 }
 
 Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
   auto read = [root = options_.root_dir, uid] { return read_csi_records(root, uid); };
-  const std::vector<CsiRecord> records = co_await env_.blocking->run(std::move(read));
+  const std::vector<CsiCheckpoint> records = co_await env_.blocking->run(std::move(read));
   Result<void> result;
-  for (const CsiRecord& record : records) {
+  for (const CsiCheckpoint& record : records) {
     const auto mount = std::make_shared<Mount>();
     mount->record = record;
     const Result<void> undone = co_await unpublish(mount);
@@ -355,11 +358,11 @@ Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
 
 Task<Result<void>> CsiVolumes::unpublish(MountPtr mount) {
   const std::string key = mount->key();
-  co_await take_turn(key);
+  co_await acquire_lock(key);
   struct End {
     CsiVolumes* self;
     const std::string& key;
-    ~End() { self->end_turn(key); }
+    ~End() { self->release_lock(key); }
   } const end{this, key};
   const Result<void> undone = co_await undo(mount);
   if (!undone) {
@@ -371,7 +374,7 @@ Task<Result<void>> CsiVolumes::unpublish(MountPtr mount) {
 }
 
 Task<Result<void>> CsiVolumes::undo(MountPtr mount) {
-  const CsiRecord record = mount->record;
+  const CsiCheckpoint record = mount->record;
   SKIFF_CO_TRY(const auto driver, drivers_.find(record.driver));
   SKIFF_CO_CHECK(co_await driver->unpublish(record.handle, record.target));
   auto look = [root = options_.root_dir, record] {
@@ -382,7 +385,7 @@ Task<Result<void>> CsiVolumes::undo(MountPtr mount) {
     SKIFF_CO_CHECK(co_await driver->unstage(record.handle, record.staging));
   }
   auto remove = [root = options_.root_dir, record, others] {
-    return remove_csi_record(root, record, !others);
+    return remove_csi_checkpoint(root, record, !others);
   };
   co_return co_await env_.blocking->run(std::move(remove));
 }

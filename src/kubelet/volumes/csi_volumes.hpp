@@ -34,7 +34,7 @@ class CsiDrivers {
 
  private:
   // `entry` null: the driver is gone.
-  Task<Result<void>> tell(std::string name, Value entry);
+  Task<Result<void>> report(std::string name, Value entry);
   Task<Result<void>> label_node(const std::string* name, const CsiNodeInfo* info);
 
   Env env_;
@@ -45,7 +45,7 @@ class CsiDrivers {
 
 class CsiVolumes {
  public:
-  CsiVolumes(Env env, client::Client& client, ObjectWatches& objects, CsiDrivers& drivers,
+  CsiVolumes(Env env, client::Client& client, ObjectCache& objects, CsiDrivers& drivers,
              const Options& options);
 
   // Publishes the pod's volume `name`, whose PVC `claim` is bound to `volume`, and returns its
@@ -74,7 +74,7 @@ class CsiVolumes {
   using MountPtr = std::shared_ptr<Mount>;
 
   Task<Result<std::string>> publish(MountPtr mount);
-  Task<Result<void>> consult_driver_object(MountPtr mount);
+  Task<Result<void>> read_csi_driver(MountPtr mount);
   Task<Result<void>> attach(MountPtr mount);
   // Ends the pod's use of the attachments that it has no checkpoint for, and so has not mounted:
   // of the volume `key`, or of all volumes if that is empty.
@@ -82,16 +82,16 @@ class CsiVolumes {
   Task<Result<void>> mount(MountPtr mount, std::shared_ptr<CsiDriver> driver);
   Task<Result<void>> unpublish(MountPtr mount);
   Task<Result<void>> undo(MountPtr mount);
-  Task<Result<void>> grow(MountPtr mount, ObjectPtr claim, ObjectPtr volume);
+  Task<Result<void>> expand_volume(MountPtr mount, ObjectPtr claim, ObjectPtr volume);
   Task<Result<void>> add_tokens(MountPtr mount);
   Task<Result<Strings>> secrets(Value reference, std::string ns);
-  Task<void> take_turn(std::string volume);
-  void end_turn(const std::string& volume);
+  Task<void> acquire_lock(std::string volume);
+  void release_lock(const std::string& volume);
   void place(Mount& mount) const;
 
   Env env_;
   client::Client& client_;
-  ObjectWatches& objects_;
+  ObjectCache& objects_;
   CsiDrivers& drivers_;
   const Options& options_;
   std::map<std::string, MountPtr> mounted_;  // by pod uid and volume name

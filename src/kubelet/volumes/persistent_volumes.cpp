@@ -43,7 +43,7 @@ Result<void> prepare(const std::string& path, bool make) {
 }
 
 Result<void> run(const std::vector<std::string>& words) {
-  SKIFF_TRY(const sys::ProgramEnd end, sys::run_program({.words = words, .limit = 10min}));
+  SKIFF_TRY(const sys::ProgramResult end, sys::run_program({.words = words, .limit = 10min}));
   if (end.status == 0) return {};
   return invalid(join(words, " ") + ": " + end.errors);
 }
@@ -77,19 +77,19 @@ Result<std::string> open_local(const Value& pod, const Value& spec, const std::s
   // Not under a database that runs, or has set its files up already: it minds their permissions.
   if (pod["status"]["phase"].as_string() == "Running") return path;
   const std::int64_t group = pod["spec"]["securityContext"]["fsGroup"].as_int(-1);
-  if (group >= 0) SKIFF_CHECK(give_to_group(std::filesystem::canonical(path, ec), group, false));
+  if (group >= 0) SKIFF_CHECK(apply_fs_group(std::filesystem::canonical(path, ec), group, false));
   return path;
 }
 
 }  // namespace
 
-std::string Volumes::claim_name(const api::Object& pod, const Value& volume) {
+std::string VolumeManager::claim_name(const api::Object& pod, const Value& volume) {
   if (volume["ephemeral"].is_object()) return pod.name() + "-" + volume["name"].as_string();
   return volume["persistentVolumeClaim"]["claimName"].as_string();
 }
 
-Task<Result<void>> Volumes::set_up_claim(ObjectPtr pod, std::string volume_name,
-                                         std::string claim) {
+Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume_name,
+                                               std::string claim) {
   SKIFF_CO_TRY(const ObjectPtr bound,
                co_await client_.get(kPersistentVolumeClaims.at(pod->ns(), claim)));
   // A pod that runs keeps its claim, and needs its other volumes refreshed.

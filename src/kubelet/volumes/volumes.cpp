@@ -72,7 +72,7 @@ std::string tmpfs_options(const Value& pod, const Value& source) {
 // `medium` is "HugePages-2Mi", or "HugePages" for a pod that asks for pages of one size.
 Result<std::string> hugetlbfs_options(const Value& pod, std::string_view medium) {
   constexpr std::string_view kResource = "hugepages-";
-  take_part(medium, '-');
+  next_token(medium, '-');
   std::vector<std::string> fitting;
   for (const auto& [name, amount] : api::pod_requests(pod)) {
     if (!name.starts_with(kResource)) continue;
@@ -215,7 +215,7 @@ VolumeFile token_file(const Value& pod, const std::string& token, int mode) {
 
 }  // namespace
 
-struct Volumes::Content {
+struct VolumeManager::Content {
   explicit Content(Budget* budget) : bytes(budget) {}
   Result<void> add(const std::string& path, VolumeFile file) {
     if (!bytes->spend(file.content.size() + kFileOverhead)) {
@@ -229,8 +229,8 @@ struct Volumes::Content {
   VolumeFiles files;
 };
 
-Volumes::Volumes(Env env, client::Client& client, ObjectWatches& objects, std::string root,
-                 std::string memory)
+VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objects,
+                             std::string root, std::string memory)
     : env_(env),
       client_(client),
       objects_(objects),
@@ -238,7 +238,7 @@ Volumes::Volumes(Env env, client::Client& client, ObjectWatches& objects, std::s
       memory_(memory.empty() ? root_ : std::move(memory)),
       unlocked_(env.executor) {}
 
-std::string Volumes::path_of(const Value& pod, const Value& volume) const {
+std::string VolumeManager::path_of(const Value& pod, const Value& volume) const {
   const std::string type = type_of(volume);
   if (type == "hostPath") return volume["hostPath"]["path"].as_string();
   const bool claimed = type == "persistentVolumeClaim" || type == "ephemeral" || type == "csi";
@@ -256,7 +256,7 @@ std::string Volumes::path_of(const Value& pod, const Value& volume) const {
          "/volumes/" + type + "/" + volume["name"].as_string();
 }
 
-Task<Result<void>> Volumes::set_up(ObjectPtr pod, EnvironmentSources sources) {
+Task<Result<void>> VolumeManager::set_up(ObjectPtr pod, EnvironmentSources sources) {
   Result<void> result;
   Budget bytes(kMaxProjectedBytes);
   for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
@@ -270,7 +270,7 @@ Task<Result<void>> Volumes::set_up(ObjectPtr pod, EnvironmentSources sources) {
   co_return result;
 }
 
-Task<Volumes::Lock> Volumes::lock(std::string uid) {
+Task<VolumeManager::Lock> VolumeManager::lock(std::string uid) {
   while (!locked_.insert(uid).second) co_await unlocked_.wait();
   auto unlock = [this, uid](void*) {
     locked_.erase(uid);
@@ -279,7 +279,8 @@ Task<Volumes::Lock> Volumes::lock(std::string uid) {
   co_return Lock(nullptr, std::move(unlock));
 }
 
-Task<Result<void>> Volumes::prepare_mounts(ObjectPtr pod, std::vector<runtime::Mount>* mounts) {
+Task<Result<void>> VolumeManager::prepare_mounts(ObjectPtr pod,
+                                                 std::vector<runtime::Mount>* mounts) {
   std::set<std::string> volumes;
   for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
     if (is_from_api(type_of(volume))) volumes.insert(path_of(pod->root(), volume));
@@ -288,8 +289,8 @@ Task<Result<void>> Volumes::prepare_mounts(ObjectPtr pod, std::vector<runtime::M
   co_return co_await env_.blocking->run(std::move(prepare));
 }
 
-Task<Result<void>> Volumes::set_up_one(ObjectPtr pod, const Value* volume,
-                                       EnvironmentSources* sources, Budget* bytes) {
+Task<Result<void>> VolumeManager::set_up_one(ObjectPtr pod, const Value* volume,
+                                             EnvironmentSources* sources, Budget* bytes) {
   const std::string type = type_of(*volume);
   const std::string path = path_of(pod->root(), *volume);
   const std::int64_t group = fs_group_of(pod->root());
@@ -341,8 +342,9 @@ Task<Result<void>> Volumes::set_up_one(ObjectPtr pod, const Value* volume,
   co_return co_await env_.blocking->run(std::move(write));
 }
 
-Task<Result<void>> Volumes::add_source(ObjectPtr pod, std::string type, const Value* source,
-                                       int mode, EnvironmentSources* sources, Content* content) {
+Task<Result<void>> VolumeManager::add_source(ObjectPtr pod, std::string type, const Value* source,
+                                             int mode, EnvironmentSources* sources,
+                                             Content* content) {
   if (type == "configMap" || type == "secret") {
     co_return co_await add_object(pod, type == "secret", source, mode, content);
   }
@@ -355,8 +357,8 @@ Task<Result<void>> Volumes::add_source(ObjectPtr pod, std::string type, const Va
   co_return invalid("projected source " + type + " is not supported by this node");
 }
 
-Task<Result<void>> Volumes::add_object(ObjectPtr pod, bool secret, const Value* source, int mode,
-                                       Content* content) {
+Task<Result<void>> VolumeManager::add_object(ObjectPtr pod, bool secret, const Value* source,
+                                             int mode, Content* content) {
   const std::string& name =
       (*source)[secret && source->has("secretName") ? "secretName" : "name"].as_string();
   const client::Ref ref = (secret ? kSecrets : kConfigMaps).at(pod->ns(), name);
@@ -397,8 +399,8 @@ Task<Result<void>> Volumes::add_object(ObjectPtr pod, bool secret, const Value* 
   co_return Result<void>();
 }
 
-Result<void> Volumes::add_downward(const Value& pod, const Value& source, int mode,
-                                   const EnvironmentSources& sources, Content& content) {
+Result<void> VolumeManager::add_downward(const Value& pod, const Value& source, int mode,
+                                         const EnvironmentSources& sources, Content& content) {
   for (const Value& item : source["items"].items()) {
     const Value& field = item["fieldRef"];
     Result<std::string> text = field.is_object()
@@ -413,29 +415,30 @@ Result<void> Volumes::add_downward(const Value& pod, const Value& source, int mo
 
 // KEP-1205: a token bound to the pod, renewed when four fifths of its life are over, and at
 // least once a day.
-Task<Result<void>> Volumes::add_token(ObjectPtr pod, const Value* source, int mode,
-                                      Content* content) {
+Task<Result<void>> VolumeManager::add_token(ObjectPtr pod, const Value* source, int mode,
+                                            Content* content) {
   const std::string& audience = (*source)["audience"].as_string();
   const std::string& path = (*source)["path"].as_string();
   const std::int64_t seconds = (*source)["expirationSeconds"].as_int(3600);
   const std::string key = std::to_string(seconds) + "/" + audience + "//" + path;
   Token token = tokens_[pod->uid()][key];
   if (token.token.empty() || token.renew_at <= env_.clock->now()) {
-    const TimePoint asked = env_.clock->now();
-    Result<ObjectPtr> answer = co_await request_token(&client_, pod, audience, seconds);
-    if (answer) {
+    const TimePoint requested = env_.clock->now();
+    Result<ObjectPtr> response = co_await request_token(&client_, pod, audience, seconds);
+    if (response) {
       // The API server may grant a shorter lifetime than was requested.
-      const std::chrono::seconds lifetime((**answer)["spec"]["expirationSeconds"].as_int(seconds));
-      token.token = (**answer)["status"]["token"].as_string();
-      token.renew_at = asked + std::min<std::chrono::seconds>(lifetime * 4 / 5, 24h);
+      const std::chrono::seconds lifetime(
+          (**response)["spec"]["expirationSeconds"].as_int(seconds));
+      token.token = (**response)["status"]["token"].as_string();
+      token.renew_at = requested + std::min<std::chrono::seconds>(lifetime * 4 / 5, 24h);
       token.failures = 0;
     } else if (token.token.empty()) {
-      co_return annotate(answer.error(), "failed to fetch token");
+      co_return annotate(response.error(), "failed to fetch token");
     } else {
       // The old token stays, so that the volume's other sources are still updated.
       token.renew_at = env_.clock->now() + set_up_retry_delay(token.failures++);
       log::warn("kubelet", "failed to renew a service account token",
-                {{"pod", pod->key().to_string()}, {"error", answer.error()}});
+                {{"pod", pod->key().to_string()}, {"error", response.error()}});
     }
     tokens_[pod->uid()][key] = token;
   }
@@ -443,14 +446,14 @@ Task<Result<void>> Volumes::add_token(ObjectPtr pod, const Value* source, int mo
 }
 
 // Volumes of other systems than this node's own need a driver.
-Error Volumes::not_ours(std::string_view type) {
+Error VolumeManager::not_ours(std::string_view type) {
   return invalid("volumes of the type " + std::string(type) +
                  " have no built-in support; install a CSI driver for them");
 }
 
 // A server that does not answer holds up who waits for it, and nobody else.
-Task<Result<void>> Volumes::set_up_nfs(ObjectPtr pod, std::string volume, Value source,
-                                       Value options) {
+Task<Result<void>> VolumeManager::set_up_nfs(ObjectPtr pod, std::string volume, Value source,
+                                             Value options) {
   const std::string path = pod_directory(pod->uid()) + "/volumes/nfs/" + volume;
   if (!nfs_thread_) nfs_thread_ = std::make_unique<BlockingPool>(1);
   auto mount = [share = nfs_share(source, options), path] { return mount_nfs(share, path); };
@@ -459,8 +462,8 @@ Task<Result<void>> Volumes::set_up_nfs(ObjectPtr pod, std::string volume, Value 
   co_return Result<void>();
 }
 
-Task<Result<void>> Volumes::mount_image(ObjectPtr pod, std::string volume, std::string image,
-                                        std::vector<std::string> layers) {
+Task<Result<void>> VolumeManager::mount_image(ObjectPtr pod, std::string volume, std::string image,
+                                              std::vector<std::string> layers) {
   if (layers.size() == 1) {
     images_[pod->uid()][volume] = layers.front();
     co_return Result<void>();
@@ -473,14 +476,15 @@ Task<Result<void>> Volumes::mount_image(ObjectPtr pod, std::string volume, std::
   co_return co_await env_.blocking->run(std::move(mount));
 }
 
-Task<Result<std::string>> Volumes::read_file(ObjectPtr pod, std::string volume, std::string path) {
+Task<Result<std::string>> VolumeManager::read_file(ObjectPtr pod, std::string volume,
+                                                   std::string path) {
   const Value* found = find_named((*pod)["spec"]["volumes"], volume);
   if (found == nullptr) co_return invalid("volume " + volume + " not found");
   auto read = [root = path_of(pod->root(), *found), path] { return read_inside(root, path); };
   co_return co_await env_.blocking->run(std::move(read));
 }
 
-TimePoint Volumes::renewal(const std::string& uid) const {
+TimePoint VolumeManager::renewal(const std::string& uid) const {
   TimePoint soonest = drivers_ != nullptr ? drivers_->renewal(uid) : TimePoint::max();
   const auto it = tokens_.find(uid);
   if (it == tokens_.end()) return soonest;
@@ -488,18 +492,18 @@ TimePoint Volumes::renewal(const std::string& uid) const {
   return soonest;
 }
 
-void Volumes::forget(const std::string& uid) {
+void VolumeManager::forget(const std::string& uid) {
   tokens_.erase(uid);
   images_.erase(uid);
   claims_.erase(uid);
   objects_.release(uid);
 }
 
-bool Volumes::holds(const std::string& uid) const {
+bool VolumeManager::holds(const std::string& uid) const {
   return drivers_ != nullptr && drivers_->holds(uid);
 }
 
-Task<Result<void>> Volumes::tear_down(std::string uid) {
+Task<Result<void>> VolumeManager::tear_down(std::string uid) {
   if (drivers_ != nullptr) SKIFF_CO_CHECK(co_await drivers_->unpublish_all(uid));
   forget(uid);
   auto remove = [path = pod_directory(uid), memory = memory_ + "/pods/" + uid]() -> Result<void> {
@@ -509,7 +513,7 @@ Task<Result<void>> Volumes::tear_down(std::string uid) {
   co_return co_await env_.blocking->run(std::move(remove));
 }
 
-Task<std::vector<std::string>> Volumes::pods_on_disk() {
+Task<std::vector<std::string>> VolumeManager::pods_on_disk() {
   auto list = [roots = std::array{root_, memory_}] {
     std::set<std::string> out;
     std::error_code ec;
@@ -523,8 +527,8 @@ Task<std::vector<std::string>> Volumes::pods_on_disk() {
   co_return co_await env_.blocking->run(std::move(list));
 }
 
-Result<std::vector<runtime::Mount>> Volumes::mounts(const Value& pod, const Value& container,
-                                                    const Environment& environment) const {
+Result<std::vector<runtime::Mount>> VolumeManager::mounts(const Value& pod, const Value& container,
+                                                          const Environment& environment) const {
   std::vector<runtime::Mount> out;
   for (const Value& m : container["volumeMounts"].items()) {
     const Value* volume = find_named(pod["spec"]["volumes"], m["name"].as_string());
@@ -554,8 +558,8 @@ Result<std::vector<runtime::Mount>> Volumes::mounts(const Value& pod, const Valu
   return out;
 }
 
-Result<std::vector<runtime::Device>> Volumes::devices(const Value& pod,
-                                                      const Value& container) const {
+Result<std::vector<runtime::Device>> VolumeManager::devices(const Value& pod,
+                                                            const Value& container) const {
   std::vector<runtime::Device> out;
   for (const Value& d : container["volumeDevices"].items()) {
     const Value* volume = find_named(pod["spec"]["volumes"], d["name"].as_string());

@@ -35,11 +35,11 @@ inline Duration set_up_retry_delay(int earlier_failures) {
   return 1s * (1 << std::min(earlier_failures, 5));
 }
 
-class Volumes {
+class VolumeManager {
  public:
   // `memory` may be empty: then everything is under `root`.
-  Volumes(Env env, client::Client& client, ObjectWatches& objects, std::string root,
-          std::string memory);
+  VolumeManager(Env env, client::Client& client, ObjectCache& objects, std::string root,
+                std::string memory);
   // Sets the CSI volume manager, which must outlive this object. Without it, CSI volumes are
   // unavailable.
   void set_drivers(CsiVolumes* drivers) { drivers_ = drivers; }
@@ -105,7 +105,7 @@ class Volumes {
 
   Env env_;
   client::Client& client_;
-  ObjectWatches& objects_;
+  ObjectCache& objects_;
   std::string root_;
   std::string memory_;
   CsiVolumes* drivers_ = nullptr;

@@ -12,7 +12,7 @@ namespace skiff::sys {
 
 using Hierarchy = CgroupLayout::Hierarchy;
 
-CgroupsBody::CgroupsBody(System& system, CgroupLayout layout, std::string parent,
+CgroupsImpl::CgroupsImpl(System& system, CgroupLayout layout, std::string parent,
                          const std::string& name)
     : system_(system), layout_(std::move(layout)) {
   if (parent.empty()) {
@@ -28,11 +28,11 @@ CgroupsBody::CgroupsBody(System& system, CgroupLayout layout, std::string parent
   }
 }
 
-std::string CgroupsBody::path(std::size_t i, const std::string& group) const {
+std::string CgroupsImpl::path(std::size_t i, const std::string& group) const {
   return group.empty() ? roots_[i] : roots_[i] + "/" + group;
 }
 
-std::optional<std::string> CgroupsBody::path_of(std::string_view controller,
+std::optional<std::string> CgroupsImpl::path_of(std::string_view controller,
                                                 const std::string& group) const {
   for (std::size_t i = 0; i < roots_.size(); ++i) {
     const auto& has = layout_.hierarchies[i].controllers;
@@ -41,7 +41,7 @@ std::optional<std::string> CgroupsBody::path_of(std::string_view controller,
   return std::nullopt;
 }
 
-bool CgroupsBody::is_unified(std::string_view controller) const {
+bool CgroupsImpl::is_unified(std::string_view controller) const {
   for (const auto& h : layout_.hierarchies) {
     if (std::find(h.controllers.begin(), h.controllers.end(), controller) != h.controllers.end()) {
       return h.unified;
@@ -50,33 +50,33 @@ bool CgroupsBody::is_unified(std::string_view controller) const {
   return false;
 }
 
-Result<void> CgroupsBody::write(const std::string& file, std::string_view value) const {
+Result<void> CgroupsImpl::write(const std::string& file, std::string_view value) const {
   int r = system_.write_file(file.c_str(), value);
   if (r < 0) return errno_error(-r, "failed to write \"" + std::string(value) + "\" to " + file);
   return {};
 }
 
-Result<std::string> CgroupsBody::read(const std::string& file) const {
+Result<std::string> CgroupsImpl::read(const std::string& file) const {
   std::string text;
   int r = system_.read_file(file.c_str(), text);
   if (r < 0) return errno_error(-r, "failed to read " + file);
   return text;
 }
 
-std::string CgroupsBody::read_or_empty(const std::string& file) const {
+std::string CgroupsImpl::read_or_empty(const std::string& file) const {
   std::string text;
   if (system_.read_file(file.c_str(), text) < 0) text.clear();
   return text;
 }
 
-Result<void> CgroupsBody::create(const std::string& group) {
+Result<void> CgroupsImpl::create(const std::string& group) {
   for (std::size_t i = 0; i < roots_.size(); ++i) {
     const auto& h = layout_.hierarchies[i];
     std::string target = path(i, group);
     // The common case first: everything above exists.
     int r = system_.make_directory(target.c_str(), 0755);
     if (r == 0 || r == -EEXIST) {
-      if (h.unified && !h.controllers.empty()) SKIFF_CHECK(enable_above(h, target));
+      if (h.unified && !h.controllers.empty()) SKIFF_CHECK(enable_in_ancestors(h, target));
       continue;
     }
     for (auto slash = target.find('/', h.mount_point.size() + 1);;
@@ -86,13 +86,13 @@ Result<void> CgroupsBody::create(const std::string& group) {
       if (r < 0 && r != -EEXIST) return errno_error(-r, "failed to create the cgroup " + part);
       if (slash == std::string::npos) break;
     }
-    if (h.unified && !h.controllers.empty()) SKIFF_CHECK(enable_above(h, target));
+    if (h.unified && !h.controllers.empty()) SKIFF_CHECK(enable_in_ancestors(h, target));
   }
   return {};
 }
 
 // v2 hands controllers down one level at a time; a group with controllers holds no process.
-Result<void> CgroupsBody::enable_above(const Hierarchy& h, const std::string& target) {
+Result<void> CgroupsImpl::enable_in_ancestors(const Hierarchy& h, const std::string& target) {
   auto offered = read_or_empty(target + "/cgroup.controllers");
   std::string wanted;
   for (const auto& c : h.controllers) {
@@ -113,7 +113,7 @@ Result<void> CgroupsBody::enable_above(const Hierarchy& h, const std::string& ta
   return {};
 }
 
-Result<void> CgroupsBody::move_to_leaf(const std::string& group) {
+Result<void> CgroupsImpl::move_to_leaf(const std::string& group) {
   std::string leaf = group + "/skiff-init";
   int r = system_.make_directory(leaf.c_str(), 0755);
   if (r < 0 && r != -EEXIST) return errno_error(-r, "failed to create the cgroup " + leaf);
@@ -125,7 +125,7 @@ Result<void> CgroupsBody::move_to_leaf(const std::string& group) {
   return {};
 }
 
-std::vector<pid_t> CgroupsBody::parse_pids(std::string_view text) {
+std::vector<pid_t> CgroupsImpl::parse_pids(std::string_view text) {
   std::vector<pid_t> pids;
   const char* p = text.data();
   const char* end = p + text.size();
@@ -138,7 +138,7 @@ std::vector<pid_t> CgroupsBody::parse_pids(std::string_view text) {
   return pids;
 }
 
-CgroupEntry CgroupsBody::entry(const std::string& group) const {
+CgroupEntry CgroupsImpl::entry(const std::string& group) const {
   CgroupEntry entry;
   for (std::size_t i = 0; i < roots_.size(); ++i) {
     if (layout_.hierarchies[i].unified) {
@@ -153,7 +153,7 @@ CgroupEntry CgroupsBody::entry(const std::string& group) const {
   return entry;
 }
 
-std::vector<std::pair<std::string, std::string>> CgroupsBody::directories(
+std::vector<std::pair<std::string, std::string>> CgroupsImpl::directories(
     const std::string& group) const {
   std::vector<std::pair<std::string, std::string>> out;
   for (std::size_t i = 0; i < roots_.size(); ++i) {
@@ -164,7 +164,7 @@ std::vector<std::pair<std::string, std::string>> CgroupsBody::directories(
   return out;
 }
 
-Result<std::vector<std::string>> CgroupsBody::children(const std::string& group) const {
+Result<std::vector<std::string>> CgroupsImpl::children(const std::string& group) const {
   std::vector<std::string> all;
   for (std::size_t i = 0; i < roots_.size(); ++i) {
     std::vector<std::string> names;
@@ -178,7 +178,7 @@ Result<std::vector<std::string>> CgroupsBody::children(const std::string& group)
   return all;
 }
 
-Result<void> CgroupsBody::gather(const std::string& directory, std::vector<pid_t>& pids) const {
+Result<void> CgroupsImpl::gather(const std::string& directory, std::vector<pid_t>& pids) const {
   std::string text;
   int r = system_.read_file((directory + "/cgroup.procs").c_str(), text);
   if (r == -ENOENT || r == -ENODEV) return {};
@@ -191,7 +191,7 @@ Result<void> CgroupsBody::gather(const std::string& directory, std::vector<pid_t
   return {};
 }
 
-Result<std::vector<pid_t>> CgroupsBody::processes(const std::string& group) const {
+Result<std::vector<pid_t>> CgroupsImpl::processes(const std::string& group) const {
   std::vector<pid_t> pids;
   for (std::size_t i = 0; i < roots_.size(); ++i) SKIFF_CHECK(gather(path(i, group), pids));
   std::sort(pids.begin(), pids.end());
@@ -199,7 +199,7 @@ Result<std::vector<pid_t>> CgroupsBody::processes(const std::string& group) cons
   return pids;
 }
 
-Result<void> CgroupsBody::freeze(const std::string& group, bool frozen) {
+Result<void> CgroupsImpl::freeze(const std::string& group, bool frozen) {
   if (auto v1 = path_of("freezer", group)) {
     return write(*v1 + "/freezer.state", frozen ? "FROZEN" : "THAWED");
   }
@@ -211,7 +211,7 @@ Result<void> CgroupsBody::freeze(const std::string& group, bool frozen) {
   return Error{Code::unavailable, "no freezer: neither its v1 hierarchy nor cgroup v2 is in use"};
 }
 
-Result<void> CgroupsBody::kill(const std::string& group) {
+Result<void> CgroupsImpl::kill(const std::string& group) {
   for (std::size_t i = 0; i < roots_.size(); ++i) {
     if (!layout_.hierarchies[i].unified) continue;
     system_.write_file((path(i, group) + "/cgroup.kill").c_str(), "1");
@@ -239,7 +239,7 @@ Result<void> CgroupsBody::kill(const std::string& group) {
                    " did not exit after SIGKILL: it is blocked in the kernel; see /proc/PID/stack"};
 }
 
-Result<void> CgroupsBody::remove_tree(const std::string& directory) {
+Result<void> CgroupsImpl::remove_tree(const std::string& directory) {
   int r = system_.remove_directory(directory.c_str());
   if (r == 0 || r == -ENOENT) return {};
   std::vector<std::string> names;
@@ -256,7 +256,7 @@ Result<void> CgroupsBody::remove_tree(const std::string& directory) {
   return {};
 }
 
-Result<void> CgroupsBody::remove(const std::string& group) {
+Result<void> CgroupsImpl::remove(const std::string& group) {
   for (std::size_t i = 0; i < roots_.size(); ++i) SKIFF_CHECK(remove_tree(path(i, group)));
   return {};
 }
@@ -273,7 +273,7 @@ Result<std::unique_ptr<Cgroups>> make_cgroups(System& system, std::string parent
   if (!found) return found.error();
   CgroupLayout layout = std::move(*found);
   return std::unique_ptr<Cgroups>(
-      std::make_unique<CgroupsBody>(system, std::move(layout), std::move(parent), name));
+      std::make_unique<CgroupsImpl>(system, std::move(layout), std::move(parent), name));
 }
 
 }  // namespace skiff::sys

@@ -5,9 +5,9 @@
 
 namespace skiff::sys {
 
-class CgroupsBody final : public Cgroups {
+class CgroupsImpl final : public Cgroups {
  public:
-  CgroupsBody(System& system, CgroupLayout layout, std::string parent,
+  CgroupsImpl(System& system, CgroupLayout layout, std::string parent,
               const std::string& name = "skiff");
 
   const CgroupLayout& layout() const noexcept override { return layout_; }
@@ -31,7 +31,7 @@ class CgroupsBody final : public Cgroups {
   Result<void> write(const std::string& file, std::string_view value) const;
   Result<std::string> read(const std::string& file) const;
   std::string read_or_empty(const std::string& file) const;
-  Result<void> enable_above(const CgroupLayout::Hierarchy& h, const std::string& target);
+  Result<void> enable_in_ancestors(const CgroupLayout::Hierarchy& h, const std::string& target);
   Result<void> move_to_leaf(const std::string& group);
   Result<void> gather(const std::string& directory, std::vector<pid_t>& pids) const;
   Result<void> remove_tree(const std::string& directory);

@@ -42,7 +42,7 @@ std::uint64_t keyed(std::string_view text, std::string_view key) {
 
 }  // namespace
 
-Result<void> CgroupsBody::set_cpu(const std::string& dir, bool unified,
+Result<void> CgroupsImpl::set_cpu(const std::string& dir, bool unified,
                                   const CgroupLimits& limits) {
   std::string period = std::to_string(limits.cpu_period_us ? limits.cpu_period_us : 100'000);
   if (unified) {
@@ -67,7 +67,7 @@ Result<void> CgroupsBody::set_cpu(const std::string& dir, bool unified,
 
 // Memory and swap together have a limit too, where swap is accounted; it is never below the memory
 // limit, so the order depends on the direction.
-Result<void> CgroupsBody::set_memory_v1(const std::string& dir, std::int64_t bytes) {
+Result<void> CgroupsImpl::set_memory_v1(const std::string& dir, std::int64_t bytes) {
   std::string value = std::to_string(bytes);
   std::string memory = dir + "/memory.limit_in_bytes";
   std::string both = dir + "/memory.memsw.limit_in_bytes";
@@ -87,7 +87,7 @@ Result<void> CgroupsBody::set_memory_v1(const std::string& dir, std::int64_t byt
   return {};
 }
 
-Result<void> CgroupsBody::set_memory_v2(const std::string& dir, const CgroupLimits& limits) {
+Result<void> CgroupsImpl::set_memory_v2(const std::string& dir, const CgroupLimits& limits) {
   if (limits.memory_bytes) {
     SKIFF_CHECK(write(dir + "/memory.max", number_or_max(limits.memory_bytes)));
     // Both are absent on some kernels: no swap, or before 4.19.
@@ -116,7 +116,7 @@ std::map<std::int64_t, std::int64_t> huge_pages(System& system) {
 
 // Few machines have any, and service managers do not hand this controller on: version 2 is asked
 // for it only here, and may refuse.
-Result<void> CgroupsBody::set_huge_pages(const std::string& group, const CgroupLimits& limits) {
+Result<void> CgroupsImpl::set_huge_pages(const std::string& group, const CgroupLimits& limits) {
   auto sizes = huge_pages(system_);
   std::erase_if(sizes, [](const auto& size) { return size.second == 0; });
   if (sizes.empty()) return {};
@@ -124,7 +124,7 @@ Result<void> CgroupsBody::set_huge_pages(const std::string& group, const CgroupL
   if (layout_.unified()) {
     CgroupLayout::Hierarchy wanted = layout_.hierarchies.front();
     wanted.controllers = {"hugetlb"};
-    if (enable_above(wanted, path(0, group))) dir = path(0, group);
+    if (enable_in_ancestors(wanted, path(0, group))) dir = path(0, group);
   }
   if (!dir) return {};
   for (const auto& [page, all] : sizes) {
@@ -142,7 +142,7 @@ Result<void> CgroupsBody::set_huge_pages(const std::string& group, const CgroupL
   return {};
 }
 
-Result<void> CgroupsBody::set_limits(const std::string& group, const CgroupLimits& limits) {
+Result<void> CgroupsImpl::set_limits(const std::string& group, const CgroupLimits& limits) {
   if (auto dir = path_of("cpu", group)) SKIFF_CHECK(set_cpu(*dir, is_unified("cpu"), limits));
   if (auto dir = path_of("memory", group)) {
     if (is_unified("memory")) {
@@ -157,7 +157,7 @@ Result<void> CgroupsBody::set_limits(const std::string& group, const CgroupLimit
   return set_huge_pages(group, limits);
 }
 
-Result<void> CgroupsBody::set_devices(const std::string& group,
+Result<void> CgroupsImpl::set_devices(const std::string& group,
                                       const std::vector<DeviceRule>& rules) {
   auto dir = path_of("devices", group);
   if (!dir) {
@@ -178,7 +178,7 @@ Result<void> CgroupsBody::set_devices(const std::string& group,
   return {};
 }
 
-Result<void> CgroupsBody::attach_device_program(const std::string& dir,
+Result<void> CgroupsImpl::attach_device_program(const std::string& dir,
                                                 const std::vector<DeviceRule>& rules) {
   auto program = device_program(rules);
   static const char license[] = "Apache-2.0";
@@ -206,7 +206,7 @@ Result<void> CgroupsBody::attach_device_program(const std::string& dir,
   return {};
 }
 
-void CgroupsBody::memory_stats(const std::string& dir, bool unified, CgroupStats& stats) const {
+void CgroupsImpl::memory_stats(const std::string& dir, bool unified, CgroupStats& stats) const {
   auto text = [&](const char* file) { return read_or_empty(dir + file); };
   std::string detail = text("/memory.stat");
   std::string limit = text(unified ? "/memory.max" : "/memory.limit_in_bytes");
@@ -223,7 +223,7 @@ void CgroupsBody::memory_stats(const std::string& dir, bool unified, CgroupStats
   stats.oom_kills = keyed(text(unified ? "/memory.events" : "/memory.oom_control"), "oom_kill");
 }
 
-Result<CgroupStats> CgroupsBody::stats(const std::string& group) const {
+Result<CgroupStats> CgroupsImpl::stats(const std::string& group) const {
   CgroupStats stats;
   if (auto dir = path_of("cpuacct", group)) {
     SKIFF_TRY(std::string text, read(*dir + "/cpuacct.usage"));

@@ -82,7 +82,8 @@ Result<void> Conntrack::for_each(bool v6, std::uint8_t protocol,
   w.header(conntrack_header(v6));
   w.end_message();
   SKIFF_TRY(auto reply, socket_->exchange(w.bytes(), Until::done));
-  if (!reply.refusals.empty()) return refusal_error(reply.refusals.front(), "failed to list flows");
+  if (!reply.rejections.empty())
+    return kernel_error(reply.rejections.front(), "failed to list flows");
   for (const auto& m : reply.messages) {
     if (m.payload.size() < sizeof(nfgenmsg)) continue;
     Flow flow;
@@ -104,8 +105,8 @@ Result<void> Conntrack::remove(const Flow& flow) {
   write_tuple(w, CTA_TUPLE_ORIG, flow.original, flow.protocol);
   w.end_message();
   SKIFF_TRY(auto reply, socket_->exchange(w.bytes(), Until::ack));
-  if (!reply.refusals.empty())
-    return refusal_error(reply.refusals.front(), "failed to delete a flow");
+  if (!reply.rejections.empty())
+    return kernel_error(reply.rejections.front(), "failed to delete a flow");
   return {};
 }
 

@@ -10,14 +10,14 @@
 
 namespace skiff::netlink {
 
-struct RouteNotices::State {
+struct RouteMonitor::State {
   asio::posix::stream_descriptor socket;
 };
 
-RouteNotices::RouteNotices(std::unique_ptr<State> state) : state_(std::move(state)) {}
-RouteNotices::~RouteNotices() = default;
+RouteMonitor::RouteMonitor(std::unique_ptr<State> state) : state_(std::move(state)) {}
+RouteMonitor::~RouteMonitor() = default;
 
-Result<std::unique_ptr<RouteNotices>> RouteNotices::open(Executor executor) {
+Result<std::unique_ptr<RouteMonitor>> RouteMonitor::open(Executor executor) {
   const int fd = ::socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE);
   if (fd < 0) return errno_error(errno, "failed to open a netlink socket");
   sockaddr_nl here{};
@@ -29,10 +29,10 @@ Result<std::unique_ptr<RouteNotices>> RouteNotices::open(Executor executor) {
     return error;
   }
   auto state = std::make_unique<State>(State{asio::posix::stream_descriptor(executor, fd)});
-  return std::unique_ptr<RouteNotices>(new RouteNotices(std::move(state)));
+  return std::unique_ptr<RouteMonitor>(new RouteMonitor(std::move(state)));
 }
 
-Task<void> RouteNotices::next() {
+Task<void> RouteMonitor::next() {
   auto& socket = state_->socket;
   co_await socket.async_wait(asio::posix::stream_descriptor::wait_read, asio::use_awaitable);
   // What changed is looked up by whoever wants to know; that more came than the socket could hold

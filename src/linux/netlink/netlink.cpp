@@ -192,7 +192,7 @@ class KernelSocket final : public Socket {
       if (h.nlmsg_type == NLMSG_ERROR || h.nlmsg_type == NLMSG_DONE) {
         int number = 0;
         if (payload.size() >= sizeof number) std::memcpy(&number, payload.data(), sizeof number);
-        if (number != 0) reply.refusals.push_back({h.nlmsg_seq, -number, extended(h, payload)});
+        if (number != 0) reply.rejections.push_back({h.nlmsg_seq, -number, extended(h, payload)});
         ended = ended || until != Until::sent;
       } else if (h.nlmsg_type >= NLMSG_MIN_TYPE) {
         reply.messages.push_back(
@@ -215,9 +215,9 @@ class KernelSocket final : public Socket {
 
 }  // namespace
 
-Error refusal_error(const Refusal& refusal, std::string_view what) {
-  Error e = errno_error(refusal.number, what);
-  switch (refusal.number) {
+Error kernel_error(const KernelError& rejection, std::string_view what) {
+  Error e = errno_error(rejection.number, what);
+  switch (rejection.number) {
     case ENODEV:
     case ESRCH:  // a route
       e.code = Code::not_found;
@@ -233,7 +233,7 @@ Error refusal_error(const Refusal& refusal, std::string_view what) {
     default:
       break;
   }
-  if (!refusal.message.empty()) e.message += fmt::format(" ({})", refusal.message);
+  if (!rejection.message.empty()) e.message += fmt::format(" ({})", rejection.message);
   return e;
 }
 

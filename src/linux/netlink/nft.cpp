@@ -333,9 +333,9 @@ Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
   if (bytes != nullptr) *bytes = datagram.size();
   auto reply = socket.exchange(datagram, netlink::Until::sent);
   if (!reply) return annotate(reply.error(), "nftables");
-  if (reply->refusals.empty()) return {};
-  const auto& first = reply->refusals.front();
-  return netlink::refusal_error(first, describe(datagram, first.sequence));
+  if (reply->rejections.empty()) return {};
+  const auto& first = reply->rejections.front();
+  return netlink::kernel_error(first, describe(datagram, first.sequence));
 }
 
 Result<void> probe(netlink::Socket& socket) {

@@ -34,13 +34,14 @@ void Changes::write(Batch& batch) const {
   for (const auto& name : dropped_sets) batch.delete_set(name);
 }
 
-std::optional<Held> Ledger::effective(const Slot& slot) const {
+std::optional<Held> RulesetState::effective(const Slot& slot) const {
   const auto it = slots_.find(slot);
   if (it == slots_.end()) return std::nullopt;
   return it->second.begin()->second;
 }
 
-void Ledger::want(const Slot& slot, const std::string& owner, const std::optional<Held>& held) {
+void RulesetState::want(const Slot& slot, const std::string& owner,
+                        const std::optional<Held>& held) {
   slots_before_.try_emplace(slot, effective(slot));
   if (held) {
     slots_[slot].insert_or_assign(owner, *held);
@@ -52,12 +53,12 @@ void Ledger::want(const Slot& slot, const std::string& owner, const std::optiona
   if (it->second.empty()) slots_.erase(it);
 }
 
-void Ledger::touch_chain(const std::string& name) {
+void RulesetState::touch_chain(const std::string& name) {
   const auto it = chains_.find(name);
   chains_before_.try_emplace(name, it == chains_.end() ? nullptr : it->second.rules);
 }
 
-void Ledger::set(const std::string& owner, Items items) {
+void RulesetState::set(const std::string& owner, Items items) {
   Items& old = owners_[owner];
   for (auto& [name, set] : items.sets) {
     SharedSet& shared = sets_.try_emplace(name, SharedSet{set}).first->second;
@@ -93,7 +94,7 @@ void Ledger::set(const std::string& owner, Items items) {
   }
 }
 
-void Ledger::take_sets(Changes& changes) {
+void RulesetState::take_sets(Changes& changes) {
   for (auto& [name, shared] : sets_) {
     const bool written = std::exchange(shared.written, true);
     if (shared.owners > 0 && !written) changes.sets.emplace(name, shared.set);
@@ -102,7 +103,7 @@ void Ledger::take_sets(Changes& changes) {
   std::erase_if(sets_, [](const auto& entry) { return entry.second.owners == 0; });
 }
 
-Changes Ledger::take_changes() {
+Changes RulesetState::take_changes() {
   Changes changes;
   take_sets(changes);
   for (auto& [name, before] : chains_before_) {
@@ -124,7 +125,7 @@ Changes Ledger::take_changes() {
   return changes;
 }
 
-Changes Ledger::take_everything() {
+Changes RulesetState::take_everything() {
   Changes changes;
   for (auto& [name, shared] : sets_) shared.written = false;
   take_sets(changes);

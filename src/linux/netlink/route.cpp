@@ -175,7 +175,7 @@ Result<Route> Route::open(const std::string& netns_path) {
 Result<Reply> Route::request(const Writer& writer, Until until, std::string_view what) {
   auto reply = socket_->exchange(writer.bytes(), until);
   if (!reply) return annotate(reply.error(), what);
-  if (!reply->refusals.empty()) return refusal_error(reply->refusals.front(), what);
+  if (!reply->rejections.empty()) return kernel_error(reply->rejections.front(), what);
   return reply;
 }
 

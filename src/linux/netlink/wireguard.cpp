@@ -10,13 +10,13 @@
 namespace skiff::netlink {
 namespace {
 
-using Visit = std::function<void(std::uint16_t, ByteView)>;
+using Visitor = std::function<void(std::uint16_t, ByteView)>;
 
 // Ends the message, sends it, and shows `visit` the attributes of all answers.
-Result<void> ask(Socket& socket, Writer& w, Until until, const Visit& visit = {}) {
+Result<void> send_request(Socket& socket, Writer& w, Until until, const Visitor& visit = {}) {
   w.end_message();
   SKIFF_TRY(const Reply reply, socket.exchange(w.bytes(), until));
-  if (!reply.refusals.empty()) return refusal_error(reply.refusals.front(), "WireGuard");
+  if (!reply.rejections.empty()) return kernel_error(reply.rejections.front(), "WireGuard");
   for (const Message& m : reply.messages) {
     if (!visit || m.payload.size() < sizeof(genlmsghdr)) continue;
     for_each_attribute(ByteView(m.payload).subspan(sizeof(genlmsghdr)), visit);
@@ -71,11 +71,11 @@ Result<WireGuard> WireGuard::open(int link) {
   w.begin_message(GENL_ID_CTRL, NLM_F_ACK);
   w.header(genlmsghdr{.cmd = CTRL_CMD_GETFAMILY, .version = 1});
   w.attribute(CTRL_ATTR_FAMILY_NAME, std::string_view(WG_GENL_NAME));
-  const Visit visit = [&](std::uint16_t type, ByteView data) {
+  const Visitor visit = [&](std::uint16_t type, ByteView data) {
     if (type != CTRL_ATTR_FAMILY_ID || data.size() != sizeof out.family_) return;
     std::memcpy(&out.family_, data.data(), data.size());
   };
-  SKIFF_CHECK(ask(*out.socket_, w, Until::ack, visit));
+  SKIFF_CHECK(send_request(*out.socket_, w, Until::ack, visit));
   return out;
 }
 
@@ -89,16 +89,16 @@ Writer WireGuard::begin(std::uint8_t command, std::uint16_t flags) const {
 
 Result<WireGuard::Status> WireGuard::status() {
   Status out;
-  const Visit of_peer = [&](std::uint16_t type, ByteView data) {
+  const Visitor of_peer = [&](std::uint16_t type, ByteView data) {
     if (type == WGPEER_A_PUBLIC_KEY) out.peers.insert(key_of(data));
   };
-  const Visit of_link = [&](std::uint16_t type, ByteView data) {
+  const Visitor of_link = [&](std::uint16_t type, ByteView data) {
     if (type == WGDEVICE_A_PUBLIC_KEY) out.public_key = key_of(data);
     if (type != WGDEVICE_A_PEERS) return;
     for_each_attribute(data, [&](auto, ByteView peer) { for_each_attribute(peer, of_peer); });
   };
   Writer w = begin(WG_CMD_GET_DEVICE, NLM_F_DUMP);
-  SKIFF_CHECK(ask(*socket_, w, Until::done, of_link));
+  SKIFF_CHECK(send_request(*socket_, w, Until::done, of_link));
   return out;
 }
 
@@ -106,7 +106,7 @@ Result<void> WireGuard::listen(const Key& private_key, std::uint16_t port) {
   Writer w = begin(WG_CMD_SET_DEVICE, NLM_F_ACK);
   w.attribute(WGDEVICE_A_PRIVATE_KEY, ByteView(private_key));
   w.u16(WGDEVICE_A_LISTEN_PORT, port);
-  return ask(*socket_, w, Until::ack);
+  return send_request(*socket_, w, Until::ack);
 }
 
 Result<void> WireGuard::set_peer(const Key& key, const Peer& peer) {
@@ -130,7 +130,7 @@ Result<void> WireGuard::change_peer(const Key& key, const Peer* peer) {
   if (peer != nullptr) write_peer(w, *peer);
   w.end_nest(item);
   w.end_nest(list);
-  return ask(*socket_, w, Until::ack);
+  return send_request(*socket_, w, Until::ack);
 }
 
 }  // namespace skiff::netlink

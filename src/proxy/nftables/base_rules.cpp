@@ -12,14 +12,14 @@ using nft::Part;
 constexpr int kPriorityFirewall = nft::kPriorityDstnat - 10;
 // Affinity remembers at most this many clients; more are spread like those of any service.
 constexpr std::uint32_t kAffinityClients = 262'144;
-constexpr Front kFronts[] = {Front::service_ips, Front::node_ports, Front::local_ips,
-                             Front::local_node_ports};
+constexpr FrontendKind kFrontendKinds[] = {FrontendKind::service_ips, FrontendKind::node_ports,
+                                           FrontendKind::local_ips, FrontendKind::local_node_ports};
 
 void write_sets(nft::Batch& batch, Part address) {
   const std::vector<Part> front{address, Part::protocol, Part::port};
   const std::vector<Part> node_port{Part::protocol, Part::port};
   const std::vector<Part> target{address, Part::port};
-  for (const Front f : kFronts) {
+  for (const FrontendKind f : kFrontendKinds) {
     // pool, its size, affinity in seconds, masquerading
     batch.add_set({.name = std::string(name_of(f)),
                    .key = by_node_port(f) ? node_port : front,
@@ -45,11 +45,11 @@ void write_sets(nft::Batch& batch, Part address) {
 }
 
 // What the front's map says; then on to the picker for a pool of that size.
-Rule& pick(Rule& rule, Front front) {
+Rule& pick(Rule& rule, FrontendKind front) {
   return rule.map(name_of(front), kKey, kPool).verdict_map(picker_map(front), kCount);
 }
 
-Rule& masquerades(Rule& rule, const IpHeader& ip, Front front, std::uint32_t flag) {
+Rule& masquerades(Rule& rule, const IpHeader& ip, FrontendKind front, std::uint32_t flag) {
   return load_key(rule, ip, front)
       .map(name_of(front), kKey, kPool)
       .bitwise(kFlags, kFlags, word(flag), word(0))
@@ -60,8 +60,8 @@ Rule& masquerades(Rule& rule, const IpHeader& ip, Front front, std::uint32_t fla
 //
 // Clients on this side of the balancer are not what policy Local is for: they go on to every
 // endpoint, as they would through the cluster IP. A pool of size 0 has none on this node.
-void write_front(nft::Batch& batch, const IpHeader& ip, const Prefix* cluster, Front front,
-                 Front local) {
+void write_front(nft::Batch& batch, const IpHeader& ip, const Prefix* cluster, FrontendKind front,
+                 FrontendKind local) {
   Rule outside;
   if (cluster != nullptr) nft::match_range(outside, ip.source, *cluster, Compare::neq, kScratch);
   from_this_node(outside, false);
@@ -94,17 +94,17 @@ void write_services(nft::Batch& batch, const Options& options, const IpHeader& i
     mark_for_masquerade(outside).comment("clients from outside the cluster");
     batch.add_rule("services", outside);
   }
-  write_front(batch, ip, cluster, Front::service_ips, Front::local_ips);
+  write_front(batch, ip, cluster, FrontendKind::service_ips, FrontendKind::local_ips);
   // What comes from ::1 can never leave the machine, whatever its settings.
   if (!options.localhost_node_ports || ip.v6) {
     Rule loopback;
     nft::match_range(loopback, ip.destination, loopback_of(ip.v6), Compare::eq, kScratch);
     batch.add_rule("services", loopback.verdict(ret()));
   }
-  write_front(batch, ip, cluster, Front::node_ports, Front::local_node_ports);
+  write_front(batch, ip, cluster, FrontendKind::node_ports, FrontendKind::local_node_ports);
   const nft::Element nowhere{netlink::Bytes(8), {}, ret(), ""};
-  batch.add_elements(picker_map(Front::local_ips), {&nowhere, 1});
-  batch.add_elements(picker_map(Front::local_node_ports), {&nowhere, 1});
+  batch.add_elements(picker_map(FrontendKind::local_ips), {&nowhere, 1});
+  batch.add_elements(picker_map(FrontendKind::local_node_ports), {&nowhere, 1});
   batch.add_chain("prerouting", BaseChain{"nat", Hook::prerouting, nft::kPriorityDstnat});
   batch.add_rule("prerouting", Rule().verdict(jump("services")));
   batch.add_chain("output", BaseChain{"nat", Hook::output, nft::kPriorityDstnat});
@@ -130,7 +130,7 @@ void write_masquerading(nft::Batch& batch, const IpHeader& ip) {
   batch.add_rule("postrouting", hairpin);
 }
 
-void write_refusals(nft::Batch& batch, const IpHeader& ip) {
+void write_rejections(nft::Batch& batch, const IpHeader& ip) {
   // Both mean "connection refused" to clients; resets are not limited in number.
   batch.add_chain("refuse");
   Rule tcp;
@@ -143,7 +143,7 @@ void write_refusals(nft::Batch& batch, const IpHeader& ip) {
   batch.add_chain("no-endpoints");
   const auto front = [&](std::string_view set, const Verdict& verdict) {
     Rule rule;
-    batch.add_rule("no-endpoints", load_front(rule, ip).in_set(set, kKey).verdict(verdict));
+    batch.add_rule("no-endpoints", load_frontend(rule, ip).in_set(set, kKey).verdict(verdict));
   };
   const auto node_port = [&](std::string_view set, const Verdict& verdict) {
     Rule rule;
@@ -176,7 +176,7 @@ void write_guards(nft::Batch& batch, const Options& options, const IpHeader& ip)
   batch.add_chain("firewall", BaseChain{"filter", Hook::prerouting, kPriorityFirewall});
   Rule firewall;
   only_new(firewall);
-  load_front(firewall, ip).verdict_map("firewalled", kKey);
+  load_frontend(firewall, ip).verdict_map("firewalled", kKey);
   batch.add_rule("firewall", firewall);
   if (!options.localhost_node_ports || ip.v6) return;
   batch.add_chain("localnet", BaseChain{"filter", Hook::prerouting, nft::kPriorityRaw});
@@ -199,7 +199,7 @@ void write_skeleton(nft::Batch& batch, const Options& options, const IpHeader& i
   write_sets(batch, ip.part);
   write_services(batch, options, ip);
   write_masquerading(batch, ip);
-  write_refusals(batch, ip);
+  write_rejections(batch, ip);
   write_guards(batch, options, ip);
 }
 

@@ -2,7 +2,7 @@
 
 namespace skiff::proxy {
 
-bool stale(const netlink::Flow& flow, const std::vector<UdpFronts>& changed) {
+bool stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed) {
   const Target front{flow.original.destination, flow.original.destination_port};
   const Target back{flow.reply.source, flow.reply.source_port};
   for (const auto& c : changed) {
@@ -15,7 +15,7 @@ bool stale(const netlink::Flow& flow, const std::vector<UdpFronts>& changed) {
 }
 
 Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
-                                 const std::vector<UdpFronts>& changed) {
+                                 const std::vector<UdpFrontends>& changed) {
   std::vector<netlink::Flow> found;
   SKIFF_CHECK(conntrack.for_each(v6, static_cast<std::uint8_t>(Protocol::udp),
                                  [&](const netlink::Flow& flow) {

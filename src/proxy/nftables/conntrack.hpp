@@ -11,7 +11,7 @@
 namespace skiff::proxy {
 
 // The frontends of one UDP service port and the endpoints it may still lead to.
-struct UdpFronts {
+struct UdpFrontends {
   std::set<Target> fronts;  // cluster IP, external addresses
   std::uint16_t node_port = 0;
   std::set<Target> live;
@@ -19,10 +19,10 @@ struct UdpFronts {
 
 // Returns true if the flow entered through one of the frontends and leads to none of the endpoints.
 // Pure.
-bool stale(const netlink::Flow& flow, const std::vector<UdpFronts>& changed);
+bool stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed);
 
 // Deletes stale flows of a family; how many. Blocking.
 Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
-                                 const std::vector<UdpFronts>& changed);
+                                 const std::vector<UdpFrontends>& changed);
 
 }  // namespace skiff::proxy

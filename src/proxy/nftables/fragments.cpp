@@ -8,7 +8,7 @@ netlink::Bytes word(std::uint32_t v) {
   return b;
 }
 
-Rule& load_front(Rule& rule, const IpHeader& ip) {
+Rule& load_frontend(Rule& rule, const IpHeader& ip) {
   const Reg protocol = ip.behind(kKey);
   return rule.payload(Base::network, ip.destination, ip.size, kKey)
       .meta(Meta::l4proto, protocol)
@@ -35,8 +35,8 @@ Rule& only_new(Rule& rule) {
       .compare_u32(Compare::neq, kScratch, 0);
 }
 
-Rule& load_key(Rule& rule, const IpHeader& ip, Front front) {
-  return by_node_port(front) ? load_node_port(rule) : load_front(rule, ip);
+Rule& load_key(Rule& rule, const IpHeader& ip, FrontendKind front) {
+  return by_node_port(front) ? load_node_port(rule) : load_frontend(rule, ip);
 }
 
 Rule& from_this_node(Rule& rule, bool yes) {

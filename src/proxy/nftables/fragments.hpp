@@ -39,11 +39,11 @@ inline constexpr Reg kTarget{11};   //   the endpoint's address and port
 inline constexpr Reg kScratch{12};  // where no endpoint is needed
 
 // kKey.. = destination address, protocol, destination port.
-Rule& load_front(Rule& rule, const IpHeader& ip);
+Rule& load_frontend(Rule& rule, const IpHeader& ip);
 // kKey.. = protocol, destination port; only for packets to one of this machine's addresses.
 Rule& load_node_port(Rule& rule);
 // kKey.. = key of the map for packets of that kind.
-Rule& load_key(Rule& rule, const IpHeader& ip, Front front);
+Rule& load_key(Rule& rule, const IpHeader& ip, FrontendKind front);
 // The rest use kScratch and leave the others alone.
 Rule& mark_for_masquerade(Rule& rule);
 Rule& only_new(Rule& rule);

@@ -10,23 +10,23 @@ namespace skiff::proxy {
 namespace {
 
 // The endpoint of that pool and number.
-Rule& lead_to(Rule& rule) { return rule.map("endpoints", kPool, kTarget); }
+Rule& map_to_endpoint(Rule& rule) { return rule.map("endpoints", kPool, kTarget); }
 
 Rule& dnat(Rule& rule, const IpHeader& ip) {
   return rule.dnat(ip.family, kTarget, ip.behind(kTarget));
 }
 
 // Rules can not hand values to each other: each looks its front up again.
-Rule look_up(const IpHeader& ip, Front front) {
+Rule look_up(const IpHeader& ip, FrontendKind front) {
   Rule rule;
   load_key(rule, ip, front).map(name_of(front), kKey, kPool);
   return rule;
 }
 
-Rule draw(const IpHeader& ip, Front front, std::uint32_t count) {
+Rule draw(const IpHeader& ip, FrontendKind front, std::uint32_t count) {
   Rule rule = look_up(ip, front);
   rule.random(count, kCount);
-  lead_to(rule);
+  map_to_endpoint(rule);
   return rule;
 }
 
@@ -36,7 +36,7 @@ Rule& load_client(Rule& rule, const IpHeader& ip) {
       .payload(Base::network, ip.source, ip.size, Reg{1});
 }
 
-void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, Front front,
+void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, FrontendKind front,
                   const PoolShape& shape) {
   const std::uint64_t timeout = std::uint64_t{shape.affinity_seconds} * 1000;
   // The client's last endpoint, as long as the pool still has it.
@@ -58,33 +58,33 @@ void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, Front front,
 
 }  // namespace
 
-std::string_view name_of(Front front) {
+std::string_view name_of(FrontendKind front) {
   switch (front) {
-    case Front::service_ips:
+    case FrontendKind::service_ips:
       return "service-ips";
-    case Front::node_ports:
+    case FrontendKind::node_ports:
       return "node-ports";
-    case Front::local_ips:
+    case FrontendKind::local_ips:
       return "local-ips";
-    case Front::local_node_ports:
+    case FrontendKind::local_node_ports:
       return "local-node-ports";
   }
   return "";
 }
 
-bool by_node_port(Front front) {
-  return front == Front::node_ports || front == Front::local_node_ports;
+bool by_node_port(FrontendKind front) {
+  return front == FrontendKind::node_ports || front == FrontendKind::local_node_ports;
 }
 
-std::string picker_map(Front front) { return fmt::format("pick-{}", name_of(front)); }
+std::string picker_map(FrontendKind front) { return fmt::format("pick-{}", name_of(front)); }
 
-std::string picker_name(Front front, const PoolShape& shape) {
+std::string picker_name(FrontendKind front, const PoolShape& shape) {
   return shape.affinity_seconds == 0
              ? fmt::format("{}/{}", name_of(front), shape.count)
              : fmt::format("{}/{}/{}s", name_of(front), shape.count, shape.affinity_seconds);
 }
 
-RulesPtr Pickers::get(Front front, const PoolShape& shape) {
+RulesPtr Pickers::get(FrontendKind front, const PoolShape& shape) {
   auto& cached = cache_[picker_name(front, shape)];
   if (cached) return cached;
   std::vector<Rule> rules;
@@ -95,7 +95,7 @@ RulesPtr Pickers::get(Front front, const PoolShape& shape) {
   // number 0.
   Rule first = look_up(ip_, front);
   first.load(kCount, word(0));
-  lead_to(first);
+  map_to_endpoint(first);
   rules.push_back(dnat(first, ip_));
   cached = std::make_shared<const std::vector<Rule>>(std::move(rules));
   return cached;

@@ -67,7 +67,7 @@ class Writer {
   }
 
   // Where an address or node port leads: to a pool, by way of the picker for its size.
-  void lead(Front front, Slot slot, const Pool& pool, std::uint32_t flags) {
+  void lead(FrontendKind front, Slot slot, const Pool& pool, std::uint32_t flags) {
     const auto count = static_cast<std::uint32_t>(pool.targets.size());
     const PoolShape shape{count, count == 0 ? 0 : port_.affinity_seconds};
     Held held;
@@ -143,16 +143,16 @@ void add_external(Writer& w, const ServicePort& port, const Backends& backends, 
   for (const auto& a : addresses) {
     if (!served) w.add_to_set(w.slot(absent, a));
     if (!backends.any) continue;
-    w.lead(Front::service_ips, w.slot("service-ips", a), cluster, flags);
-    if (port.external_local) w.lead(Front::local_ips, w.slot("local-ips", a), local, 0);
+    w.lead(FrontendKind::service_ips, w.slot("service-ips", a), cluster, flags);
+    if (port.external_local) w.lead(FrontendKind::local_ips, w.slot("local-ips", a), local, 0);
   }
   if (port.node_port != 0) {
     if (!served) w.add_to_set(w.node_port_slot(absent + "-node-ports"));
     if (backends.any) {
-      w.lead(Front::node_ports, w.node_port_slot("node-ports"), cluster, flags);
+      w.lead(FrontendKind::node_ports, w.node_port_slot("node-ports"), cluster, flags);
     }
     if (backends.any && port.external_local) {
-      w.lead(Front::local_node_ports, w.node_port_slot("local-node-ports"), local, 0);
+      w.lead(FrontendKind::local_node_ports, w.node_port_slot("local-node-ports"), local, 0);
     }
   }
   if (port.limits_sources && !port.load_balancer_ips.empty()) w.add_firewall();
@@ -180,7 +180,7 @@ Items items_of(const ServicePort& port, const Backends& backends, const Pool& cl
   if (backends.internal(port).empty()) {
     w.add_to_set(w.slot(absent, port.cluster_ip));
   } else {
-    w.lead(Front::service_ips, w.slot("service-ips", port.cluster_ip),
+    w.lead(FrontendKind::service_ips, w.slot("service-ips", port.cluster_ip),
            port.internal_local ? local : cluster, 0);
   }
   for (const auto& t : on_this_node) {
@@ -198,9 +198,9 @@ Items items_of(const HostPort& port, const Pool& pool, Pickers& pickers) {
   w.add_pool(pool);
   // The node itself may come from 127.0.0.1, which no pod can answer.
   if (port.host_ip) {
-    w.lead(Front::service_ips, w.slot("service-ips", *port.host_ip), pool, kMasqueradeNode);
+    w.lead(FrontendKind::service_ips, w.slot("service-ips", *port.host_ip), pool, kMasqueradeNode);
   } else {
-    w.lead(Front::node_ports, w.node_port_slot("node-ports"), pool, kMasqueradeNode);
+    w.lead(FrontendKind::node_ports, w.node_port_slot("node-ports"), pool, kMasqueradeNode);
   }
   w.add_hairpin(port.target.address);
   return w.take();

@@ -23,7 +23,7 @@ namespace skiff::proxy {
 using nft::Changes;
 using nft::Held;
 using nft::Items;
-using nft::Ledger;
+using nft::RulesetState;
 using nft::RulesPtr;
 using nft::Slot;
 
@@ -33,9 +33,9 @@ inline constexpr std::uint32_t kMasqueradeMark = 0x4000;
 
 // The frontend types, each with a map: by address, by node port; the local ones are for clients
 // from outside under externalTrafficPolicy Local.
-enum class Front : std::uint8_t { service_ips, node_ports, local_ips, local_node_ports };
-std::string_view name_of(Front front);  // the map's name too
-bool by_node_port(Front front);
+enum class FrontendKind : std::uint8_t { service_ips, node_ports, local_ips, local_node_ports };
+std::string_view name_of(FrontendKind front);  // the map's name too
+bool by_node_port(FrontendKind front);
 
 // The endpoints traffic is spread over: number i leads to targets[i].
 struct Pool {
@@ -49,14 +49,14 @@ struct PoolShape {
   std::uint32_t count = 0;
   std::uint32_t affinity_seconds = 0;  // 0: no affinity
 };
-std::string picker_map(Front front);
-std::string picker_name(Front front, const PoolShape& shape);
+std::string picker_map(FrontendKind front);
+std::string picker_name(FrontendKind front, const PoolShape& shape);
 
 // The pickers' rules, made once each.
 class Pickers {
  public:
   explicit Pickers(bool v6 = false) : ip_(nft::ip_header(v6)) {}
-  RulesPtr get(Front front, const PoolShape& shape);
+  RulesPtr get(FrontendKind front, const PoolShape& shape);
 
  private:
   nft::IpHeader ip_;

@@ -55,9 +55,9 @@ std::set<Target> Table::targets(const Port& port) {
   return all;
 }
 
-void Table::note_udp(const Port& port, const std::set<Target>& before) {
+void Table::record_udp(const Port& port, const std::set<Target>& before) {
   if (port.spec.protocol != Protocol::udp) return;
-  UdpFronts fronts;
+  UdpFrontends fronts;
   fronts.live = targets(port);
   // Additions matter only after there was none: then clients were led nowhere.
   const bool lost =
@@ -77,13 +77,13 @@ void Table::remove_port(const std::string& id) {
   endpoints_ -= it->second.cluster.targets.size() + it->second.local.targets.size();
   it->second.cluster.targets.clear();
   it->second.local.targets.clear();
-  note_udp(it->second, before);
+  record_udp(it->second, before);
   ports_.erase(it);
   ledger_.set(id, {});
 }
 
 void Table::update_port(Port& port, const std::vector<const api::Value*>& slices) {
-  const Place place{options_.node_name, options_.zone};
+  const NodeTopology place{options_.node_name, options_.zone};
   const auto endpoints = endpoints_of(port.spec, slices, place);
   const Backends backends = choose(endpoints, place);
   port.any = backends.any;
@@ -94,23 +94,23 @@ void Table::update_port(Port& port, const std::vector<const api::Value*>& slices
       arrange(port.cluster.targets, port.spec.uses_cluster() ? backends.cluster : none);
   port.local.targets = arrange(port.local.targets, port.spec.uses_local() ? backends.local : none);
   endpoints_ += port.cluster.targets.size() + port.local.targets.size();
-  note_udp(port, before);
+  record_udp(port, before);
   std::vector<Target> on_this_node;
-  port.ready_here.clear();
+  port.local_ready.clear();
   for (const auto& e : endpoints) {
     if (e.local) on_this_node.push_back(e.target);
-    if (e.local && e.ready) port.ready_here.insert(e.target.address);
+    if (e.local && e.ready) port.local_ready.insert(e.target.address);
   }
   ledger_.set(port.spec.id(),
               items_of(port.spec, backends, port.cluster, port.local, on_this_node, pickers_));
 }
 
-void Table::add_doors(Doors& out) const {
+void Table::add_frontends(Frontends& out) const {
   for (const auto& [id, port] : ports_) {
-    proxy::add_doors(port.spec, port.cluster, port.local, port.any, out);
+    proxy::add_frontends(port.spec, port.cluster, port.local, port.any, out);
   }
   for (const auto& [key, ports] : pods_) {
-    for (const PodPort& port : ports) proxy::add_doors(port.spec, port.pool, out);
+    for (const PodPort& port : ports) proxy::add_frontends(port.spec, port.pool, out);
   }
 }
 
@@ -120,7 +120,7 @@ void Table::update_health(const api::NamespacedName& key, const std::vector<std:
   for (const auto& id : ids) {
     const Port& port = ports_.at(id);
     number = port.spec.health_port;
-    ready.insert(port.ready_here.begin(), port.ready_here.end());
+    ready.insert(port.local_ready.begin(), port.local_ready.end());
   }
   if (number == 0) {
     health_.erase(key);
@@ -129,9 +129,9 @@ void Table::update_health(const api::NamespacedName& key, const std::vector<std:
   }
 }
 
-void Table::note_udp(const PodPort& port, bool live) {
+void Table::record_udp(const PodPort& port, bool live) {
   if (port.spec.protocol != Protocol::udp) return;
-  UdpFronts fronts;
+  UdpFrontends fronts;
   if (live) fronts.live.insert(port.spec.target);
   if (port.spec.host_ip) {
     fronts.fronts.insert({*port.spec.host_ip, port.spec.port});
@@ -152,14 +152,14 @@ void Table::update_pod(const api::NamespacedName& key, const api::Value* pod) {
       return "host-port/" + key.to_string() + "/" + std::to_string(i);
     };
     for (std::size_t i = 0; i < known.size(); ++i) {
-      note_udp(known[i], false);
+      record_udp(known[i], false);
       ledger_.set(owner(i), {});
     }
     known.clear();
     for (std::size_t i = 0; i < wanted.size(); ++i) {
       PodPort port{wanted[i], {next_pool_++, {wanted[i].target}}};
       ledger_.set(owner(i), items_of(port.spec, port.pool, pickers_));
-      note_udp(port, true);
+      record_udp(port, true);
       known.push_back(std::move(port));
     }
   }

@@ -40,10 +40,10 @@ class Table {
   Changes take_changes() { return ledger_.take_changes(); }
   Changes take_everything() { return ledger_.take_everything(); }
   // UDP service ports whose endpoints changed since the last call.
-  std::vector<UdpFronts> take_udp() { return std::exchange(udp_, {}); }
+  std::vector<UdpFrontends> take_udp() { return std::exchange(udp_, {}); }
 
   // Adds this family's Services to `out` as frontends for the userspace proxy.
-  void add_doors(Doors& out) const;
+  void add_frontends(Frontends& out) const;
 
   const HealthMap& health() const noexcept { return health_; }
   std::size_t service_ports() const noexcept { return ports_.size(); }
@@ -55,8 +55,8 @@ class Table {
   struct Port {
     ServicePort spec;
     Pool cluster, local;
-    bool any = false;                // some endpoint could be reached from somewhere
-    std::set<IpAddress> ready_here;  // addresses of ready endpoints on this node
+    bool any = false;                 // some endpoint could be reached from somewhere
+    std::set<IpAddress> local_ready;  // addresses of ready endpoints on this node
   };
   struct PodPort {
     HostPort spec;
@@ -65,20 +65,20 @@ class Table {
   void update_health(const api::NamespacedName& key, const std::vector<std::string>& ids);
   void update_port(Port& port, const std::vector<const api::Value*>& slices);
   void remove_port(const std::string& id);
-  void note_udp(const Port& port, const std::set<Target>& before);
-  void note_udp(const PodPort& port, bool live);
+  void record_udp(const Port& port, const std::set<Target>& before);
+  void record_udp(const PodPort& port, bool live);
   static std::set<Target> targets(const Port& port);
 
   Options options_;
   bool v6_;
-  Ledger ledger_;
+  RulesetState ledger_;
   Pickers pickers_;
   std::map<std::string, Port> ports_;                                 // by ServicePort::id()
   std::map<api::NamespacedName, std::vector<std::string>> services_;  // their ports
   std::map<api::NamespacedName, std::vector<PodPort>> pods_;          // those that have any
   std::map<api::NamespacedName, std::size_t> large_services_;         // estimated elements
   HealthMap health_;
-  std::vector<UdpFronts> udp_;
+  std::vector<UdpFrontends> udp_;
   std::uint32_t next_pool_ = 1;
   std::size_t endpoints_ = 0;
 };

@@ -16,17 +16,17 @@ namespace skiff::proxy {
 namespace {
 
 constexpr int kAttempts = 3;
-constexpr Duration kPatience = 5s, kPause = 100ms;
-constexpr Duration kLinkPatience = 3s, kLinkPause = 2ms;
+constexpr Duration kTimeout = 5s, kPause = 100ms;
+constexpr Duration kLinkTimeout = 3s, kLinkDelay = 2ms;
 
 // What only the pool's threads touch, one at a time.
-struct Ground {
-  std::unique_ptr<ServiceSpace> space;
-  std::string trouble;  // why there is none
+struct KernelState {
+  std::unique_ptr<ServiceNamespace> space;
+  std::string failure;  // why there is none
 };
 
-struct Opening {
-  DoorKey key;
+struct OpenRequest {
+  FrontendKey key;
   bool outside = false;  // on the node itself, not in the services' namespace
   std::vector<sock_filter> filter;
   Result<int> socket = 0;
@@ -41,149 +41,152 @@ Result<std::set<IpAddress>> own_addresses() {
 }
 
 // Both families' links: a service may get an address of either later.
-Result<void> make_space(Ground& ground) {
-  if (ground.space) return {};
-  auto made = ServiceSpace::make(true, true);
-  if (!made) made = ServiceSpace::make(true, false);  // a machine without IPv6
-  if (!made) return made.error();
-  ground.space = std::move(*made);
+Result<void> make_space(KernelState& kernel_state) {
+  if (kernel_state.space) return {};
+  auto created = ServiceNamespace::make(true, true);
+  if (!created) created = ServiceNamespace::make(true, false);  // a machine without IPv6
+  if (!created) return created.error();
+  kernel_state.space = std::move(*created);
   return {};
 }
 
-void open_all(const Ground& ground, std::vector<Opening>& openings) {
+void open_all(const KernelState& kernel_state, std::vector<OpenRequest>& openings) {
   const auto open = [&openings](bool outside) {
-    for (Opening& o : openings) {
-      if (o.outside == outside) o.socket = open_door(o.key, o.filter);
+    for (OpenRequest& o : openings) {
+      if (o.outside == outside) o.socket = open_frontend(o.key, o.filter);
     }
     return Result<void>();
   };
   (void)open(true);
-  const Result<void> entered =
-      ground.space ? netlink::in_netns(ground.space->path(), [&] { return open(false); })
-                   : Error{Code::unavailable, ground.trouble};
+  const Result<void> entered = kernel_state.space ? netlink::in_netns(kernel_state.space->path(),
+                                                                      [&] { return open(false); })
+                                                  : Error{Code::unavailable, kernel_state.failure};
   if (entered) return;
-  for (Opening& o : openings) {
+  for (OpenRequest& o : openings) {
     if (!o.outside) o.socket = entered.error();
   }
 }
 
-std::string text_of(const DoorKey& key) {
+std::string text_of(const FrontendKey& key) {
   const std::string address = key.address ? key.address->to_string() + " " : "";
   return fmt::format("{}{} {}", address, name_of(key.protocol), key.port);
 }
 
 }  // namespace
 
-struct Balancer::State {
+struct UserspaceProxy::State {
   // An open frontend.
-  struct Entrance {
+  struct Listener {
     std::shared_ptr<Descriptor> socket;
     bool outside = false;
-    Door rules;
+    Frontend rules;
   };
-  using EntrancePtr = std::shared_ptr<Entrance>;
+  using ListenerPtr = std::shared_ptr<Listener>;
 
   State(Env e, netlink::Ranges cluster)
-      : env(e), tasks(e.executor), chooser(e), datagrams(e, tasks) {
+      : env(e), tasks(e.executor), selector(e), datagrams(e, tasks) {
     near.cluster = std::move(cluster);
-    near.node = ServiceSpace::node();
+    near.node = ServiceNamespace::node();
   }
 
   Env env;
   TaskGroup tasks;
-  Chooser chooser;
-  Datagrams datagrams;
-  Neighbourhood near;
-  std::shared_ptr<Ground> ground = std::make_shared<Ground>();
+  EndpointSelector selector;
+  UdpProxy datagrams;
+  LocalLink near;
+  std::shared_ptr<KernelState> kernel_state = std::make_shared<KernelState>();
   std::set<IpAddress> own;  // the node's addresses
-  std::map<DoorKey, EntrancePtr> entrances;
-  std::map<DoorKey, std::string> complaints;
-  std::string trouble;
+  std::map<FrontendKey, ListenerPtr> listeners;
+  std::map<FrontendKey, std::string> error_messages;
+  std::string failure;
   bool running = false;  // packets pass between the node and the services' namespace
 
-  bool from_near(const IpAddress& client) const {
+  bool is_local_source(const IpAddress& client) const {
     return client.loopback() || own.contains(client) || near.cluster.contains(client) ||
            near.node.contains(client);
   }
-  std::optional<Target> choose(const Entrance& entrance, const IpAddress& client) {
-    const Door& door = entrance.rules;
-    const Pool& pool = from_near(client) ? door.inside : door.outside;
-    return chooser.choose(pool, door.affinity_seconds, client);
+  std::optional<Target> choose(const Listener& listener, const IpAddress& client) {
+    const Frontend& frontend = listener.rules;
+    const Pool& pool = is_local_source(client) ? frontend.inside : frontend.outside;
+    return selector.choose(pool, frontend.affinity_seconds, client);
   }
 
-  void close(const DoorKey& key);
-  void change(const DoorKey& key, Entrance& entrance, Door door);
-  void install(Opening& opening, Door door);
-  void complain(const DoorKey& key, const std::string& why);
+  void close(const FrontendKey& key);
+  void change(const FrontendKey& key, Listener& listener, Frontend frontend);
+  void install(OpenRequest& opening, Frontend frontend);
+  void report_error(const FrontendKey& key, const std::string& reason);
   Task<void> prepare(std::set<IpAddress> addresses, std::set<IpAddress> others);
-  Task<void> accept(EntrancePtr entrance);
-  Task<void> lead(EntrancePtr entrance, int fd);
+  Task<void> accept(ListenerPtr listener);
+  Task<void> lead(ListenerPtr listener, int fd);
   Task<bool> connect(TcpSocket* socket, Target target);
 };
 
-void Balancer::State::close(const DoorKey& key) {
-  const auto it = entrances.find(key);
-  if (it == entrances.end()) return;
+void UserspaceProxy::State::close(const FrontendKey& key) {
+  const auto it = listeners.find(key);
+  if (it == listeners.end()) return;
   datagrams.keep(it->second->socket.get(), {});
   it->second->socket->close();
-  entrances.erase(it);
+  listeners.erase(it);
 }
 
-void Balancer::State::change(const DoorKey& key, Entrance& entrance, Door door) {
-  if (entrance.rules == door) return;
+void UserspaceProxy::State::change(const FrontendKey& key, Listener& listener, Frontend frontend) {
+  if (listener.rules == frontend) return;
   const Result<void> limited =
-      set_filter(entrance.socket->native_handle(), door_filter(door, key.v6, near));
-  if (!limited) return complain(key, limited.error().message);
+      set_filter(listener.socket->native_handle(), frontend_filter(frontend, key.v6, near));
+  if (!limited) return report_error(key, limited.error().message);
   if (key.protocol == Protocol::udp) {
-    std::set<Target> live(door.inside.targets.begin(), door.inside.targets.end());
-    live.insert(door.outside.targets.begin(), door.outside.targets.end());
-    datagrams.keep(entrance.socket.get(), live);
+    std::set<Target> live(frontend.inside.targets.begin(), frontend.inside.targets.end());
+    live.insert(frontend.outside.targets.begin(), frontend.outside.targets.end());
+    datagrams.keep(listener.socket.get(), live);
   }
-  entrance.rules = std::move(door);
+  listener.rules = std::move(frontend);
 }
 
-void Balancer::State::complain(const DoorKey& key, const std::string& why) {
-  if (std::exchange(complaints[key], why) == why) return;
-  log::warn("proxy", "failed to open Service port", {{"port", text_of(key)}, {"error", why}});
+void UserspaceProxy::State::report_error(const FrontendKey& key, const std::string& reason) {
+  if (std::exchange(error_messages[key], reason) == reason) return;
+  log::warn("proxy", "failed to open Service port", {{"port", text_of(key)}, {"error", reason}});
 }
 
-void Balancer::State::install(Opening& opening, Door door) {
-  const DoorKey& key = opening.key;
+void UserspaceProxy::State::install(OpenRequest& opening, Frontend frontend) {
+  const FrontendKey& key = opening.key;
   if (!opening.socket) {
     // One line says it for all where there is no namespace.
-    if (opening.outside || trouble.empty()) complain(key, opening.socket.error().message);
+    if (opening.outside || failure.empty()) report_error(key, opening.socket.error().message);
     return;
   }
-  complaints.erase(key);
+  error_messages.erase(key);
   auto socket = std::make_shared<Descriptor>(env.executor, *opening.socket);
-  auto entrance = std::make_shared<Entrance>(Entrance{socket, opening.outside, std::move(door)});
-  entrances.emplace(key, entrance);
+  auto listener =
+      std::make_shared<Listener>(Listener{socket, opening.outside, std::move(frontend)});
+  listeners.emplace(key, listener);
   if (key.protocol == Protocol::tcp) {
-    tasks.spawn("door of a service", accept(entrance));
+    tasks.spawn("door of a service", accept(listener));
   } else {
-    Datagrams::Choose where = [this, entrance](const IpAddress& client) {
-      return choose(*entrance, client);
+    UdpProxy::Choose where = [this, listener](const IpAddress& client) {
+      return choose(*listener, client);
     };
     tasks.spawn("door of a service", datagrams.serve(socket, std::move(where)));
   }
 }
 
-Task<void> Balancer::State::accept(EntrancePtr entrance) {
-  const std::shared_ptr<Descriptor> door = entrance->socket;
+Task<void> UserspaceProxy::State::accept(ListenerPtr listener) {
+  const std::shared_ptr<Descriptor> frontend = listener->socket;
   boost::system::error_code ec;
-  while (door->is_open()) {
-    co_await door->async_wait(Descriptor::wait_read, asio::redirect_error(asio::use_awaitable, ec));
+  while (frontend->is_open()) {
+    co_await frontend->async_wait(Descriptor::wait_read,
+                                  asio::redirect_error(asio::use_awaitable, ec));
     if (ec) co_return;
-    const int fd = ::accept4(door->native_handle(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
+    const int fd =
+        ::accept4(frontend->native_handle(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd >= 0) {
-      tasks.spawn("client of a service", lead(entrance, fd));
+      tasks.spawn("client of a service", lead(listener, fd));
     } else if (errno != EAGAIN && errno != ECONNABORTED) {
       co_await env.clock->sleep_for(kPause);  // out of descriptors or memory
     }
   }
 }
 
-Task<bool> Balancer::State::connect(TcpSocket* socket, Target target) {
+Task<bool> UserspaceProxy::State::connect(TcpSocket* socket, Target target) {
   const SocketAddress to = socket_address(target);
   const asio::ip::tcp::endpoint there(to.address(), to.port());
   boost::system::error_code ec;
@@ -191,7 +194,7 @@ Task<bool> Balancer::State::connect(TcpSocket* socket, Target target) {
   co_return !ec;
 }
 
-Task<void> Balancer::State::lead(EntrancePtr entrance, int fd) {
+Task<void> UserspaceProxy::State::lead(ListenerPtr listener, int fd) {
   // Reads and writes do not ask which family it is.
   TcpSocket client(env.executor, asio::ip::tcp::v4(), fd);
   SocketAddress peer;
@@ -200,88 +203,91 @@ Task<void> Balancer::State::lead(EntrancePtr entrance, int fd) {
   peer.resize(size);
   const IpAddress from = target_of(peer).address;
   for (int i = 0; i < kAttempts; ++i) {
-    const std::optional<Target> target = choose(*entrance, from);
+    const std::optional<Target> target = choose(*listener, from);
     if (!target) break;
     TcpSocket endpoint(env.executor);
     Task<bool> connecting = connect(&endpoint, *target);
-    const auto reached = co_await race_for(std::move(connecting), env.clock->sleep_for(kPatience));
+    const auto reached = co_await race_for(std::move(connecting), env.clock->sleep_for(kTimeout));
     if (reached && *reached) {
       relay(tasks, std::move(client), std::move(endpoint));
       co_return;
     }
-    chooser.forget(entrance->rules.inside, from);
-    chooser.forget(entrance->rules.outside, from);
+    selector.forget(listener->rules.inside, from);
+    selector.forget(listener->rules.outside, from);
   }
   boost::system::error_code ignored;
   client.set_option(asio::socket_base::linger(true, 0), ignored);  // broken off, not ended
 }
 
 // The addresses that are nobody's else are held in the services' namespace.
-Task<void> Balancer::State::prepare(std::set<IpAddress> addresses, std::set<IpAddress> others) {
+Task<void> UserspaceProxy::State::prepare(std::set<IpAddress> addresses,
+                                          std::set<IpAddress> others) {
   auto look = [] { return own_addresses(); };
   auto found = co_await env.blocking->run(std::move(look));
   if (found) own = std::move(*found);
   std::erase_if(addresses,
                 [&](const IpAddress& a) { return own.contains(a) || others.contains(a); });
-  auto work = [ground = ground, addresses = std::move(addresses)] {
-    Result<void> done = make_space(*ground);
-    if (done) done = ground->space->hold(addresses);
-    ground->trouble = done ? "" : done.error().message;
+  auto work = [kernel_state = kernel_state, addresses = std::move(addresses)] {
+    Result<void> done = make_space(*kernel_state);
+    if (done) done = kernel_state->space->hold(addresses);
+    kernel_state->failure = done ? "" : done.error().message;
     return done;
   };
   const Result<void> held = co_await env.blocking->run(std::move(work));
-  auto passes = [ground = ground] { return ground->space && ground->space->passes(); };
-  for (Duration waited{}; held && !running && waited < kLinkPatience; waited += kLinkPause) {
+  auto passes = [kernel_state = kernel_state] {
+    return kernel_state->space && kernel_state->space->passes();
+  };
+  for (Duration waited{}; held && !running && waited < kLinkTimeout; waited += kLinkDelay) {
     running = co_await env.blocking->run(passes);
-    if (!running) co_await env.clock->sleep_for(kLinkPause);
+    if (!running) co_await env.clock->sleep_for(kLinkDelay);
   }
   const std::string now = held ? "" : held.error().message;
-  if (!held && now != trouble) {
+  if (!held && now != failure) {
     log::error("proxy", "failed to set up Service IPs; only NodePorts work on this node",
                {{"error", held.error()}});
   }
-  trouble = now;
+  failure = now;
 }
 
-Balancer::Balancer(Env env, netlink::Ranges cluster)
+UserspaceProxy::UserspaceProxy(Env env, netlink::Ranges cluster)
     : state_(std::make_unique<State>(env, std::move(cluster))) {}
-Balancer::~Balancer() = default;
+UserspaceProxy::~UserspaceProxy() = default;
 
-Task<void> Balancer::follow(Doors wanted, std::set<IpAddress> others) {
+Task<void> UserspaceProxy::follow(Frontends wanted, std::set<IpAddress> others) {
   State& s = *state_;
   co_await s.prepare(std::move(wanted.addresses), others);
-  const auto outside = [&s](const DoorKey& key) {
+  const auto outside = [&s](const FrontendKey& key) {
     return !key.address || s.own.contains(*key.address);
   };
-  std::vector<DoorKey> leaving;
-  for (const auto& [key, entrance] : s.entrances) {
-    if (!wanted.open.contains(key) || entrance->outside != outside(key)) leaving.push_back(key);
+  std::vector<FrontendKey> leaving;
+  for (const auto& [key, listener] : s.listeners) {
+    if (!wanted.open.contains(key) || listener->outside != outside(key)) leaving.push_back(key);
   }
-  for (const DoorKey& key : leaving) s.close(key);
-  std::vector<Opening> openings;
-  for (auto& [key, door] : wanted.open) {
-    const auto known = s.entrances.find(key);
-    if (known != s.entrances.end()) {
-      s.change(key, *known->second, std::move(door));
+  for (const FrontendKey& key : leaving) s.close(key);
+  std::vector<OpenRequest> openings;
+  for (auto& [key, frontend] : wanted.open) {
+    const auto known = s.listeners.find(key);
+    if (known != s.listeners.end()) {
+      s.change(key, *known->second, std::move(frontend));
     } else if (!key.address || !others.contains(*key.address) || outside(key)) {
-      openings.push_back({key, outside(key), door_filter(door, key.v6, s.near), 0});
+      openings.push_back({key, outside(key), frontend_filter(frontend, key.v6, s.near), 0});
     }
   }
   if (openings.empty()) co_return;
-  auto work = [ground = s.ground, openings = std::move(openings)]() mutable {
-    open_all(*ground, openings);
+  auto work = [kernel_state = s.kernel_state, openings = std::move(openings)]() mutable {
+    open_all(*kernel_state, openings);
     return std::move(openings);
   };
-  std::vector<Opening> opened = co_await s.env.blocking->run(std::move(work));
-  for (Opening& o : opened) s.install(o, std::move(wanted.open.at(o.key)));
+  std::vector<OpenRequest> opened = co_await s.env.blocking->run(std::move(work));
+  for (OpenRequest& o : opened) s.install(o, std::move(wanted.open.at(o.key)));
 }
 
-Task<void> Balancer::stop() {
+Task<void> UserspaceProxy::stop() {
   State& s = *state_;
-  while (!s.entrances.empty()) s.close(DoorKey(s.entrances.begin()->first));
+  while (!s.listeners.empty()) s.close(FrontendKey(s.listeners.begin()->first));
   s.tasks.cancel();
   co_await s.tasks.join();
-  auto work = [ground = s.ground] { ground->space.reset(); };
+  auto work = [kernel_state = s.kernel_state] { kernel_state->space.reset(); };
   co_await s.env.blocking->run(std::move(work));
 }
 

@@ -18,15 +18,15 @@
 
 namespace skiff::proxy {
 
-class Balancer {
+class UserspaceProxy {
  public:
-  Balancer(Env env, netlink::Ranges cluster);
-  ~Balancer();  // after stop()
+  UserspaceProxy(Env env, netlink::Ranges cluster);
+  ~UserspaceProxy();  // after stop()
 
   // Opens, updates and closes frontends to match `wanted`. Established connections are kept; UDP
   // clients of a removed endpoint move to another. Addresses in `others` belong to other nodes and
   // are skipped. A failure to open is logged once and retried on the next call.
-  Task<void> follow(Doors wanted, std::set<IpAddress> others);
+  Task<void> follow(Frontends wanted, std::set<IpAddress> others);
   // Closes the frontends and ends all connections.
   Task<void> stop();
 

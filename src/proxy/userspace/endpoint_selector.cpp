@@ -4,12 +4,12 @@
 
 namespace skiff::proxy {
 
-std::optional<Target> Chooser::choose(const Pool& pool, std::uint32_t affinity_seconds,
-                                      const IpAddress& client) {
+std::optional<Target> EndpointSelector::choose(const Pool& pool, std::uint32_t affinity_seconds,
+                                               const IpAddress& client) {
   if (pool.targets.empty()) return std::nullopt;
   const Target drawn = pool.targets[env_.random->below(pool.targets.size())];
   if (affinity_seconds == 0) return drawn;
-  if (last_.size() >= tidy_at_) tidy();
+  if (last_.size() >= prune_at_) prune();
   const TimePoint now = env_.clock->now();
   Last& last = last_.try_emplace({pool.id, client}, Last{drawn, now}).first->second;
   const bool stays =
@@ -20,10 +20,10 @@ std::optional<Target> Chooser::choose(const Pool& pool, std::uint32_t affinity_s
 }
 
 // Forgets whose time is over; looks again when there are twice as many.
-void Chooser::tidy() {
+void EndpointSelector::prune() {
   const TimePoint now = env_.clock->now();
   std::erase_if(last_, [&](const auto& entry) { return entry.second.until <= now; });
-  tidy_at_ = std::max<std::size_t>(1024, last_.size() * 2);
+  prune_at_ = std::max<std::size_t>(1024, last_.size() * 2);
 }
 
 }  // namespace skiff::proxy

@@ -9,9 +9,9 @@
 
 namespace skiff::proxy {
 
-class Chooser {
+class EndpointSelector {
  public:
-  explicit Chooser(Env env) : env_(env) {}
+  explicit EndpointSelector(Env env) : env_(env) {}
 
   // Any endpoint of the pool; with affinity the client's last one, as long as the pool has it.
   // Empty when the pool is.
@@ -25,11 +25,11 @@ class Chooser {
     Target target;
     TimePoint until;
   };
-  void tidy();
+  void prune();
 
   Env env_;
   std::map<std::pair<std::uint32_t, IpAddress>, Last> last_;  // by pool and client
-  std::size_t tidy_at_ = 1024;
+  std::size_t prune_at_ = 1024;
 };
 
 }  // namespace skiff::proxy

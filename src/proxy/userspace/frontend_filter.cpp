@@ -5,9 +5,9 @@
 namespace skiff::proxy {
 namespace {
 
-constexpr std::uint32_t kTake = 0xffff'ffff, kDrop = 0;  // bytes of the packet to keep
-constexpr std::uint32_t kSourceV4 = 12, kSourceV6 = 8;   // in the IP header
-constexpr std::uint32_t kLoopback = 1;                   // lo is always the first link
+constexpr std::uint32_t kAccept = 0xffff'ffff, kDrop = 0;  // bytes of the packet to keep
+constexpr std::uint32_t kSourceV4 = 12, kSourceV6 = 8;     // in the IP header
+constexpr std::uint32_t kLoopback = 1;                     // lo is always the first link
 
 sock_filter load(std::uint32_t at) { return BPF_STMT(BPF_LD | BPF_W | BPF_ABS, at); }
 
@@ -54,12 +54,12 @@ void demand(std::vector<sock_filter>& out, const std::vector<Prefix>& ranges, bo
 
 }  // namespace
 
-std::vector<sock_filter> door_filter(const Door& door, bool v6, const Neighbourhood& near) {
-  const sock_filter take = BPF_STMT(BPF_RET | BPF_K, kTake);
+std::vector<sock_filter> frontend_filter(const Frontend& frontend, bool v6, const LocalLink& near) {
+  const sock_filter take = BPF_STMT(BPF_RET | BPF_K, kAccept);
   const sock_filter drop = BPF_STMT(BPF_RET | BPF_K, kDrop);
-  if (door.inside.targets.empty() && door.outside.targets.empty()) return {drop};
-  const bool only_near = door.outside.targets.empty();
-  if (!door.sources && !only_near) return {};
+  if (frontend.inside.targets.empty() && frontend.outside.targets.empty()) return {drop};
+  const bool only_near = frontend.outside.targets.empty();
+  if (!frontend.sources && !only_near) return {};
 
   std::vector<sock_filter> out;
   out.push_back(load(static_cast<std::uint32_t>(SKF_AD_OFF + SKF_AD_IFINDEX)));
@@ -70,7 +70,7 @@ std::vector<sock_filter> door_filter(const Door& door, bool v6, const Neighbourh
     out.push_back(BPF_STMT(BPF_JMP | BPF_JA, 1));
     out.push_back(take);
   }
-  if (door.sources) demand(out, *door.sources, v6);
+  if (frontend.sources) demand(out, *frontend.sources, v6);
   if (only_near) {
     const Prefix* cluster = near.cluster.of(v6);
     demand(out, cluster != nullptr ? std::vector{*cluster} : std::vector<Prefix>(), v6);

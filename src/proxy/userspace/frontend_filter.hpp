@@ -12,13 +12,13 @@
 namespace skiff::proxy {
 
 // Where the node's own packets come from, on a link of their own.
-struct Neighbourhood {
+struct LocalLink {
   netlink::Ranges cluster;  // pods' addresses
   netlink::Ranges node;     // as the services' namespace sees the node
 };
 
 // Returns a frontend's BPF filter for TCP and UDP packets of its family; empty if all clients are
 // allowed. Pure.
-std::vector<sock_filter> door_filter(const Door& door, bool v6, const Neighbourhood& near);
+std::vector<sock_filter> frontend_filter(const Frontend& frontend, bool v6, const LocalLink& near);
 
 }  // namespace skiff::proxy

@@ -16,7 +16,7 @@ Result<void> set(int fd, int level, int option, int value) {
   return errno_error(errno, "failed to prepare a socket");
 }
 
-Result<void> prepare(int fd, const DoorKey& key) {
+Result<void> prepare(int fd, const FrontendKey& key) {
   SKIFF_CHECK(set(fd, SOL_SOCKET, SO_REUSEADDR, 1));
   SKIFF_CHECK(set(fd, SOL_SOCKET, SO_REUSEPORT, 1));
   if (key.v6) SKIFF_CHECK(set(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1));
@@ -57,7 +57,7 @@ Result<void> set_filter(int fd, const std::vector<sock_filter>& filter) {
   return errno_error(errno, "failed to attach the source address filter");
 }
 
-Result<int> open_door(const DoorKey& key, const std::vector<sock_filter>& filter) {
+Result<int> open_frontend(const FrontendKey& key, const std::vector<sock_filter>& filter) {
   const bool tcp = key.protocol == Protocol::tcp;
   if (!tcp && key.protocol != Protocol::udp) {
     return Error{Code::unavailable, "SCTP needs nftables"};

@@ -17,7 +17,7 @@ Target target_of(const SocketAddress& address);  // IPv4 in IPv6 as IPv4
 // Opens a frontend's socket in the calling thread's network namespace, with the filter in place
 // before any client can connect. Frontends may share a port. Fails with Code::conflict if another
 // program uses it.
-Result<int> open_door(const DoorKey& key, const std::vector<sock_filter>& filter);
+Result<int> open_frontend(const FrontendKey& key, const std::vector<sock_filter>& filter);
 // Replaces the filter; an empty one lets everybody in.
 Result<void> set_filter(int fd, const std::vector<sock_filter>& filter);
 

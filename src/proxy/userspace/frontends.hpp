@@ -15,33 +15,33 @@
 
 namespace skiff::proxy {
 
-struct DoorKey {
+struct FrontendKey {
   bool v6 = false;
   std::optional<IpAddress> address;  // empty: every address of the node
   Protocol protocol = Protocol::tcp;
   std::uint16_t port = 0;
-  auto operator<=>(const DoorKey&) const = default;
+  auto operator<=>(const FrontendKey&) const = default;
 };
 
-struct Door {
+struct Frontend {
   Pool inside;   // for the node itself and the cluster's pods
   Pool outside;  // for everybody else; the same but under externalTrafficPolicy Local
   std::uint32_t affinity_seconds = 0;          // 0: no affinity
   std::optional<std::vector<Prefix>> sources;  // allowed source ranges; the node is always allowed
-  bool operator==(const Door&) const = default;
+  bool operator==(const Frontend&) const = default;
 };
 
-struct Doors {
-  std::map<DoorKey, Door> open;
+struct Frontends {
+  std::map<FrontendKey, Frontend> open;
   std::set<IpAddress> addresses;  // Service IPs; ports without a frontend refuse clients
 };
 
 // Adds a Service port's frontends. `any` is true if it has a reachable endpoint anywhere. If not,
 // there is no frontend and clients are refused, whereas a frontend without endpoints lets them time
 // out.
-void add_doors(const ServicePort& port, const Pool& cluster, const Pool& local, bool any,
-               Doors& out);
+void add_frontends(const ServicePort& port, const Pool& cluster, const Pool& local, bool any,
+                   Frontends& out);
 // The same for a port of the node that leads to a pod.
-void add_doors(const HostPort& port, const Pool& pool, Doors& out);
+void add_frontends(const HostPort& port, const Pool& pool, Frontends& out);
 
 }  // namespace skiff::proxy

@@ -50,13 +50,13 @@ Result<void> prepare_v6(const std::string& link) {
 
 }  // namespace
 
-netlink::Ranges ServiceSpace::node() {
+netlink::Ranges ServiceNamespace::node() {
   netlink::Ranges ranges;
   for (const bool v6 : {false, true}) ranges.list.push_back(alone(end_of(v6, 1).address));
   return ranges;
 }
 
-Result<std::unique_ptr<ServiceSpace>> ServiceSpace::make(bool v4, bool v6) {
+Result<std::unique_ptr<ServiceNamespace>> ServiceNamespace::make(bool v4, bool v6) {
   int fd = -1, number = 0;
   std::thread([&] {
     if (::unshare(CLONE_NEWNET) == 0) {
@@ -65,14 +65,14 @@ Result<std::unique_ptr<ServiceSpace>> ServiceSpace::make(bool v4, bool v6) {
     if (fd < 0) number = errno;
   }).join();
   if (fd < 0) return errno_error(number, "failed to create a network namespace for services");
-  std::unique_ptr<ServiceSpace> space(new ServiceSpace(fd));
+  std::unique_ptr<ServiceNamespace> space(new ServiceNamespace(fd));
   SKIFF_CHECK(space->connect(v4, v6));
   return space;
 }
 
-ServiceSpace::~ServiceSpace() { ::close(fd_); }
+ServiceNamespace::~ServiceNamespace() { ::close(fd_); }
 
-bool ServiceSpace::passes() const {
+bool ServiceNamespace::passes() const {
   auto outside = Route::open();
   auto inside = Route::open(path());
   if (!outside || !inside) return true;
@@ -81,9 +81,9 @@ bool ServiceSpace::passes() const {
   return !outer || !inner || (outer->running && inner->running);
 }
 
-std::string ServiceSpace::path() const { return fmt::format("/proc/self/fd/{}", fd_); }
+std::string ServiceNamespace::path() const { return fmt::format("/proc/self/fd/{}", fd_); }
 
-Result<void> ServiceSpace::connect(bool v4, bool v6) {
+Result<void> ServiceNamespace::connect(bool v4, bool v6) {
   SKIFF_TRY(Route outside, Route::open());
   if (const auto former = outside.link(kOuter)) {
     SKIFF_CHECK(outside.delete_link(former->index));
@@ -117,8 +117,8 @@ Result<void> ServiceSpace::connect(bool v4, bool v6) {
   return {};
 }
 
-Result<void> ServiceSpace::change(Route& inside, Route& outside, const IpAddress& address,
-                                  bool held) const {
+Result<void> ServiceNamespace::change(Route& inside, Route& outside, const IpAddress& address,
+                                      bool held) const {
   RouteEntry there;
   there.destination = alone(address);
   there.gateway = end_of(address.v6, 2).address;
@@ -132,7 +132,7 @@ Result<void> ServiceSpace::change(Route& inside, Route& outside, const IpAddress
   return inside.delete_address(inner_, alone(address));
 }
 
-Result<void> ServiceSpace::hold(const std::set<IpAddress>& addresses) {
+Result<void> ServiceNamespace::hold(const std::set<IpAddress>& addresses) {
   if (addresses == held_) return {};
   SKIFF_TRY(Route inside, Route::open(path()));
   SKIFF_TRY(Route outside, Route::open());

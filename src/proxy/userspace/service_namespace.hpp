@@ -16,14 +16,14 @@
 namespace skiff::proxy {
 
 // Every call blocks.
-class ServiceSpace {
+class ServiceNamespace {
  public:
   // Replaces what another skiff has there. Errors: forbidden without CAP_SYS_ADMIN and
   // CAP_NET_ADMIN.
-  static Result<std::unique_ptr<ServiceSpace>> make(bool v4, bool v6);
-  ServiceSpace(const ServiceSpace&) = delete;
-  ServiceSpace& operator=(const ServiceSpace&) = delete;
-  ~ServiceSpace();
+  static Result<std::unique_ptr<ServiceNamespace>> make(bool v4, bool v6);
+  ServiceNamespace(const ServiceNamespace&) = delete;
+  ServiceNamespace& operator=(const ServiceNamespace&) = delete;
+  ~ServiceNamespace();
 
   // Assigns exactly these addresses.
   Result<void> hold(const std::set<netlink::IpAddress>& addresses);
@@ -35,7 +35,7 @@ class ServiceSpace {
   static netlink::Ranges node();
 
  private:
-  explicit ServiceSpace(int fd) : fd_(fd) {}
+  explicit ServiceNamespace(int fd) : fd_(fd) {}
   Result<void> connect(bool v4, bool v6);
   Result<void> change(netlink::Route& inside, netlink::Route& outside,
                       const netlink::IpAddress& address, bool held) const;

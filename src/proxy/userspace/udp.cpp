@@ -12,24 +12,24 @@ namespace {
 // As long as the kernel's connection tracking remembers flows.
 constexpr Duration kOnce = 30s, kOften = 2min;
 constexpr Duration kSweep = 5s;
-constexpr std::size_t kMostFlows = 16'384;
+constexpr std::size_t kMaxFlows = 16'384;
 constexpr int kAtOnce = 64;
 
 using Packet = std::array<char, 65'536>;
 
 // One datagram with the address of this machine that it was sent to, or is to be sent from.
-class Letter {
+class Datagram {
  public:
-  Letter(char* data, std::size_t size) : part_{data, size} {
+  Datagram(char* data, std::size_t size) : part_{data, size} {
     head_.msg_iov = &part_;
     head_.msg_iovlen = 1;
     head_.msg_control = control_.data();
   }
-  Letter(const Letter&) = delete;
-  Letter& operator=(const Letter&) = delete;
+  Datagram(const Datagram&) = delete;
+  Datagram& operator=(const Datagram&) = delete;
 
   // False when none waits.
-  bool receive(int fd, SocketAddress* from, IpAddress* asked) {
+  bool receive(int fd, SocketAddress* from, IpAddress* requested) {
     head_.msg_name = from->data();
     head_.msg_namelen = static_cast<socklen_t>(from->capacity());
     head_.msg_controllen = control_.size();
@@ -41,12 +41,12 @@ class Letter {
       if (c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_PKTINFO) {
         in_pktinfo info{};
         std::memcpy(&info, CMSG_DATA(c), sizeof info);
-        *asked = IpAddress::v4(ntohl(info.ipi_addr.s_addr));
+        *requested = IpAddress::v4(ntohl(info.ipi_addr.s_addr));
       } else if (c->cmsg_level == IPPROTO_IPV6 && c->cmsg_type == IPV6_PKTINFO) {
         in6_pktinfo info{};
         std::memcpy(&info, CMSG_DATA(c), sizeof info);
-        asked->v6 = true;
-        std::memcpy(asked->bytes.data(), &info.ipi6_addr, asked->bytes.size());
+        requested->v6 = true;
+        std::memcpy(requested->bytes.data(), &info.ipi6_addr, requested->bytes.size());
       }
     }
     return true;
@@ -88,25 +88,26 @@ class Letter {
 
 }  // namespace
 
-struct Datagrams::Flow {
+struct UdpProxy::Flow {
   Flow(const Executor& executor, int fd, Target to) : socket(executor, fd), target(to) {}
   Descriptor socket;
   Target target;
-  std::shared_ptr<Descriptor> door;
+  std::shared_ptr<Descriptor> frontend;
   TimePoint used;
   bool answered = false;
 };
 
-Datagrams::~Datagrams() = default;
+UdpProxy::~UdpProxy() = default;
 
-std::shared_ptr<Datagrams::Flow> Datagrams::flow_for(const std::shared_ptr<Descriptor>& door,
-                                                     const SocketAddress& client,
-                                                     const IpAddress& asked, const Choose& choose) {
-  const Key key{door.get(), client, asked};
+std::shared_ptr<UdpProxy::Flow> UdpProxy::flow_for(const std::shared_ptr<Descriptor>& frontend,
+                                                   const SocketAddress& client,
+                                                   const IpAddress& requested,
+                                                   const Choose& choose) {
+  const Key key{frontend.get(), client, requested};
   const auto known = flows_.find(key);
   if (known != flows_.end()) return known->second;
-  if (flows_.size() >= kMostFlows) end_idle(1s, kOnce);
-  if (flows_.size() >= kMostFlows) return nullptr;
+  if (flows_.size() >= kMaxFlows) expire_idle(1s, kOnce);
+  if (flows_.size() >= kMaxFlows) return nullptr;
   const std::optional<Target> target = choose(target_of(client).address);
   if (!target) return nullptr;
   const SocketAddress to = socket_address(*target);
@@ -118,63 +119,64 @@ std::shared_ptr<Datagrams::Flow> Datagrams::flow_for(const std::shared_ptr<Descr
     return nullptr;
   }
   auto flow = std::make_shared<Flow>(env_.executor, fd, *target);
-  flow->door = door;
+  flow->frontend = frontend;
   flows_.emplace(key, flow);
   tasks_.spawn("UDP answers", answer(key, flow));
   if (!std::exchange(sweeping_, true)) tasks_.spawn("UDP flows", sweep());
   return flow;
 }
 
-Task<void> Datagrams::serve(std::shared_ptr<Descriptor> door, Choose choose) {
+Task<void> UdpProxy::serve(std::shared_ptr<Descriptor> frontend, Choose choose) {
   const auto packet = std::make_unique<Packet>();
   boost::system::error_code ec;
-  while (door->is_open()) {
-    co_await door->async_wait(Descriptor::wait_read, asio::redirect_error(asio::use_awaitable, ec));
+  while (frontend->is_open()) {
+    co_await frontend->async_wait(Descriptor::wait_read,
+                                  asio::redirect_error(asio::use_awaitable, ec));
     if (ec) break;
     for (int i = 0; i < kAtOnce; ++i) {
       SocketAddress client;
-      IpAddress asked;
-      Letter letter(packet->data(), packet->size());
-      if (!letter.receive(door->native_handle(), &client, &asked)) break;
-      const auto flow = flow_for(door, client, asked, choose);
+      IpAddress requested;
+      Datagram datagram(packet->data(), packet->size());
+      if (!datagram.receive(frontend->native_handle(), &client, &requested)) break;
+      const auto flow = flow_for(frontend, client, requested, choose);
       if (!flow) continue;
       flow->used = env_.clock->now();
-      (void)::send(flow->socket.native_handle(), packet->data(), letter.size(),
+      (void)::send(flow->socket.native_handle(), packet->data(), datagram.size(),
                    MSG_DONTWAIT | MSG_NOSIGNAL);
     }
   }
 }
 
-Task<void> Datagrams::answer(Key key, std::shared_ptr<Flow> flow) {
-  const auto& [door, client, asked] = key;
+Task<void> UdpProxy::answer(Key key, std::shared_ptr<Flow> flow) {
+  const auto& [frontend, client, requested] = key;
   const auto packet = std::make_unique<Packet>();
   boost::system::error_code ec;
   for (;;) {
     co_await flow->socket.async_wait(Descriptor::wait_read,
                                      asio::redirect_error(asio::use_awaitable, ec));
-    if (ec || !flow->door->is_open()) break;
+    if (ec || !flow->frontend->is_open()) break;
     const ssize_t n =
         ::recv(flow->socket.native_handle(), packet->data(), packet->size(), MSG_DONTWAIT);
     if (n < 0 && errno == EAGAIN) continue;
     if (n < 0) break;  // nobody listens there: the next datagram goes elsewhere
     flow->used = env_.clock->now();
     flow->answered = true;
-    Letter letter(packet->data(), static_cast<std::size_t>(n));
-    letter.send(flow->door->native_handle(), client, asked);
+    Datagram datagram(packet->data(), static_cast<std::size_t>(n));
+    datagram.send(flow->frontend->native_handle(), client, requested);
   }
   const auto known = flows_.find(key);
   if (known != flows_.end() && known->second == flow) flows_.erase(known);
 }
 
-void Datagrams::keep(const Descriptor* door, const std::set<Target>& live) {
+void UdpProxy::keep(const Descriptor* frontend, const std::set<Target>& live) {
   std::erase_if(flows_, [&](const auto& entry) {
-    const bool gone = std::get<0>(entry.first) == door && !live.contains(entry.second->target);
+    const bool gone = std::get<0>(entry.first) == frontend && !live.contains(entry.second->target);
     if (gone) entry.second->socket.close();
     return gone;
   });
 }
 
-void Datagrams::end_idle(Duration once, Duration often) {
+void UdpProxy::expire_idle(Duration once, Duration often) {
   const TimePoint now = env_.clock->now();
   std::erase_if(flows_, [&](const auto& entry) {
     const bool gone = now - entry.second->used > (entry.second->answered ? often : once);
@@ -183,10 +185,10 @@ void Datagrams::end_idle(Duration once, Duration often) {
   });
 }
 
-Task<void> Datagrams::sweep() {
+Task<void> UdpProxy::sweep() {
   while (!flows_.empty()) {
     co_await env_.clock->sleep_for(kSweep);
-    end_idle(kOnce, kOften);
+    expire_idle(kOnce, kOften);
   }
   sweeping_ = false;
 }

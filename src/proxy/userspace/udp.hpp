@@ -15,18 +15,18 @@ namespace skiff::proxy {
 
 using Descriptor = asio::posix::stream_descriptor;
 
-class Datagrams {
+class UdpProxy {
  public:
   // Where a client goes; empty: nowhere.
   using Choose = std::function<std::optional<Target>(const IpAddress& client)>;
 
-  Datagrams(Env env, TaskGroup& tasks) : env_(env), tasks_(tasks) {}
-  ~Datagrams();  // after the group was joined
+  UdpProxy(Env env, TaskGroup& tasks) : env_(env), tasks_(tasks) {}
+  ~UdpProxy();  // after the group was joined
 
   // Serves the frontend's socket until that is closed or the group is cancelled.
-  Task<void> serve(std::shared_ptr<Descriptor> door, Choose choose);
+  Task<void> serve(std::shared_ptr<Descriptor> frontend, Choose choose);
   // Ends a frontend's flows whose endpoint is not in `live`.
-  void keep(const Descriptor* door, const std::set<Target>& live);
+  void keep(const Descriptor* frontend, const std::set<Target>& live);
 
  private:
   struct Flow;
@@ -34,12 +34,12 @@ class Datagrams {
   using Key = std::tuple<const Descriptor*, SocketAddress, IpAddress>;
   using Flows = std::map<Key, std::shared_ptr<Flow>>;
 
-  std::shared_ptr<Flow> flow_for(const std::shared_ptr<Descriptor>& door,
-                                 const SocketAddress& client, const IpAddress& asked,
+  std::shared_ptr<Flow> flow_for(const std::shared_ptr<Descriptor>& frontend,
+                                 const SocketAddress& client, const IpAddress& requested,
                                  const Choose& choose);
   Task<void> answer(Key key, std::shared_ptr<Flow> flow);
   Task<void> sweep();
-  void end_idle(Duration once, Duration often);
+  void expire_idle(Duration once, Duration often);
 
   Env env_;
   TaskGroup& tasks_;

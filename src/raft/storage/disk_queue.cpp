@@ -13,10 +13,10 @@ void DiskQueue::loaded(HardState state, SnapshotMark snapshot) {
   snapshot_ = std::move(snapshot);
 }
 
-Entries::Batch& DiskQueue::ask() {
+Entries::Batch& DiskQueue::pending_batch() {
   ++asked_;
   wanted_ = true;
-  asked_signal_.notify_all();
+  request_signal_.notify_all();
   return next_;
 }
 
@@ -25,12 +25,12 @@ std::uint64_t DiskQueue::put_state(const HardState& state) {
   SKIFF_ASSERT(state.term > state_.term || state_.vote == 0 || state.vote == state_.vote,
                "a second vote in one term");
   state_ = state;
-  ask().state = state;
+  pending_batch().state = state;
   return asked_;
 }
 
 std::uint64_t DiskQueue::put_entries(Index first, std::span<const Entry> entries) {
-  Entries::Batch& batch = ask();
+  Entries::Batch& batch = pending_batch();
   if (batch.first == 0 || first < batch.first) {
     batch.first = first;
     batch.entries.clear();
@@ -44,7 +44,7 @@ std::uint64_t DiskQueue::put_entries(Index first, std::span<const Entry> entries
 
 std::uint64_t DiskQueue::put_snapshot(SnapshotMark mark, Index keep_from) {
   SKIFF_ASSERT(mark.index >= snapshot_.index, "a snapshot older than the last one");
-  Entries::Batch& batch = ask();
+  Entries::Batch& batch = pending_batch();
   snapshot_ = mark;
   batch.snapshot = std::move(mark);
   batch.keep_from = keep_from;
@@ -52,7 +52,7 @@ std::uint64_t DiskQueue::put_snapshot(SnapshotMark mark, Index keep_from) {
 }
 
 std::uint64_t DiskQueue::put_received_snapshot(SnapshotMark mark) {
-  Entries::Batch& batch = ask();
+  Entries::Batch& batch = pending_batch();
   snapshot_ = mark;
   batch.restart = true;
   batch.committed = mark.index;
@@ -66,7 +66,7 @@ void DiskQueue::drop_entries() {
 }
 
 Task<DiskQueue::Write> DiskQueue::take() {
-  while (!wanted_) co_await asked_signal_.wait();
+  while (!wanted_) co_await request_signal_.wait();
   Write out;
   out.batch = std::move(next_);
   out.number = asked_;
@@ -82,8 +82,8 @@ void DiskQueue::written(std::uint64_t number) {
 }
 
 bool DiskQueue::failed(const Error& error) {
-  const bool first = trouble_.empty();
-  trouble_ = error.message;
+  const bool first = failure_.empty();
+  failure_ = error.message;
   return first;
 }
 

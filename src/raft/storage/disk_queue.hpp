@@ -17,7 +17,7 @@ class DiskQueue {
     std::uint64_t number = 0;  // of the last request in it
   };
 
-  explicit DiskQueue(Executor executor) : asked_signal_(executor), written_signal_(executor) {}
+  explicit DiskQueue(Executor executor) : request_signal_(executor), written_signal_(executor) {}
 
   // What the disk has at the start.
   void loaded(HardState state, SnapshotMark snapshot);
@@ -45,15 +45,15 @@ class DiskQueue {
   // Records a failed write, which will be retried. Returns true for the first failure in a row.
   bool failed(const Error& error);
   // The last error message while writes are failing.
-  const std::string& trouble() const { return trouble_; }
-  void recovered() { trouble_.clear(); }
+  const std::string& failure() const { return failure_; }
+  void recovered() { failure_.clear(); }
 
   bool idle() const { return written_ == asked_; }
   Task<void> wait_written(std::uint64_t number);
   Task<void> wait_idle();
 
  private:
-  Entries::Batch& ask();
+  Entries::Batch& pending_batch();
 
   HardState state_;
   SnapshotMark snapshot_;
@@ -61,8 +61,8 @@ class DiskQueue {
   bool wanted_ = false;  // `next_` holds something
   std::uint64_t asked_ = 0;
   std::uint64_t written_ = 0;
-  std::string trouble_;
-  Signal asked_signal_;
+  std::string failure_;
+  Signal request_signal_;
   Signal written_signal_;
 };
 

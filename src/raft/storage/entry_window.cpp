@@ -49,11 +49,11 @@ store::Records EntryWindow::take_records(Index index) {
   return std::move(entries_[index - first_].records);
 }
 
-EntryWindow::Trail EntryWindow::trail(Index index, Index known, std::size_t least,
-                                      std::size_t most) const {
+EntryWindow::Trail EntryWindow::trail(Index index, Index known, std::size_t minimum,
+                                      std::size_t limit) const {
   Trail out;
   for (Index i = index; i >= first_; --i, ++out.entries) {
-    if (out.bytes >= least && (i < known || out.bytes >= most)) break;
+    if (out.bytes >= minimum && (i < known || out.bytes >= limit)) break;
     out.bytes += cost(at(i));
   }
   return out;

@@ -39,9 +39,9 @@ class EntryWindow {
     unsigned entries = 0;
     std::size_t bytes = 0;
   };
-  // Always retains the last `least` bytes, and up to `most` while a follower needs them. Every
+  // Always retains the last `minimum` bytes, and up to `limit` while a follower needs them. Every
   // server has the entries before `known`.
-  Trail trail(Index index, Index known, std::size_t least, std::size_t most) const;
+  Trail trail(Index index, Index known, std::size_t minimum, std::size_t limit) const;
 
  private:
   struct Stored {

@@ -11,7 +11,7 @@ using store::Record;
 namespace {
 
 constexpr Duration kRetry = std::chrono::seconds(1);
-constexpr std::size_t kMostWaiting = 8;  // times what is written at once
+constexpr std::size_t kWaitingLimit = 8;  // times what is written at once
 
 std::size_t cost(const Record& record) {
   return record.item->value.size() + record.item->key.size() + 128;
@@ -97,11 +97,11 @@ class InnerLog::Lock {
 };
 
 InnerLog::InnerLog(Env env, std::unique_ptr<store::Log> log, Options options,
-                   Complaints& complaints, std::function<void()> written)
+                   ThrottledLog& error_messages, std::function<void()> written)
     : env_(env),
       log_(std::move(log)),
       options_(options),
-      complaints_(complaints),
+      throttled_log_(error_messages),
       written_(std::move(written)),
       flushed_at_(env.clock->now()),
       free_signal_(env.executor),
@@ -117,7 +117,7 @@ bool InnerLog::due() const {
   return buffer_.bytes() > options_.bytes || env_.clock->now() - flushed_at_ >= options_.age;
 }
 
-bool InnerLog::full() const { return buffer_.bytes() > kMostWaiting * options_.bytes; }
+bool InnerLog::full() const { return buffer_.bytes() > kWaitingLimit * options_.bytes; }
 
 Task<Result<void>> InnerLog::flush() {
   if (buffer_.empty() && !busy_) co_return Result<void>();
@@ -137,15 +137,15 @@ Task<void> InnerLog::write(WaiterPtr waiter) {
   flushed_at_ = env_.clock->now();
   const auto outcome = co_await log_->append(std::move(records));
   if (outcome) {
-    trouble_.clear();
+    failure_.clear();
     written_();
   } else {
     buffer_.put_back(std::move(taken));
-    if (trouble_.empty()) {
+    if (failure_.empty()) {
       log::warn("raft", "failed to write to the database; retaining Raft entries until it recovers",
                 {{"error", outcome.error()}});
     }
-    trouble_ = outcome.error().message;
+    failure_ = outcome.error().message;
   }
   waiter->finish(outcome);
 }
@@ -157,11 +157,11 @@ Task<void> InnerLog::replace(store::Recovered at, store::Records state) {
     auto outcome = co_await log_->replace(at, std::move(copy));
     if (outcome) outcome = co_await log_->sync();
     if (outcome) break;
-    trouble_ = "failed to install snapshot: " + outcome.error().message;
-    complaints_("snapshot", "failed to install snapshot", outcome.error());
+    failure_ = "failed to install snapshot: " + outcome.error().message;
+    throttled_log_("snapshot", "failed to install snapshot", outcome.error());
     co_await env_.clock->sleep_for(kRetry);
   }
-  trouble_.clear();
+  failure_.clear();
   buffer_.clear();
 }
 

@@ -46,7 +46,7 @@ class InnerLog {
     Duration age{};         // of the oldest
   };
   // `written` is called when buffer space becomes free.
-  InnerLog(Env env, std::unique_ptr<store::Log> log, Options options, Complaints& complaints,
+  InnerLog(Env env, std::unique_ptr<store::Log> log, Options options, ThrottledLog& error_messages,
            std::function<void()> written);
 
   store::Log& log() { return *log_; }
@@ -64,7 +64,7 @@ class InnerLog {
   void discard() { buffer_.clear(); }
   Task<Result<void>> close(bool flush_first);
 
-  const std::string& trouble() const { return trouble_; }  // the current error, or ""
+  const std::string& failure() const { return failure_; }  // the current error, or ""
 
  private:
   class Lock;
@@ -73,12 +73,12 @@ class InnerLog {
   Env env_;
   std::unique_ptr<store::Log> log_;
   Options options_;
-  Complaints& complaints_;
+  ThrottledLog& throttled_log_;
   std::function<void()> written_;
   InnerBuffer buffer_;
   TimePoint flushed_at_;
   bool busy_ = false;
-  std::string trouble_;
+  std::string failure_;
   Signal free_signal_;
   TaskGroup tasks_;  // never cancelled: they end when the log has answered
 };

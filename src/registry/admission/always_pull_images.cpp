@@ -11,7 +11,7 @@ namespace {
 constexpr const char* kLists[] = {"containers", "initContainers", "ephemeralContainers"};
 
 // Running pods may go on with what they have.
-bool brings_images(const Value& pod, const Value* old) {
+bool adds_images(const Value& pod, const Value* old) {
   if (!old) return true;
   std::set<std::string_view> known;
   for (const char* list : kLists) {
@@ -28,7 +28,7 @@ bool brings_images(const Value& pod, const Value* old) {
 }  // namespace
 
 void pull_always(Value& pod, const Value* old) {
-  if (!brings_images(pod, old)) return;
+  if (!adds_images(pod, old)) return;
   Value& spec = pod.member("spec");
   for (const char* list : kLists) {
     Value* containers = spec.find(list);
@@ -43,7 +43,7 @@ void pull_always(Value& pod, const Value* old) {
 }
 
 Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old) {
-  if (!brings_images(pod, old)) return {};
+  if (!adds_images(pod, old)) return {};
   const auto refuse = [&](const std::string& field, const Value& policy) {
     return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(),
                              field + ": Unsupported value: \"" + policy.as_string() +

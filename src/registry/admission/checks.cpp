@@ -11,13 +11,13 @@ namespace {
 
 using api::Quantity;
 
-Quantity amount(const api::Amounts& of, std::string_view name) {
+Quantity amount(const api::ResourceList& of, std::string_view name) {
   const auto at = of.find(name);
   return at == of.end() ? Quantity() : at->second;
 }
 
-Error refuse(const Call& call, const Value& doc, std::string_view why) {
-  return errors::forbidden(call.resource, doc["metadata"]["name"].as_string(), why);
+Error reject(const Call& call, const Value& doc, std::string_view reason) {
+  return errors::forbidden(call.resource, doc["metadata"]["name"].as_string(), reason);
 }
 
 // External addresses let whoever makes a Service take others' traffic (CVE-2020-8554).
@@ -26,7 +26,7 @@ Result<void> external_ips(const Call& call, const Value& doc, const Value* old) 
   const auto known = old ? (*old)["spec"]["externalIPs"].items() : none.items();
   for (const Value& ip : doc["spec"]["externalIPs"].items()) {
     if (std::find(known.begin(), known.end(), ip) != known.end()) continue;
-    return refuse(call, doc, "Use of external IPs is denied by admission control");
+    return reject(call, doc, "Use of external IPs is denied by admission control");
   }
   return {};
 }
@@ -37,27 +37,27 @@ std::string class_of(const Value& claim) {
   return old_way.empty() ? claim["spec"]["storageClassName"].as_string() : old_way;
 }
 
-Result<void> claim_growth(const Call& call, const Value& doc, const Value& old) {
+Result<void> pvc_resize(const Call& call, const Value& doc, const Value& old) {
   const auto size = [](const Value& claim) {
     return amount(api::amounts_of(claim["spec"]["resources"]["requests"]), "storage");
   };
   if (!(size(doc) > size(old))) return {};
   if (old["status"]["phase"].as_string() != "Bound") {
-    return refuse(call, doc, "Only bound persistent volume claims can be expanded");
+    return reject(call, doc, "Only bound persistent volume claims can be expanded");
   }
   const std::string name = class_of(doc);
   const ItemPtr item = name.empty() || name != class_of(old)
                            ? nullptr
                            : call.core.find("storage.k8s.io", "storageclasses", "", name);
   if (item && (*object_of(item))["allowVolumeExpansion"].as_bool()) return {};
-  return refuse(call, doc,
+  return reject(call, doc,
                 "only dynamically provisioned pvc can be resized and the storageclass that "
                 "provisions the pvc must support resize");
 }
 
-Error refuse_resize(const Call& call, const Value& pod, const std::string& why,
+Error refuse_resize(const Call& call, const Value& pod, const std::string& reason,
                     std::string_view cause) {
-  Error error = refuse(call, pod, why);
+  Error error = reject(call, pod, reason);
   auto details = std::make_shared<ErrorDetails>(*error.details);
   details->causes.push_back({std::string(cause), "", ""});
   error.details = std::move(details);
@@ -69,7 +69,7 @@ Result<void> pod_resize(const Call& call, const Value& pod, const Value& old) {
   const std::string& name = pod["spec"]["nodeName"].as_string();
   if (name.empty() || pod["metadata"]["generation"] == old["metadata"]["generation"]) return {};
   const ItemPtr item = call.core.find("", "nodes", "", name);
-  if (!item) return refuse(call, pod, "node \"" + name + "\" not found");
+  if (!item) return reject(call, pod, "node \"" + name + "\" not found");
   const ObjectPtr node = object_of(item);
   const std::string_view os = node->metadata()["labels"]["kubernetes.io/os"].as_string();
   if (!os.empty() && os != "linux") {
@@ -78,18 +78,18 @@ Result<void> pod_resize(const Call& call, const Value& pod, const Value& old) {
                              "\" is \"" + std::string(os) + '"',
                          "UnsupportedPlatform");
   }
-  const api::Amounts wanted = api::pod_requests(pod);
-  const api::Amounts there = api::amounts_of((*node)["status"]["allocatable"]);
+  const api::ResourceList wanted = api::pod_requests(pod);
+  const api::ResourceList there = api::amounts_of((*node)["status"]["allocatable"]);
   std::string missing;
   const auto compare = [&](std::string_view resource, bool milli) {
-    const Quantity asked = amount(wanted, resource);
+    const Quantity requested = amount(wanted, resource);
     const Quantity given = amount(there, resource);
-    if (!(asked > given)) return;
+    if (!(requested > given)) return;
     const auto number = [&](const Quantity& q) {
       return std::to_string(milli ? q.milli_value() : q.value());
     };
     missing += (missing.empty() ? "" : "; ") + std::string(resource) +
-               ", requested: " + number(asked) + ", allocatable: " + number(given);
+               ", requested: " + number(requested) + ", allocatable: " + number(given);
   };
   compare("cpu", true);
   compare("memory", false);
@@ -132,7 +132,7 @@ Result<void> checks(Call& call, const AdmissionRequest& request) {
   }
   if (kind.is("", "persistentvolumeclaims") && request.old &&
       core.has(Plugin::persistent_volume_claim_resize)) {
-    return claim_growth(call, doc, *request.old);
+    return pvc_resize(call, doc, *request.old);
   }
   if (kind.is("", "events") && core.has(Plugin::event_rate_limit)) {
     return core.event_rate.admit(request, core.env.clock->now());

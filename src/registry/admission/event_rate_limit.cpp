@@ -45,11 +45,11 @@ const char* name_of(EventLimit::Type type) {
 
 }  // namespace
 
-EventRate::EventRate(const std::vector<EventLimit>& limits) {
+EventRateLimiter::EventRateLimiter(const std::vector<EventLimit>& limits) {
   for (const EventLimit& limit : limits) limits_.push_back({limit, {}, {}});
 }
 
-bool EventRate::Buckets::take(const std::string& key, TimePoint now) {
+bool EventRateLimiter::Buckets::take(const std::string& key, TimePoint now) {
   const auto at = by_key.find(key);
   if (at == by_key.end()) {
     if (order.size() >= limit.buckets) {
@@ -70,7 +70,7 @@ bool EventRate::Buckets::take(const std::string& key, TimePoint now) {
   return true;
 }
 
-Result<void> EventRate::admit(const AdmissionRequest& request, TimePoint now) {
+Result<void> EventRateLimiter::admit(const AdmissionRequest& request, TimePoint now) {
   const api::Resource& kind = *request.resource;
   const bool event = request.object && kind.is("", "events");
   if (limits_.empty() || !event || request.context->dry_run) return {};

@@ -13,10 +13,10 @@ namespace skiff::registry {
 
 struct AdmissionRequest;
 
-class EventRate {
+class EventRateLimiter {
  public:
-  EventRate() = default;
-  explicit EventRate(const std::vector<EventLimit>& limits);
+  EventRateLimiter() = default;
+  explicit EventRateLimiter(const std::vector<EventLimit>& limits);
 
   // Takes a token from every limit. Fails with too_many_requests, naming the exhausted one.
   Result<void> admit(const AdmissionRequest& request, TimePoint now);

@@ -8,8 +8,8 @@
 namespace skiff::registry::admission {
 namespace {
 
-using api::Amounts;
 using api::Quantity;
+using api::ResourceList;
 
 constexpr std::string_view kNote = "kubernetes.io/limit-ranger";
 
@@ -51,10 +51,10 @@ void apply_defaults_of(Value& pod, const Value& limit) {
 // Checks one set of requests and limits against one item of a LimitRange.
 class LimitChecker {
  public:
-  LimitChecker(const Value& limit, std::vector<std::string>& refusals)
-      : limit_(limit), type_(limit["type"].as_string()), refusals_(refusals) {}
+  LimitChecker(const Value& limit, std::vector<std::string>& rejections)
+      : limit_(limit), type_(limit["type"].as_string()), rejections_(rejections) {}
 
-  void check(const Amounts& requests, const Amounts& limits) {
+  void check(const ResourceList& requests, const ResourceList& limits) {
     for (const auto& [name, bound] : api::amounts_of(limit_["min"]))
       minimum(name, bound, requests, limits);
     for (const auto& [name, bound] : api::amounts_of(limit_["max"]))
@@ -65,7 +65,7 @@ class LimitChecker {
   }
 
  private:
-  static std::optional<Quantity> of(const Amounts& from, std::string_view name) {
+  static std::optional<Quantity> of(const ResourceList& from, std::string_view name) {
     const auto at = from.find(name);
     if (at == from.end()) return std::nullopt;
     return at->second;
@@ -73,59 +73,59 @@ class LimitChecker {
   std::string rule(std::string_view word, const std::string& name, const Quantity& bound) const {
     return std::string(word) + " " + name + " usage per " + type_ + " is " + bound.to_string();
   }
-  void minimum(const std::string& name, const Quantity& bound, const Amounts& requests,
-               const Amounts& limits) {
+  void minimum(const std::string& name, const Quantity& bound, const ResourceList& requests,
+               const ResourceList& limits) {
     const auto request = of(requests, name);
     const auto limit = of(limits, name);
     const std::string text = rule("minimum", name, bound);
     if (!request) {
-      refusals_.push_back(text + ".  No request is specified");
+      rejections_.push_back(text + ".  No request is specified");
     } else if (*request < bound) {
-      refusals_.push_back(text + ", but request is " + request->to_string());
+      rejections_.push_back(text + ", but request is " + request->to_string());
     } else if (limit && *limit < bound) {
-      refusals_.push_back(text + ", but limit is " + limit->to_string());
+      rejections_.push_back(text + ", but limit is " + limit->to_string());
     }
   }
-  void maximum(const std::string& name, const Quantity& bound, const Amounts& requests,
-               const Amounts& limits) {
+  void maximum(const std::string& name, const Quantity& bound, const ResourceList& requests,
+               const ResourceList& limits) {
     const auto request = of(requests, name);
     const auto limit = of(limits, name);
     const std::string text = rule("maximum", name, bound);
     const bool needs_limit = type_ != "PersistentVolumeClaim";
     if (!limit && needs_limit) {
-      refusals_.push_back(text + ".  No limit is specified");
+      rejections_.push_back(text + ".  No limit is specified");
     } else if (limit && *limit > bound) {
-      refusals_.push_back(text + ", but limit is " + limit->to_string());
+      rejections_.push_back(text + ", but limit is " + limit->to_string());
     } else if (request && *request > bound) {
-      refusals_.push_back(text + ", but request is " + request->to_string());
+      rejections_.push_back(text + ", but request is " + request->to_string());
     }
   }
-  void ratio(const std::string& name, const Quantity& bound, const Amounts& requests,
-             const Amounts& limits) {
+  void ratio(const std::string& name, const Quantity& bound, const ResourceList& requests,
+             const ResourceList& limits) {
     const auto request = of(requests, name);
     const auto limit = of(limits, name);
     const std::string text =
         name + " max limit to request ratio per " + type_ + " is " + bound.to_string();
     if (!request || request->zero()) {
-      refusals_.push_back(text + ", but no request is specified or request is 0");
+      rejections_.push_back(text + ", but no request is specified or request is 0");
     } else if (!limit || limit->zero()) {
-      refusals_.push_back(text + ", but no limit is specified or limit is 0");
+      rejections_.push_back(text + ", but no limit is specified or limit is 0");
     } else {
       const double have =
           static_cast<double>(limit->milli_value()) / static_cast<double>(request->milli_value());
       if (have * 1000.0 > static_cast<double>(bound.milli_value())) {
-        refusals_.push_back(text + ", but provided ratio is " + std::to_string(have));
+        rejections_.push_back(text + ", but provided ratio is " + std::to_string(have));
       }
     }
   }
 
   const Value& limit_;
   std::string type_;
-  std::vector<std::string>& refusals_;
+  std::vector<std::string>& rejections_;
 };
 
-void check_pod(const Value& pod, const Value& limit, std::vector<std::string>& refusals) {
-  LimitChecker checker(limit, refusals);
+void check_pod(const Value& pod, const Value& limit, std::vector<std::string>& rejections) {
+  LimitChecker checker(limit, rejections);
   const std::string& type = limit["type"].as_string();
   if (type == "Pod") checker.check(api::pod_requests(pod), api::pod_limits(pod));
   if (type != "Container") return;
@@ -160,22 +160,22 @@ Result<void> limit_ranges(Call& call, Value& doc) {
 
 Result<void> check_limit_ranges(Call& call, const Value& doc) {
   const bool pod = call.resource.is("", "pods");
-  std::vector<std::string> refusals;
+  std::vector<std::string> rejections;
   for (const ObjectPtr& range : ranges_of(call)) {
     for (const Value& limit : range->root()["spec"]["limits"].items()) {
       if (pod) {
-        check_pod(doc, limit, refusals);
+        check_pod(doc, limit, rejections);
       } else if (limit["type"].as_string() == "PersistentVolumeClaim") {
         const Value& resources = doc["spec"]["resources"];
-        LimitChecker(limit, refusals)
+        LimitChecker(limit, rejections)
             .check(api::amounts_of(resources["requests"]), api::amounts_of(resources["limits"]));
       }
     }
   }
-  if (refusals.empty()) return {};
-  const std::string all = join(refusals, ", ");
+  if (rejections.empty()) return {};
+  const std::string all = join(rejections, ", ");
   return errors::forbidden(call.resource, doc["metadata"]["name"].as_string(),
-                           refusals.size() == 1 ? all : "[" + all + "]");
+                           rejections.size() == 1 ? all : "[" + all + "]");
 }
 
 }  // namespace skiff::registry::admission

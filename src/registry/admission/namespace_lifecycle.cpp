@@ -16,15 +16,15 @@ Result<void> namespace_usable(Core& core, const api::Resource& resource, std::st
     return errors::not_found(*namespaces, ns);
   }
   if (!lifecycle || scan::find(item->value, {"metadata", "deletionTimestamp"}).empty()) return {};
-  Error refusal = errors::forbidden(resource, name,
-                                    "unable to create new content in namespace " + std::string(ns) +
-                                        " because it is being terminated");
-  auto details = std::make_shared<ErrorDetails>(*refusal.details);
+  Error rejection = errors::forbidden(resource, name,
+                                      "unable to create new content in namespace " +
+                                          std::string(ns) + " because it is being terminated");
+  auto details = std::make_shared<ErrorDetails>(*rejection.details);
   details->causes.push_back({"NamespaceTerminating",
                              "namespace " + std::string(ns) + " is being terminated",
                              "metadata.namespace"});
-  refusal.details = std::move(details);
-  return refusal;
+  rejection.details = std::move(details);
+  return rejection;
 }
 
 }  // namespace skiff::registry::admission

@@ -21,8 +21,8 @@ constexpr std::string_view kTopology[] = {"topology.kubernetes.io/zone",
 
 using Labels = std::map<std::string, std::string, std::less<>>;
 
-Error forbid_pod(const Call& call, const Value& pod, std::string_view why) {
-  return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(), why);
+Error forbid_pod(const Call& call, const Value& pod, std::string_view reason) {
+  return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(), reason);
 }
 
 // `a=b,c=d`; anything else a selector may say has no meaning here.
@@ -64,8 +64,8 @@ bool covers(const Value& wide, const Value& narrow) {
   if (!effect.empty() && effect != narrow["effect"].as_string()) return false;
   const Value& seconds = wide["tolerationSeconds"];
   if (effect == "NoExecute" && !seconds.is_null()) {
-    const Value& asked = narrow["tolerationSeconds"];
-    if (asked.is_null() || asked.as_int() > seconds.as_int()) return false;
+    const Value& requested = narrow["tolerationSeconds"];
+    if (requested.is_null() || requested.as_int() > seconds.as_int()) return false;
   }
   const bool same_value =
       operator_of(narrow) == "Equal" && narrow["value"].as_string() == wide["value"].as_string();

@@ -134,11 +134,11 @@ Result<void> service_account(Call& call, Value& pod) {
 Result<void> priority(Call& call, Value& pod) {
   SKIFF_TRY(const Class chosen, class_for(call, pod));
   Value& spec = pod.member("spec");
-  const Value& asked = spec["priority"];
-  if (asked.is_int() && asked.as_int() != chosen.value) {
+  const Value& requested = spec["priority"];
+  if (requested.is_int() && requested.as_int() != chosen.value) {
     return errors::forbidden(
         call.resource, pod_name(pod),
-        "the integer value of priority (" + std::to_string(asked.as_int()) +
+        "the integer value of priority (" + std::to_string(requested.as_int()) +
             ") must not be provided in pod spec; priority admission controller computed " +
             std::to_string(chosen.value) + " from the given PriorityClass name");
   }

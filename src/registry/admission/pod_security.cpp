@@ -41,7 +41,7 @@ bool changes_containers(const Value& pod, const Value& old) {
   return false;
 }
 
-std::string tell(const Policy& policy, const std::vector<rules::Violation>& found) {
+std::string describe(const Policy& policy, const std::vector<rules::Violation>& found) {
   return " PodSecurity \"" + rules::to_string(policy) + "\": " + rules::describe(found);
 }
 
@@ -55,25 +55,25 @@ Result<void> check(const Call& call, const Policies& policies, const Value& pod,
     const auto found = rules::violations(policies.audit, metadata, spec);
     if (!found.empty())
       call.context.annotate(prefix + "audit-violations",
-                            "would violate" + tell(policies.audit, found));
+                            "would violate" + describe(policies.audit, found));
   }
   if (enforces) {
     const auto found = rules::violations(policies.enforce, metadata, spec);
     if (!found.empty()) {
       return errors::forbidden(call.resource, metadata["name"].as_string(),
-                               "violates" + tell(policies.enforce, found));
+                               "violates" + describe(policies.enforce, found));
     }
     if (policies.warn == policies.enforce) return {};
   }
   const auto found = rules::violations(policies.warn, metadata, spec);
   if (!found.empty()) {
-    call.warn("would violate" + tell(policies.warn, found));
+    call.warn("would violate" + describe(policies.warn, found));
   }
   return {};
 }
 
 // "web (and 2 other pods): privileged, hostPort", for each thing that is wrong.
-void warn_of_pods(const Call& call, const std::string& ns, const Policy& policy) {
+void warn_about_pods(const Call& call, const std::string& ns, const Policy& policy) {
   std::map<std::string, std::vector<std::string>> names;
   for (const ItemPtr& item : call.core.all("", "pods", ns)) {
     const ObjectPtr pod = object_of(item);
@@ -116,12 +116,12 @@ Result<void> check_namespace(const Call& call, const AdmissionRequest& request) 
       policies.enforce.minor == old.enforce.minor && policies.enforce.level <= old.enforce.level;
   const bool newly = request.old && !(policies.enforce == old.enforce) && !relaxed;
   if (newly && policies.enforce.level != Level::privileged) {
-    warn_of_pods(call, name, policies.enforce);
+    warn_about_pods(call, name, policies.enforce);
   }
   return {};
 }
 
-bool asks_nothing(const Policies& policies) {
+bool is_privileged_policy(const Policies& policies) {
   return policies.enforce.level == Level::privileged && policies.warn.level == Level::privileged &&
          policies.audit.level == Level::privileged;
 }
@@ -150,14 +150,15 @@ Result<void> pod_security(const Call& call, const AdmissionRequest& request) {
   }
   const bool pod = core && resource.kind == "Pod" && !(*request.object)["spec"].is_null() &&
                    (subresource.empty() || subresource == "ephemeralcontainers");
-  const Value* made = subresource.empty() ? template_of(resource, *request.object) : nullptr;
-  if (!pod && !made) return {};
+  const Value* created = subresource.empty() ? template_of(resource, *request.object) : nullptr;
+  if (!pod && !created) return {};
   if (pod && request.old && !changes_containers(*request.object, *request.old)) return {};
   const ItemPtr ns = call.core.find("", "namespaces", "", request.target->ns);
   const Policies& defaults = call.core.options.admission->pod_security;
   // Most namespaces ask for nothing: that shows without reading their labels.
-  if (!ns || (ns->value.find(kLabels) == std::string::npos && asks_nothing(defaults))) return {};
-  const Value& subject = pod ? *request.object : *made;
+  if (!ns || (ns->value.find(kLabels) == std::string::npos && is_privileged_policy(defaults)))
+    return {};
+  const Value& subject = pod ? *request.object : *created;
   if (is_exempt(call, subject)) return {};
   const Policies policies =
       rules::policies_of(object_of(ns)->metadata()["labels"], nullptr, defaults);

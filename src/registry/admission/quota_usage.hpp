@@ -18,9 +18,9 @@ namespace skiff::registry {
 struct AdmissionRequest;
 struct Call;
 
-class QuotaBook {
+class QuotaUsage {
  public:
-  explicit QuotaBook(store::Store& store) : store_(store) {}
+  explicit QuotaUsage(store::Store& store) : store_(store) {}
 
   // Rejects a write that exceeds a quota; otherwise reserves its usage until the write settles.
   // Namespaces without quotas are not tracked.
@@ -32,10 +32,10 @@ class QuotaBook {
     std::string spec_json;
     api::QuotaTally tally{api::Value()};
     // Usage reserved for writes that are not yet durable, by object key.
-    std::map<std::string, api::Amounts, std::less<>> promised;
-    api::Amounts all_promised;
+    std::map<std::string, api::ResourceList, std::less<>> promised;
+    api::ResourceList total_reserved;
 
-    void promise(const std::string& key, const api::Amounts& amounts);
+    void promise(const std::string& key, const api::ResourceList& amounts);
     void release(std::string_view key);
   };
   // One kind of one namespace.
@@ -51,7 +51,7 @@ class QuotaBook {
   void follow(Page& page);
   void recount(Page& page, Account* only);
   static Result<void> check(const Call& call, const std::string& quota, const Account& account,
-                            const api::Value& doc, const api::Amounts& wanted);
+                            const api::Value& doc, const api::ResourceList& wanted);
 
   store::Store& store_;
   std::map<std::string, Page, std::less<>> pages_;  // by the prefix of their keys

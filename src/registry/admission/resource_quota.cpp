@@ -8,20 +8,20 @@
 namespace skiff::registry {
 namespace {
 
-using api::Amounts;
 using api::Quantity;
+using api::ResourceList;
 
 // Changes that may wait for the next write that asks for them; beyond that, counting anew is
 // cheaper than holding on to what was.
 constexpr std::size_t kMaxPending = 1000;
 
-Quantity of(const Amounts& amounts, const std::string& name) {
+Quantity of(const ResourceList& amounts, const std::string& name) {
   const auto at = amounts.find(name);
   return at == amounts.end() ? Quantity() : at->second;
 }
 
 // "cpu=1,pods=2" for the names in `which`.
-std::string list(const Amounts& amounts, const Amounts& which) {
+std::string list(const ResourceList& amounts, const ResourceList& which) {
   std::string out;
   for (const auto& [name, ignored] : which) {
     if (!out.empty()) out += ',';
@@ -32,28 +32,28 @@ std::string list(const Amounts& amounts, const Amounts& which) {
 
 Result<void> check_said(const Call& call, const std::string& quota, const api::QuotaTally& tally,
                         const Value& pod) {
-  const std::string unsaid = tally.unsaid(pod);
-  if (unsaid.empty()) return {};
+  const std::string missing_constraints = tally.missing_constraints(pod);
+  if (missing_constraints.empty()) return {};
   return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(),
-                           "failed quota: " + quota + ": must specify " + unsaid);
+                           "failed quota: " + quota + ": must specify " + missing_constraints);
 }
 
 }  // namespace
 
-void QuotaBook::Account::promise(const std::string& key, const Amounts& amounts) {
+void QuotaUsage::Account::promise(const std::string& key, const ResourceList& amounts) {
   release(key);
-  api::add(all_promised, amounts);
+  api::add(total_reserved, amounts);
   promised.emplace(key, amounts);
 }
 
-void QuotaBook::Account::release(std::string_view key) {
+void QuotaUsage::Account::release(std::string_view key) {
   const auto at = promised.find(key);
   if (at == promised.end()) return;
-  for (const auto& [name, quantity] : at->second) all_promised[name] -= quantity;
+  for (const auto& [name, quantity] : at->second) total_reserved[name] -= quantity;
   promised.erase(at);
 }
 
-QuotaBook::Page& QuotaBook::page_of(const Call& call, const std::string& prefix) {
+QuotaUsage::Page& QuotaUsage::page_of(const Call& call, const std::string& prefix) {
   const auto at = pages_.find(prefix);
   if (at != pages_.end()) return at->second;
   // A good moment to forget namespaces that have no quotas any more.
@@ -68,7 +68,7 @@ QuotaBook::Page& QuotaBook::page_of(const Call& call, const std::string& prefix)
 }
 
 // Counts every object of the page, for one account or for all.
-void QuotaBook::recount(Page& page, Account* only) {
+void QuotaUsage::recount(Page& page, Account* only) {
   const auto objects = store_.range(page.range);
   if (!objects) return;
   if (!page.watch || only == nullptr) {
@@ -91,7 +91,7 @@ void QuotaBook::recount(Page& page, Account* only) {
 }
 
 // Takes in what has become durable since the last time.
-void QuotaBook::follow(Page& page) {
+void QuotaUsage::follow(Page& page) {
   if (!page.watch) return;
   const auto events = page.watch->poll();
   if (!events) {
@@ -110,7 +110,7 @@ void QuotaBook::follow(Page& page) {
   }
 }
 
-void QuotaBook::update_accounts(Page& page, const std::vector<ItemPtr>& quotas) {
+void QuotaUsage::update_accounts(Page& page, const std::vector<ItemPtr>& quotas) {
   std::set<std::string_view> names;
   for (const ItemPtr& item : quotas) {
     const std::string_view name = *names.insert(keys::name_of(item->key)).first;
@@ -127,12 +127,12 @@ void QuotaBook::update_accounts(Page& page, const std::vector<ItemPtr>& quotas) 
   std::erase_if(page.accounts, [&](const auto& entry) { return !names.contains(entry.first); });
 }
 
-Result<void> QuotaBook::check(const Call& call, const std::string& quota, const Account& account,
-                              const Value& doc, const Amounts& wanted) {
-  const Amounts hard = api::amounts_of(account.tally.spec()["hard"]);
-  Amounts taken = account.tally.used();
-  api::add(taken, account.all_promised);
-  Amounts exceeded;
+Result<void> QuotaUsage::check(const Call& call, const std::string& quota, const Account& account,
+                               const Value& doc, const ResourceList& wanted) {
+  const ResourceList hard = api::amounts_of(account.tally.spec()["hard"]);
+  ResourceList taken = account.tally.used();
+  api::add(taken, account.total_reserved);
+  ResourceList exceeded;
   for (const auto& [resource, quantity] : wanted) {
     if (of(taken, resource) + quantity > of(hard, resource)) exceeded.emplace(resource, quantity);
   }
@@ -143,7 +143,7 @@ Result<void> QuotaBook::check(const Call& call, const std::string& quota, const 
                                ", limited: " + list(hard, exceeded));
 }
 
-Result<void> QuotaBook::admit(Call& call, const AdmissionRequest& request) {
+Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   const api::Resource& resource = call.resource;
   const std::string& part = call.target.subresource;
   if (!call.core.has(Plugin::resource_quota)) return {};
@@ -161,13 +161,13 @@ Result<void> QuotaBook::admit(Call& call, const AdmissionRequest& request) {
   update_accounts(page, quotas);
 
   const std::string key = prefix + doc["metadata"]["name"].as_string();
-  std::vector<std::pair<Account*, Amounts>> charges;
+  std::vector<std::pair<Account*, ResourceList>> charges;
   for (auto& [name, account] : page.accounts) {
     account.tally.forget_stuck(call.core.env.clock->wall());
     if (resource.is("", "pods") && old == nullptr) {
       SKIFF_CHECK(check_said(call, name, account.tally, doc));
     }
-    Amounts wanted = account.tally.increase(page.kind, old, &doc);
+    ResourceList wanted = account.tally.increase(page.kind, old, &doc);
     if (wanted.empty()) continue;
     SKIFF_CHECK(check(call, name, account, doc, wanted));
     charges.emplace_back(&account, std::move(wanted));
@@ -180,8 +180,8 @@ Result<void> QuotaBook::admit(Call& call, const AdmissionRequest& request) {
     if (at == pages_.end()) return;
     for (auto& [name, account] : at->second.accounts) account.release(key);
   };
-  call.reservations.if_committed(release);
-  call.reservations.if_refused(release);
+  call.reservations.on_commit(release);
+  call.reservations.on_abort(release);
   return {};
 }
 

@@ -6,20 +6,20 @@
 namespace skiff::registry::admission {
 namespace {
 
-Error rejected(const Call& call, const Value& pod, const std::string& why) {
+Error rejected(const Call& call, const Value& pod, const std::string& reason) {
   return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(),
-                           "pod rejected: " + why);
+                           "pod rejected: " + reason);
 }
 
 Result<void> set_overhead(const Call& call, const Value& runtime, Value& pod) {
   const Value& fixed = runtime["overhead"]["podFixed"];
-  const Value& asked = pod["spec"]["overhead"];
+  const Value& requested = pod["spec"]["overhead"];
   if (fixed.empty()) {
-    if (asked.empty()) return {};
+    if (requested.empty()) return {};
     return rejected(call, pod,
                     "Pod Overhead set without corresponding RuntimeClass defined Overhead");
   }
-  if (!asked.empty() && !(asked == fixed)) {
+  if (!requested.empty() && !(requested == fixed)) {
     return rejected(call, pod, "Pod's Overhead doesn't match RuntimeClass's defined Overhead");
   }
   pod.member("spec").set("overhead", fixed);
@@ -29,12 +29,12 @@ Result<void> set_overhead(const Call& call, const Value& runtime, Value& pod) {
 Result<void> set_placement(const Call& call, const Value& scheduling, Value& pod) {
   Value& spec = pod.member("spec");
   for (const api::Member& m : scheduling["nodeSelector"].members()) {
-    const Value& asked = spec["nodeSelector"][m.name];
-    if (!asked.is_null() && !(asked == m.value)) {
+    const Value& requested = spec["nodeSelector"][m.name];
+    if (!requested.is_null() && !(requested == m.value)) {
       return rejected(call, pod,
                       "conflict: runtimeClass.scheduling.nodeSelector[" + std::string(m.name) +
                           "] = " + m.value.as_string() + "; pod.spec.nodeSelector[" +
-                          std::string(m.name) + "] = " + asked.as_string());
+                          std::string(m.name) + "] = " + requested.as_string());
     }
     spec.member("nodeSelector").set(m.name, m.value);
   }

@@ -177,7 +177,7 @@ Task<Result<void>> write_bootstrap(Core* core) {
   co_return Result<void>();
 }
 
-Task<void> keep_kubernetes_service(Core* core) {
+Task<void> ensure_kubernetes_service(Core* core) {
   store::WatchOptions options;
   options.range = store::Range::key(keys::of("", "services", "default", "kubernetes"));
   auto watch = core->store.watch(std::move(options));

@@ -11,7 +11,7 @@ namespace skiff::registry {
 Task<Result<void>> write_bootstrap(Core* core);
 
 // Recreates the Service default/kubernetes whenever it is deleted. Runs until cancelled.
-Task<void> keep_kubernetes_service(Core* core);
+Task<void> ensure_kubernetes_service(Core* core);
 
 // The RBAC defaults as documents (roles, then bindings).
 std::vector<Value> default_roles();

@@ -25,10 +25,10 @@ constexpr std::string_view kStaleContinue =
     "inconsistent list - objects that were created, modified, or deleted between the time the "
     "first chunk was returned and now may show up in the list.";
 
-Error bad_options(std::string_view field, const Value& value, std::string_view why) {
+Error bad_options(std::string_view field, const Value& value, std::string_view reason) {
   api::FieldErrors errors;
   if (value.is_null()) {
-    errors.forbidden(std::string(field), std::string(why));
+    errors.forbidden(std::string(field), std::string(reason));
   } else {
     errors.not_supported(std::string(field), value, {"Exact", "NotOlderThan"});
   }
@@ -95,14 +95,14 @@ Result<ReadPoint> find_point(const Core& core, const ListOptions& o) {
     point.continued = true;
     return point;
   }
-  SKIFF_TRY(const Revision asked, parse_revision(o.resource_version));
+  SKIFF_TRY(const Revision requested, parse_revision(o.resource_version));
   const Revision newest = core.store.revision();
-  if (asked > newest) return errors::future_revision(asked, newest);
+  if (requested > newest) return errors::future_revision(requested, newest);
   const bool exact = o.resource_version_match == "Exact" ||
-                     (o.resource_version_match.empty() && o.limit > 0 && asked > 0);
+                     (o.resource_version_match.empty() && o.limit > 0 && requested > 0);
   if (exact) {
-    if (asked < core.store.compacted()) return too_old();
-    point.at = asked;
+    if (requested < core.store.compacted()) return too_old();
+    point.at = requested;
   }
   return point;
 }
@@ -174,9 +174,9 @@ Result<Revision> parse_revision(std::string_view text) {
 }
 
 Result<ItemPtr> read_one(const Core& core, const Target& target, const ListOptions& options) {
-  SKIFF_TRY(const Revision asked, parse_revision(options.resource_version));
-  if (asked > core.store.revision()) {
-    return errors::future_revision(asked, core.store.revision());
+  SKIFF_TRY(const Revision requested, parse_revision(options.resource_version));
+  if (requested > core.store.revision()) {
+    return errors::future_revision(requested, core.store.revision());
   }
   return shown(target, core.store.get(keys::of(*target.resource, target.ns, target.name)));
 }
@@ -275,8 +275,8 @@ Task<Result<void>> catch_up(Core* core, std::string resource_version,
                             std::vector<std::string>* warnings) {
   if (!resource_version.empty()) {
     // A number that is no number is refused by who reads.
-    const auto asked = parse_revision(resource_version);
-    if (!asked || *asked <= core->store.revision()) co_return Result<void>();
+    const auto requested = parse_revision(resource_version);
+    if (!requested || *requested <= core->store.revision()) co_return Result<void>();
   }
   const Result<Revision> reached = co_await core->store.barrier();
   if (reached) co_return Result<void>();

@@ -80,8 +80,8 @@ const Selectable* find_selectable(const api::Resource& served, std::string_view 
   return found;
 }
 
-const api::CustomKind::Selectable* find_custom(const api::Resource& served,
-                                               std::string_view label) {
+const api::CompiledCrd::Selectable* find_custom(const api::Resource& served,
+                                                std::string_view label) {
   if (!served.custom) return nullptr;
   for (const auto& s : served.custom->selectable) {
     if (s.label == label) return &s;

@@ -102,9 +102,9 @@ class SelectingWatcher final : public Watcher {
 };
 
 Result<void> check_options(const ListOptions& o) {
-  const auto refuse = [](std::string field, std::string why) {
+  const auto refuse = [](std::string field, std::string reason) {
     api::FieldErrors errors;
-    errors.forbidden(std::move(field), std::move(why));
+    errors.forbidden(std::move(field), std::move(reason));
     return errors.to_error("meta.k8s.io", "ListOptions", "");
   };
   const std::string& match = o.resource_version_match;
@@ -133,23 +133,23 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   SKIFF_TRY(Selection selection,
             Selection::make(served, options.label_selector, options.field_selector));
   SKIFF_CHECK(check_options(options));
-  SKIFF_TRY(const Revision asked, parse_revision(options.resource_version));
-  const bool list_first = options.send_initial_events.value_or(asked == 0);
+  SKIFF_TRY(const Revision requested, parse_revision(options.resource_version));
+  const bool list_first = options.send_initial_events.value_or(requested == 0);
 
   store::WatchOptions wanted;
   wanted.range = selection.range(served, target.ns);
   wanted.attribute = selection.attribute();
   std::vector<ItemPtr> initial;
-  Revision known = asked;
+  Revision known = requested;
   const Revision newest = core.store.revision();
   if (list_first) {
-    if (asked > newest) return errors::future_revision(asked, newest);
+    if (requested > newest) return errors::future_revision(requested, newest);
     SKIFF_TRY(store::Page page, core.store.range(wanted.range));
     known = page.revision;
     for (ItemPtr& item : page.items) {
       if (selection.everything() || selection.matches(*item)) initial.push_back(std::move(item));
     }
-  } else if (asked == 0) {
+  } else if (requested == 0) {
     known = newest;
   }
   // A revision still to come is waited for: what happens before it is not told.
@@ -157,7 +157,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   auto events = core.store.watch(std::move(wanted));
   if (!events) {
     if (events.error().code != Code::expired) return events.error();
-    return errors::expired("too old resource version: " + std::to_string(asked) + " (" +
+    return errors::expired("too old resource version: " + std::to_string(requested) + " (" +
                            std::to_string(core.store.compacted()) + ")");
   }
   const bool mark = options.send_initial_events.value_or(false);

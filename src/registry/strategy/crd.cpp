@@ -8,7 +8,7 @@ namespace {
 constexpr std::string_view kCleanup = "customresourcecleanup.apiextensions.k8s.io";
 
 // Objects may still be stored in every version that ever was the one to store in.
-void note_stored_version(Value& doc) {
+void record_stored_version(Value& doc) {
   for (const Value& v : doc["spec"]["versions"].items()) {
     if (!v["storage"].as_bool()) continue;
     Value& stored = doc.member("status").member("storedVersions");
@@ -21,17 +21,17 @@ void note_stored_version(Value& doc) {
 
 }  // namespace
 
-Result<void> definition_create(Call&, Value& doc) {
-  note_stored_version(doc);
+Result<void> crd_create(Call&, Value& doc) {
+  record_stored_version(doc);
   return {};
 }
 
-Result<void> definition_update(Call&, Value& doc, const Value&) {
-  note_stored_version(doc);
+Result<void> crd_update(Call&, Value& doc, const Value&) {
+  record_stored_version(doc);
   return {};
 }
 
-void definition_delete(Call& call, Value& doc) {
+void crd_delete(Call& call, Value& doc) {
   Value& finalizers = doc.member("metadata").member("finalizers");
   const auto have = finalizers.items();
   if (std::find(have.begin(), have.end(), Value(kCleanup)) == have.end()) {

@@ -24,7 +24,7 @@ void merge_string_data(Value& doc) {
 }
 
 // podCIDR and podCIDRs[0] say the same; where they differ, the older field is believed.
-void settle_pod_ranges(Value& doc) {
+void normalize_pod_cidrs(Value& doc) {
   if (!doc["spec"].has("podCIDR") && !doc["spec"].has("podCIDRs")) return;
   constexpr std::size_t kFirst = 0;
   Value& spec = doc.member("spec");
@@ -36,7 +36,7 @@ void settle_pod_ranges(Value& doc) {
 
 // The node life cycle controller would add this taint too, but pods could be faster. It takes it
 // away once the node is ready.
-void keep_pods_away(Value& node) {
+void add_not_ready_taint(Value& node) {
   const Value taint =
       Value::object({{"key", "node.kubernetes.io/not-ready"}, {"effect", "NoSchedule"}});
   Value& taints = node.member("spec").member("taints");
@@ -53,10 +53,10 @@ std::string default_class(const Core& core, std::string_view group, std::string_
   std::string chosen, latest;
   for (const ItemPtr& item : core.all(group, plural, "")) {
     if (!scan::equals(scan::find(item->value, {"metadata", "annotations", mark}), "true")) continue;
-    const auto made = scan::find(item->value, {"metadata", "creationTimestamp"});
-    if (!chosen.empty() && made <= latest) continue;
+    const auto created = scan::find(item->value, {"metadata", "creationTimestamp"});
+    if (!chosen.empty() && created <= latest) continue;
     chosen = keys::name_of(item->key);
-    latest = made;
+    latest = created;
   }
   return chosen;
 }
@@ -94,13 +94,14 @@ Result<void> namespace_remove(Call& call, const Value& doc) {
 }
 
 Result<void> node_create(Call& call, Value& doc) {
-  settle_pod_ranges(doc);
-  if (call.core.has(Plugin::taint_nodes_by_condition) && !api::is_ready(doc)) keep_pods_away(doc);
+  normalize_pod_cidrs(doc);
+  if (call.core.has(Plugin::taint_nodes_by_condition) && !api::is_ready(doc))
+    add_not_ready_taint(doc);
   return {};
 }
 
 Result<void> node_update(Call&, Value& doc, const Value&) {
-  settle_pod_ranges(doc);
+  normalize_pod_cidrs(doc);
   return {};
 }
 
@@ -220,7 +221,7 @@ void protect(Value& doc, std::string_view finalizer) {
 
 // dataSource is the older of two fields that say the same, and names claims and snapshots only
 // (KEP-1495). Provisioners read either.
-void settle_data_source(Value& spec) {
+void normalize_data_source(Value& spec) {
   if (Value* newer = spec.find("dataSourceRef")) {
     if (!spec.has("dataSource") && !newer->has("namespace")) spec.set("dataSource", *newer);
     return;
@@ -237,7 +238,7 @@ void settle_data_source(Value& spec) {
 }  // namespace
 
 // Of volumes, and of the classes of attributes that they have.
-Result<void> volume_admit(Call& call, Value& doc, const Value* old) {
+Result<void> pv_admit(Call& call, Value& doc, const Value* old) {
   const bool protects = call.core.has(Plugin::storage_object_in_use_protection);
   const bool volume = call.resource.is("", "persistentvolumes");
   const char* finalizer = volume ? "kubernetes.io/pv-protection" : "kubernetes.io/vac-protection";
@@ -245,8 +246,8 @@ Result<void> volume_admit(Call& call, Value& doc, const Value* old) {
   return {};
 }
 
-Result<void> claim_admit(Call& call, Value& doc, const Value* old) {
-  if (!old || doc["spec"] != (*old)["spec"]) settle_data_source(doc.member("spec"));
+Result<void> pvc_admit(Call& call, Value& doc, const Value* old) {
+  if (!old || doc["spec"] != (*old)["spec"]) normalize_data_source(doc.member("spec"));
   if (!old) {
     if (call.core.has(Plugin::storage_object_in_use_protection)) {
       protect(doc, "kubernetes.io/pvc-protection");

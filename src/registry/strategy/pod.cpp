@@ -114,10 +114,10 @@ Result<void> admit(Call& call, Value& doc, const Value* old) {
   return {};
 }
 
-std::int64_t grace(const Value& doc, std::optional<std::int64_t> asked) {
+std::int64_t grace(const Value& doc, std::optional<std::int64_t> requested) {
   const Value& spec = doc["spec"];
   const std::string& phase = doc["status"]["phase"].as_string();
-  std::int64_t seconds = asked.value_or(spec["terminationGracePeriodSeconds"].as_int(0));
+  std::int64_t seconds = requested.value_or(spec["terminationGracePeriodSeconds"].as_int(0));
   if (spec["nodeName"].as_string().empty() || api::is_terminal_phase(phase)) {
     seconds = 0;
   }

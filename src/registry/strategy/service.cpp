@@ -12,7 +12,7 @@ bool is_external(const Value& doc) { return doc["spec"]["type"].as_string() == "
 bool is_headless(const Value& doc) {
   return !is_external(doc) && doc["spec"]["clusterIP"].as_string() == kNone;
 }
-bool wants_ports(const Value& doc) {
+bool needs_node_ports(const Value& doc) {
   const std::string& type = doc["spec"]["type"].as_string();
   if (type == "LoadBalancer") return doc["spec"]["allocateLoadBalancerNodePorts"].as_bool(true);
   return type == "NodePort";
@@ -21,15 +21,15 @@ bool may_have_ports(const Value& doc) {
   const std::string& type = doc["spec"]["type"].as_string();
   return type == "LoadBalancer" || type == "NodePort";
 }
-bool wants_health_port(const Value& doc) {
+bool needs_health_port(const Value& doc) {
   return doc["spec"]["type"].as_string() == "LoadBalancer" &&
          doc["spec"]["externalTrafficPolicy"].as_string() == "Local";
 }
 
-Error refuse(const Call& call, const Value& doc, std::string field, const Value& value,
-             std::string_view why) {
+Error reject(const Call& call, const Value& doc, std::string field, const Value& value,
+             std::string_view reason) {
   return errors::invalid_field(call.resource, doc["metadata"]["name"].as_string(), field, value,
-                               why);
+                               reason);
 }
 
 IpFamily parse_family(std::string_view text) {
@@ -90,14 +90,14 @@ Result<void> check_release(const Call& call, Value& doc, const Value& was) {
                                    std::pair("ipFamilies", "the secondary IP family")}) {
     if (single && spec[list] == was[list]) shorten(spec, list);
     if (single || spec[list].empty() || spec[list].size() >= was[list].size()) continue;
-    return refuse(call, doc, kPolicy, policy,
+    return reject(call, doc, kPolicy, policy,
                   std::string("must be 'SingleStack' to release ") + what);
   }
   return {};
 }
 
 // Which families this Service shall have, filled into the document. `old`: as it was, or null.
-Result<std::vector<IpFamily>> settle_families(Call& call, Value& doc, const Value* old) {
+Result<std::vector<IpFamily>> init_ip_families(Call& call, Value& doc, const Value* old) {
   Value& spec = doc.member("spec");
   const std::vector<IpFamily>& available = call.core.services.families();
   const auto there = [&](IpFamily family) {
@@ -112,7 +112,7 @@ Result<std::vector<IpFamily>> settle_families(Call& call, Value& doc, const Valu
   for (const auto& [list, what] :
        {std::pair("clusterIPs", "cluster IPs"), std::pair("ipFamilies", "IP families")}) {
     if (policy != "SingleStack" || spec[list].size() < 2) continue;
-    return refuse(call, doc, kPolicy, policy,
+    return reject(call, doc, kPolicy, policy,
                   std::string("must be 'RequireDualStack' or 'PreferDualStack' when multiple ") +
                       what + " are specified");
   }
@@ -122,18 +122,18 @@ Result<std::vector<IpFamily>> settle_families(Call& call, Value& doc, const Valu
     const auto family = family_of(spec["clusterIPs"][i].as_string());
     if (!family) continue;  // "None", or what validation refuses
     if (!there(*family)) {
-      return refuse(call, doc, "spec.clusterIPs[" + std::to_string(i) + "]", spec["clusterIPs"],
+      return reject(call, doc, "spec.clusterIPs[" + std::to_string(i) + "]", spec["clusterIPs"],
                     std::string(name_of(*family)) + " is not configured on this cluster");
     }
     families.push_back(*family);
   }
   if (policy == "RequireDualStack" && available.size() < 2 && !selectorless) {
-    return refuse(call, doc, kPolicy, policy,
+    return reject(call, doc, kPolicy, policy,
                   "this cluster is not configured for dual-stack services");
   }
   for (std::size_t i = 0; i < families.size(); ++i) {
     if (there(families[i]) || selectorless) continue;
-    return refuse(call, doc, "spec.ipFamilies[" + std::to_string(i) + "]", name_of(families[i]),
+    return reject(call, doc, "spec.ipFamilies[" + std::to_string(i) + "]", name_of(families[i]),
                   "not configured on this cluster");
   }
   if (families.empty()) families.push_back(available.front());
@@ -146,8 +146,8 @@ Result<std::vector<IpFamily>> settle_families(Call& call, Value& doc, const Valu
   return families;
 }
 
-Result<std::string> take_ip(Call& call, const Value& doc, const std::string& wanted,
-                            IpFamily family) {
+Result<std::string> allocate_ip(Call& call, const Value& doc, const std::string& wanted,
+                                IpFamily family) {
   ServiceAllocator& allocator = call.core.services;
   std::string ip = wanted;
   if (wanted.empty()) {
@@ -157,17 +157,17 @@ Result<std::string> take_ip(Call& call, const Value& doc, const std::string& wan
     }
     ip = std::move(*next);
   } else if (const auto claimed = allocator.claim_ip(wanted); !claimed) {
-    return refuse(call, doc, "spec.clusterIPs", doc["spec"]["clusterIPs"],
+    return reject(call, doc, "spec.clusterIPs", doc["spec"]["clusterIPs"],
                   "failed to allocate IP " + wanted + ": " + claimed.error().message);
   }
-  call.reservations.if_refused([&allocator, ip] { allocator.release_ip(ip); });
+  call.reservations.on_abort([&allocator, ip] { allocator.release_ip(ip); });
   call.reservations.take("ip/" + ip);
   return ip;
 }
 
 // Takes an address per family, keeping those `held` already.
-Result<void> settle_ips(Call& call, Value& doc, const std::vector<IpFamily>& families,
-                        const Value& held) {
+Result<void> allocate_cluster_ips(Call& call, Value& doc, const std::vector<IpFamily>& families,
+                                  const Value& held) {
   Value& spec = doc.member("spec");
   if (is_headless(doc)) {
     spec.set("clusterIPs", Value::array({kNone}));
@@ -181,7 +181,7 @@ Result<void> settle_ips(Call& call, Value& doc, const std::vector<IpFamily>& fam
       ips.push_back(wanted);
       continue;
     }
-    SKIFF_TRY(std::string ip, take_ip(call, doc, wanted, families[i]));
+    SKIFF_TRY(std::string ip, allocate_ip(call, doc, wanted, families[i]));
     ips.push_back(std::move(ip));
   }
   spec.set("clusterIP", ips[kFirst]);
@@ -205,7 +205,7 @@ std::set<int> ports_of(const Value& doc) {
   return may_have_ports(doc) ? named_ports(doc) : std::set<int>();
 }
 
-Result<int> take_port(Call& call, const Value& doc, std::string field, int wanted) {
+Result<int> allocate_port(Call& call, const Value& doc, std::string field, int wanted) {
   ServiceAllocator& allocator = call.core.services;
   int port = wanted;
   if (wanted == 0) {
@@ -213,15 +213,15 @@ Result<int> take_port(Call& call, const Value& doc, std::string field, int wante
     if (!next) return errors::internal("failed to allocate a nodePort: " + next.error().message);
     port = *next;
   } else if (const auto claimed = allocator.claim_port(wanted); !claimed) {
-    return refuse(call, doc, std::move(field), wanted, claimed.error().message);
+    return reject(call, doc, std::move(field), wanted, claimed.error().message);
   }
-  call.reservations.if_refused([&allocator, port] { allocator.release_port(port); });
+  call.reservations.on_abort([&allocator, port] { allocator.release_port(port); });
   call.reservations.take("port/" + std::to_string(port));
   return port;
 }
 
 // Node ports of this Service by port number: one may serve TCP and UDP alike.
-Result<void> settle_ports(Call& call, Value& doc, std::set<int> held) {
+Result<void> allocate_node_ports(Call& call, Value& doc, std::set<int> held) {
   Value& spec = doc.member("spec");
   if (!may_have_ports(doc)) return {};
   std::map<std::int64_t, int> by_port;
@@ -230,21 +230,21 @@ Result<void> settle_ports(Call& call, Value& doc, std::set<int> held) {
     for (std::size_t i = 0; i < ports.size(); ++i) {
       const std::int64_t number = ports[i]["port"].as_int();
       int wanted = static_cast<int>(ports[i]["nodePort"].as_int());
-      if (wanted == 0 && !wants_ports(doc)) continue;
+      if (wanted == 0 && !needs_node_ports(doc)) continue;
       if (wanted == 0 && by_port.contains(number)) wanted = by_port[number];
       if (wanted == 0 || !held.contains(wanted)) {
         const std::string field = "spec.ports[" + std::to_string(i) + "].nodePort";
-        SKIFF_TRY(wanted, take_port(call, doc, field, wanted));
+        SKIFF_TRY(wanted, allocate_port(call, doc, field, wanted));
         held.insert(wanted);
       }
       by_port.emplace(number, wanted);
       ports[i].set("nodePort", wanted);
     }
   }
-  if (!wants_health_port(doc)) return {};
+  if (!needs_health_port(doc)) return {};
   const int wanted = static_cast<int>(spec["healthCheckNodePort"].as_int());
   if (wanted != 0 && held.contains(wanted)) return {};
-  SKIFF_TRY(const int port, take_port(call, doc, "spec.healthCheckNodePort", wanted));
+  SKIFF_TRY(const int port, allocate_port(call, doc, "spec.healthCheckNodePort", wanted));
   spec.set("healthCheckNodePort", port);
   return {};
 }
@@ -272,7 +272,7 @@ void keep_allocated(Value& doc, const Value& old) {
       }
     }
   }
-  if (wants_health_port(doc) && spec["healthCheckNodePort"].as_int() == 0 &&
+  if (needs_health_port(doc) && spec["healthCheckNodePort"].as_int() == 0 &&
       was.has("healthCheckNodePort")) {
     spec.set("healthCheckNodePort", was["healthCheckNodePort"]);
   }
@@ -296,7 +296,7 @@ void drop_type_dependent(Value& doc, const Value& old) {
       for (Value& p : ports->mutable_items()) p.erase("nodePort");
     }
   }
-  if (wants_health_port(old) && !wants_health_port(doc)) drop_if_same("healthCheckNodePort");
+  if (needs_health_port(old) && !needs_health_port(doc)) drop_if_same("healthCheckNodePort");
   if (spec["type"] == was["type"]) return;
   if (spec["type"].as_string() != "LoadBalancer") {
     drop_if_same("allocateLoadBalancerNodePorts");
@@ -312,13 +312,13 @@ void release_later(Call& call, const Value& old, const Value* kept) {
   for (const Value& ip : old["spec"]["clusterIPs"].items()) {
     const std::string& text = ip.as_string();
     if (text == kNone || std::find(still.begin(), still.end(), ip) != still.end()) continue;
-    call.reservations.if_committed([&allocator, text] { allocator.release_ip(text); });
+    call.reservations.on_commit([&allocator, text] { allocator.release_ip(text); });
     call.reservations.give_back("ip/" + text);
   }
   const std::set<int> ports = kept ? ports_of(*kept) : std::set<int>();
   for (const int port : ports_of(old)) {
     if (ports.contains(port)) continue;
-    call.reservations.if_committed([&allocator, port] { allocator.release_port(port); });
+    call.reservations.on_commit([&allocator, port] { allocator.release_port(port); });
     call.reservations.give_back("port/" + std::to_string(port));
   }
 }
@@ -328,9 +328,9 @@ void release_later(Call& call, const Value& old, const Value* kept) {
 Result<void> on_create(Call& call, Value& doc) {
   if (is_external(doc)) return {};
   normalize_ips(doc, nullptr);
-  SKIFF_TRY(const auto families, settle_families(call, doc, nullptr));
-  SKIFF_CHECK(settle_ips(call, doc, families, Value()));
-  return settle_ports(call, doc, {});
+  SKIFF_TRY(const auto families, init_ip_families(call, doc, nullptr));
+  SKIFF_CHECK(allocate_cluster_ips(call, doc, families, Value()));
+  return allocate_node_ports(call, doc, {});
 }
 
 Result<void> on_update(Call& call, Value& doc, const Value& old) {
@@ -341,14 +341,15 @@ Result<void> on_update(Call& call, Value& doc, const Value& old) {
     const Value& was = old["spec"];
     const std::string& ip = doc["spec"]["clusterIP"].as_string();
     if (!is_external(old) && ip != was["clusterIP"].as_string()) {
-      return refuse(call, doc, "spec.clusterIPs[0]", doc["spec"]["clusterIPs"],
+      return reject(call, doc, "spec.clusterIPs[0]", doc["spec"]["clusterIPs"],
                     "may not change once set");
     }
     if (is_external(old) || !keeps_families(doc["spec"], was)) {
-      SKIFF_TRY(const auto families, settle_families(call, doc, is_external(old) ? nullptr : &old));
-      SKIFF_CHECK(settle_ips(call, doc, families, was["clusterIPs"]));
+      SKIFF_TRY(const auto families,
+                init_ip_families(call, doc, is_external(old) ? nullptr : &old));
+      SKIFF_CHECK(allocate_cluster_ips(call, doc, families, was["clusterIPs"]));
     }
-    SKIFF_CHECK(settle_ports(call, doc, ports_of(old)));
+    SKIFF_CHECK(allocate_node_ports(call, doc, ports_of(old)));
   }
   release_later(call, old, &doc);
   return {};

@@ -57,8 +57,8 @@ Result<ServiceAllocator::Pool> ServiceAllocator::parse_pool(std::string_view cid
     const auto [end, error] = std::from_chars(tail.data(), tail.data() + tail.size(), bits);
     if (error != std::errc() || end != tail.data() + tail.size()) bits = -1;
   }
-  const int most = parsed && parsed->is_v4() ? 32 : 128;
-  if (!parsed || bits < 0 || bits > most - 2) {
+  const int limit = parsed && parsed->is_v4() ? 32 : 128;
+  if (!parsed || bits < 0 || bits > limit - 2) {
     return Error{Code::invalid,
                  "service CIDR \"" + std::string(cidr) +
                      "\" is not a range of at least four addresses, such as 10.96.0.0/16"};
@@ -66,11 +66,11 @@ Result<ServiceAllocator::Pool> ServiceAllocator::parse_pool(std::string_view cid
   Pool pool;
   pool.family = parsed->is_v4() ? IpFamily::v4 : IpFamily::v6;
   pool.base = bytes_of(*parsed);
-  for (int bit = bits; bit < most; ++bit) {  // host bits to zero
+  for (int bit = bits; bit < limit; ++bit) {  // host bits to zero
     pool.base[static_cast<std::size_t>(bit / 8)] &=
         static_cast<std::uint8_t>(~(0x80U >> (bit % 8)));
   }
-  pool.size = std::uint64_t{1} << std::min(most - bits, 32);
+  pool.size = std::uint64_t{1} << std::min(limit - bits, 32);
   pool.cidr = address_at(pool, 0) + "/" + std::to_string(bits);
   return pool;
 }
@@ -228,9 +228,9 @@ Result<std::uint64_t> ServiceAllocator::usable_offset(const Pool& p, std::string
 Result<void> ServiceAllocator::claim_ip(std::string_view text) {
   const auto family = family_of(text);
   if (!family) return Error{Code::invalid, "must be a valid IP address"};
-  Result<void> refusal = Error{Code::invalid, "the provided IP (" + std::string(text) +
-                                                  ") is not in the valid range. The range of "
-                                                  "valid IPs is "};
+  Result<void> rejection = Error{Code::invalid, "the provided IP (" + std::string(text) +
+                                                    ") is not in the valid range. The range of "
+                                                    "valid IPs is "};
   bool first = true;
   for (const Pool& p : pools_) {
     if (p.family != *family) continue;
@@ -242,9 +242,9 @@ Result<void> ServiceAllocator::claim_ip(std::string_view text) {
       mark(text, true);
       return {};
     }
-    if (std::exchange(first, false)) refusal = offset.error();
+    if (std::exchange(first, false)) rejection = offset.error();
   }
-  return refusal;
+  return rejection;
 }
 
 void ServiceAllocator::release_ip(std::string_view text) { mark(text, false); }

@@ -48,7 +48,7 @@ struct Strategy {
   // Validation that needs more than the document. The rest is in the api module.
   void (*check)(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) = nullptr;
   // Returns the deletion grace period in seconds. If null, objects are deleted immediately.
-  std::int64_t (*grace)(const Value& doc, std::optional<std::int64_t> asked) = nullptr;
+  std::int64_t (*grace)(const Value& doc, std::optional<std::int64_t> requested) = nullptr;
   // The first DELETE of an object, before its finalizers are looked at.
   void (*on_delete)(Call&, Value& doc) = nullptr;
   // May refuse a DELETE.
@@ -66,7 +66,7 @@ Result<void> on_create(Call& call, Value& doc);
 Result<void> on_update(Call& call, Value& doc, const Value& old);
 void on_status(Call& call, Value& doc, const Value& old);
 Result<void> admit(Call& call, Value& doc, const Value* old);
-std::int64_t grace(const Value& doc, std::optional<std::int64_t> asked);
+std::int64_t grace(const Value& doc, std::optional<std::int64_t> requested);
 }  // namespace pods
 
 namespace services {
@@ -96,13 +96,13 @@ Result<void> csr_create(Call& call, Value& doc);
 Result<void> csr_update(Call& call, Value& doc, const Value& old);
 void csr_status(Call& call, Value& doc, const Value& old);
 Result<void> job_create(Call& call, Value& doc);
-Result<void> definition_create(Call& call, Value& doc);
-Result<void> definition_update(Call& call, Value& doc, const Value& old);
-void definition_delete(Call& call, Value& doc);
+Result<void> crd_create(Call& call, Value& doc);
+Result<void> crd_update(Call& call, Value& doc, const Value& old);
+void crd_delete(Call& call, Value& doc);
 void deployment_status(Call& call, Value& doc, const Value& old);
 Result<void> priority_class_admit(Call& call, Value& doc, const Value* old);
-Result<void> claim_admit(Call& call, Value& doc, const Value* old);
-Result<void> volume_admit(Call& call, Value& doc, const Value* old);
+Result<void> pvc_admit(Call& call, Value& doc, const Value* old);
+Result<void> pv_admit(Call& call, Value& doc, const Value* old);
 }  // namespace kinds
 
 namespace admission {

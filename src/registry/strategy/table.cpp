@@ -115,12 +115,12 @@ void add_core(std::vector<Strategy>& rows) {
 
   Strategy claim = with_status("", "persistentvolumeclaims", R"({"phase":"Pending"})");
   claim.returns_deleted = true;
-  claim.admit = kinds::claim_admit;
+  claim.admit = kinds::pvc_admit;
   rows.push_back(claim);
 
   Strategy volume = with_status("", "persistentvolumes", R"({"phase":"Pending"})");
   volume.returns_deleted = true;
-  volume.admit = kinds::volume_admit;
+  volume.admit = kinds::pv_admit;
   rows.push_back(volume);
 
   Strategy controller = counted("", "replicationcontrollers", R"({"replicas":0})");
@@ -185,7 +185,7 @@ void add_others(std::vector<Strategy>& rows) {
   rows.push_back(counted("networking.k8s.io", "ingressclasses"));
   Strategy attributes = row("storage.k8s.io", "volumeattributesclasses");
   attributes.returns_deleted = true;
-  attributes.admit = kinds::volume_admit;
+  attributes.admit = kinds::pv_admit;
   rows.push_back(attributes);
   rows.push_back(counted("networking.k8s.io", "networkpolicies"));
   rows.push_back(with_status("networking.k8s.io", "servicecidrs", "{}"));
@@ -200,9 +200,9 @@ void add_others(std::vector<Strategy>& rows) {
   Strategy crd = counted("apiextensions.k8s.io", "customresourcedefinitions",
                          R"({"acceptedNames":{"kind":"","plural":""},"conditions":[]})");
   crd.needs_revision = true;
-  crd.on_create = kinds::definition_create;
-  crd.on_update = kinds::definition_update;
-  crd.on_delete = kinds::definition_delete;
+  crd.on_create = kinds::crd_create;
+  crd.on_update = kinds::crd_update;
+  crd.on_delete = kinds::crd_delete;
   rows.push_back(crd);
   Strategy api_service = with_status("apiregistration.k8s.io", "apiservices", "{}");
   api_service.needs_revision = true;
@@ -267,7 +267,7 @@ const Strategy& strategy_of(const api::Resource& stored) {
   return at == table.end() ? defaults : at->second;
 }
 
-bool answers_with_object(const api::Resource& resource) {
+bool returns_object(const api::Resource& resource) {
   return strategy_of(keys::stored(resource)).returns_deleted;
 }
 

@@ -11,7 +11,7 @@ namespace {
 
 constexpr std::string_view kPrefix = "/skiff/allocations/";
 constexpr Duration kFirstLook = 1min;
-constexpr Duration kLook = 1h;
+constexpr Duration kPollPeriod = 1h;
 // A write that takes longer than this between key and Service, clocks that differ included, does
 // not happen: requests end after a minute.
 constexpr Duration kOld = 15min;
@@ -69,7 +69,7 @@ Task<Result<void>> take_allocations(Core* core, std::vector<std::string> taken, 
   co_return result;
 }
 
-void note_taken(Core& core, const std::vector<std::string>& names) {
+void record_taken(Core& core, const std::vector<std::string>& names) {
   for (const std::string& name : names) {
     if (!core.store.get(std::string(kPrefix) + name)) continue;
     const std::size_t slash = name.find('/');
@@ -134,7 +134,7 @@ void adopt_ranges(Core& core) {
   }
 }
 
-Task<void> follow_ranges(Core* core) {
+Task<void> watch_ranges(Core* core) {
   for (;;) {
     store::WatchOptions options;
     options.range = store::Range::prefix(keys::of(kGroup, "servicecidrs", "", ""));
@@ -149,7 +149,7 @@ Task<void> follow_ranges(Core* core) {
   }
 }
 
-Task<void> follow_addresses(Core* core) {
+Task<void> watch_addresses(Core* core) {
   for (;;) {
     store::WatchOptions options;
     options.range = store::Range::prefix(keys::of(kGroup, "ipaddresses", "", ""));
@@ -168,7 +168,7 @@ Task<void> follow_addresses(Core* core) {
   }
 }
 
-Task<void> follow_services(Core* core) {
+Task<void> watch_services(Core* core) {
   for (;;) {
     store::WatchOptions options;
     options.range = store::Range::prefix(keys::of("", "services", "", ""));
@@ -210,7 +210,7 @@ Task<void> repair_allocations(Core* core) {
                 {{"count", ops.size()}});
       co_await core->store.commit(std::move(ops));
     }
-    co_await core->env.clock->sleep_for(kLook);
+    co_await core->env.clock->sleep_for(kPollPeriod);
   }
 }
 

@@ -15,7 +15,7 @@ namespace skiff::registry {
 Task<Result<void>> take_allocations(Core* core, std::vector<std::string> taken, std::string owner);
 // Marks those of `names` that are reserved in the store as allocated locally, until their Service's
 // deletion is observed.
-void note_taken(Core& core, const std::vector<std::string>& names);
+void record_taken(Core& core, const std::vector<std::string>& names);
 // Gives `names` back.
 Task<void> drop_allocations(Core* core, std::vector<std::string> names);
 
@@ -23,13 +23,13 @@ Task<void> drop_allocations(Core* core, std::vector<std::string> names);
 // Services are adopted.
 void adopt_ranges(Core& core);
 // Keeps both up to date. Runs until cancelled.
-Task<void> follow_ranges(Core* core);
-Task<void> follow_addresses(Core* core);
+Task<void> watch_ranges(Core* core);
+Task<void> watch_addresses(Core* core);
 
 // Keys for the Services of a store that was not shared before.
 Task<void> adopt_allocations(Core* core);
 // Syncs the in-memory allocator with Services written by other servers. Runs until cancelled.
-Task<void> follow_services(Core* core);
+Task<void> watch_services(Core* core);
 // Removes leaked allocations. Runs until cancelled.
 Task<void> repair_allocations(Core* core);
 

@@ -38,7 +38,7 @@ bool may_have_builtin_parent(const Core& core, const Value& route) {
 
 }  // namespace
 
-void warn_of_unsupported_routing(const Call& call, const Value& doc) {
+void warn_about_unsupported_routing(const Call& call, const Value& doc) {
   if (!call.target.subresource.empty()) return;
   const api::Resource& kind = call.resource;
   api::UnsupportedSettings settings;

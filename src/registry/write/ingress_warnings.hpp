@@ -6,6 +6,6 @@ namespace skiff::registry {
 
 // Warns about the settings of an Ingress, Gateway or HTTPRoute that the built-in proxy does not
 // implement. Does nothing for other kinds, or for objects of another controller's class.
-void warn_of_unsupported_routing(const Call& call, const api::Value& doc);
+void warn_about_unsupported_routing(const Call& call, const api::Value& doc);
 
 }  // namespace skiff::registry

@@ -20,18 +20,18 @@ namespace {
 bool is_binding(const api::Resource& r) { return r.is("", "bindings"); }
 
 // `Deployment in version "v1" cannot be handled as a Deployment: ...`
-std::string cannot_handle(const Target& target, const Value& doc, std::string_view why) {
+std::string cannot_handle(const Target& target, const Value& doc, std::string_view reason) {
   const std::string_view kind = target.resource->kind;
   const std::string_view given = doc["kind"].as_string().empty() ? kind : doc["kind"].as_string();
   return std::string(given) + " in version \"" + std::string(target.resource->version) +
-         "\" cannot be handled as a " + std::string(kind) + ": " + std::string(why);
+         "\" cannot be handled as a " + std::string(kind) + ": " + std::string(reason);
 }
 
 // Strategic merge patches are shown themselves, the others by what they made.
-Error bad_patch(const Write& patch, const Value& doc, const std::string& why) {
+Error bad_patch(const Write& patch, const Value& doc, const std::string& reason) {
   api::FieldErrors causes;
   const bool strategic = patch.patch_type == api::PatchType::strategic;
-  causes.invalid("patch", strategic ? api::go_text(patch.object) : api::to_json(doc), why);
+  causes.invalid("patch", strategic ? api::go_text(patch.object) : api::to_json(doc), reason);
   return causes.to_error("", "", "");
 }
 
@@ -46,8 +46,8 @@ Result<void> report_unknown(const Target& target, const Value& doc,
     }
     return {};
   }
-  const std::string why = "strict decoding error: " + join(problems, ", ");
-  return patch ? bad_patch(*patch, doc, why) : bad_request(cannot_handle(target, doc, why));
+  const std::string reason = "strict decoding error: " + join(problems, ", ");
+  return patch ? bad_patch(*patch, doc, reason) : bad_request(cannot_handle(target, doc, reason));
 }
 
 Result<void> check_kind(const Target& target, Value& doc, std::string_view kind,
@@ -151,7 +151,7 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old) {
   if (strategy.check) strategy.check(call, doc, old, problems);
   if (problems.empty()) {
     for (const std::string& warning : problems.warnings()) call.warn(warning);
-    warn_of_unsupported_routing(call, doc);
+    warn_about_unsupported_routing(call, doc);
     return {};
   }
   const Value& metadata = doc["metadata"];

@@ -15,7 +15,7 @@ namespace {
 constexpr std::size_t kMaxNameBase = 58;
 constexpr std::size_t kSuffixLength = 5;
 
-Result<void> name_it(Core& core, const Target& target, Value& metadata, Plan& plan) {
+Result<void> assign_name(Core& core, const Target& target, Value& metadata, Plan& plan) {
   if (metadata["name"].as_string().empty() && !target.name.empty()) {
     metadata.set("name", target.name);  // an applied configuration may leave it to the URL
   }
@@ -103,7 +103,7 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
     }
     metadata.erase("resourceVersion");
   }
-  SKIFF_CHECK(name_it(core, target, metadata, plan));
+  SKIFF_CHECK(assign_name(core, target, metadata, plan));
   if (served.namespaced) {
     SKIFF_CHECK(admission::namespace_usable(core, served, target.ns, metadata["name"].as_string()));
   }

@@ -83,20 +83,20 @@ Graceful start_grace(Call& call, const Strategy& strategy, const DeleteOptions& 
                      Value& doc) {
   if (!strategy.grace) return Graceful::no;
   Value& metadata = doc.member("metadata");
-  const auto& asked = options.grace_period_seconds;
+  const auto& requested = options.grace_period_seconds;
   if (!metadata["deletionTimestamp"].is_null()) {
     const Value& current = metadata["deletionGracePeriodSeconds"];
     if (!current.is_int()) return Graceful::no;
     // A deletion under way may only become faster.
-    if (!asked || *asked >= current.as_int()) return Graceful::pending;
+    if (!requested || *requested >= current.as_int()) return Graceful::pending;
     const auto deadline = parse_time(metadata["deletionTimestamp"].as_string());
-    const std::int64_t seconds = std::max<std::int64_t>(*asked, 0);
+    const std::int64_t seconds = std::max<std::int64_t>(*requested, 0);
     const std::int64_t shift = seconds - current.as_int();
     if (deadline) metadata.set("deletionTimestamp", seconds_later(*deadline, shift));
     metadata.set("deletionGracePeriodSeconds", seconds);
     return Graceful::updated;
   }
-  const std::int64_t seconds = strategy.grace(doc, asked);
+  const std::int64_t seconds = strategy.grace(doc, requested);
   metadata.set("deletionTimestamp", seconds_later(call.core.env.clock->wall(), seconds));
   metadata.set("deletionGracePeriodSeconds", seconds);
   bump_generation(metadata);
@@ -112,7 +112,7 @@ void mark_deleted(Call& call, Value& doc) {
   metadata.set("deletionGracePeriodSeconds", 0);
 }
 
-void keep_for_now(Call& call, Value doc, Plan& plan) {
+void defer_deletion(Call& call, Value doc, Plan& plan) {
   if (doc == object_of(plan.replaces)->root()) {
     plan.answer = plan.replaces;
     return;
@@ -132,7 +132,7 @@ bool begin_namespace(Call& call, const DeleteOptions& options, Value& doc, Plan&
   } else if (doc["spec"]["finalizers"].empty() && metadata["finalizers"].empty()) {
     return false;
   }
-  keep_for_now(call, std::move(doc), plan);
+  defer_deletion(call, std::move(doc), plan);
   return true;
 }
 
@@ -157,7 +157,7 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
   if (graceful == Graceful::no && held) mark_deleted(call, doc);
   if (held ||
       (graceful == Graceful::updated && metadata["deletionGracePeriodSeconds"].as_int() > 0)) {
-    keep_for_now(call, std::move(doc), plan);
+    defer_deletion(call, std::move(doc), plan);
     return {};
   }
   if (strategy.on_erase) strategy.on_erase(call, doc);

@@ -40,9 +40,9 @@ void set_condition(Value& doc, std::string_view type, std::string_view reason,
   conditions.push_back(std::move(fresh));
 }
 
-Error cannot_bind(const std::string& pod, std::string why) {
-  Error e = errors::conflict(pods_resource(), pod, why);
-  e.message = "Operation cannot be fulfilled on pods/binding \"" + pod + "\": " + why;
+Error cannot_bind(const std::string& pod, std::string reason) {
+  Error e = errors::conflict(pods_resource(), pod, reason);
+  e.message = "Operation cannot be fulfilled on pods/binding \"" + pod + "\": " + reason;
   return e;
 }
 
@@ -68,7 +68,7 @@ bool is_free(const Value& budget, const Value& pod) {
 }
 
 // Why a budget with no disruption left refuses, in the words that its status allows.
-std::string refusal(const std::string& name, const Value& status) {
+std::string rejection(const std::string& name, const Value& status) {
   const std::string budget = "The disruption budget " + name;
   const Value* refused = nullptr;
   for (const Value& c : status["conditions"].items()) {
@@ -77,10 +77,10 @@ std::string refusal(const std::string& name, const Value& status) {
     if (no && !c["message"].as_string().empty()) refused = &c;
   }
   const std::string reason = refused ? (*refused)["reason"].as_string() : "";
-  const std::string why = refused ? (*refused)["message"].as_string() : "";
+  const std::string cause = refused ? (*refused)["message"].as_string() : "";
   // The counts of a budget whose last sync failed say nothing.
   if (reason == "SyncFailed") {
-    return budget + " does not allow evicting pods currently because it failed sync: " + why;
+    return budget + " does not allow evicting pods currently because it failed sync: " + cause;
   }
   const std::int64_t desired = status["desiredHealthy"].as_int();
   const std::int64_t current = status["currentHealthy"].as_int();
@@ -89,7 +89,7 @@ std::string refusal(const std::string& name, const Value& status) {
            std::to_string(current) + " currently";
   }
   const std::string plain = budget + " does not allow evicting pods currently";
-  return refused ? plain + " (" + reason + "): " + why : plain;
+  return refused ? plain + " (" + reason + "): " + cause : plain;
 }
 
 // Takes one disruption from the budget.
@@ -111,7 +111,7 @@ Result<void> charge(Core& core, const ItemPtr& item, const std::string& pod, Pla
                              "PDB controller");
   }
   if (allowed == 0) {
-    return too_many(refusal(name, status), 0);
+    return too_many(rejection(name, status), 0);
   }
   status.set("disruptionsAllowed", allowed - 1);
   status.member("disruptedPods").set(pod, core.now());
@@ -121,7 +121,7 @@ Result<void> charge(Core& core, const ItemPtr& item, const std::string& pod, Pla
 }
 
 // Charges the one budget that covers the Pod, if any does.
-Result<void> ask_budgets(Core& core, const Value& pod, const std::string& ns, Plan& plan) {
+Result<void> check_pdbs(Core& core, const Value& pod, const std::string& ns, Plan& plan) {
   const std::string& phase = pod["status"]["phase"].as_string();
   if (api::is_terminal_phase(phase) || phase == "Pending") return {};
   if (!pod["metadata"]["deletionTimestamp"].is_null()) return {};
@@ -214,7 +214,7 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
   Value eviction = std::move(plan.document);
   Value doc = object_of(plan.replaces)->root();
   Plan charges;
-  SKIFF_CHECK(ask_budgets(call.core, doc, write.target.ns, charges));
+  SKIFF_CHECK(check_pdbs(call.core, doc, write.target.ns, charges));
   set_condition(doc, "DisruptionTarget", "EvictionByEvictionAPI", "Eviction API: evicting",
                 call.core.now());
   Target pod_target = write.target;

@@ -92,7 +92,7 @@ bool migrates(const Call& call, const Plan& plan) {
 bool is_unchanged(const Value& old, Plan& plan) {
   if (!(plan.document == old)) return false;
   if (plan.managed_fields &&
-      !api::same_but_times(*plan.managed_fields, managed_fields_of(*plan.replaces))) {
+      !api::equal_ignoring_timestamps(*plan.managed_fields, managed_fields_of(*plan.replaces))) {
     return false;
   }
   plan.answer = plan.replaces;
@@ -118,7 +118,7 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   return replace(call, plan);
 }
 
-void keep_all_but(Value& doc, const Value& old, std::string_view member) {
+void preserve_all_except(Value& doc, const Value& old, std::string_view member) {
   Value result = old;
   result.set("metadata", doc["metadata"]);
   if (const Value* given = doc.find(member)) {
@@ -187,7 +187,7 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
   keep_system_fields(doc, old);
   if (sub == "finalize") {
     const Value finalizers = doc["spec"]["finalizers"];
-    keep_all_but(doc, old, "spec");
+    preserve_all_except(doc, old, "spec");
     keep(doc, old, "spec");
     doc.member("spec").set("finalizers", finalizers);
     if (finalizers.empty()) doc.member("spec").erase("finalizers");
@@ -200,7 +200,7 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
       doc.member("metadata").set("generation", old["metadata"]["generation"].as_int() + 1);
     }
   } else {  // status and approval
-    keep_all_but(doc, old, "status");
+    preserve_all_except(doc, old, "status");
     if (call.resource.custom) keep(doc, old, "metadata");
     if (status_keeps_metadata(call.resource)) {
       for (const char* part : {"labels", "finalizers", "ownerReferences"})

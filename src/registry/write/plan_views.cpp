@@ -16,7 +16,7 @@ constexpr std::int64_t kMinTokenSeconds = 600;
 constexpr std::int64_t kMaxTokenSeconds = std::int64_t{1} << 32U;
 constexpr std::int64_t kDefaultTokenSeconds = 3600;
 
-ItemPtr show_scale(const Target& target, const ItemPtr& item) {
+ItemPtr to_scale(const Target& target, const ItemPtr& item) {
   return scale_of(*target.resource, item);
 }
 
@@ -73,8 +73,8 @@ Result<void> bind_token(const Core& core, const Target& target, const Value& ref
 
 // Where the object behind a Scale has its number.
 const std::vector<std::string>& replicas_path(const api::Resource& resource) {
-  static const std::vector<std::string> kUsual = {"spec", "replicas"};
-  return resource.custom ? resource.custom->spec_replicas : kUsual;
+  static const std::vector<std::string> kTypical = {"spec", "replicas"};
+  return resource.custom ? resource.custom->spec_replicas : kTypical;
 }
 
 }  // namespace
@@ -117,7 +117,8 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   for (const std::string& name : replicas_path(*target.resource)) at = &at->member(name);
   const bool same = at->is_int() && at->as_int() == replicas;
   const bool same_owners =
-      !plan.managed_fields || api::same_but_times(*plan.managed_fields, managed_fields_of(*item));
+      !plan.managed_fields ||
+      api::equal_ignoring_timestamps(*plan.managed_fields, managed_fields_of(*item));
   if (same && same_owners) {
     plan.answer = scale_of(*target.resource, item);
     return {};
@@ -136,7 +137,7 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   }
   plan.ops.push_back(put_op(call.resource, item->key, changed.document,
                             managed_fields_after(changed), item->modified));
-  plan.render = show_scale;
+  plan.render = to_scale;
   return {};
 }
 

@@ -17,7 +17,7 @@ namespace {
 constexpr int kMaxAttempts = 16;
 constexpr Duration kRaceWait = 2ms;
 // The controller makes a namespace's default account a moment after the namespace.
-constexpr int kAccountTries = 400;
+constexpr int kAccountAttempts = 400;
 constexpr Duration kAccountWait = 5ms;
 
 Written answer(const Target& target, const Plan& plan, const ItemPtr& item) {
@@ -25,7 +25,7 @@ Written answer(const Target& target, const Plan& plan, const ItemPtr& item) {
   out.item = plan.render ? plan.render(target, item) : served_item(*target.resource, item);
   out.created = plan.created;
   out.removed = plan.removed;
-  out.brief = plan.removed && !answers_with_object(*target.resource);
+  out.brief = plan.removed && !returns_object(*target.resource);
   return out;
 }
 
@@ -87,7 +87,7 @@ void restore_document(Write& write, Plan& plan) {
 }
 
 // Whether another attempt may do better, and if so with what.
-bool try_again(Write& write, Plan& plan, const Error& error) {
+bool should_retry(Write& write, Plan& plan, const Error& error) {
   const bool exists = error.code == Code::already_exists && plan.operation == Operation::create;
   // An apply to an object that was created concurrently.
   if (exists && write.type == Write::Type::patch) return true;
@@ -101,7 +101,7 @@ bool try_again(Write& write, Plan& plan, const Error& error) {
   return true;
 }
 
-bool waits_for_account(const Core& core, const Write& write) {
+bool waits_for_service_account(const Core& core, const Write& write) {
   const Target& t = write.target;
   const bool pod = t.resource->is("", "pods");
   if (!core.has(Plugin::service_account)) return false;
@@ -114,8 +114,8 @@ bool waits_for_account(const Core& core, const Write& write) {
          !core.find("", "serviceaccounts", t.ns, "default");
 }
 
-Task<void> wait_for_account(Core* core, const Write* write) {
-  for (int i = 0; i < kAccountTries && waits_for_account(*core, *write); ++i) {
+Task<void> wait_for_service_account(Core* core, const Write* write) {
+  for (int i = 0; i < kAccountAttempts && waits_for_service_account(*core, *write); ++i) {
     co_await core->env.clock->sleep_for(kAccountWait);
   }
 }
@@ -154,7 +154,7 @@ void committed(Core& core, const Target& target, const ItemPtr& item, const Plan
 }
 
 // The document of a write that may have to be planned anew with other addresses; null otherwise.
-Value copy_for_another_try(const Core& core, const Write& write) {
+Value copy_for_retry(const Core& core, const Write& write) {
   const api::Resource& resource = *write.target.resource;
   const bool takes = core.options.shared && resource.is("", "services");
   return takes ? write.object : Value();
@@ -171,9 +171,9 @@ Operation operation_of(const Write& write) {
   }
 }
 
-bool asks_somebody(const Core& core, const Write& write) {
+bool needs_external_admission(const Core& core, const Write& write) {
   return core.admission && (converts_by_webhook(*write.target.resource) ||
-                            core.admission->asks(operation_of(write), write.target));
+                            core.admission->has_hooks(operation_of(write), write.target));
 }
 
 // What an update or a patch starts from, in the version the caller speaks.
@@ -190,8 +190,8 @@ Task<Result<void>> convert_replaced(Core* core, const Write* write, Plan* plan) 
   co_return Result<void>();
 }
 
-Task<Result<void>> ask_for_changes(Core* core, const Write* write, const WriteContext* context,
-                                   Plan* plan) {
+Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
+                                          const WriteContext* context, Plan* plan) {
   AdmissionRequest request = admission_request(*write, *context, *plan);
   Call call{*core, write->target, *request.resource, *context, plan->reservations};
   const auto admit = strategy_of(call.resource).admit;
@@ -204,13 +204,13 @@ Task<Result<void>> ask_for_changes(Core* core, const Write* write, const WriteCo
 
 // From the draft to what can be committed. Whoever is asked meanwhile may write to the same object
 // himself, so the locks are let go; that the object has changed shows at the commit.
-Task<Result<void>> work_out_asking(Core* core, Write* write, const WriteContext* context,
-                                   Plan* plan, KeyLocks::Guard* guard,
-                                   std::vector<std::string> keys) {
+Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteContext* context,
+                                          Plan* plan, KeyLocks::Guard* guard,
+                                          std::vector<std::string> keys) {
   SKIFF_CO_CHECK(co_await convert_replaced(core, write, plan));
   SKIFF_CO_CHECK(draft(*core, *write, *context, *plan));
   *guard = {};
-  SKIFF_CO_CHECK(co_await ask_for_changes(core, write, context, plan));
+  SKIFF_CO_CHECK(co_await run_mutating_admission(core, write, context, plan));
   if (!keys.empty()) *guard = co_await core->locks.lock(keys);
   SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
   *guard = {};
@@ -223,7 +223,8 @@ Task<Result<void>> work_out_asking(Core* core, Write* write, const WriteContext*
   co_return Result<void>();
 }
 
-Task<Result<void>> work_out(Core* core, Write* write, const WriteContext* context, Plan* plan) {
+Task<Result<void>> prepare_write(Core* core, Write* write, const WriteContext* context,
+                                 Plan* plan) {
   SKIFF_CO_CHECK(draft(*core, *write, *context, *plan));
   SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
   if (!plan->needs_permit) co_return Result<void>();
@@ -244,29 +245,30 @@ Task<void> settle_allocations(Core* core, Plan* plan, Result<ItemPtr> verdict) {
   const bool unknown = !verdict && verdict.error().code == Code::unavailable;
   if (!core->options.shared || unknown) co_return;
   std::vector<std::string> names =
-      verdict ? plan->reservations.given_back() : plan->reservations.taken();
+      verdict ? plan->reservations.released() : plan->reservations.taken();
   if (!names.empty()) co_await drop_allocations(core, std::move(names));
 }
 
 }  // namespace
 
 Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
-  if (core->store.decider() == store::Decider::nobody) co_return no_quorum();
+  if (core->store.leader_role() == store::LeaderRole::nobody) co_return no_quorum();
   if (lacks_namespace(*core, write)) co_await make_namespace(core, write.target.ns);
-  if (waits_for_account(*core, write)) co_await wait_for_account(core, &write);
-  const bool asks = asks_somebody(*core, write);
+  if (waits_for_service_account(*core, write)) co_await wait_for_service_account(core, &write);
+  const bool asks = needs_external_admission(*core, write);
   for (int attempt = 1;; ++attempt) {
     KeyLocks::Guard guard;
     std::vector<std::string> keys = keys_to_lock(*core, write);
     if (!keys.empty()) guard = co_await core->locks.lock(keys);
     Plan plan;
-    Value original = copy_for_another_try(*core, write);
+    Value original = copy_for_retry(*core, write);
     Result<void> ready;
     try {
       if (asks) {
-        ready = co_await work_out_asking(core, &write, &context, &plan, &guard, std::move(keys));
+        ready =
+            co_await prepare_with_admission(core, &write, &context, &plan, &guard, std::move(keys));
       } else {
-        ready = co_await work_out(core, &write, &context, &plan);
+        ready = co_await prepare_write(core, &write, &context, &plan);
       }
     } catch (...) {
       ready = contain_exception(core->env, "registry", write.target.resource->plural);
@@ -281,7 +283,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
     }
     if (const Result<void> took = co_await take(core, &plan); !took) {
       plan.reservations.settle(false);
-      note_taken(*core, plan.reservations.taken());
+      record_taken(*core, plan.reservations.taken());
       if (took.error().code != Code::already_exists || attempt == kMaxAttempts) {
         co_return took.error();
       }
@@ -302,7 +304,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
       co_return answer(write.target, plan, *verdict);
     }
     const Error error = explain(*core, write.target, plan, verdict.error(), lost);
-    if (attempt == kMaxAttempts || !try_again(write, plan, verdict.error())) co_return error;
+    if (attempt == kMaxAttempts || !should_retry(write, plan, verdict.error())) co_return error;
     guard = {};
     co_await core->env.clock->sleep_for(kRaceWait);
   }
@@ -393,12 +395,12 @@ Task<std::vector<Result<Written>>> write_asking(Core* core, std::vector<Write> w
 Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> writes,
                                               WriteContext context) {
   std::vector<Result<Written>> results(writes.size(), Error{Code::internal, "not written"});
-  if (core->store.decider() == store::Decider::nobody) {
+  if (core->store.leader_role() == store::LeaderRole::nobody) {
     std::fill(results.begin(), results.end(), no_quorum());
     co_return results;
   }
   if (std::any_of(writes.begin(), writes.end(),
-                  [&](const Write& w) { return asks_somebody(*core, w); })) {
+                  [&](const Write& w) { return needs_external_admission(*core, w); })) {
     co_return co_await write_asking(core, std::move(writes), std::move(context));
   }
   const store::Author author = core->authors.of(context);
@@ -412,10 +414,10 @@ Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> wri
     std::vector<store::Op> ops;
     for (const std::size_t i : round.members) {
       Plan plan;
-      Value original = copy_for_another_try(*core, writes[i]);
+      Value original = copy_for_retry(*core, writes[i]);
       Result<void> ok;
       try {
-        ok = co_await work_out(core, &writes[i], &context, &plan);
+        ok = co_await prepare_write(core, &writes[i], &context, &plan);
       } catch (...) {
         ok = contain_exception(core->env, "registry", writes[i].target.resource->plural);
       }
@@ -427,7 +429,7 @@ Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> wri
         results[i] = uncommitted(writes[i].target, plan);
       } else if (const Result<void> took = co_await take(core, &plan); !took) {
         plan.reservations.settle(false);
-        note_taken(*core, plan.reservations.taken());
+        record_taken(*core, plan.reservations.taken());
         results[i] = took.error();
         writes[i].object = std::move(original);
         if (took.error().code == Code::already_exists) again.push_back(i);
@@ -453,7 +455,7 @@ Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> wri
         results[one.write] = answer(target, one.plan, *verdict);
       } else {
         results[one.write] = explain(*core, target, one.plan, verdict.error(), shown[p]);
-        if (try_again(writes[one.write], one.plan, verdict.error())) again.push_back(one.write);
+        if (should_retry(writes[one.write], one.plan, verdict.error())) again.push_back(one.write);
       }
     }
   }

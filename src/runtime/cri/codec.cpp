@@ -117,7 +117,7 @@ void visit_sandbox(Visit&& f, C& c) {
   f("hostPID", c.host_pid);
   f("hostIPC", c.host_ipc);
   f("shareProcessNamespace", c.share_process_namespace);
-  f("ownUsers", c.own_users);
+  f("ownUsers", c.user_namespace);
   f("userBase", c.user_base);
   f("sysctls", c.sysctls);
   f("shmSize", c.shm_size_bytes);

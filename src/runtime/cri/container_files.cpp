@@ -130,7 +130,7 @@ LaunchContext launch_context(const ContainerStart& s) {
   context.container_id = s.id;
   context.bundle = s.layout.container(s.sandbox_id, s.id);
   context.root = root_source(s);
-  std::string group = container_group(s.sandbox, s.id);
+  std::string group = container_cgroup(s.sandbox, s.id);
   context.cgroup = s.cgroups->entry(group);
   context.cgroup_directories = s.cgroups->directories(group);
   for (const auto& hierarchy : s.cgroups->layout().hierarchies) {
@@ -138,7 +138,7 @@ LaunchContext launch_context(const ContainerStart& s) {
   }
   const sys::UserRange users = sys::user_range();
   context.borrow_devices = !users.everybody;
-  context.one_user = users.count == 1;
+  context.single_uid = users.count == 1;
   return context;
 }
 
@@ -175,7 +175,7 @@ Result<void> relabel_files(const ContainerStart& s, const RootSource& root,
 }
 
 Result<void> make_cgroup(const ContainerStart& s, const Value& config) {
-  std::string group = container_group(s.sandbox, s.id);
+  std::string group = container_cgroup(s.sandbox, s.id);
   SKIFF_CHECK(s.cgroups->create(group));
   SKIFF_CHECK(s.cgroups->set_limits(group, cgroup_limits(s.config.resources)));
   return s.cgroups->set_devices(group, device_rules(config));
@@ -203,12 +203,12 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const std::stri
   in.container_id = s.id;
   in.sandbox_dir = s.layout.sandbox(s.sandbox_id);
   in.netns_path = s.layout.netns(s.sandbox_id);
-  if (s.sandbox.own_users) in.users_path = s.layout.users(s.sandbox_id);
+  if (s.sandbox.user_namespace) in.users_path = s.layout.users(s.sandbox_id);
   in.shim_pid = s.shim_pid;
   in.pause_pid = s.pause_pid;
   in.target_pid = s.target_pid;
   in.hostname = pod_hostname(s);
-  in.cgroups_path = "/" + container_group(s.sandbox, s.id);
+  in.cgroups_path = "/" + container_cgroup(s.sandbox, s.id);
   const auto& layers = s.config.rootfs.lower_dirs;
   SKIFF_CHECK(check_kernel_directories(layers));
   SKIFF_TRY(in.user,
@@ -304,7 +304,7 @@ Result<void> remove_container_files(const Layout& layout, const SandboxConfig& s
   if (::unlink((dir + "/container.json").c_str()) != 0 && errno != ENOENT && errno != ENOTDIR) {
     return errno_error(errno, "failed to remove " + dir + "/container.json");
   }
-  std::string group = container_group(sandbox, id);
+  std::string group = container_cgroup(sandbox, id);
   SKIFF_CHECK(cgroups.kill(group));
   SKIFF_CHECK(cgroups.remove(group));
   SKIFF_CHECK(remove_all(layout.layer(id)));

@@ -60,7 +60,7 @@ std::string start_frame(std::uint64_t request, const ContainerStart& s, const La
   frame.put(Tag::flags, flags);
   frame.put(Tag::clone_flags, plan.clone_flags);
   frame.put(Tag::cgroup_directory, plan.cgroup_directory);
-  frame.put(Tag::oom_file, s.cgroups->entry(container_group(s.sandbox, s.id)).oom_file);
+  frame.put(Tag::oom_file, s.cgroups->entry(container_cgroup(s.sandbox, s.id)).oom_file);
   frame.put(Tag::pid_namespace, plan.pid_namespace);
   frame.put(Tag::steps, plan.steps);
   return frame.finish();
@@ -68,31 +68,31 @@ std::string start_frame(std::uint64_t request, const ContainerStart& s, const La
 
 }  // namespace
 
-Result<ContainerPtr> RuntimeBody::find_container(const std::string& id) const {
+Result<ContainerPtr> RuntimeImpl::find_container(const std::string& id) const {
   auto it = containers_.find(id);
   if (it == containers_.end()) return Error{Code::not_found, "container \"" + id + "\" not found"};
   return it->second;
 }
 
-Result<ContainerStatus> RuntimeBody::container_status(const std::string& id) const {
+Result<ContainerStatus> RuntimeImpl::container_status(const std::string& id) const {
   SKIFF_TRY(ContainerPtr c, find_container(id));
   return c->status;
 }
 
-std::vector<ContainerStatus> RuntimeBody::list_containers() const {
+std::vector<ContainerStatus> RuntimeImpl::list_containers() const {
   std::vector<ContainerStatus> out;
   for (const auto& [id, c] : containers_) out.push_back(c->status);
   return out;
 }
 
-OciExecutor* RuntimeBody::executor_for(const std::string& handler) const {
+OciExecutor* RuntimeImpl::executor_for(const std::string& handler) const {
   if (handler.empty()) return executor_.get();
   auto& executor = external_[handler];
   if (!executor) executor = make_external_executor(find_handler(handler));
   return executor.get();
 }
 
-ContainerStart RuntimeBody::container_start(const SandboxRecord& sandbox,
+ContainerStart RuntimeImpl::container_start(const SandboxRecord& sandbox,
                                             const ContainerRecord& c) const {
   ContainerStart start;
   start.layout = layout_;
@@ -114,12 +114,12 @@ ContainerStart RuntimeBody::container_start(const SandboxRecord& sandbox,
   return start;
 }
 
-Task<Result<std::string>> RuntimeBody::create_container(std::string sandbox_id,
+Task<Result<std::string>> RuntimeImpl::create_container(std::string sandbox_id,
                                                         ContainerConfig config) {
   return whole("create container", do_create_container(std::move(sandbox_id), std::move(config)));
 }
 
-Task<Result<std::string>> RuntimeBody::do_create_container(std::string sandbox_id,
+Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_id,
                                                            ContainerConfig config) {
   auto found = find_sandbox(sandbox_id);
   if (!found) co_return found.error();
@@ -135,7 +135,7 @@ Task<Result<std::string>> RuntimeBody::do_create_container(std::string sandbox_i
         "the pod's RuntimeClass does not support sharing a PID namespace between containers"};
   }
   if (!config.hooks.empty() && sandbox->status.config.runtime_handler.empty() &&
-      (runtime_for_hooks().empty() || sandbox->status.config.own_users)) {
+      (runtime_for_hooks().empty() || sandbox->status.config.user_namespace)) {
     co_return Error{Code::invalid,
                     "the container's CDI devices use hooks, which require crun or runc on the node "
                     "and are incompatible with hostUsers: false"};
@@ -160,15 +160,15 @@ Task<Result<std::string>> RuntimeBody::do_create_container(std::string sandbox_i
   c->status.groups = std::move(prepared.groups);
   const std::string id = c->status.id;
   containers_[id] = c;
-  announce(RuntimeEvent::Type::container_created, *sandbox, id);
+  emit_event(RuntimeEvent::Type::container_created, *sandbox, id);
   co_return id;
 }
 
-Task<Result<void>> RuntimeBody::start_container(std::string id) {
+Task<Result<void>> RuntimeImpl::start_container(std::string id) {
   return whole("start container", do_start_container(std::move(id)));
 }
 
-Task<Result<void>> RuntimeBody::do_start_container(std::string id) {
+Task<Result<void>> RuntimeImpl::do_start_container(std::string id) {
   auto found = find_container(id);
   if (!found) co_return found.error();
   ContainerPtr c = *found;
@@ -189,27 +189,27 @@ Task<Result<void>> RuntimeBody::do_start_container(std::string id) {
   auto request = shim->next_request();
   std::string frame = start_frame(request, start, *c->plan);
   c->plan.reset();
-  auto answer = co_await shim->call(request, std::move(frame));
-  if (!answer) {
+  auto response = co_await shim->call(request, std::move(frame));
+  if (!response) {
     if (c->status.state == ContainerState::created) {
       ExitRecord record;
       record.exit_code = start_error_code;
-      record.message = answer.error().message;
+      record.message = response.error().message;
       set_exited(c, record);
     }
-    co_return annotate(answer.error(), "failed to start container");
+    co_return annotate(response.error(), "failed to start container");
   }
   // It may have ended already: that event came after this answer, but we wake up later.
   if (c->status.state != ContainerState::created) co_return Result<void>();
-  const Message& m = (*answer)->message;
+  const Message& m = (*response)->message;
   c->status.state = ContainerState::running;
   c->status.pid = static_cast<int>(m.number(Tag::pid));
   c->status.started_at = from_nanoseconds(static_cast<std::int64_t>(m.number(Tag::started_at)));
-  announce(RuntimeEvent::Type::container_started, *sandbox, id);
+  emit_event(RuntimeEvent::Type::container_started, *sandbox, id);
   co_return Result<void>();
 }
 
-void RuntimeBody::set_exited(const ContainerPtr& c, const ExitRecord& record) {
+void RuntimeImpl::set_exited(const ContainerPtr& c, const ExitRecord& record) {
   ContainerStatus& s = c->status;
   s.state = ContainerState::exited;
   s.pid = 0;
@@ -235,22 +235,22 @@ void RuntimeBody::set_exited(const ContainerPtr& c, const ExitRecord& record) {
   c->changed.notify_all();
 }
 
-void RuntimeBody::note_exit(const SandboxPtr& sandbox, const Message& m) {
+void RuntimeImpl::record_exit(const SandboxPtr& sandbox, const Message& m) {
   auto it = containers_.find(std::string(m.text(Tag::container)));
   if (it == containers_.end() || it->second->status.state == ContainerState::exited) return;
   set_exited(it->second, to_record(m));
-  announce(RuntimeEvent::Type::container_exited, *sandbox, it->first);
+  emit_event(RuntimeEvent::Type::container_exited, *sandbox, it->first);
   const SandboxConfig& config = sandbox->status.config;
   if (config.host_pid || config.share_process_namespace || !config.runtime_handler.empty() ||
       !it->second->status.config.hooks.empty() ||
       !it->second->status.config.process_target.empty()) {
     // No namespace ended with it: what it left behind is ended here.
-    tasks_.spawn("kill leftovers", kill_leftovers(sandbox, it->first));
+    tasks_.spawn("kill leftovers", kill_remaining(sandbox, it->first));
   }
 }
 
-Task<void> RuntimeBody::kill_leftovers(SandboxPtr sandbox, std::string container_id) {
-  auto work = [group = container_group(sandbox->status.config, container_id),
+Task<void> RuntimeImpl::kill_remaining(SandboxPtr sandbox, std::string container_id) {
+  auto work = [group = container_cgroup(sandbox->status.config, container_id),
                cgroups = cgroups_.get()] { return cgroups->kill(group); };
   auto killed = co_await env_.blocking->run(work);
   if (!killed) {
@@ -259,12 +259,12 @@ Task<void> RuntimeBody::kill_leftovers(SandboxPtr sandbox, std::string container
   }
 }
 
-Task<Result<void>> RuntimeBody::wait_exited(ContainerPtr c) {
+Task<Result<void>> RuntimeImpl::wait_exited(ContainerPtr c) {
   while (c->status.state == ContainerState::running) co_await c->changed.wait();
   co_return Result<void>();
 }
 
-Task<Result<void>> RuntimeBody::ask_to_stop(ContainerPtr c, Duration grace) {
+Task<Result<void>> RuntimeImpl::send_stop_signal(ContainerPtr c, Duration grace) {
   auto owner = find_sandbox(c->status.sandbox_id);
   auto shim = owner ? (*owner)->shim : nullptr;
   if (!shim) co_return Error{Code::unavailable, "the pod's shim has exited"};
@@ -274,12 +274,12 @@ Task<Result<void>> RuntimeBody::ask_to_stop(ContainerPtr c, Duration grace) {
   frame.put(Tag::container, c->status.id);
   frame.put(Tag::signal, static_cast<std::uint64_t>(stop_signal(c->status.config)));
   frame.put(Tag::grace_ms, static_cast<std::uint64_t>(ms.count()));
-  auto answer = co_await shim->call(request, frame.finish());
-  if (!answer) co_return answer.error();
+  auto response = co_await shim->call(request, frame.finish());
+  if (!response) co_return response.error();
   co_return Result<void>();
 }
 
-Task<Result<void>> RuntimeBody::stop_container(std::string id, Duration grace) {
+Task<Result<void>> RuntimeImpl::stop_container(std::string id, Duration grace) {
   auto found = find_container(id);
   if (!found) co_return Result<void>();
   ContainerPtr c = *found;
@@ -289,21 +289,21 @@ Task<Result<void>> RuntimeBody::stop_container(std::string id, Duration grace) {
   }
   if (c->status.state != ContainerState::running) co_return Result<void>();
   // The shim keeps the time, so that the promise holds even when skiff does not live to see it.
-  auto asked = co_await ask_to_stop(c, grace);
-  if (!asked && c->status.state == ContainerState::running &&
-      asked.error().code != Code::unavailable) {
-    co_return asked.error();
+  auto requested = co_await send_stop_signal(c, grace);
+  if (!requested && c->status.state == ContainerState::running &&
+      requested.error().code != Code::unavailable) {
+    co_return requested.error();
   }
   auto wait = wait_exited(c);
   co_return co_await with_timeout(*env_.clock, grace + kill_limit,
                                   "stopping container \"" + id + "\"", std::move(wait));
 }
 
-Task<Result<void>> RuntimeBody::remove_container(std::string id) {
+Task<Result<void>> RuntimeImpl::remove_container(std::string id) {
   return whole("remove container", do_remove_container(std::move(id)));
 }
 
-Task<Result<void>> RuntimeBody::do_remove_container(std::string id) {
+Task<Result<void>> RuntimeImpl::do_remove_container(std::string id) {
   auto found = find_container(id);
   if (!found) co_return Result<void>();
   SKIFF_CO_CHECK(co_await stop_container(id, Duration{0}));
@@ -325,11 +325,11 @@ Task<Result<void>> RuntimeBody::do_remove_container(std::string id) {
   containers_.erase(id);
   c->status.state = ContainerState::exited;
   c->changed.notify_all();
-  announce(RuntimeEvent::Type::container_removed, *sandbox, id);
+  emit_event(RuntimeEvent::Type::container_removed, *sandbox, id);
   co_return Result<void>();
 }
 
-Task<Result<void>> RuntimeBody::update_container_resources(std::string id, Resources resources) {
+Task<Result<void>> RuntimeImpl::update_container_resources(std::string id, Resources resources) {
   auto found = find_container(id);
   if (!found) co_return found.error();
   ContainerPtr c = *found;
@@ -339,7 +339,7 @@ Task<Result<void>> RuntimeBody::update_container_resources(std::string id, Resou
   if (c->status.state == ContainerState::exited) {
     co_return Error{Code::conflict, "container \"" + id + "\" is not running"};
   }
-  auto work = [group = container_group((*owner)->status.config, id), resources,
+  auto work = [group = container_cgroup((*owner)->status.config, id), resources,
                cgroups = cgroups_.get()] {
     return cgroups->set_limits(group, cgroup_limits(resources));
   };
@@ -349,7 +349,7 @@ Task<Result<void>> RuntimeBody::update_container_resources(std::string id, Resou
 }
 
 // So that a restarted skiff reports the resources that were set last.
-Task<Result<void>> RuntimeBody::save_container(ContainerPtr c) {
+Task<Result<void>> RuntimeImpl::save_container(ContainerPtr c) {
   std::string path = layout_.container(c->status.sandbox_id, c->status.id) + "/container.json";
   auto work = [path, config = c->status.config]() -> Result<void> {
     SKIFF_TRY(std::string text, read_text(path));
@@ -360,7 +360,7 @@ Task<Result<void>> RuntimeBody::save_container(ContainerPtr c) {
   co_return co_await env_.blocking->run(work);
 }
 
-Task<Result<void>> RuntimeBody::reopen_log(std::string id) {
+Task<Result<void>> RuntimeImpl::reopen_log(std::string id) {
   auto found = find_container(id);
   if (!found) co_return found.error();
   auto owner = find_sandbox((*found)->status.sandbox_id);
@@ -370,8 +370,8 @@ Task<Result<void>> RuntimeBody::reopen_log(std::string id) {
   }
   auto request = shim->next_request();
   std::string frame = Frame(Type::reopen, request).put(Tag::container, id).finish();
-  auto answer = co_await shim->call(request, std::move(frame));
-  if (!answer) co_return answer.error();
+  auto response = co_await shim->call(request, std::move(frame));
+  if (!response) co_return response.error();
   co_return Result<void>();
 }
 

@@ -37,8 +37,8 @@ void set_nonblocking(const OwnedFd& fd) {
 }
 
 // One output stream of exec_sync: kept up to a limit, read to the end in any case.
-struct Gathered {
-  Gathered(skiff::Executor executor, OwnedFd fd, std::size_t keep)
+struct CapturedOutput {
+  CapturedOutput(skiff::Executor executor, OwnedFd fd, std::size_t keep)
       : descriptor(executor, fd.release()), limit(keep) {
     descriptor.non_blocking(true);
   }
@@ -60,7 +60,7 @@ struct Gathered {
   bool ended = false;
 };
 
-Task<void> gather(std::shared_ptr<Gathered> g) {
+Task<void> gather(std::shared_ptr<CapturedOutput> g) {
   while (!g->ended) {
     boost::system::error_code ec;
     co_await g->descriptor.async_wait(stream_descriptor::wait_read,
@@ -72,15 +72,15 @@ Task<void> gather(std::shared_ptr<Gathered> g) {
 }
 
 // Kills a process nobody waits for any more: the waiting task was cancelled, or took too long.
-class KillUnlessEnded {
+class KillGuard {
  public:
-  KillUnlessEnded(std::shared_ptr<ShimClient> shim, std::string exec_id,
-                  std::shared_ptr<ShimClient::ExecEnd> end)
+  KillGuard(std::shared_ptr<ShimClient> shim, std::string exec_id,
+            std::shared_ptr<ShimClient::ExecExit> end)
       : shim_(std::move(shim)), exec_id_(std::move(exec_id)), end_(std::move(end)) {}
-  KillUnlessEnded(const KillUnlessEnded&) = delete;
-  KillUnlessEnded& operator=(const KillUnlessEnded&) = delete;
+  KillGuard(const KillGuard&) = delete;
+  KillGuard& operator=(const KillGuard&) = delete;
   void release() { end_.reset(); }
-  ~KillUnlessEnded() {
+  ~KillGuard() {
     if (!end_ || end_->ended || end_->lost) return;
     Frame frame(Type::signal, shim_->next_request());
     frame.put(Tag::exec, exec_id_).put(Tag::signal, std::uint64_t{SIGKILL});
@@ -91,17 +91,17 @@ class KillUnlessEnded {
  private:
   std::shared_ptr<ShimClient> shim_;
   std::string exec_id_;
-  std::shared_ptr<ShimClient::ExecEnd> end_;
+  std::shared_ptr<ShimClient::ExecExit> end_;
 };
 
-Task<Result<int>> wait_end(std::shared_ptr<ShimClient::ExecEnd> end) {
+Task<Result<int>> wait_end(std::shared_ptr<ShimClient::ExecExit> end) {
   while (!end->ended && !end->lost) co_await end->changed.wait();
   if (!end->ended) co_return Error{Code::unavailable, "the pod's shim exited unexpectedly"};
   co_return end->exit_code;
 }
 
 // The shared part of the streams to exec'd processes and to containers.
-class StreamBody : public Stream {
+class StreamImpl : public Stream {
  public:
   int take_stdin() override { return in.release(); }
   int take_stdout() override { return out.release(); }
@@ -117,18 +117,18 @@ class StreamBody : public Stream {
   OwnedFd in, out, err, terminal;
 };
 
-class ExecStream final : public StreamBody {
+class ExecStream final : public StreamImpl {
  public:
   ExecStream(std::shared_ptr<ShimClient> shim, std::string exec_id,
-             std::shared_ptr<ShimClient::ExecEnd> end)
+             std::shared_ptr<ShimClient::ExecExit> end)
       : shim_(std::move(shim)), exec_id_(std::move(exec_id)), end_(std::move(end)) {}
   Task<Result<int>> wait() override { return wait_end(end_); }
-  void kill() override { const KillUnlessEnded now(shim_, exec_id_, end_); }
+  void kill() override { const KillGuard now(shim_, exec_id_, end_); }
 
  private:
   std::shared_ptr<ShimClient> shim_;
   std::string exec_id_;
-  std::shared_ptr<ShimClient::ExecEnd> end_;
+  std::shared_ptr<ShimClient::ExecExit> end_;
 };
 
 Task<Result<int>> wait_container(ContainerPtr c) {
@@ -136,7 +136,7 @@ Task<Result<int>> wait_container(ContainerPtr c) {
   co_return c->status.exit_code;
 }
 
-class AttachStream final : public StreamBody {
+class AttachStream final : public StreamImpl {
  public:
   explicit AttachStream(ContainerPtr c) : container_(std::move(c)) {}
   Task<Result<int>> wait() override { return wait_container(container_); }
@@ -148,7 +148,7 @@ class AttachStream final : public StreamBody {
 
 }  // namespace
 
-Task<Result<RuntimeBody::Started>> RuntimeBody::start_exec(ContainerPtr c,
+Task<Result<RuntimeImpl::Started>> RuntimeImpl::start_exec(ContainerPtr c,
                                                            std::vector<std::string> command,
                                                            bool tty, std::vector<OwnedFd> stdio) {
   if (command.empty()) co_return Error{Code::invalid, "exec: no command"};
@@ -168,27 +168,27 @@ Task<Result<RuntimeBody::Started>> RuntimeBody::start_exec(ContainerPtr c,
   auto request = started.shim->next_request();
   started.exec_id = std::to_string(request);
   started.end = started.shim->expect_exec(started.exec_id);
-  KillUnlessEnded guard(started.shim, started.exec_id, started.end);
+  KillGuard guard(started.shim, started.exec_id, started.end);
   Frame frame(Type::exec, request, static_cast<std::uint16_t>(stdio.size()));
   frame.put(Tag::container, c->status.id).put(Tag::exec, started.exec_id);
   frame.put(Tag::clone_flags, plan.clone_flags);
   frame.put(Tag::cgroup_directory, plan.cgroup_directory);
   frame.put(Tag::steps, plan.steps);
-  auto answer = co_await started.shim->call(request, frame.finish(), std::move(stdio));
-  if (!answer) {
+  auto response = co_await started.shim->call(request, frame.finish(), std::move(stdio));
+  if (!response) {
     started.end->lost = true;
     started.shim->forget_exec(started.exec_id);
-    co_return answer.error();
+    co_return response.error();
   }
-  if (!(*answer)->descriptors.empty()) {
-    started.terminal = std::move((*answer)->descriptors.front());
+  if (!(*response)->descriptors.empty()) {
+    started.terminal = std::move((*response)->descriptors.front());
   }
   // From here on it is the caller's to kill.
   guard.release();
   co_return started;
 }
 
-Task<Result<ExecResult>> RuntimeBody::exec_sync(std::string id, std::vector<std::string> command,
+Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std::string> command,
                                                 Duration timeout) {
   auto found = find_container(id);
   if (!found) co_return found.error();
@@ -203,13 +203,13 @@ Task<Result<ExecResult>> RuntimeBody::exec_sync(std::string id, std::vector<std:
   auto start = start_exec(*found, std::move(command), false, std::move(stdio));
   auto started = co_await std::move(start);
   if (!started) co_return annotate(started.error(), "failed to exec in container");
-  KillUnlessEnded guard(started->shim, started->exec_id, started->end);
+  KillGuard guard(started->shim, started->exec_id, started->end);
   auto limit = options_.exec_output_limit;
-  auto gathered_out = std::make_shared<Gathered>(env_.executor, std::move(out.read), limit);
-  auto gathered_err = std::make_shared<Gathered>(env_.executor, std::move(err.read), limit);
+  auto gathered_out = std::make_shared<CapturedOutput>(env_.executor, std::move(out.read), limit);
+  auto gathered_err = std::make_shared<CapturedOutput>(env_.executor, std::move(err.read), limit);
   // They end with the pipes, or when the descriptors are closed below.
   struct Closer {
-    std::shared_ptr<Gathered> a, b;
+    std::shared_ptr<CapturedOutput> a, b;
     ~Closer() {
       boost::system::error_code ignored;
       a->descriptor.close(ignored);
@@ -239,7 +239,7 @@ Task<Result<ExecResult>> RuntimeBody::exec_sync(std::string id, std::vector<std:
   co_return result;
 }
 
-Task<Result<std::unique_ptr<Stream>>> RuntimeBody::exec(std::string id, ExecRequest request) {
+Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequest request) {
   auto found = find_container(id);
   if (!found) co_return found.error();
   Pipe in;
@@ -280,7 +280,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeBody::exec(std::string id, ExecRequ
   co_return std::unique_ptr<Stream>(std::move(stream));
 }
 
-Task<Result<std::unique_ptr<Stream>>> RuntimeBody::attach(std::string id) {
+Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id) {
   auto found = find_container(id);
   if (!found) co_return found.error();
   ContainerPtr c = *found;
@@ -298,8 +298,8 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeBody::attach(std::string id) {
   auto request = shim->next_request();
   Frame frame(Type::attach, request, static_cast<std::uint16_t>(sinks.size()));
   frame.put(Tag::container, id);
-  auto answer = co_await shim->call(request, frame.finish(), std::move(sinks));
-  if (!answer) co_return answer.error();
+  auto response = co_await shim->call(request, frame.finish(), std::move(sinks));
+  if (!response) co_return response.error();
   auto stream = std::make_unique<AttachStream>(c);
   stream->out = std::move(out.read);
   set_nonblocking(stream->out);
@@ -307,7 +307,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeBody::attach(std::string id) {
     stream->err = std::move(err.read);
     set_nonblocking(stream->err);
   }
-  auto& received = (*answer)->descriptors;
+  auto& received = (*response)->descriptors;
   if (!received.empty()) {
     if (tty) stream->terminal = OwnedFd(::fcntl(received.front().get(), F_DUPFD_CLOEXEC, 3));
     if (c->status.config.stdin_open) stream->in = std::move(received.front());
@@ -316,7 +316,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeBody::attach(std::string id) {
   co_return std::unique_ptr<Stream>(std::move(stream));
 }
 
-Task<Result<int>> RuntimeBody::dial(std::string sandbox_id, std::uint16_t port) {
+Task<Result<int>> RuntimeImpl::dial(std::string sandbox_id, std::uint16_t port) {
   auto found = find_sandbox(sandbox_id);
   if (!found) co_return found.error();
   auto shim = (*found)->shim;
@@ -326,12 +326,12 @@ Task<Result<int>> RuntimeBody::dial(std::string sandbox_id, std::uint16_t port) 
     auto request = shim->next_request();
     Frame frame(Type::dial, request);
     frame.put(Tag::port, std::uint64_t{port}).put(Tag::flags, family);
-    auto answer = co_await shim->call(request, frame.finish());
-    if (!answer || (*answer)->descriptors.empty()) {
-      if (!answer) last = answer.error();
+    auto response = co_await shim->call(request, frame.finish());
+    if (!response || (*response)->descriptors.empty()) {
+      if (!response) last = response.error();
       continue;
     }
-    stream_descriptor socket(env_.executor, (*answer)->descriptors.front().release());
+    stream_descriptor socket(env_.executor, (*response)->descriptors.front().release());
     boost::system::error_code ec;
     co_await socket.async_wait(stream_descriptor::wait_write,
                                asio::redirect_error(asio::use_awaitable, ec));

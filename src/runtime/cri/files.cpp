@@ -12,12 +12,12 @@ namespace skiff::runtime {
 
 namespace fs = std::filesystem;
 
-std::string pod_group(const SandboxConfig& config) {
+std::string pod_cgroup(const SandboxConfig& config) {
   return "pods/" + config.qos_class + "/" + config.uid;
 }
 
-std::string container_group(const SandboxConfig& config, const std::string& container_id) {
-  return pod_group(config) + "/" + container_id;
+std::string container_cgroup(const SandboxConfig& config, const std::string& container_id) {
+  return pod_cgroup(config) + "/" + container_id;
 }
 
 namespace {

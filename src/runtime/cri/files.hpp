@@ -32,9 +32,9 @@ struct Layout {
 };
 
 // cgroup names, relative to the Cgroups' parent.
-inline constexpr const char* shims_group = "shims";
-std::string pod_group(const SandboxConfig& config);
-std::string container_group(const SandboxConfig& config, const std::string& container_id);
+inline constexpr const char* shims_cgroup = "shims";
+std::string pod_cgroup(const SandboxConfig& config);
+std::string container_cgroup(const SandboxConfig& config, const std::string& container_id);
 
 // The program of a RuntimeClass handler: an OCI runtime of that name, where programs are installed.
 // "" when there is none.

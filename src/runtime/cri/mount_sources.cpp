@@ -20,20 +20,20 @@ int open_inside(int root, const std::string& path) {
 }
 
 // Opens `path` inside `root`, making missing directories with the volume's own mode.
-int open_or_make(int root, const std::string& path, mode_t mode) {
+int open_or_create(int root, const std::string& path, mode_t mode) {
   int fd = open_inside(root, path);
   if (fd != -ENOENT) return fd;
   auto slash = path.rfind('/');
   std::string name = slash == std::string::npos ? path : path.substr(slash + 1);
   OwnedFd above(slash == std::string::npos ? ::fcntl(root, F_DUPFD_CLOEXEC, 3)
-                                           : open_or_make(root, path.substr(0, slash), mode));
+                                           : open_or_create(root, path.substr(0, slash), mode));
   if (!above) return -ENOENT;
   int r = sys::real_system().make_directory_at(above.get(), name.c_str(), mode);
   if (r < 0 && r != -EEXIST) return r;
   if (r == 0) {  // the umask has taken away what pods need that do not run as root
-    const OwnedFd made(
+    const OwnedFd created(
         ::openat(above.get(), name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
-    if (!made || ::fchmod(made.get(), mode) != 0) return -errno;
+    if (!created || ::fchmod(created.get(), mode) != 0) return -errno;
   }
   return open_inside(root, path);
 }
@@ -51,7 +51,7 @@ Result<std::string> resolve_sub_path(const Mount& m) {
   if (!root) return errno_error(errno, "volume " + m.host_path);
   struct stat st;
   mode_t mode = ::fstat(root.get(), &st) == 0 ? st.st_mode & 03777U : 0750U;
-  int opened = open_or_make(root.get(), sub, mode);
+  int opened = open_or_create(root.get(), sub, mode);
   if (opened < 0) return failed(opened);
   OwnedFd fd(opened);
   std::string canonical;

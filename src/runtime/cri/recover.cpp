@@ -30,7 +30,7 @@ struct FoundSandbox {
   api::Value record;  // null: half-made
   bool stopped = false;
   std::vector<FoundContainer> containers;
-  std::vector<std::string> half_made;
+  std::vector<std::string> incomplete;
 };
 struct Found {
   std::vector<FoundSandbox> sandboxes;
@@ -71,7 +71,7 @@ Result<Found> find_all(const Layout& layout) {
     for (const auto& cid : names_in(layout.containers(id))) {
       api::Value record = load(layout.container(id, cid) + "/container.json");
       if (record.is_null()) {
-        s.half_made.push_back(cid);
+        s.incomplete.push_back(cid);
       } else {
         s.containers.push_back({cid, std::move(record)});
       }
@@ -120,7 +120,7 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
 
 }  // namespace
 
-void RuntimeBody::load_container(SandboxPtr sandbox, const std::string& id) {
+void RuntimeImpl::load_container(SandboxPtr sandbox, const std::string& id) {
   std::string dir = layout_.container(sandbox->status.id, id);
   auto it = containers_.find(id);
   if (it == containers_.end()) return;
@@ -136,7 +136,7 @@ void RuntimeBody::load_container(SandboxPtr sandbox, const std::string& id) {
       "the container's exit status is unknown: its shim died or the machine restarted";
 }
 
-void RuntimeBody::note_entry(const Message& m) {
+void RuntimeImpl::record_entry(const Message& m) {
   auto it = containers_.find(std::string(m.text(Tag::container)));
   if (it == containers_.end()) return;
   ContainerStatus& s = it->second->status;
@@ -147,20 +147,20 @@ void RuntimeBody::note_entry(const Message& m) {
 }
 
 // Connects to a sandbox's shim and learns what runs there; a sandbox without shim is stopped.
-Task<void> RuntimeBody::adopt(SandboxPtr sandbox) {
+Task<void> RuntimeImpl::adopt(SandboxPtr sandbox) {
   const std::string id = sandbox->status.id;
   auto connected = co_await connect(sandbox, layout_.sandbox(id));
   if (connected) {
     auto shim = sandbox->shim;
     auto request = shim->next_request();
     auto call = shim->call(request, Frame(Type::list, request).finish());
-    auto answer =
+    auto response =
         co_await with_timeout(*env_.clock, kShimTimeout, "listing containers", std::move(call));
-    if (answer) {
-      for (const auto& entry : (*answer)->entries) note_entry(entry->message);
+    if (response) {
+      for (const auto& entry : (*response)->entries) record_entry(entry->message);
       sandbox->status.state = SandboxState::ready;
     } else {
-      connected = answer.error();
+      connected = response.error();
     }
   }
   for (const auto& cid : containers_of(id)) {
@@ -178,12 +178,12 @@ Task<void> RuntimeBody::adopt(SandboxPtr sandbox) {
 }
 
 // A sandbox that was being made, or removed, when skiff was interrupted.
-Task<void> RuntimeBody::clear_half_made(std::string id) {
+Task<void> RuntimeImpl::remove_incomplete(std::string id) {
   auto sandbox = std::make_shared<SandboxRecord>(env_.executor);
   sandbox->status.id = id;
   sandbox->stopping = true;
   auto connected = co_await connect(sandbox, layout_.sandbox(id));
-  if (connected) (void)co_await end_shim(sandbox);
+  if (connected) (void)co_await stop_shim(sandbox);
   auto work = [layout = layout_, id, cgroups = cgroups_.get()]() -> Result<void> {
     SandboxConfig config = sandbox_config(load(layout.sandbox(id) + "/sandbox.json")["config"]);
     std::vector<std::string> containers;
@@ -201,7 +201,7 @@ Task<void> RuntimeBody::clear_half_made(std::string id) {
   }
 }
 
-Task<Result<void>> RuntimeBody::recover() {
+Task<Result<void>> RuntimeImpl::recover() {
   auto look = [layout = layout_] { return find_all(layout); };
   SKIFF_CO_TRY(Found found, co_await env_.blocking->run(look));
   overlay_ = found.overlay;
@@ -213,7 +213,7 @@ Task<Result<void>> RuntimeBody::recover() {
   }
   for (auto& f : found.sandboxes) {
     if (f.record.is_null()) {
-      co_await clear_half_made(f.id);
+      co_await remove_incomplete(f.id);
       continue;
     }
     auto sandbox = std::make_shared<SandboxRecord>(env_.executor);
@@ -251,7 +251,7 @@ Task<Result<void>> RuntimeBody::recover() {
         sandbox->status.netns_path = "/proc/" + std::to_string(shim) + "/ns/net";
       }
     }
-    for (const auto& id : f.half_made) {
+    for (const auto& id : f.incomplete) {
       auto work = [layout = layout_, config = sandbox->status.config, sid = f.id, id,
                    cgroups = cgroups_.get()] {
         return remove_container_files(layout, config, sid, id, *cgroups);
@@ -268,13 +268,13 @@ Task<Result<void>> RuntimeBody::recover() {
   co_return Result<void>();
 }
 
-Task<void> RuntimeBody::sweep() {
+Task<void> RuntimeImpl::sweep() {
   std::set<std::string> sandboxes;
   std::set<std::string> containers;
   std::set<std::string> pod_groups;
   for (const auto& [id, s] : sandboxes_) {
     sandboxes.insert(id);
-    pod_groups.insert(pod_group(s->status.config));
+    pod_groups.insert(pod_cgroup(s->status.config));
   }
   for (const auto& [id, c] : containers_) containers.insert(id);
   auto work = [layout = layout_, sandboxes, containers, pod_groups, cgroups = cgroups_.get()] {

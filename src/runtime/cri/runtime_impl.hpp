@@ -64,9 +64,9 @@ struct ContainerRecord {
 };
 using ContainerPtr = std::shared_ptr<ContainerRecord>;
 
-class RuntimeBody final : public Runtime {
+class RuntimeImpl final : public Runtime {
  public:
-  RuntimeBody(Env env, RuntimeOptions options, std::unique_ptr<sys::Cgroups> cgroups);
+  RuntimeImpl(Env env, RuntimeOptions options, std::unique_ptr<sys::Cgroups> cgroups);
 
   Task<Result<void>> recover() override;
   Task<void> close() override;
@@ -118,28 +118,28 @@ class RuntimeBody final : public Runtime {
   Task<Result<std::string>> do_create_container(std::string sandbox_id, ContainerConfig config);
   Task<Result<void>> do_start_container(std::string id);
   Task<Result<void>> do_remove_container(std::string id);
-  Task<Result<void>> end_shim(SandboxPtr sandbox);
+  Task<Result<void>> stop_shim(SandboxPtr sandbox);
   Task<Result<void>> connect(SandboxPtr sandbox, std::string directory);
-  Task<Result<void>> ask_to_stop(ContainerPtr container, Duration grace);
+  Task<Result<void>> send_stop_signal(ContainerPtr container, Duration grace);
   Task<Result<void>> wait_exited(ContainerPtr container);
   Task<Result<void>> save_container(ContainerPtr container);
 
   Task<void> adopt(SandboxPtr sandbox);
   Task<void> sweep();
-  Task<void> clear_half_made(std::string id);
+  Task<void> remove_incomplete(std::string id);
   void load_container(SandboxPtr sandbox, const std::string& id);
   // What a shim says of a container, in an event or an entry of its list.
-  void note_exit(const SandboxPtr& sandbox, const protocol::Message& m);
-  void note_entry(const protocol::Message& m);
+  void record_exit(const SandboxPtr& sandbox, const protocol::Message& m);
+  void record_entry(const protocol::Message& m);
   void shim_lost(const SandboxPtr& sandbox);
   void set_exited(const ContainerPtr& container, const ExitRecord& record);
-  Task<void> kill_leftovers(SandboxPtr sandbox, std::string container_id);
+  Task<void> kill_remaining(SandboxPtr sandbox, std::string container_id);
 
   // A process in a container with the given stdio (descriptors are handed over).
   struct Started {
     std::shared_ptr<ShimClient> shim;
     std::string exec_id;
-    std::shared_ptr<ShimClient::ExecEnd> end;
+    std::shared_ptr<ShimClient::ExecExit> end;
     OwnedFd terminal;
   };
   Task<Result<Started>> start_exec(ContainerPtr container, std::vector<std::string> command,
@@ -152,9 +152,9 @@ class RuntimeBody final : public Runtime {
   std::vector<std::string> containers_of(const std::string& sandbox_id) const;
   std::string new_id();
   // The first id of a range that no other pod has; taken until the sandbox is known or given up.
-  std::int64_t take_user_range();
-  void announce(RuntimeEvent::Type type, const SandboxRecord& sandbox,
-                std::string container_id = "");
+  std::int64_t allocate_user_range();
+  void emit_event(RuntimeEvent::Type type, const SandboxRecord& sandbox,
+                  std::string container_id = "");
 
   Env env_;
   RuntimeOptions options_;
@@ -174,13 +174,13 @@ class RuntimeBody final : public Runtime {
 };
 
 template <class T>
-Task<void> RuntimeBody::fulfil(std::shared_ptr<Outcome<T>> outcome, Task<Result<T>> task) {
+Task<void> RuntimeImpl::fulfil(std::shared_ptr<Outcome<T>> outcome, Task<Result<T>> task) {
   outcome->result = co_await std::move(task);
   outcome->done.notify_all();
 }
 
 template <class T>
-Task<Result<T>> RuntimeBody::whole(std::string name, Task<Result<T>> task) {
+Task<Result<T>> RuntimeImpl::whole(std::string name, Task<Result<T>> task) {
   auto outcome = std::make_shared<Outcome<T>>(env_.executor);
   tasks_.spawn(std::move(name), fulfil<T>(outcome, std::move(task)));
   while (!outcome->result) co_await outcome->done.wait();

@@ -77,13 +77,13 @@ void add_pod_network_sysctls(StepWriter& steps) {
 
 std::string shim_plan(const SandboxStart& s) {
   StepWriter steps;
-  auto entry = s.cgroups->entry(shims_group);
+  auto entry = s.cgroups->entry(shims_cgroup);
   for (const auto& file : entry.task_files) steps.begin(Step::join_cgroup).text(file);
   steps.begin(Step::oom_score_adj).number(static_cast<std::uint64_t>(shim_oom_score_adj));
   std::uint64_t flags = 0;
   if (!s.config.host_network) flags |= CLONE_NEWNET | CLONE_NEWUTS;
   if (!s.config.host_ipc) flags |= CLONE_NEWIPC;
-  if (s.config.own_users) {
+  if (s.config.user_namespace) {
     // The other namespaces belong to the pod's users, so that its root is root there.
     steps.begin(Step::make_users)
         .number(static_cast<std::uint64_t>(s.config.user_base))
@@ -122,15 +122,15 @@ Result<void> launch_shim(const SandboxStart& s, const std::string& dir) {
   std::vector<std::string> argv = s.shim_command;
   argv.push_back(dir);
   const int stdio[3] = {null, null, pipe[1]};
-  auto pid = sys::spawn_self(argv, stdio, s.cgroups->entry(shims_group).unified_directory);
+  auto pid = sys::spawn_self(argv, stdio, s.cgroups->entry(shims_cgroup).unified_directory);
   ::close(pipe[1]);
   ::close(null);
-  std::string complaint;
+  std::string error_message;
   if (pid) {
     char buffer[512];
     ssize_t n = 0;
     while ((n = ::read(pipe[0], buffer, sizeof buffer)) > 0 || (n < 0 && errno == EINTR)) {
-      if (n > 0) complaint.append(buffer, static_cast<std::size_t>(n));
+      if (n > 0) error_message.append(buffer, static_cast<std::size_t>(n));
     }
   }
   ::close(pipe[0]);
@@ -139,15 +139,15 @@ Result<void> launch_shim(const SandboxStart& s, const std::string& dir) {
   while (::waitpid(*pid, &status, 0) < 0 && errno == EINTR) {
   }
   if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return {};
-  while (complaint.ends_with('\n')) complaint.pop_back();
-  if (complaint.empty()) {
-    complaint = WIFSIGNALED(status)
-                    ? "the shim was killed by " + sys::signal_name(WTERMSIG(status))
-                    : "the shim exited with code " + std::to_string(WEXITSTATUS(status));
+  while (error_message.ends_with('\n')) error_message.pop_back();
+  if (error_message.empty()) {
+    error_message = WIFSIGNALED(status)
+                        ? "the shim was killed by " + sys::signal_name(WTERMSIG(status))
+                        : "the shim exited with code " + std::to_string(WEXITSTATUS(status));
   }
-  bool privilege = complaint.find("not permitted") != std::string::npos;
+  bool privilege = error_message.find("not permitted") != std::string::npos;
   return Error{privilege ? Code::forbidden : Code::internal,
-               "failed to start the pod: " + complaint};
+               "failed to start the pod: " + error_message};
 }
 
 Result<void> mount_shm(const SandboxStart& s, const std::string& dir) {
@@ -172,9 +172,9 @@ Result<void> start_steps(const SandboxStart& s, const std::string& dir) {
   record.set("config", to_value(s.config));
   SKIFF_CHECK(write_text(dir + "/sandbox.json", api::to_json(record)));
   SKIFF_CHECK(write_pod_files(s, dir));
-  SKIFF_CHECK(s.cgroups->create(shims_group));
-  SKIFF_CHECK(s.cgroups->create(pod_group(s.config)));
-  SKIFF_CHECK(s.cgroups->set_limits(pod_group(s.config), cgroup_limits(s.config.resources)));
+  SKIFF_CHECK(s.cgroups->create(shims_cgroup));
+  SKIFF_CHECK(s.cgroups->create(pod_cgroup(s.config)));
+  SKIFF_CHECK(s.cgroups->set_limits(pod_cgroup(s.config), cgroup_limits(s.config.resources)));
   if (!s.config.host_ipc) SKIFF_CHECK(mount_shm(s, dir));
   SKIFF_CHECK(write_text(dir + "/shim.plan", shim_plan(s)));
   return launch_shim(s, dir);
@@ -194,7 +194,7 @@ Result<void> start_sandbox(const SandboxStart& s) {
 Result<void> release_sandbox(const Layout& layout, const SandboxConfig& config,
                              const std::string& id, const std::vector<std::string>& containers,
                              sys::Cgroups& cgroups) {
-  for (const auto& c : containers) SKIFF_CHECK(cgroups.kill(container_group(config, c)));
+  for (const auto& c : containers) SKIFF_CHECK(cgroups.kill(container_cgroup(config, c)));
   SKIFF_CHECK(sys::unpin_namespace(layout.netns(id)));
   SKIFF_CHECK(sys::unpin_namespace(layout.users(id)));
   std::string shm = layout.sandbox(id) + "/shm";

@@ -35,7 +35,7 @@ Result<void> check(const SandboxConfig& config) {
                                       "\" is configured; available handlers are skiff and any "
                                       "installed OCI runtime, such as crun or runc"};
   }
-  if (config.own_users && !config.runtime_handler.empty()) {
+  if (config.user_namespace && !config.runtime_handler.empty()) {
     return Error{Code::invalid, "hostUsers: false is only supported by the skiff runtime handler"};
   }
   for (const auto& [name, value] : config.sysctls) {
@@ -83,10 +83,10 @@ Result<std::unique_ptr<Runtime>> make_runtime(Env env, RuntimeOptions options) {
   }
   if (!cgroups) return cgroups.error();
   return std::unique_ptr<Runtime>(
-      std::make_unique<RuntimeBody>(env, std::move(options), std::move(*cgroups)));
+      std::make_unique<RuntimeImpl>(env, std::move(options), std::move(*cgroups)));
 }
 
-RuntimeBody::RuntimeBody(Env env, RuntimeOptions options, std::unique_ptr<sys::Cgroups> cgroups)
+RuntimeImpl::RuntimeImpl(Env env, RuntimeOptions options, std::unique_ptr<sys::Cgroups> cgroups)
     : env_(env),
       options_(std::move(options)),
       layout_{options_.state_dir, options_.data_dir},
@@ -95,7 +95,7 @@ RuntimeBody::RuntimeBody(Env env, RuntimeOptions options, std::unique_ptr<sys::C
       events_(env.executor, options_.max_events),
       tasks_(env.executor) {}
 
-Task<void> RuntimeBody::close() {
+Task<void> RuntimeImpl::close() {
   for (auto& [id, sandbox] : sandboxes_) {
     if (sandbox->shim) sandbox->shim->close();
   }
@@ -103,7 +103,7 @@ Task<void> RuntimeBody::close() {
   co_await tasks_.join();
 }
 
-RuntimeInfo RuntimeBody::info() const {
+RuntimeInfo RuntimeImpl::info() const {
   RuntimeInfo info;
   info.ready = recovered_;
   if (!recovered_) info.message = "the runtime is still recovering container state";
@@ -111,14 +111,14 @@ RuntimeInfo RuntimeBody::info() const {
   return info;
 }
 
-std::string RuntimeBody::new_id() {
+std::string RuntimeImpl::new_id() {
   std::uint8_t bytes[32];
   env_.random->fill(bytes);
   return to_hex({reinterpret_cast<const char*>(bytes), sizeof bytes});
 }
 
-void RuntimeBody::announce(RuntimeEvent::Type type, const SandboxRecord& sandbox,
-                           std::string container_id) {
+void RuntimeImpl::emit_event(RuntimeEvent::Type type, const SandboxRecord& sandbox,
+                             std::string container_id) {
   RuntimeEvent event;
   event.type = type;
   event.sandbox_id = sandbox.status.id;
@@ -127,7 +127,7 @@ void RuntimeBody::announce(RuntimeEvent::Type type, const SandboxRecord& sandbox
   if (!events_.try_push(std::move(event)) && !events_.closed()) events_lost_ = true;
 }
 
-Task<std::optional<RuntimeEvent>> RuntimeBody::next_event() {
+Task<std::optional<RuntimeEvent>> RuntimeImpl::next_event() {
   if (events_lost_) {
     events_lost_ = false;
     while (events_.try_pop()) {
@@ -137,24 +137,24 @@ Task<std::optional<RuntimeEvent>> RuntimeBody::next_event() {
   co_return co_await events_.pop();
 }
 
-Result<SandboxPtr> RuntimeBody::find_sandbox(const std::string& id) const {
+Result<SandboxPtr> RuntimeImpl::find_sandbox(const std::string& id) const {
   auto it = sandboxes_.find(id);
   if (it == sandboxes_.end()) return Error{Code::not_found, "sandbox \"" + id + "\" not found"};
   return it->second;
 }
 
-Result<SandboxStatus> RuntimeBody::sandbox_status(const std::string& id) const {
+Result<SandboxStatus> RuntimeImpl::sandbox_status(const std::string& id) const {
   SKIFF_TRY(SandboxPtr sandbox, find_sandbox(id));
   return sandbox->status;
 }
 
-std::vector<SandboxStatus> RuntimeBody::list_sandboxes() const {
+std::vector<SandboxStatus> RuntimeImpl::list_sandboxes() const {
   std::vector<SandboxStatus> out;
   for (const auto& [id, sandbox] : sandboxes_) out.push_back(sandbox->status);
   return out;
 }
 
-std::vector<std::string> RuntimeBody::containers_of(const std::string& sandbox_id) const {
+std::vector<std::string> RuntimeImpl::containers_of(const std::string& sandbox_id) const {
   std::vector<std::string> out;
   for (const auto& [id, c] : containers_) {
     if (c->status.sandbox_id == sandbox_id) out.push_back(id);
@@ -162,11 +162,11 @@ std::vector<std::string> RuntimeBody::containers_of(const std::string& sandbox_i
   return out;
 }
 
-Task<Result<std::string>> RuntimeBody::run_sandbox(SandboxConfig config) {
+Task<Result<std::string>> RuntimeImpl::run_sandbox(SandboxConfig config) {
   return whole("run sandbox", do_run_sandbox(std::move(config)));
 }
 
-std::int64_t RuntimeBody::take_user_range() {
+std::int64_t RuntimeImpl::allocate_user_range() {
   std::set<std::int64_t> taken = user_ranges_;
   for (const auto& [id, sandbox] : sandboxes_) taken.insert(sandbox->status.config.user_base);
   std::int64_t base = SandboxConfig::user_count;  // the first range is the host's own
@@ -175,9 +175,9 @@ std::int64_t RuntimeBody::take_user_range() {
   return base;
 }
 
-Task<Result<std::string>> RuntimeBody::do_run_sandbox(SandboxConfig config) {
+Task<Result<std::string>> RuntimeImpl::do_run_sandbox(SandboxConfig config) {
   SKIFF_CO_CHECK(check(config));
-  config.user_base = config.own_users ? take_user_range() : 0;
+  config.user_base = config.user_namespace ? allocate_user_range() : 0;
   struct Range {
     std::set<std::int64_t>& ranges;
     std::int64_t base;
@@ -204,22 +204,22 @@ Task<Result<std::string>> RuntimeBody::do_run_sandbox(SandboxConfig config) {
   }
   if (!connected) {
     if (sandbox->shim) sandbox->shim->close();
-    co_await clear_half_made(start.id);
+    co_await remove_incomplete(start.id);
     co_return connected.error();
   }
   sandbox->status.state = SandboxState::ready;
   sandboxes_[start.id] = sandbox;
-  announce(RuntimeEvent::Type::sandbox_started, *sandbox);
+  emit_event(RuntimeEvent::Type::sandbox_started, *sandbox);
   co_return start.id;
 }
 
 // Connects and greets; the connection is read from then on.
-Task<Result<void>> RuntimeBody::connect(SandboxPtr sandbox, std::string directory) {
+Task<Result<void>> RuntimeImpl::connect(SandboxPtr sandbox, std::string directory) {
   auto shim = std::make_shared<ShimClient>(env_.executor);
   SKIFF_CO_CHECK(shim->connect(directory));
   sandbox->shim = shim;
   auto on_exit = [this, weak = std::weak_ptr(sandbox)](const Message& m) {
-    if (auto s = weak.lock()) note_exit(s, m);
+    if (auto s = weak.lock()) record_exit(s, m);
   };
   auto on_lost = [this, weak = std::weak_ptr(sandbox)] {
     if (auto s = weak.lock()) shim_lost(s);
@@ -228,25 +228,25 @@ Task<Result<void>> RuntimeBody::connect(SandboxPtr sandbox, std::string director
   auto request = shim->next_request();
   std::string frame = Frame(Type::hello, request).put(Tag::version, protocol::version).finish();
   auto hello = shim->call(request, std::move(frame));
-  auto answer = co_await with_timeout(*env_.clock, kShimTimeout, "handshake with the pod's shim",
-                                      std::move(hello));
-  if (!answer) {
+  auto response = co_await with_timeout(*env_.clock, kShimTimeout, "handshake with the pod's shim",
+                                        std::move(hello));
+  if (!response) {
     shim->close();
-    co_return answer.error();
+    co_return response.error();
   }
-  sandbox->status.shim_pid = static_cast<int>((*answer)->message.number(Tag::pid));
-  sandbox->pause_pid = static_cast<int>((*answer)->message.number(Tag::pause_pid));
+  sandbox->status.shim_pid = static_cast<int>((*response)->message.number(Tag::pid));
+  sandbox->pause_pid = static_cast<int>((*response)->message.number(Tag::pause_pid));
   co_return Result<void>();
 }
 
 // The connection is gone: by our own doing, or because the shim died.
-void RuntimeBody::shim_lost(const SandboxPtr& sandbox) {
+void RuntimeImpl::shim_lost(const SandboxPtr& sandbox) {
   sandbox->status.shim_pid = 0;
   if (sandbox->stopping || events_.closed() || sandbox->status.state != SandboxState::ready) return;
   log::warn("runtime", "shim exited unexpectedly; killing its containers",
             {{"sandbox", sandbox->status.id}, {"pod", sandbox->status.config.name}});
   // Nothing holds the namespaces any more; containers that still run have no parent to speak of.
-  tasks_.spawn("clear after shim", [](RuntimeBody* self, SandboxPtr s) -> Task<void> {
+  tasks_.spawn("clear after shim", [](RuntimeImpl* self, SandboxPtr s) -> Task<void> {
     auto stopped = co_await self->do_stop_sandbox(s);
     if (!stopped) {
       log::error("runtime", "failed to clean up after shim exit", {{"error", stopped.error()}});
@@ -254,22 +254,22 @@ void RuntimeBody::shim_lost(const SandboxPtr& sandbox) {
   }(this, sandbox));
 }
 
-Task<Result<void>> RuntimeBody::stop_sandbox(std::string id) {
+Task<Result<void>> RuntimeImpl::stop_sandbox(std::string id) {
   auto sandbox = find_sandbox(id);
   if (!sandbox) co_return Result<void>();
   co_return co_await whole("stop sandbox", do_stop_sandbox(*sandbox));
 }
 
 // Asks the shim to kill everything and end; when it does not answer, ends it.
-Task<Result<void>> RuntimeBody::end_shim(SandboxPtr sandbox) {
+Task<Result<void>> RuntimeImpl::stop_shim(SandboxPtr sandbox) {
   auto shim = sandbox->shim;
   if (!shim || !shim->connected()) co_return Result<void>();
   auto request = shim->next_request();
   std::string frame = Frame(Type::shutdown, request).finish();
   auto call = shim->call(request, std::move(frame));
-  auto answer =
+  auto response =
       co_await with_timeout(*env_.clock, kShimTimeout, "stopping the pod's shim", std::move(call));
-  if (!answer && answer.error().code == Code::timeout && sandbox->status.shim_pid > 0) {
+  if (!response && response.error().code == Code::timeout && sandbox->status.shim_pid > 0) {
     log::warn("runtime", "shim did not exit in time; killing it",
               {{"sandbox", sandbox->status.id}});
     ::kill(sandbox->status.shim_pid, SIGKILL);
@@ -278,11 +278,11 @@ Task<Result<void>> RuntimeBody::end_shim(SandboxPtr sandbox) {
   co_return Result<void>();
 }
 
-Task<Result<void>> RuntimeBody::do_stop_sandbox(SandboxPtr sandbox) {
+Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
   auto guard = co_await sandbox->lock.acquire();
   if (sandbox->released) co_return Result<void>();
   sandbox->stopping = true;
-  SKIFF_CO_CHECK(co_await end_shim(sandbox));
+  SKIFF_CO_CHECK(co_await stop_shim(sandbox));
   const std::string id = sandbox->status.id;
   auto containers = containers_of(id);
   auto work = [layout = layout_, config = sandbox->status.config, id, containers,
@@ -301,17 +301,17 @@ Task<Result<void>> RuntimeBody::do_stop_sandbox(SandboxPtr sandbox) {
     auto it = containers_.find(cid);
     if (it == containers_.end() || it->second->status.state != ContainerState::running) continue;
     load_container(sandbox, cid);
-    announce(RuntimeEvent::Type::container_exited, *sandbox, cid);
+    emit_event(RuntimeEvent::Type::container_exited, *sandbox, cid);
   }
-  if (was_ready) announce(RuntimeEvent::Type::sandbox_stopped, *sandbox);
+  if (was_ready) emit_event(RuntimeEvent::Type::sandbox_stopped, *sandbox);
   co_return Result<void>();
 }
 
-Task<Result<void>> RuntimeBody::remove_sandbox(std::string id) {
+Task<Result<void>> RuntimeImpl::remove_sandbox(std::string id) {
   return whole("remove sandbox", do_remove_sandbox(std::move(id)));
 }
 
-Task<Result<void>> RuntimeBody::do_remove_sandbox(std::string id) {
+Task<Result<void>> RuntimeImpl::do_remove_sandbox(std::string id) {
   auto sandbox = find_sandbox(id);
   if (!sandbox) co_return Result<void>();
   SKIFF_CO_CHECK(co_await do_stop_sandbox(*sandbox));
@@ -321,17 +321,17 @@ Task<Result<void>> RuntimeBody::do_remove_sandbox(std::string id) {
     return other.first != id && other.second->status.config.uid == config.uid;
   });
   auto work = [layout = layout_, config, id, alone, cgroups = cgroups_.get()]() -> Result<void> {
-    if (alone) SKIFF_CHECK(cgroups->remove(pod_group(config)));
+    if (alone) SKIFF_CHECK(cgroups->remove(pod_cgroup(config)));
     // Without its record it is half-made, should we be interrupted: recover() removes the rest.
     ::unlink((layout.sandbox(id) + "/ready").c_str());
     return remove_all(layout.sandbox(id));
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(work));
-  if (sandboxes_.erase(id) > 0) announce(RuntimeEvent::Type::sandbox_removed, **sandbox);
+  if (sandboxes_.erase(id) > 0) emit_event(RuntimeEvent::Type::sandbox_removed, **sandbox);
   co_return Result<void>();
 }
 
-Task<Result<void>> RuntimeBody::update_sandbox_resources(std::string id, Resources resources) {
+Task<Result<void>> RuntimeImpl::update_sandbox_resources(std::string id, Resources resources) {
   auto found = find_sandbox(id);
   if (!found) co_return found.error();
   SandboxPtr sandbox = *found;
@@ -339,9 +339,9 @@ Task<Result<void>> RuntimeBody::update_sandbox_resources(std::string id, Resourc
   std::vector<std::string> ended;
   for (const std::string& c : containers_of(id)) {
     if (containers_.at(c)->status.state == ContainerState::exited)
-      ended.push_back(container_group(sandbox->status.config, c));
+      ended.push_back(container_cgroup(sandbox->status.config, c));
   }
-  auto work = [group = pod_group(sandbox->status.config), ended, resources,
+  auto work = [group = pod_cgroup(sandbox->status.config), ended, resources,
                cgroups = cgroups_.get()] {
     // cgroup v1 rejects a CPU quota below that of any child cgroup, even an empty one.
     Resources cpu;

@@ -115,8 +115,8 @@ bool ShimClient::flush() {
   return true;
 }
 
-Task<Result<ShimClient::AnswerPtr>> ShimClient::call(std::uint64_t request, std::string frame,
-                                                     std::vector<OwnedFd> descriptors) {
+Task<Result<ShimClient::ResponsePtr>> ShimClient::call(std::uint64_t request, std::string frame,
+                                                       std::vector<OwnedFd> descriptors) {
   auto self = shared_from_this();
   auto pending = std::make_shared<Pending>(executor_);
   if (!connected_) co_return Error{Code::unavailable, "the pod's shim has exited"};
@@ -137,8 +137,8 @@ Task<Result<ShimClient::AnswerPtr>> ShimClient::call(std::uint64_t request, std:
   co_return pending->answer;
 }
 
-std::shared_ptr<ShimClient::ExecEnd> ShimClient::expect_exec(const std::string& id) {
-  return execs_[id] = std::make_shared<ExecEnd>(executor_);
+std::shared_ptr<ShimClient::ExecExit> ShimClient::expect_exec(const std::string& id) {
+  return execs_[id] = std::make_shared<ExecExit>(executor_);
 }
 
 Task<void> ShimClient::run(std::shared_ptr<ShimClient> self,
@@ -217,7 +217,7 @@ void ShimClient::dispatch(std::string_view bytes, const Message& m,
   }
   auto it = pending_.find(m.request);
   if (it == pending_.end()) return;
-  auto answer = std::make_shared<Answer>();
+  auto answer = std::make_shared<Response>();
   answer->bytes = bytes;
   std::size_t used = 0;
   protocol::parse(answer->bytes, answer->message, used);

@@ -34,13 +34,13 @@ class OwnedFd {
 class ShimClient : public std::enable_shared_from_this<ShimClient> {
  public:
   // A response, with the buffer that its message points into.
-  struct Answer {
+  struct Response {
     std::string bytes;
     protocol::Message message;
     std::vector<OwnedFd> descriptors;
-    std::vector<std::shared_ptr<Answer>> entries;  // of list
+    std::vector<std::shared_ptr<Response>> entries;  // of list
   };
-  using AnswerPtr = std::shared_ptr<Answer>;
+  using ResponsePtr = std::shared_ptr<Response>;
 
   explicit ShimClient(Executor executor);
   ~ShimClient();
@@ -57,20 +57,20 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   std::uint64_t next_request() noexcept { return ++requests_; }
   // Sends a request (a finished frame numbered `request`) and waits for its answer. A `failed`
   // answer is an internal error with the shim's words; a lost connection is unavailable.
-  Task<Result<AnswerPtr>> call(std::uint64_t request, std::string frame,
-                               std::vector<OwnedFd> descriptors = {});
+  Task<Result<ResponsePtr>> call(std::uint64_t request, std::string frame,
+                                 std::vector<OwnedFd> descriptors = {});
   // Sends without waiting; the answer is dropped.
   void post(std::string frame, std::vector<OwnedFd> descriptors = {});
 
   // The exit status of an exec process.
-  struct ExecEnd {
-    explicit ExecEnd(Executor executor) : changed(std::move(executor)) {}
+  struct ExecExit {
+    explicit ExecExit(Executor executor) : changed(std::move(executor)) {}
     bool ended = false;
     bool lost = false;
     int exit_code = 0;
     Signal changed;
   };
-  std::shared_ptr<ExecEnd> expect_exec(const std::string& id);
+  std::shared_ptr<ExecExit> expect_exec(const std::string& id);
   void forget_exec(const std::string& id) { execs_.erase(id); }
 
   bool connected() const noexcept { return connected_; }
@@ -80,8 +80,8 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
  private:
   struct Pending {
     explicit Pending(Executor executor) : done(std::move(executor)) {}
-    AnswerPtr answer;
-    std::vector<AnswerPtr> entries;
+    ResponsePtr answer;
+    std::vector<ResponsePtr> entries;
     bool lost = false;
     Signal done;
   };
@@ -107,7 +107,7 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   std::deque<Outgoing> output_;
   std::size_t queued_ = 0;
   std::map<std::uint64_t, std::shared_ptr<Pending>> pending_;
-  std::map<std::string, std::shared_ptr<ExecEnd>> execs_;
+  std::map<std::string, std::shared_ptr<ExecExit>> execs_;
   TaskGroup writer_;
 };
 

@@ -18,7 +18,7 @@ Usage to_usage(const sys::CgroupStats& s, WallTime at) {
   return u;
 }
 
-struct Wanted {
+struct StatsTarget {
   std::string group;
   std::string layer;
   ContainerUsage usage;
@@ -26,15 +26,15 @@ struct Wanted {
 
 }  // namespace
 
-Task<Result<std::vector<ContainerUsage>>> RuntimeBody::container_stats(std::string sandbox_id) {
-  std::vector<Wanted> wanted;
+Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::string sandbox_id) {
+  std::vector<StatsTarget> wanted;
   for (const auto& [id, c] : containers_) {
     if (c->status.state != ContainerState::running) continue;
     if (!sandbox_id.empty() && c->status.sandbox_id != sandbox_id) continue;
     auto sandbox = find_sandbox(c->status.sandbox_id);
     if (!sandbox) continue;
-    Wanted w;
-    w.group = container_group((*sandbox)->status.config, id);
+    StatsTarget w;
+    w.group = container_cgroup((*sandbox)->status.config, id);
     w.layer = layout_.layer(id);  // includes anonymous volumes
     w.usage.container_id = id;
     w.usage.sandbox_id = c->status.sandbox_id;
@@ -55,10 +55,10 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeBody::container_stats(std::stri
   co_return co_await env_.blocking->run(work);
 }
 
-Task<Result<Usage>> RuntimeBody::sandbox_stats(std::string id) {
+Task<Result<Usage>> RuntimeImpl::sandbox_stats(std::string id) {
   auto sandbox = find_sandbox(id);
   if (!sandbox) co_return sandbox.error();
-  auto work = [group = pod_group((*sandbox)->status.config), at = env_.clock->wall(),
+  auto work = [group = pod_cgroup((*sandbox)->status.config), at = env_.clock->wall(),
                cgroups = cgroups_.get()]() -> Result<Usage> {
     SKIFF_TRY(auto stats, cgroups->stats(group));
     return to_usage(stats, at);

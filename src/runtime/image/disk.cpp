@@ -255,25 +255,25 @@ void ImageDisk::remove_layer(const std::string& diff_id) const {
   if (::rename(layer_path(diff_id).c_str(), doomed.c_str()) == 0) remove_tree(doomed);
 }
 
-std::vector<std::string> ImageDisk::strays(const std::vector<std::string>& layers,
-                                           const std::vector<std::string>& blobs,
-                                           std::int64_t oldest) const {
+std::vector<std::string> ImageDisk::orphans(const std::vector<std::string>& layers,
+                                            const std::vector<std::string>& blobs,
+                                            std::int64_t oldest) const {
   const std::set<std::string> kept_layers(layers.begin(), layers.end());
   const std::set<std::string> kept_blobs(blobs.begin(), blobs.end());
-  std::vector<std::string> strays;
+  std::vector<std::string> orphans;
   for (const auto& name : names_in(root_ + "/layers")) {
-    if (!kept_layers.contains(name)) strays.push_back(layer_path(name));
+    if (!kept_layers.contains(name)) orphans.push_back(layer_path(name));
   }
   for (const auto& name : names_in(root_ + "/blobs/sha256")) {
-    if (!kept_blobs.contains(name)) strays.push_back(blob_path(name));
+    if (!kept_blobs.contains(name)) orphans.push_back(blob_path(name));
   }
   for (const auto& name : names_in(root_ + "/ingest")) {
     const std::string path = root_ + "/ingest/" + name;
     struct stat s {};
     const bool old = ::stat(path.c_str(), &s) != 0 || s.st_mtime < oldest;
-    if (!name.ends_with(".part") || old) strays.push_back(path);
+    if (!name.ends_with(".part") || old) orphans.push_back(path);
   }
-  return strays;
+  return orphans;
 }
 
 Result<std::string> ImageDisk::make_builtin(const std::string& hex,

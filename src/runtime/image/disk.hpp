@@ -67,8 +67,9 @@ class ImageDisk {
   void remove_layer(const std::string& diff_id) const;
   // Paths under layers/, blobs/ and ingest/ that a crash or an interrupted removal left; of
   // downloads those last written before `oldest` (seconds since 1970).
-  std::vector<std::string> strays(const std::vector<std::string>& layers,
-                                  const std::vector<std::string>& blobs, std::int64_t oldest) const;
+  std::vector<std::string> orphans(const std::vector<std::string>& layers,
+                                   const std::vector<std::string>& blobs,
+                                   std::int64_t oldest) const;
 
   // A directory with the executable as /skiff; made unless it is there.
   Result<std::string> make_builtin(const std::string& hex, const std::string& executable) const;

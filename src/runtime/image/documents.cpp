@@ -26,7 +26,7 @@ std::vector<std::string> names(const Value& object) {
   return out;
 }
 
-Error damaged(std::string why) { return {Code::invalid, "corrupt image: " + std::move(why)}; }
+Error damaged(std::string reason) { return {Code::invalid, "corrupt image: " + std::move(reason)}; }
 
 Result<Value> object(std::string_view json, std::string_view what) {
   auto v = api::parse_json(json, kLimits);

@@ -143,12 +143,12 @@ Result<int> Extractor::open_directory(const std::string& path, bool create) {
   const std::string above = slash == std::string::npos ? "" : path.substr(0, slash);
   SKIFF_TRY(const int parent, open_directory(above, true));
   const std::string name = path.substr(slash == std::string::npos ? 0 : slash + 1);
-  const int made = ::mkdirat(parent, name.c_str(), 0755);
+  const int created = ::mkdirat(parent, name.c_str(), 0755);
   const int number = errno;
   ::close(parent);
   errno = number;
   // A link that leads nowhere is there and can not be opened either: it must not loop.
-  if (made != 0) return failed("creating the directory", path);
+  if (created != 0) return failed("creating the directory", path);
   SKIFF_TRY(fd, open_directory(path, false));
   ::fchmod(fd, 0755);  // regardless of the umask
   // On a file system without extended attributes the directory keeps this default mode.
@@ -156,7 +156,7 @@ Result<int> Extractor::open_directory(const std::string& path, bool create) {
   return fd;
 }
 
-Result<Extractor::Place> Extractor::place(const std::string& path) {
+Result<Extractor::ParentEntry> Extractor::place(const std::string& path) {
   const auto slash = path.rfind('/');
   const std::string above = slash == std::string::npos ? "" : path.substr(0, slash);
   if (parent_ < 0 || above != parent_path_) {
@@ -164,10 +164,10 @@ Result<Extractor::Place> Extractor::place(const std::string& path) {
     SKIFF_TRY(parent_, open_directory(above, true));
     parent_path_ = above;
   }
-  return Place{parent_, path.substr(slash == std::string::npos ? 0 : slash + 1)};
+  return ParentEntry{parent_, path.substr(slash == std::string::npos ? 0 : slash + 1)};
 }
 
-Result<void> Extractor::clear(const Place& place, bool* whiteout) {
+Result<void> Extractor::clear(const ParentEntry& place, bool* whiteout) {
   struct stat s {};
   if (::fstatat(place.directory, place.name.c_str(), &s, AT_SYMLINK_NOFOLLOW) != 0) {
     if (errno == ENOENT) return {};

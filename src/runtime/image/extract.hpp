@@ -52,16 +52,16 @@ class Extractor {
   Result<void> finish();
 
  private:
-  struct Place {
+  struct ParentEntry {
     int directory;  // borrowed
     std::string name;
   };
   explicit Extractor(int root) noexcept : root_(root) {}
   Result<int> open_directory(const std::string& path, bool create);
   Result<int> walk(const std::string& path);
-  Result<Place> place(const std::string& path);
+  Result<ParentEntry> place(const std::string& path);
   // Takes away what is at the place; `whiteout` reports that it was one.
-  Result<void> clear(const Place& place, bool* whiteout = nullptr);
+  Result<void> clear(const ParentEntry& place, bool* whiteout = nullptr);
   void forget_parent() noexcept;
 
   int root_;

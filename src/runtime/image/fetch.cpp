@@ -15,7 +15,7 @@ namespace {
 
 constexpr int kAttempts = 4;
 constexpr std::size_t kWriteBytes = 1U << 20U;
-constexpr Duration kStall = 60s;  // without a byte: the other side has gone or is stuck
+constexpr Duration kStallTimeout = 60s;  // without a byte: the other side has gone or is stuck
 
 std::uint64_t size_of(const std::string& path) {
   struct stat s {};
@@ -42,7 +42,7 @@ Result<void> append(const std::string& path, const std::string& data, bool anew)
   return result;
 }
 
-bool worth_retrying(const Error& e) {
+bool is_retryable(const Error& e) {
   return e.code == Code::unavailable || e.code == Code::timeout ||
          e.code == Code::too_many_requests;
 }
@@ -59,8 +59,8 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
     std::optional<Error> broken;
     while (data.size() < kWriteBytes && !ended) {
       auto reading = stream->read();
-      auto piece = co_await with_timeout(*fetch->state->env.clock, kStall, std::string("waiting"),
-                                         std::move(reading));
+      auto piece = co_await with_timeout(*fetch->state->env.clock, kStallTimeout,
+                                         std::string("waiting"), std::move(reading));
       if (!piece) {
         broken = piece.error();
         break;
@@ -99,7 +99,7 @@ Task<Result<void>> from_registry(std::shared_ptr<Fetch> fetch, Descriptor layer,
     } else {
       done = stream.error();
     }
-    if (done || attempt == kAttempts || !worth_retrying(done.error())) co_return done;
+    if (done || attempt == kAttempts || !is_retryable(done.error())) co_return done;
     log::debug("runtime", "layer download interrupted; retrying",
                {{"digest", layer.digest}, {"error", done.error()}});
     co_await state.env.clock->sleep_for(wait);
@@ -107,14 +107,14 @@ Task<Result<void>> from_registry(std::shared_ptr<Fetch> fetch, Descriptor layer,
   }
 }
 
-Task<Result<void>> from_neighbours(std::shared_ptr<Fetch> fetch, Descriptor layer, LayerName name,
-                                   std::string path) {
+Task<Result<void>> from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer, LayerName name,
+                              std::string path) {
   auto& state = *fetch->state;
   auto look = [path] { return size_of(path); };
   const std::uint64_t have = co_await state.env.blocking->run(std::move(look));
   if (layer.size == 0 || have >= layer.size)
     co_return Error{Code::not_found, "no layer data to request from peers"};
-  auto asking = state.neighbours(fetch->image, std::move(name), have);
+  auto asking = state.peers(fetch->image, std::move(name), have);
   auto stream = co_await std::move(asking);
   if (!stream) co_return stream.error();
   auto done = co_await receive(fetch, std::move(*stream), layer, path, have);
@@ -143,8 +143,8 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
   auto& state = *fetch->state;
   const LayerName name{diff_id, sha256_of_digest(layer.digest)};
   const std::string path = state.disk.part_path(name.packed);
-  if (state.neighbours) {
-    auto got = co_await from_neighbours(fetch, layer, name, path);
+  if (state.peers) {
+    auto got = co_await from_peers(fetch, layer, name, path);
     if (got) {
       auto placed = co_await place(fetch, name, path);
       if (placed) co_return placed;

@@ -107,7 +107,7 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
         fmt::format("the archive contains {} images; a name can only be set for a single image",
                     found.size())};
   }
-  std::vector<Arrival> arrivals;
+  std::vector<PendingImage> arrivals;
   std::vector<std::string> all_layers;
   std::map<std::string, std::string> wanted;  // entry name to diff id
   for (const auto& image : found) {

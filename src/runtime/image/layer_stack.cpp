@@ -111,7 +111,7 @@ Result<MergedEntry> resolve_in_layers(const std::vector<std::string>& layers, st
     if (steps == kMaxLookupSteps) {
       return Error{Code::invalid, "too many path components or symbolic links"};
     }
-    const std::string name(take_part(rest, '/'));
+    const std::string name(next_token(rest, '/'));
     if (name == ".." && stack.size() > 1) stack.pop_back();
     if (name.empty() || name == "." || name == "..") continue;
     MergedEntry entry = stack.back().child(name);

@@ -62,7 +62,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
     parsed = parse_manifest(manifest->document);
     if (!parsed) co_return parsed.error();
   }
-  Arrival arrival;
+  PendingImage arrival;
   auto config = co_await repository->document(parsed->config.digest);
   if (!config) co_return annotate(config.error(), "failed to fetch the image configuration");
   auto config_document = parse_config(*config);
@@ -157,9 +157,9 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
   if (mirror) settings.endpoint = mirror->url;
   auto& http = clients[there.registry];
   if (!http) {
-    auto made = make_http(settings);
-    if (!made) co_return made.error();
-    http = std::move(*made);
+    auto created = make_http(settings);
+    if (!created) co_return created.error();
+    http = std::move(*created);
   }
   const auto repository =
       std::make_shared<Repository>(*http, there, keyring.find(there), settings,
@@ -172,17 +172,17 @@ Task<void> ImageStore::State::run_pull(std::string key, Keyring keyring) {
   const auto self = shared_from_this();
   const auto pull = pulls.at(key);
   // However this ends, whoever waits hears of it.
-  struct Ending {
+  struct CompletionGuard {
     State& state;
     const std::string& key;
     Pull& pull;
-    ~Ending() {
+    ~CompletionGuard() {
       if (!pull.result) pull.result = Error{Code::canceled, "the pull was cancelled"};
       state.pulls.erase(key);
       pull.done.notify_all();
     }
   };
-  const Ending ending{*this, key, *pull};
+  const CompletionGuard ending{*this, key, *pull};
   const auto begun = env.clock->now();
   auto result = co_await pull_now(pull, std::move(keyring));
   if (result) {

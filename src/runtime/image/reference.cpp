@@ -98,8 +98,8 @@ bool is_host(std::string_view first) {
          std::any_of(first.begin(), first.end(), upper);
 }
 
-Error bad(std::string_view text, std::string_view why) {
-  return {Code::invalid, fmt::format("couldn't parse image reference \"{}\": {}", text, why)};
+Error bad(std::string_view text, std::string_view reason) {
+  return {Code::invalid, fmt::format("couldn't parse image reference \"{}\": {}", text, reason)};
 }
 
 }  // namespace

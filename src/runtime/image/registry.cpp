@@ -14,7 +14,7 @@ namespace skiff::runtime {
 namespace {
 
 constexpr int kMaxRedirects = 10;
-constexpr Duration kAnswerLimit = 60s;
+constexpr Duration kResponseLimit = 60s;
 constexpr std::string_view kManifestTypes =
     "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, "
     "application/vnd.docker.distribution.manifest.list.v2+json, "
@@ -89,19 +89,19 @@ bool loopback_registry(std::string_view registry) {
          });
 }
 
-Error worded(Error error, std::string_view method, std::string_view url) {
+Error with_message(Error error, std::string_view method, std::string_view url) {
   const std::string text = lower(error.message);
   const auto says = [&](std::string_view what) { return text.find(what) != std::string::npos; };
-  std::string why = error.message;
+  std::string reason = error.message;
   if (says("refused") && !says("certificate")) {
-    why = "dial tcp: connect: connection refused";
+    reason = "dial tcp: connect: connection refused";
   } else if (says("name or service not known") || says("no such host") ||
              says("no address associated")) {
     const auto parsed = http::Url::parse(url);
     const std::string host = parsed ? parsed->host : std::string(url);
-    why = fmt::format("dial tcp: lookup {}: no such host", host);
+    reason = fmt::format("dial tcp: lookup {}: no such host", host);
   }
-  error.message = fmt::format("failed to do request: {} \"{}\": {}", method, url, why);
+  error.message = fmt::format("failed to do request: {} \"{}\": {}", method, url, reason);
   return error;
 }
 
@@ -113,15 +113,15 @@ Repository::Repository(http::Client& http, ImageReference ref, std::vector<Regis
       settings_(std::move(settings)),
       document_bytes_(document_bytes) {}
 
-Task<Result<Repository::Answer>> Repository::send(std::string url, http::Headers headers) {
+Task<Result<Repository::Response>> Repository::send(std::string url, http::Headers headers) {
   http::ClientRequest request;
   request.url = url;
   request.headers = std::move(headers);
-  request.timeout = kAnswerLimit;
+  request.timeout = kResponseLimit;
   auto stream = co_await http_.stream(std::move(request));
-  if (!stream) co_return worded(stream.error(), "Get", url);
-  Answer answer{std::move(*stream), std::move(url)};
-  co_return std::move(answer);
+  if (!stream) co_return with_message(stream.error(), "Get", url);
+  Response response{std::move(*stream), std::move(url)};
+  co_return std::move(response);
 }
 
 // Loopback registries mostly speak plain HTTP; everyone else has to be told to.
@@ -138,15 +138,15 @@ Task<Result<void>> Repository::choose_scheme() {
     co_return Result<void>{};
   }
   http::Headers none;
-  auto answer = co_await send(plain + "/v2/", std::move(none));
-  if (!answer) co_return answer.error();
+  auto response = co_await send(plain + "/v2/", std::move(none));
+  if (!response) co_return response.error();
   // A TLS server answers a plain request with 400, if at all.
-  base_ = answer->stream->status() == 400 ? secure : plain;
+  base_ = response->stream->status() == 400 ? secure : plain;
   co_return Result<void>{};
 }
 
-Task<Result<Repository::Answer>> Repository::get(std::string path, std::string accept,
-                                                 std::uint64_t offset) {
+Task<Result<Repository::Response>> Repository::get(std::string path, std::string accept,
+                                                   std::uint64_t offset) {
   if (base_.empty()) {
     auto chosen = co_await choose_scheme();
     if (!chosen) co_return chosen.error();
@@ -157,35 +157,35 @@ Task<Result<Repository::Answer>> Repository::get(std::string path, std::string a
     if (!accept.empty()) headers.add("Accept", accept);
     if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
     const bool had_authorization = !authorization_.empty();
-    auto answer = co_await follow(url, std::move(headers));
-    if (!answer) co_return answer.error();
+    auto response = co_await follow(url, std::move(headers));
+    if (!response) co_return response.error();
     // A challenge names where credentials are sent, so only the registry's own is answered here.
-    if (answer->stream->status() != 401 || !http::same_origin(answer->url, base_)) {
+    if (response->stream->status() != 401 || !http::same_origin(response->url, base_)) {
       accepted_ = accepted_ || had_authorization;
-      co_return std::move(answer);
+      co_return std::move(response);
     }
     // The first challenge is for the first credentials; each further one says they were wrong,
     // unless they were good before: then the token has run out.
     const bool expired = std::exchange(accepted_, false);
     if (had_authorization && !expired) ++next_auth_;
     const bool more = !had_authorization || expired || next_auth_ < auths_.size();
-    const auto challenge = parse_challenge(answer->stream->headers().get("WWW-Authenticate"));
+    const auto challenge = parse_challenge(response->stream->headers().get("WWW-Authenticate"));
     if (!more || !challenge) {
-      co_return co_await refusal(std::move(*answer), path);
+      co_return co_await rejection(std::move(*response), path);
     }
     auto authorized = co_await authorize(*challenge);
     if (!authorized) co_return authorized.error();
   }
 }
 
-Task<Result<Repository::Answer>> Repository::send_authorized(std::string url,
-                                                             http::Headers headers) {
+Task<Result<Repository::Response>> Repository::send_authorized(std::string url,
+                                                               http::Headers headers) {
   const bool own = http::same_origin(url, base_);
   if (own && !authorization_.empty()) headers.add("Authorization", authorization_);
-  auto answer = co_await send(url, headers);
-  if (own || !answer || answer->stream->status() != 401) co_return std::move(answer);
-  const auto challenge = parse_challenge(answer->stream->headers().get("WWW-Authenticate"));
-  if (!challenge || challenge->scheme != "bearer") co_return std::move(answer);
+  auto response = co_await send(url, headers);
+  if (own || !response || response->stream->status() != 401) co_return std::move(response);
+  const auto challenge = parse_challenge(response->stream->headers().get("WWW-Authenticate"));
+  if (!challenge || challenge->scheme != "bearer") co_return std::move(response);
   const std::optional<RegistryAuth> anonymous;
   auto token = co_await fetch_token(*challenge, anonymous);
   if (!token) co_return token.error();
@@ -194,11 +194,11 @@ Task<Result<Repository::Answer>> Repository::send_authorized(std::string url,
   co_return std::move(retried);
 }
 
-Task<Result<Repository::Answer>> Repository::follow(std::string url, http::Headers headers) {
+Task<Result<Repository::Response>> Repository::follow(std::string url, http::Headers headers) {
   for (int hops = 0;; ++hops) {
-    auto answer = co_await send_authorized(url, headers);
-    if (!answer || !redirect(answer->stream->status())) co_return std::move(answer);
-    std::string to(answer->stream->headers().get("Location"));
+    auto response = co_await send_authorized(url, headers);
+    if (!response || !redirect(response->stream->status())) co_return std::move(response);
+    std::string to(response->stream->headers().get("Location"));
     if (hops == kMaxRedirects || to.empty()) {
       co_return Error{Code::unavailable, fmt::format("{}: too many redirects", url)};
     }
@@ -252,7 +252,7 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
   std::string scope(challenge.get("scope"));
   if (scope.empty()) scope = fmt::format("repository:{}:pull", ref_.repository);
   http::ClientRequest request;
-  request.timeout = kAnswerLimit;
+  request.timeout = kResponseLimit;
   request.max_body = 1U << 20U;
   if (!service.empty()) query.add("service", service);
   query.add("scope", scope);
@@ -269,16 +269,17 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
     request.url = realm + separator + query.to_string();
     if (auth) request.headers.add("Authorization", basic(*auth));
   }
-  auto answer = co_await http_.request(std::move(request));
-  if (!answer) co_return annotate(worded(answer.error(), "Get", realm), "failed to authorize");
-  if (answer->status != 200) {
+  auto response = co_await http_.request(std::move(request));
+  if (!response)
+    co_return annotate(with_message(response.error(), "Get", realm), "failed to authorize");
+  if (response->status != 200) {
     co_return Error{
-        answer->status == 401 || answer->status == 403 ? Code::unauthorized : Code::unavailable,
+        response->status == 401 || response->status == 403 ? Code::unauthorized : Code::unavailable,
         fmt::format("failed to authorize: failed to fetch oauth token: unexpected status from GET "
                     "request to {}: {} {}",
-                    realm, answer->status, http::reason_of(answer->status))};
+                    realm, response->status, http::reason_of(response->status))};
   }
-  const auto doc = api::parse_json(answer->body);
+  const auto doc = api::parse_json(response->body);
   std::string token = doc ? (*doc)["token"].as_string() : "";
   if (doc && token.empty()) token = (*doc)["access_token"].as_string();
   if (token.empty()) {
@@ -287,32 +288,33 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
   co_return token;
 }
 
-Task<Error> Repository::refusal(Answer answer, std::string what) {
-  const int status = answer.stream->status();
-  std::string said;
-  auto body = co_await answer.stream->read_all(64U << 10U);
-  if (body) said = server_message(*body);
+Task<Error> Repository::rejection(Response response, std::string what) {
+  const int status = response.stream->status();
+  std::string reported;
+  auto body = co_await response.stream->read_all(64U << 10U);
+  if (body) reported = server_message(*body);
   if (status == 401 || status == 403) {
-    co_return Error{Code::unauthorized,
-                    fmt::format("pull access denied, repository does not exist or may require "
-                                "authorization: {}",
-                                said.empty() ? fmt::format("{} {}", status, http::reason_of(status))
-                                             : "server message: " + said)};
+    co_return Error{
+        Code::unauthorized,
+        fmt::format("pull access denied, repository does not exist or may require "
+                    "authorization: {}",
+                    reported.empty() ? fmt::format("{} {}", status, http::reason_of(status))
+                                     : "server message: " + reported)};
   }
   if (status == 404)
     co_return Error{Code::not_found, fmt::format("{}: not found", ref_.to_string())};
   co_return Error{status == 429 ? Code::too_many_requests : Code::unavailable,
                   fmt::format("unexpected status code [{}] {} {}{}", what, status,
-                              http::reason_of(status), said.empty() ? "" : ": " + said)};
+                              http::reason_of(status), reported.empty() ? "" : ": " + reported)};
 }
 
 Task<Result<Repository::Manifest>> Repository::manifest(std::string tag_or_digest) {
-  auto answer = co_await get("manifests/" + tag_or_digest, std::string(kManifestTypes), 0);
-  if (!answer) co_return answer.error();
-  if (answer->stream->status() != 200) {
-    co_return co_await refusal(std::move(*answer), "manifests " + tag_or_digest);
+  auto response = co_await get("manifests/" + tag_or_digest, std::string(kManifestTypes), 0);
+  if (!response) co_return response.error();
+  if (response->stream->status() != 200) {
+    co_return co_await rejection(std::move(*response), "manifests " + tag_or_digest);
   }
-  auto body = co_await answer->stream->read_all(document_bytes_);
+  auto body = co_await response->stream->read_all(document_bytes_);
   if (!body) co_return annotate(body.error(), "failed to read the manifest");
   Manifest m{std::move(*body), ""};
   m.digest = "sha256:" + sha256_hex(m.document);
@@ -325,12 +327,12 @@ Task<Result<Repository::Manifest>> Repository::manifest(std::string tag_or_diges
 }
 
 Task<Result<std::string>> Repository::document(std::string digest) {
-  auto answer = co_await get("blobs/" + digest, "", 0);
-  if (!answer) co_return answer.error();
-  if (answer->stream->status() != 200) {
-    co_return co_await refusal(std::move(*answer), "blobs " + digest);
+  auto response = co_await get("blobs/" + digest, "", 0);
+  if (!response) co_return response.error();
+  if (response->stream->status() != 200) {
+    co_return co_await rejection(std::move(*response), "blobs " + digest);
   }
-  auto body = co_await answer->stream->read_all(document_bytes_);
+  auto body = co_await response->stream->read_all(document_bytes_);
   if (!body) co_return annotate(body.error(), "failed to read " + digest);
   if ("sha256:" + sha256_hex(*body) != digest) {
     co_return Error{Code::invalid,
@@ -341,14 +343,14 @@ Task<Result<std::string>> Repository::document(std::string digest) {
 
 Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob(std::string digest,
                                                                      std::uint64_t offset) {
-  auto answer = co_await get("blobs/" + digest, "", offset);
-  if (!answer) co_return answer.error();
-  const int status = answer->stream->status();
+  auto response = co_await get("blobs/" + digest, "", offset);
+  if (!response) co_return response.error();
+  const int status = response->stream->status();
   // 416: what is there is all there is; the digest will tell.
   if (status != 200 && status != 206 && status != 416) {
-    co_return co_await refusal(std::move(*answer), "blobs " + digest);
+    co_return co_await rejection(std::move(*response), "blobs " + digest);
   }
-  co_return std::move(answer->stream);
+  co_return std::move(response->stream);
 }
 
 }  // namespace skiff::runtime

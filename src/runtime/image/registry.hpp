@@ -27,7 +27,7 @@ bool loopback_registry(std::string_view registry);
 
 // Words a failure to reach a registry as upstream's runtimes do ("connection refused", "no such
 // host"). Pure.
-Error worded(Error error, std::string_view method, std::string_view url);
+Error with_message(Error error, std::string_view method, std::string_view url);
 
 // Belongs to the loop; one request at a time, or several once manifest() has been answered.
 class Repository {
@@ -50,21 +50,21 @@ class Repository {
                                                            std::uint64_t offset);
 
  private:
-  struct Answer {
+  struct Response {
     std::unique_ptr<http::ResponseStream> stream;
     std::string url;
   };
   // Sends with what authorization is known, learns from a challenge, follows redirects.
-  Task<Result<Answer>> get(std::string path, std::string accept, std::uint64_t offset);
-  Task<Result<Answer>> follow(std::string url, http::Headers headers);
+  Task<Result<Response>> get(std::string path, std::string accept, std::uint64_t offset);
+  Task<Result<Response>> follow(std::string url, http::Headers headers);
   // The registry's authorization goes to the registry's origin only. Any other origin that asks
   // for a token gets an anonymous one from its own token service.
-  Task<Result<Answer>> send_authorized(std::string url, http::Headers headers);
-  Task<Result<Answer>> send(std::string url, http::Headers headers);
+  Task<Result<Response>> send_authorized(std::string url, http::Headers headers);
+  Task<Result<Response>> send(std::string url, http::Headers headers);
   Task<Result<void>> choose_scheme();
   Task<Result<void>> authorize(Challenge challenge);
   Task<Result<std::string>> fetch_token(Challenge challenge, std::optional<RegistryAuth> auth);
-  Task<Error> refusal(Answer answer, std::string what);
+  Task<Error> rejection(Response response, std::string what);
 
   http::Client& http_;
   ImageReference ref_;

@@ -18,7 +18,7 @@
 namespace skiff::runtime {
 
 // An image being added, whose layers are already unpacked.
-struct Arrival {
+struct PendingImage {
   std::string config;    // the document; its digest is the image's id
   std::string manifest;  // the document, "" when there is none
   ConfigDocument parsed;
@@ -58,7 +58,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   using Edit = std::function<Result<void>(ImageIndex&)>;
   Task<Result<void>> change(Edit edit);
   // Makes an arrived image visible. Its layers are in place.
-  Task<Result<Image>> admit(Arrival arrival);
+  Task<Result<Image>> admit(PendingImage arrival);
   // Removes layers (and documents) that no image has.
   Task<void> collect();
   Image view(const ImageRecord& record) const;
@@ -93,7 +93,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   std::map<std::string, std::unique_ptr<http::Client>> clients;  // by registry
   std::map<std::string, int> leases;                             // by diff id
   std::function<bool(const std::string&)> in_use;
-  Neighbours neighbours;  // may be empty
+  PeerImageMirror peers;  // may be empty
 };
 
 }  // namespace skiff::runtime

@@ -59,15 +59,15 @@ Task<Result<void>> ImageStore::State::change(Edit edit) {
   ImageIndex edited = index;
   auto allowed = edit(edited);
   if (!allowed) co_return allowed.error();
-  struct Turn {
+  struct ChangeGuard {
     State& state;
-    explicit Turn(State& s) : state(s) { s.changing = true; }
-    ~Turn() {
+    explicit ChangeGuard(State& s) : state(s) { s.changing = true; }
+    ~ChangeGuard() {
       state.changing = false;
       state.changed.notify_all();
     }
   };
-  const Turn turn(*this);
+  const ChangeGuard turn(*this);
   auto write = [target = disk, json = edited.encode()] { return target.write_index(json); };
   auto written = co_await env.blocking->run(std::move(write));
   if (!written) co_return written.error();
@@ -75,7 +75,7 @@ Task<Result<void>> ImageStore::State::change(Edit edit) {
   co_return Result<void>{};
 }
 
-Task<Result<Image>> ImageStore::State::admit(Arrival arrival) {
+Task<Result<Image>> ImageStore::State::admit(PendingImage arrival) {
   const auto self = shared_from_this();
   const std::string hex = sha256_hex(arrival.config);
   ImageRecord record;
@@ -173,12 +173,12 @@ Task<Result<Image>> ImageStore::State::builtin_image(std::string tag) {
   const auto self = shared_from_this();
   if (const auto it = ready_builtins.find(tag); it != ready_builtins.end()) co_return it->second;
   const Builtin builtin = builtins.at(tag);
-  struct Made {
+  struct BuiltLayer {
     std::string hex, directory;
     std::uint64_t size = 0;
     std::vector<std::string> others;
   };
-  auto make = [target = disk, builtin, tag]() -> Result<Made> {
+  auto make = [target = disk, builtin, tag]() -> Result<BuiltLayer> {
     struct stat s {};
     if (::stat(builtin.executable.c_str(), &s) != 0) {
       return errno_error(errno, "failed to read " + builtin.executable);
@@ -186,26 +186,26 @@ Task<Result<Image>> ImageStore::State::builtin_image(std::string tag) {
     // One identity per version of the binary; hashing all of it would cost more than it tells.
     const std::string identity = fmt::format("{} {} {} {} {}.{}", tag, s.st_dev, s.st_ino,
                                              s.st_size, s.st_mtim.tv_sec, s.st_mtim.tv_nsec);
-    Made made{sha256_hex(identity), "", static_cast<std::uint64_t>(s.st_size), {}};
-    SKIFF_TRY(made.directory, target.make_builtin(made.hex, builtin.executable));
+    BuiltLayer created{sha256_hex(identity), "", static_cast<std::uint64_t>(s.st_size), {}};
+    SKIFF_TRY(created.directory, target.make_builtin(created.hex, builtin.executable));
     for (const auto& other : target.builtins()) {
-      if (other != made.hex) made.others.push_back(other);
+      if (other != created.hex) created.others.push_back(other);
     }
-    return made;
+    return created;
   };
-  auto made = co_await env.blocking->run(std::move(make));
-  if (!made) co_return annotate(made.error(), "the built-in image " + tag);
+  auto created = co_await env.blocking->run(std::move(make));
+  if (!created) co_return annotate(created.error(), "the built-in image " + tag);
   Image image;
-  image.id = "sha256:" + made->hex;
+  image.id = "sha256:" + created->hex;
   image.tags = {tag};
-  image.size = made->size;
+  image.size = created->size;
   image.config = builtin.config;
-  image.layers = {made->directory};
+  image.layers = {created->directory};
   image.pinned = true;
   ready_builtins[tag] = image;
   // Former versions of the binary: kept as long as a container runs one.
   std::vector<std::string> doomed;
-  for (const auto& other : made->others) {
+  for (const auto& other : created->others) {
     const std::string id = "sha256:" + other;
     const bool ours = std::any_of(ready_builtins.begin(), ready_builtins.end(),
                                   [&](const auto& b) { return b.second.id == id; });
@@ -232,7 +232,7 @@ Task<Result<void>> ImageStore::open() {
   const auto state = state_;
   struct Found {
     ImageIndex index;
-    std::vector<std::string> strays;
+    std::vector<std::string> orphans;
   };
   // Downloads that broke off are kept for a day: the pull will come again.
   const auto day_ago =
@@ -255,22 +255,22 @@ Task<Result<void>> ImageStore::open() {
       for (const auto& d : record.digests)
         blobs.push_back(sha256_of_digest(d.substr(d.find('@') + 1)));
     }
-    found.strays = disk.strays(layers, blobs, day_ago.time_since_epoch().count());
+    found.orphans = disk.orphans(layers, blobs, day_ago.time_since_epoch().count());
     return found;
   };
   auto found = co_await state->env.blocking->run(std::move(read));
   if (!found) co_return found.error();
   state->index = std::move(found->index);
   state->opened = true;
-  if (!found->strays.empty()) {
-    auto sweep = [](std::shared_ptr<State> s, std::vector<std::string> strays) -> Task<void> {
-      auto remove = [strays = std::move(strays)] {
-        for (const auto& path : strays) remove_tree(path);
+  if (!found->orphans.empty()) {
+    auto sweep = [](std::shared_ptr<State> s, std::vector<std::string> orphans) -> Task<void> {
+      auto remove = [orphans = std::move(orphans)] {
+        for (const auto& path : orphans) remove_tree(path);
         return true;
       };
       co_await s->env.blocking->run(std::move(remove));
     };
-    state->group.spawn("image sweep", sweep(state, std::move(found->strays)));
+    state->group.spawn("image sweep", sweep(state, std::move(found->orphans)));
   }
   co_return Result<void>{};
 }
@@ -395,9 +395,7 @@ PackedRule ImageStore::State::packed_rule() const {
   return {oldest.time_since_epoch().count(), options.packed_free_percent};
 }
 
-void ImageStore::set_neighbours(Neighbours neighbours) {
-  state_->neighbours = std::move(neighbours);
-}
+void ImageStore::set_peers(PeerImageMirror peers) { state_->peers = std::move(peers); }
 
 Task<Result<int>> ImageStore::open_packed(LayerName layer) {
   const auto state = state_;

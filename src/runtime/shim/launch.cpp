@@ -139,9 +139,9 @@ void Shim::start(Client& client, const Message& m) {
   Pipe out;
   Pipe err;
   const bool tty = (c.flags & protocol::flag_tty) != 0;
-  bool made = tty || (make_pipe(out, true) && make_pipe(err, true));
-  if (!tty && (c.flags & protocol::flag_stdin)) made = made && make_pipe(in, false);
-  if (!made) return launch_failed(&c, nullptr, std::string("pipe: ") + sys::error_text(errno));
+  bool created = tty || (make_pipe(out, true) && make_pipe(err, true));
+  if (!tty && (c.flags & protocol::flag_stdin)) created = created && make_pipe(in, false);
+  if (!created) return launch_failed(&c, nullptr, std::string("pipe: ") + sys::error_text(errno));
   launch.stdio[0] = in.read.get();
   launch.stdio[1] = out.write.get();
   launch.stdio[2] = err.write.get();
@@ -223,19 +223,19 @@ void Shim::launched(Container* c, Exec* e) {
   c->starter = nullptr;
 }
 
-void Shim::launch_failed(Container* c, Exec* e, const std::string& why) {
+void Shim::launch_failed(Container* c, Exec* e, const std::string& reason) {
   if (e) {
-    if (e->client) e->client->fail(e->request, why, 126);
+    if (e->client) e->client->fail(e->request, reason, 126);
     e->report.reset();
     e->client = nullptr;  // its end is nobody's business
     if (e->pid == 0) std::erase_if(execs_, [e](const Exec& other) { return &other == e; });
     return;
   }
   c->report.reset();
-  c->message = why;
+  c->message = reason;
   c->exit_code = start_error_code;
   c->state = State::exited;
-  if (c->starter) c->starter->fail(c->start_request, why, start_error_code);
+  if (c->starter) c->starter->fail(c->start_request, reason, start_error_code);
   c->starter = nullptr;
   finish(*c);
 }

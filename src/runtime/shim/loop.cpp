@@ -64,7 +64,7 @@ void Loop::turn(std::int64_t deadline) {
     static_cast<Watcher*>(event.data.ptr)->ready();
   } else if (events == 0 && bulky_ && timeout == quiet_milliseconds) {
     bulky_ = false;
-    sys::forget_program_pages();
+    sys::drop_program_pages();
   }
 }
 

@@ -22,7 +22,7 @@ namespace {
 
 using shim::Fd;
 
-int complain(const std::string& what) {
+int report_error(const std::string& what) {
   std::string line = "skiff shim: " + what + "\n";
   (void)!::write(2, line.data(), line.size());
   return 1;
@@ -34,7 +34,7 @@ std::string with_errno(std::string_view what) {
 
 // The first process of a shared PID namespace: it collects zombies, and holds nothing else. Its
 // root is empty, for a container with CAP_SYS_PTRACE may look at it.
-[[noreturn]] void be_pause(const std::string& directory, int alive) {
+[[noreturn]] void run_pause(const std::string& directory, int alive) {
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   ::prctl(PR_SET_NAME, "pause");
   std::string plan = StepWriter()
@@ -70,11 +70,11 @@ pid_t start_pause(const std::string& directory) {
   Fd near(pipe[0]);
   Fd far(pipe[1]);
   pid_t pid = sys::real_system().fork_into(CLONE_NEWPID | CLONE_NEWNS, -1, nullptr);
-  if (pid == 0) be_pause(directory, far.get());
+  if (pid == 0) run_pause(directory, far.get());
   if (pid < 0) return pid;
   far.reset();
-  char answer = '0';
-  if (::read(near.get(), &answer, 1) == 1 && answer == '1') return pid;
+  char response = '0';
+  if (::read(near.get(), &response, 1) == 1 && response == '1') return pid;
   ::waitpid(pid, nullptr, 0);
   return -EIO;
 }
@@ -99,7 +99,7 @@ Fd listen_in(const std::string& directory, std::string& error) {
 }
 
 // Runs as a shim in a child of the starting process. `ready` is told once the pause process runs.
-[[noreturn]] void be_shim(Fd listener, const std::string& directory, bool share_pid, Fd ready) {
+[[noreturn]] void run_shim(Fd listener, const std::string& directory, bool share_pid, Fd ready) {
   ::setsid();
   ::prctl(PR_SET_NAME, "skiff-shim");
   ::prctl(PR_SET_CHILD_SUBREAPER, 1);
@@ -118,7 +118,7 @@ Fd listen_in(const std::string& directory, std::string& error) {
   if (share_pid) {
     pause = start_pause(directory);
     if (pause < 0) {
-      complain(std::string("failed to start the pause process: ") + sys::error_text(pause));
+      report_error(std::string("failed to start the pause process: ") + sys::error_text(pause));
       ::_exit(1);
     }
   }
@@ -135,7 +135,8 @@ Fd listen_in(const std::string& directory, std::string& error) {
 }  // namespace
 
 int shim_main(int argc, char** argv) {
-  if (argc != 2) return complain("usage: skiff shim DIR (skiff itself starts this for each pod)");
+  if (argc != 2)
+    return report_error("usage: skiff shim DIR (skiff itself starts this for each pod)");
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // until ready; a forked child does not inherit it
   // skiff may have died before that. Its successor is then clearing this pod away.
   pollfd starter{STDERR_FILENO, 0, 0};
@@ -145,32 +146,33 @@ int shim_main(int argc, char** argv) {
   std::string plan;
   auto& system = sys::real_system();
   int r = system.read_file((directory + "/shim.plan").c_str(), plan, protocol::max_frame);
-  if (r < 0) return complain("failed to read " + directory + "/shim.plan: " + sys::error_text(r));
+  if (r < 0)
+    return report_error("failed to read " + directory + "/shim.plan: " + sys::error_text(r));
   protocol::Message m;
   std::size_t used = 0;
   if (protocol::parse(plan, m, used) != protocol::Parse::message) {
-    return complain(directory + "/shim.plan is corrupt");
+    return report_error(directory + "/shim.plan is corrupt");
   }
   shim::StepRunner runner(system);
-  if (!runner.run(m.text(protocol::Tag::steps))) return complain(runner.error());
+  if (!runner.run(m.text(protocol::Tag::steps))) return report_error(runner.error());
   std::string error;
   Fd listener = listen_in(directory, error);
-  if (!listener) return complain(error);
+  if (!listener) return report_error(error);
   int pipe[2];
-  if (::pipe2(pipe, O_CLOEXEC) < 0) return complain(with_errno("pipe"));
+  if (::pipe2(pipe, O_CLOEXEC) < 0) return report_error(with_errno("pipe"));
   Fd near(pipe[0]);
   Fd far(pipe[1]);
   pid_t pid = ::fork();
-  if (pid < 0) return complain(with_errno("fork"));
+  if (pid < 0) return report_error(with_errno("fork"));
   if (pid == 0) {
     near.reset();
     const bool share_pid = m.number(protocol::Tag::flags) != 0;
     std::string().swap(plan);
-    be_shim(std::move(listener), directory, share_pid, std::move(far));
+    run_shim(std::move(listener), directory, share_pid, std::move(far));
   }
   far.reset();
-  char answer = 0;
-  return ::read(near.get(), &answer, 1) == 1 ? 0 : 1;
+  char response = 0;
+  return ::read(near.get(), &response, 1) == 1 ? 0 : 1;
 }
 
 }  // namespace skiff::runtime

@@ -205,19 +205,19 @@ void Shim::attach(Client& client, const Message& m, std::vector<Fd> descriptors)
     ::fcntl(descriptors[i].get(), F_SETPIPE_SZ, 1 << 20);
     if (streams[i]) streams[i]->sinks.push_back(std::move(descriptors[i]));
   }
-  std::vector<Fd> answer;
+  std::vector<Fd> response;
   int input = c->terminal ? c->terminal.get() : c->input.get();
-  if (input >= 0) answer.emplace_back(::fcntl(input, F_DUPFD_CLOEXEC, 3));
+  if (input >= 0) response.emplace_back(::fcntl(input, F_DUPFD_CLOEXEC, 3));
   if (c->flags & protocol::flag_stdin_once) c->input.reset();
-  Frame frame(Type::ok, m.request, static_cast<std::uint16_t>(answer.size()));
-  client.send(frame.finish(), std::move(answer));
+  Frame frame(Type::ok, m.request, static_cast<std::uint16_t>(response.size()));
+  client.send(frame.finish(), std::move(response));
 }
 
 // The socket is made here because here is the pod's network; who asked waits for the connection.
 void Shim::dial(Client& client, const Message& m) {
   const bool v6 = m.number(Tag::flags) == 6;
-  std::vector<Fd> answer;
-  answer.emplace_back(
+  std::vector<Fd> response;
+  response.emplace_back(
       ::socket(v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   auto port = htons(static_cast<std::uint16_t>(m.number(Tag::port)));
   sockaddr_in four{};
@@ -229,22 +229,22 @@ void Shim::dial(Client& client, const Message& m) {
   six.sin6_port = port;
   six.sin6_addr = in6addr_loopback;
   auto* address = v6 ? reinterpret_cast<sockaddr*>(&six) : reinterpret_cast<sockaddr*>(&four);
-  int fd = answer.front().get();
+  int fd = response.front().get();
   if (fd < 0 ||
       (::connect(fd, address, v6 ? sizeof six : sizeof four) < 0 && errno != EINPROGRESS)) {
     return client.fail(m.request, sys::error_text(errno));
   }
-  client.send(Frame(Type::ok, m.request, 1).finish(), std::move(answer));
+  client.send(Frame(Type::ok, m.request, 1).finish(), std::move(response));
 }
 
 void Shim::shut_down(Client& client, const Message& m) {
   shutting_down_ = true;
   shutdown_client_ = &client;
   shutdown_request_ = m.request;
-  kill_everything();
+  kill_all();
 }
 
-void Shim::kill_everything() {
+void Shim::kill_all() {
   for (auto& e : execs_) {
     if (e.pid > 0) ::kill(e.pid, SIGKILL);
   }
@@ -281,7 +281,7 @@ void Shim::check_deadlines() {
   if (abandoned_at_ > 0 && abandoned_at_ <= now) {
     abandoned_at_ = 0;
     shutting_down_ = true;
-    kill_everything();
+    kill_all();
   }
 }
 

@@ -195,7 +195,7 @@ class Shim {
   void accept();
   void reap();
   void launched(Container* container, Exec* exec);
-  void launch_failed(Container* container, Exec* exec, const std::string& why);
+  void launch_failed(Container* container, Exec* exec, const std::string& reason);
 
  private:
   class Listener final : public Watcher {
@@ -234,7 +234,7 @@ class Shim {
   void drop_clients();
   void check_deadlines();
   std::int64_t next_deadline() const;
-  void kill_everything();
+  void kill_all();
   bool finished_shutdown();
   Container* find(std::string_view id);
   Exec* find_exec(std::string_view id);

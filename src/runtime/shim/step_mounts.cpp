@@ -114,7 +114,7 @@ int StepRunner::resolve(const char* path, Links links) {
   const std::uint64_t refused =
       links == Links::follow ? RESOLVE_NO_MAGICLINKS : RESOLVE_NO_SYMLINKS;
   const int fd = system_.open_at(AT_FDCWD, path, O_PATH, 0, RESOLVE_IN_ROOT | refused);
-  if (fd == -ELOOP && links == Links::refuse) {
+  if (fd == -ELOOP && links == Links::reject) {
     error_ = std::string("failed to open ") + path + ": the path must not contain a symbolic link";
   }
   return fd;
@@ -139,9 +139,9 @@ int StepRunner::ensure(const std::string& path, bool directory, Links links, int
   if (r == -EEXIST && links == Links::follow && system_.read_link(above, name.c_str(), link) == 0) {
     // Dangling: make what it points to.
     system_.close(above);
-    int made =
+    int created =
         ensure(link.starts_with('/') ? link : parent + "/" + link, directory, links, depth + 1);
-    return made;
+    return created;
   }
   system_.close(above);
   if (r < 0 && r != -EEXIST) return r;
@@ -219,7 +219,7 @@ int StepRunner::mount_at(StepFields& f) {
   auto flags = f.number();
   const char* data = f.text();
   if (!f.ok()) return -EBADMSG;
-  int fd = ensure(target, true, Links::refuse);
+  int fd = ensure(target, true, Links::reject);
   if (fd < 0) return fd;
   // On ".", so that the target is the directory just resolved and no other.
   int r = system_.change_directory(fd);
@@ -303,9 +303,9 @@ int StepRunner::make_symlink(StepFields& f) {
 
 int StepRunner::open_protected(const char* path) {
   constexpr std::string_view prefix = "/proc/";
-  if (!std::string_view(path).starts_with(prefix)) return resolve(path, Links::refuse);
+  if (!std::string_view(path).starts_with(prefix)) return resolve(path, Links::reject);
   // Callers skip a missing entry, which is safe only if it is missing from the real procfs.
-  const int proc = resolve("/proc", Links::refuse);
+  const int proc = resolve("/proc", Links::reject);
   int fd = -EPERM;
   if (proc >= 0 && is_procfs(proc)) {
     fd = system_.open_at(proc, path + prefix.size(), O_PATH, 0,
@@ -318,7 +318,7 @@ int StepRunner::open_protected(const char* path) {
 }
 
 int StepRunner::clone_null_device() {
-  const int fd = resolve("/dev/null", Links::refuse);
+  const int fd = resolve("/dev/null", Links::reject);
   int tree = -ENODEV;
   if (fd >= 0 && is_null_device(fd)) {
     tree = system_.open_tree(fd, "", OPEN_TREE_CLONE | AT_EMPTY_PATH);

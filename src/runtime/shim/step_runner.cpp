@@ -188,7 +188,7 @@ int StepRunner::terminal(uid_t uid, bool console) {
   if (console) {
     // By descriptor, because a volume can replace /dev/pts/N (CVE-2025-52565).
     int tree = system_.open_tree(slave, "", 1U /* OPEN_TREE_CLONE */ | AT_EMPTY_PATH);
-    int target = ensure("/dev/console", false, Links::refuse);
+    int target = ensure("/dev/console", false, Links::reject);
     if (tree < 0 || target < 0) return tree < 0 ? tree : target;
     // MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH
     int r = system_.move_mount(tree, "", target, "", 0x44U);

@@ -68,7 +68,7 @@ class StepRunner {
   int find_program(const std::string& name, const char* search_path, std::string& out);
 
   // Symbolic links are followed inside the root, dangling ones too, or are an error.
-  enum class Links : std::uint8_t { follow, refuse };
+  enum class Links : std::uint8_t { follow, reject };
   // An O_PATH descriptor of `path` inside the current root, made when missing (a directory, or an
   // empty file).
   int ensure(const std::string& path, bool directory, Links links = Links::follow, int depth = 0);

@@ -88,8 +88,8 @@ void Report::drain() {
     failure_ =
         "the process was killed before it executed its program (is its memory limit too low?)";
   }
-  std::string why = std::move(failure_);
-  shim_.launch_failed(container_, exec_, why);
+  std::string reason = std::move(failure_);
+  shim_.launch_failed(container_, exec_, reason);
 }
 
 void Report::receive_terminal(Fd master) {

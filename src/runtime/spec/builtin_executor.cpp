@@ -17,8 +17,8 @@ namespace {
 
 using api::Value;
 
-Error bad(std::string_view field, std::string_view why) {
-  return Error{Code::invalid, "config.json: " + std::string(field) + ": " + std::string(why)};
+Error bad(std::string_view field, std::string_view reason) {
+  return Error{Code::invalid, "config.json: " + std::string(field) + ": " + std::string(reason)};
 }
 
 struct NamespaceType {
@@ -107,7 +107,7 @@ class Compiler {
     return std::move(plan_);
   }
 
-  Result<LaunchPlan> further_process(const Value& process_object) {
+  Result<LaunchPlan> exec_process(const Value& process_object) {
     enter_cgroup();
     steps_.begin(Step::oom_score_adj)
         .number(static_cast<std::uint64_t>(process_object["oomScoreAdj"].as_int()));
@@ -369,7 +369,7 @@ class Compiler {
     const std::string given = "gid=5";
     const std::size_t at = options.find(given);
     if (at == std::string::npos) return;
-    if (context_.one_user) options.replace(at, given.size(), "gid=0");
+    if (context_.single_uid) options.replace(at, given.size(), "gid=0");
     if (users_.empty()) return;
     options.replace(at, given.size(), "gid=" + std::to_string(user_base_ + 5));
   }
@@ -440,7 +440,7 @@ class BuiltinExecutor final : public OciExecutor {
   }
   Result<LaunchPlan> exec(const Value& config, const Value& process,
                           const LaunchContext& context) override {
-    return Compiler(config, context).further_process(process);
+    return Compiler(config, context).exec_process(process);
   }
 };
 

@@ -4,7 +4,7 @@ namespace skiff::scheduler {
 
 using api::Value;
 
-void Ledger::count(const Value& allocation, int change) {
+void AllocatedDevices::count(const Value& allocation, int change) {
   for (const Value& result : allocation["devices"]["results"].items()) {
     // Whoever only looks after a device does not take it from others.
     if (result["adminAccess"].as_bool()) continue;
@@ -22,12 +22,12 @@ void Ledger::count(const Value& allocation, int change) {
   }
 }
 
-bool Ledger::taken(const std::string& device) const {
+bool AllocatedDevices::taken(const std::string& device) const {
   const auto at = uses_.find(device);
   return at != uses_.end() && at->second.alone > 0;
 }
 
-const Amounts& Ledger::consumed(const std::string& device) const {
+const Amounts& AllocatedDevices::consumed(const std::string& device) const {
   static const Amounts none;
   const auto at = uses_.find(device);
   return at == uses_.end() ? none : at->second.consumed;

@@ -8,7 +8,7 @@
 
 namespace skiff::scheduler {
 
-class Ledger {
+class AllocatedDevices {
  public:
   // `allocation`: status.allocation of a claim; null changes nothing.
   void add(const api::Value& allocation) { count(allocation, 1); }

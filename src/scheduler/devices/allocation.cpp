@@ -8,7 +8,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::int64_t kMostAlternatives = 8;  // of a request, as the API has it
+constexpr std::int64_t kMaxAlternatives = 8;  // of a request, as the API has it
 
 void copy(const Value& from, const char* field, Value& to) {
   if (!from[field].empty()) to.set(field, from[field]);
@@ -19,12 +19,12 @@ Value result_of(const Chosen& chosen, const std::function<std::string()>& new_ui
   const std::string& name = (*device.document)["name"].as_string();
   const std::size_t pool = device.driver.size() + 1;
   Value out = Value::object();
-  out.set("request", chosen.wish->name);
+  out.set("request", chosen.request_spec->name);
   out.set("driver", device.driver);
   out.set("pool", device.id.substr(pool, device.id.size() - pool - name.size() - 1));
   out.set("device", name);
-  if (chosen.wish->admin) out.set("adminAccess", true);
-  copy(*chosen.wish->document, "tolerations", out);
+  if (chosen.request_spec->admin) out.set("adminAccess", true);
+  copy(*chosen.request_spec->document, "tolerations", out);
   copy(*device.document, "bindingConditions", out);
   copy(*device.document, "bindingFailureConditions", out);
   if (!device.shared) return out;
@@ -37,14 +37,15 @@ Value result_of(const Chosen& chosen, const std::function<std::string()>& new_ui
 
 // Opaque settings for the drivers: those of the classes, each once with all requests of its class,
 // then the claim's own, as far as they concern what was chosen.
-Value settings_of(const ClaimWishes& claim, const std::vector<const DeviceWish*>& wishes) {
+Value settings_of(const ClaimRequests& claim,
+                  const std::vector<const DeviceRequest*>& request_specs) {
   Value out = Value::array();
   std::map<std::string, std::pair<std::size_t, std::size_t>> classes;  // where theirs stand
-  for (const DeviceWish* wish : wishes) {
+  for (const DeviceRequest* request : request_specs) {
     const auto [known, added] =
-        classes.emplace(wish->device_class->name(), std::pair(out.size(), out.size()));
+        classes.emplace(request->device_class->name(), std::pair(out.size(), out.size()));
     if (added) {
-      for (const Value& setting : (*wish->device_class)["spec"]["config"].items()) {
+      for (const Value& setting : (*request->device_class)["spec"]["config"].items()) {
         Value entry = Value::object({{"source", "FromClass"}, {"requests", Value::array()}});
         entry.set("opaque", setting["opaque"]);
         out.push_back(std::move(entry));
@@ -52,15 +53,15 @@ Value settings_of(const ClaimWishes& claim, const std::vector<const DeviceWish*>
       known->second.second = out.size();
     }
     for (std::size_t i = known->second.first; i < known->second.second; ++i) {
-      out.mutable_items()[i].member("requests").push_back(wish->name);
+      out.mutable_items()[i].member("requests").push_back(request->name);
     }
   }
   for (const Value& setting : (*claim.claim)["spec"]["devices"]["config"].items()) {
     const auto requests = setting["requests"].items();
     const bool concerns =
-        requests.empty() || std::ranges::any_of(wishes, [&](const DeviceWish* wish) {
+        requests.empty() || std::ranges::any_of(request_specs, [&](const DeviceRequest* request) {
           return std::ranges::any_of(requests, [&](const Value& name) {
-            return name.as_string() == wish->name || name.as_string() == wish->request;
+            return name.as_string() == request->name || name.as_string() == request->request;
           });
         });
     if (!concerns) continue;
@@ -103,33 +104,35 @@ Value node_selector(const std::vector<Chosen>& chosen, const std::string& node) 
 
 }  // namespace
 
-Value allocation_of(const ClaimWishes& claim, const std::vector<Chosen>& chosen,
+Value allocation_of(const ClaimRequests& claim, const std::vector<Chosen>& chosen,
                     const std::string& node, const std::function<std::string()>& new_uid) {
   Value results = Value::array();
-  std::vector<const DeviceWish*> wishes;
+  std::vector<const DeviceRequest*> requests;
   for (const Chosen& one : chosen) {
     results.push_back(result_of(one, new_uid));
-    if (wishes.empty() || wishes.back() != one.wish) wishes.push_back(one.wish);
+    if (requests.empty() || requests.back() != one.request_spec)
+      requests.push_back(one.request_spec);
   }
   Value out = Value::object();
   Value& devices = out.member("devices");
   devices = Value::object();
   if (!results.empty()) devices.set("results", std::move(results));
-  Value settings = settings_of(claim, wishes);
+  Value settings = settings_of(claim, requests);
   if (!settings.empty()) devices.set("config", std::move(settings));
   Value selector = node_selector(chosen, node);
   if (!selector.is_null()) out.set("nodeSelector", std::move(selector));
   return out;
 }
 
-std::int64_t preference(const ClaimWishes& claim, const std::vector<Chosen>& chosen) {
+std::int64_t preference(const ClaimRequests& claim, const std::vector<Chosen>& chosen) {
   std::int64_t out = 0;
   for (const auto& alternatives : claim.requests) {
     for (std::size_t i = 0; i < alternatives.size(); ++i) {
-      const DeviceWish& wish = alternatives[i];
-      const bool listed = wish.name != wish.request;
-      if (listed && std::ranges::find(chosen, &wish, &Chosen::wish) != chosen.end()) {
-        out += kMostAlternatives - static_cast<std::int64_t>(i);
+      const DeviceRequest& request_spec = alternatives[i];
+      const bool listed = request_spec.name != request_spec.request;
+      if (listed &&
+          std::ranges::find(chosen, &request_spec, &Chosen::request_spec) != chosen.end()) {
+        out += kMaxAlternatives - static_cast<std::int64_t>(i);
       }
     }
   }

@@ -12,11 +12,11 @@ namespace {
 using api::Quantity;
 using api::Value;
 
-constexpr std::size_t kMostDevices = 32;  // of a claim, as the API has it
-constexpr std::size_t kMostClaims = 64;   // of a pod, so that the search stays shallow
+constexpr std::size_t kMaxDevices = 32;  // of a claim, as the API has it
+constexpr std::size_t kMaxClaims = 64;   // of a pod, so that the search stays shallow
 
-bool repelled(const Device& device, const DeviceWish& wish) {
-  const auto tolerations = (*wish.document)["tolerations"].items();
+bool has_untolerated_taint(const Device& device, const DeviceRequest& request) {
+  const auto tolerations = (*request.document)["tolerations"].items();
   return std::ranges::any_of((*device.document)["taints"].items(), [&](const Value& taint) {
     const std::string& effect = taint["effect"].as_string();
     return (effect == "NoSchedule" || effect == "NoExecute") &&
@@ -26,9 +26,9 @@ bool repelled(const Device& device, const DeviceWish& wish) {
 }
 
 // Whether a list of requests names the wish; an empty one names all.
-bool names(const Value& requests, const DeviceWish& wish) {
+bool names(const Value& requests, const DeviceRequest& request) {
   return requests.empty() || std::ranges::any_of(requests.items(), [&](const Value& name) {
-           return name.as_string() == wish.request || name.as_string() == wish.name;
+           return name.as_string() == request.request || name.as_string() == request.name;
          });
 }
 
@@ -43,9 +43,13 @@ struct Candidate {
 
 // One search on one node. Devices that were chosen for earlier requests stand in `choice`.
 struct DeviceSearch {
-  DeviceSearch(const Inventory& inventory, const Ledger& ledger_,
-               const std::vector<ClaimWishes>& claims_, const NodeInfo& node_, std::size_t tries_)
-      : ledger(ledger_), claims(claims_), node(node_), tries(tries_), choice(claims_.size()) {
+  DeviceSearch(const Inventory& inventory, const AllocatedDevices& allocated_,
+               const std::vector<ClaimRequests>& claims_, const NodeInfo& node_, std::size_t tries_)
+      : allocated_devices(allocated_),
+        claims(claims_),
+        node(node_),
+        tries(tries_),
+        choice(claims_.size()) {
     pools = inventory.pools_of(node);
     for (const Pool& pool : pools) {
       if (!pool.problem.empty()) continue;
@@ -58,16 +62,16 @@ struct DeviceSearch {
   }
 
   // Whether the wish means this device at all.
-  bool matches(const Device& device, const DeviceWish& wish) {
-    for (const auto& [expression, place] : wish.selectors) {
-      const Result<bool>& answer = device.satisfies(expression);
-      if (!answer) {
-        problem = bad_request(place + ": " + answer.error().message);
+  bool matches(const Device& device, const DeviceRequest& request) {
+    for (const auto& [expression, place] : request.selectors) {
+      const Result<bool>& result = device.satisfies(expression);
+      if (!result) {
+        problem = bad_request(place + ": " + result.error().message);
         return false;
       }
-      if (!*answer) return false;
+      if (!*result) return false;
     }
-    const auto wanted = consumption(*device.document, (*wish.document)["capacity"]);
+    const auto wanted = consumption(*device.document, (*request.document)["capacity"]);
     return wanted && has_room(*device.document, {}, *wanted);
   }
 
@@ -79,17 +83,18 @@ struct DeviceSearch {
   }
 
   // Returns true if the device is allocated exclusively.
-  bool in_use(const Device& device, const DeviceWish& wish, std::size_t claim) const {
-    if (!wish.admin && ledger.taken(device.id)) return true;
+  bool in_use(const Device& device, const DeviceRequest& request, std::size_t claim) const {
+    if (!request.admin && allocated_devices.taken(device.id)) return true;
     if (device.shared) return false;
-    return wish.admin ? is_chosen(device, claim, claim + 1) : is_chosen(device, 0, choice.size());
+    return request.admin ? is_chosen(device, claim, claim + 1)
+                         : is_chosen(device, 0, choice.size());
   }
 
   // Whether the counters that the device needs are left: devices may be parts of one another.
   bool has_counters(const Candidate& candidate) const {
     const Device& device = *candidate.device;
     const bool counted =
-        device.shared && (ledger.used(device.id) || is_chosen(device, 0, choice.size()));
+        device.shared && (allocated_devices.used(device.id) || is_chosen(device, 0, choice.size()));
     if (device.consumes.empty() || counted) return true;
     std::map<std::string, Amounts> left;
     for (const Slice* slice : candidate.pool->all) {
@@ -98,7 +103,7 @@ struct DeviceSearch {
     for (const Slice* slice : candidate.pool->all) {
       for (const Device& other : slice->devices) {
         if (&other != &device && !other.consumes.empty() &&
-            (ledger.used(other.id) || is_chosen(other, 0, choice.size()))) {
+            (allocated_devices.used(other.id) || is_chosen(other, 0, choice.size()))) {
           take(other, left);
         }
       }
@@ -117,24 +122,25 @@ struct DeviceSearch {
   }
 
   // Devices of a claim that must have an attribute in common, or none twice.
-  bool keeps_constraints(const Device& device, const DeviceWish& wish, std::size_t claim) const {
+  bool keeps_constraints(const Device& device, const DeviceRequest& request_spec,
+                         std::size_t claim) const {
     for (const Value& rule : (*claims[claim].claim)["spec"]["devices"]["constraints"].items()) {
-      if (!names(rule["requests"], wish)) continue;
+      if (!names(rule["requests"], request_spec)) continue;
       const bool same = rule["matchAttribute"].is_string();
       const std::string& name = rule[same ? "matchAttribute" : "distinctAttribute"].as_string();
       const Value& value = device.attribute(name);
       if (value.is_null()) return false;
       for (const Chosen& other : choice[claim]) {
-        if (!names(rule["requests"], *other.wish)) continue;
+        if (!names(rule["requests"], *other.request_spec)) continue;
         if ((other.device->attribute(name) == value) != same) return false;
       }
     }
     return true;
   }
 
-  std::optional<Amounts> share_of(const Device& device, const DeviceWish& wish) const {
-    Amounts more = *consumption(*device.document, (*wish.document)["capacity"]);
-    Amounts taken = ledger.consumed(device.id);
+  std::optional<Amounts> share_of(const Device& device, const DeviceRequest& request) const {
+    Amounts more = *consumption(*device.document, (*request.document)["capacity"]);
+    Amounts taken = allocated_devices.consumed(device.id);
     for (const auto& chosen : choice) {
       for (const Chosen& other : chosen) {
         if (other.device != &device) continue;
@@ -146,14 +152,14 @@ struct DeviceSearch {
   }
 
   // Takes the device if it can be had. False: it cannot.
-  bool choose(const Candidate& candidate, const DeviceWish& wish, std::size_t claim) {
+  bool choose(const Candidate& candidate, const DeviceRequest& request, std::size_t claim) {
     const Device& device = *candidate.device;
-    if (in_use(device, wish, claim) || repelled(device, wish)) return false;
-    if (!keeps_constraints(device, wish, claim)) return false;
-    if (!wish.admin && !has_counters(candidate)) return false;
-    Chosen chosen{&device, &wish, {}};
+    if (in_use(device, request, claim) || has_untolerated_taint(device, request)) return false;
+    if (!keeps_constraints(device, request, claim)) return false;
+    if (!request.admin && !has_counters(candidate)) return false;
+    Chosen chosen{&device, &request, {}};
     if (device.shared) {
-      auto share = share_of(device, wish);
+      auto share = share_of(device, request);
       if (!share) return false;
       chosen.consumed = std::move(*share);
     }
@@ -169,39 +175,42 @@ struct DeviceSearch {
     // The minimum for the later requests must also fit in the claim.
     std::size_t later = 0;
     for (std::size_t r = request + 1; r < requests.size(); ++r) later += least(requests[r]);
-    for (const DeviceWish& wish : requests[request]) {
-      const std::size_t count = wish.all ? every(wish).size() : wish.count;
+    for (const DeviceRequest& request_spec : requests[request]) {
+      const std::size_t count = request_spec.all ? every(request_spec).size() : request_spec.count;
       const std::size_t sum = choice[claim].size() + count + later;
-      if (count == 0 || sum > kMostDevices) continue;
-      if (wish.all ? take_all(claim, request, wish) : take(claim, request, wish, 0, 0)) return true;
+      if (count == 0 || sum > kMaxDevices) continue;
+      if (request_spec.all ? take_all(claim, request, request_spec)
+                           : take(claim, request, request_spec, 0, 0))
+        return true;
       if (problem) return false;
     }
     return false;
   }
 
-  std::size_t least(const std::vector<DeviceWish>& alternatives) {
-    std::size_t out = kMostDevices + 1;
-    for (const DeviceWish& wish : alternatives) {
-      out = std::min(out, wish.all ? std::max<std::size_t>(every(wish).size(), 1) : wish.count);
+  std::size_t least(const std::vector<DeviceRequest>& alternatives) {
+    std::size_t out = kMaxDevices + 1;
+    for (const DeviceRequest& request : alternatives) {
+      out = std::min(out,
+                     request.all ? std::max<std::size_t>(every(request).size(), 1) : request.count);
     }
     return out;
   }
 
   // Every device that the wish means.
-  const std::vector<const Candidate*>& every(const DeviceWish& wish) {
-    const auto known = all_of.find(&wish);
+  const std::vector<const Candidate*>& every(const DeviceRequest& request) {
+    const auto known = all_of.find(&request);
     if (known != all_of.end()) return known->second;
     std::vector<const Candidate*> out;
     for (const Candidate& candidate : candidates) {
-      if (matches(*candidate.device, wish)) out.push_back(&candidate);
+      if (matches(*candidate.device, request)) out.push_back(&candidate);
     }
-    return all_of.emplace(&wish, std::move(out)).first->second;
+    return all_of.emplace(&request, std::move(out)).first->second;
   }
 
-  bool take_all(std::size_t claim, std::size_t request, const DeviceWish& wish) {
+  bool take_all(std::size_t claim, std::size_t request, const DeviceRequest& request_spec) {
     const std::size_t before = choice[claim].size();
-    for (const Candidate* candidate : every(wish)) {
-      if (choose(*candidate, wish, claim)) continue;
+    for (const Candidate* candidate : every(request_spec)) {
+      if (choose(*candidate, request_spec, claim)) continue;
       choice[claim].resize(before);
       return false;
     }
@@ -211,17 +220,17 @@ struct DeviceSearch {
   }
 
   // Devices of one request are taken in their order: another order would be the same choice.
-  bool take(std::size_t claim, std::size_t request, const DeviceWish& wish, std::size_t taken,
-            std::size_t first) {
-    if (taken == wish.count) return from_request(claim, request + 1);
+  bool take(std::size_t claim, std::size_t request, const DeviceRequest& request_spec,
+            std::size_t taken, std::size_t first) {
+    if (taken == request_spec.count) return from_request(claim, request + 1);
     std::unordered_set<const Device*> failed;
     for (std::size_t i = first; i < candidates.size(); ++i) {
       const Candidate& candidate = candidates[i];
       // Where a device led nowhere, one just like it leads nowhere either.
       const Device* kind = &candidate.slice->devices[candidate.device->like];
-      const bool alike = !wish.admin && !candidate.device->shared;
+      const bool alike = !request_spec.admin && !candidate.device->shared;
       if (alike && failed.contains(kind)) continue;
-      if (!matches(*candidate.device, wish)) {
+      if (!matches(*candidate.device, request_spec)) {
         if (problem) return false;
         continue;
       }
@@ -230,8 +239,8 @@ struct DeviceSearch {
         return false;
       }
       --tries;
-      if (!choose(candidate, wish, claim)) continue;
-      if (take(claim, request, wish, taken + 1, i + 1)) return true;
+      if (!choose(candidate, request_spec, claim)) continue;
+      if (take(claim, request, request_spec, taken + 1, i + 1)) return true;
       choice[claim].pop_back();
       if (problem) return false;
       if (alike) failed.insert(kind);
@@ -239,53 +248,53 @@ struct DeviceSearch {
     return false;
   }
 
-  const Ledger& ledger;
-  const std::vector<ClaimWishes>& claims;
+  const AllocatedDevices& allocated_devices;
+  const std::vector<ClaimRequests>& claims;
   const NodeInfo& node;
   std::size_t tries;
   std::vector<Pool> pools;
   std::vector<Candidate> candidates;
-  std::map<const DeviceWish*, std::vector<const Candidate*>> all_of;
+  std::map<const DeviceRequest*, std::vector<const Candidate*>> all_of;
   Choice choice;
   std::optional<Error> problem;  // ends the search
 };
 
-Result<ClaimWishes> read_wishes(const api::ObjectPtr& claim, const FindClass& find_class) {
-  ClaimWishes out;
+Result<ClaimRequests> read_requests(const api::ObjectPtr& claim, const FindClass& find_class) {
+  ClaimRequests out;
   out.claim = claim;
   const std::string where = "claim " + claim->key().to_string();
-  std::size_t least = 0;
+  std::size_t minimum = 0;
   for (const Value& request : (*claim)["spec"]["devices"]["requests"].items()) {
     const std::string& name = request["name"].as_string();
-    std::vector<DeviceWish> alternatives;
+    std::vector<DeviceRequest> alternatives;
     const auto add = [&](const Value& document, std::string full_name) -> Result<void> {
-      DeviceWish wish;
-      wish.name = std::move(full_name);
-      wish.request = name;
-      wish.document = &document;
+      DeviceRequest request_spec;
+      request_spec.name = std::move(full_name);
+      request_spec.request = name;
+      request_spec.document = &document;
       const std::string& class_name = document["deviceClassName"].as_string();
-      wish.device_class = find_class(class_name);
-      if (!wish.device_class) {
-        return bad_request("request " + wish.name + ": device class " + class_name +
+      request_spec.device_class = find_class(class_name);
+      if (!request_spec.device_class) {
+        return bad_request("request " + request_spec.name + ": device class " + class_name +
                            " does not exist");
       }
-      wish.all = document["allocationMode"].as_string() == "All";
-      wish.admin = document["adminAccess"].as_bool();
+      request_spec.all = document["allocationMode"].as_string() == "All";
+      request_spec.admin = document["adminAccess"].as_bool();
       const std::int64_t count = document["count"].as_int(1);
-      wish.count = static_cast<std::size_t>(
-          std::clamp<std::int64_t>(count, 1, static_cast<std::int64_t>(kMostDevices) + 1));
+      request_spec.count = static_cast<std::size_t>(
+          std::clamp<std::int64_t>(count, 1, static_cast<std::int64_t>(kMaxDevices) + 1));
       std::size_t index = 0;
-      for (const Value& s : (*wish.device_class)["spec"]["selectors"].items()) {
-        wish.selectors.emplace_back(
+      for (const Value& s : (*request_spec.device_class)["spec"]["selectors"].items()) {
+        request_spec.selectors.emplace_back(
             s["cel"]["expression"].as_string(),
             "class " + class_name + ": selector #" + std::to_string(index++));
       }
       index = 0;
       for (const Value& s : document["selectors"].items()) {
-        wish.selectors.emplace_back(s["cel"]["expression"].as_string(),
-                                    where + ": selector #" + std::to_string(index++));
+        request_spec.selectors.emplace_back(s["cel"]["expression"].as_string(),
+                                            where + ": selector #" + std::to_string(index++));
       }
-      alternatives.push_back(std::move(wish));
+      alternatives.push_back(std::move(request_spec));
       return {};
     };
     if (request["exactly"].is_object()) SKIFF_CHECK(add(request["exactly"], name));
@@ -294,30 +303,30 @@ Result<ClaimWishes> read_wishes(const api::ObjectPtr& claim, const FindClass& fi
     }
     if (alternatives.empty())
       return bad_request(where + ", request " + name + ": unknown request type");
-    std::size_t fewest = kMostDevices + 1;
-    for (const DeviceWish& wish : alternatives)
-      fewest = std::min(fewest, wish.all ? 1 : wish.count);
-    least += fewest;
+    std::size_t fewest = kMaxDevices + 1;
+    for (const DeviceRequest& request_spec : alternatives)
+      fewest = std::min(fewest, request_spec.all ? 1 : request_spec.count);
+    minimum += fewest;
     out.requests.push_back(std::move(alternatives));
   }
-  if (least > kMostDevices) {
+  if (minimum > kMaxDevices) {
     return bad_request(where + ": more devices are requested than the " +
-                       std::to_string(kMostDevices) + " that a claim can have");
+                       std::to_string(kMaxDevices) + " that a claim can have");
   }
   return out;
 }
 
 Result<Choice> Allocator::allocate(const NodeInfo& node) {
-  if (claims_.size() > kMostClaims) {
-    return bad_request("more than " + std::to_string(kMostClaims) + " claims wait for devices");
+  if (claims_.size() > kMaxClaims) {
+    return bad_request("more than " + std::to_string(kMaxClaims) + " claims wait for devices");
   }
-  const std::size_t tries = std::min(kMostTries, tries_);
-  DeviceSearch search(inventory_, ledger_, claims_, node, tries);
+  const std::size_t tries = std::min(kMaxTries, tries_);
+  DeviceSearch search(inventory_, allocated_, claims_, node, tries);
   for (const Pool& pool : search.pools) {
     if (pool.problem.empty()) continue;
-    for (const ClaimWishes& claim : claims_) {
+    for (const ClaimRequests& claim : claims_) {
       for (const auto& alternatives : claim.requests) {
-        if (std::ranges::none_of(alternatives, &DeviceWish::all)) continue;
+        if (std::ranges::none_of(alternatives, &DeviceRequest::all)) continue;
         return bad_request("claim " + claim.claim->key().to_string() + ", request " +
                            alternatives.front().request +
                            ": asks for all devices, but resource pool " + pool.name +
@@ -339,18 +348,19 @@ Result<Choice> Allocator::allocate(const NodeInfo& node) {
 }
 
 std::string Allocator::advice(const NodeInfo& node) const {
-  DeviceSearch search(inventory_, ledger_, claims_, node, kMostTries);
-  for (const ClaimWishes& claim : claims_) {
+  DeviceSearch search(inventory_, allocated_, claims_, node, kMaxTries);
+  for (const ClaimRequests& claim : claims_) {
     for (const auto& alternatives : claim.requests) {
-      const DeviceWish& wish = alternatives.back();  // the least that would do
-      const auto& matching = search.every(wish);
+      const DeviceRequest& request = alternatives.back();  // the least that would do
+      const auto& matching = search.every(request);
       const auto free = std::ranges::count_if(matching, [&](const Candidate* candidate) {
-        return wish.admin || !ledger_.taken(candidate->device->id);
+        return request.admin || !allocated_.taken(candidate->device->id);
       });
-      const std::size_t wanted = wish.all ? std::max<std::size_t>(matching.size(), 1) : wish.count;
+      const std::size_t wanted =
+          request.all ? std::max<std::size_t>(matching.size(), 1) : request.count;
       if (static_cast<std::size_t>(free) >= wanted) continue;
-      return "request " + wish.name + " of claim " + claim.claim->name() + " needs " +
-             std::to_string(wanted) + " of class " + wish.device_class->name() + ": " +
+      return "request " + request.name + " of claim " + claim.claim->name() + " needs " +
+             std::to_string(wanted) + " of class " + request.device_class->name() + ": " +
              std::to_string(matching.size()) + " of " + std::to_string(search.candidates.size()) +
              " devices match, " + std::to_string(free) + " of them free";
     }

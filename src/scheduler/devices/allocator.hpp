@@ -15,11 +15,11 @@ using FindClass = std::function<api::ObjectPtr(const std::string& device_class)>
 
 // How many devices the search may try before it gives up: combinations grow exponentially, and the
 // loop serves others too.
-inline constexpr std::size_t kMostTries = 10'000;        // for one node
-inline constexpr std::size_t kMostTriesOfPod = 100'000;  // for all nodes together
+inline constexpr std::size_t kMaxTries = 10'000;        // for one node
+inline constexpr std::size_t kMaxTriesOfPod = 100'000;  // for all nodes together
 
 // A device request, or one of its alternatives.
-struct DeviceWish {
+struct DeviceRequest {
   std::string name;            // "gpu", or "gpu/large" for an alternative
   std::string request;         // "gpu"
   const api::Value* document;  // what stands in `exactly` or in `firstAvailable`
@@ -31,17 +31,17 @@ struct DeviceWish {
   std::vector<std::pair<std::string, std::string>> selectors;
 };
 
-struct ClaimWishes {
+struct ClaimRequests {
   api::ObjectPtr claim;
-  std::vector<std::vector<DeviceWish>> requests;  // each with its alternatives, best first
+  std::vector<std::vector<DeviceRequest>> requests;  // each with its alternatives, best first
 };
 
 // bad_request: a class does not exist, or more is asked for than a claim can hold.
-Result<ClaimWishes> read_wishes(const api::ObjectPtr& claim, const FindClass& find_class);
+Result<ClaimRequests> read_requests(const api::ObjectPtr& claim, const FindClass& find_class);
 
 struct Chosen {
   const Device* device = nullptr;
-  const DeviceWish* wish = nullptr;
+  const DeviceRequest* request_spec = nullptr;
   Amounts consumed;  // of a shared device
 };
 // For each claim its devices, in the order of its requests.
@@ -51,8 +51,9 @@ struct DeviceSearch;
 class Allocator {
  public:
   // All outlive this; neither changes meanwhile.
-  Allocator(const Inventory& inventory, const Ledger& ledger, std::vector<ClaimWishes> claims)
-      : inventory_(inventory), ledger_(ledger), claims_(std::move(claims)) {}
+  Allocator(const Inventory& inventory, const AllocatedDevices& state,
+            std::vector<ClaimRequests> claims)
+      : inventory_(inventory), allocated_(state), claims_(std::move(claims)) {}
 
   // Fails with not_found if the node cannot satisfy the claims, unavailable if that is due to
   // inconsistent ResourceSlices, and bad_request for an invalid claim or class.
@@ -61,21 +62,21 @@ class Allocator {
   // After a refusal, in a few words: the first request that fails on its own, and why.
   std::string advice(const NodeInfo& node) const;
 
-  const std::vector<ClaimWishes>& claims() const noexcept { return claims_; }
+  const std::vector<ClaimRequests>& claims() const noexcept { return claims_; }
 
  private:
   const Inventory& inventory_;
-  const Ledger& ledger_;
-  std::vector<ClaimWishes> claims_;
-  std::size_t tries_ = kMostTriesOfPod;
+  const AllocatedDevices& allocated_;
+  std::vector<ClaimRequests> claims_;
+  std::size_t tries_ = kMaxTriesOfPod;
 };
 
 // status.allocation of a claim for which `chosen` was found on `node`. `new_uid` names shares of
 // devices.
-api::Value allocation_of(const ClaimWishes& claim, const std::vector<Chosen>& chosen,
+api::Value allocation_of(const ClaimRequests& claim, const std::vector<Chosen>& chosen,
                          const std::string& node, const std::function<std::string()>& new_uid);
 
 // Scores the chosen alternatives by their rank: 8 for each first choice.
-std::int64_t preference(const ClaimWishes& claim, const std::vector<Chosen>& chosen);
+std::int64_t preference(const ClaimRequests& claim, const std::vector<Chosen>& chosen);
 
 }  // namespace skiff::scheduler

@@ -9,27 +9,28 @@ using api::Quantity;
 using api::Value;
 
 // The next of min, min + step, min + 2 step...
-Quantity up_to_step(const Quantity& wish, const Value& range) {
-  const Quantity least = quantity_of(range["min"]);
-  if (wish < least) return least;
+Quantity round_up_to_step(const Quantity& request, const Value& range) {
+  const Quantity minimum = quantity_of(range["min"]);
+  if (request < minimum) return minimum;
   const std::int64_t step = quantity_of(range["step"]).value();
-  if (step <= 0) return wish;
-  const std::int64_t beyond = wish.value() - least.value();
+  if (step <= 0) return request;
+  const std::int64_t beyond = request.value() - minimum.value();
   const std::int64_t steps = beyond / step + (beyond % step != 0 ? 1 : 0);
   std::int64_t out = 0;
   if (__builtin_mul_overflow(steps, step, &out) ||
-      __builtin_add_overflow(out, least.value(), &out)) {
-    return wish;
+      __builtin_add_overflow(out, minimum.value(), &out)) {
+    return request;
   }
   return Quantity::of(out, Quantity::Format::binary_si);
 }
 
-Quantity rounded(const Quantity& wish, const Value& policy) {
-  if (policy["validRange"]["min"].is_string()) return up_to_step(wish, policy["validRange"]);
+Quantity rounded(const Quantity& request, const Value& policy) {
+  if (policy["validRange"]["min"].is_string())
+    return round_up_to_step(request, policy["validRange"]);
   for (const Value& valid : policy["validValues"].items()) {  // in ascending order
-    if (wish <= quantity_of(valid)) return quantity_of(valid);
+    if (request <= quantity_of(valid)) return quantity_of(valid);
   }
-  return wish;
+  return request;
 }
 
 bool allowed(const Quantity& amount, const Value& policy) {
@@ -47,17 +48,17 @@ bool allowed(const Quantity& amount, const Value& policy) {
 
 }  // namespace
 
-std::optional<Amounts> consumption(const Value& device, const Value& asked) {
-  const Value& wishes = asked["requests"];
-  for (const api::Member& m : wishes.members()) {
+std::optional<Amounts> consumption(const Value& device, const Value& requested) {
+  const Value& requests = requested["requests"];
+  for (const api::Member& m : requests.members()) {
     if (!device["capacity"].has(m.name)) return std::nullopt;
   }
   Amounts out;
   for (const api::Member& m : device["capacity"].members()) {
     const Value& policy = m.value["requestPolicy"];
-    const Value* wish = wishes.find(m.name);
+    const Value* request = requests.find(m.name);
     const Value& preset = policy["default"].is_string() ? policy["default"] : m.value["value"];
-    const Quantity amount = wish ? rounded(quantity_of(*wish), policy) : quantity_of(preset);
+    const Quantity amount = request ? rounded(quantity_of(*request), policy) : quantity_of(preset);
     if (!allowed(amount, policy)) return std::nullopt;
     out.emplace(m.name, amount);
   }

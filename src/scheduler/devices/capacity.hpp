@@ -8,10 +8,10 @@
 
 namespace skiff::scheduler {
 
-// `asked` is {requests: {name: quantity}}, or null. An unspecified capacity takes the policy's
+// `requested` is {requests: {name: quantity}}, or null. An unspecified capacity takes the policy's
 // default, or the whole capacity; requests are rounded up to an allowed value. Returns nullopt if
 // the device lacks a requested capacity or its policy rejects the request.
-std::optional<Amounts> consumption(const api::Value& device, const api::Value& asked);
+std::optional<Amounts> consumption(const api::Value& device, const api::Value& requested);
 
 // Whether `more` can be had of the device beside what its shares take already.
 bool has_room(const api::Value& device, const Amounts& taken, const Amounts& more);

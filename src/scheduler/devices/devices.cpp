@@ -11,7 +11,7 @@ using api::Value;
 const client::Ref kClasses{"resource.k8s.io", "v1", "deviceclasses"};
 const client::Ref kSlices{"resource.k8s.io", "v1", "resourceslices"};
 constexpr const char* kFinalizer = "resource.kubernetes.io/delete-protection";
-constexpr int kMostConflicts = 5;
+constexpr int kMaxConflicts = 5;
 constexpr const char* kByPod = "scheduler: uid of the pod whose extended resources it has";
 
 // Until the claim is made.
@@ -38,7 +38,7 @@ enum class Readiness : std::uint8_t { ready, waiting, failed };
 
 // Some devices have to be attached to a node first; their drivers say when that is done
 // (KEP-5007).
-Readiness readiness(const api::Object& claim, std::string& why) {
+Readiness readiness(const api::Object& claim, std::string& reason) {
   const Value& status = claim["status"];
   const auto is_true = [](const Value& device, const Value& type) {
     return std::ranges::any_of(device["conditions"].items(), [&](const Value& c) {
@@ -55,7 +55,7 @@ Readiness readiness(const api::Object& claim, std::string& why) {
     if (device == devices.end()) return Readiness::waiting;
     for (const Value& type : result["bindingFailureConditions"].items()) {
       if (!is_true(*device, type)) continue;
-      why = "device " + result["device"].as_string() + " reports " + type.as_string();
+      reason = "device " + result["device"].as_string() + " reports " + type.as_string();
       return Readiness::failed;
     }
     for (const Value& type : result["bindingConditions"].items()) {
@@ -65,9 +65,9 @@ Readiness readiness(const api::Object& claim, std::string& why) {
   return Readiness::ready;
 }
 
-bool is_late(const api::Object& claim, WallTime now, Duration patience) {
+bool is_late(const api::Object& claim, WallTime now, Duration timeout) {
   const auto since = parse_time(claim["status"]["allocation"]["allocationTimestamp"].as_string());
-  return since && now - *since > patience;
+  return since && now - *since > timeout;
 }
 
 bool allocated(const api::Object& claim) { return claim["status"]["allocation"].is_object(); }
@@ -104,15 +104,15 @@ Devices::Devices(Env env, client::Client& client, client::InformerFactory& infor
 }
 
 void Devices::on_claim(const ObjectPtr& old, const ObjectPtr& now) {
-  if (old) ledger_.remove((*old)["status"]["allocation"]);
-  if (now) ledger_.add((*now)["status"]["allocation"]);
+  if (old) allocated_.remove((*old)["status"]["allocation"]);
+  if (now) allocated_.add((*now)["status"]["allocation"]);
   // What it says itself need not be remembered.
   for (const ObjectPtr& claim : {old, now}) {
     if (!claim) continue;
     const auto promise = promises_.find(claim->uid());
     const bool gone = !now || now->uid() != claim->uid();
     if (promise == promises_.end() || !(gone || allocated(*now))) continue;
-    ledger_.remove(promise->second.allocation);
+    allocated_.remove(promise->second.allocation);
     promises_.erase(promise);
   }
   claims_changed_.notify_all();
@@ -207,10 +207,10 @@ DeviceDemand Devices::demand_of(const PodInfo& pod) const {
     if (selector.is_object()) {
       held.nodes = NodeAffinityTerms::require(selector);
     }
-    std::string why;
-    const Readiness state = readiness(*claim, why);
+    std::string reason;
+    const Readiness state = readiness(*claim, reason);
     held.lost = state == Readiness::failed ||
-                (state == Readiness::waiting && is_late(*claim, env_.clock->wall(), patience_));
+                (state == Readiness::waiting && is_late(*claim, env_.clock->wall(), timeout_));
     out.held.push_back(std::move(held));
   }
   return out;
@@ -224,24 +224,24 @@ Result<Allocator> Devices::allocator_for(const PodInfo& pod, const DeviceDemand&
     claim.member("metadata").set("uid", extended_uid(pod.uid));
     claims.push_back(api::Object::make(std::move(claim)));
   }
-  std::vector<ClaimWishes> wishes;
+  std::vector<ClaimRequests> requests;
   for (const ObjectPtr& claim : claims) {
-    SKIFF_TRY(ClaimWishes one, read_wishes(claim, [this](const std::string& name) {
+    SKIFF_TRY(ClaimRequests one, read_requests(claim, [this](const std::string& name) {
                 return classes_.get("", name);
               }));
-    wishes.push_back(std::move(one));
+    requests.push_back(std::move(one));
   }
-  return Allocator(inventory_, ledger_, std::move(wishes));
+  return Allocator(inventory_, allocated_, std::move(requests));
 }
 
 void Devices::reserve(const PodInfo& pod, const std::string& node, const Allocator& allocator,
                       const Choice& choice) {
   for (std::size_t i = 0; i < choice.size(); ++i) {
-    const ClaimWishes& claim = allocator.claims()[i];
+    const ClaimRequests& claim = allocator.claims()[i];
     Value allocation =
         allocation_of(claim, choice[i], node, [this] { return env_.random->uuid(); });
-    ledger_.add(allocation);
-    Promise promise{pod.uid, std::move(allocation), false, {}};
+    allocated_.add(allocation);
+    Reservation promise{pod.uid, std::move(allocation), false, {}};
     if (claim.claim->uid() == extended_uid(pod.uid)) {
       promise.claim = claim.claim->root();
       promise.claim.member("metadata").erase("uid");
@@ -258,7 +258,7 @@ void Devices::settle(const PodInfo& pod) {
       ++at;
       continue;
     }
-    ledger_.remove(at->second.allocation);
+    allocated_.remove(at->second.allocation);
     at = promises_.erase(at);
     freed = true;
   }
@@ -272,16 +272,16 @@ Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
   Value allocation = promise.mapped().allocation;
   const Value requests = claim["spec"]["devices"]["requests"];
   client::Ref at = kResourceClaims.in(pod->key.ns);
-  const auto made = co_await client_.create(std::move(at), std::move(claim));
-  if (!made) {
-    ledger_.remove(allocation);
-    co_return annotate(made.error(), "create claim for extended resources");
+  const auto created = co_await client_.create(std::move(at), std::move(claim));
+  if (!created) {
+    allocated_.remove(allocation);
+    co_return annotate(created.error(), "create claim for extended resources");
   }
-  promise.key() = (*made)->uid();
+  promise.key() = (*created)->uid();
   promises_.insert(std::move(promise));
-  const auto stored = co_await store(pod, *made, std::move(allocation));
+  const auto stored = co_await store(pod, *created, std::move(allocation));
   if (!stored) {
-    client::Ref unused = kResourceClaims.at((*made)->key());
+    client::Ref unused = kResourceClaims.at((*created)->key());
     co_await client_.remove(std::move(unused));
     co_return stored.error();
   }
@@ -296,11 +296,11 @@ Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
         requests.items(), [&](const Value& r) { return r["name"] == m["requestName"]; });
     if (claimed) mappings.push_back(m);
   }
-  status.set("resourceClaimName", (*made)->name());
+  status.set("resourceClaimName", (*created)->name());
   client::Ref of_pod = client::resources::kPods.at(pod->key).sub("status");
-  const auto told =
+  const auto notified =
       co_await client_.patch(std::move(of_pod), api::PatchType::merge, std::move(patch));
-  if (!told) co_return told.error();
+  if (!notified) co_return notified.error();
   co_return Result<void>{};
 }
 
@@ -325,7 +325,7 @@ Task<Result<void>> Devices::store(PodInfoPtr pod, ObjectPtr claim, Value allocat
   const std::string where = "claim " + claim->key().to_string();
   Result<ObjectPtr> written =
       Error{Code::conflict, where + " has too many concurrent modifications"};
-  for (int i = 0; i < kMostConflicts; ++i) {
+  for (int i = 0; i < kMaxConflicts; ++i) {
     if (i > 0) {
       SKIFF_CO_TRY(claim, co_await client_.get(at));
     }
@@ -370,17 +370,17 @@ Task<Result<void>> Devices::store(PodInfoPtr pod, ObjectPtr claim, Value allocat
 }
 
 Task<Result<void>> Devices::wait_ready(PodInfoPtr pod) {
-  const TimePoint end = env_.clock->now() + patience_;
+  const TimePoint end = env_.clock->now() + timeout_;
   for (;;) {
     bool waits = false;
     for (const std::string& name : claims_of(*pod->object)) {
       const ObjectPtr claim = claims_.get(pod->key.ns, name);
       // The cache may be behind what store() has just written.
       const bool behind = claim && promises_.contains(claim->uid());
-      std::string why;
-      const Readiness state = claim && !behind ? readiness(*claim, why) : Readiness::waiting;
+      std::string reason;
+      const Readiness state = claim && !behind ? readiness(*claim, reason) : Readiness::waiting;
       if (state == Readiness::failed) {
-        co_return Error{Code::unavailable, "device binding failed: claim " + name + ": " + why};
+        co_return Error{Code::unavailable, "device binding failed: claim " + name + ": " + reason};
       }
       waits = waits || state == Readiness::waiting;
     }

@@ -53,7 +53,7 @@ class Devices {
   bool concerns(const PodInfo& pod) const;
 
   // How long devices may take to get ready (bindingConditions).
-  void set_patience(Duration patience) { patience_ = patience; }
+  void set_timeout(Duration timeout) { timeout_ = timeout; }
 
   // Returns a claim that gates the pod's scheduling, or "".
   std::string waits_for(const api::Object& pod) const;
@@ -77,7 +77,7 @@ class Devices {
   std::optional<client::Write> give_back(const PodInfo& pod, const Snapshot& snapshot) const;
 
  private:
-  struct Promise {
+  struct Reservation {
     std::string pod;  // uid
     api::Value allocation;
     bool written = false;
@@ -95,11 +95,11 @@ class Devices {
   client::Informer& claims_;
   client::Informer& classes_;
   Changed changed_;
-  Duration patience_ = std::chrono::minutes(10);
+  Duration timeout_ = std::chrono::minutes(10);
   ResourceClasses resources_;
   Inventory inventory_;
-  Ledger ledger_;
-  std::map<std::string, Promise> promises_;  // by the claim's uid
+  AllocatedDevices allocated_;
+  std::map<std::string, Reservation> promises_;  // by the claim's uid
   Signal claims_changed_;
 };
 

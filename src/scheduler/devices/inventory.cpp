@@ -7,7 +7,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::size_t kMostAnswers = 64;  // expressions remembered for a device
+constexpr std::size_t kMaxCachedMatches = 64;  // expressions remembered for a device
 
 Amounts amounts(const Value& counters) {
   Amounts out;
@@ -19,11 +19,11 @@ Amounts amounts(const Value& counters) {
 
 // Compiled once, however many devices are asked.
 const Result<api::DeviceSelector>& compiled(const std::string& expression) {
-  constexpr std::size_t kMost = 256;
+  constexpr std::size_t kMax = 256;
   static thread_local std::unordered_map<std::string, Result<api::DeviceSelector>> known;
   const auto at = known.find(expression);
   if (at != known.end()) return at->second;
-  if (known.size() >= kMost) known.clear();
+  if (known.size() >= kMax) known.clear();
   return known.emplace(expression, api::DeviceSelector::compile(expression)).first->second;
 }
 
@@ -105,13 +105,13 @@ const Value& Device::attribute(const std::string& name) const {
 const Result<bool>& Device::satisfies(const std::string& expression) const {
   const auto at = answers_.find(expression);
   if (at != answers_.end()) return at->second;
-  if (answers_.size() >= kMostAnswers) answers_.clear();
+  if (answers_.size() >= kMaxCachedMatches) answers_.clear();
   const auto& selector = compiled(expression);
-  Result<bool> answer = selector ? selector->matches(driver, *document) : selector.error();
-  if (!answer) {
-    answer = annotate(answer.error(), selector ? "CEL runtime error" : "CEL compile error");
+  Result<bool> result = selector ? selector->matches(driver, *document) : selector.error();
+  if (!result) {
+    result = annotate(result.error(), selector ? "CEL runtime error" : "CEL compile error");
   }
-  return answers_.emplace(expression, std::move(answer)).first->second;
+  return answers_.emplace(expression, std::move(result)).first->second;
 }
 
 Slice::Slice(api::ObjectPtr slice) : object(std::move(slice)) {

@@ -4,7 +4,7 @@
 
 namespace skiff::scheduler::plugins {
 
-Result<Duration> DynamicResources::patience(const api::Value& args) {
+Result<Duration> DynamicResources::wait_timeout(const api::Value& args) {
   const api::Value& text = args["bindingTimeout"];
   if (text.is_null()) return std::chrono::minutes(10);
   SKIFF_TRY(const Duration out, api::parse_go_duration(text.as_string()));
@@ -38,30 +38,30 @@ Result<Allocator>& DynamicResources::allocator_for(Search& search, const PodInfo
   }
   const auto known = search.allocators.find(lacking);
   if (known != search.allocators.end()) return known->second;
-  auto made = devices_.allocator_for(pod, search.demand, lacking);
-  return search.allocators.emplace(std::move(lacking), std::move(made)).first->second;
+  auto created = devices_.allocator_for(pod, search.demand, lacking);
+  return search.allocators.emplace(std::move(lacking), std::move(created)).first->second;
 }
 
-Verdict DynamicResources::filter(const CycleState& cycle, const PodInfo& pod,
-                                 const NodeInfo& node) const {
+Status DynamicResources::filter(const CycleState& cycle, const PodInfo& pod,
+                                const NodeInfo& node) const {
   const auto* state = cycle.get<State>(slot_);
-  if (state == nullptr) return Verdict::yes();
+  if (state == nullptr) return Status::yes();
   Search& search = *state->search;
-  if (!search.demand.missing.empty()) return Verdict::never(search.demand.missing);
+  if (!search.demand.missing.empty()) return Status::never(search.demand.missing);
   for (const DeviceDemand::Held& held : search.demand.held) {
-    if (!held.usable_on(node)) return Verdict::never("resourceclaim not available on the node");
+    if (!held.usable_on(node)) return Status::never("resourceclaim not available on the node");
   }
   Result<Allocator>& allocator = allocator_for(search, pod, node);
-  if (!allocator) return Verdict::never(allocator.error().message);
-  if (allocator->claims().empty()) return Verdict::yes();
+  if (!allocator) return Status::never(allocator.error().message);
+  if (allocator->claims().empty()) return Status::yes();
   auto choice = allocator->allocate(node);
   if (!choice) {
-    const std::string& why = choice.error().message;
+    const std::string& reason = choice.error().message;
     // Whoever lets it run elsewhere hides what is wrong with a claim or a class.
-    return choice.error().code == Code::bad_request ? Verdict::wrong(why) : Verdict::never(why);
+    return choice.error().code == Code::bad_request ? Status::wrong(reason) : Status::never(reason);
   }
   search.found.insert_or_assign(node.name, std::pair(&*allocator, std::move(*choice)));
-  return Verdict::yes();
+  return Status::yes();
 }
 
 std::string DynamicResources::advice(const CycleState& cycle, const PodInfo& pod,

@@ -14,22 +14,22 @@ class DynamicResources final : public GatePlugin,
  public:
   // From DynamicResourcesArgs: bindingTimeout, 10 minutes when there is none. filterTimeout means
   // nothing: the search has limits of its own.
-  static Result<Duration> patience(const api::Value& args);
+  static Result<Duration> wait_timeout(const api::Value& args);
 
   explicit DynamicResources(Devices& devices) : devices_(devices) {}
   std::string_view name() const override { return "DynamicResources"; }
   bool skips(const CycleState& state, const PodInfo&) const override { return !state.has(slot_); }
-  Changes helped_by() const override {
-    return change::node_came | change::node_labels | change::node_resources | change::devices;
+  Changes retry_on() const override {
+    return change::node_added | change::node_labels | change::node_resources | change::devices;
   }
   std::string holds(const PodInfo&) const override;
   void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   void normalize(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
                  std::vector<std::int64_t>&) const override;
-  bool cares_for(const PodInfo& pod) const override { return devices_.concerns(pod); }
+  bool is_interested(const PodInfo& pod) const override { return devices_.concerns(pod); }
   void reserved(const PodInfo&, const std::string& node) override;
   Task<Result<bool>> bind(PodInfoPtr, std::string node) override;
   void finished(const PodInfo&, const std::string& node, bool bound) override;

@@ -10,14 +10,14 @@ using CountsByKey = std::map<std::string, DomainCounts>;
 struct AffinityState final : PluginState {
   std::vector<DomainCounts> affinity;       // per required affinity term of the pod
   std::vector<DomainCounts> anti_affinity;  // per required anti-affinity term of the pod
-  CountsByKey repelled;                     // existing pods that forbid a domain
+  CountsByKey existing_anti_affinity;       // existing pods that forbid a domain
   CountsByKey preferred;                    // summed weights
-  bool means_itself = false;                // the pod matches its own affinity terms
+  bool matches_self = false;                // the pod matches its own affinity terms
   const Snapshot* snapshot = nullptr;
 
   // Nobody whom the pod wants to be near to is anywhere, so it may be the first.
   bool first_of_its_group() const {
-    return means_itself &&
+    return matches_self &&
            std::ranges::all_of(affinity, [](const DomainCounts& d) { return d.total() == 0; });
   }
 };
@@ -47,7 +47,7 @@ void InterPodAffinity::prepare(CycleState& cycle, const PodInfo& pod,
   for (const auto& term : pod.anti_affinity) {
     state->anti_affinity.emplace_back(snapshot, term.topology_key);
   }
-  state->means_itself = matches_all(pod.affinity, pod, snapshot);
+  state->matches_self = matches_all(pod.affinity, pod, snapshot);
   state->snapshot = &snapshot;
   cycle.set(slot_, std::move(state));
   // Most clusters have no affinity at all: then no pod needs to be looked at.
@@ -60,7 +60,7 @@ void InterPodAffinity::prepare(CycleState& cycle, const PodInfo& pod,
 
 bool InterPodAffinity::skips(const CycleState& cycle, const PodInfo& pod) const {
   const auto* state = cycle.get<AffinityState>(slot_);
-  return !pod.has_affinity() && state->repelled.empty() && state->preferred.empty();
+  return !pod.has_affinity() && state->existing_anti_affinity.empty() && state->preferred.empty();
 }
 
 void InterPodAffinity::moved(CycleState& cycle, const PodInfo& pod, const PodInfo& other,
@@ -86,29 +86,29 @@ void InterPodAffinity::moved(CycleState& cycle, const PodInfo& pod, const PodInf
     for (const auto& t : of.preferred_affinity) weigh(state.preferred, t, meant, t.weight);
     for (const auto& t : of.preferred_anti_affinity) weigh(state.preferred, t, meant, -t.weight);
   };
-  for (const auto& term : other.anti_affinity) weigh(state.repelled, term, pod, 1);
+  for (const auto& term : other.anti_affinity) weigh(state.existing_anti_affinity, term, pod, 1);
   for (const auto& term : other.affinity) weigh(state.preferred, term, pod, required_weight_);
   preferences(pod, other);
   if (!only_own_terms_ || pod.has_affinity()) preferences(other, pod);
 }
 
-Verdict InterPodAffinity::filter(const CycleState& cycle, const PodInfo&,
-                                 const NodeInfo& node) const {
+Status InterPodAffinity::filter(const CycleState& cycle, const PodInfo&,
+                                const NodeInfo& node) const {
   const auto* state = cycle.get<AffinityState>(slot_);
   for (const DomainCounts& near : state->affinity) {
     if (!near.covers(node) || (near.at(node) == 0 && !state->first_of_its_group())) {
-      return Verdict::never("node(s) didn't match pod affinity rules");
+      return Status::never("node(s) didn't match pod affinity rules");
     }
   }
   for (const DomainCounts& shunned : state->anti_affinity) {
-    if (shunned.at(node) > 0) return Verdict::no("node(s) didn't match pod anti-affinity rules");
+    if (shunned.at(node) > 0) return Status::no("node(s) didn't match pod anti-affinity rules");
   }
-  for (const auto& [key, repelling] : state->repelled) {
+  for (const auto& [key, repelling] : state->existing_anti_affinity) {
     if (repelling.at(node) > 0) {
-      return Verdict::no("node(s) didn't satisfy existing pods anti-affinity rules");
+      return Status::no("node(s) didn't satisfy existing pods anti-affinity rules");
     }
   }
-  return Verdict::yes();
+  return Status::yes();
 }
 
 std::int64_t InterPodAffinity::score(const CycleState& cycle, const PodInfo&,

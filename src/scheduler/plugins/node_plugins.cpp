@@ -10,7 +10,7 @@ struct ImageSpread final : PluginState {
   std::vector<double> share;  // of nodes that hold each image of the pod
 };
 
-bool repels(const Taint& taint) {
+bool is_untolerated(const Taint& taint) {
   return taint.effect == "NoSchedule" || taint.effect == "NoExecute";
 }
 
@@ -20,10 +20,10 @@ std::string SchedulingGates::holds(const PodInfo& pod) const {
   return pod.gated ? "waiting for its scheduling gates to be removed" : "";
 }
 
-Verdict NodeUnschedulable::filter(const CycleState&, const PodInfo& pod,
-                                  const NodeInfo& node) const {
-  if (!node.unschedulable || pod.tolerates(kUnschedulableTaint)) return Verdict::yes();
-  return Verdict::never("node(s) were unschedulable");
+Status NodeUnschedulable::filter(const CycleState&, const PodInfo& pod,
+                                 const NodeInfo& node) const {
+  if (!node.unschedulable || pod.tolerates(kUnschedulableTaint)) return Status::yes();
+  return Status::never("node(s) were unschedulable");
 }
 
 std::string NodeUnschedulable::advice(const CycleState&, const PodInfo&,
@@ -31,26 +31,26 @@ std::string NodeUnschedulable::advice(const CycleState&, const PodInfo&,
   return "kubectl uncordon " + node.name;
 }
 
-Verdict NodeName::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
-  if (pod.node_name.empty() || pod.node_name == node.name) return Verdict::yes();
-  return Verdict::never("node(s) didn't match the requested node name");
+Status NodeName::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
+  if (pod.node_name.empty() || pod.node_name == node.name) return Status::yes();
+  return Status::never("node(s) didn't match the requested node name");
 }
 
-Verdict TaintToleration::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
+Status TaintToleration::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
   for (const Taint& taint : node.taints) {
-    if (repels(taint) && !pod.tolerates(taint)) {
+    if (is_untolerated(taint) && !pod.tolerates(taint)) {
       // Without naming it: taints may say more of a node than users of pods are meant to know.
-      return Verdict::never("node(s) had untolerated taint(s)");
+      return Status::never("node(s) had untolerated taint(s)");
     }
   }
-  return Verdict::yes();
+  return Status::yes();
 }
 
 std::string TaintToleration::advice(const CycleState&, const PodInfo& pod,
                                     const NodeInfo& node) const {
   std::string out;
   for (const Taint& taint : node.taints) {
-    if (!repels(taint) || pod.tolerates(taint)) continue;
+    if (!is_untolerated(taint) || pod.tolerates(taint)) continue;
     out += (out.empty() ? "the pod must tolerate " : ", ") + taint.key +
            (taint.value.empty() ? "" : "=" + taint.value) + ":" + taint.effect;
   }
@@ -72,12 +72,12 @@ void TaintToleration::normalize(const CycleState&, const PodInfo&,
 
 NodeAffinity::NodeAffinity(const api::Value& added) : added_(NodeAffinityTerms::parse(added)) {}
 
-Verdict NodeAffinity::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
+Status NodeAffinity::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
   if (!added_.allows(node.labels, node.name)) {
-    return Verdict::never("node(s) didn't match scheduler-enforced node affinity");
+    return Status::never("node(s) didn't match scheduler-enforced node affinity");
   }
-  if (pod.node_affinity.allows(node.labels, node.name)) return Verdict::yes();
-  return Verdict::never("node(s) didn't match Pod's node affinity/selector");
+  if (pod.node_affinity.allows(node.labels, node.name)) return Status::yes();
+  return Status::never("node(s) didn't match Pod's node affinity/selector");
 }
 
 std::string NodeAffinity::advice(const CycleState&, const PodInfo& pod,
@@ -102,18 +102,18 @@ void NodeAffinity::normalize(const CycleState&, const PodInfo&, const std::vecto
   normalize_by_max(scores, false);
 }
 
-Verdict NodePorts::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
-  if (pod.host_ports.empty()) return Verdict::yes();
+Status NodePorts::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
+  if (pod.host_ports.empty()) return Status::yes();
   for (const PodInfoPtr& other : node.pods) {
     for (const HostPort& used : other->host_ports) {
       for (const HostPort& wanted : pod.host_ports) {
         if (wanted.conflicts(used)) {
-          return Verdict::no("node(s) didn't have free ports for the requested pod ports");
+          return Status::no("node(s) didn't have free ports for the requested pod ports");
         }
       }
     }
   }
-  return Verdict::yes();
+  return Status::yes();
 }
 
 std::string NodePorts::advice(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {

@@ -26,8 +26,8 @@ class NodeUnschedulable final : public FilterPlugin {
  public:
   std::string_view name() const override { return "NodeUnschedulable"; }
   Sharing sharing() const override { return Sharing::answers; }
-  Changes helped_by() const override { return change::node_came | change::node_taints; }
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Changes retry_on() const override { return change::node_added | change::node_taints; }
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
 
@@ -36,8 +36,8 @@ class NodeName final : public FilterPlugin {
  public:
   std::string_view name() const override { return "NodeName"; }
   Sharing sharing() const override { return Sharing::answers; }
-  Changes helped_by() const override { return change::node_came; }
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Changes retry_on() const override { return change::node_added; }
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
 
 // Refuses untolerated NoSchedule and NoExecute taints; prefers fewer untolerated PreferNoSchedule
@@ -46,8 +46,8 @@ class TaintToleration final : public FilterPlugin, public ScorePlugin {
  public:
   std::string_view name() const override { return "TaintToleration"; }
   Sharing sharing() const override { return Sharing::answers; }
-  Changes helped_by() const override { return change::node_came | change::node_taints; }
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Changes retry_on() const override { return change::node_added | change::node_taints; }
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   void normalize(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
@@ -61,8 +61,8 @@ class NodeAffinity final : public FilterPlugin, public ScorePlugin {
   explicit NodeAffinity(const api::Value& added = {});
   std::string_view name() const override { return "NodeAffinity"; }
   Sharing sharing() const override { return Sharing::answers; }
-  Changes helped_by() const override { return change::node_came | change::node_labels; }
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Changes retry_on() const override { return change::node_added | change::node_labels; }
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   void normalize(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
@@ -77,20 +77,20 @@ class NodePorts final : public FilterPlugin {
  public:
   std::string_view name() const override { return "NodePorts"; }
   Sharing sharing() const override { return Sharing::answers; }
-  Changes helped_by() const override { return change::node_came | change::pod_left; }
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Changes retry_on() const override { return change::node_added | change::pod_deleted; }
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
 
 // A resource by which nodes are compared.
-struct WeighedResource {
+struct WeightedResource {
   enum class Kind : std::uint8_t { cpu, memory, ephemeral_storage, extended };
   Kind kind = Kind::cpu;
   std::string name;
   std::int64_t weight = 1;
   std::int64_t of(const Resources& r) const;
   // [{name, weight}]; CPU and memory when there are none.
-  static std::vector<WeighedResource> list(const api::Value& specs);
+  static std::vector<WeightedResource> list(const api::Value& specs);
 };
 
 // Requests against allocatable. Scores by how full a node would be.
@@ -101,11 +101,11 @@ class NodeResourcesFit final : public FilterPlugin, public ScorePlugin {
   static Result<PluginPtr> make(const api::Value& args);
   std::string_view name() const override { return "NodeResourcesFit"; }
   Sharing sharing() const override { return Sharing::answers; }
-  Changes helped_by() const override {
-    return change::node_came | change::node_resources | change::pod_left | change::devices;
+  Changes retry_on() const override {
+    return change::node_added | change::node_resources | change::pod_deleted | change::devices;
   }
   void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
@@ -115,7 +115,7 @@ class NodeResourcesFit final : public FilterPlugin, public ScorePlugin {
   std::int64_t rate(std::int64_t used, std::int64_t capacity) const;
 
   Strategy strategy_ = Strategy::least_allocated;
-  std::vector<WeighedResource> resources_ = WeighedResource::list({});
+  std::vector<WeightedResource> resources_ = WeightedResource::list({});
   std::vector<std::pair<std::int64_t, std::int64_t>> shape_;  // percent used -> score
   std::vector<std::string> ignored_;                          // names; a group ends with '/'
 };
@@ -124,13 +124,13 @@ class NodeResourcesFit final : public FilterPlugin, public ScorePlugin {
 class NodeResourcesBalancedAllocation final : public ScorePlugin {
  public:
   explicit NodeResourcesBalancedAllocation(const api::Value& resources = {})
-      : resources_(WeighedResource::list(resources)) {}
+      : resources_(WeightedResource::list(resources)) {}
   std::string_view name() const override { return "NodeResourcesBalancedAllocation"; }
   Sharing sharing() const override { return Sharing::answers; }
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
-  std::vector<WeighedResource> resources_;
+  std::vector<WeightedResource> resources_;
 };
 
 // topologySpreadConstraints (KEP-895). Pods without any are spread over nodes and zones with the
@@ -142,20 +142,20 @@ class PodTopologySpread final : public FilterPlugin, public ScorePlugin {
   std::string_view name() const override { return "PodTopologySpread"; }
   Sharing sharing() const override { return Sharing::state; }
   bool skips(const CycleState&, const PodInfo&) const override;
-  Changes helped_by() const override {
-    return change::node_came | change::node_left | change::node_labels | change::node_taints |
-           change::pod_left | change::pod_came;
+  Changes retry_on() const override {
+    return change::node_added | change::node_deleted | change::node_labels | change::node_taints |
+           change::pod_deleted | change::pod_added;
   }
   void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
   void moved(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&, int) const override;
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   void normalize(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
                  std::vector<std::int64_t>&) const override;
 
  private:
-  bool by_system_ = true;                   // else: by these, which may be none
+  bool system_defaulted_ = true;            // else: by these, which may be none
   std::vector<SpreadConstraint> defaults_;  // without selectors
 };
 
@@ -167,13 +167,13 @@ class InterPodAffinity final : public FilterPlugin, public ScorePlugin {
   std::string_view name() const override { return "InterPodAffinity"; }
   Sharing sharing() const override { return Sharing::state; }
   bool skips(const CycleState&, const PodInfo&) const override;
-  Changes helped_by() const override {
-    return change::node_came | change::node_labels | change::pod_left | change::pod_came |
+  Changes retry_on() const override {
+    return change::node_added | change::node_labels | change::pod_deleted | change::pod_added |
            change::namespaces;
   }
   void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
   void moved(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&, int) const override;
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   void normalize(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
                  std::vector<std::int64_t>&) const override;

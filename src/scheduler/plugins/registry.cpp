@@ -55,7 +55,7 @@ constexpr BuiltIn kBuiltIn[] = {
     // The scheduler makes it itself, with the devices it knows: here only its args are looked at.
     {"DynamicResources",
      [](const Value& args, const Storage*) -> Result<PluginPtr> {
-       SKIFF_CHECK(DynamicResources::patience(args));
+       SKIFF_CHECK(DynamicResources::wait_timeout(args));
        return PluginPtr();
      }},
     {"DefaultPreemption", inherent},

@@ -55,7 +55,7 @@ std::string shown(const std::string& resource, std::int64_t amount) {
 
 }  // namespace
 
-std::int64_t WeighedResource::of(const Resources& r) const {
+std::int64_t WeightedResource::of(const Resources& r) const {
   switch (kind) {
     case Kind::cpu:
       return r.milli_cpu;
@@ -69,11 +69,11 @@ std::int64_t WeighedResource::of(const Resources& r) const {
   return amount_of(r, name);
 }
 
-std::vector<WeighedResource> WeighedResource::list(const Value& specs) {
+std::vector<WeightedResource> WeightedResource::list(const Value& specs) {
   if (specs.empty()) return {{Kind::cpu, "cpu", 1}, {Kind::memory, "memory", 1}};
-  std::vector<WeighedResource> out;
+  std::vector<WeightedResource> out;
   for (const Value& spec : specs.items()) {
-    WeighedResource r;
+    WeightedResource r;
     r.name = spec["name"].as_string();
     r.weight = std::max<std::int64_t>(1, spec["weight"].as_int());
     r.kind = r.name == "cpu"                 ? Kind::cpu
@@ -94,7 +94,7 @@ Result<PluginPtr> NodeResourcesFit::make(const Value& args) {
     out->ignored_.push_back(group.as_string() + "/");
   }
   const Value& strategy = args["scoringStrategy"];
-  out->resources_ = WeighedResource::list(strategy["resources"]);
+  out->resources_ = WeightedResource::list(strategy["resources"]);
   const std::string_view type = strategy["type"].as_string_or("LeastAllocated");
   if (type == "MostAllocated") {
     out->strategy_ = Strategy::most_allocated;
@@ -139,13 +139,13 @@ bool NodeResourcesFit::leaves_to_claims(const CycleState& cycle, const std::stri
          amount_of(node.allocatable, resource) == 0;
 }
 
-Verdict NodeResourcesFit::filter(const CycleState& cycle, const PodInfo& pod,
-                                 const NodeInfo& node) const {
-  Verdict verdict;
+Status NodeResourcesFit::filter(const CycleState& cycle, const PodInfo& pod,
+                                const NodeInfo& node) const {
+  Status status;
   const auto refuse = [&](std::string reason, bool lasting = false) {
-    verdict.fits = false;
-    verdict.lasting = verdict.lasting || lasting;
-    verdict.reasons.push_back(std::move(reason));
+    status.fits = false;
+    status.lasting = status.lasting || lasting;
+    status.reasons.push_back(std::move(reason));
   };
   const Resources& want = pod.requests;
   const Resources& have = node.allocatable;
@@ -167,7 +167,7 @@ Verdict NodeResourcesFit::filter(const CycleState& cycle, const PodInfo& pod,
     if (amount <= 0 || amount <= left || ignores(name)) continue;
     if (!leaves_to_claims(cycle, name, node)) refuse("Insufficient " + name, amount > all);
   }
-  return verdict;
+  return status;
 }
 
 std::string NodeResourcesFit::advice(const CycleState&, const PodInfo& pod,
@@ -218,10 +218,10 @@ std::int64_t NodeResourcesFit::score(const CycleState&, const PodInfo& pod,
   const Resources& want = exact ? pod.requests : pod.nonzero_requests;
   std::int64_t sum = 0;
   std::int64_t weights = 0;
-  for (const WeighedResource& r : resources_) {
+  for (const WeightedResource& r : resources_) {
     const std::int64_t wanted = r.of(want);
     const std::int64_t capacity = r.of(node.allocatable);
-    if (capacity <= 0 || (wanted == 0 && r.kind == WeighedResource::Kind::extended)) continue;
+    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::extended)) continue;
     const std::int64_t rated = rate(r.of(used) + wanted, capacity);
     if (exact && rated == 0) continue;  // says nothing, as upstream has it
     sum += rated * r.weight;
@@ -235,11 +235,11 @@ std::int64_t NodeResourcesBalancedAllocation::score(const CycleState&, const Pod
   Balance before;
   Balance after;
   bool asks = false;
-  for (const WeighedResource& r : resources_) {
+  for (const WeightedResource& r : resources_) {
     const std::int64_t wanted = r.of(pod.requests);
     const std::int64_t capacity = r.of(node.allocatable);
     asks = asks || wanted > 0;
-    if (capacity <= 0 || (wanted == 0 && r.kind == WeighedResource::Kind::extended)) continue;
+    if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::extended)) continue;
     before.add(r.of(node.requested), capacity);
     after.add(r.of(node.requested) + wanted, capacity);
   }

@@ -124,7 +124,7 @@ std::unique_ptr<Family> family_of(const PodInfo& pod, const Snapshot& snapshot) 
   auto out = std::make_unique<Family>(members, snapshot);
   if (owned) {
     for (const auto& [node, pods] : snapshot.siblings(pod.controller_uid)) {
-      if (node->position != NodeInfo::kNowhere) out->add(*node, pods);
+      if (node->position != NodeInfo::kNoDomain) out->add(*node, pods);
     }
   } else {
     for (const NodeInfo* node : snapshot.nodes()) {
@@ -145,8 +145,8 @@ double penalty(std::int64_t pods, double weight, std::int64_t max_skew) {
 Result<PluginPtr> PodTopologySpread::make(const api::Value& args) {
   auto out = std::make_unique<PodTopologySpread>();
   const api::Value& given = args["defaultConstraints"];
-  out->by_system_ = args["defaultingType"].as_string_or("System") == "System";
-  if (out->by_system_ && !given.empty()) {
+  out->system_defaulted_ = args["defaultingType"].as_string_or("System") == "System";
+  if (out->system_defaulted_ && !given.empty()) {
     return Error{Code::bad_request, "defaultConstraints need defaultingType: List"};
   }
   for (const api::Value& constraint : given.items()) {
@@ -164,7 +164,7 @@ void PodTopologySpread::prepare(CycleState& state, const PodInfo& pod,
                                 const Snapshot& snapshot) const {
   auto spread = std::make_unique<SpreadState>();
   std::vector<SpreadConstraint> defaults;
-  if (pod.spread.empty() && by_system_) {
+  if (pod.spread.empty() && system_defaulted_) {
     spread->family = family_of(pod, snapshot);
   } else if (pod.spread.empty() && !defaults_.empty()) {
     const api::LabelSelector selector = snapshot.services_of(pod);
@@ -198,19 +198,19 @@ bool PodTopologySpread::skips(const CycleState& state, const PodInfo&) const {
   return spread->hard.empty() && spread->soft.empty() && !spread->family;
 }
 
-Verdict PodTopologySpread::filter(const CycleState& state, const PodInfo&,
-                                  const NodeInfo& node) const {
+Status PodTopologySpread::filter(const CycleState& state, const PodInfo&,
+                                 const NodeInfo& node) const {
   for (const Counted& counted : state.get<SpreadState>(slot_)->hard) {
     if (!counted.pods.covers(node)) {
-      return Verdict::never(
+      return Status::never(
           "node(s) didn't match pod topology spread constraints (missing required label)");
     }
     const std::int64_t here = counted.pods.at(node) + (counted.self_match ? 1 : 0);
     if (here - counted.minimum() > counted.constraint.max_skew) {
-      return Verdict::no("node(s) didn't match pod topology spread constraints");
+      return Status::no("node(s) didn't match pod topology spread constraints");
     }
   }
-  return Verdict::yes();
+  return Status::yes();
 }
 
 std::string PodTopologySpread::advice(const CycleState& state, const PodInfo&,

@@ -12,7 +12,7 @@ struct DemandState final : PluginState {
   StorageDemand demand;
 };
 
-struct AloneState final : PluginState {
+struct ExclusiveState final : PluginState {
   std::set<std::string> claims;  // that only one pod can use
   std::int64_t used = 0;         // how often others use them
   std::vector<Value> disks;
@@ -85,29 +85,29 @@ void VolumeBinding::prepare(CycleState& cycle, const PodInfo& pod, const Snapsho
   cycle.set(slot_, std::move(state));
 }
 
-Verdict VolumeBinding::filter(const CycleState& cycle, const PodInfo&, const NodeInfo& node) const {
+Status VolumeBinding::filter(const CycleState& cycle, const PodInfo&, const NodeInfo& node) const {
   const auto* state = cycle.get<DemandState>(slot_);
-  if (state == nullptr) return Verdict::yes();
+  if (state == nullptr) return Status::yes();
   const StorageDemand& demand = state->demand;
-  if (!demand.missing.empty()) return Verdict::never(demand.missing);
+  if (!demand.missing.empty()) return Status::never(demand.missing);
   for (const std::string& selected : demand.selected) {
-    if (selected != node.name) return Verdict::never("node(s) had volume node affinity conflict");
+    if (selected != node.name) return Status::never("node(s) had volume node affinity conflict");
   }
   for (const ObjectPtr& volume : demand.volumes) {
     if (!volume_fits(*volume, node)) {
-      return Verdict::never("node(s) had volume node affinity conflict");
+      return Status::never("node(s) had volume node affinity conflict");
     }
   }
   for (const ObjectPtr& claim : demand.undecided) {
-    const std::string_view obstacle = storage_.obstacle(*claim, node);
-    if (!obstacle.empty()) return Verdict::never(std::string(obstacle));
+    const std::string_view conflict_reason = storage_.conflict_reason(*claim, node);
+    if (!conflict_reason.empty()) return Status::never(std::string(conflict_reason));
   }
-  return Verdict::yes();
+  return Status::yes();
 }
 
 void VolumeRestrictions::prepare(CycleState& cycle, const PodInfo& pod,
                                  const Snapshot& snapshot) const {
-  auto state = std::make_unique<AloneState>();
+  auto state = std::make_unique<ExclusiveState>();
   for (const std::string& name : pod.claims) {
     if (storage_.is_for_one_pod(pod.key.ns, name)) state->claims.insert(name);
   }
@@ -126,24 +126,24 @@ void VolumeRestrictions::prepare(CycleState& cycle, const PodInfo& pod,
 
 void VolumeRestrictions::moved(CycleState& cycle, const PodInfo& pod, const PodInfo& other,
                                const NodeInfo&, int change) const {
-  auto* state = cycle.edit<AloneState>(slot_);
+  auto* state = cycle.edit<ExclusiveState>(slot_);
   if (state == nullptr || other.key.ns != pod.key.ns) return;
   state->used += change * uses(other, state->claims);
 }
 
-Verdict VolumeRestrictions::filter(const CycleState& cycle, const PodInfo&,
-                                   const NodeInfo& node) const {
-  const auto* state = cycle.get<AloneState>(slot_);
-  if (state == nullptr) return Verdict::yes();
+Status VolumeRestrictions::filter(const CycleState& cycle, const PodInfo&,
+                                  const NodeInfo& node) const {
+  const auto* state = cycle.get<ExclusiveState>(slot_);
+  if (state == nullptr) return Status::yes();
   for (const Value& volume : state->disks) {
     for (const PodInfoPtr& other : node.pods) {
       for (const Value& there : (*other->object)["spec"]["volumes"].items()) {
-        if (same_disk(volume, there)) return Verdict::no("node(s) had no available disk");
+        if (same_disk(volume, there)) return Status::no("node(s) had no available disk");
       }
     }
   }
-  if (state->used == 0) return Verdict::yes();
-  return Verdict::no(
+  if (state->used == 0) return Status::yes();
+  return Status::no(
       "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already "
       "in-use by another pod");
 }
@@ -154,27 +154,27 @@ void NodeVolumeLimits::prepare(CycleState& cycle, const PodInfo& pod, const Snap
   if (!state->volumes.empty()) cycle.set(slot_, std::move(state));
 }
 
-Verdict NodeVolumeLimits::filter(const CycleState& cycle, const PodInfo&,
-                                 const NodeInfo& node) const {
+Status NodeVolumeLimits::filter(const CycleState& cycle, const PodInfo&,
+                                const NodeInfo& node) const {
   const auto* state = cycle.get<DriverState>(slot_);
-  if (state == nullptr) return Verdict::yes();
+  if (state == nullptr) return Status::yes();
   const auto limits = storage_.volume_limits(node.name);
-  if (limits.empty()) return Verdict::yes();
+  if (limits.empty()) return Status::yes();
   std::set<CsiVolume> attached;
   for (const PodInfoPtr& other : node.pods) storage_.add_csi_volumes(*other, attached);
   const std::size_t before = attached.size();
   attached.insert(state->volumes.begin(), state->volumes.end());
-  if (attached.size() == before) return Verdict::yes();  // all of them are there
+  if (attached.size() == before) return Status::yes();  // all of them are there
   for (const auto& [driver, limit] : limits) {
     const auto of_driver = [&name = driver](const CsiVolume& volume) {
       return volume.driver == name;
     };
     const bool wanted = std::ranges::any_of(state->volumes, of_driver);
     if (wanted && std::ranges::count_if(attached, of_driver) > limit) {
-      return Verdict::no("node(s) exceed max volume count");
+      return Status::no("node(s) exceed max volume count");
     }
   }
-  return Verdict::yes();
+  return Status::yes();
 }
 
 void VolumeZone::prepare(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
@@ -189,20 +189,20 @@ void VolumeZone::prepare(CycleState& cycle, const PodInfo& pod, const Snapshot&)
   if (!state->labels.empty()) cycle.set(slot_, std::move(state));
 }
 
-Verdict VolumeZone::filter(const CycleState& cycle, const PodInfo&, const NodeInfo& node) const {
+Status VolumeZone::filter(const CycleState& cycle, const PodInfo&, const NodeInfo& node) const {
   const auto* state = cycle.get<ZoneState>(slot_);
-  if (state == nullptr) return Verdict::yes();
+  if (state == nullptr) return Status::yes();
   // Clusters of a single zone need not name it.
   const bool named = std::ranges::any_of(
       kZoneLabels, [&](const auto& label) { return node.labels.has(label[0]); });
-  if (!named) return Verdict::yes();
+  if (!named) return Status::yes();
   for (const auto& [key, values] : state->labels) {
     const std::string* here = node.label(key);
     if (here == nullptr || !has_one_of(values, *here)) {
-      return Verdict::never("node(s) had no available volume zone");
+      return Status::never("node(s) had no available volume zone");
     }
   }
-  return Verdict::yes();
+  return Status::yes();
 }
 
 }  // namespace skiff::scheduler::plugins

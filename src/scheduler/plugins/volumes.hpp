@@ -11,11 +11,11 @@ class VolumeBinding final : public FilterPlugin {
   explicit VolumeBinding(const Storage& storage) : storage_(storage) {}
   std::string_view name() const override { return "VolumeBinding"; }
   bool skips(const CycleState& state, const PodInfo&) const override { return !state.has(slot_); }
-  Changes helped_by() const override {
-    return change::node_came | change::node_labels | change::storage;
+  Changes retry_on() const override {
+    return change::node_added | change::node_labels | change::storage;
   }
   void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
   const Storage& storage_;
@@ -28,12 +28,12 @@ class VolumeRestrictions final : public FilterPlugin {
   explicit VolumeRestrictions(const Storage& storage) : storage_(storage) {}
   std::string_view name() const override { return "VolumeRestrictions"; }
   bool skips(const CycleState& state, const PodInfo&) const override { return !state.has(slot_); }
-  Changes helped_by() const override {
-    return change::node_came | change::pod_left | change::storage;
+  Changes retry_on() const override {
+    return change::node_added | change::pod_deleted | change::storage;
   }
   void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
   void moved(CycleState&, const PodInfo&, const PodInfo&, const NodeInfo&, int) const override;
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
   const Storage& storage_;
@@ -45,11 +45,11 @@ class NodeVolumeLimits final : public FilterPlugin {
   explicit NodeVolumeLimits(const Storage& storage) : storage_(storage) {}
   std::string_view name() const override { return "NodeVolumeLimits"; }
   bool skips(const CycleState& state, const PodInfo&) const override { return !state.has(slot_); }
-  Changes helped_by() const override {
-    return change::node_came | change::pod_left | change::storage;
+  Changes retry_on() const override {
+    return change::node_added | change::pod_deleted | change::storage;
   }
   void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
   const Storage& storage_;
@@ -61,11 +61,11 @@ class VolumeZone final : public FilterPlugin {
   explicit VolumeZone(const Storage& storage) : storage_(storage) {}
   std::string_view name() const override { return "VolumeZone"; }
   bool skips(const CycleState& state, const PodInfo&) const override { return !state.has(slot_); }
-  Changes helped_by() const override {
-    return change::node_came | change::node_labels | change::storage;
+  Changes retry_on() const override {
+    return change::node_added | change::node_labels | change::storage;
   }
   void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
-  Verdict filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
+  Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
   const Storage& storage_;

@@ -96,12 +96,12 @@ const sqlite3_io_methods& io(sqlite3_file* file) { return *real(file)->pMethods;
 // next appends. SQLite ignores the zeros, since a frame without the WAL's salt is invalid
 // (https://www.sqlite.org/walformat.html).
 void grow(sqlite3_file* f, sqlite3_int64 end) {
-  constexpr int kMost = 256 << 10;
-  static char kZeros[kMost];  // not const: the program's file need not hold them
+  constexpr int kMax = 256 << 10;
+  static char kZeros[kMax];  // not const: the program's file need not hold them
   MeteredFile* file = metered(f);
   if (end <= file->size) return;
   file->size = end;
-  const auto more = static_cast<int>(std::clamp<sqlite3_int64>(end / 4, 4096, kMost));
+  const auto more = static_cast<int>(std::clamp<sqlite3_int64>(end / 4, 4096, kMax));
   if (io(f).xWrite(real(f), kZeros, more, end) != SQLITE_OK) return;  // goes without
   file->size = end + more;
   file->disk->bytes_written += static_cast<std::uint64_t>(more);

@@ -30,14 +30,14 @@ Result<void> Connection::open() {
   return {};
 }
 
-std::int64_t Connection::ask(const char* sql, int& code) {
+std::int64_t Connection::query_int(const char* sql, int& code) {
   Statement statement;
   code = statement.prepare(db_, sql);
   if (code != SQLITE_OK) return 0;
   code = statement.step();
-  const std::int64_t answer = code == SQLITE_ROW ? statement.integer(0) : 0;
+  const std::int64_t response = code == SQLITE_ROW ? statement.integer(0) : 0;
   if (code == SQLITE_ROW || code == SQLITE_DONE) code = SQLITE_OK;
-  return answer;
+  return response;
 }
 
 Result<Connection::Merged> Connection::checkpoint() {
@@ -56,8 +56,8 @@ Result<void> Connection::sync_wal() {
   return code == SQLITE_OK ? Result<void>() : error(code, "write");
 }
 
-Error Connection::damaged(std::string_view why) const {
-  return {Code::internal, "the database " + path() + " is corrupt (" + std::string(why) +
+Error Connection::damaged(std::string_view reason) const {
+  return {Code::internal, "the database " + path() + " is corrupt (" + std::string(reason) +
                               "); restore a snapshot, or move the file away to start empty"};
 }
 
@@ -139,14 +139,14 @@ Result<Record> Connection::decode(const RawRecord& raw) {
                    hint);
   }
   record.author = author_of(raw.author);
-  if ((raw.flags & kSealed) != 0) {
-    if (options_->sealer == nullptr) {
+  if ((raw.flags & kEncrypted) != 0) {
+    if (options_->encryptor == nullptr) {
       return Error{
           Code::invalid,
           "values in " + path() +
               " are encrypted and no key was given; provide the key that was used to write them"};
     }
-    auto opened = options_->sealer->open(item->key, item->value);
+    auto opened = options_->encryptor->open(item->key, item->value);
     if (!opened) {
       return annotate(opened.error(), "failed to decrypt " + item->key + " in " + path());
     }

@@ -22,8 +22,8 @@ constexpr std::int64_t kPageSize = 4096;
 // Bits of a row's `flags`.
 constexpr unsigned kErase = 1;
 constexpr unsigned kVolatile = 2;
-constexpr unsigned kSealed = 4;  // the value is the Sealer's
-constexpr unsigned kXxh3 = 16;   // always set
+constexpr unsigned kEncrypted = 4;  // the value is the Sealer's
+constexpr unsigned kXxh3 = 16;      // always set
 
 // The columns of a record in `records`, in the order that raw_record() reads them.
 #define SKIFF_COLUMNS \
@@ -52,7 +52,7 @@ class Connection {
 
   Result<void> open();
   int exec(const char* sql) { return sqlite3_exec(db_, sql, nullptr, nullptr, nullptr); }
-  std::int64_t ask(const char* sql, int& code);
+  std::int64_t query_int(const char* sql, int& code);
   struct Merged {
     int pages = 0;  // of the write-ahead log
     int merged = 0;
@@ -63,7 +63,7 @@ class Connection {
   Result<void> sync_wal();
 
   Error error(int code, std::string_view doing) const;
-  Error damaged(std::string_view why) const;
+  Error damaged(std::string_view reason) const;
   // Verifies the checksum and decrypts the record.
   Result<Record> decode(const RawRecord& raw);
   // The record that `row` stands on; columns begin at `first`. Valid until its next step or reset.

@@ -14,19 +14,19 @@ constexpr std::size_t kRoundBytes = 4U << 20U;
 // A step moves this many records, or twice what the last append wrote: so no load outruns it, and a
 // step costs no more than an append of that load.
 constexpr std::size_t kStepRows = 48;
-constexpr std::size_t kMostStepRows = 4096;
+constexpr std::size_t kMaxStepRows = 4096;
 constexpr std::size_t kStepBytes = 512U << 10U;
 constexpr std::int64_t kTrimBlocks = 2;  // a step drops at most so many, and makes one
 // A bound of some kilobytes would never let a large state be read.
-constexpr std::int64_t kLeastHeld = 256 << 20;
+constexpr std::int64_t kMinHeld = 256 << 20;
 // Dropped on request only when it gives back so much.
-constexpr std::int64_t kWorthDropping = 256 << 10;
+constexpr std::int64_t kDropThreshold = 256 << 10;
 // Free pages are given back when they are many: they would be used again soon enough otherwise.
 constexpr std::int64_t kFreePages = 1024;
 // A step gives back this many: what they cost is mostly looking them up in the list of free pages,
 // which has up to a thousand in each page of its own. Where that takes long a step looks for fewer.
-constexpr int kLeastVacuum = 2;
-constexpr int kMostVacuum = 16;
+constexpr int kMinVacuum = 2;
+constexpr int kMaxVacuum = 16;
 constexpr std::int64_t kFewLookups = 150;
 constexpr std::int64_t kManyLookups = 300;
 // What may be cut off the file at once: a filesystem takes a millisecond for some megabytes.
@@ -39,8 +39,8 @@ bool SqliteFile::too_old(WallTime until, WallTime now) const noexcept {
 }
 
 bool SqliteFile::held(std::int64_t ended, std::int64_t history_bytes) const noexcept {
-  const auto most = std::max(4 * static_cast<std::int64_t>(options_->history_bytes), kLeastHeld);
-  return held_at_ != 0 && ended / 2 > held_at_ && history_bytes <= most;
+  const auto limit = std::max(4 * static_cast<std::int64_t>(options_->history_bytes), kMinHeld);
+  return held_at_ != 0 && ended / 2 > held_at_ && history_bytes <= limit;
 }
 
 bool SqliteFile::cut_due() const noexcept { return vacuumed_ >= kCutPages; }
@@ -48,7 +48,7 @@ bool SqliteFile::cut_due() const noexcept { return vacuumed_ >= kCutPages; }
 bool SqliteFile::step_due(WallTime now) const noexcept {
   if ((stepping_ && !cut_due()) || tail_rows_ >= kRoundRows || tail_bytes_ >= kRoundBytes)
     return true;
-  if (target_ > mark_.compacted && mark_.history_bytes >= kWorthDropping) return true;
+  if (target_ > mark_.compacted && mark_.history_bytes >= kDropThreshold) return true;
   // Once an hour of a day's history, and not with every commit.
   const auto slack = std::chrono::floor<WallTime::duration>(options_->history / 24);
   return oldest_ && too_old(*oldest_, now - slack);
@@ -149,7 +149,7 @@ int SqliteFile::vacuum(Left& left) {
     return SQLITE_OK;
   }
   left = Left::space;
-  vacuum_pages_ = std::clamp(vacuum_pages_, kLeastVacuum, kMostVacuum);
+  vacuum_pages_ = std::clamp(vacuum_pages_, kMinVacuum, kMaxVacuum);
   vacuumed_ += vacuum_pages_;
   const std::int64_t before = lookups();
   const int code =
@@ -163,8 +163,7 @@ int SqliteFile::vacuum(Left& left) {
 Result<SqliteFile::Left> SqliteFile::step(WallTime now) {
   // Losing this to a power cut costs nothing, so it need not wait for the disk.
   set_waiting(false);
-  const auto limit =
-      static_cast<std::int64_t>(std::clamp(last_rows_ * 2, kStepRows, kMostStepRows));
+  const auto limit = static_cast<std::int64_t>(std::clamp(last_rows_ * 2, kStepRows, kMaxStepRows));
   std::vector<Tail> tail;
   bool more = false;
   int code = read_tail(limit, tail);

@@ -80,7 +80,7 @@ void SqliteFile::apply(HeldChanges changes) {
 int SqliteFile::insert(const Record& record, Revision previous) {
   const Item& item = *record.item;
   const std::string attributes = encode_attributes(item.attributes);
-  std::string sealed;
+  std::string encrypted;
   RawRecord row;
   row.revision = item.modified;
   row.previous = previous;
@@ -91,10 +91,10 @@ int SqliteFile::insert(const Record& record, Revision previous) {
   row.key = item.key;
   row.attributes = attributes;
   row.value = item.value;
-  if (options_->sealer != nullptr && options_->sealer->covers(item.key)) {
-    sealed = options_->sealer->seal(item.key, item.value);
-    row.value = sealed;
-    row.flags |= kSealed;
+  if (options_->encryptor != nullptr && options_->encryptor->covers(item.key)) {
+    encrypted = options_->encryptor->encrypt(item.key, item.value);
+    row.value = encrypted;
+    row.flags |= kEncrypted;
   }
   row.time = record.time.time_since_epoch().count();
   if (record.author != nullptr) row.author = *record.author;

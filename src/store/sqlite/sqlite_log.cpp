@@ -13,7 +13,7 @@ namespace {
 
 constexpr int kWalPages = 400;                    // merged from here on
 constexpr int kWalBehind = 4000;                  // steps wait for merging
-constexpr int kWalMost = 16'000;                  // appends wait for it
+constexpr int kMaxWalPages = 16'000;              // appends wait for it
 constexpr int kLastPages = 64;                    // few enough to be merged while appends wait
 constexpr int kPasses = 4;                        // of merging while writers go on
 constexpr std::uint64_t kUnsynced = 256U << 10U;  // what steps may leave to the next append's sync
@@ -29,7 +29,7 @@ class SqliteLog final : public Log {
   SqliteLog(Env env, SqliteOptions options, std::shared_ptr<Disk> disk)
       : env_(env),
         interval_(options.volatile_interval),
-        noted_keys_(options.noted_keys),
+        tracked_keys_(options.tracked_keys),
         disk_(std::move(disk)),
         last_flush_(env.clock->now()) {}
   ~SqliteLog() override {
@@ -56,7 +56,7 @@ class SqliteLog final : public Log {
     SKIFF_TRY(file_, SqliteFile::open(std::move(options), disk_, meter_.get()));
     SKIFF_TRY(reader_, file_->reader());
     compacted_ = file_->compacted();
-    show_size();
+    update_size_metric();
     return {};
   }
 
@@ -85,7 +85,7 @@ class SqliteLog final : public Log {
       now_ = wall;
       auto outcome = file_->append(*records, flush);
       // Behind this job in the queue: whoever waits for the append does not wait for it.
-      if (outcome) look_after();
+      if (outcome) run_maintenance();
       return outcome;
     };
     co_return co_await thread_.run(std::move(job));
@@ -107,11 +107,11 @@ class SqliteLog final : public Log {
     co_return all;
   }
   Task<Result<std::vector<Record>>> state(Range range, Revision at, std::size_t limit) override {
-    Pages pages(*this, std::move(range), at, limit == 0 ? SIZE_MAX : noted_keys_);
+    Pages pages(*this, std::move(range), at, limit == 0 ? SIZE_MAX : tracked_keys_);
     co_return co_await pages.next(limit);
   }
   std::unique_ptr<StateReader> read_state(Range range, Revision at) override {
-    return std::make_unique<Pages>(*this, std::move(range), at, noted_keys_);
+    return std::make_unique<Pages>(*this, std::move(range), at, tracked_keys_);
   }
   Task<Result<std::vector<Record>>> superseded_by(std::vector<Record> records) override {
     std::vector<Record> all;
@@ -132,7 +132,7 @@ class SqliteLog final : public Log {
       now_ = wall;
       auto outcome = file_->replace(at, state);
       compacted_ = file_->compacted();
-      if (outcome) look_after();
+      if (outcome) run_maintenance();
       return outcome;
     };
     co_return co_await thread_.run(std::move(job));
@@ -151,7 +151,7 @@ class SqliteLog final : public Log {
       ++compacting_;
     };
     co_await thread_.run(std::move(begin));
-    const Turn turn{this};
+    const StepSlot turn{this};
     for (bool more = true; more;) {
       auto job = [this]() -> Result<bool> {
         if (!file_->step_due(now_)) return false;
@@ -183,12 +183,12 @@ class SqliteLog final : public Log {
 
  private:
   // One who takes steps at a time: an append waits for one of them at most.
-  struct Turn {
+  struct StepSlot {
     SqliteLog* log;
-    ~Turn() {
+    ~StepSlot() {
       log->thread_.post([log = log] {
         --log->compacting_;
-        log->look_after();
+        log->run_maintenance();
       });
     }
   };
@@ -222,9 +222,9 @@ class SqliteLog final : public Log {
   // Adds to `out` what was found, as far as `limit` (0: all of it).
   Task<Result<void>> fetch(SearchPtr search, std::size_t limit, std::vector<Record>* out) {
     while (!search->newest.empty() || !search->found.empty()) {
-      const std::size_t most = limit == 0 ? SIZE_MAX : limit - out->size();
-      if (most == 0) break;
-      auto job = [this, search, most] { return reader_->fetch(*search, most); };
+      const std::size_t maximum = limit == 0 ? SIZE_MAX : limit - out->size();
+      if (maximum == 0) break;
+      auto job = [this, search, maximum] { return reader_->fetch(*search, maximum); };
       auto some = co_await side_.run(std::move(job));
       if (!some) co_return some.error();
       std::move(some->begin(), some->end(), std::back_inserter(*out));
@@ -235,11 +235,11 @@ class SqliteLog final : public Log {
   // Part of the range after part, each looked for once.
   class Pages final : public StateReader {
    public:
-    Pages(SqliteLog& log, Range range, Revision at, std::size_t most)
+    Pages(SqliteLog& log, Range range, Revision at, std::size_t limit)
         : log_(log),
           rest_(std::move(range)),
           at_(at),
-          most_(most),
+          most_(limit),
           place_(log.readers_.insert(at)) {
       log_.hold();
     }
@@ -291,7 +291,7 @@ class SqliteLog final : public Log {
     });
   }
 
-  void look_after() {
+  void run_maintenance() {
     if (!file_ || stopping_) return;
     merge_when_due();
     if (!step_posted_ && compacting_ == 0 && file_->step_due(now_)) post_step();
@@ -315,7 +315,7 @@ class SqliteLog final : public Log {
     if (!file_ || stopping_ || compacting_ > 0) return;
     const auto left = step();
     if (!left) {
-      complain("failed to archive superseded versions; retrying", left.error());
+      report_error("failed to archive superseded versions; retrying", left.error());
       return;  // until the next append
     }
     const bool behind = merging_ && file_->wal_pages() > kWalBehind;
@@ -334,55 +334,55 @@ class SqliteLog final : public Log {
 
   void merge_when_due() {
     if (file_->wal_pages() < kWalPages && !file_->cut_due()) return;
-    if (file_->wal_pages() >= kWalMost) {
+    if (file_->wal_pages() >= kMaxWalPages) {
       finish_merging();
     } else if (!merging_) {
       passes_ = 0;
-      merge_aside();
+      merge_in_background();
     }
   }
-  void merge_aside() {
+  void merge_in_background() {
     merging_ = true;
-    merges_aside(true);
+    merges_in_background(true);
     ++passes_;
     side_.post([this] {
-      if (!reader_) return merges_aside(false);
+      if (!reader_) return merges_in_background(false);
       auto merged = reader_->checkpoint();
-      merges_aside(false);
-      thread_.post([this, merged = std::move(merged)] { merged_aside(merged); });
+      merges_in_background(false);
+      thread_.post([this, merged = std::move(merged)] { merged_in_background(merged); });
     });
   }
-  void merges_aside(bool now) {
+  void merges_in_background(bool now) {
     aside_ = now;
     aside_.notify_all();
   }
-  void merged_aside(const Result<Connection::Merged>& merged) {
+  void merged_in_background(const Result<Connection::Merged>& merged) {
     merging_ = false;
     if (!file_ || stopping_) return;
-    if (!merged) return complain(kNotMerged, merged.error());
+    if (!merged) return report_error(kNotMerged, merged.error());
     // Only when nothing is left does the log begin anew, and writers may have gone on.
     const int left = file_->wal_pages() - merged->merged;
-    if (left > kLastPages && passes_ < kPasses) return merge_aside();
+    if (left > kLastPages && passes_ < kPasses) return merge_in_background();
     if (left > 0) {
       finish_merging();
     } else {
       file_->all_merged();
     }
     complained_ = false;
-    show_size();
-    look_after();
+    update_size_metric();
+    run_maintenance();
   }
   void finish_merging() {
     aside_.wait(true);  // SQLite merges one at a time
     const auto merged = file_->checkpoint();
-    if (!merged) complain(kNotMerged, merged.error());
+    if (!merged) report_error(kNotMerged, merged.error());
   }
 
   // Once, until something works again.
-  void complain(const char* what, const Error& error) {
+  void report_error(const char* what, const Error& error) {
     if (!std::exchange(complained_, true)) log::warn("store", what, {{"error", error}});
   }
-  void show_size() {
+  void update_size_metric() {
     if (size_ != nullptr) size_->set(static_cast<double>(file_->size_in_bytes()));
   }
 
@@ -390,7 +390,7 @@ class SqliteLog final : public Log {
 
   Env env_;
   Duration interval_;
-  std::size_t noted_keys_;
+  std::size_t tracked_keys_;
   std::shared_ptr<Disk> disk_;
   TimePoint last_flush_;             // the loop's
   std::multiset<Revision> readers_;  // the loop's: states that are being read

@@ -116,7 +116,7 @@ Result<void> SqliteFile::connect() {
       },
       this);
   if (format == 0) SKIFF_CHECK(create());
-  const std::int64_t open = ask("SELECT open FROM mark WHERE id=1", code);
+  const std::int64_t open = query_int("SELECT open FROM mark WHERE id=1", code);
   if (code == SQLITE_OK && open != 0 && !has_wal) {
     return Error{Code::invalid, path() + " was copied without " + wal +
                                     ", which contains the newest writes; copy both, or restore a "
@@ -128,11 +128,11 @@ Result<void> SqliteFile::connect() {
 
 Result<void> SqliteFile::check_format(std::int64_t& format) {
   int code = SQLITE_OK;
-  const std::int64_t application = ask("PRAGMA application_id", code);
+  const std::int64_t application = query_int("PRAGMA application_id", code);
   if (code != SQLITE_OK) return error(code, "open");
-  format = ask("PRAGMA user_version", code);
+  format = query_int("PRAGMA user_version", code);
   if (code != SQLITE_OK) return error(code, "open");
-  const std::int64_t tables = ask("SELECT count(*) FROM sqlite_master", code);
+  const std::int64_t tables = query_int("SELECT count(*) FROM sqlite_master", code);
   if (code != SQLITE_OK) return error(code, "open");
   if (application == 0 && format == 0 && tables == 0) return {};
   if (application != kApplicationId || format == 0) {
@@ -223,7 +223,7 @@ Result<void> SqliteFile::load_mark() {
   mark_.history_bytes = mark.integer(4);
   mark_.open = mark.integer(5) != 0;
   mark.reset();
-  Revision newest = ask("SELECT max(revision) FROM records", code);
+  Revision newest = query_int("SELECT max(revision) FROM records", code);
   if (code != SQLITE_OK) return error(code, "read");
   newest = std::max({newest, mark_.compacted, mark_.moved});
   SKIFF_CHECK(check_nothing_lost(newest));
@@ -231,8 +231,8 @@ Result<void> SqliteFile::load_mark() {
   recovered_ = {last_, mark_.compacted, mark_.clean ? 0 : last_};
   const std::string tail =
       "SELECT count(*) FROM records WHERE revision>" + std::to_string(mark_.moved);
-  tail_rows_ = static_cast<std::size_t>(ask(tail.c_str(), code));
-  const std::int64_t oldest = ask("SELECT until FROM history ORDER BY ended LIMIT 1", code);
+  tail_rows_ = static_cast<std::size_t>(query_int(tail.c_str(), code));
+  const std::int64_t oldest = query_int("SELECT until FROM history ORDER BY ended LIMIT 1", code);
   if (code != SQLITE_OK) return error(code, "read");
   if (oldest != 0) oldest_ = WallTime{std::chrono::microseconds(oldest)};
   return {};

@@ -108,11 +108,11 @@ Result<bool> SqliteReader::search_records(Search& search) {
 
 void SqliteReader::consider(Search& search, const BlockEntry& entry, std::int64_t block) {
   if (entry.revision > search.until || !search.range.contains(entry.key)) return;
-  const Search::Place place{entry.revision, block, entry.at, entry.size};
+  const Search::RowLocation place{entry.revision, block, entry.at, entry.size};
   if (!search.state) {
     if (entry.revision > search.after) search.found[entry.revision] = {entry.key, place};
   } else if (search.until < entry.ended / 2) {
-    Search::Place& newest = search.newest[entry.key];
+    Search::RowLocation& newest = search.newest[entry.key];
     if (entry.revision >= std::abs(newest.revision)) newest = place;
   }
 }
@@ -178,14 +178,14 @@ void SqliteReader::Search::keep(std::size_t limit) {
   }
 }
 
-std::vector<SqliteReader::Wanted> SqliteReader::take(Search& search, std::size_t most) {
-  std::vector<Wanted> wanted;
-  most = std::min(most, kFetchRows);
-  for (auto it = search.newest.begin(); it != search.newest.end() && wanted.size() < most;) {
+std::vector<SqliteReader::FetchRequest> SqliteReader::take(Search& search, std::size_t limit) {
+  std::vector<FetchRequest> wanted;
+  limit = std::min(limit, kFetchRows);
+  for (auto it = search.newest.begin(); it != search.newest.end() && wanted.size() < limit;) {
     wanted.push_back({it->first, it->second, std::nullopt});
     it = search.newest.erase(it);
   }
-  for (auto it = search.found.begin(); it != search.found.end() && wanted.size() < most;) {
+  for (auto it = search.found.begin(); it != search.found.end() && wanted.size() < limit;) {
     it->second.second.revision = it->first;
     wanted.push_back({std::move(it->second.first), it->second.second, std::nullopt});
     it = search.found.erase(it);
@@ -193,7 +193,7 @@ std::vector<SqliteReader::Wanted> SqliteReader::take(Search& search, std::size_t
   return wanted;
 }
 
-Result<void> SqliteReader::fetch_live(Wanted& wanted) {
+Result<void> SqliteReader::fetch_live(FetchRequest& wanted) {
   const int code = one_.bind(1, wanted.place.revision).step();
   Result<void> outcome;
   if (code == SQLITE_ROW) {
@@ -211,9 +211,9 @@ Result<void> SqliteReader::fetch_live(Wanted& wanted) {
 }
 
 // What was seen in `records` and has moved to `history` since.
-Result<void> SqliteReader::find_moved(std::int64_t ended, std::vector<Wanted>& all) {
-  std::map<Revision, Search::Place*> missing;
-  for (Wanted& w : all) {
+Result<void> SqliteReader::find_moved(std::int64_t ended, std::vector<FetchRequest>& all) {
+  std::map<Revision, Search::RowLocation*> missing;
+  for (FetchRequest& w : all) {
     if (w.place.block == 0 && !w.record) missing[w.place.revision] = &w.place;
   }
   while (!missing.empty()) {
@@ -234,18 +234,21 @@ Result<void> SqliteReader::find_moved(std::int64_t ended, std::vector<Wanted>& a
   return {};
 }
 
-Result<void> SqliteReader::fetch_blocks(std::vector<Wanted>& all) {
-  std::vector<Wanted*> placed;
-  for (Wanted& w : all) {
+Result<void> SqliteReader::fetch_blocks(std::vector<FetchRequest>& all) {
+  std::vector<FetchRequest*> placed;
+  for (FetchRequest& w : all) {
     if (w.place.block != 0) placed.push_back(&w);
   }
-  const auto by_place = [](const Wanted* w) { return std::pair(w->place.block, w->place.at); };
-  std::sort(placed.begin(), placed.end(),
-            [&](const Wanted* a, const Wanted* b) { return by_place(a) < by_place(b); });
+  const auto by_place = [](const FetchRequest* w) {
+    return std::pair(w->place.block, w->place.at);
+  };
+  std::sort(placed.begin(), placed.end(), [&](const FetchRequest* a, const FetchRequest* b) {
+    return by_place(a) < by_place(b);
+  });
   std::int64_t block = 0;
   int code = SQLITE_DONE;
   Result<void> outcome;
-  for (Wanted* w : placed) {
+  for (FetchRequest* w : placed) {
     if (w->place.block != block) {
       rows_.reset();
       block = w->place.block;
@@ -269,13 +272,13 @@ Result<void> SqliteReader::fetch_blocks(std::vector<Wanted>& all) {
   return outcome;
 }
 
-Result<std::vector<Record>> SqliteReader::fetch(Search& search, std::size_t most) {
-  return fetch_all(take(search, most), search.ended);
+Result<std::vector<Record>> SqliteReader::fetch(Search& search, std::size_t limit) {
+  return fetch_all(take(search, limit), search.ended);
 }
 
 // What a record superseded was put away together with it, if it was.
 Result<std::vector<Record>> SqliteReader::superseded_by(std::span<const Record> records) {
-  std::vector<Wanted> wanted;
+  std::vector<FetchRequest> wanted;
   std::int64_t ended = 0;
   for (const Record& record : records) {
     if (record.previous == 0) continue;
@@ -285,15 +288,15 @@ Result<std::vector<Record>> SqliteReader::superseded_by(std::span<const Record> 
   return fetch_all(std::move(wanted), ended);
 }
 
-Result<std::vector<Record>> SqliteReader::fetch_all(std::vector<Wanted> wanted,
+Result<std::vector<Record>> SqliteReader::fetch_all(std::vector<FetchRequest> wanted,
                                                     std::int64_t ended) {
-  for (Wanted& w : wanted) {
+  for (FetchRequest& w : wanted) {
     if (w.place.block == 0) SKIFF_CHECK(fetch_live(w));
   }
   SKIFF_CHECK(find_moved(ended, wanted));
   SKIFF_CHECK(fetch_blocks(wanted));
   std::vector<Record> records;
-  for (Wanted& w : wanted) {
+  for (FetchRequest& w : wanted) {
     // Gone: trimmed, which the log notices, or a volatile one that was written anew.
     if (w.record) records.push_back(std::move(*w.record));
   }

@@ -37,15 +37,15 @@ class SqliteReader final : private Connection {
     std::size_t most = SIZE_MAX;
 
     // Where a version was seen: `block` of `history`, or 0 for `records`.
-    struct Place {
+    struct RowLocation {
       Revision revision = 0;  // 0: there is none, or it is an erase
       std::int64_t block = 0;
       std::size_t at = 0;
       std::size_t size = 0;
     };
-    std::map<std::string, Place> newest;                      // state: by key
-    std::map<Revision, std::pair<std::string, Place>> found;  // history
-    Revision at = 0;                                          // `records` is read up to here
+    std::map<std::string, RowLocation> newest;                      // state: by key
+    std::map<Revision, std::pair<std::string, RowLocation>> found;  // history
+    Revision at = 0;                                                // `records` is read up to here
     std::int64_t ended = 0;  // `history` is read up to here: by when it was superseded
     bool records_done = false;
 
@@ -55,7 +55,7 @@ class SqliteReader final : private Connection {
   // False when there is more to look at.
   Result<bool> search(Search& search);
   // The next rows of what was found, removed from it: at most `most`, and at most some hundred.
-  Result<std::vector<Record>> fetch(Search& search, std::size_t most = SIZE_MAX);
+  Result<std::vector<Record>> fetch(Search& search, std::size_t limit = SIZE_MAX);
   // The versions that these superseded; they come in order of revision.
   Result<std::vector<Record>> superseded_by(std::span<const Record> records);
 
@@ -63,18 +63,18 @@ class SqliteReader final : private Connection {
   Result<bool> search_records(Search& search);
   Result<bool> search_history(Search& search);
   // A version to be fetched, and what became of it.
-  struct Wanted {
+  struct FetchRequest {
     std::string key;
-    Search::Place place;
+    Search::RowLocation place;
     std::optional<Record> record;
   };
   static void consider(Search& search, const BlockEntry& entry, std::int64_t block);
-  static std::vector<Wanted> take(Search& search, std::size_t most);
+  static std::vector<FetchRequest> take(Search& search, std::size_t limit);
   // From where they are seen; `ended`: what has moved since is in blocks behind that.
-  Result<std::vector<Record>> fetch_all(std::vector<Wanted> wanted, std::int64_t ended);
-  Result<void> fetch_live(Wanted& wanted);
-  Result<void> find_moved(std::int64_t ended, std::vector<Wanted>& all);
-  Result<void> fetch_blocks(std::vector<Wanted>& all);
+  Result<std::vector<Record>> fetch_all(std::vector<FetchRequest> wanted, std::int64_t ended);
+  Result<void> fetch_live(FetchRequest& wanted);
+  Result<void> find_moved(std::int64_t ended, std::vector<FetchRequest>& all);
+  Result<void> fetch_blocks(std::vector<FetchRequest>& all);
   // The next block that ended after `ended`; its directory is good until the next call. Block 0:
   // there is none.
   struct Block {

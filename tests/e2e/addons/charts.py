@@ -19,7 +19,7 @@ def around(event):
     return [f"{when}-{event} {place}" for when in ("pre", "post") for place in ("first", "second")]
 
 
-class Voyage:
+class ChartTest:
     """One release of the chart, in a namespace of its own."""
 
     def __init__(self, cluster, version):
@@ -164,7 +164,7 @@ def main():
 
     steps = [start]
     for version, major in HELMS.items():
-        voyage = Voyage(cluster, version)
+        voyage = ChartTest(cluster, version)
         for step in (voyage.bad_values_are_refused, voyage.install, voyage.tests_run, voyage.everything_can_be_read, voyage.upgrade,
                      voyage.a_failed_upgrade_is_taken_back, voyage.rollback, voyage.others_fields_are_respected,
                      voyage.others_objects_are_not_taken, voyage.uninstall):

@@ -104,7 +104,7 @@ def a_policy_may_only_warn_and_audit():
     check(create("v1", "ConfigMap", "other", data={"size": "2Gi"}).stderr == "", "it is about one name only")
 
 
-def a_refusal_keeps_its_causes():
+def rejection_keeps_causes():
     webhook("Validating", "refuse", rules("configmaps"))
     told = cluster.kubectl("create", "-f", "-", ok=False, stdin="apiVersion: v1\nkind: ConfigMap\nmetadata: {name: big}").stderr
     check('The ConfigMap "big" is invalid: data.size: too large' in told, told)
@@ -170,7 +170,7 @@ def objects_outlive_a_stricter_definition():
     check(trip["metadata"]["generation"] == 1 and trip["spec"]["flag"] == "red" and "cargo" not in trip["spec"], str(trip))
 
 
-STEPS = [an_injected_container_is_admitted_like_the_others, a_policy_may_only_warn_and_audit, a_refusal_keeps_its_causes,
+STEPS = [an_injected_container_is_admitted_like_the_others, a_policy_may_only_warn_and_audit, rejection_keeps_causes,
          a_webhook_sees_the_version_it_asked_for, writing_it_again_migrates_it, a_watch_after_a_list_hears_of_what_was_listed,
          rules_know_the_types_of_their_schema, objects_outlive_a_stricter_definition]
 raise SystemExit(harness.run_steps("admission", STEPS, cluster))

@@ -9,7 +9,7 @@ import subprocess
 import sys
 
 import harness
-from sample_apiserver import GROUP, SCHEMA, VERSION, Harbor
+from sample_apiserver import GROUP, SCHEMA, VERSION, SampleApiServer
 from harness import Cluster, check, wait_for
 
 ADDRESS, PORT = "198.51.100.7", 8443  # on lo of the test's own network namespace
@@ -64,7 +64,7 @@ def main():
         nonlocal harbor
         trust = cluster.json("get", "configmap", "-n", "kube-system", "extension-apiserver-authentication")["data"]
         check(json.loads(trust["requestheader-allowed-names"]) == ["front-proxy-client"], f"{trust}")
-        harbor = Harbor((ADDRESS, PORT), certificate, key, trust["requestheader-client-ca-file"])
+        harbor = SampleApiServer((ADDRESS, PORT), certificate, key, trust["requestheader-client-ca-file"])
         cluster.kubectl("wait", "--for=condition=Available", f"apiservice/{NAME}", "--timeout=40s")
 
     def its_kinds_are_like_all_others():

@@ -40,7 +40,7 @@ def make_certificates():
                 "-CAcreateserial", "-out", f"{name}.crt")
 
 
-class Lab:
+class TestCluster:
     """What run_steps() wants of a cluster."""
 
     def __init__(self):
@@ -95,7 +95,7 @@ def ask(user, method, path, body=None):
 
 def flags_that_envtest_looks_for():
     def knows(program, flag):
-        done = subprocess.run([str(lab.assets / program), "--help"], capture_output=True, text=True)
+        done = subprocess.run([str(testbed.assets / program), "--help"], capture_output=True, text=True)
         check(done.returncode == 0, done.stderr)
         return any(line.strip().startswith("--" + flag) for line in done.stdout.splitlines())
     check(knows("etcd", "unsafe-no-fsync"), "etcd --unsafe-no-fsync")
@@ -103,7 +103,7 @@ def flags_that_envtest_looks_for():
 
 
 def both_start():
-    lab.start("etcd", f"--advertise-client-urls=http://127.0.0.1:{ETCD}", f"--data-dir={home}/etcd",
+    testbed.start("etcd", f"--advertise-client-urls=http://127.0.0.1:{ETCD}", f"--data-dir={home}/etcd",
               f"--listen-client-urls=http://127.0.0.1:{ETCD}", "--listen-peer-urls=http://127.0.0.1:2380",
               "--unsafe-no-fsync=true")
 
@@ -113,7 +113,7 @@ def both_start():
         except OSError:
             return False
     wait_for("/health", healthy, 20, 0.02)
-    print(f"     the API server is healthy after {lab.start_api():.2f} s")
+    print(f"     the API server is healthy after {testbed.start_api():.2f} s")
     check(ask("admin", "GET", "/api/v1/namespaces/default")[0] == 200, "no namespace default")
 
 
@@ -136,14 +136,14 @@ def an_api_server_and_nothing_else():
 
 
 def state_outlives_the_api_server():
-    lab.stop("kube-apiserver")
-    lab.start_api()
+    testbed.stop("kube-apiserver")
+    testbed.start_api()
     wait_for("the boat", lambda: ask("admin", "GET", "/apis/x.io/v1/namespaces/default/boats/ark")[0] == 200)
-    lab.stop("kube-apiserver")
-    lab.stop("etcd")
+    testbed.stop("kube-apiserver")
+    testbed.stop("etcd")
 
 
 make_certificates()
-lab = Lab()
+testbed = TestCluster()
 STEPS = [flags_that_envtest_looks_for, both_start, an_api_server_and_nothing_else, state_outlives_the_api_server]
-raise SystemExit(harness.run_steps("envtest", STEPS, lab))
+raise SystemExit(harness.run_steps("envtest", STEPS, testbed))

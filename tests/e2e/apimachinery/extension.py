@@ -151,7 +151,7 @@ def main():
         check(cluster.kubectl("get", "boats", ok=False).returncode != 0, "boats are still listed")
         wait_for("discovery without the group", lambda: "example.com" not in cluster.kubectl("api-versions").stdout, 5)
 
-    def a_budget_counts_by_the_scale_of_a_custom_kind():
+    def pdb_uses_crd_scale():
         cluster.kubectl("apply", "-f", "-", stdin=HERDS)
         cluster.kubectl("wait", "--for=condition=Established", "crd/herds.example.org")
         herd = {"apiVersion": "example.org/v1", "kind": "Herd"}
@@ -222,7 +222,7 @@ def main():
         cluster.kubectl("delete", "namespace", "alike", "--timeout=60s")
 
     return harness.run_steps("extension", [
-        a_definition_is_served_at_once, its_rules_hold, a_budget_counts_by_the_scale_of_a_custom_kind,
+        a_definition_is_served_at_once, its_rules_hold, pdb_uses_crd_scale,
         an_annotation_applied_with_a_status_has_an_owner, webhooks_are_asked, a_dead_webhook_fails_as_its_policy_says,
         a_definition_takes_its_objects_along, objects_are_migrated_to_another_version, kinds_may_be_called_like_built_in_ones], cluster)
 

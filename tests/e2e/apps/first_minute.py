@@ -43,7 +43,7 @@ def spread(host, port, requests=90):
     return seen
 
 
-class Hammer:
+class LoadGenerator:
     """Requests in a loop, each on a new connection."""
 
     def __init__(self, host, port):
@@ -138,7 +138,7 @@ def scale():
 
 def rolling_update_loses_nothing():
     cluster.image("tag", "skiff/demo", "skiff/demo:v2")
-    hammers = [Hammer(service_ip(), 80), Hammer(node_ip(), 30080)]
+    hammers = [LoadGenerator(service_ip(), 80), LoadGenerator(node_ip(), 30080)]
     try:
         cluster.kubectl("set", "image", "deployment/web", "web=skiff/demo:v2")
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
@@ -223,7 +223,7 @@ def container_ids():
 def killed_under_load():
     before = container_ids()
     shims = sorted(cluster.shims())
-    hammer = Hammer(service_ip(), 80)
+    hammer = LoadGenerator(service_ip(), 80)
     acknowledged = []
     over = threading.Event()
 
@@ -258,7 +258,7 @@ def killed_under_load():
 def upgraded():
     """Another executable takes the old one's place, as an upgrade does; the server is started again with it."""
     before, shims = container_ids(), sorted(cluster.shims())
-    hammer = Hammer(service_ip(), 80)
+    hammer = LoadGenerator(service_ip(), 80)
     fresh = cluster.data / "skiff"
     shutil.copy(cluster.skiff, fresh)
     with open(fresh, "ab") as program:

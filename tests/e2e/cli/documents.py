@@ -7,13 +7,13 @@ import sys
 
 import harness
 from harness import check, wait_for
-from machines import SKIFF, Machine, Person, blocks, left_out, make_bridge
+from machines import SKIFF, Machine, ShellUser, blocks, left_out, make_bridge
 
 harness.fetch_kubectl()
 harness.enter_namespace()
 
 
-class People:
+class Users:
     """Everybody who types in this test."""
 
     def __init__(self):
@@ -31,7 +31,7 @@ class People:
             person.remove()
 
 
-people = People()
+people = Users()
 
 
 def flags_are_current():
@@ -41,7 +41,7 @@ def flags_are_current():
 
 
 def the_first_minute(uid=0):
-    person = people.add(Person(uid))
+    person = people.add(ShellUser(uid))
     for block in blocks("README.md", "newcomer"):
         person.types(block)
     check("No clusters" in person.types("skiff ls"), "a cluster is left")
@@ -56,7 +56,7 @@ def the_first_minute_without_root():
     the_first_minute(12345)
 
 
-def at_the_desk():
+def local_cluster_guide():
     person = people.all[0]
     for block in blocks("docs/quick-starts.md", "laptop"):
         person.types(block)
@@ -169,6 +169,6 @@ def everything_was_typed():
 
 
 make_bridge()
-STEPS = [flags_are_current, the_first_minute, the_first_minute_without_root, at_the_desk, box, air_gap, operators_day,
+STEPS = [flags_are_current, the_first_minute, the_first_minute_without_root, local_cluster_guide, box, air_gap, operators_day,
          two_families, jobs_of_others, three_servers, everything_was_typed]
 sys.exit(harness.run_steps("documents", STEPS, people))

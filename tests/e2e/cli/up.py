@@ -25,7 +25,7 @@ current-context: work
 """
 
 
-class Desk:
+class LocalCluster:
     """A local user with a home directory, who runs commands."""
 
     def __init__(self, uid=0):
@@ -77,7 +77,7 @@ class Desk:
         return "\n".join(text.splitlines()[-lines:])
 
 
-desk = Desk()
+local_cluster = LocalCluster()
 
 
 def processes(text):
@@ -97,82 +97,82 @@ def answers(who, name):
 
 
 def two_clusters_side_by_side():
-    check('"default" is ready' in desk.up("up"), "no cluster")
-    check('"other" is ready' in desk.up("up", "other", "--nodes", "2"), "no second cluster")
-    check(desk.kubectl("config", "current-context").strip() == "skiff-other", "another context is current")
-    check(len(desk.kubectl("get", "nodes", "-o", "name").split()) == 2, "not two nodes")
+    check('"default" is ready' in local_cluster.up("up"), "no cluster")
+    check('"other" is ready' in local_cluster.up("up", "other", "--nodes", "2"), "no second cluster")
+    check(local_cluster.kubectl("config", "current-context").strip() == "skiff-other", "another context is current")
+    check(len(local_cluster.kubectl("get", "nodes", "-o", "name").split()) == 2, "not two nodes")
     for context in ("skiff", "skiff-other"):
-        desk.kubectl("--context", context, "apply", "-f", WEB)
+        local_cluster.kubectl("--context", context, "apply", "-f", WEB)
     for context, name in (("skiff", "default"), ("skiff-other", "other")):
-        wait_for(f"pods of {name}", lambda c=context: len(desk.ready_pods(c)) == 3, 60)
-        check(answers(desk, name) in desk.ready_pods(context), f"{name} is answered for by another cluster")
+        wait_for(f"pods of {name}", lambda c=context: len(local_cluster.ready_pods(c)) == 3, 60)
+        check(answers(local_cluster, name) in local_cluster.ready_pods(context), f"{name} is answered for by another cluster")
 
 
 def nodes_are_added():
-    desk.up("up", "--nodes", "2")
-    check(len(desk.kubectl("--context", "skiff", "get", "nodes", "-o", "name").split()) == 2, "no second node")
+    local_cluster.up("up", "--nodes", "2")
+    check(len(local_cluster.kubectl("--context", "skiff", "get", "nodes", "-o", "name").split()) == 2, "no second node")
 
 
 def paused_and_resumed():
-    desk.up("pause", "other")
-    check(" paused " in desk.up("ls"), "not paused")
-    desk.up("resume", "other")
-    check(" paused " not in desk.up("ls"), "not resumed")
-    check(answers(desk, "other") in desk.ready_pods("skiff-other"), "it does not go on")
+    local_cluster.up("pause", "other")
+    check(" paused " in local_cluster.up("ls"), "not paused")
+    local_cluster.up("resume", "other")
+    check(" paused " not in local_cluster.up("ls"), "not resumed")
+    check(answers(local_cluster, "other") in local_cluster.ready_pods("skiff-other"), "it does not go on")
 
 
 def unusable_arguments_are_refused():
-    before = desk.up("ls"), desk.config.read_text()
+    before = local_cluster.up("ls"), local_cluster.config.read_text()
     for line in ("down other missing", "down other --all", "ls other", "up other extra", "up other --nodes 1", "up other --port 7000",
                  "up other --address 127.0.0.2", "up other --sim-nodes 1", "up other -- --disable dns", "version extra",
                  "kubectl version extra", "kubectl config view extra", "kubectl config get-contexts missing",
                  "kubectl get nodes -- missing", f"kubectl apply -f {WEB} extra", f"kubectl delete -f {WEB} pod/extra",
                  f"kubectl label -f {WEB} pod/extra a=b"):
-        done = desk.run(desk.skiff, *line.split(), ok=False)
+        done = local_cluster.run(local_cluster.skiff, *line.split(), ok=False)
         check(done.returncode == 1 and done.stderr, f"skiff {line} was accepted")
-    check((desk.up("ls"), desk.config.read_text()) == before, "a refused command changed something")
+    check((local_cluster.up("ls"), local_cluster.config.read_text()) == before, "a refused command changed something")
 
 
 def commands_follow_the_current_context():
-    desk.kubectl("config", "use-context", "work")
+    local_cluster.kubectl("config", "use-context", "work")
     for command in ("pause", "resume", "down"):
-        check("name one of: default other" in desk.run(desk.skiff, command, ok=False).stderr, f"{command} guessed a cluster")
+        check("name one of: default other" in local_cluster.run(local_cluster.skiff, command, ok=False).stderr, f"{command} guessed a cluster")
     # Here the context is called "skiff", like that of the cluster "default".
-    own = desk.data / "skiff/clusters/other/node-1/kubeconfig"
-    check('"other"' in desk.run("env", f"KUBECONFIG={own}", desk.skiff, "resume").stdout, "the context was matched by name")
-    desk.kubectl("config", "use-context", "skiff-other")
+    own = local_cluster.data / "skiff/clusters/other/node-1/kubeconfig"
+    check('"other"' in local_cluster.run("env", f"KUBECONFIG={own}", local_cluster.skiff, "resume").stdout, "the context was matched by name")
+    local_cluster.kubectl("config", "use-context", "skiff-other")
     for command in ("pause", "resume", "down"):
-        check('"other"' in desk.up(command), f"{command} chose another cluster")
-    check("default " in desk.up("ls"), "the default cluster is gone")
+        check('"other"' in local_cluster.up(command), f"{command} chose another cluster")
+    check("default " in local_cluster.up("ls"), "the default cluster is gone")
 
 
 def foreign_entries_are_kept():
     def view():
-        return json.loads(desk.kubectl("config", "view", "--raw", "-o", "json"))
-    desk.config.write_text(THEIRS.replace("work", "skiff").replace(": me", ": skiff-tour"))
+        return json.loads(local_cluster.kubectl("config", "view", "--raw", "-o", "json"))
+    local_cluster.config.write_text(THEIRS.replace("work", "skiff").replace(": me", ": skiff-tour"))
     before = view()
-    desk.up("up")
-    desk.kubectl("config", "set-context", "--current", "--namespace=mine")
-    desk.up("up", "--kubeconfig", "second")
-    desk.up("up")
-    desk.up("kubectl", "config", "set-context", "--current")
-    check("in mine namespace" in desk.run(desk.kubectl_file, "get", "pods").stderr, "the namespace was reset")
-    desk.up("up", "tour")
-    check("already exists" in desk.run(desk.skiff, "tour", ok=False).stderr, "the tour took over a cluster")
-    desk.up("down", "default", "tour")
-    check(view() == before and not (desk.home / "second").exists(), f"the kubeconfigs were not restored: {view()}")
+    local_cluster.up("up")
+    local_cluster.kubectl("config", "set-context", "--current", "--namespace=mine")
+    local_cluster.up("up", "--kubeconfig", "second")
+    local_cluster.up("up")
+    local_cluster.up("kubectl", "config", "set-context", "--current")
+    check("in mine namespace" in local_cluster.run(local_cluster.kubectl_file, "get", "pods").stderr, "the namespace was reset")
+    local_cluster.up("up", "tour")
+    check("already exists" in local_cluster.run(local_cluster.skiff, "tour", ok=False).stderr, "the tour took over a cluster")
+    local_cluster.up("down", "default", "tour")
+    check(view() == before and not (local_cluster.home / "second").exists(), f"the kubeconfigs were not restored: {view()}")
 
-    desk.up("up")
-    desk.kubectl("config", "set-cluster", "skiff_2", "--server=https://edge:6443")
+    local_cluster.up("up")
+    local_cluster.kubectl("config", "set-cluster", "skiff_2", "--server=https://edge:6443")
     before = view()
-    desk.up("down", "default")
+    local_cluster.up("down", "default")
     check(view() == before, "entries that now refer to another cluster were removed")
 
-    server = harness.Cluster(flags=["--disable", "kubelet,network,proxy", "--write-kubeconfig", str(desk.config)])
+    server = harness.Cluster(flags=["--disable", "kubelet,network,proxy", "--write-kubeconfig", str(local_cluster.config)])
     try:
         for _ in range(2):
             server.start()
-            desk.kubectl("--context", "skiff_3", "get", "namespaces")
+            local_cluster.kubectl("--context", "skiff_3", "get", "namespaces")
             server.stop()
             (server.data / "pki/admin.crt").unlink()  # the entry must be recognized after a renewal
     finally:
@@ -182,12 +182,12 @@ def foreign_entries_are_kept():
 
 
 def the_tour():
-    said = desk.up("tour", seconds=300)
+    said = local_cluster.up("tour", seconds=300)
     check("Tour complete" in said and "deployment.apps/web recreated" in said, said)
 
 
 def nothing_is_left(who=None):
-    who = who or desk
+    who = who or local_cluster
     who.up("down", "--all")
     check("No clusters" in who.up("ls"), "a cluster is left")
     clusters = who.data / "skiff" / "clusters"
@@ -213,7 +213,7 @@ def without_root():
     if able.returncode != 0:
         harness.skip_case("this machine gives users no namespaces")
         return
-    user = Desk(uid)
+    user = LocalCluster(uid)
     try:
         said = user.up("up", "mine", "--nodes", "2")
         check("Rootless mode:" in said, said)
@@ -251,4 +251,4 @@ def readable(user):
 
 STEPS = [two_clusters_side_by_side, nodes_are_added, paused_and_resumed, unusable_arguments_are_refused,
          commands_follow_the_current_context, nothing_is_left, foreign_entries_are_kept, the_tour, without_root]
-raise SystemExit(harness.run_steps("up", STEPS, desk))
+raise SystemExit(harness.run_steps("up", STEPS, local_cluster))

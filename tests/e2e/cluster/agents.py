@@ -9,7 +9,7 @@ from concurrent import futures
 
 import harness
 from harness import check, wait_for
-from multinode import Lab
+from multinode import TestCluster
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -38,8 +38,8 @@ mirrors:
   hub.test: {endpoint: ["http://10.77.0.254:5000"]}
 """
 
-lab = Lab(agents="bc")
-a, b, c = (lab.servers[n] for n in "abc")
+testbed = TestCluster(agents="bc")
+a, b, c = (testbed.servers[n] for n in "abc")
 
 
 def objects(kind, *more):
@@ -64,16 +64,16 @@ def fetch(server, address):
 
 def two_agents_join():
     a.start()
-    token = lab.command("token", "create", "--agent").stdout.strip()
+    token = testbed.command("token", "create", "--agent").stdout.strip()
     b.data.mkdir()
     # Guarantees free disk space.
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", str(b.data)], check=True)
-    (lab.directory / "registries.yaml").write_text(REGISTRIES)
+    (testbed.directory / "registries.yaml").write_text(REGISTRIES)
     for agent in (b, c):
-        agent.begin("--server", f"https://{a.ip}:6443", "--token", token, "--registries", str(lab.directory / "registries.yaml"))
+        agent.begin("--server", f"https://{a.ip}:6443", "--token", token, "--registries", str(testbed.directory / "registries.yaml"))
     wait_for("three nodes", lambda: sum(map(is_ready, objects("nodes"))) == 3, 40)
     words = b.refused("--server", f"https://{a.ip}:6443", "--token", token[:-1] + ("a" if token[-1] != "a" else "b"),
-                      "--data-dir", str(lab.directory / "nobody"))
+                      "--data-dir", str(testbed.directory / "nobody"))
     check("the token is unknown" in words, words)
 
 
@@ -84,22 +84,22 @@ def pods_run_and_tell_their_logs_everywhere():
     check({node for _, node in there.values()} == set("abc"), str(there))
     for name, (address, node) in there.items():
         check("listening" in a.kubectl("logs", name).stdout, f"no log of {name} on {node}")
-        for server in lab.servers.values():
+        for server in testbed.servers.values():
             check(fetch(server, address) == name, f"{name} on {node} from {server.name}")
 
 
-def layers_come_from_neighbours():
+def layers_come_from_peers():
     """The second node gets one that the registry has lost."""
     if shutil.which("docker-registry") is None:
         harness.skip_case("needs docker-registry")
         return
-    registry = harness.Registry(str(lab.directory), host="10.77.0.254")
+    registry = harness.Registry(str(testbed.directory), host="10.77.0.254")
     try:
         registry.push("team/box", "1", ["sh"])
-        lab.command("image", "pull", "hub.test/team/box:1", at="b")
+        testbed.command("image", "pull", "hub.test/team/box:1", at="b")
         layer = harness.digest(harness.busybox_rootfs()).removeprefix("sha256:")
-        (lab.directory / "registry/docker/registry/v2/blobs/sha256" / layer[:2] / layer / "data").unlink()
-        done = lab.command("image", "pull", "hub.test/team/box:1", at="c")
+        (testbed.directory / "registry/docker/registry/v2/blobs/sha256" / layer[:2] / layer / "data").unlink()
+        done = testbed.command("image", "pull", "hub.test/team/box:1", at="c")
         check(done.stdout == "hub.test/team/box:1\n", done.stdout)
     finally:
         registry.stop()
@@ -114,14 +114,14 @@ def a_shop_is_open_on_every_node():
     def ask(pod, url):
         """What a pod hears from another part of the shop; "" when it is not let through."""
         return a.kubectl("exec", "-n", "shop", pod, "--", "/skiff", "demo", "get", url, ok=False).stdout
-    key, certificate = str(lab.directory / "shop.key"), str(lab.directory / "shop.crt")
+    key, certificate = str(testbed.directory / "shop.key"), str(testbed.directory / "shop.crt")
     subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=shop.example", "-keyout", key,
                     "-out", certificate], check=True, capture_output=True)
     a.kubectl("apply", "-f", str(harness.ROOT / "configs" / "examples" / "shop.yaml"))
     a.kubectl("-n", "shop", "create", "secret", "tls", "shop-tls", f"--cert={certificate}", f"--key={key}")
     wait_for("its pods", lambda: [len(of(part)) for part in ("front", "queue", "database")] == [3, 2, 1], 60)
     check(set(of("front").values()) == set("abc"), f"{of('front')}")
-    for server in lab.servers.values():
+    for server in testbed.servers.values():
         page = ["curl", "-sS", "-m", "3", "--cacert", certificate, "--resolve", f"shop.example:443:{server.ip}",
                 "https://shop.example/"]
         wait_for(f"the shop at {server.name}", lambda: "welcome to front-" in subprocess.run(
@@ -151,7 +151,7 @@ def claims_keep_their_data():
     wait_for("two pods with claims", lambda: len(pods("app=db")) == 2, 60)
     before = pods("app=db")
     volume = json.loads(a.kubectl("get", "pvc", "data-db-0", "-o", "json").stdout)["spec"]["volumeName"]
-    node = lab.servers[before["db-0"][1]]
+    node = testbed.servers[before["db-0"][1]]
     (node.data / "storage" / volume / "kept").write_text("data")
     a.kubectl("delete", "pod", "db-0")
     wait_for("the pod again", lambda: len(pods("app=db")) == 2, 60)
@@ -184,6 +184,6 @@ def a_node_is_drained_and_removed():
     check({n["metadata"]["name"] for n in objects("nodes")} == {"a", "b"}, "node c is still there")
 
 
-STEPS = [two_agents_join, pods_run_and_tell_their_logs_everywhere, layers_come_from_neighbours, a_shop_is_open_on_every_node,
+STEPS = [two_agents_join, pods_run_and_tell_their_logs_everywhere, layers_come_from_peers, a_shop_is_open_on_every_node,
          a_node_sees_its_own_only, claims_keep_their_data, everybody_may_be_killed, a_node_is_drained_and_removed]
-raise SystemExit(harness.run_steps("agents", STEPS, lab))
+raise SystemExit(harness.run_steps("agents", STEPS, testbed))

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import harness
 from harness import check, http_get, wait_for
-from multinode import Lab
+from multinode import TestCluster
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -34,8 +34,8 @@ spec:
       containers: [{name: box, image: "local/busybox:1", command: [httpd, -f, -p, "8000", -h, /www]}]
 """
 
-lab = Lab(agents="b", behind_nat="c")
-a, b, c = (lab.servers[n] for n in "abc")
+testbed = TestCluster(agents="b", behind_nat="c")
+a, b, c = (testbed.servers[n] for n in "abc")
 
 
 def objects(kind, *more):
@@ -58,16 +58,16 @@ def pods(label):
 
 def nodes_join():
     a.start()
-    token = lab.command("token", "create", "--agent").stdout.strip()
+    token = testbed.command("token", "create", "--agent").stdout.strip()
     for agent in (b, c):
         # The first of the addresses is nobody's.
         agent.begin("--server", f"https://10.77.0.99:6443,https://{a.ip}:6443", "--token", token)
     wait_for("three nodes", all_ready, 60)
-    archive = lab.directory / "busybox.tar"
+    archive = testbed.directory / "busybox.tar"
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
     for name in "abc":
-        lab.command("image", "import", str(archive), at=name)
-    refused = lab.command("image", "import", str(archive), "--kubelet-port", "1", at="b", ok=False)
+        testbed.command("image", "import", str(archive), at=name)
+    refused = testbed.command("image", "import", str(archive), "--kubelet-port", "1", at="b", ok=False)
     check("another skiff process has locked the image store" in refused.stderr, f"imported behind the node's back: {refused.stderr}")
     a.kubectl("apply", "-f", "-", stdin=WEB + "---" + BOX)
     for label in ("app=web", "app=box"):
@@ -84,12 +84,12 @@ def logs_and_exec_reach_every_node():
 
 def files_are_copied_to_every_node():
     big = os.urandom(5 << 20)
-    here = lab.directory / "big"
+    here = testbed.directory / "big"
     here.write_bytes(big)
     for node, name in pods("app=box").items():
         a.kubectl("cp", str(here), f"{name}:/tmp/big")
-        a.kubectl("cp", f"{name}:/tmp/big", str(lab.directory / f"back-{node}"))
-        check((lab.directory / f"back-{node}").read_bytes() == big, f"cp changed the file on {node}")
+        a.kubectl("cp", f"{name}:/tmp/big", str(testbed.directory / f"back-{node}"))
+        check((testbed.directory / f"back-{node}").read_bytes() == big, f"cp changed the file on {node}")
 
 
 def ports_and_proxies_reach_every_node():
@@ -164,7 +164,7 @@ def moment(minutes):
 def expire(agent):
     """What a year does to the certificate of a machine that is switched off."""
     pki, ca = agent.data / "pki", a.data / "pki"
-    work = pathlib.Path(lab.directory / "expire")
+    work = pathlib.Path(testbed.directory / "expire")
     work.mkdir()
     (work / "index").write_text("")
     (work / "serial").write_text("1000\n")
@@ -209,7 +209,7 @@ def a_node_comes_back_after_a_year():
 def a_node_that_was_removed_stays_out():
     c.stop()
     a.kubectl("delete", "node", "c")
-    shutil.rmtree(lab.directory / "expire")
+    shutil.rmtree(testbed.directory / "expire")
     expire(c)
     words = c.refused("--server", f"https://{a.ip}:6443")
     check("the cluster has no node c any more" in words, words)
@@ -218,4 +218,4 @@ def a_node_that_was_removed_stays_out():
 STEPS = [nodes_join, logs_and_exec_reach_every_node, files_are_copied_to_every_node, ports_and_proxies_reach_every_node,
          tunnels_are_not_used_up, a_tunnel_ends_when_the_node_is_reachable,
          a_server_that_was_away_is_found_again, a_node_comes_back_after_a_year, a_node_that_was_removed_stays_out]
-raise SystemExit(harness.run_steps("agents behind NAT", STEPS, lab))
+raise SystemExit(harness.run_steps("agents behind NAT", STEPS, testbed))

@@ -11,7 +11,7 @@ import time
 
 import harness
 from harness import check, wait_for
-from multinode import Lab, Server, run
+from multinode import TestCluster, Server, run
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -19,8 +19,8 @@ harness.enter_namespace()
 PARTS = ["--disable", "kubelet,network,proxy", "--service-node-port-range", "30000-30199"]
 MAPS = "/api/v1/namespaces/default/configmaps"
 
-lab = Lab(PARTS)
-a, b, c = (lab.servers[n] for n in "abc")
+testbed = TestCluster(PARTS)
+a, b, c = (testbed.servers[n] for n in "abc")
 acknowledged = set()
 
 
@@ -35,7 +35,7 @@ def write(server, name, timeout=10.0):
 
 
 def nothing_lost():
-    for server in lab.servers.values():
+    for server in testbed.servers.values():
         if server.process is None or server.process.poll() is not None:
             continue
         status, body, _ = server.get(MAPS, timeout=30)
@@ -86,7 +86,7 @@ def one_server_becomes_the_first_of_several():
     a.start()
     a.kubectl("create", "secret", "generic", "before", "--from-literal=password=swordfish")
     write(a, "before")
-    line = b.refused("--server", f"https://{a.ip}:6443", "--token", lab.command("token", "create").stdout.strip())
+    line = b.refused("--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create").stdout.strip())
     check("--cluster-init" in line, line)
     b.wipe()
     a.stop()
@@ -96,30 +96,30 @@ def one_server_becomes_the_first_of_several():
 
 
 def others_join():
-    token = lab.command("token", "create").stdout.strip()
+    token = testbed.command("token", "create").stdout.strip()
     for server in (b, c):
         server.start("--server", f"https://{a.ip}:6443", "--token", token)
-    lab.whole()
-    table = lab.command("status").stdout
+    testbed.whole()
+    table = testbed.command("status").stdout
     check(table.count("voter") == 2 and "leader" in table, table)
     b.stop()
     b.start()  # knows who it is
     b.stop()
     b.start("--server", f"https://{a.ip}:6443", "--token", token)  # a unit file says so for ever
-    lab.whole()
+    testbed.whole()
 
 
 def wrong_joins():
-    spare = Server(lab, "d", 4)
+    spare = Server(testbed, "d", 4)
     try:
         refuse_joins_of(spare)
     finally:
         spare.remove()
-    check(len(lab.status()["servers"]) == 3, "somebody came in")
+    check(len(testbed.status()["servers"]) == 3, "somebody came in")
 
 
 def refuse_joins_of(spare):
-    token = lab.command("token", "create").stdout.strip()
+    token = testbed.command("token", "create").stdout.strip()
     at = f"https://{a.ip}:6443"
     prefix, cluster, secret = token.split("::")
     rows = [
@@ -191,8 +191,8 @@ def addresses_are_given_once():
 
 
 def the_leader_is_killed_under_load():
-    leader = lab.leader()
-    load = Load("kill", lab.others(leader))
+    leader = testbed.leader()
+    load = Load("kill", testbed.others(leader))
     time.sleep(2)
     leader.kill()
     time.sleep(5)
@@ -201,13 +201,13 @@ def the_leader_is_killed_under_load():
     check(pause < 2, f"pause of {pause:.2f} s")
     nothing_lost()
     leader.start()
-    lab.whole()
+    testbed.whole()
     nothing_lost()
 
 
 def the_leader_is_cut_off():
-    leader = lab.leader()
-    rest = lab.others(leader)
+    leader = testbed.leader()
+    rest = testbed.others(leader)
     load = Load("cut", rest)
     time.sleep(1)
     leader.cut(True)
@@ -221,7 +221,7 @@ def the_leader_is_cut_off():
     print(f"     leader cut off: pause {pause:.2f} s, {count} writes")
     check(pause < 3, f"pause of {pause:.2f} s")
     leader.cut(False)
-    lab.whole()
+    testbed.whole()
     nothing_lost()
     check(a.get(f"{MAPS}/lonely")[0] == 404, "a refused write happened")
 
@@ -249,13 +249,13 @@ def packets_are_lost():
     print(f"     one packet in ten lost: longest pause {pause:.2f} s, {count} writes, {load.failures} failed")
     for s in (a, b, c):
         lose_packets(s, False)
-    lab.whole()
+    testbed.whole()
     nothing_lost()
 
 
 def the_leader_is_stopped_and_goes_on():
-    leader = lab.leader()
-    load = Load("stop", lab.others(leader))
+    leader = testbed.leader()
+    load = Load("stop", testbed.others(leader))
     time.sleep(1)
     leader.pause(True)
     time.sleep(4)
@@ -263,13 +263,13 @@ def the_leader_is_stopped_and_goes_on():
     print(f"     SIGSTOP of the leader: pause {pause:.2f} s, {count} writes")
     check(pause < 3, f"pause of {pause:.2f} s")
     leader.pause(False)
-    lab.whole()
+    testbed.whole()
     nothing_lost()
 
 
 def a_leader_that_leaves_hands_over():
-    leader = lab.leader()
-    load = Load("leave", lab.others(leader))
+    leader = testbed.leader()
+    load = Load("leave", testbed.others(leader))
     time.sleep(1)
     leader.stop()
     time.sleep(2)
@@ -277,13 +277,13 @@ def a_leader_that_leaves_hands_over():
     print(f"     SIGTERM to the leader: pause {pause:.2f} s, {count} writes")
     check(pause < 2, f"pause of {pause:.2f} s")
     leader.start()
-    lab.whole()
+    testbed.whole()
     nothing_lost()
 
 
 def keys_are_rotated_everywhere():
-    lab.command("encryption", "rotate")
-    wait_for("everything rewritten", lambda: "rewriting" not in lab.command("encryption", "status").stdout, 20)
+    testbed.command("encryption", "rotate")
+    wait_for("everything rewritten", lambda: "rewriting" not in testbed.command("encryption", "status").stdout, 20)
     firsts = {json.loads(s.get("/skiff/v1/encryption")[1])["encrypting"] for s in (a, b, c)}
     check(len(firsts) == 1, f"different keys: {firsts}")
     check("swordfish" in b.kubectl("get", "secret", "before", "-o", "go-template={{.data.password|base64decode}}")
@@ -292,7 +292,7 @@ def keys_are_rotated_everywhere():
         s.stop()
     for s in (a, b, c):
         s.begin()
-    lab.whole()
+    testbed.whole()
     check("swordfish" in c.kubectl("get", "secret", "before", "-o", "go-template={{.data.password|base64decode}}")
           .stdout, "the secret after a restart")
 
@@ -300,7 +300,7 @@ def keys_are_rotated_everywhere():
 def without_a_quorum():
     for s in (b, c):
         s.kill()
-    wait_for("no quorum", lambda: not lab.status()["quorum"], 10)
+    wait_for("no quorum", lambda: not testbed.status()["quorum"], 10)
     status, body, headers = a.get(f"{MAPS}/before")
     check(status == 200, f"read: {status} {body}")
     check("stale" in headers.get("Warning", ""), f"no warning: {headers.items()}")
@@ -310,7 +310,7 @@ def without_a_quorum():
     check(status == 503, f"write: {status} {body}")
     print(f"     a write without quorum: 503 after {took * 1000:.0f} ms")
     check(took < 1, f"the refusal took {took:.2f} s")
-    check("NO QUORUM" in lab.command("status").stdout, "status")
+    check("NO QUORUM" in testbed.command("status").stdout, "status")
 
 
 def the_survivor_is_made_a_cluster():
@@ -321,29 +321,29 @@ def the_survivor_is_made_a_cluster():
     check(done.returncode == 0 and "now the only member" in done.stdout, done.stdout + done.stderr)
     a.start()
     write(a, "after-reset")
-    check([s["name"] for s in lab.status()["servers"]] == ["a"], "others are still there")
+    check([s["name"] for s in testbed.status()["servers"]] == ["a"], "others are still there")
     nothing_lost()
     b.begin()  # comes back with what it had: must change nothing
     time.sleep(3)
     write(a, "after-return")
-    check([s["name"] for s in lab.status()["servers"]] == ["a"], "an old server came in")
+    check([s["name"] for s in testbed.status()["servers"]] == ["a"], "an old server came in")
     b.kill()
 
 
 def three_again_and_back_to_one():
-    token = lab.command("token", "create").stdout.strip()
+    token = testbed.command("token", "create").stdout.strip()
     for s in (b, c):
         s.wipe()
         s.start("--server", f"https://{a.ip}:6443", "--token", token)
-    lab.whole()
+    testbed.whole()
     write(c, "three-again")
     nothing_lost()
     for s in (c, b):
-        lab.command("server", "remove", s.name)
+        testbed.command("server", "remove", s.name)
         wait_for(f"{s.name} ends", lambda s=s: s.process.poll() is not None, 20)
         line = s.refused()
         check("was removed from its cluster" in line, line)
-    lab.whole(1)
+    testbed.whole(1)
     write(a, "alone-again")
     a.stop()
     a.start()
@@ -352,20 +352,20 @@ def three_again_and_back_to_one():
 
 def a_snapshot_becomes_three_new_servers():
     """docs/guides/backup-and-restore.md: new machines, of which one has the old pki directory and a snapshot."""
-    snapshot, kept = lab.directory / "all.snapshot", lab.directory / "pki"
-    lab.command("snapshot", "save", str(snapshot))
+    snapshot, kept = testbed.directory / "all.snapshot", testbed.directory / "pki"
+    testbed.command("snapshot", "save", str(snapshot))
     shutil.copytree(a.data / "pki", kept)
     a.stop()
     for s in (a, b, c):
         s.wipe()
     a.data.mkdir()
     shutil.copytree(kept, a.data / "pki")
-    check("restored" in lab.command("snapshot", "restore", str(snapshot)).stdout, "restore")
+    check("restored" in testbed.command("snapshot", "restore", str(snapshot)).stdout, "restore")
     a.start("--cluster-init")
-    token = lab.command("token", "create").stdout.strip()
+    token = testbed.command("token", "create").stdout.strip()
     for s in (b, c):
         s.start("--server", f"https://{a.ip}:6443", "--token", token)
-    lab.whole()
+    testbed.whole()
     write(b, "restored")
     nothing_lost()
     secret = json.loads(c.kubectl("get", "secret", "before", "-o", "json").stdout)
@@ -376,4 +376,4 @@ STEPS = [one_server_becomes_the_first_of_several, others_join, wrong_joins, ever
          addresses_are_given_once, the_leader_is_killed_under_load, the_leader_is_cut_off, packets_are_lost,
          the_leader_is_stopped_and_goes_on, a_leader_that_leaves_hands_over, keys_are_rotated_everywhere,
          without_a_quorum, the_survivor_is_made_a_cluster, three_again_and_back_to_one, a_snapshot_becomes_three_new_servers]
-raise SystemExit(harness.run_steps("cluster_ha", STEPS, lab))
+raise SystemExit(harness.run_steps("cluster_ha", STEPS, testbed))

@@ -12,7 +12,7 @@ import urllib.parse
 
 import harness
 from harness import check, wait_for
-from multinode import Lab
+from multinode import TestCluster
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -31,8 +31,8 @@ link, who = s.accept()
 print(who[0])
 """
 
-lab = Lab()
-a, b, c = (lab.servers[n] for n in "abc")
+testbed = TestCluster()
+a, b, c = (testbed.servers[n] for n in "abc")
 
 
 def objects(kind, server=None):
@@ -62,7 +62,7 @@ def fetch(server, url, seconds=3):
 
 def fetch_from(pod, url):
     """What the pod gets: its demo program fetches for others."""
-    node = lab.servers[pod[2]]
+    node = testbed.servers[pod[2]]
     answer = fetch(node, f"http://{pod[1]}:{PORT}/get?url={urllib.parse.quote(url, safe='')}", 6)
     return answer.splitlines()[-1] if answer else "nothing"
 
@@ -92,10 +92,10 @@ def three_servers_come_up():
     a.start("--cluster-init")
     wait_for("the first node's range", lambda: ranges().get("a"), 10)
     check(ranges() == {"a": "10.42.0.0/24"}, str(ranges()))
-    token = lab.command("token", "create").stdout.strip()
+    token = testbed.command("token", "create").stdout.strip()
     for server in (b, c):
         server.start("--server", f"https://{a.ip}:6443", "--token", token)
-    lab.whole()
+    testbed.whole()
 
     def ready():
         nodes = objects("nodes")
@@ -105,8 +105,8 @@ def three_servers_come_up():
     wait_for("three nodes", ready, 20)
     given = ranges()
     check(len(set(given.values())) == 3 and all(given.values()), str(given))
-    for server in lab.servers.values():
-        wanted = sorted(f"{given[o.name]} via {o.ip}" for o in lab.others(server))
+    for server in testbed.servers.values():
+        wanted = sorted(f"{given[o.name]} via {o.ip}" for o in testbed.others(server))
         wait_for(f"routes of {server.name}", lambda s=server, w=wanted: routes(s) == w, 10)
 
 
@@ -124,7 +124,7 @@ def pods_land_on_all_three():
 def everybody_reaches_every_pod():
     there = pods()
     for name, ip, _ in there:
-        for server in lab.servers.values():
+        for server in testbed.servers.values():
             answer = fetch(server, f"http://{ip}:{PORT}/")
             check(answer == name, f"{name} from machine {server.name}: {answer}")
         for other in there:
@@ -134,7 +134,7 @@ def everybody_reaches_every_pod():
 
 def process_in(pod):
     """A process in the pod's network namespace."""
-    for shim in harness.shims_of(lab.servers[pod[2]].state):
+    for shim in harness.shims_of(testbed.servers[pod[2]].state):
         for pid in harness.children_of(shim):
             shown = subprocess.run(["nsenter", "-t", str(pid), "-n", "ip", "-o", "-4", "addr", "show", "eth0"],
                                    capture_output=True, text=True).stdout
@@ -170,7 +170,7 @@ def pods_see_whom_they_talk_to():
 
 def logs_come_from_everywhere():
     for name, _, _ in pods():
-        for server in lab.servers.values():
+        for server in testbed.servers.values():
             text = server.kubectl("logs", name).stdout
             check("listening on port" in text, f"logs of {name} at {server.name}: {text}")
 
@@ -179,13 +179,13 @@ def services_spread_over_all():
     there = pods()
     names = {name for name, _, _ in there}
     service = json.loads(a.kubectl("get", "service", "web", "-o", "json").stdout)["spec"]["clusterIP"]
-    for server in lab.servers.values():
+    for server in testbed.servers.values():
         wait_for(f"the proxy of {server.name}",
                  lambda s=server: fetch(s, f"http://{service}/") in names and
                  fetch(s, f"http://127.0.0.1:{NODE_PORT}/") in names, 10)
         spread(lambda s=server: fetch(s, f"http://{service}/"), names)
         spread(lambda s=server: fetch(s, f"http://127.0.0.1:{NODE_PORT}/"), names)
-        neighbour = lab.others(server)[0]
+        neighbour = testbed.others(server)[0]
         spread(lambda s=server, n=neighbour: fetch(s, f"http://{n.ip}:{NODE_PORT}/"), names)
     for pod in (next(p for p in there if p[2] == n) for n in "abc"):
         inside = ["nsenter", "-t", process_in(pod), "-n"]  # the demo program would keep its connection
@@ -212,7 +212,7 @@ def a_killed_server_finds_its_pods():
     b.kill()
     check(fetch(c, f"http://{ip}:{PORT}/") == name, "a pod died with its server")
     b.start()
-    lab.whole()
+    testbed.whole()
     wait_for("the same pods", lambda: sorted(pods()) == before, 20)
     check(fetch(c, f"http://{ip}:{PORT}/") == name, "a pod is out of reach")
 
@@ -220,7 +220,7 @@ def a_killed_server_finds_its_pods():
 def without_a_quorum():
     """A server that starts alone knows its range: it has it from before."""
     before = sorted(pods())
-    for server in lab.servers.values():
+    for server in testbed.servers.values():
         server.kill()
     words = "pod network ready"
     seen = a.tail(10_000).count(words)
@@ -231,7 +231,7 @@ def without_a_quorum():
         check(fetch(a, f"http://{ip}:{PORT}/") == name, f"{name} is out of reach")
     b.start()
     c.start()
-    lab.whole()
+    testbed.whole()
     wait_for("the same pods", lambda: sorted(pods()) == before, 20)
 
 
@@ -269,4 +269,4 @@ def a_machine_is_lost():
 STEPS = [three_servers_come_up, pods_land_on_all_three, everybody_reaches_every_pod, pods_see_whom_they_talk_to,
          logs_come_from_everywhere, services_spread_over_all, routes_are_kept, a_killed_server_finds_its_pods, without_a_quorum,
          a_machine_is_lost]
-raise SystemExit(harness.run_steps("cluster_pods", STEPS, lab))
+raise SystemExit(harness.run_steps("cluster_pods", STEPS, testbed))

@@ -180,7 +180,7 @@ class Load:
 
     def __init__(self, name, servers):
         self.over = False
-        self.done, self.refusals = {}, []
+        self.done, self.rejections = {}, []
         self.threads = [threading.Thread(daemon=True, target=self.write, args=(f"{name}-{i}", s)) for i, s in enumerate(servers * 2)]
         for t in self.threads:
             t.start()
@@ -194,7 +194,7 @@ class Load:
             if status == 201:
                 self.done[f"{name}-{n}"] = int(document["metadata"]["resourceVersion"])
             else:
-                self.refusals.append((status, document))
+                self.rejections.append((status, document))
                 link.close()
                 time.sleep(0.05)
         link.close()
@@ -354,8 +354,8 @@ def etcd_is_killed_under_load():
     for watch in watches:
         wait_for("the last event", lambda w=watch: w.revision >= last or w.errors, 10)
         watch.stop()
-    refused = {status for status, _ in load.refusals}
-    print(f"     {len(load.done)} writes acknowledged, {len(load.refusals)} refused; watches broke "
+    refused = {status for status, _ in load.rejections}
+    print(f"     {len(load.done)} writes acknowledged, {len(load.rejections)} refused; watches broke "
           f"{sum(w.breaks for w in watches)} times")
     check(len(load.done) > 100 and refused <= {0, 503}, f"{len(load.done)} writes, refusals {refused}")
     for server, watch in zip((a, b), watches):

@@ -6,12 +6,12 @@ import time
 
 import harness
 from harness import check, wait_for
-from multinode import Lab
+from multinode import TestCluster
 
 harness.fetch_kubectl()
 harness.enter_namespace()
-lab = Lab(agents="c")
-a, b, c = (lab.servers[n] for n in "abc")
+testbed = TestCluster(agents="c")
+a, b, c = (testbed.servers[n] for n in "abc")
 NO_NODE = ["--disable", "kubelet,network,proxy"]
 QUIET_SECONDS = 2
 
@@ -42,7 +42,7 @@ def becomes_idle():
 
 def with_an_agent_and_simulated_nodes():
     a.start("--sim-nodes", "2")
-    c.begin("--server", f"https://{a.ip}:6443", "--token", lab.command("token", "create", "--agent").stdout.strip())
+    c.begin("--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip())
     wait_for("four nodes", lambda: len(items("nodes")) == 4)
     becomes_idle()
     c.stop()
@@ -52,7 +52,7 @@ def with_an_agent_and_simulated_nodes():
 def with_raft():
     a.wipe()
     a.start("--cluster-init", *NO_NODE)
-    b.start("--server", f"https://{a.ip}:6443", "--token", lab.command("token", "create").stdout.strip(), *NO_NODE)
+    b.start("--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create").stdout.strip(), *NO_NODE)
     becomes_idle()
     b.kill()
     a.kill()
@@ -61,7 +61,7 @@ def with_raft():
 def with_etcd():
     a.wipe()
     url = "http://10.77.0.254:2379"
-    etcd = subprocess.Popen(["etcd", "--data-dir", lab.directory / "etcd", "--listen-client-urls", url, "--advertise-client-urls", url],
+    etcd = subprocess.Popen(["etcd", "--data-dir", testbed.directory / "etcd", "--listen-client-urls", url, "--advertise-client-urls", url],
                             stderr=subprocess.DEVNULL)
     try:
         wait_for("etcd", lambda: subprocess.run(["curl", "-sf", "--noproxy", "*", url + "/health"], capture_output=True).returncode == 0)
@@ -73,4 +73,4 @@ def with_etcd():
         etcd.wait()
 
 
-raise SystemExit(harness.run_steps("idle", [with_an_agent_and_simulated_nodes, with_raft, with_etcd], lab))
+raise SystemExit(harness.run_steps("idle", [with_an_agent_and_simulated_nodes, with_raft, with_etcd], testbed))

@@ -79,7 +79,7 @@ skiff() {
 """
 
 
-class Person:
+class ShellUser:
     """A shell session. Variables exported by one code block are visible to later ones."""
 
     def __init__(self, uid=0, prefix=()):
@@ -136,7 +136,7 @@ exec sleep infinity
 """
 
 
-class Machine(Person):
+class Machine(ShellUser):
     """One of several on a bridge, called `machines`, in this network namespace."""
 
     def __init__(self, name, number):

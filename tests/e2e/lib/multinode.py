@@ -23,14 +23,14 @@ def run(*words, **kwargs):
 class Server:
     """A namespace with one address, and the server in it."""
 
-    def __init__(self, lab, name, number):
-        self.lab, self.name = lab, name
+    def __init__(self, testbed, name, number):
+        self.testbed, self.name = testbed, name
         self.ip = f"10.77.0.{number}"
         self.space = f"{TAG}-{name}"
         self.link = f"ha{number}"
-        self.data = lab.directory / name
+        self.data = testbed.directory / name
         self.state = harness.state_dir(self.data)
-        self.log = open(lab.directory / f"{name}.log", "ab")
+        self.log = open(testbed.directory / f"{name}.log", "ab")
         self.process = None
         self.plug_in(self.space)
 
@@ -44,7 +44,7 @@ class Server:
 
     def command(self, *flags):
         return ["ip", "netns", "exec", self.space, SKIFF, "server", "--data-dir", str(self.data),
-                "--node-name", self.name, "--node-ip", self.ip] + self.lab.flags + list(flags)
+                "--node-name", self.name, "--node-ip", self.ip] + self.testbed.flags + list(flags)
 
     def begin(self, *flags):
         self.process = subprocess.Popen(self.command(*flags), stdout=self.log, stderr=self.log,
@@ -66,7 +66,7 @@ class Server:
         return lines[0]
 
     def tail(self, lines=12):
-        text = (self.lab.directory / f"{self.name}.log").read_text(errors="replace")
+        text = (self.testbed.directory / f"{self.name}.log").read_text(errors="replace")
         return f"{self.name}: " + "\n".join(text.splitlines()[-lines:])
 
     def pause(self, on):
@@ -86,7 +86,7 @@ class Server:
             check(self.process.wait(20) == 0, f"{self.name} was told to stop: {self.tail()}")
 
     def connect(self, timeout):
-        return http.client.HTTPSConnection(self.ip, 6443, timeout=timeout, context=self.lab.tls())
+        return http.client.HTTPSConnection(self.ip, 6443, timeout=timeout, context=self.testbed.tls())
 
     def ask(self, method, path, body=None, timeout=10.0, connection=None):
         """(status, headers, body); status 0: no answer."""
@@ -105,7 +105,7 @@ class Server:
 
     def kubectl(self, *args, ok=True, stdin=None):
         done = subprocess.run([str(harness.tools_dir() / "kubectl"), "--kubeconfig",
-                               str(self.lab.servers["a"].data / "kubeconfig"), "--server", f"https://{self.ip}:6443",
+                               str(self.testbed.servers["a"].data / "kubeconfig"), "--server", f"https://{self.ip}:6443",
                                "--request-timeout=15s"] + list(args), capture_output=True, text=True, input=stdin,
                               timeout=60)
         check(not ok or done.returncode == 0, f"kubectl at {self.name}: {done.stderr}")
@@ -160,7 +160,7 @@ table ip nat {{
         subprocess.run(["ip", "netns", "del", self.router])
 
 
-class Lab:
+class TestCluster:
     def __init__(self, flags=(), agents="", behind_nat=""):
         self.flags = list(flags)
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="skiff-ha-"))

@@ -20,7 +20,7 @@ def status(code, reason, message):
     return {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "reason": reason, "message": message, "code": code}
 
 
-class Harbor:
+class SampleApiServer:
     """Serves until stop(). `askers` has (user, groups, path) of every request that the front proxy passed on."""
 
     def __init__(self, address, certificate, key, front_proxy_ca):

@@ -82,7 +82,7 @@ def shown_name(host):
     return done.stdout.strip().rpartition("=")[2].strip()
 
 
-class Visitors:
+class TrafficGenerator:
     """Ask again and again, each time over a new connection, and count what goes wrong."""
 
     def __init__(self):
@@ -147,7 +147,7 @@ def main():
         wait_for("a new one takes its place", lambda: shown_name("shop.example") == "second.example")
 
     def no_request_is_lost():
-        visitors = Visitors()
+        traffic = TrafficGenerator()
         try:
             cluster.kubectl("rollout", "restart", "deployment/web")
             cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
@@ -155,7 +155,7 @@ def main():
             certificate("third.example")
             wait_for("and the last", lambda: shown_name("shop.example") == "third.example")
         finally:
-            visitors.leave()
+            traffic.leave()
 
     def the_proxy_has_few_rights():
         pids = subprocess.run(["pgrep", "-P", str(cluster.process.pid), "-f", "ingress-proxy"],

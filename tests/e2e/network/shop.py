@@ -11,7 +11,7 @@ import time
 
 import harness
 from harness import check, wait_for
-from multinode import Lab
+from multinode import TestCluster
 
 if not shutil.which("openssl"):
     harness.skip("needs openssl, to make certificates")
@@ -21,8 +21,8 @@ harness.enter_namespace()
 SHOP = harness.ROOT / "configs" / "examples" / "shop.yaml"
 HOST = "shop.example"
 
-lab = Lab(agents="bc")
-a, b, c = (lab.servers[n] for n in "abc")
+testbed = TestCluster(agents="bc")
+a, b, c = (testbed.servers[n] for n in "abc")
 
 
 def objects(kind, *more):
@@ -48,7 +48,7 @@ def visit(server, timeout=20):
         connection.close()
 
 
-class Visitors:
+class TrafficGenerator:
     """Come again and again through one node, each over a new connection, and count what goes wrong."""
 
     def __init__(self, server):
@@ -78,12 +78,12 @@ class Visitors:
 
 def the_shop_opens():
     a.start()
-    token = lab.command("token", "create", "--agent").stdout.strip()
+    token = testbed.command("token", "create", "--agent").stdout.strip()
     for agent in (b, c):
         agent.begin("--server", f"https://{a.ip}:6443", "--token", token)
     wait_for("three nodes", lambda: sum(map(is_ready, objects("nodes"))) == 3, 40)
     a.kubectl("apply", "-f", "-", stdin=SHOP.read_text())
-    files = lab.directory
+    files = testbed.directory
     subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", f"/CN={HOST}",
                     "-keyout", str(files / "key"), "-out", str(files / "crt")], check=True, capture_output=True)
     a.kubectl("-n", "shop", "create", "secret", "tls", "shop-tls", f"--cert={files}/crt", f"--key={files}/key")
@@ -92,7 +92,7 @@ def the_shop_opens():
 
     def open_everywhere():
         try:
-            return all(visit(s) == 200 for s in lab.servers.values())
+            return all(visit(s) == 200 for s in testbed.servers.values())
         except OSError:
             return False
     wait_for("every node serves it", open_everywhere, 30)
@@ -109,14 +109,14 @@ def only_neighbours_talk():
 
 def nobody_misses_a_worker():
     for worker in (b, c):
-        visitors = Visitors(a)
+        traffic = TrafficGenerator(a)
         try:
             time.sleep(1)
             worker.cut(True)
             worker.kill()
             time.sleep(15)
         finally:
-            visitors.leave()
+            traffic.leave()
         worker.cut(False)
         worker.begin("--server", f"https://{a.ip}:6443")
         wait_for("it is back", lambda: sum(map(is_ready, objects("nodes"))) == 3, 60)
@@ -124,4 +124,4 @@ def nobody_misses_a_worker():
 
 
 STEPS = [the_shop_opens, only_neighbours_talk, nobody_misses_a_worker]
-raise SystemExit(harness.run_steps("shop", STEPS, lab))
+raise SystemExit(harness.run_steps("shop", STEPS, testbed))

@@ -6,7 +6,7 @@ import subprocess
 
 import harness
 from harness import check, wait_for
-from multinode import SKIFF, Lab, run
+from multinode import SKIFF, TestCluster, run
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -14,8 +14,8 @@ harness.enter_namespace()
 if subprocess.run(["ip", "link", "add", "probe", "type", "wireguard"], capture_output=True).returncode != 0:
     harness.skip("this kernel has no WireGuard: ./dev vm wireguard runs the test under one that has")
 
-lab = Lab(agents="b", behind_nat="c", flags=["--cluster-cidr", "10.42.0.0/16,fd00:42::/56"])
-a, b, c = (lab.servers[name] for name in "abc")
+testbed = TestCluster(agents="b", behind_nat="c", flags=["--cluster-cidr", "10.42.0.0/16,fd00:42::/56"])
+a, b, c = (testbed.servers[name] for name in "abc")
 SECRET = "for-your-eyes-only"
 JOIN = ["--server", f"https://{a.ip}:6443"]
 pods = {}  # by node: its pod's addresses, as they stand in URLs
@@ -47,7 +47,7 @@ def key_of(node):
 
 def a_plain_network_can_be_read():
     a.start()
-    JOIN.extend(["--token", lab.command("token", "create", "--agent").stdout.strip()])
+    JOIN.extend(["--token", testbed.command("token", "create", "--agent").stdout.strip()])
     b.begin(*JOIN)
     for node in "ab":
         start_pod(node)
@@ -113,4 +113,4 @@ def a_removed_node_is_no_peer():
 
 STEPS = [a_plain_network_can_be_read, a_node_without_a_key_is_sent_nothing, an_encrypted_one_cannot, node_ports_lead_through_it,
          a_new_agent_follows_the_cluster_from_behind_nat, a_restart_keeps_the_key_and_a_lost_link_comes_back, a_removed_node_is_no_peer]
-raise SystemExit(harness.run_steps("wireguard", STEPS, lab))
+raise SystemExit(harness.run_steps("wireguard", STEPS, testbed))

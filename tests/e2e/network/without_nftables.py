@@ -103,8 +103,8 @@ def no_request_is_lost_or_led_astray():
     def visit():
         while not over.is_set():
             answers.append(ask(TCP))
-    visitors = [threading.Thread(target=visit) for _ in range(4)]
-    for visitor in visitors:
+    traffic = [threading.Thread(target=visit) for _ in range(4)]
+    for visitor in traffic:
         visitor.start()
     try:
         for port in PORTS * 2:
@@ -117,7 +117,7 @@ def no_request_is_lost_or_led_astray():
             time.sleep(0.5)
     finally:
         over.set()
-        for visitor in visitors:
+        for visitor in traffic:
             visitor.join()
     check(len(answers) > 100 and all(answers), f"{answers.count(0)} of {len(answers)} requests had no answer")
 

@@ -10,12 +10,12 @@ import time
 
 import harness
 from harness import check, wait_for
-from multinode import Lab
+from multinode import TestCluster
 
 harness.fetch_kubectl()
 harness.enter_namespace()
-lab = Lab(agents="b")
-a, b = lab.servers["a"], lab.servers["b"]
+testbed = TestCluster(agents="b")
+a, b = testbed.servers["a"], testbed.servers["b"]
 spared = set()  # the shim of a pod that nothing shall happen to
 KUBELET = """
 kind: KubeletConfiguration
@@ -68,22 +68,22 @@ def traces():
 
 def join():
     a.start()
-    token = lab.command("token", "create", "--agent").stdout.strip()
+    token = testbed.command("token", "create", "--agent").stdout.strip()
     b.data.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=160m,nr_inodes=20k", "tmpfs", str(b.data)], check=True)
-    (lab.directory / "kubelet.yaml").write_text(KUBELET)
+    (testbed.directory / "kubelet.yaml").write_text(KUBELET)
     start_agent("--token", token)
     wait_for("node b", lambda: " Ready " in a.kubectl("get", "node", "b", "--no-headers", ok=False).stdout, 40)
-    archive = lab.directory / "busybox.tar"
+    archive = testbed.directory / "busybox.tar"
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
-    lab.command("image", "import", str(archive), at="b")
+    testbed.command("image", "import", str(archive), at="b")
     apply(pod("other", "while true; do echo here; sleep 1; done"))
     wait_for("another pod", lambda: is_ready("other"), 40)
     spared.update(harness.shims_of(b.state))
 
 
 def start_agent(*more):
-    b.begin("--server", f"https://{a.ip}:6443", "--kubelet-config", str(lab.directory / "kubelet.yaml"), *more)
+    b.begin("--server", f"https://{a.ip}:6443", "--kubelet-config", str(testbed.directory / "kubelet.yaml"), *more)
 
 
 def kill_agent():
@@ -160,4 +160,4 @@ def nothing_is_left():
 
 
 STEPS = [join, a_node_that_was_thought_silent_speaks_up, killed_at_every_moment, a_full_disk, no_inodes, no_processes, nothing_is_left]
-raise SystemExit(harness.run_steps("faults of an agent", STEPS, lab))
+raise SystemExit(harness.run_steps("faults of an agent", STEPS, testbed))

@@ -11,71 +11,71 @@ from image_lab import BUSYBOX, ImageLab, directory, entry, layer, link
 
 harness.fetch_kubectl()
 harness.enter_namespace()
-lab = ImageLab()
+testbed = ImageLab()
 
 
 def start():
-    lab.start()
-    lab.add_runtime_class("crun")
-    harness.wait_for("the default ServiceAccount", lambda: lab.kubectl("get", "sa", "default", ok=False).returncode == 0)
+    testbed.start()
+    testbed.add_runtime_class("crun")
+    harness.wait_for("the default ServiceAccount", lambda: testbed.kubectl("get", "sa", "default", ok=False).returncode == 0)
 
 
 def repeated_layers():
     a, b, empty = layer(entry("f", b"a ")), layer(entry("f", b"b "), entry("g", b"g ")), bytes(1024)
-    image = lab.load(empty, a, b, empty, a, empty)
-    lab.expect("a g a g", image, "cat /f /g /v/f /v/g", {"/v": {"image": {"reference": image}}})
-    lab.expect("a g", image, "cat /f /g", spec={"runtimeClassName": "crun"})
+    image = testbed.load(empty, a, b, empty, a, empty)
+    testbed.expect("a g a g", image, "cat /f /g /v/f /v/g", {"/v": {"image": {"reference": image}}})
+    testbed.expect("a g", image, "cat /f /g", spec={"runtimeClassName": "crun"})
 
 
 def implicit_directories():
     top = layer(entry("tmp/x"), entry("home/app/y"), entry("late/z"), directory("late", 0o751))
     for uid in (1000, 2000):  # the top layer is shared, the result is not
-        image = lab.load(layer(directory("home/app", 0o750, uid), directory("late", 0o700)), top)
-        lab.expect(f"1777:0 750:{uid} 751:0 1777:0", image, "busybox stat -c %a:%u /tmp /home/app /late /v/tmp",
+        image = testbed.load(layer(directory("home/app", 0o750, uid), directory("late", 0o700)), top)
+        testbed.expect(f"1777:0 750:{uid} 751:0 1777:0", image, "busybox stat -c %a:%u /tmp /home/app /late /v/tmp",
                    {"/v": {"image": {"reference": image}}})
 
 
 def passwd_across_layers():
     store = layer(entry("store/passwd", b"app:x:1000:1000::/:/bin/sh\n"))
     linked = layer(link("etc/passwd", "../store/passwd"))
-    lab.expect("1000", lab.load(store, linked, User="app"), "id -u")
-    lab.expect("1000", lab.load(store, layer(link("etc", "/store")), User="app"), "id -u")
+    testbed.expect("1000", testbed.load(store, linked, User="app"), "id -u")
+    testbed.expect("1000", testbed.load(store, layer(link("etc", "/store")), User="app"), "id -u")
     for removal in ("store/.wh..wh..opq", ".wh.store"):
-        lab.expect_refusal("unable to find user", lab.load(store, linked, layer(entry(removal)), User="app"))
+        testbed.expect_refusal("unable to find user", testbed.load(store, linked, layer(entry(removal)), User="app"))
 
 
 def spellings_of_a_name():
-    lab.load(layer(entry("f", b"old")), name="docker.io/x:1")
-    lab.load(layer(entry("f", b"new")), name="docker.io/library/x:1")
+    testbed.load(layer(entry("f", b"old")), name="docker.io/x:1")
+    testbed.load(layer(entry("f", b"new")), name="docker.io/library/x:1")
     for name in ("docker.io/x:1", "index.docker.io/x:1", "library/x:1", "x:1"):
-        lab.expect("new", name, "cat /f")
+        testbed.expect("new", name, "cat /f")
 
 
 def buildah_image():
-    context = lab.data / "context"
+    context = testbed.data / "context"
     context.mkdir()
     (context / "root.tar").write_bytes(BUSYBOX)
     (context / "data.tar").write_bytes(layer(directory("var/data", 0o700, 1000), entry("var/data/seed")))
     (context / "Containerfile").write_text("FROM scratch\nADD root.tar data.tar /\nVOLUME /var/data /new\nUSER 1000\n")
-    subprocess.run(["buildah", "--root", lab.data / "buildah", "--runroot", lab.data / "buildah-run", "--storage-driver=vfs",
-                    "bud", "-q", "--isolation=chroot", "-t", f"oci-archive:{lab.data}/built.tar:example.test/built:1", context],
+    subprocess.run(["buildah", "--root", testbed.data / "buildah", "--runroot", testbed.data / "buildah-run", "--storage-driver=vfs",
+                    "bud", "-q", "--isolation=chroot", "-t", f"oci-archive:{testbed.data}/built.tar:example.test/built:1", context],
                    check=True, stdout=subprocess.DEVNULL)
-    lab.image("import", str(lab.data / "built.tar"))
+    testbed.image("import", str(testbed.data / "built.tar"))
 
 
 def imported_digest():
-    with tarfile.open(lab.data / "built.tar") as tar:
+    with tarfile.open(testbed.data / "built.tar") as tar:
         digest = json.load(tar.extractfile("index.json"))["manifests"][0]["digest"]
-    lab.expect("1000", f"example.test/built:1@{digest}", "id -u")
-    lab.expect_refusal("ErrImageNeverPull", "example.test/built:1@" + harness.digest(b"other"))
+    testbed.expect("1000", f"example.test/built:1@{digest}", "id -u")
+    testbed.expect_refusal("ErrImageNeverPull", "example.test/built:1@" + harness.digest(b"other"))
 
 
 def volume_instruction():
     image = "example.test/built:1"
     for name in ("first", "second"):  # each container gets its own copy
-        lab.expect(f"{name} seed", image, f"echo > /var/data/{name}; ls /var/data",
+        testbed.expect(f"{name} seed", image, f"echo > /var/data/{name}; ls /var/data",
                    securityContext={"readOnlyRootFilesystem": True})
-    lab.expect("", image, "ls /var", {"/var": {"emptyDir": {}}})
+    testbed.expect("", image, "ls /var", {"/var": {"emptyDir": {}}})
 
 
 class Gateway(http.server.ThreadingHTTPServer):
@@ -115,15 +115,15 @@ class GatewayHandler(http.server.BaseHTTPRequestHandler):
 
 def pull_through(name, token):
     """Pulls with a password from a registry that redirects to a second host, which requires `token`."""
-    registry = harness.Registry(lab.data)
+    registry = harness.Registry(testbed.data)
     try:
         top = layer(entry("f", name.encode()))
         registry.push(name, "1", ["true"], [BUSYBOX, top, top])
         second = Gateway(f"127.0.0.1:{registry.port}", token)
         first = Gateway(second.host, "private")
-        lab.kubectl("create", "secret", "docker-registry", name, f"--docker-server={first.host}",
+        testbed.kubectl("create", "secret", "docker-registry", name, f"--docker-server={first.host}",
                     "--docker-username=user", "--docker-password=password")
-        output = lab.run(f"{first.host}/{name}:1", "cat /f", spec={"imagePullSecrets": [{"name": name}]}, imagePullPolicy="Always")
+        output = testbed.run(f"{first.host}/{name}:1", "cat /f", spec={"imagePullSecrets": [{"name": name}]}, imagePullPolicy="Always")
         check(any(str(a).startswith("Basic") for a in first.authorizations), "the password was not used")
         check(second.authorizations <= {None, f"Bearer {token}"}, f"credentials leaked: {second.authorizations}")
         check(output == name, output)
@@ -141,4 +141,4 @@ def redirect_to_another_registry():
 
 STEPS = [start, repeated_layers, implicit_directories, passwd_across_layers, spellings_of_a_name, buildah_image,
          imported_digest, volume_instruction, redirect_to_storage, redirect_to_another_registry]
-raise SystemExit(harness.run_steps("image_formats", STEPS, lab))
+raise SystemExit(harness.run_steps("image_formats", STEPS, testbed))

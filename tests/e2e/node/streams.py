@@ -198,10 +198,10 @@ def a_port_is_forwarded():
 
         def ask():
             answers.append(http_get("127.0.0.1", ports[0], timeout=20)[0])
-        visitors = [threading.Thread(target=ask) for _ in range(30)]
-        for visitor in visitors:
+        traffic = [threading.Thread(target=ask) for _ in range(30)]
+        for visitor in traffic:
             visitor.start()
-        for visitor in visitors:
+        for visitor in traffic:
             visitor.join()
         check(answers == [200] * 30, f"{answers}")
         try:

@@ -46,7 +46,7 @@ def kubectl(*words, **more):
                           capture_output=True, text=True, timeout=60, **more)
 
 
-class Lab:
+class TestCluster:
     def tail(self, lines=40):
         log = home / "log"
         return "\n".join(log.read_text(errors="replace").splitlines()[-lines:]) if log.exists() else ""
@@ -118,4 +118,4 @@ def nothing_is_left():
 
 
 STEPS = [it_runs_as_a_service, an_upgrade_keeps_pods, broken_upgrades_go_back, nothing_is_left]
-sys.exit(harness.run_steps("install", STEPS, Lab()))
+sys.exit(harness.run_steps("install", STEPS, TestCluster()))

@@ -136,8 +136,8 @@ std::unique_ptr<client::Client> Faults::between(client::Client& api, const std::
 Faults::Fate Faults::next_fate(const std::string& who) {
   if (!on_) return Fate::good;
   // Each has its turn, also those that seldom write; those that have nothing to do lose it.
-  constexpr std::uint64_t kPatience = 100;
-  if (victim_.empty() || ++waited_ > kPatience) {
+  constexpr std::uint64_t kTimeout = 100;
+  if (victim_.empty() || ++waited_ > kTimeout) {
     waited_ = 0;
     const auto skip = static_cast<std::ptrdiff_t>(random_.below(writes_.size()));
     victim_ = std::next(writes_.begin(), skip)->first;

@@ -1,6 +1,6 @@
 // A seeded simulation of the controllers and scheduler. Users make changes while the process
 // crashes after writes, loses writes and sees delayed events. Afterwards the cluster must converge
-// to a correct state (judge.hpp), in which a restarted process has nothing to do.
+// to a correct state (invariants.hpp), in which a restarted process has nothing to do.
 #include <fmt/format.h>
 
 #include <charconv>
@@ -8,7 +8,7 @@
 #include <cstring>
 
 #include "faults.hpp"
-#include "judge.hpp"
+#include "invariants.hpp"
 #include "skiff/base/log.hpp"
 #include "user.hpp"
 
@@ -75,7 +75,7 @@ class Run {
     faults_.set_on(false);
     if (faults_.dead()) restart();
     if (!rest()) return {"it does not come to rest: " + faults_.last_write()};
-    std::vector<std::string> wrong = judge(cluster_);
+    std::vector<std::string> wrong = evaluate(cluster_);
     const std::uint64_t before = faults_.all_writes();
     restart();
     cluster_.run_for(2min);
@@ -95,7 +95,7 @@ class Run {
     out.seed = seed;
     simulated::Rule jobs;
     jobs.selector = *api::LabelSelector::parse("batch.kubernetes.io/job-name");
-    jobs.runs = simulated::Between{1s, 20s};
+    jobs.runs = simulated::DurationRange{1s, 20s};
     jobs.fails = 0.1;
     out.pods.push_back(std::move(jobs));
     out.controllers.ca_pem = "CA";

@@ -66,7 +66,7 @@ const std::vector<User::Change>& User::changes() {
       &User::widgets,
       &User::definition,
       &User::roles,
-      &User::service_range,
+      &User::service_cidr,
       &User::policy,
       &User::silent_node,
       &User::short_lived_token,
@@ -91,10 +91,10 @@ void User::apply(const std::string& yaml) {
   const Result<void> done = cluster_.apply(yaml);
   // A name may be on its way out, a namespace too: then the user has bad luck.
   if (done || done.error().code == Code::conflict || done.error().code == Code::forbidden) return;
-  const std::string& why = done.error().message;
+  const std::string& reason = done.error().message;
   const bool expected =
-      done.error().code == Code::not_found || why.find("unknown kind") != std::string::npos;
-  if (!expected) std::fprintf(stderr, "refused: %s\n%s\n", why.c_str(), yaml.c_str());
+      done.error().code == Code::not_found || reason.find("unknown kind") != std::string::npos;
+  if (!expected) std::fprintf(stderr, "refused: %s\n%s\n", reason.c_str(), yaml.c_str());
 }
 
 void User::remove(const client::Ref& ref, const char* policy) {
@@ -290,7 +290,7 @@ void User::roles() {
         number(5) + "], verbs: [get]}]}");
 }
 
-void User::service_range() {
+void User::service_cidr() {
   if (random_.below(2) == 0) {
     return remove(client::Ref{"networking.k8s.io", "v1", "servicecidrs", "", "more"});
   }

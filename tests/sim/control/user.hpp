@@ -49,7 +49,7 @@ class User {
   void widgets();
   void definition();
   void roles();
-  void service_range();
+  void service_cidr();
   void short_lived_token();
   void policy();
   void whole_namespace();

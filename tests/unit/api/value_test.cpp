@@ -146,14 +146,14 @@ TEST_CASE("deep documents are dropped, compared and measured without the stack")
 }
 
 TEST_CASE("objects are encoded once and parsed when asked") {
-  const ObjectPtr made = Object::make(Value::object(
+  const ObjectPtr created = Object::make(Value::object(
       {{"apiVersion", "v1"},
        {"kind", "Pod"},
        {"metadata", Value::object({{"name", "web"}, {"namespace", "default"}, {"uid", "u"}})}}));
   CHECK(
-      made->json() ==
+      created->json() ==
       R"({"apiVersion":"v1","kind":"Pod","metadata":{"name":"web","namespace":"default","uid":"u"}})");
-  auto bytes = std::make_shared<const std::string>(made->json());
+  auto bytes = std::make_shared<const std::string>(created->json());
   const ObjectPtr read = Object::wrap(bytes, *bytes);
   CHECK(read->kind() == "Pod");
   CHECK(read->key() == NamespacedName{"default", "web"});

@@ -25,18 +25,18 @@ namespace skiff::test {
 namespace {
 
 std::size_t cost(Cluster& cluster, const Call& call, int status) {
-  std::size_t least = SIZE_MAX;
+  std::size_t minimum = SIZE_MAX;
   for (int i = 0; i < 3; ++i) {  // the first fills caches
     Call copy = call;
     if (copy.method == "POST") {
       copy.body = R"({"metadata":{"name":"n)" + std::to_string(i) + copy.body;
     }
     const std::size_t before = allocations;
-    const Recorder answer = cluster.ask(std::move(copy));
-    least = std::min(least, allocations - before);
-    REQUIRE(answer.status == status);
+    const Recorder response = cluster.send_request(std::move(copy));
+    minimum = std::min(minimum, allocations - before);
+    REQUIRE(response.status == status);
   }
-  return least;
+  return minimum;
 }
 
 }  // namespace

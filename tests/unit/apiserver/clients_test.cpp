@@ -85,19 +85,19 @@ class Doors {
   std::unique_ptr<client::HttpClient> http_;
 };
 
-using Story = Task<void> (*)(Client* client, std::string* told);
+using Story = Task<void> (*)(Client* client, std::string* notified);
 
 // What `story` tells in process; over HTTP it must be the same, word for word.
 std::string told_by_both(const registry::User& user, Story prepare, Story story) {
-  std::string told[2];
+  std::string notified[2];
   for (int i = 0; i < 2; ++i) {
     Doors doors(user);
     std::string ignored;
     if (prepare != nullptr) doors.run(prepare(&doors.master(), &ignored));
-    doors.run(story(i == 0 ? &doors.direct() : &doors.http(), &told[i]));
+    doors.run(story(i == 0 ? &doors.direct() : &doors.http(), &notified[i]));
   }
-  CHECK(told[0] == told[1]);
-  return told[0];
+  CHECK(notified[0] == notified[1]);
+  return notified[0];
 }
 
 Value config_map(std::string_view name, std::string_view value) {
@@ -110,40 +110,40 @@ Value changed_data(std::string_view value) {
   return Value::object({{"data", Value::object({{"k", value}})}});
 }
 
-void tell(std::string& told, const Result<api::ObjectPtr>& result) {
+void report(std::string& notified, const Result<api::ObjectPtr>& result) {
   if (!result) {
-    told += result.error().message + "\n";
+    notified += result.error().message + "\n";
     return;
   }
-  told += (*result)->name() + " " + api::to_json((**result)["data"]) + "\n";
+  notified += (*result)->name() + " " + api::to_json((**result)["data"]) + "\n";
 }
 
-Task<void> one_by_one(Client* client, std::string* told) {
+Task<void> one_by_one(Client* client, std::string* notified) {
   const client::Ref maps = resources::kConfigMaps.in("default");
   const client::Ref map = resources::kConfigMaps.at("default", "a");
-  tell(*told, co_await client->create(maps, config_map("a", "1")));
-  tell(*told, co_await client->create(maps, config_map("a", "2")));
-  tell(*told, co_await client->update(resources::kConfigMaps, config_map("a", "3")));
-  tell(*told, co_await client->patch(map, api::PatchType::merge, changed_data("4")));
-  tell(*told, co_await client->get(map));
+  report(*notified, co_await client->create(maps, config_map("a", "1")));
+  report(*notified, co_await client->create(maps, config_map("a", "2")));
+  report(*notified, co_await client->update(resources::kConfigMaps, config_map("a", "3")));
+  report(*notified, co_await client->patch(map, api::PatchType::merge, changed_data("4")));
+  report(*notified, co_await client->get(map));
   client::DeleteOptions trial;
   trial.dry_run = true;
   const auto tried = co_await client->remove(map, trial);
-  *told += tried ? "would be removed\n" : "kept\n";
+  *notified += tried ? "would be removed\n" : "kept\n";
   client::DeleteOptions other;
   other.uid = "another";
   const auto kept = co_await client->remove(map, other);
-  *told += kept ? "removed\n" : "kept\n";
+  *notified += kept ? "removed\n" : "kept\n";
   client::ListOptions options;
   options.field_selector = "metadata.name=a";
   const auto list = co_await client->list(maps, options);
-  *told += std::to_string(list ? list->items.size() : 0) + " listed\n";
+  *notified += std::to_string(list ? list->items.size() : 0) + " listed\n";
   const auto removed = co_await client->remove(map);
-  *told += removed ? "removed\n" : "kept\n";
-  tell(*told, co_await client->get(map));
+  *notified += removed ? "removed\n" : "kept\n";
+  report(*notified, co_await client->get(map));
 }
 
-Task<void> batches(Client* client, std::string* told) {
+Task<void> batches(Client* client, std::string* notified) {
   std::vector<Write> writes;
   for (int i = 0; i < 40; ++i) {
     for (const char* name : {"a", "b", "c"}) {
@@ -161,14 +161,14 @@ Task<void> batches(Client* client, std::string* told) {
   writes.push_back(std::move(last));
   const auto results = co_await client->batch(std::move(writes));
   for (const auto& result : results) {
-    if (!result) tell(*told, result);
+    if (!result) report(*notified, result);
   }
   for (const char* name : {"a", "b", "c"}) {
-    tell(*told, co_await client->get(resources::kConfigMaps.at("default", name)));
+    report(*notified, co_await client->get(resources::kConfigMaps.at("default", name)));
   }
 }
 
-Task<void> watched(Client* client, std::string* told) {
+Task<void> watched(Client* client, std::string* notified) {
   const client::Ref maps = resources::kConfigMaps.in("default");
   client::ListOptions options;
   options.field_selector = "metadata.name=a";
@@ -183,8 +183,8 @@ Task<void> watched(Client* client, std::string* told) {
     const auto events = co_await (*stream)->next();
     for (const client::WatchEvent& e : *events) {
       if (e.type == client::WatchEvent::Type::bookmark) continue;
-      *told += std::to_string(static_cast<int>(e.type)) + " " + e.object->name() + " " +
-               api::to_json((*e.object)["data"]) + "\n";
+      *notified += std::to_string(static_cast<int>(e.type)) + " " + e.object->name() + " " +
+                   api::to_json((*e.object)["data"]) + "\n";
       ++seen;
     }
   }
@@ -200,17 +200,18 @@ Task<void> two_nodes(Client* client, std::string* /*told*/) {
   co_await client->create(resources::kSecrets.in("default"), std::move(secret));
 }
 
-Task<void> as_node_a(Client* client, std::string* told) {
+Task<void> as_node_a(Client* client, std::string* notified) {
   Value labels = Value::object({{"metadata", Value::object({{"labels", Value::object()}})}});
   labels.member("metadata").member("labels").set("zone", "z");
   for (const char* name : {"a", "b"}) {
-    tell(*told, co_await client->patch(resources::kNodes.at("", name), api::PatchType::merge,
-                                       Value(labels)));
+    report(*notified, co_await client->patch(resources::kNodes.at("", name), api::PatchType::merge,
+                                             Value(labels)));
   }
-  tell(*told, co_await client->get(resources::kSecrets.at("default", "secret")));
+  report(*notified, co_await client->get(resources::kSecrets.at("default", "secret")));
   const auto all = co_await client->list(resources::kSecrets, client::ListOptions());
-  *told += all ? "every secret is listed\n" : all.error().message + "\n";
-  tell(*told, co_await client->create(resources::kConfigMaps.in("default"), config_map("a", "1")));
+  *notified += all ? "every secret is listed\n" : all.error().message + "\n";
+  report(*notified,
+         co_await client->create(resources::kConfigMaps.in("default"), config_map("a", "1")));
 }
 
 }  // namespace

@@ -62,17 +62,17 @@ class Cluster {
   }
 
   // As system:masters unless `call` has an Authorization header or `user` is empty.
-  Recorder ask(Call call, const std::string& user = "admin") {
+  Recorder send_request(Call call, const std::string& user = "admin") {
     Recorder out;
     run(serve(std::move(call), user, &out));
     return out;
   }
-  Recorder get(std::string target) { return ask({.target = std::move(target)}); }
+  Recorder get(std::string target) { return send_request({.target = std::move(target)}); }
   Recorder send(std::string method, std::string target, std::string body,
                 std::string type = "application/json") {
     Call call{.method = std::move(method), .target = std::move(target), .body = std::move(body)};
     call.headers.add("Content-Type", std::move(type));
-    return ask(std::move(call));
+    return send_request(std::move(call));
   }
 
   // Runs the loop until `task` is done.
@@ -143,10 +143,10 @@ class Cluster {
     request.method = http::parse_method(call.method);
     request.method_name = call.method;
     request.target = call.target;
-    const auto question = call.target.find('?');
-    request.path = http::percent_decode(call.target.substr(0, question)).value();
-    if (question != std::string::npos) {
-      request.query = http::Query::parse(call.target.substr(question + 1)).value();
+    const auto query = call.target.find('?');
+    request.path = http::percent_decode(call.target.substr(0, query)).value();
+    if (query != std::string::npos) {
+      request.query = http::Query::parse(call.target.substr(query + 1)).value();
     }
     request.headers = std::move(call.headers);
     if (!user.empty() && !request.headers.has("Authorization")) {

@@ -47,10 +47,10 @@ TEST_CASE("corrupt custom resources can be listed and deleted") {
     const auto list = api::parse_json(cluster.get(things).body);
     REQUIRE(list.has_value());
     REQUIRE((*list)["items"].size() == 1);
-    const api::Value& thing = (*list)["items"].items().front();
-    CHECK(thing["metadata"]["namespace"].as_string() == "default");
-    CHECK(thing["metadata"]["annotations"].has("skiff.io/corrupt-record"));
-    CHECK(thing["spec"].as_int() == (record.starts_with(intact) ? 1 : 0));
+    const api::Value& item = (*list)["items"].items().front();
+    CHECK(item["metadata"]["namespace"].as_string() == "default");
+    CHECK(item["metadata"]["annotations"].has("skiff.io/corrupt-record"));
+    CHECK(item["spec"].as_int() == (record.starts_with(intact) ? 1 : 0));
     CHECK(cluster.get(things + "?labelSelector=a=b").status == 200);
     CHECK(cluster.send("DELETE", things + "/a", "").status == 200);
     CHECK(cluster.get(things + "/a").status == 404);

@@ -100,20 +100,20 @@ TEST_CASE("damaged requests get an answer") {
     if (random.below(3) == 0) {
       // Percent escapes must stay whole: refusing broken ones is the HTTP server's business.
       std::string target = damage(call.target, random);
-      const auto question = target.find('?');
-      const bool whole = http::percent_decode(target.substr(0, question)).has_value() &&
-                         (question == std::string::npos ||
-                          http::Query::parse(target.substr(question + 1)).has_value());
+      const auto request = target.find('?');
+      const bool whole = http::percent_decode(target.substr(0, request)).has_value() &&
+                         (request == std::string::npos ||
+                          http::Query::parse(target.substr(request + 1)).has_value());
       if (whole && target.find("watch") == std::string::npos && target.starts_with("/")) {
         call.target = std::move(target);
       }
     }
     INFO(i << ": " << call.method << " " << call.target << "\n" << call.body);
-    const Recorder answer = cluster.ask(std::move(call));
-    INFO(answer.body.substr(0, 500));
-    REQUIRE(answer.status >= 200);
+    const Recorder response = cluster.send_request(std::move(call));
+    INFO(response.body.substr(0, 500));
+    REQUIRE(response.status >= 200);
     // 504: a revision still to come.
-    REQUIRE((answer.status < 500 || answer.status == 504));
+    REQUIRE((response.status < 500 || response.status == 504));
   }
   CHECK(cluster.get("/api/v1/namespaces/default").status == 200);
 }

@@ -42,10 +42,10 @@ class Cut final : public store::Store {
     if (cut) co_return Error{Code::unavailable, "no quorum"};
     co_return inner_.revision();
   }
-  store::Decider decider() const override {
-    return cut ? store::Decider::nobody : store::Decider::here;
+  store::LeaderRole leader_role() const override {
+    return cut ? store::LeaderRole::nobody : store::LeaderRole::here;
   }
-  Task<void> decider_changed() override { return inner_.decider_changed(); }
+  Task<void> leader_changed() override { return inner_.leader_changed(); }
   Task<std::vector<Result<store::ItemPtr>>> commit(std::vector<store::Op> ops) override {
     ++commits;
     return inner_.commit(std::move(ops));
@@ -78,8 +78,8 @@ class Lonely {
   Lonely(const Lonely&) = delete;
   Lonely& operator=(const Lonely&) = delete;
 
-  Recorder ask(std::string method, std::string path, std::string query = "",
-               std::string body = "") {
+  Recorder send_request(std::string method, std::string path, std::string query = "",
+                        std::string body = "") {
     Recorder out;
     http::Request r;
     r.method = http::parse_method(method);
@@ -109,44 +109,44 @@ constexpr const char* kMaps = "/api/v1/namespaces/default/configmaps";
 
 TEST_CASE("reads go on without a quorum, and say so") {
   Lonely l;
-  REQUIRE(l.ask("POST", kMaps, "", R"({"metadata":{"name":"c"}})").status == 201);
+  REQUIRE(l.send_request("POST", kMaps, "", R"({"metadata":{"name":"c"}})").status == 201);
   const std::string one = std::string(kMaps) + "/c";
-  CHECK_FALSE(l.ask("GET", one).headers.has("Warning"));
+  CHECK_FALSE(l.send_request("GET", one).headers.has("Warning"));
   l.store.cut = true;
   for (const std::string& path : {one, std::string(kMaps)}) {
-    const Recorder answer = l.ask("GET", path);
-    CHECK(answer.status == 200);
-    CHECK(answer.headers.get("Warning").starts_with("299 - \"this response may be stale"));
+    const Recorder response = l.send_request("GET", path);
+    CHECK(response.status == 200);
+    CHECK(response.headers.get("Warning").starts_with("299 - \"this response may be stale"));
   }
   // Who asked for any state at all gets it without a word, and without being made to wait.
   l.store.barriers = 0;
-  CHECK_FALSE(l.ask("GET", kMaps, "resourceVersion=0").headers.has("Warning"));
+  CHECK_FALSE(l.send_request("GET", kMaps, "resourceVersion=0").headers.has("Warning"));
   CHECK(l.store.barriers == 0);
-  CHECK(l.ask("GET", "/skiff/v1/store").body.find("\"nobody\"") != std::string::npos);
+  CHECK(l.send_request("GET", "/skiff/v1/store").body.find("\"nobody\"") != std::string::npos);
   l.store.cut = false;
-  CHECK_FALSE(l.ask("GET", one).headers.has("Warning"));
+  CHECK_FALSE(l.send_request("GET", one).headers.has("Warning"));
 }
 
 TEST_CASE("writes without a quorum fail at once") {
   Lonely l;
-  REQUIRE(l.ask("POST", kMaps, "", R"({"metadata":{"name":"c"}})").status == 201);
+  REQUIRE(l.send_request("POST", kMaps, "", R"({"metadata":{"name":"c"}})").status == 201);
   l.store.cut = true;
   l.store.commits = 0;
   const std::string one = std::string(kMaps) + "/c";
   const TimePoint before = l.cluster.clock().now();
   for (const char* method : {"POST", "PUT", "DELETE"}) {
     const bool create = std::string_view(method) == "POST";
-    const Recorder answer =
-        l.ask(method, create ? kMaps : one, "",
-              std::string_view(method) == "DELETE" ? "" : R"({"metadata":{"name":"d"}})");
-    CHECK(answer.status == 503);
-    CHECK(answer.body.find("nothing was written") != std::string::npos);
+    const Recorder response =
+        l.send_request(method, create ? kMaps : one, "",
+                       std::string_view(method) == "DELETE" ? "" : R"({"metadata":{"name":"d"}})");
+    CHECK(response.status == 503);
+    CHECK(response.body.find("nothing was written") != std::string::npos);
   }
-  CHECK(l.ask("DELETE", kMaps).status == 503);
+  CHECK(l.send_request("DELETE", kMaps).status == 503);
   CHECK(l.store.commits == 0);
   CHECK(l.cluster.clock().now() == before);
   l.store.cut = false;
-  CHECK(l.ask("DELETE", one).status == 200);
+  CHECK(l.send_request("DELETE", one).status == 200);
 }
 
 }  // namespace

@@ -114,27 +114,27 @@ class Script {
     }
     if (!call.body.empty()) call.body.pop_back();
     INFO(text << " (line " << at << ")");
-    const Recorder answer = cluster_.ask(std::move(call), user_);
-    INFO(answer.body.substr(0, 2000));
-    CHECK(answer.status == std::stoi(line.substr(2)));
-    const auto parsed = api::parse_json(answer.body);
-    const api::Value document = parsed ? *parsed : api::Value(answer.body);
+    const Recorder response = cluster_.send_request(std::move(call), user_);
+    INFO(response.body.substr(0, 2000));
+    CHECK(response.status == std::stoi(line.substr(2)));
+    const auto parsed = api::parse_json(response.body);
+    const api::Value document = parsed ? *parsed : api::Value(response.body);
     while (next(line)) {
       if (std::string_view(">@+").find(line[0]) != std::string_view::npos && line[1] == ' ') {
         held_ = line;
         return;
       }
-      expect(document, answer, line);
+      expect(document, response, line);
     }
   }
 
-  void expect(const api::Value& document, const Recorder& answer, const std::string& line) {
+  void expect(const api::Value& document, const Recorder& response, const std::string& line) {
     INFO("line " << line_ << ": " << line);
     const auto space = line.find(' ');
     const std::string path = line.substr(0, space);
     const std::string rest = trim(line.substr(space));
-    const api::Value header = api::Value(answer.headers.get(path.substr(path.find(':') + 1)));
-    const api::Value& have = path == "body"                ? body_of(answer)
+    const api::Value header = api::Value(response.headers.get(path.substr(path.find(':') + 1)));
+    const api::Value& have = path == "body"                ? body_of(response)
                              : path.starts_with("header:") ? header
                                                            : at_path(document, path);
     if (rest == "absent") {
@@ -154,8 +154,8 @@ class Script {
       FAIL("unknown expectation");
     }
   }
-  const api::Value& body_of(const Recorder& answer) {
-    body_ = api::Value(answer.body);
+  const api::Value& body_of(const Recorder& response) {
+    body_ = api::Value(response.body);
     return body_;
   }
 

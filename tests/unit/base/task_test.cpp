@@ -94,7 +94,7 @@ TEST_CASE("of two tasks the first to end wins, and the other has ended too") {
   asio::io_context io;
   VirtualClock clock;
   TaskGroup group(io.get_executor());
-  std::vector<std::string> said;
+  std::vector<std::string> reported;
   // Says how it came to its end; cleaning up must be over when race() returns.
   auto sleep = [&](std::string name, Duration d) -> Task<void> {
     bool whole = false;
@@ -102,10 +102,10 @@ TEST_CASE("of two tasks the first to end wins, and the other has ended too") {
       co_await clock.sleep_for(d);
       whole = true;
     } catch (const boost::system::system_error&) {
-      said.push_back(name + " cancelled");
+      reported.push_back(name + " cancelled");
     }
     if (!whole) throw boost::system::system_error(asio::error::operation_aborted);
-    said.push_back(name + " ended");
+    reported.push_back(name + " ended");
   };
   auto value = [&](Duration d) -> Task<int> {
     co_await clock.sleep_for(d);
@@ -115,31 +115,31 @@ TEST_CASE("of two tasks the first to end wins, and the other has ended too") {
     Task<void> first = sleep("one", one);
     Task<void> second = sleep("other", other);
     co_await race(std::move(first), std::move(second));
-    said.emplace_back("over");
+    reported.emplace_back("over");
     Task<int> seven = value(one);
     Task<void> limit = sleep("limit", other);
     const auto got = co_await race_for(std::move(seven), std::move(limit));
-    said.push_back(got ? std::to_string(*got) : "nothing");
+    reported.push_back(got ? std::to_string(*got) : "nothing");
   };
   SECTION("the first") {
     group.spawn("run", run(1s, 2s));
     CHECK(group.names() == std::vector<std::string>{"run"});
     clock.run_for(io, 1min);
-    CHECK(said ==
+    CHECK(reported ==
           std::vector<std::string>{"one ended", "other cancelled", "over", "limit cancelled", "7"});
   }
   SECTION("the second") {
     group.spawn("run", run(2s, 1s));
     clock.run_for(io, 1min);
-    CHECK(said == std::vector<std::string>{"other ended", "one cancelled", "over", "limit ended",
-                                           "nothing"});
+    CHECK(reported == std::vector<std::string>{"other ended", "one cancelled", "over",
+                                               "limit ended", "nothing"});
   }
   SECTION("neither: the caller is cancelled") {
     group.spawn("run", run(2s, 2s));
     clock.run_for(io, 1s);
     group.cancel();  // an exception of another kind would end the process
     clock.run_for(io, 1s);
-    CHECK(said == std::vector<std::string>{"one cancelled", "other cancelled"});
+    CHECK(reported == std::vector<std::string>{"one cancelled", "other cancelled"});
   }
   CHECK(group.names().empty());
 }

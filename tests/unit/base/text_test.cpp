@@ -18,9 +18,9 @@ TEST_CASE("texts are trimmed, taken apart and joined") {
   CHECK(trim("--a-b-", "-") == "a-b");
   CHECK(trim("  ").empty());
   std::string_view rest = "a,,b";
-  CHECK(take_part(rest, ',') == "a");
-  CHECK(take_part(rest, ',').empty());
-  CHECK(take_part(rest, ',') == "b");
+  CHECK(next_token(rest, ',') == "a");
+  CHECK(next_token(rest, ',').empty());
+  CHECK(next_token(rest, ',') == "b");
   CHECK(rest.empty());
   CHECK(join(std::vector<std::string>{"a", "", "b"}, ", ") == "a, , b");
   CHECK(join({}, ",").empty());

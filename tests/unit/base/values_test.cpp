@@ -69,12 +69,12 @@ TEST_CASE("what the system's randomness gave goes to one holder") {
     (void)!::write(ends[1], uuid.data(), uuid.size());
     ::_exit(0);
   }
-  std::array<char, 36> told{};
-  REQUIRE(::read(ends[0], told.data(), told.size()) == 36);
+  std::array<char, 36> notified{};
+  REQUIRE(::read(ends[0], notified.data(), notified.size()) == 36);
   ::waitpid(child, nullptr, 0);
   ::close(ends[0]);
   ::close(ends[1]);
-  elsewhere[1] = std::string(told.data(), told.size());
+  elsewhere[1] = std::string(notified.data(), notified.size());
   seen.insert(elsewhere.begin(), elsewhere.end());
   for (int i = 0; i < 100; ++i) seen.insert(random.uuid());
   CHECK(seen.size() == 1102);

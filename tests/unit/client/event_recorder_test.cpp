@@ -113,12 +113,12 @@ TEST_CASE("an event that expired on the server is written anew") {
 
 TEST_CASE("refusals are not waited for") {
   Fixture f;
-  f.api.refuse = [](std::string_view, const client::Ref&) {
+  f.api.check_admission = [](std::string_view, const client::Ref&) {
     return Error{Code::forbidden, "namespace is being terminated"};
   };
   f.recorder.event(pod("x"), "Normal", "A", "a");
   f.loop.run(1s);
-  f.api.refuse = nullptr;
+  f.api.check_admission = nullptr;
   f.recorder.event(pod("y"), "Normal", "A", "a");
   f.loop.run(1s);
   CHECK(f.api.all(kEvents).size() == 1);

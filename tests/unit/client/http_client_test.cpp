@@ -18,7 +18,7 @@ namespace {
 // Notes what was asked and answers what the test has laid out.
 class Canned final : public http::Handler {
  public:
-  struct Answer {
+  struct Response {
     int status = 200;
     std::string body;
     std::vector<std::string> more;  // parts of a stream
@@ -45,7 +45,7 @@ class Canned final : public http::Handler {
     if (answer.broken) exchange.abort();
   }
 
-  Answer answer;
+  Response answer;
   std::string asked;
   std::string body;
   std::string content_type;

@@ -38,7 +38,7 @@ class Copier final : public client::Reconciler {
     ++runs;
     if (runs <= throws) throw boost::system::system_error(asio::error::broken_pipe);
     Outcome outcome;
-    if (runs < 1000) outcome.again_after = requeue_after;
+    if (runs < 1000) outcome.requeue_after = requeue_after;
     if (fail_first && runs == 1) co_return Error{Code::unavailable, "not yet"};
     if (maps_.get("a", "copy")) co_return outcome;
     const auto written = api_.create_now(kMaps.in("a"), map("copy"));

@@ -95,7 +95,7 @@ class World {
     if (command == "finish") return finish(words);
     if (command == "reap") return reap();
     if (command == "lease") return lease(words.at(1));
-    if (command == "refuse") return refuse(words);
+    if (command == "refuse") return check_admission(words);
     if (command == "run") return advance(duration_of(words.at(1)));
     if (command == "show") return show(words);
     if (command == "events") return events();
@@ -169,10 +169,10 @@ class World {
     return out;
   }
 
-  std::string ready(const std::string& count, bool wanted) {
+  std::string ready(const std::string& count, bool desired) {
     std::vector<ObjectPtr> pods;
     for (const ObjectPtr& pod : api_.all(client::resources::kPods)) {
-      if (controllers::pod_active(pod->root()) && controllers::pod_ready(pod->root()) != wanted) {
+      if (controllers::pod_active(pod->root()) && controllers::pod_ready(pod->root()) != desired) {
         pods.push_back(pod);
       }
     }
@@ -189,7 +189,7 @@ class World {
         status.member("podIPs").push_back(Value::object({{"ip", ip}}));
       }
       controllers::set_condition(
-          status, controllers::make_condition("Ready", wanted ? "True" : "False", "", "",
+          status, controllers::make_condition("Ready", desired ? "True" : "False", "", "",
                                               loop_.clock.wall()));
       const Value patch = Value::object({{"status", std::move(status)}});
       (void)api_.patch_now(client::resources::kPods.at(pod->key()).sub("status"), patch);
@@ -251,13 +251,13 @@ class World {
     return out;
   }
 
-  std::string refuse(const Words& words) {
-    api_.refuse = nullptr;
+  std::string check_admission(const Words& words) {
+    api_.check_admission = nullptr;
     if (words.at(1) == "none") return "";
     std::string message;
     for (std::size_t i = 3; i < words.size(); ++i) message += (i > 3 ? " " : "") + words[i];
-    api_.refuse = [verb = words.at(1), resource = words.at(2), message](
-                      std::string_view v, const client::Ref& ref) -> std::optional<Error> {
+    api_.check_admission = [verb = words.at(1), resource = words.at(2), message](
+                               std::string_view v, const client::Ref& ref) -> std::optional<Error> {
       if (v != verb || ref.resource != resource) return std::nullopt;
       return Error{Code::forbidden, message};
     };

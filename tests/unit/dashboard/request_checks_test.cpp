@@ -61,7 +61,7 @@ TEST_CASE("a token comes in a header, or in a WebSocket's protocols") {
   CHECK(dashboard::token_of(headers) == "abc");
   headers.add("Authorization", "Bearer def");
   CHECK(dashboard::token_of(headers) == "def");
-  CHECK(dashboard::same_secret("abc", "abc"));
-  CHECK_FALSE(dashboard::same_secret("abc", "abd"));
-  CHECK_FALSE(dashboard::same_secret("abc", "abcd"));
+  CHECK(dashboard::secrets_equal("abc", "abc"));
+  CHECK_FALSE(dashboard::secrets_equal("abc", "abd"));
+  CHECK_FALSE(dashboard::secrets_equal("abc", "abcd"));
 }

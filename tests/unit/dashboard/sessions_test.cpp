@@ -13,18 +13,18 @@ TEST_CASE("a link is good for one session, and not for ever") {
 
   const std::string key = sessions.new_key();
   CHECK(key.size() == 64);
-  CHECK_FALSE(sessions.knows(key));
+  CHECK_FALSE(sessions.is_valid(key));
   CHECK_FALSE(sessions.begin("").has_value());
   const auto token = sessions.begin(key);
   REQUIRE(token.has_value());
-  CHECK(sessions.knows(*token));
+  CHECK(sessions.is_valid(*token));
   CHECK_FALSE(sessions.begin(key).has_value());
-  CHECK_FALSE(sessions.knows(""));
+  CHECK_FALSE(sessions.is_valid(""));
 
   const std::string late = sessions.new_key();
   const std::string other = sessions.new_key();
   CHECK(sessions.begin(other).has_value());
   clock.run_for(io, 10min);
   CHECK_FALSE(sessions.begin(late).has_value());
-  CHECK(sessions.knows(*token));
+  CHECK(sessions.is_valid(*token));
 }

@@ -7,16 +7,16 @@ using namespace skiff::dns;
 
 namespace {
 
-Asked asked(std::string_view text) { return {{name_from_text(text).value(), type::a}}; }
+QueryKey asked(std::string_view text) { return {{name_from_text(text).value(), type::a}}; }
 
-Message yes(const Asked& a, std::uint32_t ttl) {
+Message yes(const QueryKey& a, std::uint32_t ttl) {
   Message m;
   m.question = a.question;
   m.answer.push_back({a.question.name, type::a, kInternet, ttl, std::string(4, '\1')});
   return m;
 }
 
-Message no(const Asked& a, std::uint32_t ttl, std::uint32_t minimum) {
+Message no(const QueryKey& a, std::uint32_t ttl, std::uint32_t minimum) {
   Message m;
   m.question = a.question;
   m.rcode = Rcode::no_such_name;
@@ -32,11 +32,11 @@ constexpr TimePoint at(int seconds) { return TimePoint{} + std::chrono::seconds(
 
 TEST_CASE("answers are remembered as long as they allow") {
   Cache cache(10);
-  const Asked a = asked("a.example");
+  const QueryKey a = asked("a.example");
   cache.put(a, yes(a, 60), at(0));
   CHECK(cache.find(asked("A.Example"), at(10))->answer[0].ttl == 50);
   CHECK_FALSE(cache.find(a, at(60)).has_value());
-  Asked other = a;
+  QueryKey other = a;
   other.dnssec_ok = true;
   CHECK_FALSE(cache.find(other, at(10)).has_value());
 
@@ -48,7 +48,7 @@ TEST_CASE("answers are remembered as long as they allow") {
 
 TEST_CASE("a no is remembered as long as its SOA record says") {
   Cache cache(10);
-  const Asked a = asked("a.example");
+  const QueryKey a = asked("a.example");
   cache.put(a, no(a, 600, 20), at(0));
   CHECK(cache.find(a, at(19))->rcode == Rcode::no_such_name);
   CHECK_FALSE(cache.find(a, at(20)).has_value());
@@ -64,7 +64,7 @@ TEST_CASE("a no is remembered as long as its SOA record says") {
 
 TEST_CASE("the answer used longest ago makes room") {
   Cache cache(2);
-  const Asked a = asked("a"), b = asked("b"), c = asked("c");
+  const QueryKey a = asked("a"), b = asked("b"), c = asked("c");
   cache.put(a, yes(a, 60), at(0));
   cache.put(b, yes(b, 60), at(0));
   CHECK(cache.find(a, at(1)).has_value());

@@ -51,7 +51,7 @@ class Shop {
   }
 
   const Zone& zone() const { return *zone_; }
-  Message ask(std::string_view name, std::uint16_t type) const {
+  Message exchange(std::string_view name, std::uint16_t type) const {
     Message reply;
     zone_->answer({name_from_text(name).value(), type}, reply);
     return reply;
@@ -157,7 +157,7 @@ TEST_CASE("names of the cluster") {
   };
   for (const Row& row : rows) {
     INFO(row.name << " " << row.type);
-    const Message reply = shop.ask(row.name, row.type);
+    const Message reply = shop.exchange(row.name, row.type);
     CHECK(answers(reply) == row.expected);
     CHECK(reply.authoritative);
     // RFC 2308: a "no" comes with the SOA record that says how long it holds.
@@ -168,7 +168,7 @@ TEST_CASE("names of the cluster") {
 
 TEST_CASE("SRV answers bring the addresses along") {
   const Shop shop;
-  const Message reply = shop.ask("_sql._tcp.db.shop.svc.cluster.local", type::srv);
+  const Message reply = shop.exchange("_sql._tcp.db.shop.svc.cluster.local", type::srv);
   REQUIRE(reply.additional.size() == 2);
   CHECK(reply.additional[0].type == type::a);
 }

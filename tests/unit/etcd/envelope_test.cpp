@@ -23,14 +23,14 @@ Envelope sample() {
 }
 
 // Turns a value round; only for keys under /secret.
-class Reverser final : public store::Sealer {
+class Reverser final : public store::Encryptor {
  public:
   bool covers(std::string_view key) const override { return key.starts_with("/secret"); }
-  std::string seal(std::string_view, std::string_view value) const override {
+  std::string encrypt(std::string_view, std::string_view value) const override {
     return {value.rbegin(), value.rend()};
   }
-  Result<std::string> open(std::string_view, std::string_view sealed) const override {
-    return std::string(sealed.rbegin(), sealed.rend());
+  Result<std::string> open(std::string_view, std::string_view encrypted) const override {
+    return std::string(encrypted.rbegin(), encrypted.rend());
   }
 };
 
@@ -103,7 +103,7 @@ TEST_CASE("records: revisions are spliced, covered values sealed") {
   op.value = "rv= end";
   op.revision_slot = 3;
   const Envelope e = codec.envelope(op);
-  CHECK(e.sealed);
+  CHECK(e.encrypted);
   CHECK(e.value == "dne =vr");
   const auto record = codec.record(pair(codec.keys.object(op.key), encode(e), 41));
   REQUIRE(record.has_value());
@@ -126,24 +126,24 @@ TEST_CASE("events become records, one a transaction") {
   const std::string name = codec.keys.object("/a");
 
   Folder folder(codec);
-  WatchAnswer answer;
-  answer.events = {event(pair(codec.keys.newest, "", 5)), event(pair(name, put, 5)),
-                   event(pair(codec.keys.newest, tombstone, 6))};
-  answer.fragment = true;
-  auto folded = folder.feed(answer);
+  WatchResponse response;
+  response.events = {event(pair(codec.keys.newest, "", 5)), event(pair(name, put, 5)),
+                     event(pair(codec.keys.newest, tombstone, 6))};
+  response.fragment = true;
+  auto folded = folder.feed(response);
   REQUIRE(folded.has_value());
   REQUIRE(folded->records.size() == 1);  // 6 may go on
   CHECK_FALSE(folded->records[0].erase);
-  answer.events = {event(pair(name, "", 6), true)};
-  answer.fragment = false;
-  folded = folder.feed(answer);
+  response.events = {event(pair(name, "", 6), true)};
+  response.fragment = false;
+  folded = folder.feed(response);
   REQUIRE(folded->records.size() == 1);
   CHECK(folded->records[0].erase);
   CHECK(folded->records[0].item->modified == 6);
-  CHECK(folder.feed(answer).has_error());  // again
+  CHECK(folder.feed(response).has_error());  // again
 
-  answer.events = {event(pair(name, "", 7), true)};  // etcdctl del
-  CHECK(folder.feed(answer)->foreign == 7);
-  answer.events = {event(pair(codec.keys.newest, "", 8)), event(pair(name, "junk", 8))};
-  CHECK(folder.feed(answer).error().message.find("not written by skiff") != std::string::npos);
+  response.events = {event(pair(name, "", 7), true)};  // etcdctl del
+  CHECK(folder.feed(response)->foreign == 7);
+  response.events = {event(pair(codec.keys.newest, "", 8)), event(pair(name, "junk", 8))};
+  CHECK(folder.feed(response).error().message.find("not written by skiff") != std::string::npos);
 }

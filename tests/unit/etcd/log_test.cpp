@@ -42,7 +42,7 @@ struct Bench {
     fault.meanwhile = std::move(meanwhile);
     etcd.faults.push_back(std::move(fault));
   }
-  void refuse(int status, std::string body) {
+  void reject(int status, std::string body) {
     FakeEtcd::Fault fault;
     fault.happens = false;
     fault.answered = true;
@@ -73,23 +73,23 @@ TEST_CASE("a write whose answer is lost is told by its write id") {
       const std::string key = happens ? "/x/done" : "/x/undone";
       const int before = bench.etcd.asked["/v3/kv/txn"];
       bench.lose(happens);
-      const auto made = co_await a.write(put(key, "v", 0));
-      REQUIRE(made.has_value());
+      const auto created = co_await a.write(put(key, "v", 0));
+      REQUIRE(created.has_value());
       CHECK(bench.etcd.asked["/v3/kv/txn"] == before + 2);
-      co_await a.mirror.reach(*made);
-      CHECK(a.mirror.items[key]->modified == *made);
+      co_await a.mirror.reach(*created);
+      CHECK(a.mirror.items[key]->modified == *created);
       bench.lose(happens);
-      const auto changed = co_await a.write(put(key, "w", *made));
+      const auto changed = co_await a.write(put(key, "w", *created));
       REQUIRE(changed.has_value());
-      CHECK(*changed == *made + 1);  // once
+      CHECK(*changed == *created + 1);  // once
       bench.lose(happens);
       const auto blind = co_await a.write(put(key, "u"));
       REQUIRE(blind.has_value());
-      CHECK(*blind == *made + 2);
+      CHECK(*blind == *created + 2);
       bench.lose(happens);
       const auto gone = co_await a.write(erase(key, *blind));
       REQUIRE(gone.has_value());
-      CHECK(*gone == *made + 3);
+      CHECK(*gone == *created + 3);
       last = *gone;
     }
     co_await a.mirror.reach(last);
@@ -104,9 +104,9 @@ TEST_CASE("a lost answer and a key that others changed since: not known, and sai
   Server& a = bench.add();
   auto body = [&]() -> Task<void> {
     co_await bench.begin(&a);
-    const auto made = co_await a.write(put("/x/a", "v", 0));
+    const auto created = co_await a.write(put("/x/a", "v", 0));
     bench.lose(true, [&] { bench.write_elsewhere("/x/a", "theirs"); });
-    const auto put_over = co_await a.write(put("/x/a", "mine", *made));
+    const auto put_over = co_await a.write(put("/x/a", "mine", *created));
     REQUIRE(put_over.has_error());
     CHECK(put_over.error().code == Code::unavailable);
     CHECK(put_over.error().message.find("not known whether the write was applied") !=
@@ -133,8 +133,8 @@ TEST_CASE("no answer at all: the error says that it may have happened") {
           std::string::npos);
     CHECK(lost.error().message.find('\n') == std::string::npos);
     bench.etcd.faults.clear();
-    const auto made = co_await a.write(put("/x/a", "v", 0));
-    CHECK(made.has_value());
+    const auto created = co_await a.write(put("/x/a", "v", 0));
+    CHECK(created.has_value());
   };
   bench.run(body);
 }
@@ -144,17 +144,17 @@ TEST_CASE("what etcd cannot do for the moment is repeated, what it refuses is no
   Server& a = bench.add();
   auto body = [&]() -> Task<void> {
     co_await bench.begin(&a);
-    bench.refuse(503, R"({"error":"etcdserver: no leader","code":14})");
-    bench.refuse(503, R"({"error":"etcdserver: request timed out","code":14})");
-    const auto made = co_await a.write(put("/x/a", "v", 0));
-    CHECK(made.has_value());
+    bench.reject(503, R"({"error":"etcdserver: no leader","code":14})");
+    bench.reject(503, R"({"error":"etcdserver: request timed out","code":14})");
+    const auto created = co_await a.write(put("/x/a", "v", 0));
+    CHECK(created.has_value());
     metrics::Registry& metrics = bench.loop.metrics;
     const auto failures = [&] {
       return metrics.counter("skiff_etcd_failures_total", "", {"request"}, {"txn"}).value();
     };
     CHECK(failures() == 2);
     const int before = bench.etcd.asked["/v3/kv/txn"];
-    bench.refuse(429, kFull);
+    bench.reject(429, kFull);
     const auto full = co_await a.write(put("/x/b", "v", 0));
     REQUIRE(full.has_error());
     CHECK(full.error().code == Code::unavailable);
@@ -162,7 +162,7 @@ TEST_CASE("what etcd cannot do for the moment is repeated, what it refuses is no
     CHECK(full.error().message.find("not known") == std::string::npos);
     CHECK(bench.etcd.asked["/v3/kv/txn"] == before + 1);
     CHECK(metrics.gauge("skiff_etcd_full", "").value() == 1);
-    CHECK(a.log->decider() == store::Decider::elsewhere);
+    CHECK(a.log->leader_role() == store::LeaderRole::elsewhere);
     const auto again = co_await a.write(put("/x/b", "v", 0));
     CHECK(again.has_value());
     CHECK(metrics.gauge("skiff_etcd_full", "").value() == 0);
@@ -176,7 +176,7 @@ TEST_CASE("snapshots cannot be put into etcd, nor records appended: nothing is s
   Server& a = bench.add();
   auto body = [&]() -> Task<void> {
     co_await bench.begin(&a);
-    const auto made = co_await a.write(put("/x/a", "v", 0));
+    const auto created = co_await a.write(put("/x/a", "v", 0));
     const int before = bench.etcd.asked["/v3/kv/txn"];
     store::Recovered at;
     at.revision = 100;
@@ -188,7 +188,7 @@ TEST_CASE("snapshots cannot be put into etcd, nor records appended: nothing is s
     const auto appended = co_await a.log->append(nullptr);
     CHECK(appended.error().code == Code::internal);
     CHECK(bench.etcd.asked["/v3/kv/txn"] == before);
-    CHECK(bench.etcd.revision() == *made);
+    CHECK(bench.etcd.revision() == *created);
   };
   bench.run(body);
 }
@@ -233,21 +233,22 @@ TEST_CASE("watches that break go on; what was forgotten meanwhile is read anew")
   auto body = [&]() -> Task<void> {
     co_await bench.begin(&a);
     co_await bench.begin(&b);
-    std::vector<store::Revision> made;
+    std::vector<store::Revision> created;
     for (int i = 0; i < 12; ++i) {
       if (i % 4 == 1) bench.etcd.break_watches();
       const auto done = co_await a.write(put("/x/" + std::to_string(i), "v", 0));
-      if (done) made.push_back(*done);
+      if (done) created.push_back(*done);
       REQUIRE(done.has_value());
     }
-    co_await b.mirror.reach(made.back());
-    std::vector<store::Revision> told;
-    for (const store::Record& record : b.mirror.delivered) told.push_back(record.item->modified);
-    CHECK(told == made);
+    co_await b.mirror.reach(created.back());
+    std::vector<store::Revision> notified;
+    for (const store::Record& record : b.mirror.delivered)
+      notified.push_back(record.item->modified);
+    CHECK(notified == created);
     CHECK(b.mirror.replaced == 0);
     bench.etcd.down = true;
     bench.etcd.break_watches();
-    while (b.log->decider() != store::Decider::nobody) co_await b.mirror.changed.wait();
+    while (b.log->leader_role() != store::LeaderRole::nobody) co_await b.mirror.changed.wait();
     bench.write_elsewhere("/x/missed", "v");
     bench.etcd.compact(bench.etcd.revision() + 1);
     bench.etcd.put("/elsewhere", "");
@@ -256,7 +257,7 @@ TEST_CASE("watches that break go on; what was forgotten meanwhile is read anew")
     while (b.mirror.replaced == 0) co_await b.mirror.changed.wait();
     CHECK(b.mirror.items.contains("/x/missed"));
     CHECK(b.mirror.items.size() == 13);
-    while (b.log->decider() != store::Decider::elsewhere) co_await b.mirror.changed.wait();
+    while (b.log->leader_role() != store::LeaderRole::elsewhere) co_await b.mirror.changed.wait();
     const auto done = co_await b.write(put("/x/after", "v", 0));
     REQUIRE(done.has_value());
     co_await b.mirror.reach(*done);
@@ -269,8 +270,8 @@ TEST_CASE("what somebody else than skiff does to its keys is taken over") {
   Server& a = bench.add();
   auto body = [&]() -> Task<void> {
     co_await bench.begin(&a);
-    const auto made = co_await a.write(put("/x/a", "v", 0));
-    co_await a.mirror.reach(*made);
+    const auto created = co_await a.write(put("/x/a", "v", 0));
+    co_await a.mirror.reach(*created);
     bench.etcd.erase("/skiff/objects/x/a");  // etcdctl del
     while (a.mirror.replaced == 0) co_await a.mirror.changed.wait();
     CHECK(a.mirror.items.empty());
@@ -290,25 +291,25 @@ TEST_CASE("an etcd that was wiped is not taken for the one it was, however full 
     for (const int times : fillings) {
       Server& server = times == 0 ? a : bench.add();
       co_await bench.begin(&server);
-      const auto made = co_await server.write(put("/x/a", "v"));
-      REQUIRE(made.has_value());
-      co_await server.mirror.reach(*made);
+      const auto created = co_await server.write(put("/x/a", "v"));
+      REQUIRE(created.has_value());
+      co_await server.mirror.reach(*created);
       bench.etcd.down = true;
       fill(times);
-      while (server.log->decider() != store::Decider::nobody) {
+      while (server.log->leader_role() != store::LeaderRole::nobody) {
         co_await server.mirror.changed.wait();
       }
       bench.etcd.down = false;
-      for (bool told = false; !told;) {
+      for (bool notified = false; !notified;) {
         const auto refused = co_await server.write(put("/x/a", "w"));
         REQUIRE(refused.has_error());
-        told = refused.error().message.find("restart skiff") != std::string::npos;
+        notified = refused.error().message.find("restart skiff") != std::string::npos;
         co_await bench.loop.clock.sleep_for(5ms);
       }
       CHECK(server.mirror.items["/x/a"]->value == "v");
       fill(200);  // it stays so
       for (int i = 0; i < 10; ++i) co_await bench.loop.clock.sleep_for(5ms);
-      CHECK(server.log->decider() == store::Decider::nobody);
+      CHECK(server.log->leader_role() == store::LeaderRole::nobody);
       CHECK(server.mirror.replaced == 0);
       bench.etcd.wipe();
     }
@@ -320,26 +321,26 @@ TEST_CASE("who leads can be told to stop") {
   Bench bench;
   auto election = open_election(bench.loop.env, bench.options(), "one", "about");
   REQUIRE(election.has_value());
-  bool leads = false;
+  bool is_leader = false;
   auto lead = [&]() -> Task<void> {
     const auto won = co_await (*election)->campaign();
-    leads = won.has_value();
+    is_leader = won.has_value();
     co_await (*election)->lost();
   };
   auto body = [&]() -> Task<void> {
     TaskGroup group(bench.loop.env.executor);
     group.spawn("leader", lead());
-    while (!leads) co_await bench.loop.clock.sleep_for(5ms);
+    while (!is_leader) co_await bench.loop.clock.sleep_for(5ms);
     const auto all = co_await (*election)->candidates();
     REQUIRE(all.has_value());
     REQUIRE(all->size() == 1);
     CHECK((*all)[0].name == "one");
     CHECK((*all)[0].about == "about");
-    CHECK((*all)[0].leads);
+    CHECK((*all)[0].is_leader);
     group.cancel();
     co_await group.join();  // hears it although campaign() joined tasks of its own
     co_await (*election)->close();
-    CHECK_FALSE((*election)->leads());
+    CHECK_FALSE((*election)->is_leader());
   };
   bench.run(body);
 }

@@ -21,7 +21,7 @@ TEST_CASE("requests") {
 }
 
 TEST_CASE("answers") {
-  auto value = parse_answer(
+  auto value = parse_reply(
       R"({"header":{"cluster_id":"9","revision":"12"},"kvs":[{"key":"YQ==","create_revision":"2",)"
       R"("mod_revision":"3","value":"dg=="}],"more":true})");
   const auto range = read_range(*value);
@@ -72,10 +72,10 @@ TEST_CASE("what refusals mean") {
   };
   for (const Row& row : table) {
     INFO(row.body);
-    const Refusal refusal = refusal_of(row.status, row.body);
-    CHECK(refusal.error.code == row.code);
-    CHECK(refusal.transient == row.transient);
-    CHECK_FALSE(refusal.error.message.empty());
+    const RpcError rejection = rpc_error_of(row.status, row.body);
+    CHECK(rejection.error.code == row.code);
+    CHECK(rejection.transient == row.transient);
+    CHECK_FALSE(rejection.error.message.empty());
   }
 }
 

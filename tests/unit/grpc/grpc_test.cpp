@@ -11,7 +11,7 @@ using grpc::Message;
 
 namespace {
 
-struct Lab {
+struct Fixture {
   asio::io_context io{1};
   RealClock clock;
   SystemRandom random;
@@ -29,31 +29,32 @@ struct Lab {
 };
 
 Task<Result<std::string>> echo(std::string request) { co_return request; }
-Task<Result<std::string>> refuse(std::string /*request*/) {
+Task<Result<std::string>> reject(std::string /*request*/) {
   co_return Error{Code::not_found, "no 100% volume: \xC3\xA4"};
 }
 
 }  // namespace
 
 TEST_CASE("calls are answered, and refused with the reason") {
-  Lab lab;
-  grpc::Server server(lab.env, {{"/x.Y/Echo", echo}, {"/x.Y/Refuse", refuse}});
-  REQUIRE(server.listen(lab.socket).has_value());
+  Fixture fixture;
+  grpc::Server server(fixture.env, {{"/x.Y/Echo", echo}, {"/x.Y/Refuse", reject}});
+  REQUIRE(server.listen(fixture.socket).has_value());
   const std::vector<std::string> texts = {"hello", "", std::string(1'000'000, 'x')};
   auto test = [&]() -> Task<void> {
     for (const std::string& text : texts) {
-      const auto answer = co_await grpc::call(lab.env, lab.socket, "/x.Y/Echo", text, 10s);
-      REQUIRE(answer.has_value());
-      CHECK(*answer == text);
+      const auto response =
+          co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Echo", text, 10s);
+      REQUIRE(response.has_value());
+      CHECK(*response == text);
     }
-    const auto refused = co_await grpc::call(lab.env, lab.socket, "/x.Y/Refuse", "a", 10s);
+    const auto refused = co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Refuse", "a", 10s);
     REQUIRE_FALSE(refused.has_value());
     CHECK(refused.error().code == Code::not_found);
     CHECK(refused.error().message == "rpc error: code = NotFound desc = no 100% volume: \xC3\xA4");
-    const auto unknown = co_await grpc::call(lab.env, lab.socket, "/x.Y/Other", "a", 10s);
+    const auto unknown = co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Other", "a", 10s);
     REQUIRE_FALSE(unknown.has_value());
     CHECK(unknown.error().code == Code::not_acceptable);
-    const auto stream = co_await grpc::open_stream(lab.env, lab.socket, "/x.Y/Echo", "one");
+    const auto stream = co_await grpc::open_stream(fixture.env, fixture.socket, "/x.Y/Echo", "one");
     REQUIRE(stream.has_value());
     const auto first = co_await (*stream)->next();
     REQUIRE(first.has_value());
@@ -62,11 +63,11 @@ TEST_CASE("calls are answered, and refused with the reason") {
     REQUIRE(end.has_value());
     CHECK_FALSE(end->has_value());
     co_await server.stop();
-    const auto nobody = co_await grpc::call(lab.env, lab.socket, "/x.Y/Echo", "a", 10s);
+    const auto nobody = co_await grpc::call(fixture.env, fixture.socket, "/x.Y/Echo", "a", 10s);
     REQUIRE_FALSE(nobody.has_value());
     CHECK(nobody.error().code == Code::unavailable);
   };
-  lab.run(test());
+  fixture.run(test());
 }
 
 TEST_CASE("messages are read as they were written") {

@@ -77,9 +77,9 @@ Task<void> TestHandler::echo_bytes(Exchange& exchange) {
   (*stream)->close();
 }
 
-Task<void> TestHandler::count_body(std::size_t length, std::size_t most, Exchange& exchange) {
+Task<void> TestHandler::count_body(std::size_t length, std::size_t limit, Exchange& exchange) {
   auto& reader = dynamic_cast<BodyReader&>(exchange);
-  while (length < most && reader.body_follows()) {
+  while (length < limit && reader.body_follows()) {
     const auto part = co_await reader.read_body();
     if (!part) co_return;
     length += part->size();
@@ -173,11 +173,11 @@ Task<Result<std::string>> RawClient::read_part(std::size_t limit) {
   co_return buffer;
 }
 
-Task<std::string> RawClient::read(std::size_t count, Duration patience) {
+Task<std::string> RawClient::read(std::size_t count, Duration timeout) {
   std::string all;
   while (all.size() < count && !ended_) {
     auto part =
-        co_await with_timeout(*env_.clock, patience, std::string(), read_part(count - all.size()));
+        co_await with_timeout(*env_.clock, timeout, std::string(), read_part(count - all.size()));
     if (!part) break;
     all += *part;
   }

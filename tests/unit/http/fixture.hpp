@@ -53,7 +53,7 @@ class TestHandler : public BodyHandler {
   Task<void> watch(Exchange& exchange);
   Task<void> echo_bytes(Exchange& exchange);
   Task<void> write_flood(Exchange& exchange);
-  static Task<void> count_body(std::size_t length, std::size_t most, Exchange& exchange);
+  static Task<void> count_body(std::size_t length, std::size_t limit, Exchange& exchange);
 };
 
 // Sends and receives bytes as they are.
@@ -61,9 +61,9 @@ class RawClient {
  public:
   RawClient(Env env, std::uint16_t port);
   Task<void> send(std::string bytes);
-  // Reads until `count` bytes, EOF, or `patience` without data.
-  Task<std::string> read(std::size_t count, Duration patience = 5s);
-  Task<std::string> read_all(Duration patience = 5s) { return read(SIZE_MAX, patience); }
+  // Reads until `count` bytes, EOF, or `timeout` without data.
+  Task<std::string> read(std::size_t count, Duration timeout = 5s);
+  Task<std::string> read_all(Duration timeout = 5s) { return read(SIZE_MAX, timeout); }
   bool ended() const { return ended_; }  // the server closed
   void finish() { stream_.shutdown_write(); }
   void close() { stream_.close(); }

@@ -29,7 +29,7 @@ int verdict(RequestParser& parser, std::string_view text, std::size_t step) {
     REQUIRE(s.consumed <= held.size());
     held.erase(0, s.consumed);
     if (s.status == ParseStatus::complete) return 0;
-    if (s.status == ParseStatus::failed) return parser.refusal().status;
+    if (s.status == ParseStatus::failed) return parser.rejection().status;
   }
   return -1;
 }
@@ -138,7 +138,7 @@ TEST_CASE("good requests come out whole, one after the other") {
       while (!held.empty()) {
         const ParseStep s = parser.feed(held);
         held.erase(0, s.consumed);
-        if (s.status == ParseStatus::failed) refused = parser.refusal().status;
+        if (s.status == ParseStatus::failed) refused = parser.rejection().status;
         if (s.status != ParseStatus::complete) break;
         keep_alive.push_back(parser.keep_alive());
         requests.push_back(parser.take());

@@ -196,10 +196,10 @@ TEST_CASE("an upgraded connection is the handler's, with what came ahead") {
     RawClient client(loop.env, server.port());
     co_await client.send(
         "POST /upgrade HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\nahead");
-    const std::string answer = co_await client.read_all(200ms);
-    CHECK(answer.starts_with("HTTP/1.1 101 Switching Protocols\r\n"));
-    CHECK(answer.find("Upgrade: echo\r\nConnection: Upgrade\r\n") != std::string::npos);
-    CHECK(answer.ends_with("\r\n\r\nahead"));
+    const std::string response = co_await client.read_all(200ms);
+    CHECK(response.starts_with("HTTP/1.1 101 Switching Protocols\r\n"));
+    CHECK(response.find("Upgrade: echo\r\nConnection: Upgrade\r\n") != std::string::npos);
+    CHECK(response.ends_with("\r\n\r\nahead"));
     const std::string much(300'000, 'm');
     co_await client.send(much);
     const std::string back = co_await client.read(much.size());
@@ -244,13 +244,13 @@ TEST_CASE("long lists go out piece by piece, compressed where the client likes")
     CHECK(large->body == std::string(20'000'000, 'b'));
     ClientRequest packed = get(url_of(server, "/list?n=100000", true));
     packed.headers.add("Accept-Encoding", "gzip");
-    auto answer = co_await client.request(packed);
-    REQUIRE(answer.has_value());
-    CHECK(answer->headers.get("Content-Encoding") == "gzip");
-    CHECK(answer->body.size() < 50'000);
+    auto response = co_await client.request(packed);
+    REQUIRE(response.has_value());
+    CHECK(response->headers.get("Content-Encoding") == "gzip");
+    CHECK(response->body.size() < 50'000);
     packed.url = url_of(server, "/list?n=10", true);
-    answer = co_await client.request(packed);
-    CHECK_FALSE(answer->headers.has("Content-Encoding"));
+    response = co_await client.request(packed);
+    CHECK_FALSE(response->headers.has("Content-Encoding"));
     client.close_idle();
     co_await server.stop(0s);
   };

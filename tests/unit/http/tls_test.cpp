@@ -58,10 +58,10 @@ TEST_CASE("client certificates: known, unknown, expired, none") {
       client_options.tls.ca_pem = ca.trusted.certificate_pem;
       client_options.tls.identity = row.identity;
       Client client(loop.env, client_options);
-      auto answer = co_await client.request(get(url_of(server, "/whoami", true)));
-      REQUIRE(answer.has_value());
-      CHECK(answer->status == row.status);
-      CHECK(answer->body.starts_with(row.body));
+      auto response = co_await client.request(get(url_of(server, "/whoami", true)));
+      REQUIRE(response.has_value());
+      CHECK(response->status == row.status);
+      CHECK(response->body.starts_with(row.body));
     }
     co_await server.stop(0s);
   };
@@ -102,9 +102,9 @@ TEST_CASE("a client talks only to the server it means") {
     client_options.tls.insecure_skip_verify = row.skip;
     Client client(loop.env, client_options);
     auto body = [&]() -> Task<void> {
-      auto answer = co_await client.request(get(url_of(server, "/hello", true)));
-      CHECK(answer.has_value() == row.good);
-      if (!row.good) CHECK(answer.error().code == Code::unauthorized);
+      auto response = co_await client.request(get(url_of(server, "/hello", true)));
+      CHECK(response.has_value() == row.good);
+      if (!row.good) CHECK(response.error().code == Code::unauthorized);
       client.close_idle();
       co_await server.stop(0s);
     };
@@ -140,8 +140,8 @@ TEST_CASE("a client is shown the certificate of the name it asks for") {
       client_options.tls.ca_pem = ca.trusted.certificate_pem;
       client_options.tls.server_name = name;
       Client client(loop.env, client_options);
-      auto answer = co_await client.request(get(url_of(server, "/hello", true)));
-      CHECK(answer.has_value() == good);
+      auto response = co_await client.request(get(url_of(server, "/hello", true)));
+      CHECK(response.has_value() == good);
     }
     co_await server.stop(0s);
   };
@@ -170,8 +170,8 @@ TEST_CASE("the certificate is replaced while the server runs") {
     TlsClientOptions both;
     both.ca_pem = ca.trusted.certificate_pem + ca.stranger.certificate_pem;
     REQUIRE(client.set_tls(both).has_value());
-    auto answer = co_await client.request(get(url_of(server, "/hello", true)));
-    CHECK(answer.has_value());
+    auto response = co_await client.request(get(url_of(server, "/hello", true)));
+    CHECK(response.has_value());
     CHECK(handler.watches == 1);  // connections that stand do not notice
 
     TlsServerOptions broken = fresh;
@@ -179,8 +179,8 @@ TEST_CASE("the certificate is replaced while the server runs") {
     CHECK(server.set_tls(broken).has_error());
     broken.identity.certificate_pem = "no certificate";
     CHECK(server.set_tls(broken).has_error());
-    answer = co_await client.request(get(url_of(server, "/hello", true)));
-    CHECK(answer.has_value());
+    response = co_await client.request(get(url_of(server, "/hello", true)));
+    CHECK(response.has_value());
     watch->reset();
     client.close_idle();
     co_await server.stop(0s);
@@ -200,9 +200,9 @@ TEST_CASE("what is not TLS is turned away from a TLS port, and slow handshakes t
   auto body = [&]() -> Task<void> {
     RawClient plain(loop.env, server.port());
     co_await plain.send("GET /hello HTTP/1.1\r\nHost: h\r\n\r\n");
-    const std::string answer = co_await plain.read_all();
-    CHECK(answer.starts_with("HTTP/1.0 400 Bad Request\r\n"));
-    CHECK(answer.ends_with("Client sent an HTTP request to an HTTPS server.\n"));
+    const std::string response = co_await plain.read_all();
+    CHECK(response.starts_with("HTTP/1.0 400 Bad Request\r\n"));
+    CHECK(response.ends_with("Client sent an HTTP request to an HTTPS server.\n"));
     SeededRandom random(7);
     for (int i = 0; i < 50; ++i) {
       std::string noise(1 + random.below(400), '\0');
@@ -232,9 +232,9 @@ TEST_CASE("a TLS client that finds no TLS says so") {
   options.tls.insecure_skip_verify = true;
   Client client(loop.env, options);
   auto body = [&]() -> Task<void> {
-    auto answer = co_await client.request(get(url_of(server, "/hello", true)));
-    REQUIRE(answer.has_error());
-    CHECK(answer.error().message.find("does not use TLS") != std::string::npos);
+    auto response = co_await client.request(get(url_of(server, "/hello", true)));
+    REQUIRE(response.has_error());
+    CHECK(response.error().message.find("does not use TLS") != std::string::npos);
     co_await server.stop(0s);
   };
   REQUIRE(server.listen().has_value());
@@ -262,9 +262,9 @@ TEST_CASE("a clock at the epoch does not lock anybody out") {
   client_options.tls.identity = identity(make_leaf(ca.trusted, named("node", "system:nodes")));
   Client client(loop.env, client_options);
   auto body = [&]() -> Task<void> {
-    auto answer = co_await client.request(get(url_of(server, "/whoami", true)));
-    REQUIRE(answer.has_value());
-    CHECK(answer->status == 200);
+    auto response = co_await client.request(get(url_of(server, "/whoami", true)));
+    REQUIRE(response.has_value());
+    CHECK(response->status == 200);
     client.close_idle();
     co_await server.stop(0s);
   };

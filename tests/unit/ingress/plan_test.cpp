@@ -40,7 +40,7 @@ spec:
   CHECK(routes[1].shares.front().pool == "default/shop:web");
   CHECK(!routes[1].exact);
   CHECK(routes[2].host == "shop.example");
-  CHECK(routes[3].last_resort);
+  CHECK(routes[3].is_default_backend);
   CHECK(routes[3].shares.front().pool == "default/rest:http");
   const auto certificates = certificates_of(*ingress);
   REQUIRE(certificates.size() == 1);

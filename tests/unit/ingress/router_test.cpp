@@ -49,7 +49,7 @@ TEST_CASE("the most telling route has the request") {
       route("late", "shop.example", "/cart"),
   };
   Route last = route("last", "", "/");
-  last.last_resort = true;
+  last.is_default_backend = true;
   last.ports = {81};
   routes.push_back(last);
   const Router router(std::move(routes));
@@ -161,7 +161,7 @@ TEST_CASE("paths are rewritten and redirected") {
 
 TEST_CASE("routes and identities are the same at the other end") {
   Route r = route("ingress/a/b", "*.example", "/x", true);
-  r.deep = r.last_resort = true;
+  r.deep = r.is_default_backend = true;
   r.method = "PUT";
   r.headers = {{"a", "b"}};
   r.query = {{"c", "d"}};
@@ -170,7 +170,7 @@ TEST_CASE("routes and identities are the same at the other end") {
   r.redirect = Redirect{"https", "h", 8443, PathChange{true, "/y"}, 301};
   r.rewrite = PathChange{false, "/z"};
   r.new_host = "inner";
-  r.patience = 1500;
+  r.timeout = 1500;
   CHECK(route_from(to_value(r)) == r);
   const Identity i{{443}, {"a.example"}, "certificate", "key"};
   CHECK(identity_from(to_value(i)) == i);

@@ -100,8 +100,8 @@ TEST_CASE("status, identity and controllers' annotations are no difference") {
     annotations: {deployment.kubernetes.io/revision: "2"}}, spec: {replicas: 1},
     status: {replicas: 1}})");
   const Value c = parse("{metadata: {name: w}, spec: {replicas: 2}}");
-  CHECK(same_but_noise(r, a, b));
-  CHECK_FALSE(same_but_noise(r, a, c));
+  CHECK(equal_ignoring_volatile(r, a, b));
+  CHECK_FALSE(equal_ignoring_volatile(r, a, c));
   const Value back = restored(r, a, b);
   CHECK(back["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_string() == "2");
 }

@@ -6,7 +6,7 @@
 
 #include "pod/plan.hpp"
 
-namespace skiff::kubelet::made {
+namespace skiff::kubelet::builders {
 
 inline api::Value yaml(const std::string& text) { return api::parse_yaml(text).value(); }
 
@@ -65,4 +65,4 @@ inline Observed seen(const std::string& words, bool sandbox_ready = true) {
   return out;
 }
 
-}  // namespace skiff::kubelet::made
+}  // namespace skiff::kubelet::builders

@@ -8,7 +8,7 @@
 
 #include "skiff/runtime/runtime.hpp"
 
-namespace skiff::kubelet::made {
+namespace skiff::kubelet::builders {
 
 class FakeRuntime final : public runtime::Runtime {
  public:
@@ -156,4 +156,4 @@ class FakeRuntime final : public runtime::Runtime {
   int next_ = 0;
 };
 
-}  // namespace skiff::kubelet::made
+}  // namespace skiff::kubelet::builders

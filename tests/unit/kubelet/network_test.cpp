@@ -41,7 +41,7 @@ struct HealthServer {
     asio::io_context io;
     std::string verdict;
     auto run = [&]() -> Task<void> {
-      auto asking = ask_grpc_health("127.0.0.1", port, service);
+      auto asking = check_grpc_health("127.0.0.1", port, service);
       const auto result = co_await std::move(asking);
       verdict = result ? "up" : result.error().message;
     };

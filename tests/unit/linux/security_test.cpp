@@ -74,7 +74,7 @@ constexpr std::uint32_t native_arch = AUDIT_ARCH_X86_64;
 constexpr std::uint32_t native_arch = AUDIT_ARCH_AARCH64;
 #endif
 
-std::uint32_t ask(const SeccompProgram& program, int number, std::uint64_t arg0 = 0) {
+std::uint32_t run_filter(const SeccompProgram& program, int number, std::uint64_t arg0 = 0) {
   seccomp_data data{};
   data.nr = number;
   data.arch = native_arch;
@@ -126,22 +126,22 @@ TEST_CASE("the default filter lets programs be and walls off the kernel") {
   auto program = *compile_seccomp(default_seccomp_profile(default_capabilities()));
   for (int allowed : {SYS_read, SYS_openat, SYS_execve, SYS_mmap, SYS_futex, SYS_epoll_pwait,
                       SYS_getrandom, SYS_statx, SYS_prctl, SYS_setresuid, SYS_ptrace, SYS_chroot}) {
-    CHECK(ask(program, allowed) == SECCOMP_RET_ALLOW);
+    CHECK(run_filter(program, allowed) == SECCOMP_RET_ALLOW);
   }
   for (int refused :
        {SYS_mount, SYS_umount2, SYS_bpf, SYS_init_module, SYS_kexec_load, SYS_setns, SYS_unshare,
         SYS_keyctl, SYS_add_key, SYS_reboot, SYS_swapon, SYS_io_uring_setup, SYS_perf_event_open,
         SYS_userfaultfd, SYS_pivot_root, SYS_settimeofday}) {
-    CHECK(ask(program, refused) == denied(EPERM));
+    CHECK(run_filter(program, refused) == denied(EPERM));
   }
-  CHECK(ask(program, SYS_clone, 0x11) == SECCOMP_RET_ALLOW);
-  CHECK(ask(program, SYS_clone, 0x10000000) == denied(EPERM));  // CLONE_NEWUSER
-  CHECK(ask(program, SYS_clone3) == denied(ENOSYS));
-  CHECK(ask(program, SYS_personality, 0xffffffff) == SECCOMP_RET_ALLOW);
-  CHECK(ask(program, SYS_personality, 0x0400000) == denied(EPERM));
-  CHECK(ask(program, SYS_socket, 2) == SECCOMP_RET_ALLOW);
-  CHECK(ask(program, SYS_socket, 40) == denied(EPERM));
-  CHECK(ask(program, 100000) == denied(EPERM));
+  CHECK(run_filter(program, SYS_clone, 0x11) == SECCOMP_RET_ALLOW);
+  CHECK(run_filter(program, SYS_clone, 0x10000000) == denied(EPERM));  // CLONE_NEWUSER
+  CHECK(run_filter(program, SYS_clone3) == denied(ENOSYS));
+  CHECK(run_filter(program, SYS_personality, 0xffffffff) == SECCOMP_RET_ALLOW);
+  CHECK(run_filter(program, SYS_personality, 0x0400000) == denied(EPERM));
+  CHECK(run_filter(program, SYS_socket, 2) == SECCOMP_RET_ALLOW);
+  CHECK(run_filter(program, SYS_socket, 40) == denied(EPERM));
+  CHECK(run_filter(program, 100000) == denied(EPERM));
 }
 
 TEST_CASE("the default filter on every processor, its 32-bit programs included") {
@@ -166,7 +166,7 @@ TEST_CASE("the default filter on every processor, its 32-bit programs included")
   for (const Row& row : rows) {
     const auto profile = default_profile_on(row.native, default_capabilities());
     const auto program = *compile_seccomp_on(row.native, profile);
-    const auto answer = [&](std::uint32_t architecture, const char* name) {
+    const auto response = [&](std::uint32_t architecture, const char* name) {
       CAPTURE(row.native, architecture, name);
       seccomp_data data{};
       data.arch = architecture;
@@ -174,23 +174,23 @@ TEST_CASE("the default filter on every processor, its 32-bit programs included")
       REQUIRE(data.nr >= 0);  // otherwise this architecture lacks the system call
       return verdict(*program, data);
     };
-    for (const char* name : row.allowed) CHECK(answer(row.program, name) == SECCOMP_RET_ALLOW);
+    for (const char* name : row.allowed) CHECK(response(row.program, name) == SECCOMP_RET_ALLOW);
     for (const char* name : row.refused)
-      CHECK((answer(row.program, name) & SECCOMP_RET_ACTION) == SECCOMP_RET_ERRNO);
-    CHECK(answer(SCMP_ARCH_PPC64LE, "read") == denied(EPERM));  // nobody's here
+      CHECK((response(row.program, name) & SECCOMP_RET_ACTION) == SECCOMP_RET_ERRNO);
+    CHECK(response(SCMP_ARCH_PPC64LE, "read") == denied(EPERM));  // nobody's here
   }
 }
 
 TEST_CASE("capabilities open what they are for") {
   auto admin = *compile_seccomp(default_seccomp_profile(caps({"SYS_ADMIN"})));
   for (int n : {SYS_mount, SYS_unshare, SYS_setns, SYS_clone3}) {
-    CHECK(ask(admin, n) == SECCOMP_RET_ALLOW);
+    CHECK(run_filter(admin, n) == SECCOMP_RET_ALLOW);
   }
-  CHECK(ask(admin, SYS_clone, 0x10000000) == SECCOMP_RET_ALLOW);
-  CHECK(ask(admin, SYS_reboot) == denied(EPERM));
-  CHECK(ask(admin, SYS_chroot) == denied(EPERM));
+  CHECK(run_filter(admin, SYS_clone, 0x10000000) == SECCOMP_RET_ALLOW);
+  CHECK(run_filter(admin, SYS_reboot) == denied(EPERM));
+  CHECK(run_filter(admin, SYS_chroot) == denied(EPERM));
   auto time = *compile_seccomp(default_seccomp_profile(caps({"SYS_TIME"})));
-  CHECK(ask(time, SYS_settimeofday) == SECCOMP_RET_ALLOW);
+  CHECK(run_filter(time, SYS_settimeofday) == SECCOMP_RET_ALLOW);
 }
 
 TEST_CASE("profiles of one's own") {
@@ -202,8 +202,8 @@ TEST_CASE("profiles of one's own") {
   rule.errno_ret = 28;
   p.rules.push_back(rule);
   auto program = *compile_seccomp(p);
-  CHECK(ask(program, SYS_mkdirat) == denied(28));
-  CHECK(ask(program, SYS_read) == SECCOMP_RET_ALLOW);
+  CHECK(run_filter(program, SYS_mkdirat) == denied(28));
+  CHECK(run_filter(program, SYS_read) == SECCOMP_RET_ALLOW);
   CHECK(*compile_seccomp(p) == program);  // the same one, not a second
   p.rules[0].action = "SCMP_ACT_DANCE";
   auto bad = compile_seccomp(p);

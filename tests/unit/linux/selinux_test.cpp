@@ -7,8 +7,8 @@ using namespace skiff::sys;
 TEST_CASE("SELinux labels from a pod's options and the policy's defaults") {
   const auto labels = [](const SelinuxOptions& options, const char* defaults,
                          const char* pod = "") {
-    const auto made = compose_labels(options, defaults, pod);
-    return made ? made->process + " " + made->files : "refused";
+    const auto created = compose_labels(options, defaults, pod);
+    return created ? created->process + " " + created->files : "refused";
   };
   const char* policy = "# x\nprocess = \"u:r:p:s0\"\nro_file=x\nfile = \"u:o:f:s0\"\n";
   CHECK(labels({{"level", "s0:c1,c2"}}, policy) == "u:r:p:s0:c1,c2 u:o:f:s0:c1,c2");

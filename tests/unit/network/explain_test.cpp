@@ -35,11 +35,12 @@ TEST_CASE("a closed connection says which policies close it") {
   };
   const api::Value none;
   const NamespaceLabels labels_of = [&](const std::string&) -> const api::Value& { return none; };
-  const auto why = [&](const api::ObjectPtr& from, const api::ObjectPtr& to, std::uint16_t port) {
-    return why_closed({from.get(), to.get(), port}, policies, labels_of);
+  const auto reason = [&](const api::ObjectPtr& from, const api::ObjectPtr& to,
+                          std::uint16_t port) {
+    return denial_reason({from.get(), to.get(), port}, policies, labels_of);
   };
-  CHECK(why(front, queue, 8080).empty());
-  CHECK(why(front, queue, 80).find("shop/nothing, shop/queue") != std::string::npos);
-  CHECK(why(queue, front, 8080).starts_with("egress from shop/queue is limited"));
-  CHECK(why(nullptr, queue, 8080).starts_with("ingress to shop/queue is limited"));
+  CHECK(reason(front, queue, 8080).empty());
+  CHECK(reason(front, queue, 80).find("shop/nothing, shop/queue") != std::string::npos);
+  CHECK(reason(queue, front, 8080).starts_with("egress from shop/queue is limited"));
+  CHECK(reason(nullptr, queue, 8080).starts_with("ingress to shop/queue is limited"));
 }

@@ -69,7 +69,7 @@ RouteEntry route(const char* to, const char* via, int link, std::uint8_t protoco
   return r;
 }
 
-std::string text_of(const RouteWork& work) {
+std::string text_of(const RouteChanges& work) {
   std::string out;
   const auto add = [&](const char* what, const std::vector<RouteEntry>& routes) {
     for (const RouteEntry& r : routes) {
@@ -84,8 +84,8 @@ std::string text_of(const RouteWork& work) {
 }
 
 // lo, eth0 (192.0.2.1/24), a wider net on eth1 (192.0.0.1/16), the bridge, and a link that is down.
-Surroundings machine() {
-  Surroundings now;
+KernelState machine() {
+  KernelState now;
   const auto link = [&](int index, const char* name, const char* address, bool up) {
     netlink::Link l;
     l.index = index;
@@ -178,7 +178,7 @@ TEST_CASE("routes follow the nodes") {
   };
   for (const Row& row : rows) {
     INFO(row.nodes);
-    Surroundings now = machine();
+    KernelState now = machine();
     now.routes = row.routes;
     CHECK(text_of(plan_routes(peers_of(nodes_of(row.nodes), options()), now,
                               {"skiff0", "skiff-vxlan", {*Prefix::parse("10.42.0.0/24")}})) ==
@@ -187,24 +187,25 @@ TEST_CASE("routes follow the nodes") {
 }
 
 TEST_CASE("nodes behind a router are reached by the tunnel") {
-  Surroundings now = machine();
+  KernelState now = machine();
   netlink::Link tunnel;
   tunnel.index = 9;
   tunnel.name = "skiff-vxlan";
   tunnel.up = true;
   now.links.push_back(tunnel);
-  const Here here{"skiff0", "skiff-vxlan", {*Prefix::parse("10.42.0.0/24")}};
+  const LocalNode here{"skiff0", "skiff-vxlan", {*Prefix::parse("10.42.0.0/24")}};
   const auto plan = [&](const char* nodes) {
     return plan_routes(peers_of(nodes_of(nodes), options()), now, here);
   };
-  const RouteWork work = plan("a=10.42.1.0/24@203.0.113.2 b=10.42.2.0/24@192.0.2.2");
+  const RouteChanges work = plan("a=10.42.1.0/24@203.0.113.2 b=10.42.2.0/24@192.0.2.2");
   CHECK(text_of(work) == "+10.42.1.0/24>10.42.1.0%9 +10.42.2.0/24>192.0.2.2%2 ");
   CHECK(work.add[0].tunnel->to_string() == "203.0.113.2");
   CHECK(work.add[0].source->to_string() == "10.42.0.1");
   CHECK(work.tunnelled == std::vector<Prefix>{*Prefix::parse("10.42.1.0/24")});
   // IPv6 travels in IPv4 when the nodes know no other address of each other.
   now.addresses.push_back({4, *Prefix::parse("fd00:42::1/64")});
-  const Here both{"skiff0", "skiff-vxlan", *netlink::Ranges::parse("10.42.0.0/24,fd00:42::/64")};
+  const LocalNode both{"skiff0", "skiff-vxlan",
+                       *netlink::Ranges::parse("10.42.0.0/24,fd00:42::/64")};
   const auto mixed = plan_routes(
       peers_of(nodes_of("a=10.42.1.0/24,fd00:42:0:1::/64@192.0.2.2"), options()), now, both);
   CHECK(text_of(mixed) == "+10.42.1.0/24>192.0.2.2%2 +fd00:42:0:1::/64>fd00:42:0:1::%9 ");
@@ -237,16 +238,16 @@ TEST_CASE("WireGuard's peers are the nodes with a key, each with all its ranges"
 
 TEST_CASE("with WireGuard the cluster's route is never taken away, and plain ones are") {
   const auto cluster = *netlink::Ranges::parse("10.42.0.0/16");
-  const Here here{"skiff0", "skiff-vxlan", *netlink::Ranges::parse("10.42.0.0/24")};
+  const LocalNode here{"skiff0", "skiff-vxlan", *netlink::Ranges::parse("10.42.0.0/24")};
   const RouteEntry plain{.destination = *Prefix::parse("10.42.1.0/24"), .protocol = kRouteProtocol};
-  Surroundings now;
+  KernelState now;
   now.routes = plan_wireguard_routes(cluster, 7, now, here).add;
   now.routes.push_back(plain);
   now.addresses.push_back({3, *Prefix::parse("10.42.0.1/24")});
-  const RouteWork work = plan_wireguard_routes(cluster, 7, now, here);
+  const RouteChanges work = plan_wireguard_routes(cluster, 7, now, here);
   CHECK(work.remove == std::vector{plain});
   REQUIRE(work.add.size() == 1);
   CHECK(work.add.front().source == *IpAddress::parse("10.42.0.1"));
   now.routes = work.add;
-  CHECK(plan_wireguard_routes(cluster, 7, now, here) == RouteWork());
+  CHECK(plan_wireguard_routes(cluster, 7, now, here) == RouteChanges());
 }

@@ -14,20 +14,21 @@ namespace {
 
 constexpr int kLight = 4;  // of a passphrase that nobody guesses at
 
-std::string seal(std::string_view text, std::size_t step = 10'000) {
+std::string encrypt(std::string_view text, std::size_t step = 10'000) {
   SeededRandom random(7);
-  AgeSealer sealer(random, "correct horse", kLight);
+  AgeEncryptor encryptor(random, "correct horse", kLight);
   std::string out;
-  for (std::size_t at = 0; at < text.size(); at += step) out += sealer.add(text.substr(at, step));
-  return out + sealer.finish();
+  for (std::size_t at = 0; at < text.size(); at += step)
+    out += encryptor.add(text.substr(at, step));
+  return out + encryptor.finish();
 }
 
-Result<std::string> open(std::string_view sealed, std::string passphrase = "correct horse",
+Result<std::string> open(std::string_view encrypted, std::string passphrase = "correct horse",
                          std::size_t step = 7'777) {
-  AgeOpener opener(std::move(passphrase));
+  AgeDecryptor opener(std::move(passphrase));
   std::string out;
-  for (std::size_t at = 0; at < sealed.size(); at += step) {
-    SKIFF_TRY(const std::string part, opener.add(sealed.substr(at, step)));
+  for (std::size_t at = 0; at < encrypted.size(); at += step) {
+    SKIFF_TRY(const std::string part, opener.add(encrypted.substr(at, step)));
     out += part;
   }
   SKIFF_TRY(const std::string rest, opener.finish());
@@ -42,17 +43,17 @@ std::string text_of(std::size_t size) {
 }
 
 TEST_CASE("what is sealed opens again, whatever its length") {
-  constexpr std::size_t kPiece = 64 * 1024;
-  for (const std::size_t size : {std::size_t{0}, std::size_t{1}, kPiece - 1, kPiece, kPiece + 1,
-                                 3 * kPiece, 3 * kPiece + 100}) {
+  constexpr std::size_t kChunkBytes = 64 * 1024;
+  for (const std::size_t size : {std::size_t{0}, std::size_t{1}, kChunkBytes - 1, kChunkBytes,
+                                 kChunkBytes + 1, 3 * kChunkBytes, 3 * kChunkBytes + 100}) {
     INFO(size);
     const std::string text = text_of(size);
-    const std::string sealed = seal(text);
-    const auto back = open(sealed);
+    const std::string encrypted = encrypt(text);
+    const auto back = open(encrypted);
     REQUIRE(back.has_value());
     CHECK(*back == text);
-    CHECK(*open(sealed, "correct horse", 1 << 20) == text);
-    CHECK(sealed == seal(text, 1 << 20));
+    CHECK(*open(encrypted, "correct horse", 1 << 20) == text);
+    CHECK(encrypted == encrypt(text, 1 << 20));
   }
 }
 
@@ -102,8 +103,8 @@ void give_passphrase(Vector& vector) {
   constexpr std::size_t kNonce = 16;
   vector.passphrase = "passphrase";
   VectorRandom random;
-  AgeSealer sealer(random, vector.passphrase, 1);
-  const std::string begin = sealer.add("");
+  AgeEncryptor encryptor(random, vector.passphrase, 1);
+  const std::string begin = encryptor.add("");
   const std::size_t text = vector.file.find('\n', vector.file.find("\n--- ") + 1) + 1;
   vector.file = begin.substr(0, begin.size() - kNonce) + vector.file.substr(text);
 }
@@ -125,35 +126,35 @@ TEST_CASE("age's own test vectors come to what they should") {
 }
 
 TEST_CASE("another passphrase opens nothing") {
-  const auto opened = open(seal("text"), "correct house");
+  const auto opened = open(encrypt("text"), "correct house");
   REQUIRE_FALSE(opened.has_value());
   CHECK(opened.error().code == Code::unauthorized);
 }
 
 TEST_CASE("nothing cut short passes for whole") {
-  const std::string sealed = seal(text_of(130'000));
-  const std::size_t header = sealed.find("\n--- ") + 5 + 43 + 1 + 16;
+  const std::string encrypted = encrypt(text_of(130'000));
+  const std::size_t header = encrypted.find("\n--- ") + 5 + 43 + 1 + 16;
   for (const std::size_t left :
        {std::size_t{0}, std::size_t{10}, std::size_t{60}, header - 1, header, header + 1,
-        header + 65'552, header + 65'553, sealed.size() - 1}) {
+        header + 65'552, header + 65'553, encrypted.size() - 1}) {
     INFO(left);
-    CHECK_FALSE(open(std::string_view(sealed).substr(0, left)).has_value());
+    CHECK_FALSE(open(std::string_view(encrypted).substr(0, left)).has_value());
   }
-  const auto at_a_border = open(std::string_view(sealed).substr(0, header + 65'552));
+  const auto at_a_border = open(std::string_view(encrypted).substr(0, header + 65'552));
   CHECK(at_a_border.error().message.find("truncated") != std::string::npos);
 }
 
 TEST_CASE("nothing altered, moved or added passes") {
-  const std::string sealed = seal(text_of(200'000));
-  const std::size_t header = sealed.find("\n--- ") + 5 + 43 + 1 + 16;
-  for (std::size_t at = 0; at < sealed.size(); at += at < header ? 1 : 9'973) {
-    std::string other = sealed;
+  const std::string encrypted = encrypt(text_of(200'000));
+  const std::size_t header = encrypted.find("\n--- ") + 5 + 43 + 1 + 16;
+  for (std::size_t at = 0; at < encrypted.size(); at += at < header ? 1 : 9'973) {
+    std::string other = encrypted;
     other[at] = static_cast<char>(other[at] ^ 1);
     INFO(at);
     CHECK_FALSE(open(other).has_value());
   }
-  CHECK_FALSE(open(sealed + "x").has_value());
-  std::string swapped = sealed;
+  CHECK_FALSE(open(encrypted + "x").has_value());
+  std::string swapped = encrypted;
   std::swap_ranges(swapped.begin() + static_cast<std::ptrdiff_t>(header),
                    swapped.begin() + static_cast<std::ptrdiff_t>(header + 65'552),
                    swapped.begin() + static_cast<std::ptrdiff_t>(header + 65'552));

@@ -164,21 +164,21 @@ TEST_CASE("pairs are kept private and whole, and damage is told") {
   SeededRandom random(6);
   const std::string pki = dir.path + "/a/b";
   CHECK(load_key_pair(pki, "ca").error().code == Code::not_found);
-  const auto made = CertificateAuthority::load_or_create(clock, random, pki, "ca", "skiff-ca");
-  REQUIRE(ok(made));
+  const auto created = CertificateAuthority::load_or_create(clock, random, pki, "ca", "skiff-ca");
+  REQUIRE(ok(created));
   CHECK(mode_of(pki + "/ca.key") == 0600);
   CHECK(mode_of(pki + "/ca.crt") == 0644);
   CHECK(mode_of(pki) == 0700);
   CHECK_FALSE(fs::exists(pki + "/ca.key.new"));
   const auto again = CertificateAuthority::load_or_create(clock, random, pki, "ca", "skiff-ca");
   REQUIRE(ok(again));
-  CHECK(again->certificate().fingerprint() == made->certificate().fingerprint());
+  CHECK(again->certificate().fingerprint() == created->certificate().fingerprint());
 
-  const auto leaf = made->issue(clock, random, server_leaf());
+  const auto leaf = created->issue(clock, random, server_leaf());
   REQUIRE(ok(save_key_pair(pki, "server", *leaf)));
   REQUIRE(ok(load_key_pair(pki, "server")));
   CHECK(CertificateAuthority::load(*leaf).error().code == Code::invalid);
-  REQUIRE(ok(files::write_private(pki + "/server.key", made->key_pair().key_pem)));
+  REQUIRE(ok(files::write_private(pki + "/server.key", created->key_pair().key_pem)));
   CHECK(load_key_pair(pki, "server").error().code == Code::conflict);
   REQUIRE(ok(files::write_private(pki + "/server.key", "rubbish")));
   CHECK(load_key_pair(pki, "server").error().message.find("server.key") != std::string::npos);
@@ -190,8 +190,9 @@ TEST_CASE("an authority that lost its certificate keeps its key and what it issu
   const TemporaryDirectory dir;
   VirtualClock clock;
   SeededRandom random(7);
-  const auto made = CertificateAuthority::load_or_create(clock, random, dir.path, "ca", "skiff-ca");
-  const auto leaf = made->issue(clock, random, server_leaf());
+  const auto created =
+      CertificateAuthority::load_or_create(clock, random, dir.path, "ca", "skiff-ca");
+  const auto leaf = created->issue(clock, random, server_leaf());
   fs::remove(dir.path + "/ca.crt");
   const auto again =
       CertificateAuthority::load_or_create(clock, random, dir.path, "ca", "skiff-ca");

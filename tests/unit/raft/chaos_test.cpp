@@ -32,8 +32,8 @@ struct Chaos {
     op.value = value;
     std::vector<Op> ops;
     ops.push_back(std::move(op));
-    Verdicts verdicts;
-    if (user->log->decider() == store::Decider::here) {
+    OpResults verdicts;
+    if (user->log->leader_role() == store::LeaderRole::here) {
       verdicts = co_await user->decide(std::move(ops));
     } else {
       verdicts = co_await user->log->forward(std::move(ops));

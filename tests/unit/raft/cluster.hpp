@@ -177,7 +177,7 @@ class FakeInner final : public store::Log {
 
 // --- A store that only remembers.
 
-class FakeUser final : public store::LogUser {
+class FakeUser final : public store::LogListener {
  public:
   store::Log* log = nullptr;
   std::map<std::string, std::string> values;
@@ -186,7 +186,7 @@ class FakeUser final : public store::LogUser {
   std::map<std::string, Revision> revisions;
   int delivered = 0;
   int replaced = 0;
-  std::vector<std::string> deciders;
+  std::vector<std::string> leaders;
 
   void publish(const std::vector<Record>& records) {
     for (const Record& r : records) {
@@ -210,9 +210,9 @@ class FakeUser final : public store::LogUser {
     for (const Record& r : state) values[r.item->key] = r.item->value;
     revision = at.revision;
   }
-  void decider_changed() override {
+  void leader_changed() override {
     static const char* const kNames[] = {"here", "elsewhere", "nobody"};
-    deciders.emplace_back(kNames[static_cast<int>(log->decider())]);
+    leaders.emplace_back(kNames[static_cast<int>(log->leader_role())]);
   }
   Task<std::vector<Result<Revision>>> decide(std::vector<Op> ops) override {
     std::vector<Record> records;
@@ -262,7 +262,7 @@ struct Cluster {
   Wires wires{loop};
   std::map<Id, Node> nodes;
   std::size_t keep_bytes = 8U << 20U;
-  std::size_t keep_behind_bytes = 64U << 20U;
+  std::size_t lagging_retain_bytes = 64U << 20U;
   std::size_t apply_bytes = 1U << 20U;
   std::size_t chunk_bytes = 512U << 10U;
   std::size_t entry_bytes = 1U << 20U;
@@ -304,13 +304,13 @@ struct Cluster {
     options.network = node.network.get();
     options.entries = node.entries.get();
     options.keep_bytes = keep_bytes;
-    options.keep_behind_bytes = keep_behind_bytes;
+    options.lagging_retain_bytes = lagging_retain_bytes;
     options.apply_bytes = apply_bytes;
     options.snapshot_chunk_bytes = chunk_bytes;
     options.max_entry_bytes = entry_bytes;
-    auto made = make_raft_log(loop.env, std::move(options));
-    REQUIRE(made.has_value());
-    node.log = std::move(*made);
+    auto created = make_raft_log(loop.env, std::move(options));
+    REQUIRE(created.has_value());
+    node.log = std::move(*created);
     node.user->log = node.log.get();
     node.log->attach(*node.user);
     auto open = [](FakeUser* u) -> Task<Result<store::Recovered>> {
@@ -360,7 +360,7 @@ struct Cluster {
   // 0: none that is ready.
   Id leader() const {
     for (const auto& [id, node] : nodes) {
-      if (node.log && node.log->decider() == store::Decider::here) return id;
+      if (node.log && node.log->leader_role() == store::LeaderRole::here) return id;
     }
     return 0;
   }
@@ -378,7 +378,7 @@ struct Cluster {
     op.is_volatile = is_volatile;
     std::vector<Op> ops;
     ops.push_back(std::move(op));
-    auto verdicts = node.log->decider() == store::Decider::here
+    auto verdicts = node.log->leader_role() == store::LeaderRole::here
                         ? wait(node.user->decide(std::move(ops)))
                         : wait(node.log->forward(std::move(ops)));
     REQUIRE(verdicts.size() == 1);

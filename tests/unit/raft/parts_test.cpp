@@ -6,7 +6,7 @@
 
 #include "core.hpp"
 #include "leadership_rounds.hpp"
-#include "own_appends.hpp"
+#include "local_appends.hpp"
 #include "peers.hpp"
 #include "requests.hpp"
 #include "storage/disk_queue.hpp"
@@ -177,11 +177,11 @@ TEST_CASE("a message waits for the promise that it may tell of") {
 
 TEST_CASE_METHOD(Parts, "nothing later is applied before an append has gone on") {
   int changes = 0;
-  OwnAppends appends(executor, [&] { ++changes; });
+  LocalAppends appends(executor, [&] { ++changes; });
   appends.submit(5);
   CHECK(asserts([&] { appends.submit(5); }));
   // Waits for its append as the store does.
-  auto wait = [](OwnAppends* all, OwnAppends::Span span, Result<void>* out) -> Task<void> {
+  auto wait = [](LocalAppends* all, LocalAppends::Span span, Result<void>* out) -> Task<void> {
     const auto ticket = all->add(span, 100);
     *out = co_await ticket.outcome();
   };
@@ -198,8 +198,8 @@ TEST_CASE_METHOD(Parts, "nothing later is applied before an append has gone on")
   CHECK(asserts([&] { appends.add({7, 8}, 1); }));
 
   appends.succeed({3, 4});
-  const auto gone_on = start(appends.all_gone_on());
-  CHECK((*first && *gone_on && one));
+  const auto mark_submitted = start(appends.all_submitted());
+  CHECK((*first && *mark_submitted && one));
   appends.fail(6, {Code::unavailable, "another leads"});
   CHECK(appends.failing());  // told, not yet running
   loop.run();
@@ -219,19 +219,19 @@ TEST_CASE_METHOD(Parts, "nothing later is applied before an append has gone on")
 TEST_CASE_METHOD(Parts, "an answer reaches who asked, once") {
   Requests requests(executor, 41);
   {
-    Requests::Question question = requests.ask();
-    CHECK(question.number() == 41);
-    requests.answer(40, Verdicts{});  // nobody's
-    requests.answer(41, Verdicts{store::Revision{7}});
+    Requests::PendingRequest request = requests.pending_batch();
+    CHECK(request.number() == 41);
+    requests.answer(40, OpResults{});  // nobody's
+    requests.answer(41, OpResults{store::Revision{7}});
     requests.answer(41, Error{Code::unavailable, "once more"});
     requests.fail_all({Code::unavailable, "too late"});
     Result<void> outcome = Error{Code::internal, "none yet"};
-    auto wait = [](Requests::Question* q, Result<void>* out) -> Task<void> {
+    auto wait = [](Requests::PendingRequest* q, Result<void>* out) -> Task<void> {
       *out = co_await q->answered();
     };
-    CHECK(*start(wait(&question, &outcome)));
+    CHECK(*start(wait(&request, &outcome)));
     CHECK(outcome.has_value());
-    CHECK(question.take_verdicts().front().value() == 7);
+    CHECK(request.take_results().front().value() == 7);
   }
   CHECK(requests.size() == 0);
 
@@ -333,8 +333,8 @@ TEST_CASE("who spoke last, and where strangers say they live") {
   const TimePoint now{};
   peers.heard(2, "https://b:1", now);
   peers.heard(3, "no address", now);
-  CHECK(peers.heard_within(2, now + 9s, 10s));
-  CHECK_FALSE(peers.heard_within(2, now + 10s, 10s));
+  CHECK(peers.contacted_within(2, now + 9s, 10s));
+  CHECK_FALSE(peers.contacted_within(2, now + 10s, 10s));
   CHECK(peers.unlisted(2)->address == "https://b:1");
   CHECK_FALSE(peers.unlisted(3));
   peers.listed({{2, "https://b:1", Role::voter}});

@@ -112,7 +112,7 @@ TEST_CASE("a leader that is cut off does not answer reads", "[raft]") {
   REQUIRE(c.put(1, "a", "old").has_value());
   c.wires.isolate(1, c.ids());
   // It believes to lead for a while: reads wait for a majority all the same.
-  REQUIRE(c.nodes[1].log->decider() == store::Decider::here);
+  REQUIRE(c.nodes[1].log->leader_role() == store::LeaderRole::here);
   CHECK_FALSE(c.wait(c.nodes[1].log->barrier()).has_value());
   c.loop.run(3s);
   const Id now = c.wait_leader();
@@ -128,7 +128,7 @@ TEST_CASE("a leader that is cut off does not answer reads", "[raft]") {
 // The third of three is away, and little is kept for it.
 void take_the_third_away(Cluster& c, std::size_t keep, std::size_t keep_behind) {
   c.keep_bytes = keep;
-  c.keep_behind_bytes = keep_behind;
+  c.lagging_retain_bytes = keep_behind;
   c.apply_bytes = 2'000;
   c.chunk_bytes = 4'000;
   c.make(3);
@@ -205,12 +205,12 @@ TEST_CASE("entries that came and were forgotten before the leader knew of it are
           "[raft]") {
   Cluster c;
   c.keep_bytes = 2'000;
-  c.keep_behind_bytes = 40'000;
+  c.lagging_retain_bytes = 40'000;
   c.make(3);
   REQUIRE(write_one(c, 0).has_value());
   c.loop.run(100ms);
   c.wires.cut = {{3, 1}};  // what it answers is lost
-  const Index told = c.nodes[1].log->status().last;
+  const Index notified = c.nodes[1].log->status().last;
   SECTION("with more to come") {
     for (int i = 0; i < 60; ++i) REQUIRE(write_one(c, i).has_value());
   }
@@ -218,7 +218,7 @@ TEST_CASE("entries that came and were forgotten before the leader knew of it are
     for (int i = 0; i < 30; ++i) REQUIRE(write_one(c, i).has_value());
     c.loop.run(200ms);
   }
-  CHECK(c.nodes[3].log->status().snapshot > told);
+  CHECK(c.nodes[3].log->status().snapshot > notified);
   c.wires.cut.clear();
   c.loop.run(1s);
   REQUIRE(c.put(1, "after", "1").has_value());
@@ -288,9 +288,7 @@ TEST_CASE("a lone survivor goes on; the others are refused", "[raft]") {
   c.crash(2);
   c.loop.run(2s);
   CHECK_FALSE(c.put(3, "b", "1").has_value());
-  SECTION("without stopping") {
-    REQUIRE(c.wait(c.nodes[3].log->reset_to_lone_survivor()).has_value());
-  }
+  SECTION("without stopping") { REQUIRE(c.wait(c.nodes[3].log->force_new_cluster()).has_value()); }
   SECTION("at its start") {
     c.crash(3);
     REQUIRE(c.start(3, Start::reset).has_value());
@@ -324,9 +322,10 @@ TEST_CASE("a server whose disk was emptied is noticed", "[raft]") {
   REQUIRE(c.start(3, Start::join).has_value());
   c.loop.run(3s);
   const RaftStatus status = c.nodes[1].log->status();
-  bool told = false;
-  for (const PeerStatus& p : status.servers) told |= p.trouble.find("lost") != std::string::npos;
-  CHECK(told);
+  bool notified = false;
+  for (const PeerStatus& p : status.servers)
+    notified |= p.failure.find("lost") != std::string::npos;
+  CHECK(notified);
   REQUIRE(c.put(1, "b", "1").has_value());
 }
 
@@ -341,7 +340,7 @@ TEST_CASE("a full disk: another leads; alone, writes go on when there is room", 
     REQUIRE(leader != 0);
     CHECK(leader != 1);
     REQUIRE(c.put(leader, "b", "1").has_value());
-    CHECK(c.nodes[1].log->status().trouble == "the disk is full");
+    CHECK(c.nodes[1].log->status().failure == "the disk is full");
     c.nodes[1].disk->full = false;
     c.loop.run(3s);
     CHECK(c.nodes[1].user->values["b"] == "1");
@@ -379,7 +378,7 @@ TEST_CASE("what a full disk had refused comes before anything new", "[raft]") {
   group.spawn("second", write(one.user.get(), "second"));
   c.loop.run(10ms);
   CHECK(group.size() == 0);
-  CHECK(one.log->decider() == store::Decider::nobody);
+  CHECK(one.log->leader_role() == store::LeaderRole::nobody);
   one.disk->full = false;
   REQUIRE(c.wait_leader() == 1);
   CHECK(one.user->values.count("first") == 1);

@@ -99,10 +99,10 @@ class Script {
     }
     return out;
   }
-  std::string trouble(const Words& w) {
+  std::string failure(const Words& w) {
     std::string out;
     for (const PeerStatus& p : node(w[1]).log->status().servers) {
-      if (!p.healthy) out += std::to_string(p.server.id) + ": " + p.trouble + "\n";
+      if (!p.healthy) out += std::to_string(p.server.id) + ": " + p.failure + "\n";
     }
     return out.empty() ? "none" : out.substr(0, out.size() - 1);
   }
@@ -133,9 +133,7 @@ class Script {
     if (w[0] == "remove") return said(c_.wait(log.remove(server.id)));
     return said(c_.wait(log.transfer_leadership(server.id)));
   }
-  std::string reset(const Words& w) {
-    return said(c_.wait(node(w[1]).log->reset_to_lone_survivor()));
-  }
+  std::string reset(const Words& w) { return said(c_.wait(node(w[1]).log->force_new_cluster())); }
   std::string cut(const Words& w) {
     if (w[0] == "isolate") {
       c_.wires.isolate(id(w[1]), c_.ids());
@@ -165,7 +163,7 @@ const std::map<std::string, Script::Command> Script::kCommands = {
     {"cluster", &Script::cluster}, {"keep", &Script::keep},     {"run", &Script::time},
     {"put", &Script::put},         {"fill", &Script::fill},     {"get", &Script::get},
     {"read", &Script::read},       {"state", &Script::state},   {"members", &Script::members},
-    {"trouble", &Script::trouble}, {"crash", &Script::crash},   {"stop", &Script::stop},
+    {"trouble", &Script::failure}, {"crash", &Script::crash},   {"stop", &Script::stop},
     {"start", &Script::start},     {"wipe", &Script::wipe},     {"add", &Script::change},
     {"promote", &Script::change},  {"remove", &Script::change}, {"hand", &Script::change},
     {"reset", &Script::reset},     {"cut", &Script::cut},       {"oneway", &Script::cut},
@@ -185,8 +183,8 @@ std::string replayed(const std::filesystem::path& path) {
     std::istringstream words(line);
     Words w;
     for (std::string word; words >> word;) w.push_back(word);
-    std::istringstream answer(script.run(w));
-    for (std::string said; std::getline(answer, said);) out += "> " + said + "\n";
+    std::istringstream response(script.run(w));
+    for (std::string reported; std::getline(response, reported);) out += "> " + reported + "\n";
   }
   return out;
 }

@@ -89,9 +89,9 @@ TEST_CASE("continue tokens survive the trip and refuse nonsense") {
 
 TEST_CASE("service addresses") {
   SeededRandom random(1);
-  auto made = ServiceAllocator::make(random, "10.0.0.0/28,fd00::/120", 30000, 30003);
-  REQUIRE(made.has_value());
-  ServiceAllocator& a = *made;
+  auto created = ServiceAllocator::make(random, "10.0.0.0/28,fd00::/120", 30000, 30003);
+  REQUIRE(created.has_value());
+  ServiceAllocator& a = *created;
   CHECK(a.first_ip() == "10.0.0.1");
   CHECK(a.cidr(IpFamily::v6) == "fd00::/120");
   CHECK(a.claim_ip("10.0.0.1").has_value());

@@ -250,11 +250,11 @@ TEST_CASE("a generated name that is taken is made again") {
   const std::string taken = "x-" + SeededRandom(before).name_suffix(5);
   f.create(kMaps, R"({"metadata":{"name":")" + taken + "\"}}").value();
   f.random = before;
-  const auto made = f.create(kMaps, R"({"metadata":{"generateName":"x-"},"data":{"k":"v"}})");
-  REQUIRE(made.has_value());
-  CHECK((*made)->name() != taken);
-  CHECK((*made)->name().starts_with("x-"));
-  CHECK((**made)["data"]["k"].as_string() == "v");
+  const auto created = f.create(kMaps, R"({"metadata":{"generateName":"x-"},"data":{"k":"v"}})");
+  REQUIRE(created.has_value());
+  CHECK((*created)->name() != taken);
+  CHECK((*created)->name().starts_with("x-"));
+  CHECK((**created)["data"]["k"].as_string() == "v");
 }
 
 TEST_CASE("bindings in one batch") {
@@ -290,18 +290,18 @@ TEST_CASE("a node's podCIDR and podCIDRs say the same, and stay") {
     return api::to_json(spec);
   };
   const std::string both = R"({"podCIDR":"10.42.1.0/24","podCIDRs":["10.42.1.0/24"]})";
-  auto made =
+  auto created =
       f.create(nodes, R"({"metadata":{"name":"a"},"spec":{"podCIDR":"10.42.1.0/24"}})").value();
-  CHECK(ranges(made) == both);
-  made = f.create(nodes, R"({"metadata":{"name":"b"}})").value();
-  CHECK_FALSE((*made)["spec"].has("podCIDR"));
-  CHECK_FALSE((*made)["spec"].has("podCIDRs"));
+  CHECK(ranges(created) == both);
+  created = f.create(nodes, R"({"metadata":{"name":"b"}})").value();
+  CHECK_FALSE((*created)["spec"].has("podCIDR"));
+  CHECK_FALSE((*created)["spec"].has("podCIDRs"));
   const auto patch = [&](const char* text) {
     client::WriteOptions options;
     return f.run(f.client->patch(nodes.at("", "b"), api::PatchType::merge, parse(text), options));
   };
-  made = patch(R"({"spec":{"podCIDRs":["10.42.1.0/24"]}})").value();
-  CHECK(parse(ranges(made)) == parse(both));
+  created = patch(R"({"spec":{"podCIDRs":["10.42.1.0/24"]}})").value();
+  CHECK(parse(ranges(created)) == parse(both));
   CHECK(patch(R"({"spec":{"podCIDR":"10.42.2.0/24"}})").error().code == Code::invalid);
   CHECK(patch(R"({"spec":{"podCIDR":null,"podCIDRs":null}})").error().code == Code::invalid);
   CHECK(patch(R"({"spec":{"unschedulable":true}})").has_value());
@@ -310,15 +310,15 @@ TEST_CASE("a node's podCIDR and podCIDRs say the same, and stay") {
 TEST_CASE("a DaemonSet says how often its template changed") {
   Fixture f;
   const client::Ref in = client::resources::kDaemonSets.in("default");
-  const auto made = f.create(
+  const auto created = f.create(
       in,
       R"({"metadata":{"name":"d"},"spec":{"selector":{"matchLabels":{"a":"b"}},"template":)"
       R"({"metadata":{"labels":{"a":"b"}},"spec":{"containers":[{"name":"c","image":"1"}]}}}})");
-  REQUIRE(made.has_value());
+  REQUIRE(created.has_value());
   const auto generation = [](const ObjectPtr& set) {
     return set->annotations()["deprecated.daemonset.template.generation"].as_string();
   };
-  CHECK(generation(*made) == "1");
+  CHECK(generation(*created) == "1");
   const auto patched = [&](const char* patch) {
     const auto done = f.run(
         f.client->patch(in.at("default", "d"), api::PatchType::strategic, test::parse(patch), {}));

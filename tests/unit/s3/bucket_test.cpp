@@ -60,14 +60,14 @@ class FakeS3 final : public http::Handler {
   int refuse_status = 0;
   int refuse_times = 1'000;
   std::string refuse_body;
-  std::string list_answer;  // instead of what there is
-  std::string complete_answer;
+  std::string list_response;  // instead of what there is
+  std::string complete_response;
   int breaks = 0;  // so many downloads break off half way
 
  private:
   // Two objects a page.
   std::string list(const http::Query& q) const {
-    if (!list_answer.empty()) return list_answer;
+    if (!list_response.empty()) return list_response;
     std::string out;
     int n = 0;
     for (auto it = objects.upper_bound(std::string(q.get("continuation-token")));
@@ -121,7 +121,7 @@ class FakeS3 final : public http::Handler {
       parts[number] = r.body;
       good.headers.add("ETag", "\"" + number + "\"");
     } else if (r.query.has("uploadId")) {
-      if (!complete_answer.empty()) return http::Response::text(200, complete_answer);
+      if (!complete_response.empty()) return http::Response::text(200, complete_response);
       objects[key].clear();
       for (const auto& [n, text] : parts) objects[key] += text;
       return http::Response::text(
@@ -266,17 +266,17 @@ TEST_CASE("answers that make no sense are refused") {
   Bench b;
   b.s3.objects["x/1"] = "text";
   const std::string foreign = "<Contents><Key>../../etc/passwd</Key><Size>1</Size></Contents>";
-  for (const std::string& answer :
+  for (const std::string& response :
        {std::string("<html>hello"), std::string("{}"), answer_page(foreign, ""),
         std::string("<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>"),
         answer_page("", "for ever")}) {
-    b.s3.list_answer = answer;
-    INFO(answer);
+    b.s3.list_response = response;
+    INFO(response);
     CHECK_FALSE(b.problem(b.bucket->list("x/")).empty());
   }
   // An upload that fails after all its parts were taken, with status 200.
   b.file("up", 9'000'000);
-  b.s3.complete_answer = "<Error><Code>InternalError</Code><Message>sorry</Message></Error>";
+  b.s3.complete_response = "<Error><Code>InternalError</Code><Message>sorry</Message></Error>";
   CHECK(has(b.problem(b.bucket->put("big", b.directory + "/up")), "InternalError: sorry"));
   CHECK_FALSE(b.s3.objects.contains("big"));
   CHECK(b.s3.parts.empty());  // and nothing stays to be paid for

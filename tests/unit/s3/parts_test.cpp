@@ -9,7 +9,7 @@
 namespace skiff::s3 {
 namespace {
 
-std::string signature(const ToSign& request) {
+std::string signature(const SigningInput& request) {
   const Credentials who{"AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", ""};
   const http::Headers headers =
       sign(request, who, "us-east-1", *parse_time("2013-05-24T00:00:00Z"));
@@ -19,7 +19,7 @@ std::string signature(const ToSign& request) {
 
 // The examples of "Authenticating Requests: Using the Authorization Header" (Amazon S3 API).
 TEST_CASE("requests are signed as the documentation's examples are") {
-  ToSign get;
+  SigningInput get;
   get.method = "GET";
   get.host = "examplebucket.s3.amazonaws.com";
   get.path = "/test.txt";
@@ -27,7 +27,7 @@ TEST_CASE("requests are signed as the documentation's examples are") {
   get.extra.add("Range", "bytes=0-9");
   CHECK(signature(get) == "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41");
 
-  ToSign put;
+  SigningInput put;
   put.method = "PUT";
   put.host = get.host;
   put.path = "/" + http::percent_encode("test$file.text", "/");
@@ -36,13 +36,13 @@ TEST_CASE("requests are signed as the documentation's examples are") {
   put.extra.add("x-amz-storage-class", "REDUCED_REDUNDANCY");
   CHECK(signature(put) == "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd");
 
-  ToSign lifecycle = get;
+  SigningInput lifecycle = get;
   lifecycle.path = "/";
   lifecycle.extra = {};
   lifecycle.query.add("lifecycle", "");
   CHECK(signature(lifecycle) == "fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543");
 
-  ToSign list = lifecycle;
+  SigningInput list = lifecycle;
   list.query = {};
   list.query.add("prefix", "J");
   list.query.add("max-keys", "2");
@@ -138,14 +138,14 @@ TEST_CASE("settings are completed, and those that cannot be meant refused") {
 }
 
 TEST_CASE("places in buckets") {
-  const auto place = Place::parse("s3://backups/home/one.age").value();
+  const auto place = ServiceRef::parse("s3://backups/home/one.age").value();
   CHECK((place.bucket == "backups" && place.key == "home/one.age"));
-  CHECK(Place::parse("s3://backups").value().key.empty());
-  CHECK(Place::parse("s3://backups/").value().to_string() == "s3://backups/");
+  CHECK(ServiceRef::parse("s3://backups").value().key.empty());
+  CHECK(ServiceRef::parse("s3://backups/").value().to_string() == "s3://backups/");
   for (const char* bad : {"backups/home", "s3://", "s3:///home", "s3://a b/c", "s3://backups//x",
                           "s3://backups/a//b", "s3://backups/a\nb"}) {
     INFO(bad);
-    CHECK_FALSE(Place::parse(bad).has_value());
+    CHECK_FALSE(ServiceRef::parse(bad).has_value());
   }
 }
 

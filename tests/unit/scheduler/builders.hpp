@@ -7,7 +7,7 @@
 #include "skiff/scheduler/pod_info.hpp"
 #include "skiff/scheduler/snapshot.hpp"
 
-namespace skiff::scheduler::made {
+namespace skiff::scheduler::builders {
 
 // `spec` is the pod's spec in YAML flow or block form; `labels` likewise.
 inline api::Value pod_value(const std::string& name, const std::string& spec = "{}",
@@ -48,8 +48,8 @@ inline api::ObjectPtr node(const std::string& name, const std::string& labels = 
 }
 
 // A container that asks for this much.
-inline std::string asking(const std::string& requests) {
+inline std::string requesting(const std::string& requests) {
   return "{containers: [{name: c, image: i, resources: {requests: " + requests + "}}]}";
 }
 
-}  // namespace skiff::scheduler::made
+}  // namespace skiff::scheduler::builders

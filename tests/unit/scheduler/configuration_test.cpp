@@ -5,9 +5,9 @@
 
 using namespace skiff;
 using namespace skiff::scheduler;
-using made::asking;
-using made::node;
-using made::pod;
+using builders::node;
+using builders::pod;
+using builders::requesting;
 
 namespace {
 
@@ -17,7 +17,7 @@ Result<Configuration> parse(const std::string& rest) {
   return Configuration::parse(api::parse_yaml(head + rest).value());
 }
 
-std::string refusal(const std::string& rest) {
+std::string rejection(const std::string& rest) {
   const auto configuration = parse(rest);
   if (!configuration) return configuration.error().message;
   Options options;
@@ -41,8 +41,8 @@ std::string choice(const std::string& rest) {
   Snapshot snapshot;
   snapshot.set_node(*node("empty"));
   snapshot.set_node(*node("half"));
-  snapshot.set_pod(pod("there", asking("{cpu: '1', memory: 2Gi}"), "{}", "half"));
-  const auto asks = pod("p", asking("{cpu: 500m, memory: 1Gi}"));
+  snapshot.set_pod(pod("there", requesting("{cpu: '1', memory: 2Gi}"), "{}", "half"));
+  const auto asks = pod("p", requesting("{cpu: 500m, memory: 1Gi}"));
   return framework.place(*asks, snapshot, 0).node->name;
 }
 
@@ -65,7 +65,7 @@ TEST_CASE("profiles choose their plug-ins") {
       "      enabled: [{name: NodeResourcesFit, weight: 5}, {name: TaintToleration}]\n");
   REQUIRE(configuration.has_value());
   REQUIRE(configuration->profiles.size() == 2);
-  CHECK(configuration->first_backoff == 2s);
+  CHECK(configuration->initial_backoff == 2s);
   const Profile& plain = configuration->profiles[0];
   const Profile& bare = configuration->profiles[1];
   CHECK(plain.percentage_of_nodes == 30);
@@ -79,19 +79,19 @@ TEST_CASE("profiles choose their plug-ins") {
 TEST_CASE("what a configuration says wrongly is named") {
   CHECK(Configuration::parse(api::parse_yaml("{kind: Pod}").value()).error().message ==
         "expected a KubeSchedulerConfiguration of kubescheduler.config.k8s.io/v1");
-  CHECK(refusal("profils: []") == "strict decoding error: unknown field \"profils\"");
-  CHECK(refusal("profiles: [{schedulerName: a, plugins: {filters: {}}}]") ==
+  CHECK(rejection("profils: []") == "strict decoding error: unknown field \"profils\"");
+  CHECK(rejection("profiles: [{schedulerName: a, plugins: {filters: {}}}]") ==
         "strict decoding error: unknown field \"profiles[0].plugins.filters\"");
-  CHECK(refusal("profiles: [{schedulerName: a}, {schedulerName: a}]") ==
+  CHECK(rejection("profiles: [{schedulerName: a}, {schedulerName: a}]") ==
         "profiles[1].schedulerName: must be set and unique");
-  CHECK(refusal("profiles: [{plugins: {filter: {enabled: [{name: Astrology}]}}}]") ==
+  CHECK(rejection("profiles: [{plugins: {filter: {enabled: [{name: Astrology}]}}}]") ==
         "default-scheduler: Astrology: unknown plugin");
-  CHECK(refusal("profiles: [{pluginConfig: [{name: NodeResourcesFit, args: {scoringStrategy: "
-                "{type: Best}}}]}]") ==
+  CHECK(rejection("profiles: [{pluginConfig: [{name: NodeResourcesFit, args: {scoringStrategy: "
+                  "{type: Best}}}]}]") ==
         "default-scheduler: NodeResourcesFit: scoringStrategy: unknown type Best");
-  CHECK(refusal("extenders: [{urlPrefix: 'ftp://x'}]") ==
+  CHECK(rejection("extenders: [{urlPrefix: 'ftp://x'}]") ==
         "extenders.urlPrefix: expected http://... or https://..., not \"ftp://x\"");
-  CHECK(refusal("profiles: [{plugins: {queueSort: {disabled: [{name: '*'}]}}}]") ==
+  CHECK(rejection("profiles: [{plugins: {queueSort: {disabled: [{name: '*'}]}}}]") ==
         "default-scheduler: queueSort: expected one plugin, not 0");
 }
 

@@ -36,7 +36,7 @@ class RandomCluster {
     if (what == 0) set_node();
     if (what == 1) snapshot.remove_node(std::to_string(below(kNodes)));
     if (what == 2) snapshot.set_service({"a", "s"}, api::parse_yaml(some_labels()).value());
-    if (what > 2 && what < 20) snapshot.spare(std::to_string(below(pods_ + 1)));
+    if (what > 2 && what < 20) snapshot.unmark_victim(std::to_string(below(pods_ + 1)));
     if (what >= 20) snapshot.remove_pod(std::to_string(below(pods_ + 1)));
   }
 
@@ -50,7 +50,7 @@ class RandomCluster {
     const std::string name = std::to_string(below(kNodes));
     const std::string zone = below(8) == 0 ? "" : fmt::format(", {}: z{}", kZone, below(3));
     const char* spec = below(8) == 0 ? "{taints: [{key: k, effect: NoSchedule}]}" : "{}";
-    snapshot.set_node(*made::node(name, "{host: h" + name + zone + "}", spec));
+    snapshot.set_node(*builders::node(name, "{host: h" + name + zone + "}", spec));
   }
 
   std::string some_labels() { return fmt::format("{{app: a{}}}", below(2)); }
@@ -76,10 +76,11 @@ class RandomCluster {
   }
 
   api::Value some_template(bool terms) {
-    const std::string asks = made::asking(fmt::format("{{cpu: {}m}}", 300 + 300 * below(2)));
+    const std::string asks =
+        builders::requesting(fmt::format("{{cpu: {}m}}", 300 + 300 * below(2)));
     const std::string spec =
         fmt::format("{{{} priority: {}, {}", terms ? some_term() : "", below(3), asks.substr(1));
-    api::Value pod = made::pod_value("p", spec, some_labels());
+    api::Value pod = builders::pod_value("p", spec, some_labels());
     if (below(2) == 0) {
       pod.member("metadata")
           .set("ownerReferences", api::parse_yaml("[{uid: set, controller: true}]").value());
@@ -153,7 +154,7 @@ TEST_CASE("pods of one template are placed as if each were the first") {
       REQUIRE(room.node == expected_room.node);
       REQUIRE(room.victims == expected_room.victims);
       if (room.node == nullptr) continue;
-      for (const PodInfoPtr& victim : room.victims) snapshot.doom(victim->uid);
+      for (const PodInfoPtr& victim : room.victims) snapshot.mark_victim(victim->uid);
       victims += room.victims.size();
       snapshot.nominate(pod, room.node->name);
       cluster.waiting = pod;

@@ -38,13 +38,13 @@ const ObjectPtr& any_class() {
 // A world with few devices of few sorts, some of them taken, and claims that want some.
 struct World {
   Inventory inventory;
-  Ledger ledger;
-  std::vector<ClaimWishes> claims;
+  AllocatedDevices allocated;
+  std::vector<ClaimRequests> claims;
   NodeInfo node;
   std::string text;  // for the report of a failure
 
   explicit World(SeededRandom& random) {
-    node.set_node(*made::node("n1"));
+    node.set_node(*builders::node("n1"));
     Value slice = *api::parse_yaml(
         "{metadata: {name: s}, spec: {driver: d, nodeName: n1, pool: {name: p, generation: 1, "
         "resourceSliceCount: 1}}}");
@@ -60,8 +60,8 @@ struct World {
       }
       slice.member("spec").member("devices").push_back(std::move(device));
       if (random.below(5) == 0) {
-        ledger.add(*api::parse_yaml("{devices: {results: [{driver: d, pool: p, device: x" +
-                                    std::to_string(i) + "}]}}"));
+        allocated.add(*api::parse_yaml("{devices: {results: [{driver: d, pool: p, device: x" +
+                                       std::to_string(i) + "}]}}"));
         text += "taken: x" + std::to_string(i) + "\n";
       }
     }
@@ -71,7 +71,7 @@ struct World {
     for (std::uint64_t i = 0; i < count; ++i) add_claim(random, i);
   }
 
-  static std::string wish(SeededRandom& random) {
+  static std::string request_spec(SeededRandom& random) {
     std::string out = "deviceClassName: any, allocationMode: ";
     out +=
         random.below(6) == 0 ? "All" : "ExactCount, count: " + std::to_string(1 + random.below(3));
@@ -89,10 +89,10 @@ struct World {
     for (std::uint64_t r = 0; r < requests; ++r) {
       yaml += "{name: r" + std::to_string(r) + ", ";
       if (random.below(3) == 0) {
-        yaml += "firstAvailable: [{name: one, " + wish(random) + "}, {name: two, " + wish(random) +
-                "}]}, ";
+        yaml += "firstAvailable: [{name: one, " + request_spec(random) + "}, {name: two, " +
+                request_spec(random) + "}]}, ";
       } else {
-        yaml += "exactly: {" + wish(random) + "}}, ";
+        yaml += "exactly: {" + request_spec(random) + "}}, ";
       }
     }
     yaml += "]";
@@ -103,9 +103,10 @@ struct World {
     }
     yaml += "}}}";
     text += yaml + "\n";
-    auto wishes = read_wishes(object(yaml), [](const std::string&) { return any_class(); });
-    REQUIRE(wishes.has_value());
-    claims.push_back(std::move(*wishes));
+    auto request_specs =
+        read_requests(object(yaml), [](const std::string&) { return any_class(); });
+    REQUIRE(request_specs.has_value());
+    claims.push_back(std::move(*request_specs));
   }
 
   const std::vector<Device>& devices() const {
@@ -118,19 +119,19 @@ bool is_valid(const World& world, const Choice& choice) {
   std::vector<const Device*> used;
   for (std::size_t c = 0; c < choice.size(); ++c) {
     for (const Chosen& chosen : choice[c]) {
-      if (world.ledger.taken(chosen.device->id)) return false;
+      if (world.allocated.taken(chosen.device->id)) return false;
       if (std::ranges::find(used, chosen.device) != used.end()) return false;
       used.push_back(chosen.device);
-      const Value& wish = *chosen.wish->document;
-      if (!(*chosen.device->document)["taints"].empty() && wish["tolerations"].empty())
+      const Value& request_spec = *chosen.request_spec->document;
+      if (!(*chosen.device->document)["taints"].empty() && request_spec["tolerations"].empty())
         return false;
-      const bool picky = !wish["selectors"].empty();
+      const bool picky = !request_spec["selectors"].empty();
       if (picky && chosen.device->attribute("d/kind")["string"].as_string() != "a") return false;
     }
     for (const Value& rule : (*world.claims[c].claim)["spec"]["devices"]["constraints"].items()) {
       std::vector<std::int64_t> values;
       for (const Chosen& chosen : choice[c]) {
-        if (!rule["requests"].empty() && chosen.wish->request != "r0") continue;
+        if (!rule["requests"].empty() && chosen.request_spec->request != "r0") continue;
         values.push_back(chosen.device->attribute("d/bus")["int"].as_int());
       }
       const std::set<std::int64_t> sorts(values.begin(), values.end());
@@ -147,20 +148,21 @@ bool some_choice(const World& world, Choice& choice, std::size_t claim, std::siz
   const auto& requests = world.claims[claim].requests;
   if (request == requests.size()) return some_choice(world, choice, claim + 1, 0);
   const std::vector<Device>& devices = world.devices();
-  for (const DeviceWish& wish : requests[request]) {
-    const bool picky = !(*wish.document)["selectors"].empty();
+  for (const DeviceRequest& request_spec : requests[request]) {
+    const bool picky = !(*request_spec.document)["selectors"].empty();
     std::uint32_t all = 0;
     for (std::size_t d = 0; d < devices.size(); ++d) {
       const bool fits = !picky || devices[d].attribute("d/kind")["string"].as_string() == "a";
       if (fits) all |= 1U << d;
     }
     for (std::uint32_t set = 1; set < 1U << devices.size(); ++set) {
-      if (wish.all ? set != all : static_cast<std::size_t>(std::popcount(set)) != wish.count) {
+      if (request_spec.all ? set != all
+                           : static_cast<std::size_t>(std::popcount(set)) != request_spec.count) {
         continue;
       }
       const std::size_t before = choice[claim].size();
       for (std::size_t d = 0; d < devices.size(); ++d) {
-        if ((set >> d & 1U) != 0) choice[claim].push_back({&devices[d], &wish, {}});
+        if ((set >> d & 1U) != 0) choice[claim].push_back({&devices[d], &request_spec, {}});
       }
       if (some_choice(world, choice, claim, request + 1)) return true;
       choice[claim].resize(before);
@@ -179,7 +181,7 @@ TEST_CASE("devices are found when and only when there are enough") {
     INFO(world.text);
     Choice slow(world.claims.size());
     const bool possible = some_choice(world, slow, 0, 0);
-    Allocator allocator(world.inventory, world.ledger, world.claims);
+    Allocator allocator(world.inventory, world.allocated, world.claims);
     const auto choice = allocator.allocate(world.node);
     INFO((choice ? "" : choice.error().message));
     REQUIRE(choice.has_value() == possible);
@@ -202,36 +204,36 @@ TEST_CASE("many like devices are no reason to search for long") {
   }
   Inventory inventory;
   inventory.set(api::Object::make(std::move(slice)));
-  const auto wishes = read_wishes(
+  const auto requests = read_requests(
       object("{metadata: {name: c}, spec: {devices: {requests: [{name: many, exactly: "
              "{deviceClassName: any, count: 16}}, {name: none, exactly: {deviceClassName: any, "
              "selectors: [{cel: {expression: 'device.driver == \"e\"'}}]}}]}}}"),
       [](const std::string&) { return any_class(); });
-  const Ledger ledger;
+  const AllocatedDevices state;
   NodeInfo node;
-  node.set_node(*made::node("n1"));
-  Allocator allocator(inventory, ledger, {*wishes});
+  node.set_node(*builders::node("n1"));
+  Allocator allocator(inventory, state, {*requests});
   // Not "given up".
   CHECK(allocator.allocate(node).error().message == "cannot allocate all claims");
 }
 
 TEST_CASE("parts of a device, and shares of one") {
   Inventory inventory;
-  Ledger ledger;
+  AllocatedDevices state;
   NodeInfo node;
-  node.set_node(*made::node("n1"));
+  node.set_node(*builders::node("n1"));
   const auto found = [&](const std::string& selector, const std::string& more = "") {
-    auto wishes = read_wishes(
+    auto requests = read_requests(
         object("{metadata: {name: c, namespace: a}, spec: {devices: {requests: [{name: r, exactly: "
                "{deviceClassName: any, selectors: [{cel: {expression: '" +
                selector + "'}}]" + more + "}}]}}}"),
         [](const std::string&) { return any_class(); });
-    Allocator allocator(inventory, ledger, {*wishes});
+    Allocator allocator(inventory, state, {*requests});
     const auto choice = allocator.allocate(node);
     if (!choice) return choice.error().message;
     const Value allocation =
         allocation_of(allocator.claims().front(), choice->front(), "n1", [] { return "share"; });
-    ledger.add(allocation);
+    state.add(allocation);
     return api::to_json(allocation["devices"]["results"][std::size_t{0}]);
   };
   SECTION("halves of one memory") {
@@ -282,7 +284,7 @@ struct Fixture {
 
   Fixture() {
     for (const char* node : {"n1", "n2"}) {
-      REQUIRE(api.create_now(client::resources::kNodes, made::node_value(node)).has_value());
+      REQUIRE(api.create_now(client::resources::kNodes, builders::node_value(node)).has_value());
     }
     add(kClasses,
         "{metadata: {name: gpu}, spec: {selectors: [{cel: {expression: "
@@ -306,7 +308,7 @@ struct Fixture {
   void add_pod(const std::string& name, const std::string& claim) {
     const std::string spec = "{resourceClaims: [{name: gpu, resourceClaimName: " + claim +
                              "}], containers: [{name: c}]}";
-    REQUIRE(api.create_now(client::resources::kPods, made::pod_value(name, spec)).has_value());
+    REQUIRE(api.create_now(client::resources::kPods, builders::pod_value(name, spec)).has_value());
   }
   Value claim(const std::string& name) { return api.find(kClaims.at("a", name))->root(); }
   std::string node_of(const std::string& pod) {
@@ -342,9 +344,9 @@ TEST_CASE("a pod gets a device, and the next waits until it is free") {
         "resource.kubernetes.io/delete-protection");
   CHECK(f.node_of("q").empty());
   CHECK(f.message("q").starts_with("0/2 nodes are available: 2 cannot allocate all claims."));
-  const auto why = f.scheduler.explain({"a", "q"});
-  REQUIRE(why.has_value());
-  CHECK(why->nodes[1].refusals.front().advice ==
+  const auto reason = f.scheduler.explain({"a", "q"});
+  REQUIRE(reason.has_value());
+  CHECK(reason->nodes[1].rejections.front().advice ==
         "request gpu of claim two needs 1 of class gpu: 1 of 1 devices match, 0 of them free");
 
   Value freed = one;
@@ -387,7 +389,8 @@ TEST_CASE("a device by number, where a class stands for the resource") {
       "{initContainers: [{name: first, resources: {requests: {gpu.test/gpu: '1'}}}], "
       "containers: [{name: c, resources: {requests: {cpu: 100m, gpu.test/gpu: '1'}}}]}";
   for (const char* name : {"p", "q"}) {
-    REQUIRE(f.api.create_now(client::resources::kPods, made::pod_value(name, spec)).has_value());
+    REQUIRE(
+        f.api.create_now(client::resources::kPods, builders::pod_value(name, spec)).has_value());
   }
   f.loop.run(5s);
   CHECK(f.node_of("p") == "n2");
@@ -400,10 +403,10 @@ TEST_CASE("a device by number, where a class stands for the resource") {
                          "allocationMode: ExactCount, count: 1}}"));
   CHECK((*claims[0])["status"]["reservedFor"][std::size_t{0}]["name"].as_string() == "p");
   const auto pod = f.api.find(client::resources::kPods.at("a", "p"));
-  const Value& said = (*pod)["status"]["extendedResourceClaimStatus"];
-  CHECK(said["resourceClaimName"].as_string() == claims[0]->name());
+  const Value& reported = (*pod)["status"]["extendedResourceClaimStatus"];
+  CHECK(reported["resourceClaimName"].as_string() == claims[0]->name());
   CHECK(
-      api::to_json(said["requestMappings"]) ==
+      api::to_json(reported["requestMappings"]) ==
       api::to_json(*api::parse_yaml("[{containerName: c, resourceName: gpu.test/gpu, requestName: "
                                     "container-1-request-1}, {containerName: first, resourceName: "
                                     "gpu.test/gpu, requestName: container-1-request-1}]")));

@@ -7,9 +7,9 @@
 
 using namespace skiff;
 using namespace skiff::scheduler;
-using made::asking;
-using made::node;
-using made::pod;
+using builders::node;
+using builders::pod;
+using builders::requesting;
 
 namespace {
 
@@ -51,16 +51,16 @@ TEST_CASE("why a pod fits on one node or not") {
   const char* affinity_message =
       "0/1 nodes are available: 1 node(s) didn't match Pod's node affinity/selector.";
   const Row rows[] = {
-      {"room", node("n"), nullptr, pod("p", asking("{cpu: '2'}")), "n"},
-      {"no cpu", node("n"), pod("q", asking("{cpu: '1'}"), "{}", "n"),
-       pod("p", asking("{cpu: 1001m}")), "0/1 nodes are available: 1 Insufficient cpu."},
-      {"no cpu and no memory", node("n"), nullptr, pod("p", asking("{cpu: '3', memory: 5Gi}")),
+      {"room", node("n"), nullptr, pod("p", requesting("{cpu: '2'}")), "n"},
+      {"no cpu", node("n"), pod("q", requesting("{cpu: '1'}"), "{}", "n"),
+       pod("p", requesting("{cpu: 1001m}")), "0/1 nodes are available: 1 Insufficient cpu."},
+      {"no cpu and no memory", node("n"), nullptr, pod("p", requesting("{cpu: '3', memory: 5Gi}")),
        "0/1 nodes are available: 1 Insufficient cpu, 1 Insufficient memory."},
       {"a pod that asks for nothing fits on a full node", node("n"),
-       pod("q", asking("{cpu: '2'}"), "{}", "n"), pod("p"), "n"},
-      {"an unknown device", node("n"), nullptr, pod("p", asking("{example.com/gpu: '1'}")),
+       pod("q", requesting("{cpu: '2'}"), "{}", "n"), pod("p"), "n"},
+      {"an unknown device", node("n"), nullptr, pod("p", requesting("{example.com/gpu: '1'}")),
        "0/1 nodes are available: 1 Insufficient example.com/gpu."},
-      {"no ephemeral storage", node("n"), nullptr, pod("p", asking("{ephemeral-storage: 1Gi}")),
+      {"no ephemeral storage", node("n"), nullptr, pod("p", requesting("{ephemeral-storage: 1Gi}")),
        "0/1 nodes are available: 1 Insufficient ephemeral-storage."},
       {"too many pods", node("n", "{}", "{}", "{cpu: '2', pods: '1'}"), pod("q", "{}", "{}", "n"),
        pod("p"), "0/1 nodes are available: 1 Too many pods."},
@@ -95,7 +95,7 @@ TEST_CASE("why a pod fits on one node or not") {
 
 TEST_CASE("reasons are counted over the nodes") {
   Cluster c;
-  const auto p = pod("p", asking("{cpu: '3'}"));
+  const auto p = pod("p", requesting("{cpu: '3'}"));
   CHECK(c.place(p) == "no nodes available to schedule pods");
   c.with(node("a")).with(node("b", "{}", "{unschedulable: true}"));
   c.with(node("c", "{}", "{unschedulable: true}"));
@@ -105,8 +105,9 @@ TEST_CASE("reasons are counted over the nodes") {
 TEST_CASE("which of several fitting nodes is best") {
   SECTION("the one with the most room") {
     Cluster c;
-    c.with(node("a")).with(node("b")).with(pod("q", asking("{cpu: '1', memory: 2Gi}"), "{}", "a"));
-    check_goes_to(c, pod("p", asking("{cpu: 100m, memory: 100Mi}")), "b");
+    c.with(node("a")).with(node("b")).with(
+        pod("q", requesting("{cpu: '1', memory: 2Gi}"), "{}", "a"));
+    check_goes_to(c, pod("p", requesting("{cpu: 100m, memory: 100Mi}")), "b");
   }
   SECTION("the one preferred by its labels") {
     Cluster c;
@@ -126,7 +127,7 @@ TEST_CASE("which of several fitting nodes is best") {
   }
   SECTION("the one that has the image") {
     Cluster c;
-    auto with_image = made::node_value("b");
+    auto with_image = builders::node_value("b");
     with_image.member("status").set(
         "images", api::parse_yaml("[{names: ['web:latest'], sizeBytes: 900000000}]").value());
     c.with(node("a")).with(api::Object::make(std::move(with_image)));
@@ -196,7 +197,7 @@ TEST_CASE("pods near to and far from other pods") {
                   "b");
   }
   SECTION("an ended pod counts no more") {
-    auto ended = made::pod_value("q", "{}", "{app: web}", "b");
+    auto ended = builders::pod_value("q", "{}", "{app: web}", "b");
     ended.member("status").set("phase", "Succeeded");
     c.with(std::make_shared<const PodInfo>(api::Object::make(std::move(ended))));
     CHECK(c.place(pod("p", near)) ==
@@ -213,7 +214,7 @@ TEST_CASE("pods spread over domains") {
   c.with(pod("q", "{}", "{app: web}", "a"));
   SECTION("the emptier one") { check_goes_to(c, pod("p", spread + "}]}", "{app: web}"), "b"); }
   SECTION("none when the emptier one is full") {
-    c.with(pod("full", asking("{cpu: '2'}"), "{}", "b"));
+    c.with(pod("full", requesting("{cpu: '2'}"), "{}", "b"));
     CHECK(c.place(pod("p", spread + "}], containers: [{resources: {requests: {cpu: '1'}}}]}",
                       "{app: web}")) ==
           "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) didn't match pod topology spread "
@@ -270,14 +271,14 @@ TEST_CASE("resource scores") {
   const CycleState state(1);
   const plugins::NodeResourcesFit fit;
   const plugins::NodeResourcesBalancedAllocation balanced;
-  CHECK(fit.score(state, *pod("p", asking("{cpu: '1', memory: 2Gi}")), a) == 50);
-  CHECK(fit.score(state, *pod("p", asking("{cpu: '2', memory: 4Gi}")), a) == 0);
+  CHECK(fit.score(state, *pod("p", requesting("{cpu: '1', memory: 2Gi}")), a) == 50);
+  CHECK(fit.score(state, *pod("p", requesting("{cpu: '2', memory: 4Gi}")), a) == 0);
   // 75 is a pod that leaves the balance as it was; more is better.
-  CHECK(balanced.score(state, *pod("p", asking("{cpu: '1', memory: 2Gi}")), a) == 75);
-  CHECK(balanced.score(state, *pod("p", asking("{cpu: '2', memory: '0'}")), a) == 50);
+  CHECK(balanced.score(state, *pod("p", requesting("{cpu: '1', memory: 2Gi}")), a) == 75);
+  CHECK(balanced.score(state, *pod("p", requesting("{cpu: '2', memory: '0'}")), a) == 50);
   CHECK(balanced.score(state, *pod("p"), a) == 0);
-  c.with(pod("there", asking("{cpu: '1'}"), "{}", "a"));
-  CHECK(balanced.score(state, *pod("p", asking("{memory: 2Gi}")), a) == 87);
+  c.with(pod("there", requesting("{cpu: '1'}"), "{}", "a"));
+  CHECK(balanced.score(state, *pod("p", requesting("{memory: 2Gi}")), a) == 87);
 }
 
 TEST_CASE("how many nodes are looked at") {
@@ -291,8 +292,8 @@ TEST_CASE("how many nodes are looked at") {
 TEST_CASE("assumed pods take room until they are confirmed or forgotten") {
   Cluster c;
   c.with(node("a"));
-  const auto p = pod("p", asking("{cpu: '2'}"));
-  const auto q = pod("q", asking("{cpu: '1'}"));
+  const auto p = pod("p", requesting("{cpu: '2'}"));
+  const auto q = pod("q", requesting("{cpu: '1'}"));
   c.snapshot.assume(p, "a");
   CHECK(c.place(q) == "0/1 nodes are available: 1 Insufficient cpu.");
   c.snapshot.set_pod(p);  // an older state of it, without its node
@@ -300,7 +301,7 @@ TEST_CASE("assumed pods take room until they are confirmed or forgotten") {
   c.snapshot.forget("uid-p");
   CHECK(c.place(q) == "a");
   c.snapshot.assume(p, "a");
-  c.with(pod("p", asking("{cpu: '2'}"), "{}", "a"));
+  c.with(pod("p", requesting("{cpu: '2'}"), "{}", "a"));
   CHECK_FALSE(c.snapshot.assumed("uid-p"));
   c.snapshot.forget("uid-p");  // confirmed: nothing to take back
   CHECK(c.place(q) == "0/1 nodes are available: 1 Insufficient cpu.");
@@ -310,8 +311,8 @@ TEST_CASE("assumed pods take room until they are confirmed or forgotten") {
 
 TEST_CASE("a node that comes back still has its pods") {
   Cluster c;
-  c.with(pod("early", asking("{cpu: '2'}"), "{}", "a")).with(node("a"));
-  const auto q = pod("q", asking("{cpu: '1'}"));
+  c.with(pod("early", requesting("{cpu: '2'}"), "{}", "a")).with(node("a"));
+  const auto q = pod("q", requesting("{cpu: '1'}"));
   CHECK(c.place(q) == "0/1 nodes are available: 1 Insufficient cpu.");
   c.snapshot.remove_node("a");
   CHECK(c.place(q) == "no nodes available to schedule pods");

@@ -18,17 +18,17 @@ class Colour final : public scheduler::FilterPlugin, public scheduler::ScorePlug
  public:
   explicit Colour(std::string label) : label_(std::move(label)) {}
   std::string_view name() const override { return "Colour"; }
-  scheduler::Changes helped_by() const override {
-    return scheduler::change::node_came | scheduler::change::node_labels;
+  scheduler::Changes retry_on() const override {
+    return scheduler::change::node_added | scheduler::change::node_labels;
   }
-  scheduler::Verdict filter(const scheduler::CycleState&, const scheduler::PodInfo& pod,
-                            const scheduler::NodeInfo& node) const override {
+  scheduler::Status filter(const scheduler::CycleState&, const scheduler::PodInfo& pod,
+                           const scheduler::NodeInfo& node) const override {
     SKIFF_ENSURE(pod.key.name != "faulty", "injected failure");
     const std::string* colour = node.label(label_);
     if (colour != nullptr && *colour == pod.labels[label_].as_string()) {
-      return scheduler::Verdict::yes();
+      return scheduler::Status::yes();
     }
-    return scheduler::Verdict::never("node(s) had another colour");
+    return scheduler::Status::never("node(s) had another colour");
   }
   std::int64_t score(const scheduler::CycleState&, const scheduler::PodInfo&,
                      const scheduler::NodeInfo& node) const override {
@@ -47,9 +47,9 @@ class Pairs final : public scheduler::BindPlugin {
   void reserved(const scheduler::PodInfo&, const std::string&) override {
     if (++waiting_ == 2) both_.notify_all();
   }
-  Task<scheduler::Verdict> permit(scheduler::PodInfoPtr, std::string) override {
+  Task<scheduler::Status> permit(scheduler::PodInfoPtr, std::string) override {
     while (waiting_ < 2) co_await both_.wait();
-    co_return scheduler::Verdict::yes();
+    co_return scheduler::Status::yes();
   }
   void finished(const scheduler::PodInfo&, const std::string&, bool bound) override {
     if (!bound) ++*undone_;
@@ -68,8 +68,8 @@ class Usher final : public scheduler::QueueSortPlugin, public scheduler::PostFil
   bool before(const scheduler::PodInfo& one, const scheduler::PodInfo& other) const override {
     return one.key.name > other.key.name;
   }
-  std::optional<std::string> remedy(const scheduler::PodInfo&,
-                                    const scheduler::Snapshot&) override {
+  std::optional<std::string> post_filter(const scheduler::PodInfo&,
+                                         const scheduler::Snapshot&) override {
     return "ordered";
   }
 };
@@ -135,11 +135,11 @@ TEST_CASE("a plug-in of one's own filters and scores") {
       "pluginConfig: [{name: Colour, args: {label: colour}}]}");
   CHECK(w.node_of("p") == "b");
   CHECK(w.node_of("q").empty());
-  const auto why = w.scheduler->explain({"default", "q"});
-  REQUIRE(why.has_value());
-  REQUIRE(why->nodes.size() == 3);
-  REQUIRE(why->nodes.front().refusals.size() == 1);
-  CHECK(why->nodes.front().refusals.front().plugin == "Colour");
+  const auto reason = w.scheduler->explain({"default", "q"});
+  REQUIRE(reason.has_value());
+  REQUIRE(reason->nodes.size() == 3);
+  REQUIRE(reason->nodes.front().rejections.size() == 1);
+  CHECK(reason->nodes.front().rejections.front().plugin == "Colour");
   w.node("d", "green");
   w.loop.run(10s);
   CHECK(w.node_of("q") == "d");

@@ -4,7 +4,7 @@
 
 using namespace skiff;
 using namespace skiff::scheduler;
-using made::pod;
+using builders::pod;
 
 TEST_CASE("a pod's requests are its containers' sum, its init containers' peak and its overhead") {
   struct Row {
@@ -168,7 +168,7 @@ TEST_CASE("terms about other pods know their namespaces") {
   Snapshot snapshot;
   snapshot.set_namespace("a", api::parse_yaml("{}").value());
   snapshot.set_namespace("b", api::parse_yaml("{team: x}").value());
-  auto elsewhere = made::pod_value("o", "{}", "{app: web}");
+  auto elsewhere = builders::pod_value("o", "{}", "{app: web}");
   elsewhere.member("metadata").set("namespace", "b");
   const PodInfo other(api::Object::make(std::move(elsewhere)));
   const auto near = pod("n", "{}", "{app: web}");

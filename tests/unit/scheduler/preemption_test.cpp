@@ -7,7 +7,7 @@
 
 using namespace skiff;
 using namespace skiff::scheduler;
-using made::asking;
+using builders::requesting;
 
 namespace {
 
@@ -17,7 +17,7 @@ PodInfoPtr pod(const std::string& name, int priority, const std::string& cpu,
   const std::string spec = "{priority: " + std::to_string(priority) + more +
                            ", containers: [{name: c, resources: {requests: {cpu: '" + cpu +
                            "'}}}]}";
-  return made::pod(name, spec, "{app: " + name.substr(0, 1) + "}", node);
+  return builders::pod(name, spec, "{app: " + name.substr(0, 1) + "}", node);
 }
 
 struct Cluster {
@@ -47,7 +47,7 @@ struct Cluster {
 
 TEST_CASE("who has to go") {
   Cluster c;
-  c.snapshot.set_node(*made::node("n1"));
+  c.snapshot.set_node(*builders::node("n1"));
   c.snapshot.set_pod(pod("a1", 1, "500m", "n1"));
   c.snapshot.set_pod(pod("b1", 2, "500m", "n1"));
   c.snapshot.set_pod(pod("c1", 3, "500m", "n1"));
@@ -73,14 +73,14 @@ TEST_CASE("who has to go") {
     CHECK(c.make_room(pod("p", 5, "500m")) == "n1: a1");
   }
   SECTION("on the node where it costs least") {
-    c.snapshot.set_node(*made::node("n2"));
+    c.snapshot.set_node(*builders::node("n2"));
     c.snapshot.set_pod(pod("a2", 0, "2", "n2"));
     CHECK(c.make_room(pod("p", 5, "500m")) == "n2: a2");
     c.budget("a", 0);
     CHECK(c.make_room(pod("p", 5, "500m")) == "n1: b1");
   }
   SECTION("nobody more where others are leaving already") {
-    c.snapshot.doom("uid-c1");
+    c.snapshot.mark_victim("uid-c1");
     CHECK(c.make_room(pod("p", 5, "500m")) == "n1:");
     CHECK(c.make_room(pod("p", 5, "1")) == "n1: a1");
   }
@@ -88,20 +88,20 @@ TEST_CASE("who has to go") {
 
 TEST_CASE("room that is promised is not given to less important pods") {
   Cluster c;
-  c.snapshot.set_node(*made::node("n1"));
+  c.snapshot.set_node(*builders::node("n1"));
   c.snapshot.nominate(pod("high", 5, "1500m"), "n1");
   CHECK(c.make_room(pod("p", 1, "1")) ==
         "0/1 nodes are available: 1 No preemption victims found for incoming pod.");
   CHECK(c.make_room(pod("p", 1, "500m")) == "fits on n1");
   CHECK(c.make_room(pod("p", 6, "1")) == "fits on n1");
   CHECK(c.make_room(pod("high", 5, "2")) == "fits on n1");
-  c.snapshot.withdraw("uid-high");
+  c.snapshot.clear_nomination("uid-high");
   CHECK(c.make_room(pod("p", 1, "1")) == "fits on n1");
 }
 
 TEST_CASE("pods that keep others away go too") {
   Cluster c;
-  c.snapshot.set_node(*made::node("n1", "{zone: one}"));
+  c.snapshot.set_node(*builders::node("n1", "{zone: one}"));
   const std::string alone =
       ", affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: "
       "[{topologyKey: zone, labelSelector: {matchLabels: {app: p}}}]}}";
@@ -123,7 +123,7 @@ TEST_CASE("the victims are enough and none is too many") {
     int name = 0;
     for (int n = 0; n < nodes; ++n) {
       const std::string node = "n" + std::to_string(n);
-      c.snapshot.set_node(*made::node(node, "{zone: z" + std::to_string(n % 2) + "}"));
+      c.snapshot.set_node(*builders::node(node, "{zone: z" + std::to_string(n % 2) + "}"));
       for (int room = 20; room > 0;) {
         const int cpu = std::min(room, 1 + below(8));
         room -= cpu;

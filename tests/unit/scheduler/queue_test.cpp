@@ -6,14 +6,14 @@
 
 using namespace skiff;
 using namespace skiff::scheduler;
-using made::pod;
+using builders::pod;
 using skiff::test::Loop;
 
 namespace {
 
 struct Fixture {
   Loop loop;
-  Queue queue{loop.env};
+  SchedulingQueue queue{loop.env};
 
   std::string pop(std::size_t limit = 100) {
     std::string out;
@@ -43,13 +43,13 @@ TEST_CASE("an unschedulable pod waits for the cluster to change, and for its bac
   f.fail("a");
   f.loop.run(1h);
   CHECK(f.pop().empty());
-  f.queue.wake_all();
+  f.queue.requeue_all();
   CHECK(f.pop() == "a");  // the back-off is long over
 
   // 2 s, 4 s, 8 s, then 10 s each.
   for (const int seconds : {2, 4, 8, 10, 10}) {
     f.fail("a");
-    f.queue.wake_all();
+    f.queue.requeue_all();
     f.loop.run(std::chrono::milliseconds(seconds * 1000 - 1));
     CHECK(f.pop().empty());
     f.loop.run(1ms);
@@ -71,7 +71,7 @@ TEST_CASE("a change while a pod is in flight is not lost") {
   Fixture f;
   f.queue.set(pod("a"));
   f.pop();
-  SECTION("of the cluster") { f.queue.wake_all(); }
+  SECTION("of the cluster") { f.queue.requeue_all(); }
   SECTION("of the pod") { f.queue.set(pod("a", "{}", "{new: label}")); }
   f.fail("a");
   f.loop.run(1s);
@@ -84,9 +84,9 @@ TEST_CASE("only a change that matters wakes an unschedulable pod") {
   f.pop();
   f.fail("a");
   f.loop.run(10s);
-  auto told = made::pod_value("a");
-  told.member("status").set("conditions", api::parse_yaml("[{type: PodScheduled}]").value());
-  f.queue.set(std::make_shared<const PodInfo>(api::Object::make(std::move(told))));
+  auto notified = builders::pod_value("a");
+  notified.member("status").set("conditions", api::parse_yaml("[{type: PodScheduled}]").value());
+  f.queue.set(std::make_shared<const PodInfo>(api::Object::make(std::move(notified))));
   CHECK(f.pop().empty());
   f.queue.wake(change::any, [](const PodInfo& p) { return p.has_affinity(); });
   CHECK(f.pop().empty());
@@ -123,7 +123,7 @@ TEST_CASE("who waits on the queue is woken by an arrival and by the end of a bac
   skiff::test::Tasks tasks(f.loop);
   int woken = 0;
   struct Waiter {
-    static Task<void> run(Queue* queue, int* count) {
+    static Task<void> run(SchedulingQueue* queue, int* count) {
       for (;;) {
         co_await queue->wait();
         ++*count;

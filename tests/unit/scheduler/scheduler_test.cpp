@@ -7,10 +7,10 @@
 
 using namespace skiff;
 using namespace skiff::scheduler;
+using builders::requesting;
 using client::resources::kEvents;
 using client::resources::kNodes;
 using client::resources::kPods;
-using made::asking;
 using skiff::test::FakeClient;
 using skiff::test::Loop;
 using skiff::test::Tasks;
@@ -31,10 +31,11 @@ struct Fixture {
   }
   void add_pod(const std::string& name, const std::string& spec = "{}",
                const std::string& labels = "{}") {
-    REQUIRE(api.create_now(kPods.at("a", name), made::pod_value(name, spec, labels)).has_value());
+    REQUIRE(
+        api.create_now(kPods.at("a", name), builders::pod_value(name, spec, labels)).has_value());
   }
   void add_node(const std::string& name, const std::string& labels = "{}") {
-    REQUIRE(api.create_now(kNodes.at("", name), made::node_value(name, labels)).has_value());
+    REQUIRE(api.create_now(kNodes.at("", name), builders::node_value(name, labels)).has_value());
   }
   std::string node_of(const std::string& name) {
     return (*api.find(kPods.at("a", name)))["spec"]["nodeName"].as_string();
@@ -56,7 +57,7 @@ TEST_CASE("all waiting pods are bound by one batch") {
   Fixture f;
   f.add_node("n1");
   f.add_node("n2");
-  for (int i = 0; i < 6; ++i) f.add_pod("p" + std::to_string(i), asking("{cpu: 500m}"));
+  for (int i = 0; i < 6; ++i) f.add_pod("p" + std::to_string(i), requesting("{cpu: 500m}"));
   f.start();
   std::map<std::string, int> count;
   for (int i = 0; i < 6; ++i) ++count[f.node_of("p" + std::to_string(i))];
@@ -70,11 +71,11 @@ TEST_CASE("all waiting pods are bound by one batch") {
 
 TEST_CASE("a pod that does not fit says so, once, and is bound when a node comes") {
   Fixture f;
-  f.add_pod("p", asking("{cpu: '1'}"));
+  f.add_pod("p", requesting("{cpu: '1'}"));
   f.start();
   f.loop.run(5s);
-  const auto told = f.api.find(kPods.at("a", "p"));
-  const api::Value& condition = (*told)["status"]["conditions"][std::size_t{0}];
+  const auto notified = f.api.find(kPods.at("a", "p"));
+  const api::Value& condition = (*notified)["status"]["conditions"][std::size_t{0}];
   CHECK(condition["type"].as_string() == "PodScheduled");
   CHECK(condition["status"].as_string() == "False");
   CHECK(condition["reason"].as_string() == "Unschedulable");
@@ -94,9 +95,9 @@ TEST_CASE("a pod that does not fit says so, once, and is bound when a node comes
 TEST_CASE("room that a pod leaves is given to one that waits") {
   Fixture f;
   f.add_node("n1");
-  f.add_pod("p", asking("{cpu: '2'}"));
+  f.add_pod("p", requesting("{cpu: '2'}"));
   f.start();
-  f.add_pod("q", asking("{cpu: '2'}"));
+  f.add_pod("q", requesting("{cpu: '2'}"));
   f.loop.run(1min);
   CHECK(f.node_of("q").empty());
   SECTION("by being deleted") {
@@ -131,9 +132,10 @@ TEST_CASE("a pod that wants to be near another is bound once that one is") {
 TEST_CASE("a binding that fails is tried again") {
   Fixture f;
   f.add_node("n1");
-  f.add_pod("p", asking("{cpu: '2'}"));
+  f.add_pod("p", requesting("{cpu: '2'}"));
   bool broken = true;
-  f.api.refuse = [&](std::string_view verb, const client::Ref& ref) -> std::optional<Error> {
+  f.api.check_admission = [&](std::string_view verb,
+                              const client::Ref& ref) -> std::optional<Error> {
     if (broken && verb == "create" && ref.subresource == "binding")
       return Error{Code::unavailable, "later"};
     return std::nullopt;
@@ -168,7 +170,7 @@ TEST_CASE("another scheduler's pods take room too") {
   f.add_pod("other",
             "{schedulerName: mine, nodeName: n1, containers: "
             "[{resources: {requests: {cpu: '2'}}}]}");
-  f.add_pod("p", asking("{cpu: '1'}"));
+  f.add_pod("p", requesting("{cpu: '1'}"));
   f.start();
   f.loop.run(1min);
   CHECK(f.node_of("p").empty());
@@ -190,9 +192,9 @@ TEST_CASE("a more important pod takes the place of a less important one") {
   f.loop.run(5s);
   const auto low = f.api.find(kPods.at("a", "low"));
   REQUIRE(low->deleting());
-  const api::Value& why = (*low)["status"]["conditions"][std::size_t{0}];
-  CHECK(why["type"].as_string() == "DisruptionTarget");
-  CHECK(why["reason"].as_string() == "PreemptionByScheduler");
+  const api::Value& reason = (*low)["status"]["conditions"][std::size_t{0}];
+  CHECK(reason["type"].as_string() == "DisruptionTarget");
+  CHECK(reason["reason"].as_string() == "PreemptionByScheduler");
   CHECK(f.events("Preempted") == 1);
   CHECK((*f.api.find(kPods.at("a", "high")))["status"]["nominatedNodeName"].as_string() == "n1");
   // A lower-priority pod must not take the freed resources.
@@ -278,18 +280,18 @@ TEST_CASE("a claim that waits is given a node where its volume can be") {
             ", resources: {requests: {storage: 10Gi}}}}");
     f.add_pod(name, "{volumes: [{name: d, persistentVolumeClaim: {claimName: " + name + "}}]}");
   }
-  const auto told = [&](const char* claim) {
+  const auto notified = [&](const char* claim) {
     const auto object = f.api.find(client::resources::kPersistentVolumeClaims.at("a", claim));
     return object->annotations()["volume.kubernetes.io/selected-node"].as_string();
   };
   f.start();
   f.loop.run(5s);
-  CHECK(told("by-hand") == "n1");
-  CHECK(told("disks").empty());
+  CHECK(notified("by-hand") == "n1");
+  CHECK(notified("disks").empty());
   std::string message;
   CHECK(f.events("FailedScheduling", &message) >= 1);
   CHECK(message.find("2 node(s) did not have enough free storage") != std::string::npos);
   room("n3", "90Gi");
   f.loop.run(5s);
-  CHECK(told("disks") == "n3");
+  CHECK(notified("disks") == "n3");
 }

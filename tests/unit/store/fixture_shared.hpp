@@ -108,28 +108,28 @@ class SharedLog final : public Log {
     co_return Result<void>();
   }
 
-  void attach(LogUser& user) override { user_ = &user; }
-  Decider decider() const override {
-    if (cut || state_->leader == 0) return Decider::nobody;
-    return state_->leader == number_ ? Decider::here : Decider::elsewhere;
+  void attach(LogListener& user) override { user_ = &user; }
+  LeaderRole leader_role() const override {
+    if (cut || state_->leader == 0) return LeaderRole::nobody;
+    return state_->leader == number_ ? LeaderRole::here : LeaderRole::elsewhere;
   }
   Task<std::vector<Result<Revision>>> forward(std::vector<Op> ops) override {
     const auto leader = state_->servers.find(state_->leader);
-    if (decider() != Decider::elsewhere || leader == state_->servers.end()) {
-      const Result<Revision> refusal = Error{Code::unavailable, "nothing was sent: no leader"};
-      co_return std::vector<Result<Revision>>(ops.size(), refusal);
+    if (leader_role() != LeaderRole::elsewhere || leader == state_->servers.end()) {
+      const Result<Revision> rejection = Error{Code::unavailable, "nothing was sent: no leader"};
+      co_return std::vector<Result<Revision>>(ops.size(), rejection);
     }
     co_return co_await leader->second->user_->decide(std::move(ops));
   }
   Task<Result<Revision>> barrier() override {
-    if (decider() == Decider::nobody) co_return Error{Code::unavailable, "no leader"};
+    if (leader_role() == LeaderRole::nobody) co_return Error{Code::unavailable, "no leader"};
     co_return state_->newest();
   }
 
   void hear(const std::vector<Record>& records) {
-    auto heard = std::make_shared<std::vector<Record>>();
-    for (const Record& r : records) heard->push_back(copy(r));
-    unheard_.push_back(std::move(heard));
+    auto received = std::make_shared<std::vector<Record>>();
+    for (const Record& r : records) received->push_back(copy(r));
+    unheard_.push_back(std::move(received));
     if (!lagging) catch_up();
   }
   void catch_up() {
@@ -146,7 +146,7 @@ class SharedLog final : public Log {
     for (auto& [key, record] : state_->state_at(state_->newest())) state.push_back(copy(record));
     user_->replace({state_->newest(), state_->newest(), state_->newest()}, std::move(state));
   }
-  LogUser& user() { return *user_; }
+  LogListener& user() { return *user_; }
 
   bool lagging = false;  // records wait in unheard_
   bool cut = false;      // no connection
@@ -161,7 +161,7 @@ class SharedLog final : public Log {
   }
   std::shared_ptr<SharedState> state_;
   int number_;
-  LogUser* user_ = nullptr;
+  LogListener* user_ = nullptr;
   std::deque<Records> unheard_;
 };
 

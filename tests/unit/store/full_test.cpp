@@ -56,20 +56,20 @@ TEST_CASE("a full filesystem refuses writes with a sentence and loses nothing") 
   Machine machine(disk.file("db"));
   REQUIRE(machine.start().has_value());
   int kept = 0;
-  std::string refusal;
+  std::string rejection;
   for (int round = 0; round < 3; ++round) {
     disk.fill(300'000);
-    for (refusal.clear(); refusal.empty();) {
+    for (rejection.clear(); rejection.empty();) {
       const auto put =
           machine.commit(testing::put("/" + std::to_string(kept), std::string(2000, 'x')));
       if (put) {
         ++kept;
       } else {
-        refusal = put.error().message;
+        rejection = put.error().message;
       }
       REQUIRE(kept < 5000);
     }
-    CHECK(has(refusal, "the disk is full; writes resume"));
+    CHECK(has(rejection, "the disk is full; writes resume"));
     CHECK(machine.store->failing().has_value());
     CHECK(machine.store->get("/0").has_value());
     disk.make_room();

@@ -87,21 +87,21 @@ inline void spill(const std::string& path, const std::string& bytes) {
 }
 
 // Not secret at all, but reversible and bound to a key of one letter.
-class ToySealer final : public Sealer {
+class ToyEncryptor final : public Encryptor {
  public:
-  explicit ToySealer(char secret) : secret_(secret) {}
+  explicit ToyEncryptor(char secret) : secret_(secret) {}
   bool covers(std::string_view key) const override { return key.starts_with("/secrets/"); }
-  std::string seal(std::string_view, std::string_view value) const override {
+  std::string encrypt(std::string_view, std::string_view value) const override {
     std::string out(1, secret_);
     for (const char c : value) out += static_cast<char>(c ^ secret_);
     return out;
   }
-  Result<std::string> open(std::string_view, std::string_view sealed) const override {
-    if (sealed.empty() || sealed[0] != secret_) {
+  Result<std::string> open(std::string_view, std::string_view encrypted) const override {
+    if (encrypted.empty() || encrypted[0] != secret_) {
       return Error{Code::not_found, "no key opens it"};
     }
     std::string out;
-    for (const char c : sealed.substr(1)) out += static_cast<char>(c ^ secret_);
+    for (const char c : encrypted.substr(1)) out += static_cast<char>(c ^ secret_);
     return out;
   }
 

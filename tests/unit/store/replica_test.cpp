@@ -46,7 +46,7 @@ class World {
       read(readers_[random_.below(kServers)]);
     }
     heal();
-    judge();
+    evaluate();
     return acknowledged_;
   }
 
@@ -73,7 +73,7 @@ class World {
         return;
       case 5:
         if (n != shared_->leader) log(n).cut = !log(n).cut;
-        return log(n).user().decider_changed();
+        return log(n).user().leader_changed();
       default:
         if (random_.below(4) == 0) elect(random_.below(4) == 0 ? 0 : n);
     }
@@ -91,7 +91,7 @@ class World {
   void elect(int n) {
     if (shared_->leader == n) return;
     shared_->leader = 0;
-    for (auto& [number, server] : shared_->servers) server->user().decider_changed();
+    for (auto& [number, server] : shared_->servers) server->user().leader_changed();
     loop_.settle();
     if (random_.below(2) == 0) shared_->lost = "lost";
     settle_append();
@@ -102,7 +102,7 @@ class World {
     log(n).cut = false;
     hear(n);
     shared_->leader = n;
-    for (auto& [number, server] : shared_->servers) server->user().decider_changed();
+    for (auto& [number, server] : shared_->servers) server->user().leader_changed();
   }
   void heal() {
     elect(0);
@@ -189,9 +189,9 @@ class World {
     }
     good(reader.checker.bookmark(reader.watch->progress()));
   }
-  static void good(const std::string& complaint) { CHECK(complaint == ""); }
+  static void good(const std::string& error_message) { CHECK(error_message == ""); }
 
-  void judge() {
+  void evaluate() {
     for (const Record& r : shared_->records) {
       good(committed_.add(watched(*r.item, r.previous, r.erase)));
       for (const Operation& o : absent_) CHECK(version_of(*r.item) != o.value);

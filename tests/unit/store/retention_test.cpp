@@ -69,7 +69,7 @@ TEST_CASE("a large past is read back in slices, in order, without gaps") {
   CHECK(turns > 40);
   CHECK(machine.store->window() == 1);
   // Every revision of it is read from memory now.
-  const int asked = machine.shared->reads;
+  const int requested = machine.shared->reads;
   for (Revision at = 1; at < 20'000; at += 777) {
     const auto page = machine.store->range(Range::prefix("/"), 0, at).value();
     for (const auto& item : page.items) {
@@ -77,7 +77,7 @@ TEST_CASE("a large past is read back in slices, in order, without gaps") {
       CHECK(item->modified > at - 10);
     }
   }
-  CHECK(machine.shared->reads == asked);
+  CHECK(machine.shared->reads == requested);
   watch.reset();
 }
 

@@ -91,7 +91,7 @@ class Script {
     if (verb == "compact") return show(loop_.run(store().compact(std::stoll(words[1]))));
     if (verb == "history") return history(words);
     if (verb == "barrier") return barrier(words);
-    if (verb == "decider") return decider();
+    if (verb == "decider") return leader_role();
     if (verb == "servers") return make_servers(std::stoi(words[1]));
     if (verb == "restart") return restart(words);
     if (verb == "leader") return leader(words[1] == "nobody" ? 0 : std::stoi(words[1]));
@@ -161,7 +161,7 @@ class Script {
   }
   std::string leader(int number) {
     shared_->leader = number;
-    for (auto& [n, server] : shared_->servers) server->user().decider_changed();
+    for (auto& [n, server] : shared_->servers) server->user().leader_changed();
     loop_.settle();
     return "";
   }
@@ -190,7 +190,7 @@ class Script {
     }
     if (what == "cut" || what == "mend") {
       shared_log().cut = what == "cut";
-      shared_log().user().decider_changed();
+      shared_log().user().leader_changed();
     }
     if (what == "fast") {
       shared_log().slow = false;
@@ -200,13 +200,13 @@ class Script {
     if (what == "reads") return std::to_string(std::exchange(shared_->reads, 0)) + "\n";
     return "";
   }
-  std::string decider() {
-    switch (store().decider()) {
-      case Decider::here:
+  std::string leader_role() {
+    switch (store().leader_role()) {
+      case LeaderRole::here:
         return "here\n";
-      case Decider::elsewhere:
+      case LeaderRole::elsewhere:
         return "elsewhere\n";
-      case Decider::nobody:
+      case LeaderRole::nobody:
         break;
     }
     return "nobody\n";

@@ -85,19 +85,19 @@ TEST_CASE("sealed values stay sealed in a snapshot") {
   cluster.put("/pods/a", "plain words");
   cluster.put("/secrets/a", "hidden words");
   const std::string path = directory.file("one");
-  REQUIRE(cluster.save(path, {"c", std::make_shared<ToySealer>('k')}).has_value());
+  REQUIRE(cluster.save(path, {"c", std::make_shared<ToyEncryptor>('k')}).has_value());
   CHECK(has(slurp(path), "plain words"));
   CHECK_FALSE(has(slurp(path), "hidden words"));
   CHECK(check_snapshot(path).has_value());
   std::vector<Record> records;
   const auto keep = [&](Record record) { records.push_back(std::move(record)); };
-  REQUIRE(load_snapshot(path, {"", std::make_shared<ToySealer>('k')}, keep).has_value());
+  REQUIRE(load_snapshot(path, {"", std::make_shared<ToyEncryptor>('k')}, keep).has_value());
   REQUIRE(records.size() == 2);
   CHECK(records[1].item->value == "hidden words");
   const auto none = load_snapshot(path, {}, keep);
   REQUIRE_FALSE(none.has_value());
   CHECK(has(none.error().message, "no key was given"));
-  const auto wrong = load_snapshot(path, {"", std::make_shared<ToySealer>('w')}, keep);
+  const auto wrong = load_snapshot(path, {"", std::make_shared<ToyEncryptor>('w')}, keep);
   REQUIRE_FALSE(wrong.has_value());
   CHECK(has(wrong.error().message, "/secrets/a"));
 }

@@ -32,7 +32,7 @@ class Desk {
                                                    named(yaml(config)), force));
     finish(applied.document);
     const bool same = live_ && *live_ == applied.document;
-    if (!same || !same_but_times(managed_, applied.managed_fields)) {
+    if (!same || !equal_ignoring_timestamps(managed_, applied.managed_fields)) {
       managed_ = std::move(applied.managed_fields);
     }
     live_ = std::move(applied.document);

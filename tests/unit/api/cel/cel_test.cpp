@@ -17,7 +17,7 @@ std::string run(std::string_view text, std::uint64_t budget = kExpressionBudget)
   if (!program) return program.error().message;
   Bindings b;
   b.documents["object"] = &kObject;
-  b.authorizer = [](const AccessQuestion& q) {
+  b.authorizer = [](const AccessRequest& q) {
     return q.verb == "create" && q.group == "apps" && q.resource == "deployments";
   };
   const auto result = program->evaluate(b, budget);

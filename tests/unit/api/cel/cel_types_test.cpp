@@ -177,7 +177,7 @@ TEST_CASE("what can never work is said with its place") {
 }
 
 TEST_CASE("rules of a definition are checked against its schema") {
-  const auto complaints = [](std::string_view schema) {
+  const auto error_messages = [](std::string_view schema) {
     FieldErrors errors;
     validate_custom_schema("schema", parse_yaml(schema).value(), errors);
     std::string out;
@@ -186,8 +186,8 @@ TEST_CASE("rules of a definition are checked against its schema") {
   };
   const std::string bounded = R"({type: object, properties: {list: {type: array, maxItems: 10,
     items: {type: string, maxLength: 10, x-kubernetes-validations: [{rule: "self != ''"}]}}}})";
-  CHECK(complaints(bounded).empty());
-  const std::string endless = complaints(
+  CHECK(error_messages(bounded).empty());
+  const std::string endless = error_messages(
       "{type: object, properties: {list: {type: array, items: {type: string, "
       "x-kubernetes-validations: [{rule: \"self.contains(self)\"}]}}}}");
   INFO(endless);
@@ -198,7 +198,7 @@ TEST_CASE("rules of a definition are checked against its schema") {
                      "OpenAPIv3 schema") != std::string::npos);
   struct Row {
     const char* rule;
-    const char* complaint;
+    const char* error_message;
   };
   const Row rows[] = {
       {"self.a", "cel expression must evaluate to a bool"},
@@ -207,15 +207,15 @@ TEST_CASE("rules of a definition are checked against its schema") {
       {"self.metadata.name == self.kind", ""},
   };
   for (const Row& row : rows) {
-    const std::string said = complaints(
+    const std::string reported = error_messages(
         std::string("{type: object, properties: {a: {type: integer}}, x-kubernetes-validations: "
                     "[{rule: \"") +
         row.rule + "\"}]}");
-    INFO(row.rule << ": " << said);
-    if (*row.complaint == '\0') {
-      CHECK(said.empty());
+    INFO(row.rule << ": " << reported);
+    if (*row.error_message == '\0') {
+      CHECK(reported.empty());
     } else {
-      CHECK(said.find(row.complaint) != std::string::npos);
+      CHECK(reported.find(row.error_message) != std::string::npos);
     }
   }
 }

@@ -11,8 +11,8 @@ namespace rules = api::pod_security;
 namespace {
 
 // What is wrong with a pod with this spec, e.g. under "restricted:v1.24".
-std::string judge(std::string_view level, int minor, std::string_view spec,
-                  std::string_view metadata = "{}") {
+std::string evaluate(std::string_view level, int minor, std::string_view spec,
+                     std::string_view metadata = "{}") {
   rules::Policy policy{.minor = minor};
   if (level == "baseline") policy.level = rules::Level::baseline;
   if (level == "restricted") policy.level = rules::Level::restricted;
@@ -64,32 +64,32 @@ TEST_CASE("what the baseline forbids", "[api][pod_security]") {
   };
   for (const Row& row : rows) {
     INFO(row.spec);
-    CHECK(judge("baseline", kLatest, row.spec) == row.wanted);
-    CHECK(judge("privileged", kLatest, row.spec).empty());
+    CHECK(evaluate("baseline", kLatest, row.spec) == row.wanted);
+    CHECK(evaluate("privileged", kLatest, row.spec).empty());
   }
-  CHECK(
-      judge("baseline", kLatest, "{}",
+  CHECK(evaluate(
+            "baseline", kLatest, "{}",
             R"({"annotations":{"container.apparmor.security.beta.kubernetes.io/a":"unconfined"}})")
-          .find("forbidden AppArmor profile (annotation") == 0);
+            .find("forbidden AppArmor profile (annotation") == 0);
 }
 
 TEST_CASE("what restricted asks for beyond the baseline", "[api][pod_security]") {
-  CHECK(judge("restricted", kLatest, kHardened).empty());
-  CHECK(judge("restricted", kLatest, R"({"containers":[{"name":"a"}]})") ==
+  CHECK(evaluate("restricted", kLatest, kHardened).empty());
+  CHECK(evaluate("restricted", kLatest, R"({"containers":[{"name":"a"}]})") ==
         "allowPrivilegeEscalation != false (container \"a\" must set "
         "securityContext.allowPrivilegeEscalation=false), unrestricted capabilities (container "
         "\"a\" must set securityContext.capabilities.drop=[\"ALL\"]), runAsNonRoot != true (pod or "
         "container \"a\" must set securityContext.runAsNonRoot=true), seccompProfile (pod or "
         "container \"a\" must set securityContext.seccompProfile.type to \"RuntimeDefault\" or "
         "\"Localhost\")");
-  CHECK(judge("restricted", kLatest,
-              R"({"volumes":[{"name":"v","hostPath":{}},{"name":"n","nfs":{}}]})") ==
+  CHECK(evaluate("restricted", kLatest,
+                 R"({"volumes":[{"name":"v","hostPath":{}},{"name":"n","nfs":{}}]})") ==
         "restricted volume types (volumes \"v\", \"n\" use restricted volume types \"hostPath\", "
         "\"nfs\")");
-  CHECK(judge("restricted", kLatest, R"({"securityContext":{"runAsUser":0}})") ==
+  CHECK(evaluate("restricted", kLatest, R"({"securityContext":{"runAsUser":0}})") ==
         "runAsUser=0 (pod must not set runAsUser=0)");
   // A baseline rule and its stricter sister do not both complain.
-  const std::string once = judge("restricted", kLatest, R"({"containers":[{"name":"a",
+  const std::string once = evaluate("restricted", kLatest, R"({"containers":[{"name":"a",
       "securityContext":{"seccompProfile":{"type":"Unconfined"}}}]})");
   CHECK(once.find("seccompProfile (") == once.rfind("seccompProfile ("));
 }
@@ -97,16 +97,16 @@ TEST_CASE("what restricted asks for beyond the baseline", "[api][pod_security]")
 TEST_CASE("each version has lines of its own", "[api][pod_security]") {
   constexpr std::string_view sysctl =
       R"({"securityContext":{"sysctls":[{"name":"net.ipv4.tcp_rmem"}]}})";
-  CHECK(judge("baseline", 31, sysctl) == "forbidden sysctls (net.ipv4.tcp_rmem)");
-  CHECK(judge("baseline", 32, sysctl).empty());
+  CHECK(evaluate("baseline", 31, sysctl) == "forbidden sysctls (net.ipv4.tcp_rmem)");
+  CHECK(evaluate("baseline", 32, sysctl).empty());
   constexpr std::string_view windows = R"({"os":{"name":"windows"},"securityContext":{
       "runAsNonRoot":true},"containers":[{"name":"a"}]})";
-  CHECK(judge("restricted", 24, windows).find("allowPrivilegeEscalation") == 0);
-  CHECK(judge("restricted", 25, windows).empty());
+  CHECK(evaluate("restricted", 24, windows).find("allowPrivilegeEscalation") == 0);
+  CHECK(evaluate("restricted", 25, windows).empty());
   constexpr std::string_view mapped = R"({"hostUsers":false,"securityContext":{"runAsUser":0,
       "runAsNonRoot":false}})";
-  CHECK(judge("restricted", 34, mapped).find("runAsNonRoot != true") == 0);
-  CHECK(judge("restricted", 35, mapped).empty());
+  CHECK(evaluate("restricted", 34, mapped).find("runAsNonRoot != true") == 0);
+  CHECK(evaluate("restricted", 35, mapped).empty());
 }
 
 TEST_CASE("what a namespace's labels ask for", "[api][pod_security]") {

@@ -12,7 +12,7 @@ const GroupResource kPods{"", "pods"};
 
 Value yaml(std::string_view text) { return parse_yaml(text).value(); }
 
-std::string text(const Amounts& amounts) {
+std::string text(const ResourceList& amounts) {
   std::string out;
   for (const auto& [name, quantity] : amounts) out += name + "=" + quantity.to_string() + " ";
   return out;
@@ -169,9 +169,12 @@ TEST_CASE("scopes choose the pods that count") {
 
 TEST_CASE("a quota of CPU wants every container to say what it needs") {
   const QuotaTally tally(yaml("hard: {limits.cpu: '1', requests.memory: 1Gi, pods: '3'}"));
-  CHECK(tally.unsaid(yaml("spec: {containers: [{name: b}, {name: a, resources: {limits: {cpu: "
-                          "'1'}}}]}")) == "limits.cpu for: b; requests.memory for: a,b");
-  CHECK(tally.unsaid(yaml("spec: {resources: {limits: {cpu: '1'}}, containers: [{name: b}]}"))
+  CHECK(tally.missing_constraints(
+            yaml("spec: {containers: [{name: b}, {name: a, resources: {limits: {cpu: "
+                 "'1'}}}]}")) == "limits.cpu for: b; requests.memory for: a,b");
+  CHECK(tally
+            .missing_constraints(
+                yaml("spec: {resources: {limits: {cpu: '1'}}, containers: [{name: b}]}"))
             .empty());
 }
 
@@ -203,7 +206,7 @@ TEST_CASE("a running total never drifts") {
   const Value spec =
       yaml("{hard: {pods: '9', cpu: '9', count/pods: '9'}, scopes: [NotTerminating]}");
   const WallTime start = parse_time("2026-01-01T00:00:00Z").value();
-  const auto made = [&](int name) {
+  const auto created = [&](int name) {
     Value pod = Value::object();
     pod.member("metadata").set("uid", "u" + std::to_string(name));
     if (below(3) == 0) pod.member("spec").set("activeDeadlineSeconds", 5);
@@ -229,7 +232,7 @@ TEST_CASE("a running total never drifts") {
         running.change(kPods, &at->second, nullptr);
         pods.erase(at);
       } else {
-        Value next = made(name);
+        Value next = created(name);
         running.change(kPods, at == pods.end() ? nullptr : &at->second, &next);
         pods.insert_or_assign(name, std::move(next));
       }

@@ -35,7 +35,7 @@ std::string level(const AuditPolicy& policy, const RequestInfo& info,
   registry::User user;
   user.name = "jane";
   user.groups = std::move(groups);
-  return std::string(name_of(policy.judge(user, info).level));
+  return std::string(name_of(policy.evaluate(user, info).level));
 }
 
 TEST_CASE("the first rule that matches says how much of a request is noted") {
@@ -70,7 +70,7 @@ rules:
   CHECK(level(policy, request("get", "secrets"), {"robots"}) == "None");
   CHECK(level(policy, request("list", "secrets"), {"robots"}) == "Metadata");
   registry::User user;
-  const auto verdict = policy.judge(user, request("get", "secrets"));
+  const auto verdict = policy.evaluate(user, request("get", "secrets"));
   CHECK(verdict.omits(AuditStage::request_received));
   CHECK(verdict.omits(AuditStage::response_started));
   CHECK_FALSE(verdict.omits(AuditStage::response_complete));
@@ -108,10 +108,10 @@ TEST_CASE("claims become users") {
   const auto user = [&](const std::string& mappings) {
     const auto rules = ClaimRules::parse(yaml(mappings));
     if (!rules) return "bad: " + rules.error().message;
-    const auto made = rules->user_of(claims);
-    if (!made) return made.error().message;
-    std::string out = made->name + "|" + made->uid + "|";
-    for (const std::string& group : made->groups) out += group + ",";
+    const auto created = rules->user_of(claims);
+    if (!created) return created.error().message;
+    std::string out = created->name + "|" + created->uid + "|";
+    for (const std::string& group : created->groups) out += group + ",";
     return out;
   };
   CHECK(user("claimMappings: {username: {claim: sub, prefix: 'idp#'}, groups: {claim: groups, "

@@ -139,7 +139,7 @@ TEST_CASE("seats are lent, but never those that a level is guaranteed") {
   seats.take(a, 25);
   CHECK(seats.available(a, 20));
   CHECK_FALSE(seats.available(a, 21));
-  seats.give_back(b, 55);
+  seats.release(b, 55);
   CHECK(seats.available(a, 25));
   CHECK_FALSE(seats.available(a, 26));  // b lends nothing
 }
@@ -160,7 +160,7 @@ TEST_CASE("whatever happens, no level goes without what it is guaranteed") {
     for (int step = 0; step < 2000; ++step) {
       PriorityLevel& l = levels[random.below(levels.size())];
       if (l.in_use > 0 && random.below(2) == 0) {
-        seats.give_back(l, 1);
+        seats.release(l, 1);
         continue;
       }
       const bool free = seats.available(l, 1);
@@ -178,10 +178,10 @@ TEST_CASE("whatever happens, no level goes without what it is guaranteed") {
 TEST_CASE("who finds no seat waits for one, but not for ever") {
   test::Cluster cluster;
   const std::string base = "/apis/flowcontrol.apiserver.k8s.io/v1/";
-  const auto made = cluster.send("POST", base + "prioritylevelconfigurations", R"({
+  const auto created = cluster.send("POST", base + "prioritylevelconfigurations", R"({
     "metadata":{"name":"narrow"},"spec":{"type":"Limited","limited":{"nominalConcurrencyShares":1,
     "limitResponse":{"type":"Queue","queuing":{"queues":1,"handSize":1,"queueLengthLimit":1}}}}})");
-  REQUIRE(made.status == 201);
+  REQUIRE(created.status == 201);
   const auto schema = cluster.send("POST", base + "flowschemas", R"({"metadata":{"name":"all"},
     "spec":{"matchingPrecedence":1,"priorityLevelConfiguration":{"name":"narrow"},"rules":[
     {"subjects":[{"kind":"Group","group":{"name":"*"}}],

@@ -21,8 +21,8 @@ TEST_CASE("usage is what was counted between two readings") {
   };
   for (const Row& row : rows) {
     const auto window = std::chrono::duration_cast<std::chrono::microseconds>(row.window);
-    const Reading before{start, row.before, 0};
-    const Reading after{start + window, row.after, 2048};
+    const UsageSample before{start, row.before, 0};
+    const UsageSample after{start + window, row.after, 2048};
     const auto usage = usage_between(before, after);
     CHECK((usage ? api::to_json(*usage) : "") == row.usage);
   }
@@ -33,7 +33,7 @@ TEST_CASE("what a kubelet's summary says") {
     "memory":{"workingSetBytes":6}},"pods":[{"podRef":{"name":"p","namespace":"n"},
     "containers":[{"name":"c","cpu":{"usageCoreNanoSeconds":7},"memory":{"workingSetBytes":8}}]},
     {"podRef":{"name":"q","namespace":"n"}}]})");
-  const NodeReading reading = NodeReading::parse(*summary, WallTime());
+  const NodeSample reading = NodeSample::parse(*summary, WallTime());
   CHECK(reading.node.cpu_nanoseconds == 5);
   CHECK(reading.node.memory_bytes == 6);
   CHECK(reading.pods.size() == 2);

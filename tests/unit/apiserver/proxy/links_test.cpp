@@ -5,24 +5,24 @@
 using namespace skiff::apiserver;
 
 namespace {
-const ProxyPlace kPlace{"/api/v1/namespaces/a/pods/web/proxy", "10.42.0.7:80", "localhost:8001"};
+const ProxyLocation kPlace{"/api/v1/namespaces/a/pods/web/proxy", "10.42.0.7:80", "localhost:8001"};
 const std::string kPrefix = kPlace.prefix;
 }  // namespace
 
 TEST_CASE("links to a proxied program lead through the proxy") {
-  CHECK(visible_url("/x", kPlace) == kPrefix + "/x");
-  CHECK(visible_url("/", kPlace) == kPrefix + "/");
-  CHECK(visible_url("http://10.42.0.7:80/x?y=/z", kPlace) == kPrefix + "/x?y=/z");
-  CHECK(visible_url("http://localhost:8001/x", kPlace) == "http://localhost:8001" + kPrefix + "/x");
+  CHECK(rewrite_url("/x", kPlace) == kPrefix + "/x");
+  CHECK(rewrite_url("/", kPlace) == kPrefix + "/");
+  CHECK(rewrite_url("http://10.42.0.7:80/x?y=/z", kPlace) == kPrefix + "/x?y=/z");
+  CHECK(rewrite_url("http://localhost:8001/x", kPlace) == "http://localhost:8001" + kPrefix + "/x");
   for (const std::string same : {"x/y", "#top", "?a=/b", "https://example.org/x", "//example.org/x",
                                  "mailto:a@example.org", ""}) {
-    CHECK(visible_url(same, kPlace) == same);
+    CHECK(rewrite_url(same, kPlace) == same);
   }
-  CHECK(visible_url(kPrefix + "/x", kPlace) == kPrefix + "/x");
+  CHECK(rewrite_url(kPrefix + "/x", kPlace) == kPrefix + "/x");
 }
 
 TEST_CASE("a page's links are changed and nothing else") {
-  const auto changed = [](const std::string& html) { return visible_page(html, kPlace); };
+  const auto changed = [](const std::string& html) { return rewrite_html(html, kPlace); };
   CHECK(changed(R"(<a href="/rewriteme">test</a>)") ==
         "<a href=\"" + kPrefix + "/rewriteme\">test</a>");
   CHECK(changed("<IMG alt=/x SRC=/a.png><br/>") == "<IMG alt=/x SRC=" + kPrefix + "/a.png><br/>");

@@ -154,7 +154,7 @@ TEST_CASE("clients that ask for protobuf get objects and lists in it") {
   const auto get = [&](std::string target, std::string accept) {
     test::Call call{.target = std::move(target)};
     call.headers.add("Accept", std::move(accept));
-    return cluster.ask(std::move(call));
+    return cluster.send_request(std::move(call));
   };
   constexpr const char* kProtobuf = "application/vnd.kubernetes.protobuf";
   const auto one =

@@ -45,10 +45,10 @@ class Words final : public http::Handler {
   std::string ca_;
 };
 
-struct Lab {
+struct Fixture {
   asio::io_context io{1};
   NoBattery machine;
-  SteeredClock clock{machine};
+  OffsetClock clock{machine};
   RealClock real;
   SystemRandom random;
   metrics::Registry metrics;
@@ -91,31 +91,31 @@ struct Lab {
 }  // namespace
 
 TEST_CASE("an agent asks the first server that answers, and takes its time from there") {
-  Lab lab;
-  const auto server = lab.serve();
-  const std::string there = Lab::url(*server);
-  AgentServers servers(lab.agent, lab.clock, {"https://127.0.0.1:1", there},
-                       lab.directory.path + "/servers");
-  CHECK_FALSE(lab.knows_the_time());
+  Fixture fixture;
+  const auto server = fixture.serve();
+  const std::string there = Fixture::url(*server);
+  ServerList servers(fixture.agent, fixture.clock, {"https://127.0.0.1:1", there},
+                     fixture.directory.path + "/servers");
+  CHECK_FALSE(fixture.knows_the_time());
   auto test = [&]() -> Task<void> {
-    const auto stranger = co_await servers.first_words(std::string(64, 'a'));
+    const auto stranger = co_await servers.handshake(std::string(64, 'a'));
     REQUIRE_FALSE(stranger.has_value());
     CHECK(stranger.error().code == Code::unauthorized);
-    const auto words = co_await servers.first_words(lab.authority.certificate().fingerprint());
+    const auto words = co_await servers.handshake(fixture.authority.certificate().fingerprint());
     REQUIRE(ok(words));
     co_await server->stop(Duration::zero());
   };
-  lab.run(test());
+  fixture.run(test());
   CHECK(servers.current() == there);
-  CHECK(lab.knows_the_time());
+  CHECK(fixture.knows_the_time());
 }
 
 TEST_CASE("an agent moves to another server when its own is gone, and learns which there are") {
-  Lab lab;
-  const auto first = lab.serve();
-  const auto second = lab.serve();
-  const std::string file = lab.directory.path + "/servers";
-  test::FakeClient client(lab.cluster);
+  Fixture fixture;
+  const auto first = fixture.serve();
+  const auto second = fixture.serve();
+  const std::string file = fixture.directory.path + "/servers";
+  test::FakeClient client(fixture.cluster);
   const client::Ref slices{"discovery.k8s.io", "v1", "endpointslices"};
   api::Value slice = api::Value::object(
       {{"endpoints",
@@ -123,36 +123,36 @@ TEST_CASE("an agent moves to another server when its own is gone, and learns whi
        {"ports", api::Value::array({api::Value::object({{"port", second->port()}})})}});
   slice.set("metadata", api::Value::object({{"name", "kubernetes"}, {"namespace", "default"}}));
   REQUIRE(ok(client.create_now(slices.at("default", ""), slice)));
-  AgentServers servers(lab.agent, lab.clock, {Lab::url(*first)}, file);
-  Signal happened(lab.io.get_executor());
-  AgentServers::Callbacks callbacks;
+  ServerList servers(fixture.agent, fixture.clock, {Fixture::url(*first)}, file);
+  Signal happened(fixture.io.get_executor());
+  ServerList::Callbacks callbacks;
   callbacks.moved = callbacks.learned = callbacks.time_set = [&] { happened.notify_all(); };
   auto test = [&]() -> Task<void> {
-    TaskGroup following(lab.io.get_executor());
-    following.spawn("follow", servers.follow(lab.ca, &client, callbacks));
-    while (!lab.knows_the_time()) co_await happened.wait();
+    TaskGroup following(fixture.io.get_executor());
+    following.spawn("follow", servers.follow(fixture.ca, &client, callbacks));
+    while (!fixture.knows_the_time()) co_await happened.wait();
     while (servers.all().size() < 2) co_await happened.wait();
     co_await first->stop(Duration::zero());
-    while (servers.current() != Lab::url(*second)) co_await happened.wait();
+    while (servers.current() != Fixture::url(*second)) co_await happened.wait();
     following.cancel();
     co_await following.join();
     co_await second->stop(Duration::zero());
   };
-  lab.run(test());
-  const AgentServers again(lab.agent, lab.clock, {Lab::url(*first)}, file);
-  CHECK(again.all() == std::vector<std::string>{Lab::url(*first), Lab::url(*second)});
+  fixture.run(test());
+  const ServerList again(fixture.agent, fixture.clock, {Fixture::url(*first)}, file);
+  CHECK(again.all() == std::vector<std::string>{Fixture::url(*first), Fixture::url(*second)});
 }
 
 TEST_CASE("a clock is steered only while it is wrong") {
   VirtualClock machine;
-  SteeredClock clock(machine);
+  OffsetClock clock(machine);
   const WallTime now = machine.wall();
-  CHECK_FALSE(clock.hear(now + 4min, 5min));
+  CHECK_FALSE(clock.observe_time(now + 4min, 5min));
   CHECK(clock.wall() == now);
-  CHECK(clock.hear(now + 24h, 5min));
+  CHECK(clock.observe_time(now + 24h, 5min));
   CHECK(clock.wall() == now + 24h);
   machine.jump_wall(24h);  // the clock is corrected
-  CHECK_FALSE(clock.hear(now + 24h, 5min));
+  CHECK_FALSE(clock.observe_time(now + 24h, 5min));
   CHECK(clock.wall() == machine.wall());
 }
 

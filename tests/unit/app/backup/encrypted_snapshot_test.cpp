@@ -62,14 +62,14 @@ struct Bench {
 
 TEST_CASE("a sealed snapshot holds the state and the keys") {
   Bench b;
-  const std::string sealed = b.dir.path + "/sealed";
-  REQUIRE(test::ok(seal_snapshot(b.random, "passphrase", b.keys, b.info.path, sealed)));
-  CHECK(is_sealed(sealed));
-  CHECK_FALSE(is_sealed(b.info.path));
-  CHECK((fs::status(sealed).permissions() & fs::perms(077)) == fs::perms::none);
+  const std::string encrypted = b.dir.path + "/sealed";
+  REQUIRE(test::ok(encrypt_snapshot(b.random, "passphrase", b.keys, b.info.path, encrypted)));
+  CHECK(is_encrypted(encrypted));
+  CHECK_FALSE(is_encrypted(b.info.path));
+  CHECK((fs::status(encrypted).permissions() & fs::perms(077)) == fs::perms::none);
   const std::string out = b.dir.path + "/out";
   fs::create_directory(out);
-  const auto opened = unseal_snapshot(sealed, "passphrase", out);
+  const auto opened = decrypt_snapshot(encrypted, "passphrase", out);
   REQUIRE(test::ok(opened));
   CHECK(opened->info.revision == b.info.revision);
   CHECK(opened->info.keys == 1);
@@ -83,27 +83,27 @@ TEST_CASE("a sealed snapshot holds the state and the keys") {
 
 TEST_CASE("what is no whole sealed snapshot is refused with a reason") {
   Bench b;
-  const std::string sealed = b.dir.path + "/sealed";
-  REQUIRE(test::ok(seal_snapshot(b.random, "passphrase", b.keys, b.info.path, sealed)));
-  const std::string whole = read(sealed);
+  const std::string encrypted = b.dir.path + "/sealed";
+  REQUIRE(test::ok(encrypt_snapshot(b.random, "passphrase", b.keys, b.info.path, encrypted)));
+  const std::string whole = read(encrypted);
   const auto problem = [&](const std::string& passphrase) {
-    const auto checked = check_sealed(sealed, passphrase);
+    const auto checked = check_encrypted(encrypted, passphrase);
     return checked ? "" : checked.error().message;
   };
   CHECK(problem("passphrase").empty());
   CHECK(problem("password").find("passphrase") != std::string::npos);
-  write(sealed, whole.substr(0, whole.size() - 1));
+  write(encrypted, whole.substr(0, whole.size() - 1));
   CHECK(problem("passphrase").find("truncated") != std::string::npos);
   std::string other = whole;
   other[other.size() / 2] ^= 1;
-  write(sealed, other);
+  write(encrypted, other);
   CHECK_FALSE(problem("passphrase").empty());
   // A directory without the cluster's keys makes no backup, and leaves nothing.
   fs::remove(b.dir.path + "/pki/ca.key");
-  fs::remove(sealed);
-  CHECK_FALSE(seal_snapshot(b.random, "passphrase", b.keys, b.info.path, sealed).has_value());
-  CHECK_FALSE(fs::exists(sealed));
-  CHECK_FALSE(fs::exists(sealed + ".part"));
+  fs::remove(encrypted);
+  CHECK_FALSE(encrypt_snapshot(b.random, "passphrase", b.keys, b.info.path, encrypted).has_value());
+  CHECK_FALSE(fs::exists(encrypted));
+  CHECK_FALSE(fs::exists(encrypted + ".part"));
 }
 
 TEST_CASE("names tell time, revision and owner") {
@@ -133,13 +133,13 @@ TEST_CASE("a bucket gets what it lacks and loses what is old") {
   const std::vector<std::string> here{name(1, "a-1"), name(2, "a-1"), name(3, "a-1"), name(3, "")};
   const std::vector<std::string> there{name(0, "a-1"), name(1, "a-1"), name(0, "b-1"),
                                        name(0, "by-hand-1"), "notes.txt"};
-  const CopyPlan plan = plan_copies(here, there, "a-1", 2);
+  const UploadPlan plan = plan_uploads(here, there, "a-1", 2);
   CHECK(plan.send == std::vector{name(2, "a-1"), name(3, "a-1")});
   CHECK(plan.remove == std::vector{name(0, "a-1"), name(1, "a-1")});
-  const CopyPlan more = plan_copies(here, there, "a-1", 10);
+  const UploadPlan more = plan_uploads(here, there, "a-1", 10);
   CHECK(more.send.size() == 2);
   CHECK(more.remove.empty());
-  CHECK(plan_copies(here, here, "a-1", 3).send.empty());
+  CHECK(plan_uploads(here, here, "a-1", 3).send.empty());
 }
 
 }  // namespace

@@ -63,21 +63,21 @@ class Bench {
     ops.push_back(std::move(op));
     return run(store->commit(std::move(ops))).front().value()->modified;
   }
-  KeeperOptions options(Duration every, std::size_t keep) {
-    KeeperOptions o;
+  SnapshotSchedulerOptions options(Duration every, std::size_t keep) {
+    SnapshotSchedulerOptions o;
     o.directory = directory.string() + "/kept";
     o.every = every;
     o.keep = keep;
     return o;
   }
-  SnapshotKeeper::Save saving() {
+  SnapshotScheduler::Save saving() {
     return [this](std::string path) -> Task<Result<SnapshotInfo>> {
-      if (failing) return refuse();
+      if (failing) return reject();
       store::SnapshotOptions how;
       return store::save_snapshot(env, *store, std::move(path), how);
     };
   }
-  std::vector<std::string> kept() { return kept_snapshots(directory.string() + "/kept"); }
+  std::vector<std::string> kept() { return list_snapshots(directory.string() + "/kept"); }
 
   asio::io_context io;
   VirtualClock clock;
@@ -92,7 +92,7 @@ class Bench {
 
  private:
   static Task<void> close(store::Store* s) { co_await s->close(); }
-  static Task<Result<SnapshotInfo>> refuse() {
+  static Task<Result<SnapshotInfo>> reject() {
     co_return Error{Code::unavailable, "the disk is full"};
   }
 };
@@ -101,8 +101,9 @@ TEST_CASE("snapshots come on schedule, and old ones go after new ones") {
   Bench b;
   b.open(store::make_memory_log());
   b.put("/a");
-  SnapshotKeeper keeper(b.env, b.options(1h, 2), b.saving(), [&] { return b.store->revision(); });
-  b.group.spawn("keeper", keeper.run());
+  SnapshotScheduler snapshotter(b.env, b.options(1h, 2), b.saving(),
+                                [&] { return b.store->revision(); });
+  b.group.spawn("keeper", snapshotter.run());
   b.advance(1min);
   REQUIRE(b.kept().size() == 1);
   const std::string first = b.kept().front();
@@ -116,7 +117,7 @@ TEST_CASE("snapshots come on schedule, and old ones go after new ones") {
   b.advance(1h);
   CHECK(b.kept().size() == 2);
   CHECK(b.kept().front() == first);  // nothing goes before something new is there
-  const auto report = b.run(keeper.report()).value();
+  const auto report = b.run(snapshotter.report()).value();
   CHECK(report["trouble"].as_string() == "the disk is full");
   CHECK(report["items"].size() == 2);
   b.failing = false;
@@ -130,12 +131,13 @@ TEST_CASE("a restart goes on with the schedule") {
   b.open(store::make_memory_log());
   b.put("/a");
   {
-    SnapshotKeeper before(b.env, b.options(6h, 5), b.saving(), [&] { return b.store->revision(); });
+    SnapshotScheduler before(b.env, b.options(6h, 5), b.saving(),
+                             [&] { return b.store->revision(); });
     REQUIRE(b.run(before.take(false)).has_value());
   }
   b.advance(5h);
   b.put("/b");
-  SnapshotKeeper after(b.env, b.options(6h, 5), b.saving(), [&] { return b.store->revision(); });
+  SnapshotScheduler after(b.env, b.options(6h, 5), b.saving(), [&] { return b.store->revision(); });
   b.group.spawn("keeper", after.run());
   b.advance(30min);
   CHECK(b.kept().size() == 1);
@@ -152,10 +154,11 @@ TEST_CASE("foreign files are left alone") {
   for (const char* name : {"mine.snapshot", "skiff-notes.txt", "skiff-2026-r1.snapshot"}) {
     std::ofstream(dir + "/" + name) << "x";
   }
-  SnapshotKeeper keeper(b.env, b.options(0s, 1), b.saving(), [&] { return b.store->revision(); });
+  SnapshotScheduler snapshotter(b.env, b.options(0s, 1), b.saving(),
+                                [&] { return b.store->revision(); });
   for (int i = 0; i < 3; ++i) {
     b.advance(1min);
-    REQUIRE(b.run(keeper.take(false)).has_value());
+    REQUIRE(b.run(snapshotter.take(false)).has_value());
   }
   CHECK(b.kept().size() == 1);
   for (const char* name : {"mine.snapshot", "skiff-notes.txt", "skiff-2026-r1.snapshot"}) {

@@ -24,7 +24,7 @@ std::string serial(const pki::KeyPair& pair) {
 }
 
 Identity load(Loop& loop, const ServerOptions& options) {
-  auto identity = load_or_make_identity(loop.env, options, "10.43.0.1");
+  auto identity = load_or_create_identity(loop.env, options, "10.43.0.1");
   REQUIRE(ok(identity));
   return std::move(*identity);
 }
@@ -62,7 +62,7 @@ TEST_CASE("a key and certificate that do not belong together are made anew") {
   CHECK(serial(load(loop, options).admin) != serial(first.admin));
   // The CA is not regenerated, because that would invalidate the certificates it issued.
   REQUIRE(ok(files::write_private(directory.path + "/pki/ca.key", key)));
-  const auto refused = load_or_make_identity(loop.env, options, "10.43.0.1");
+  const auto refused = load_or_create_identity(loop.env, options, "10.43.0.1");
   REQUIRE_FALSE(refused.has_value());
   CHECK(refused.error().message.find("ca.key does not match") != std::string::npos);
 }
@@ -74,8 +74,8 @@ TEST_CASE("certificates are renewed while the server runs, long before they expi
   const ServerOptions options = options_in(directory);
   const Identity first = load(loop, options);
   std::vector<Identity> renewed;
-  tasks.group.spawn("renew", keep_identity_fresh(loop.env, options, "10.43.0.1", first.renew_at,
-                                                 [&](const Identity& i) { renewed.push_back(i); }));
+  tasks.group.spawn("renew", rotate_identity(loop.env, options, "10.43.0.1", first.renew_at,
+                                             [&](const Identity& i) { renewed.push_back(i); }));
   loop.run(std::chrono::hours(24 * 200));
   CHECK(renewed.empty());
   loop.run(std::chrono::hours(24 * 60));

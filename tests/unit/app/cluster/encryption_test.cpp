@@ -64,12 +64,12 @@ TEST_CASE("keys are made once and kept to oneself") {
   REQUIRE(ok(first));
   const std::string path = directory.path + "/pki/encryption.keys";
   CHECK(std::filesystem::status(path).permissions() == std::filesystem::perms(0600));
-  const std::string sealed = (*first)->sealer()->seal("/core/secrets/a/b", "value");
-  CHECK((*first)->sealer()->covers("/core/secrets/a/b"));
-  CHECK_FALSE((*first)->sealer()->covers("/core/configmaps/a/b"));
+  const std::string encrypted = (*first)->encryptor()->encrypt("/core/secrets/a/b", "value");
+  CHECK((*first)->encryptor()->covers("/core/secrets/a/b"));
+  CHECK_FALSE((*first)->encryptor()->covers("/core/configmaps/a/b"));
   const auto again = Encryption::open(loop.env, options);
   REQUIRE(ok(again));
-  CHECK((*again)->sealer()->open("/core/secrets/a/b", sealed).value() == "value");
+  CHECK((*again)->encryptor()->open("/core/secrets/a/b", encrypted).value() == "value");
   CHECK((*again)->own_keys() == (*first)->own_keys());
 }
 
@@ -151,7 +151,7 @@ TEST_CASE("a new key: everything covered is written once more, and the old one g
     const std::string first = encryption->status()["encrypting"].as_string();
     const store::Revision rewritten = store->revision();
 
-    const std::string key = pki::SealKeys::generate(loop.random).to_text();
+    const std::string key = pki::EncryptionKeys::generate(loop.random).to_text();
     REQUIRE(ok(finish(loop, encryption->add_key(key, false))));
     loop.run(5s);
     CHECK(store->revision() == rewritten);  // it can be read with, no more
@@ -188,8 +188,8 @@ TEST_CASE("keys of a file are read again, but never lose one that is needed") {
   const auto store = make_store(loop);
   ServerOptions options = options_in(directory);
   options.encryption_keys = directory.path + "/keys";
-  const std::string a = pki::SealKeys::generate(loop.random).to_text();
-  const std::string b = pki::SealKeys::generate(loop.random).to_text();
+  const std::string a = pki::EncryptionKeys::generate(loop.random).to_text();
+  const std::string b = pki::EncryptionKeys::generate(loop.random).to_text();
   REQUIRE(ok(files::write_private(options.encryption_keys, a)));
   auto opened = Encryption::open(loop.env, options);
   REQUIRE(ok(opened));

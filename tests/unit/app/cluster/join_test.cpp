@@ -79,7 +79,7 @@ TEST_CASE("a token for nodes lets no server in") {
   const WallTime now = parse_time("2026-01-01T00:00:00Z").value();
   const JoinToken token = make_join_token(random, std::string(64, 'a'));
   const api::Value secret =
-      token_secret(token, now + std::chrono::hours(24), "test", Newcomer::agent);
+      token_secret(token, now + std::chrono::hours(24), "test", JoinRole::agent);
   CHECK(secret["data"]["usage-bootstrap-authentication"].as_string() == base64_encode("true"));
   CHECK_FALSE(check_token(secret, token.secret, now).has_value());
 }
@@ -154,7 +154,7 @@ TEST_CASE("what a server is told about its cluster is held against its data dire
     options.node_name = "n";
     options.cluster_reset = row.cluster_reset;
     options.server = row.server;
-    ServerGroup cluster(loop.env, options);
+    RaftMembership cluster(loop.env, options);
     const auto refused = finish(loop, cluster.prepare());
     REQUIRE_FALSE(refused.has_value());
     CHECK(refused.error().message.starts_with(row.message));
@@ -168,7 +168,7 @@ TEST_CASE("what a server is told about its cluster is held against its data dire
   options.node_name = "n";
   options.server = "https://127.0.0.1:1";
   options.token = "t";
-  ServerGroup cluster(loop.env, options);
+  RaftMembership cluster(loop.env, options);
   const auto refused = finish(loop, cluster.prepare());
   REQUIRE_FALSE(refused.has_value());
   CHECK(refused.error().message.find("already contains a cluster") != std::string::npos);

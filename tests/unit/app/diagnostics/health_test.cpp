@@ -68,6 +68,6 @@ TEST_CASE("a screen holds them all") {
         "{reason: CrashLoopBackOff}}}]}}\n";
   }
   const Health h = of("items: []", pods.c_str());
-  CHECK(h.warnings.size() == kMostWarnings);
+  CHECK(h.warnings.size() == kMaxWarnings);
   CHECK(h.warnings.back().what == "and 41 more");
 }

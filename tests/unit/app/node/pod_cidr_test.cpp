@@ -24,7 +24,7 @@ class World {
           range(w.loop.env, w.api, informers, "me", w.file_,
                 [&w](netlink::Ranges p) -> Task<Result<void>> {
                   w.opened_ += p.to_string() + " ";
-                  co_return w.refusal_;
+                  co_return w.rejection_;
                 }),
           tasks(w.loop) {
       const auto begun = test::finish(w.loop, range.begin());
@@ -35,7 +35,7 @@ class World {
       w.loop.run();
     }
     client::InformerFactory informers;
-    PodRange range;
+    PodCidr range;
     test::Tasks tasks;
     bool began = false;
   };
@@ -59,8 +59,8 @@ class World {
     return line;
   }
   void remember(const std::string& line) const { std::ofstream(file_) << line << "\n"; }
-  void refuse(bool on) {
-    refusal_ = on ? Result<void>(Error{Code::forbidden, "no"}) : Result<void>();
+  void check_admission(bool on) {
+    rejection_ = on ? Result<void>(Error{Code::forbidden, "no"}) : Result<void>();
   }
 
   test::Loop loop;
@@ -70,7 +70,7 @@ class World {
   test::Directory directory_;
   std::string file_;
   std::string opened_;
-  Result<void> refusal_;
+  Result<void> rejection_;
 };
 
 }  // namespace
@@ -127,7 +127,7 @@ TEST_CASE("what the Node says is right, later if need be") {
 
 TEST_CASE("a network that cannot be opened is tried again, and not remembered") {
   World w;
-  w.refuse(true);
+  w.check_admission(true);
   {
     const World::Start start(w);
     CHECK(start.began);  // nothing was known to begin with

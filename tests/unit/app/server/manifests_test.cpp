@@ -44,10 +44,10 @@ class Bench {
 
   // A new process over the same directory and store.
   void restart() {
-    Manifests::Options options;
+    ManifestController::Options options;
     options.directories = {directory.path + "/m"};
     options.record = directory.path + "/record.json";
-    manifests = std::make_unique<Manifests>(cluster.env(), cluster.registry(), options);
+    manifests = std::make_unique<ManifestController>(cluster.env(), cluster.registry(), options);
   }
   void write(const std::string& name, const std::string& text) const {
     std::ofstream(directory.path + "/m/" + name) << text;
@@ -76,7 +76,7 @@ class Bench {
   client::InformerFactory informers;
   std::unique_ptr<controllers::Controllers> controllers;
   TaskGroup group{cluster.env().executor};
-  std::unique_ptr<Manifests> manifests;
+  std::unique_ptr<ManifestController> manifests;
 };
 
 TEST_CASE("what stands in manifests is applied, changed and pruned") {

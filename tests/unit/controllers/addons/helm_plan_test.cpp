@@ -105,22 +105,22 @@ TEST_CASE("what uninstalls belongs to nobody: the chart may wait for all that it
 }
 
 TEST_CASE("some HelmCharts are not ours") {
-  CHECK(helm_not_ours(chart("  chart: x\n")->root()).empty());
-  CHECK(helm_not_ours(chart("  chart: x\n",
-                            ", annotations: {helmcharts.cattle.io/managed-by: "
-                            "helm-controller}")
-                          ->root())
+  CHECK(helm_unmanaged(chart("  chart: x\n")->root()).empty());
+  CHECK(helm_unmanaged(chart("  chart: x\n",
+                             ", annotations: {helmcharts.cattle.io/managed-by: "
+                             "helm-controller}")
+                           ->root())
             .empty());
-  CHECK_FALSE(helm_not_ours(chart("  repo: x\n")->root()).empty());
-  CHECK_FALSE(helm_not_ours(chart("  chart: x\n",
-                                  ", annotations: {helmcharts.helm.cattle.io/"
-                                  "unmanaged: \"\"}")
-                                ->root())
+  CHECK_FALSE(helm_unmanaged(chart("  repo: x\n")->root()).empty());
+  CHECK_FALSE(helm_unmanaged(chart("  chart: x\n",
+                                   ", annotations: {helmcharts.helm.cattle.io/"
+                                   "unmanaged: \"\"}")
+                                 ->root())
                   .empty());
-  CHECK_FALSE(helm_not_ours(chart("  chart: x\n",
-                                  ", annotations: {helmcharts.cattle.io/managed-by: "
-                                  "other}")
-                                ->root())
+  CHECK_FALSE(helm_unmanaged(chart("  chart: x\n",
+                                   ", annotations: {helmcharts.cattle.io/managed-by: "
+                                   "other}")
+                                 ->root())
                   .empty());
 }
 

@@ -12,10 +12,10 @@ Value yaml(std::string_view text) { return api::parse_yaml(text).value(); }
 }  // namespace
 
 TEST_CASE("a custom group-version is registered as long as a definition serves it") {
-  const Value wanted = custom_api_service("v1beta1.example.com");
-  CHECK(wanted["spec"]["group"].as_string() == "example.com");
-  CHECK(wanted["spec"]["version"].as_string() == "v1beta1");
-  Value other = wanted;
+  const Value desired = custom_api_service("v1beta1.example.com");
+  CHECK(desired["spec"]["group"].as_string() == "example.com");
+  CHECK(desired["spec"]["version"].as_string() == "v1beta1");
+  Value other = desired;
   other.member("spec").set("versionPriority", 7);
   Value taken_over = other;
   taken_over.member("metadata").erase("labels");
@@ -26,11 +26,12 @@ TEST_CASE("a custom group-version is registered as long as a definition serves i
   };
   const Row rows[] = {
       {nullptr, true, Registration::create},     {nullptr, false, Registration::leave},
-      {&wanted, true, Registration::leave},      {&other, true, Registration::update},
-      {&wanted, false, Registration::remove},    {&taken_over, true, Registration::leave},
+      {&desired, true, Registration::leave},     {&other, true, Registration::update},
+      {&desired, false, Registration::remove},   {&taken_over, true, Registration::leave},
       {&taken_over, false, Registration::leave},
   };
-  for (const Row& row : rows) CHECK(plan_registration(row.present, wanted, row.served) == row.plan);
+  for (const Row& row : rows)
+    CHECK(plan_registration(row.present, desired, row.served) == row.plan);
 }
 
 TEST_CASE("what keeps the server behind an APIService from being asked") {
@@ -66,7 +67,8 @@ TEST_CASE("what keeps the server behind an APIService from being asked") {
       {&remote, &elsewhere, {}, "Passed", "api.example.com:443"},
   };
   for (const Row& row : rows) {
-    const Reach reach = plan_reach(*row.api_service, row.service, row.slices, WallTime());
+    const Availability reach =
+        plan_availability(*row.api_service, row.service, row.slices, WallTime());
     CHECK(reach.condition["reason"].as_string() == row.reason);
     CHECK((reach.endpoints.empty() ? "" : reach.endpoints.front()) == row.endpoint);
     const bool good = !row.endpoint.empty() || row.reason == "Local";

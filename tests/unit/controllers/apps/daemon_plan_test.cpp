@@ -40,7 +40,7 @@ struct World {
     }
     for (const auto& [name, pod] : pods) v.pods.push_back(api::Object::make(pod));
     v.hash = hash;
-    v.failure_wait = [](const std::string&) { return Duration{}; };
+    v.failure_delay = [](const std::string&) { return Duration{}; };
     return v;
   }
 
@@ -62,7 +62,7 @@ struct World {
   }
 
   void apply(const DaemonPlan& plan) {
-    for (const std::string& node : plan.new_on) {
+    for (const std::string& node : plan.create_on) {
       REQUIRE(nodes.at(node) == 2);
       Value pod = daemon_pod(*view().set, hash, node);
       const std::string name = "p" + std::to_string(next++);
@@ -133,7 +133,7 @@ TEST_CASE("a DaemonSet keeps its promises in any state, and settles") {
       }
     }
     const DaemonPlan plan = plan_daemon_set(w.view(), kNow);
-    REQUIRE(plan.new_on.empty());
+    REQUIRE(plan.create_on.empty());
     REQUIRE(plan.removed.empty());
     std::map<std::string, int> on;
     for (const auto& [name, pod] : w.pods) {

@@ -81,8 +81,8 @@ struct World {
     const Rollout r = view();
     const std::int64_t were_available = available();
     scale(r, plan_rolling(r));
-    const std::int64_t least = r.wanted() - r.max_unavailable();
-    REQUIRE(available() >= std::min(were_available, least));
+    const std::int64_t minimum = r.wanted() - r.max_unavailable();
+    REQUIRE(available() >= std::min(were_available, minimum));
     REQUIRE(view().total() <= std::max(before.total(), r.wanted() + r.max_surge()));
   }
 };

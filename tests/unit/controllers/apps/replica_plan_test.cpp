@@ -66,7 +66,7 @@ TEST_CASE("a scale-down takes the least loss first") {
     for (const bool swapped : {false, true}) {
       std::vector<ObjectPtr> pods{pod(row.goes), pod(row.stays)};
       if (swapped) std::swap(pods[0], pods[1]);
-      const auto victims = choose_victims(pods, 1, crowd, kNow);
+      const auto victims = pods_to_delete(pods, 1, crowd, kNow);
       REQUIRE(victims.size() == 1);
       CHECK(victims[0]->name() == row.goes.name);
     }

@@ -79,10 +79,10 @@ TEST_CASE("who gets which certificate without a person's word") {
   for (const Row& row : rows) {
     INFO(row.signer << " " << row.who << " " << row.common_name << " " << row.names);
     const Value request = request_of(row);
-    const pki::SigningRequest wanted = wanted_of(row);
+    const pki::SigningRequest desired = wanted_of(row);
     const auto taken = [](const std::string& ip) { return ip == "10.43.0.1"; };
-    CHECK(certificate_for(request, wanted).has_value() == row.may_sign);
-    CHECK(approval(request, wanted, taken).has_value() == row.approved);
+    CHECK(certificate_for(request, desired).has_value() == row.may_sign);
+    CHECK(approval(request, desired, taken).has_value() == row.approved);
   }
 }
 

@@ -40,8 +40,8 @@ std::int64_t proposed(std::string_view kinds, std::initializer_list<std::int64_t
   goal.resource = "cpu";
   goal.utilization = target;
   const auto there = pods(kinds);
-  return propose_for_pods(there, samples(used), static_cast<std::int64_t>(kinds.size()), goal, {},
-                          kNow)
+  return replicas_for_pods(there, samples(used), static_cast<std::int64_t>(kinds.size()), goal, {},
+                           kNow)
       .value()
       .replicas;
 }
@@ -67,20 +67,20 @@ TEST_CASE("why nothing can be proposed") {
   goal.utilization = 50;
   goal.container = "other";
   const auto there = pods("R");
-  CHECK(propose_for_pods({}, {}, 1, goal, {}, kNow).error().message ==
+  CHECK(replicas_for_pods({}, {}, 1, goal, {}, kNow).error().message ==
         "no pods returned by selector while calculating replica count");
-  CHECK(propose_for_pods(there, {}, 1, goal, {}, kNow).error().message ==
+  CHECK(replicas_for_pods(there, {}, 1, goal, {}, kNow).error().message ==
         "did not receive metrics for targeted pods (pods might be unready)");
-  CHECK(propose_for_pods(there, samples({1}), 1, goal, {}, kNow).error().message ==
+  CHECK(replicas_for_pods(there, samples({1}), 1, goal, {}, kNow).error().message ==
         "container other not found in Pod a");
 }
 
 TEST_CASE("one number for all pods") {
-  CHECK(propose_for_value(200, 100, 3, 3, {}).replicas == 6);
-  CHECK(propose_for_value(105, 100, 3, 3, {}).replicas == 3);
-  CHECK(propose_for_value(250, 100, 0, 0, {}).replicas == 3);
-  CHECK(propose_for_average(250, 100, 1, {}).replicas == 3);
-  CHECK(propose_for_average(210, 100, 2, {}).replicas == 2);
+  CHECK(replicas_for_value(200, 100, 3, 3, {}).replicas == 6);
+  CHECK(replicas_for_value(105, 100, 3, 3, {}).replicas == 3);
+  CHECK(replicas_for_value(250, 100, 0, 0, {}).replicas == 3);
+  CHECK(replicas_for_average(250, 100, 1, {}).replicas == 3);
+  CHECK(replicas_for_average(210, 100, 2, {}).replicas == 2);
 }
 
 TEST_CASE("how fast the number of replicas changes") {
@@ -123,12 +123,12 @@ TEST_CASE("limits never turn a change round") {
     std::int64_t current = s["minReplicas"].as_int();
     WallTime now = kNow;
     for (int step = 0; step < 40; ++step) {
-      const std::int64_t wanted = below(50);
-      const std::int64_t next = limit_scaling(s, current, wanted, history, now).replicas;
+      const std::int64_t desired = below(50);
+      const std::int64_t next = limit_scaling(s, current, desired, history, now).replicas;
       REQUIRE(next >= s["minReplicas"].as_int());
       REQUIRE(next <= s["maxReplicas"].as_int());
-      if (wanted >= current) REQUIRE(next >= current);
-      if (wanted <= current) REQUIRE(next <= current);
+      if (desired >= current) REQUIRE(next >= current);
+      if (desired <= current) REQUIRE(next <= current);
       if (next != current) {
         auto& changes = next > current ? history.added : history.removed;
         changes.push_back({now, std::abs(next - current)});

@@ -83,7 +83,7 @@ spec: {schedule: "* * * * *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}}
   CHECK(again.job.is_null());
   CHECK(again.status["lastScheduleTime"].as_string() == "2026-01-01T00:10:00Z");
   CHECK(again.status["active"].size() == 1);
-  CHECK(again.look_again == 30s);
+  CHECK(again.requeue_after == 30s);
 }
 
 TEST_CASE("a schedule that no calendar knows is told of") {

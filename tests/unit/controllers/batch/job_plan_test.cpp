@@ -222,10 +222,10 @@ TEST_CASE("a failure policy's first matching rule counts") {
 - {action: Ignore, onPodConditions: [{type: DisruptionTarget, status: "True"}]}
 - {action: FailJob, onExitCodes: {containerName: main, operator: In, values: [42]}}
 - {action: FailIndex, onExitCodes: {operator: NotIn, values: [1, 2]}})");
-  using enum FailureVerdict::Action;
+  using enum FailurePolicyMatch::Action;
   struct Row {
     const char* status;
-    FailureVerdict::Action action;
+    FailurePolicyMatch::Action action;
   };
   const Row rows[] = {
       {"{}", count},
@@ -242,7 +242,7 @@ TEST_CASE("a failure policy's first matching rule counts") {
     const Value pod =
         Value::object({{"metadata", Value::object({{"name", "p"}, {"namespace", "n"}})},
                        {"status", *api::parse_yaml(row.status)}});
-    const FailureVerdict verdict = judge_failure(policy, pod);
+    const FailurePolicyMatch verdict = match_failure_policy(policy, pod);
     CHECK(verdict.action == row.action);
     if (row.action == fail_job) {
       CHECK(verdict.message ==

@@ -14,8 +14,8 @@ GraphNode node(std::string uid, std::vector<OwnerReference> owners) {
   return n;
 }
 
-Suspects of(std::initializer_list<const char*> uids) {
-  Suspects out;
+GcCandidates of(std::initializer_list<const char*> uids) {
+  GcCandidates out;
   for (const char* uid : uids) out.push_back({uid});
   return out;
 }
@@ -61,7 +61,7 @@ TEST_CASE("orphaning is told apart") {
   (void)graph.put(node("pod", {{"set"}}));
   GraphNode set = node("set", {});
   set.deleting = set.orphaning = true;
-  const Suspects suspects = graph.put(set);
+  const GcCandidates suspects = graph.put(set);
   REQUIRE(suspects.size() == 1);
   CHECK(suspects[0].orphan);
 }

@@ -89,9 +89,9 @@ TEST_CASE("one new endpoint touches one slice, one with room") {
 TEST_CASE("a slice that changes anyway takes new endpoints first") {
   const Value f = frame();
   const std::vector<ObjectPtr> there{slice("s1", group(0, 50)), slice("s2", group(50, 110))};
-  EndpointGroup wanted = group(0, 111);
-  wanted.endpoints[0] = endpoint(0, false);
-  const SliceChanges c = plan_slices(one(std::move(wanted)), there, f, kV4);
+  EndpointGroup desired = group(0, 111);
+  desired.endpoints[0] = endpoint(0, false);
+  const SliceChanges c = plan_slices(one(std::move(desired)), there, f, kV4);
   REQUIRE(c.update.size() == 1);
   CHECK(c.update[0]["metadata"]["name"].as_string() == "s1");
   CHECK(c.update[0]["endpoints"].size() == 51);

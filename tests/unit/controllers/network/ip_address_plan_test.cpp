@@ -39,7 +39,7 @@ TEST_CASE("a range goes when no address is left without one") {
   };
   for (const Row& row : rows) {
     CAPTURE(row.leaving->name(), row.ranges.front()->name());
-    CHECK(may_go(*row.leaving, row.ranges, addresses) == row.may);
+    CHECK(can_delete(*row.leaving, row.ranges, addresses) == row.may);
   }
 }
 

@@ -56,7 +56,7 @@ TEST_CASE("who came first keeps the port") {
         yaml("{metadata: {creationTimestamp: '" + std::string(time) + "', uid: " + uid + "}}"));
   };
   const ObjectPtr early = at("2026-01-01T00:00:00Z", "b"), late = at("2026-01-01T00:00:01Z", "a");
-  CHECK(came_first(*early, *late));
-  CHECK_FALSE(came_first(*late, *early));
-  CHECK(came_first(*at("2026-01-01T00:00:00Z", "a"), *early));
+  CHECK(is_older(*early, *late));
+  CHECK_FALSE(is_older(*late, *early));
+  CHECK(is_older(*at("2026-01-01T00:00:00Z", "a"), *early));
 }

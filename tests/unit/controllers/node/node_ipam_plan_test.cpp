@@ -39,27 +39,26 @@ std::vector<NodeInUse> nodes_of(const std::string& text) {
 }
 
 // Returns the allocations when all these nodes appear at once, and any conflicting CIDRs.
-std::string plan(const AddressRange& cluster, const std::vector<NodeInUse>& nodes,
-                 std::uint32_t next) {
-  RangeBook book(cluster, 24);
+std::string plan(const Cidr& cluster, const std::vector<NodeInUse>& nodes, std::uint32_t next) {
+  CidrAllocator allocator(cluster, 24);
   std::vector<NodeInUse> without;
   std::set<std::uint32_t> haunted;
   std::string doubled;
   for (const NodeInUse& n : nodes) {
     if (!n.node) {
-      for (const std::string& ip : n.pod_ips) haunted.insert(book.number_of(ip).value());
+      for (const std::string& ip : n.pod_ips) haunted.insert(allocator.number_of(ip).value());
       continue;
     }
-    if (const auto both = book.set(n.node)) {
+    if (const auto both = allocator.set(n.node)) {
       doubled += both->second->name() + "~" + both->first->name() + " ";
     }
     if ((*n.node)["spec"]["podCIDRs"].empty()) without.push_back(n);
   }
-  const RangePlan plan =
-      book.give(without, next, [&](std::uint32_t number) { return haunted.contains(number); });
+  const CidrPlan plan =
+      allocator.give(without, next, [&](std::uint32_t number) { return haunted.contains(number); });
   std::string out;
   for (const auto& [node, range] : plan.give) out += node->name() + "=" + range.to_string() + " ";
-  for (const auto& node : plan.left_out) out += node->name() + "=none ";
+  for (const auto& node : plan.omitted) out += node->name() + "=none ";
   return out + doubled + std::to_string(plan.next);
 }
 
@@ -102,7 +101,7 @@ TEST_CASE("ranges are given to nodes") {
   };
   for (const Row& row : rows) {
     INFO(row.nodes << " from " << row.next);
-    const auto cluster = AddressRange::parse("10.42.0.0/22");
+    const auto cluster = Cidr::parse("10.42.0.0/22");
     REQUIRE(cluster.has_value());
     CHECK(plan(*cluster, nodes_of(row.nodes), row.next) == row.want);
   }
@@ -110,7 +109,7 @@ TEST_CASE("ranges are given to nodes") {
 
 TEST_CASE("a small cluster CIDR is one node's range") {
   const auto given = [](const char* cluster, const char* nodes) {
-    return plan(*AddressRange::parse(cluster), nodes_of(nodes), 0);
+    return plan(*Cidr::parse(cluster), nodes_of(nodes), 0);
   };
   CHECK(given("10.42.0.128/25", "a b") == "a=10.42.0.128/25 b=none 0");
   CHECK(given("10.42.7.9/24", "a b") == "a=10.42.7.0/24 b=none 0");
@@ -119,12 +118,12 @@ TEST_CASE("a small cluster CIDR is one node's range") {
 
 TEST_CASE("IPv6 ranges are divided likewise") {
   const auto given = [](const char* cluster, std::uint8_t length, const char* nodes) {
-    RangeBook book(*AddressRange::parse(cluster), length);
+    CidrAllocator allocator(*Cidr::parse(cluster), length);
     std::string out;
     const auto list = nodes_of(nodes);
-    for (const NodeInUse& n : list) book.set(n.node);
+    for (const NodeInUse& n : list) allocator.set(n.node);
     const std::vector<NodeInUse> last = {list.back()};
-    const auto plan = book.give(last, 0, [](std::uint32_t) { return false; });
+    const auto plan = allocator.give(last, 0, [](std::uint32_t) { return false; });
     return plan.give.empty() ? "none" : plan.give.front().second.to_string();
   };
   CHECK(given("fd00:42::/56", 64, "a") == "fd00:42::/64");
@@ -135,32 +134,32 @@ TEST_CASE("IPv6 ranges are divided likewise") {
 }
 
 TEST_CASE("a range is free again when its node is gone") {
-  RangeBook book(*AddressRange::parse("10.42.0.0/23"), 24);
+  CidrAllocator allocator(*Cidr::parse("10.42.0.0/23"), 24);
   const auto nodes = nodes_of("a=10.42.0.0/24 b=10.42.1.0/24 c");
-  for (const NodeInUse& n : nodes) CHECK(!book.set(n.node));
+  for (const NodeInUse& n : nodes) CHECK(!allocator.set(n.node));
   const std::vector<NodeInUse> last = {nodes[2]};
   const auto quiet = [](std::uint32_t) { return false; };
-  CHECK(book.give(last, 0, quiet).left_out.size() == 1);
-  book.remove("b");
-  const RangePlan plan = book.give(last, 0, quiet);
+  CHECK(allocator.give(last, 0, quiet).omitted.size() == 1);
+  allocator.remove("b");
+  const CidrPlan plan = allocator.give(last, 0, quiet);
   REQUIRE(plan.give.size() == 1);
   CHECK(plan.give.front().second.to_string() == "10.42.1.0/24");
-  CHECK(book.give(nodes_of("d"), 0, quiet).left_out.size() == 1);  // until it says otherwise
+  CHECK(allocator.give(nodes_of("d"), 0, quiet).omitted.size() == 1);  // until it says otherwise
 }
 
 TEST_CASE("ranges as text") {
   for (const char* same : {"10.42.0.0/16", "0.0.0.0/0", "255.255.255.255/32", "10.0.0.128/25",
                            "fd00:42::/56", "::/0"}) {
-    const auto range = AddressRange::parse(same);
+    const auto range = Cidr::parse(same);
     INFO(same);
     REQUIRE(range.has_value());
     CHECK(range->to_string() == same);
   }
-  CHECK(AddressRange::parse("10.42.3.7")->to_string() == "10.42.3.7/32");
-  CHECK(AddressRange::parse("10.42.3.7/20")->to_string() == "10.42.0.0/20");
+  CHECK(Cidr::parse("10.42.3.7")->to_string() == "10.42.3.7/32");
+  CHECK(Cidr::parse("10.42.3.7/20")->to_string() == "10.42.0.0/20");
   for (const char* bad : {"", "ten", "10.42", "10.42.0.0/", "10.42.0.0/33", "10.42.0.256/24",
                           "10.42.0.0/24 ", "10.42.0.0/2x", "fd00::/129", "10..0.0/8"}) {
     INFO(bad);
-    CHECK_FALSE(AddressRange::parse(bad).has_value());
+    CHECK_FALSE(Cidr::parse(bad).has_value());
   }
 }

@@ -55,7 +55,7 @@ TEST_CASE("a silent node's report becomes unknown, once") {
       R"({"metadata":{"creationTimestamp":"2025-01-01T00:00:00Z"},"status":{"conditions":[
           {"type":"Ready","status":"True","lastHeartbeatTime":"2025-02-02T00:00:00Z"},
           {"type":"NetworkUnavailable","status":"False"}]}})");
-  const Value status = silent_status(node, kNow);
+  const Value status = unknown_status(node, kNow);
   CHECK(api::find_condition(status, "Ready")["reason"].as_string() == "NodeStatusUnknown");
   CHECK(api::find_condition(status, "Ready")["lastHeartbeatTime"].as_string() ==
         "2025-02-02T00:00:00Z");
@@ -63,7 +63,7 @@ TEST_CASE("a silent node's report becomes unknown, once") {
         "NodeStatusNeverUpdated");
   CHECK(api::find_condition(status, "NetworkUnavailable")["status"].as_string() == "False");
   node.set("status", status);
-  CHECK(silent_status(node, kNow + 1h) == status);
+  CHECK(unknown_status(node, kNow + 1h) == status);
 }
 
 TEST_CASE("zones") {

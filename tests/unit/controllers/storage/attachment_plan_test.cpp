@@ -21,9 +21,9 @@ TEST_CASE("volumes are attached for pods, and detached when the node has let go"
   const Attachable a = disk("a");
   const Attachable b = disk("b");
   const ObjectPtr has_b = attached(b, "n1");
-  const auto wants = [](std::vector<Attachable> wanted, std::vector<ObjectPtr> present,
+  const auto wants = [](std::vector<Attachable> desired, std::vector<ObjectPtr> present,
                         std::set<std::string> in_use) {
-    return plan_attachments("n1", wanted, present, in_use);
+    return plan_attachments("n1", desired, present, in_use);
   };
   const AttachmentPlan fresh = wants({a, b, a}, {has_b}, {});
   REQUIRE(fresh.attach.size() == 1);
@@ -40,20 +40,20 @@ TEST_CASE("volumes are attached for pods, and detached when the node has let go"
 TEST_CASE("whatever the state, no volume in use is detached and each wanted one is attached") {
   SeededRandom random(7);
   for (int round = 0; round < 500; ++round) {
-    std::vector<Attachable> wanted;
+    std::vector<Attachable> desired;
     std::vector<ObjectPtr> present;
     std::set<std::string> in_use;
     for (const char* handle : {"a", "b", "c", "d", "e"}) {
-      if (random.below(2) == 0) wanted.push_back(disk(handle));
+      if (random.below(2) == 0) desired.push_back(disk(handle));
       if (random.below(2) == 0) present.push_back(attached(disk(handle), "n"));
       if (random.below(2) == 0) in_use.insert(disk(handle).unique_name());
     }
-    const AttachmentPlan plan = plan_attachments("n", wanted, present, in_use);
+    const AttachmentPlan plan = plan_attachments("n", desired, present, in_use);
     std::set<std::string> after;
     for (const ObjectPtr& p : present) after.insert(p->name());
     for (const ObjectPtr& gone : plan.detach) after.erase(gone->name());
     for (const Attachable& v : plan.attach) CHECK(after.insert(attachment_name(v, "n")).second);
-    for (const Attachable& v : wanted) CHECK(after.contains(attachment_name(v, "n")));
+    for (const Attachable& v : desired) CHECK(after.contains(attachment_name(v, "n")));
     for (const ObjectPtr& gone : plan.detach) {
       for (const char* handle : {"a", "b", "c", "d", "e"}) {
         const bool same = attachment_name(disk(handle), "n") == gone->name();

@@ -15,13 +15,13 @@ TEST_CASE("requests go out whole and connections are used again") {
       ClientRequest request = get(url_of(server, "/echo?a=1&b=%20"));
       request.method = method;
       request.body = method == Method::get ? "" : std::string(100'000, 'e');
-      auto answer = co_await client.request(request);
-      REQUIRE(answer.has_value());
-      CHECK(answer->status == 200);
-      CHECK(answer->body == request.body);
-      CHECK(answer->headers.get("x-method") == name_of(method));
-      CHECK(answer->headers.get("X-Query") == "a=1&b=%20");
-      CHECK(answer->headers.get("X-Peer") == "127.0.0.1");
+      auto response = co_await client.request(request);
+      REQUIRE(response.has_value());
+      CHECK(response->status == 200);
+      CHECK(response->body == request.body);
+      CHECK(response->headers.get("x-method") == name_of(method));
+      CHECK(response->headers.get("X-Query") == "a=1&b=%20");
+      CHECK(response->headers.get("X-Peer") == "127.0.0.1");
     }
     CHECK(server.connections() == 1);
     auto missing = co_await client.request(get(url_of(server, "/nowhere")));
@@ -79,8 +79,8 @@ TEST_CASE("a kept connection that the server closed is replaced") {
       ClientRequest request = get(url_of(server, "/echo"));
       request.method = Method::post;
       request.body = "x";
-      auto answer = co_await client.request(request);
-      REQUIRE(answer.has_value());
+      auto response = co_await client.request(request);
+      REQUIRE(response.has_value());
       co_await loop.clock.sleep_for(400ms);
       CHECK(server.connections() == 0);
     }
@@ -97,7 +97,7 @@ TEST_CASE("cancelling a task cancels its request") {
   Client client(loop.env);
   bool returned = false;
   auto asker = [&]() -> Task<void> {
-    auto answer = co_await client.request(get(url_of(server, "/slow?ms=60000")));
+    auto response = co_await client.request(get(url_of(server, "/slow?ms=60000")));
     returned = true;
   };
   auto body = [&]() -> Task<void> {
@@ -124,9 +124,9 @@ TEST_CASE("a server that refuses early is heard although the body was not all se
     ClientRequest request = get(url_of(server, "/echo"));
     request.method = Method::post;
     request.body = std::string(8 * 1024 * 1024, 'x');
-    auto answer = co_await client.request(request);
-    REQUIRE(answer.has_value());
-    CHECK(answer->status == 413);
+    auto response = co_await client.request(request);
+    REQUIRE(response.has_value());
+    CHECK(response->status == 413);
     co_await server.stop(0s);
   };
   REQUIRE(server.listen().has_value());

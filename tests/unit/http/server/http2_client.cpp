@@ -12,13 +12,13 @@ struct Http2Client::Callbacks {
   static int header(nghttp2_session* /*session*/, const nghttp2_frame* frame,
                     const std::uint8_t* name, std::size_t name_size, const std::uint8_t* value,
                     std::size_t value_size, std::uint8_t /*flags*/, void* self) {
-    Answer& answer = client(self).answers_[frame->hd.stream_id];
+    Reply& response = client(self).answers_[frame->hd.stream_id];
     std::string key(reinterpret_cast<const char*>(name), name_size);
     std::string text(reinterpret_cast<const char*>(value), value_size);
     if (key == ":status") {
-      answer.status = std::stoi(text);
+      response.status = std::stoi(text);
     } else {
-      answer.headers.add(std::move(key), std::move(text));
+      response.headers.add(std::move(key), std::move(text));
     }
     return 0;
   }
@@ -29,9 +29,9 @@ struct Http2Client::Callbacks {
   }
   static int closed(nghttp2_session* /*session*/, std::int32_t stream, std::uint32_t error,
                     void* self) {
-    Answer& answer = client(self).answers_[stream];
-    answer.ended = true;
-    answer.error = error;
+    Reply& response = client(self).answers_[stream];
+    response.ended = true;
+    response.error = error;
     return 0;
   }
   static int frame_received(nghttp2_session* /*session*/, const nghttp2_frame* frame, void* self) {
@@ -115,8 +115,8 @@ std::int32_t Http2Client::submit(std::string_view method, std::string_view path,
   return stream;
 }
 
-std::int32_t Http2Client::ask(std::string_view method, std::string_view path, std::string body,
-                              const Headers& headers) {
+std::int32_t Http2Client::send_request(std::string_view method, std::string_view path,
+                                       std::string body, const Headers& headers) {
   nghttp2_data_provider provider{};
   provider.read_callback = Callbacks::body;
   const std::int32_t stream = submit(method, path, headers, body.empty() ? nullptr : &provider);
@@ -124,7 +124,7 @@ std::int32_t Http2Client::ask(std::string_view method, std::string_view path, st
   return stream;
 }
 
-std::int32_t Http2Client::ask_halfway(std::string_view path) {
+std::int32_t Http2Client::query_halfway(std::string_view path) {
   nghttp2_data_provider provider{};
   provider.source.fd = 1;
   provider.read_callback = Callbacks::body;
@@ -136,7 +136,7 @@ void Http2Client::reset(std::int32_t stream) {
 }
 
 void Http2Client::consume(std::int32_t stream) {
-  Answer& a = answers_[stream];
+  Reply& a = answers_[stream];
   nghttp2_session_consume(session_, stream, a.body.size());
   a.body.clear();
 }

@@ -15,7 +15,7 @@ class Http2Client {
   Http2Client(Env env, std::uint16_t port, bool patient = false);
   ~Http2Client();
 
-  struct Answer {
+  struct Reply {
     int status = 0;
     Headers headers;
     std::string body;
@@ -25,14 +25,14 @@ class Http2Client {
 
   Task<bool> connect();  // false unless the server chose HTTP/2
   // Both return the stream, which answers() knows. The request leaves with the next until().
-  std::int32_t get(std::string_view path) { return ask("GET", path, "", {}); }
-  std::int32_t ask(std::string_view method, std::string_view path, std::string body,
-                   const Headers& headers);
+  std::int32_t get(std::string_view path) { return send_request("GET", path, "", {}); }
+  std::int32_t send_request(std::string_view method, std::string_view path, std::string body,
+                            const Headers& headers);
   // Announces a body and never sends it.
-  std::int32_t ask_halfway(std::string_view path);
+  std::int32_t query_halfway(std::string_view path);
   void reset(std::int32_t stream);
   void consume(std::int32_t stream);  // what has come of the body: more may follow
-  Answer& answer(std::int32_t stream) { return answers_[stream]; }
+  Reply& answer(std::int32_t stream) { return answers_[stream]; }
   nghttp2_session* session() noexcept { return session_; }
 
   // Talks until `condition` holds; false when it does not within 15 seconds, or the server has
@@ -58,7 +58,7 @@ class Http2Client {
   Scratch scratch_;
   Stream stream_;
   nghttp2_session* session_ = nullptr;
-  std::map<std::int32_t, Answer> answers_;
+  std::map<std::int32_t, Reply> answers_;
   std::map<std::int32_t, std::string> bodies_;  // that are still to send
   Outgoing unsent_;
   int goaway_ = -1;

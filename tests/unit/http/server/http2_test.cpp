@@ -44,16 +44,16 @@ TEST_CASE("HTTP/2 answers as HTTP/1.1 does") {
                 Headers headers;
                 headers.add("cookie", "a=1");
                 headers.add("cookie", "b=2");
-                const auto echo = c.ask("POST", "/echo?a=b%20c&d", body, headers);
+                const auto echo = c.send_request("POST", "/echo?a=b%20c&d", body, headers);
                 const auto hello = c.get("/hello");
-                const auto head = c.ask("HEAD", "/bytes?n=5", "", {});
+                const auto head = c.send_request("HEAD", "/bytes?n=5", "", {});
                 const auto large = c.get("/bytes?n=5000000");
                 Headers gzip;
                 gzip.add("accept-encoding", "gzip");
-                const auto packed = c.ask("GET", "/list?n=100000", "", gzip);
+                const auto packed = c.send_request("GET", "/list?n=100000", "", gzip);
                 const auto none = c.get("/none");
                 const auto broken = c.get("/throw");
-                const auto upgrade = c.ask("POST", "/upgrade", "", {});
+                const auto upgrade = c.send_request("POST", "/upgrade", "", {});
                 const std::vector<std::int32_t> all{echo,   hello, head,   large,
                                                     packed, none,  broken, upgrade};
                 for (const std::int32_t stream : all) {
@@ -131,7 +131,7 @@ TEST_CASE("HTTP/2 streams end properly, or visibly not") {
   with_server(tls_options(), false, [](Loop&, TestHandler&, Server&, Http2Client& c) -> Task<void> {
     const auto whole = c.get("/stream?n=3");
     const auto cut = c.get("/abort?n=1");
-    const auto head = c.ask("HEAD", "/stream?n=3", "", {});
+    const auto head = c.send_request("HEAD", "/stream?n=3", "", {});
     const std::vector<std::int32_t> all{whole, cut, head};
     for (const std::int32_t stream : all) CHECK(co_await c.until_ended(stream));
     CHECK(c.answer(whole).body == "head\npart 0\npart 1\npart 2\n");
@@ -174,17 +174,17 @@ TEST_CASE("HTTP/2 requests that are too large or too slow are refused") {
   options.limits.body_stall = 200ms;
   with_server(options, false,
               [](Loop&, TestHandler& handler, Server&, Http2Client& c) -> Task<void> {
-                const auto body = c.ask("POST", "/echo", std::string(200'000, 'x'), {});
+                const auto body = c.send_request("POST", "/echo", std::string(200'000, 'x'), {});
                 Headers headers;
                 for (int i = 0; i < 30; ++i)
                   headers.add("x-" + std::to_string(i), std::string(1000, 'h'));
-                const auto header = c.ask("GET", "/hello", "", headers);
+                const auto header = c.send_request("GET", "/hello", "", headers);
                 CHECK(co_await c.until_ended(body));
                 CHECK(co_await c.until_ended(header));
                 CHECK(c.answer(body).status == 413);
                 CHECK(c.answer(body).body == "Request entity too large: limit exceeded\n");
                 CHECK(c.answer(header).status == 431);
-                const auto slow = c.ask_halfway("/echo");
+                const auto slow = c.query_halfway("/echo");
                 CHECK(co_await c.until_ended(slow));
                 CHECK(c.answer(slow).status == 408);
                 CHECK(handler.handled == 0);
@@ -268,8 +268,8 @@ TEST_CASE("an idle HTTP/2 connection is closed with a word") {
 TEST_CASE("HTTP/2 bodies that their handlers read hold up no others") {
   with_server(tls_options(), false, [](Loop&, TestHandler&, Server&, Http2Client& c) -> Task<void> {
     const std::string body(5'000'000, 'x');
-    const auto whole = c.ask("POST", "/read?most=100000000", body, {});
-    const auto part = c.ask("POST", "/read?most=100000", body, {});
+    const auto whole = c.send_request("POST", "/read?most=100000000", body, {});
+    const auto part = c.send_request("POST", "/read?most=100000", body, {});
     const auto hello = c.get("/hello");
     for (const std::int32_t stream : {whole, part, hello}) {
       const bool ended = co_await c.until_ended(stream);

@@ -8,7 +8,9 @@ namespace {
 
 const std::string kGet = "GET /hello HTTP/1.1\r\nHost: h\r\n\r\n";
 
-std::string status_line(const std::string& answer) { return answer.substr(0, answer.find("\r\n")); }
+std::string status_line(const std::string& response) {
+  return response.substr(0, response.find("\r\n"));
+}
 
 }  // namespace
 
@@ -18,7 +20,7 @@ TEST_CASE("whatever garbage comes in, the answer is a refusal and the server sta
   ServerOptions options = plain_options();
   options.limits.body_bytes = 1000;
   options.limits.header_bytes = 2000;
-  options.format_refusal = [](const Refusal& r) {
+  options.format_rejection = [](const Rejection& r) {
     return Response::make(r.status, "application/json",
                           {Buffer("{\"why\":\"" + r.message + "\"}")});
   };
@@ -47,17 +49,17 @@ TEST_CASE("whatever garbage comes in, the answer is a refusal and the server sta
       CAPTURE(row.text.substr(0, 60));
       RawClient client(loop.env, server.port());
       co_await client.send(row.text);
-      const std::string answer = co_await client.read_all();
-      CHECK(status_line(answer) == row.status);
-      CHECK(answer.find("Connection: close") != std::string::npos);
-      CHECK(answer.find("{\"why\":") != std::string::npos);
+      const std::string response = co_await client.read_all();
+      CHECK(status_line(response) == row.status);
+      CHECK(response.find("Connection: close") != std::string::npos);
+      CHECK(response.find("{\"why\":") != std::string::npos);
       CHECK(client.ended());
     }
     CHECK(handler.handled == 0);
     RawClient client(loop.env, server.port());
     co_await client.send(kGet);
-    const std::string answer = co_await client.read(10);
-    CHECK(answer == "HTTP/1.1 2");
+    const std::string response = co_await client.read(10);
+    CHECK(response == "HTTP/1.1 2");
     co_await server.stop(0s);
   };
   REQUIRE(server.listen().has_value());
@@ -88,8 +90,8 @@ TEST_CASE("keep-alive, pipelining, HEAD, 100-continue and HTTP/1.0") {
     const std::string go_on = co_await patient.read(25);
     CHECK(go_on == "HTTP/1.1 100 Continue\r\n\r\n");
     co_await patient.send("body");
-    const std::string answer = co_await patient.read_all(200ms);
-    CHECK(answer.ends_with("\r\n\r\nbody"));
+    const std::string response = co_await patient.read_all(200ms);
+    CHECK(response.ends_with("\r\n\r\nbody"));
     CHECK_FALSE(patient.ended());
 
     RawClient old(loop.env, server.port());
@@ -100,8 +102,8 @@ TEST_CASE("keep-alive, pipelining, HEAD, 100-continue and HTTP/1.0") {
 
     RawClient kept(loop.env, server.port());
     co_await kept.send("GET /hello HTTP/1.0\r\nConnection: keep-alive\r\n\r\n");
-    const std::string kept_answer = co_await kept.read_all(200ms);
-    CHECK(kept_answer.find("Connection: keep-alive") != std::string::npos);
+    const std::string kept_response = co_await kept.read_all(200ms);
+    CHECK(kept_response.find("Connection: keep-alive") != std::string::npos);
     CHECK_FALSE(kept.ended());
     co_await server.stop(0s);
   };
@@ -131,8 +133,8 @@ TEST_CASE("slow and silent clients lose their connection") {
     for (const Row& row : rows) {
       RawClient client(loop.env, server.port());
       co_await client.send(row.text);
-      const std::string answer = co_await client.read_all();
-      CHECK(status_line(answer) == row.expected);
+      const std::string response = co_await client.read_all();
+      CHECK(status_line(response) == row.expected);
       CHECK(client.ended());
     }
     // A byte now and then does not stretch the time for the header.
@@ -157,8 +159,8 @@ TEST_CASE("a client that has said all may still hear the answer; one that left c
     RawClient half(loop.env, server.port());
     co_await half.send("GET /slow?ms=100 HTTP/1.1\r\nHost: h\r\n\r\n");
     half.finish();
-    const std::string answer = co_await half.read_all();
-    CHECK(answer.ends_with("slow\n"));
+    const std::string response = co_await half.read_all();
+    CHECK(response.ends_with("slow\n"));
     CHECK(half.ended());
 
     handler.wait_finished = false;
@@ -191,8 +193,8 @@ TEST_CASE("handlers that fail answer 500, and the connection bound holds") {
     for (const char* path : {"/none", "/throw"}) {
       RawClient client(loop.env, server.port());
       co_await client.send("GET " + std::string(path) + " HTTP/1.1\r\nHost: h\r\n\r\n");
-      const std::string answer = co_await client.read(12);
-      CHECK(answer == "HTTP/1.1 500");
+      const std::string response = co_await client.read(12);
+      CHECK(response == "HTTP/1.1 500");
     }
     RawClient first(loop.env, server.port());
     RawClient second(loop.env, server.port());

@@ -16,7 +16,7 @@ namespace {
 // Tells what it hears, one line an event, and repeats data on the next channel.
 class Parrot final : public Handler {
  public:
-  Parrot(Env env, MessageForm form) : env_(env), form_(form) {}
+  Parrot(Env env, Subprotocol form) : env_(env), form_(form) {}
   Task<void> handle(Request request, Exchange& exchange) override {
     auto socket = co_await WebSocket::accept(env_, std::move(request), &exchange,
                                              std::string(form_.protocol));
@@ -41,7 +41,7 @@ class Parrot final : public Handler {
 
  private:
   Env env_;
-  MessageForm form_;
+  Subprotocol form_;
 };
 
 using ClientSocket = ws::stream<asio::ip::tcp::socket>;
@@ -51,9 +51,9 @@ Task<void> connect(ClientSocket* socket, std::uint16_t port, std::string protoco
                                               asio::use_awaitable);
   auto ask = [protocol](ws::request_type& r) { r.set("Sec-WebSocket-Protocol", protocol); };
   socket->set_option(ws::stream_base::decorator(std::move(ask)));
-  ws::response_type answer;
-  co_await socket->async_handshake(answer, "localhost", "/", asio::use_awaitable);
-  CHECK(answer["Sec-WebSocket-Protocol"] == protocol);
+  ws::response_type response;
+  co_await socket->async_handshake(response, "localhost", "/", asio::use_awaitable);
+  CHECK(response["Sec-WebSocket-Protocol"] == protocol);
 }
 
 Task<std::string> hear(ClientSocket* socket) {
@@ -137,9 +137,9 @@ TEST_CASE("a request that is no WebSocket handshake is answered") {
     Client client(l->env);
     ClientRequest request = get(url_of(*s, "/"));
     request.headers.add("Upgrade", "websocket");  // without a key
-    const auto answer = co_await client.request(std::move(request));
-    REQUIRE(answer.has_value());
-    CHECK(answer->status == 400);
+    const auto response = co_await client.request(std::move(request));
+    REQUIRE(response.has_value());
+    CHECK(response->status == 400);
     co_await s->stop();
   };
   loop.run(talk(&loop, &server));

@@ -68,7 +68,7 @@ TEST_CASE("plug-ins are asked for the images they know, and their answers kept")
   skiff::test::FakeClient api(loop.env);
   skiff::test::Tasks tasks(loop);
   CredentialProviders providers(loop.env, api, std::move(*read));
-  const api::ObjectPtr pod = api::Object::make(made::pod("{}"));
+  const api::ObjectPtr pod = api::Object::make(builders::pod("{}"));
   const auto user_of = [&](const std::string& image) {
     std::string user = "nobody";
     bool done = false;

@@ -30,7 +30,7 @@ TEST_CASE("nodes that say they have an image are asked for its layers first") {
       node("played", "10.0.0.5", "hub.test/web:1", "True", "{skiff.io/simulated: 'true'}"),
       node("six", "fd00::6", "hub.test/web:2"),
   };
-  CHECK(neighbours_for("hub.test/web", nodes, "own") ==
+  CHECK(peers_for("hub.test/web", nodes, "own") ==
         std::vector<std::string>{"https://10.0.0.3:10250", "https://[fd00::6]:10250",
                                  "https://10.0.0.2:10250"});
 }

@@ -30,7 +30,7 @@ TEST_CASE("pods that this node cannot run") {
   };
   for (const Row& row : rows) {
     INFO(row.spec);
-    const auto no = refuse(made::pod(row.spec));
+    const auto no = check_admission(builders::pod(row.spec));
     CHECK((no ? no->reason : "") == row.reason);
   }
 }
@@ -47,7 +47,7 @@ TEST_CASE("what a pod asks for at its worst moment") {
       "{resources: {requests: {cpu: 200m}}}], initContainers: [{resources: {requests: {cpu: 150m, "
       "memory: 5Mi}}}, {restartPolicy: Always, resources: {requests: {cpu: 50m, memory: 1Mi}}},"
       "{resources: {requests: {cpu: 400m}}}]}";
-  const Amounts amounts = requests_of(made::pod(spec));
+  const Amounts amounts = requests_of(builders::pod(spec));
   CHECK(amounts.cpu_milli == 460);  // the last init container beside the sidecar, and the overhead
   CHECK(amounts.memory_bytes == 5 << 20);
 }
@@ -55,44 +55,44 @@ TEST_CASE("what a pod asks for at its worst moment") {
 TEST_CASE("a node promises what it has, once") {
   const std::map<std::string, std::string> allocatable = {
       {"cpu", "2"}, {"memory", "1Gi"}, {"pods", "3"}};
-  Ledger ledger(allocatable);
-  using Kind = Ledger::Answer::Kind;
-  ledger.promise("a", {1500, 100});
-  CHECK(ledger.ask("b", {500, 0}).kind == Kind::fits);
-  CHECK(ledger.ask("b", {501, 0}).kind == Kind::full);
-  CHECK(ledger.ask("b", {501, 0}).resource == "cpu");
-  CHECK(ledger.ask("b", {501, 0}).message ==
+  AllocationManager state(allocatable);
+  using Kind = AllocationManager::AdmitResult::Kind;
+  state.reserve_resources("a", {1500, 100});
+  CHECK(state.try_allocate("b", {500, 0}).kind == Kind::fits);
+  CHECK(state.try_allocate("b", {501, 0}).kind == Kind::full);
+  CHECK(state.try_allocate("b", {501, 0}).resource == "cpu");
+  CHECK(state.try_allocate("b", {501, 0}).message ==
         "Node didn't have enough resource: cpu, requested: 501, used: 1500, capacity: 2000");
-  CHECK(ledger.ask("b", {2001, 0}).kind == Kind::never);
-  CHECK(ledger.ask("a", {2000, 100}).kind == Kind::fits);  // its own share counts once
-  CHECK(ledger.ask("b", {0, 2LL << 30}).resource == "memory");
+  CHECK(state.try_allocate("b", {2001, 0}).kind == Kind::never);
+  CHECK(state.try_allocate("a", {2000, 100}).kind == Kind::fits);  // its own share counts once
+  CHECK(state.try_allocate("b", {0, 2LL << 30}).resource == "memory");
 
-  std::string told;
-  ledger.on_room([&](const std::string& uid) {
-    told += uid;
-    if (uid == "c") ledger.promise("c", {900, 0});
+  std::string notified;
+  state.on_capacity([&](const std::string& uid) {
+    notified += uid;
+    if (uid == "c") state.reserve_resources("c", {900, 0});
   });
-  ledger.wait_for_room("b", 0);
-  ledger.wait_for_room("c", 10);
-  ledger.wait_for_room("d", 0);
-  ledger.promise("a", {1000, 100});
-  CHECK(told == "cbd");  // by priority, then in turn
-  ledger.release("a");
-  CHECK(told == "cbdbd");
+  state.wait_for_capacity("b", 0);
+  state.wait_for_capacity("c", 10);
+  state.wait_for_capacity("d", 0);
+  state.reserve_resources("a", {1000, 100});
+  CHECK(notified == "cbd");  // by priority, then in turn
+  state.release("a");
+  CHECK(notified == "cbdbd");
 }
 
 TEST_CASE("a port of the host is one pod's") {
   const std::map<std::string, std::string> allocatable;
-  Ledger ledger(allocatable);
+  AllocationManager state(allocatable);
   const auto pod = [](const std::string& port) {
-    return made::pod("{containers: [{ports: [{" + port + "}]}]}");
+    return builders::pod("{containers: [{ports: [{" + port + "}]}]}");
   };
-  CHECK(ledger.take_ports("a", pod("hostPort: 80, hostIP: 192.0.2.1")));
-  CHECK(ledger.take_ports("b", pod("hostPort: 80, hostIP: 192.0.2.2")));
-  CHECK(ledger.take_ports("c", pod("hostPort: 80, protocol: UDP")));
-  CHECK_FALSE(ledger.take_ports("d", pod("hostPort: 80")));
-  CHECK(ledger.take_ports("a", pod("hostPort: 80, hostIP: 192.0.2.1")));  // its own
-  ledger.release("a");
-  ledger.release("b");
-  CHECK(ledger.take_ports("d", pod("hostPort: 80, hostIP: 0.0.0.0")));
+  CHECK(state.reserve_ports("a", pod("hostPort: 80, hostIP: 192.0.2.1")));
+  CHECK(state.reserve_ports("b", pod("hostPort: 80, hostIP: 192.0.2.2")));
+  CHECK(state.reserve_ports("c", pod("hostPort: 80, protocol: UDP")));
+  CHECK_FALSE(state.reserve_ports("d", pod("hostPort: 80")));
+  CHECK(state.reserve_ports("a", pod("hostPort: 80, hostIP: 192.0.2.1")));  // its own
+  state.release("a");
+  state.release("b");
+  CHECK(state.reserve_ports("d", pod("hostPort: 80, hostIP: 0.0.0.0")));
 }

@@ -17,7 +17,7 @@ const sys::ResolvConf kHost{{"192.0.2.1"}, {"example.org"}, {"timeout:1"}};
 runtime::DnsConfig dns_of(std::string_view spec, const std::string& cluster_dns = "10.43.0.10") {
   Options options;
   options.cluster_dns = cluster_dns;
-  return pod_dns(made::pod(std::string(spec)), options, kHost).config;
+  return pod_dns(builders::pod(std::string(spec)), options, kHost).config;
 }
 
 }  // namespace
@@ -66,24 +66,25 @@ TEST_CASE("dnsConfig adds to the policy") {
 
 TEST_CASE("what resolvers would pass over is left out, and said") {
   Options options;
-  const auto many = pod_dns(made::pod("{dnsPolicy: None, dnsConfig: {nameservers: [192.0.2.1, "
-                                      "192.0.2.2, 192.0.2.3, 192.0.2.4]}}"),
+  const auto many = pod_dns(builders::pod("{dnsPolicy: None, dnsConfig: {nameservers: [192.0.2.1, "
+                                          "192.0.2.2, 192.0.2.3, 192.0.2.4]}}"),
                             options, kHost);
   CHECK(many.config.servers.size() == 3);
-  CHECK(many.left_out.find("nameservers") != std::string::npos);
+  CHECK(many.omitted.find("nameservers") != std::string::npos);
 
   std::string searches;
   for (int i = 0; i < 33; ++i) searches += (i == 0 ? "d" : ", d") + std::to_string(i) + ".example";
-  const auto long_list = pod_dns(
-      made::pod("{dnsPolicy: None, dnsConfig: {searches: [" + searches + "]}}"), options, kHost);
+  const auto long_list =
+      pod_dns(builders::pod("{dnsPolicy: None, dnsConfig: {searches: [" + searches + "]}}"),
+              options, kHost);
   CHECK(long_list.config.searches.size() == 32);
-  CHECK(long_list.left_out.find("search domains") != std::string::npos);
-  CHECK(pod_dns(made::pod("{}"), options, kHost).left_out.empty());
+  CHECK(long_list.omitted.find("search domains") != std::string::npos);
+  CHECK(pod_dns(builders::pod("{}"), options, kHost).omitted.empty());
 }
 
 TEST_CASE("the host's resolv.conf is normalized for pods") {
   const auto from = [](const std::string& text, const char* spec = "{dnsPolicy: Default}") {
-    return pod_dns(made::pod(spec), Options(), sys::parse_resolv_conf(text)).config;
+    return pod_dns(builders::pod(spec), Options(), sys::parse_resolv_conf(text)).config;
   };
   CHECK(from("search old.example\nsearch .").searches.empty());
   CHECK(from("search a.example. . a.example # comment").searches == Words{"a.example"});

@@ -8,19 +8,20 @@
 
 using namespace skiff;
 using namespace skiff::kubelet;
-using made::yaml;
+using builders::yaml;
 
 namespace {
 
 struct Fixture {
   skiff::test::Loop loop;
   skiff::test::FakeClient api{loop.env};
-  ObjectWatches objects{loop.env, api};
+  ObjectCache objects{loop.env, api};
 
   // The container's environment as NAME=value lines, or the error.
   std::string of(const std::string& container, EnvironmentSources sources = {}) {
-    const auto pod = api::Object::make(made::pod("{nodeName: n1, containers: [" + container + "]}",
-                                                 "{labels: {app: web}, annotations: {b: 'x\"y'}}"));
+    const auto pod =
+        api::Object::make(builders::pod("{nodeName: n1, containers: [" + container + "]}",
+                                        "{labels: {app: web}, annotations: {b: 'x\"y'}}"));
     std::optional<Result<Environment>> got;
     skiff::test::Tasks tasks(loop);
     tasks.group.spawn("make", make(pod, std::move(sources), &objects, &got));
@@ -31,7 +32,7 @@ struct Fixture {
     for (const auto& [name, value] : **got) out += name + "=" + value + "\n";
     return out;
   }
-  static Task<void> make(ObjectPtr pod, EnvironmentSources sources, ObjectWatches* objects,
+  static Task<void> make(ObjectPtr pod, EnvironmentSources sources, ObjectCache* objects,
                          std::optional<Result<Environment>>* out) {
     out->emplace(co_await make_environment(pod, "a", std::move(sources), objects));
   }
@@ -168,7 +169,7 @@ TEST_CASE("variables of services") {
 }
 
 TEST_CASE("labels and annotations as the downward API's files") {
-  const auto pod = made::pod("{}", "{labels: {b: '2', a: '1'}, annotations: {k: \"x\\ny\"}}");
+  const auto pod = builders::pod("{}", "{labels: {b: '2', a: '1'}, annotations: {k: \"x\\ny\"}}");
   CHECK(downward_field(pod, "metadata.labels", {}).value() == "a=\"1\"\nb=\"2\"");
   CHECK(downward_field(pod, "metadata.annotations", {}).value() == "k=\"x\\ny\"");
 }
@@ -204,14 +205,14 @@ TEST_CASE("security settings") {
   for (const Row& row : rows) {
     INFO(row.what);
     image.config.user = row.user;
-    const auto pod = made::pod(row.spec);
+    const auto pod = builders::pod(row.spec);
     const auto config = container_config(pod, pod["spec"]["containers"][std::size_t{0}], image, {});
     CHECK((config ? std::string() : config.error().message) == row.error);
   }
 }
 
 TEST_CASE("from a pod's spec to its containers' configuration") {
-  const auto pod = made::pod(
+  const auto pod = builders::pod(
       "{securityContext: {runAsUser: 5, fsGroup: 9, supplementalGroups: [3]}, containers: [{name: "
       "a, "
       "command: [echo, $(X)], resources: {requests: {cpu: 250m}, limits: {cpu: 500m, memory: 1Ki}},"
@@ -245,13 +246,13 @@ TEST_CASE("how a pod calls itself") {
   };
   for (const Row& row : rows) {
     INFO(row.spec);
-    const HostName name = host_name_of(made::pod(row.spec), "cluster.local");
+    const HostName name = host_name_of(builders::pod(row.spec), "cluster.local");
     CHECK(name.host == row.host);
     CHECK(name.full() == row.full);
   }
-  const auto hosts =
-      hosts_file(made::pod("{subdomain: set, hostAliases: [{ip: 192.0.2.3, hostnames: [a, b]}]}"),
-                 {"10.42.0.5", "fd00:42::5"}, "cluster.local");
+  const auto hosts = hosts_file(
+      builders::pod("{subdomain: set, hostAliases: [{ip: 192.0.2.3, hostnames: [a, b]}]}"),
+      {"10.42.0.5", "fd00:42::5"}, "cluster.local");
   CHECK(hosts.starts_with("# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n"));
   CHECK(hosts.find("10.42.0.5\tweb.set.default.svc.cluster.local\tweb\n") != std::string::npos);
   CHECK(hosts.find("fd00:42::5\tweb.set.default.svc.cluster.local\tweb\n") != std::string::npos);
@@ -295,6 +296,6 @@ TEST_CASE("variable expansion is limited") {
   const Environment env = {{"X", std::string(5 << 20, 'x')}};
   CHECK_FALSE(expand_path("$(X)", env).has_value());
   const auto config =
-      container_config(made::pod("{}"), yaml("{command: [$(X)], args: [$(X)]}"), {}, env);
+      container_config(builders::pod("{}"), yaml("{command: [$(X)], args: [$(X)]}"), {}, env);
   CHECK(config.error().message.starts_with("failed to expand $(X)"));
 }

@@ -68,7 +68,7 @@ TEST_CASE("what to do about a pod next") {
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    CHECK(text_of(plan(made::pod(row.spec), made::seen(row.seen))) == row.actions);
+    CHECK(text_of(plan(builders::pod(row.spec), builders::seen(row.seen))) == row.actions);
   }
 }
 
@@ -88,12 +88,12 @@ TEST_CASE("what to do without a sandbox") {
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    CHECK(text_of(plan(made::pod(row.spec), made::seen(row.seen, false))) == row.actions);
+    CHECK(text_of(plan(builders::pod(row.spec), builders::seen(row.seen, false))) == row.actions);
   }
 }
 
 TEST_CASE("ephemeral containers run once, whatever becomes of the pod") {
-  const auto pod = made::pod(
+  const auto pod = builders::pod(
       "{restartPolicy: Never, containers: [{name: a}], initContainers: [{name: i}], "
       "ephemeralContainers: [{name: e}]}");
   struct Row {
@@ -109,7 +109,7 @@ TEST_CASE("ephemeral containers run once, whatever becomes of the pod") {
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    CHECK(text_of(plan(pod, made::seen(row.seen))) == row.actions);
+    CHECK(text_of(plan(pod, builders::seen(row.seen))) == row.actions);
   }
 }
 
@@ -141,13 +141,13 @@ TEST_CASE("a container's own restart policy and rules") {
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    const auto pod = made::pod("{restartPolicy: " + std::string(row.policy) + ", containers: [" +
-                               row.container + "]}");
+    const auto pod = builders::pod("{restartPolicy: " + std::string(row.policy) +
+                                   ", containers: [" + row.container + "]}");
     CHECK(after_exit(pod, pod["spec"]["containers"][std::size_t{0}], row.code) == row.then);
   }
-  const auto pod =
-      made::pod("{containers: [{name: a, restartPolicy: Never, " + all_but_1 + "}, {name: b}]}");
-  CHECK(text_of(plan(pod, made::seen("a=42 b=run"))) == "all");
+  const auto pod = builders::pod("{containers: [{name: a, restartPolicy: Never, " + all_but_1 +
+                                 "}, {name: b}]}");
+  CHECK(text_of(plan(pod, builders::seen("a=42 b=run"))) == "all");
 }
 
 TEST_CASE("which class a pod's requests and limits put it in") {
@@ -181,6 +181,6 @@ TEST_CASE("which class a pod's requests and limits put it in") {
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    CHECK(qos_class_of(made::pod(row.spec)) == row.qos);
+    CHECK(qos_class_of(builders::pod(row.spec)) == row.qos);
   }
 }

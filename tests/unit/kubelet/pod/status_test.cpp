@@ -9,13 +9,13 @@
 
 using namespace skiff;
 using namespace skiff::kubelet;
-using made::yaml;
+using builders::yaml;
 
 namespace {
 
 StatusInput input(const std::string& words, bool sandbox = true) {
   StatusInput in;
-  in.observed = made::seen(words, sandbox);
+  in.observed = builders::seen(words, sandbox);
   in.host_ip = "192.0.2.1";
   in.pod_ip = "10.42.0.5";
   in.now = parse_time("2026-01-02T03:04:05Z").value();
@@ -76,7 +76,7 @@ TEST_CASE("phase and conditions") {
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    const Value status = make_status(made::pod(row.spec), input(row.seen));
+    const Value status = make_status(builders::pod(row.spec), input(row.seen));
     CHECK(status["phase"].as_string() == row.phase);
     CHECK(condition(status, "Initialized") == row.initialized);
     CHECK(condition(status, "Ready") == row.ready);
@@ -100,12 +100,12 @@ TEST_CASE("a pod that is deleted ends in a phase that says how") {
     INFO(row.spec << " " << row.seen);
     StatusInput in = input(row.seen);
     in.ended = true;
-    CHECK(make_status(made::pod(row.spec), in)["phase"].as_string() == row.phase);
+    CHECK(make_status(builders::pod(row.spec), in)["phase"].as_string() == row.phase);
   }
 }
 
 TEST_CASE("how a container's state is shown") {
-  const auto pod = made::pod("{containers: [{name: a, image: demo}]}");
+  const auto pod = builders::pod("{containers: [{name: a, image: demo}]}");
   const auto of = [&](const StatusInput& in) {
     return Value(make_status(pod, in)["containerStatuses"][std::size_t{0}]);
   };
@@ -113,7 +113,7 @@ TEST_CASE("how a container's state is shown") {
     CHECK(of(input(""))["state"]["waiting"]["reason"].as_string() == "ContainerCreating");
   }
   SECTION("waiting for init containers") {
-    const auto behind = made::pod("{containers: [{name: a}], initContainers: [{name: i}]}");
+    const auto behind = builders::pod("{containers: [{name: a}], initContainers: [{name: i}]}");
     const Value s = make_status(behind, input("i=run"));
     CHECK(s["containerStatuses"][std::size_t{0}]["state"]["waiting"]["reason"].as_string() ==
           "PodInitializing");
@@ -156,7 +156,7 @@ TEST_CASE("how a container's state is shown") {
   }
   SECTION("running after it failed") {
     StatusInput in = input("a=run");
-    in.previous["a"] = made::ended("a", 137, "before");
+    in.previous["a"] = builders::ended("a", 137, "before");
     in.previous["a"].signal = 9;
     in.previous["a"].reason = "OOMKilled";
     const Value s = of(in);
@@ -168,7 +168,7 @@ TEST_CASE("how a container's state is shown") {
 }
 
 TEST_CASE("a condition keeps the time of its last transition") {
-  auto pod = made::pod("{containers: [{name: a}]}");
+  auto pod = builders::pod("{containers: [{name: a}]}");
   pod.set("status",
           yaml("{startTime: '2026-01-01T00:00:00Z', conditions: ["
                "{type: Ready, status: 'True', lastTransitionTime: '2026-01-01T00:00:01Z'},"
@@ -186,11 +186,12 @@ TEST_CASE("a condition keeps the time of its last transition") {
 }
 
 TEST_CASE("addresses") {
-  Value status = make_status(made::pod("{containers: [{name: a}]}"), input("a=run"));
+  Value status = make_status(builders::pod("{containers: [{name: a}]}"), input("a=run"));
   CHECK(status["podIP"].as_string() == "10.42.0.5");
   CHECK(status["podIPs"] == yaml("[{ip: 10.42.0.5}]"));
   CHECK(status["hostIP"].as_string() == "192.0.2.1");
-  status = make_status(made::pod("{hostNetwork: true, containers: [{name: a}]}"), input("a=run"));
+  status =
+      make_status(builders::pod("{hostNetwork: true, containers: [{name: a}]}"), input("a=run"));
   CHECK(status["podIP"].as_string() == "192.0.2.1");
 }
 
@@ -228,7 +229,7 @@ TEST_CASE("statuses are written together, once, and again when somebody else cha
   skiff::test::Tasks tasks(loop);
   tasks.group.spawn("writer", writer.run());
   for (const char* name : {"p", "q"}) {
-    auto pod = made::pod("{nodeName: n}");
+    auto pod = builders::pod("{nodeName: n}");
     pod.member("metadata").set("name", name);
     pod.member("metadata").set("uid", std::string("uid-") + name);
     REQUIRE(api.create_now(pods.at("default", name), pod).has_value());
@@ -256,7 +257,7 @@ TEST_CASE("statuses are written together, once, and again when somebody else cha
 
   // A write that fails is tried again.
   bool broken = true;
-  api.refuse = [&](std::string_view, const client::Ref&) -> std::optional<Error> {
+  api.check_admission = [&](std::string_view, const client::Ref&) -> std::optional<Error> {
     if (broken) return Error{Code::unavailable, "later"};
     return std::nullopt;
   };

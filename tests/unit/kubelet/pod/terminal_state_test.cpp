@@ -4,9 +4,9 @@
 
 using namespace skiff;
 using namespace skiff::kubelet;
-using made::kDemo;
-using made::kPod;
-using made::Node;
+using builders::kDemo;
+using builders::kPod;
+using builders::Node;
 
 namespace {
 
@@ -16,7 +16,7 @@ void lose_sandbox(Node& node) {
   for (const auto& [id, container] : node.runtime.containers) {
     if (!container.finished_at) node.runtime.exit(container.config.name, 137);
   }
-  node.worker->poke();
+  node.worker->request_sync();
   node.loop.run(6min);
 }
 
@@ -72,17 +72,17 @@ TEST_CASE("a terminal pod stays terminal while its status cannot be written") {
                                      [](const std::string& e) { return e.starts_with("run "); });
       };
       const auto before = runs();
-      node.api.refuse = [](std::string_view, const client::Ref&) {
+      node.api.check_admission = [](std::string_view, const client::Ref&) {
         return Error{Code::conflict, "refused by the test"};
       };
       row.end(node);
       node.loop.run(10s);
       if (restart == "kubelet") node.restart_kubelet();
       if (restart == "machine") reboot(node);
-      node.worker->poke();
+      node.worker->request_sync();
       node.loop.run(1min);
-      node.api.refuse = nullptr;
-      node.worker->poke();
+      node.api.check_admission = nullptr;
+      node.worker->request_sync();
       node.loop.run(1min);
       CHECK(runs() == before);
       CHECK(node.status()["phase"].as_string() + node.status()["reason"].as_string() == row.result);
@@ -110,7 +110,7 @@ TEST_CASE("a completed container does not run again in a new sandbox") {
 }
 
 TEST_CASE("terminal states of unknown pods are pruned") {
-  const made::Directory root;
+  const builders::Directory root;
   const TerminalState state{"Evicted", "", true, Value::object({{"message", "not UTF-8: \xff"}})};
   for (const char* uid : {"kept", "gone"})
     REQUIRE(write_terminal_state(root.path, uid, state).has_value());

@@ -3,10 +3,10 @@
 
 using namespace skiff;
 using namespace skiff::kubelet;
-using made::kDemo;
-using made::kPod;
-using made::Node;
-using made::yaml;
+using builders::kDemo;
+using builders::kPod;
+using builders::Node;
+using builders::yaml;
 
 namespace {
 
@@ -83,7 +83,7 @@ TEST_CASE("volumes are refreshed for hours in every unhealthy pod state") {
 TEST_CASE("a failed token renewal backs off and does not block other sources") {
   NodeWithVolumes node("containers: [{name: a, " + kDemo + "}]");
   int requests = 0;
-  node.api.refuse = [&](std::string_view, const client::Ref& ref) -> std::optional<Error> {
+  node.api.check_admission = [&](std::string_view, const client::Ref& ref) -> std::optional<Error> {
     if (ref.subresource != "token") return std::nullopt;
     ++requests;
     return Error{Code::unavailable, "refused by the test"};
@@ -92,7 +92,7 @@ TEST_CASE("a failed token renewal backs off and does not block other sources") {
   CHECK(requests > 10);
   CHECK(requests < 30);
   node.check_updates_arrive();
-  node.api.refuse = nullptr;
+  node.api.check_admission = nullptr;
   node.loop.run(40s);
   CHECK(node.token_age() <= 40s);
 }

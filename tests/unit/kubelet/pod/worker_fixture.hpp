@@ -11,7 +11,7 @@
 #include "unit/kubelet/builders.hpp"
 #include "unit/kubelet/fake_runtime.hpp"
 
-namespace skiff::kubelet::made {
+namespace skiff::kubelet::builders {
 
 using client::resources::kPods;
 namespace fs = std::filesystem;
@@ -49,11 +49,11 @@ struct Node {
   skiff::test::Loop loop;
   Directory directory;
   skiff::test::FakeClient api{loop.env};
-  made::FakeRuntime runtime{loop.env};
+  builders::FakeRuntime runtime{loop.env};
   runtime::ImageStore images{loop.env, image_options(directory.path)};
   Options options = kubelet_options(directory.path);
-  ObjectWatches objects{loop.env, api};
-  Volumes volumes{loop.env, api, objects, options.root_dir, options.memory_dir};
+  ObjectCache objects{loop.env, api};
+  VolumeManager volumes{loop.env, api, objects, options.root_dir, options.memory_dir};
   client::EventRecorder events{loop.env, api, "kubelet", "n1"};
   ImagePuller puller{loop.env, api, images, objects, events, options};
   StatusWriter statuses{loop.env, api};
@@ -61,10 +61,10 @@ struct Node {
   client::Informer services{loop.env, api, client::resources::kServices};
   client::Informer pods{loop.env, api, kPods};
   std::map<std::string, std::string> allocatable;
-  Ledger ledger{allocatable};
+  AllocationManager allocations{allocatable};
   PressureSet pressures;
-  Context context{loop.env, api,    runtime, nullptr,  options,     objects, volumes,  puller,
-                  statuses, events, probes,  services, allocatable, ledger,  pressures};
+  Context context{loop.env, api,    runtime, nullptr,  options,     objects,     volumes,  puller,
+                  statuses, events, probes,  services, allocatable, allocations, pressures};
   std::unique_ptr<PodWorker> worker;
   bool ended = false;
   skiff::test::Tasks tasks{loop};
@@ -76,7 +76,7 @@ struct Node {
     images.register_builtin("demo:1", program, {});
     tasks.group.spawn("open images", open(&images));
     loop.run();
-    Value pod = made::pod(spec);
+    Value pod = builders::pod(spec);
     pod.member("spec").set("hostNetwork", true);
     pod.member("spec").set("nodeName", "n1");
     if (!pod["spec"].has("terminationGracePeriodSeconds"))
@@ -90,7 +90,7 @@ struct Node {
       if (!ended) worker->update(now);
     });
     pods.start(tasks.group);
-    objects.on_change([this](const std::string&) { worker->poke(); });
+    objects.on_change([this](const std::string&) { worker->request_sync(); });
   }
   ~Node() {
     worker_task.group.cancel();
@@ -129,7 +129,7 @@ struct Node {
   }
   void exit(const std::string& name, int code) {
     runtime.exit(name, code);
-    worker->poke();
+    worker->request_sync();
     loop.run(10ms);
   }
   Value status() { return Value((*api.find(kPod))["status"]); }
@@ -146,4 +146,4 @@ struct Node {
 
 const std::string kDemo = "image: 'demo:1', imagePullPolicy: IfNotPresent";
 
-}  // namespace skiff::kubelet::made
+}  // namespace skiff::kubelet::builders

@@ -3,10 +3,10 @@
 
 using namespace skiff;
 using namespace skiff::kubelet;
-using made::kDemo;
-using made::kPod;
-using made::Node;
-using made::yaml;
+using builders::kDemo;
+using builders::kPod;
+using builders::Node;
+using builders::yaml;
 namespace fs = std::filesystem;
 
 TEST_CASE("a pod starts and says so") {
@@ -314,11 +314,11 @@ TEST_CASE("a resize changes the control groups of a running pod") {
   CHECK(limit() == "20Mi");
   CHECK(node.runtime.newest("a")->config.resources.memory_limit_bytes == 20 << 20);
 
-  node.ledger.promise("another pod", {0, 5 << 20});
+  node.allocations.reserve_resources("another pod", {0, 5 << 20});
   resize("28Mi");
   CHECK(condition("PodResizePending") == "Deferred");
-  node.ledger.on_room([&](const std::string&) { node.worker->try_resize(); });
-  node.ledger.release("another pod");
+  node.allocations.on_capacity([&](const std::string&) { node.worker->try_resize(); });
+  node.allocations.release("another pod");
   node.loop.run(10ms);
   CHECK(condition("PodResizePending") == "absent");
   CHECK(limit() == "28Mi");
@@ -406,7 +406,7 @@ TEST_CASE("an ephemeral container joins a running pod") {
 }
 
 TEST_CASE("a pod sync that throws is reported and retried") {
-  made::Node node("{containers: [{name: a, " + made::kDemo + "}]}");
+  builders::Node node("{containers: [{name: a, " + builders::kDemo + "}]}");
   node.runtime.create_throws = true;
   node.start();
   CHECK(node.events_of("FailedSync") > 0);

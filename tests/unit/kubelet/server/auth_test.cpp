@@ -84,7 +84,7 @@ struct Door {
     o.node_name = "n1";
     return o;
   }();
-  NodeAccess access{loop.env, api, options};
+  KubeletAuth access{loop.env, api, options};
 
   // "in", or why not.
   std::string knock(const std::string& path, const std::string& token,
@@ -169,7 +169,7 @@ TEST_CASE("configz has the node's settings under upstream's names") {
   o.eviction_soft = "memory.available<1Gi";
   o.eviction_soft_grace["memory.available"] = 90s;
   o.node_taints = {"gpu=yes:NoSchedule", "old:NoExecute"};
-  const Value config = shown_configuration(o)["kubeletconfig"];
+  const Value config = configz(o)["kubeletconfig"];
   CHECK(config["maxPods"].as_int() == 110);
   CHECK(config["evictionHard"]["nodefs.available"].as_string() == "5%");
   CHECK(config["evictionSoftGracePeriod"]["memory.available"].as_string() == "1m30s");

@@ -39,7 +39,7 @@ class Client final : public http::Channels {
     events.close();
     co_return;
   }
-  void say(std::uint32_t channel, std::string bytes) {
+  void write_channel(std::uint32_t channel, std::string bytes) {
     const auto type = bytes.empty() ? Event::Type::ended : Event::Type::data;
     events.try_push(Event{type, channel, std::move(bytes), {}});
   }
@@ -134,9 +134,9 @@ TEST_CASE("what a command wrote comes before how it ended") {
 
 TEST_CASE("what the client types reaches the command, and so does its end") {
   Session s;
-  s.client->say(0, "hello");
-  s.client->say(4, R"({"Width":132,"Height":43})");
-  s.client->say(0, "");
+  s.client->write_channel(0, "hello");
+  s.client->write_channel(4, R"({"Width":132,"Height":43})");
+  s.client->write_channel(0, "");
   s.settle();
   char text[10];
   CHECK(::read(s.process->in[0], text, sizeof text) == 5);

@@ -89,7 +89,7 @@ TEST_CASE("groups lie below skiff's own, or beside a service's") {
   for (const auto& row : rows) {
     CgroupLayout layout;
     layout.hierarchies.push_back({"/cg", {"memory"}, row.own, false, "memory"});
-    CgroupsBody cgroups(system, layout, row.parent);
+    CgroupsImpl cgroups(system, layout, row.parent);
     CHECK(cgroups.entry("x").task_files ==
           std::vector<std::string>{row.root + std::string("/x/tasks")});
   }
@@ -149,7 +149,7 @@ struct V2 {
 
 TEST_CASE("limits in version 1") {
   V1 v;
-  CgroupsBody cgroups(v.system, v.layout, "/skiff");
+  CgroupsImpl cgroups(v.system, v.layout, "/skiff");
   REQUIRE(cgroups.create("pods/a").has_value());
   REQUIRE(cgroups.create("pods/a").has_value());
   CgroupLimits limits;
@@ -198,7 +198,7 @@ TEST_CASE("limits in version 1") {
 
 TEST_CASE("limits in version 2") {
   V2 v;
-  CgroupsBody cgroups(v.system, v.layout, "/skiff");
+  CgroupsImpl cgroups(v.system, v.layout, "/skiff");
   REQUIRE(cgroups.create("pods/a").has_value());
   // Handed down on each level above the group, not in it.
   CHECK(v.system.files["/cg/cgroup.subtree_control"] == "+cpu +memory +pids");
@@ -236,7 +236,7 @@ TEST_CASE("processes in the way of version 2's rule move to a leaf") {
   V2 v;
   v.system.files["/cg/cgroup.procs"] = "1\n77\n";
   v.system.write_errors["/cg/cgroup.subtree_control"] = {-EBUSY};
-  CgroupsBody cgroups(v.system, v.layout, "skiff");
+  CgroupsImpl cgroups(v.system, v.layout, "skiff");
   REQUIRE(cgroups.create("pods/a").has_value());
   auto& calls = v.system.calls;
   auto at = [&](const std::string& c) { return std::find(calls.begin(), calls.end(), c); };
@@ -248,7 +248,7 @@ TEST_CASE("processes in the way of version 2's rule move to a leaf") {
 TEST_CASE("statistics") {
   V1 one;
   one.layout.hierarchies.push_back({"/cg/cpuacct", {"cpuacct"}, "", false, "cpuacct"});
-  CgroupsBody v1(one.system, one.layout, "/skiff");
+  CgroupsImpl v1(one.system, one.layout, "/skiff");
   one.system.files["/cg/cpuacct/skiff/g/cpuacct.usage"] = "123456789\n";
   one.system.files["/cg/memory/skiff/g/memory.usage_in_bytes"] = "5000\n";
   one.system.files["/cg/memory/skiff/g/memory.limit_in_bytes"] = "9223372036854771712\n";
@@ -271,7 +271,7 @@ TEST_CASE("statistics") {
   CHECK(v1.stats("absent").has_error());
 
   V2 two;
-  CgroupsBody v2(two.system, two.layout, "/skiff");
+  CgroupsImpl v2(two.system, two.layout, "/skiff");
   two.system.files["/cg/skiff/g/cpu.stat"] = "usage_usec 2500\nuser_usec 1\n";
   two.system.files["/cg/skiff/g/memory.current"] = "5000\n";
   two.system.files["/cg/skiff/g/memory.max"] = "max\n";
@@ -288,7 +288,7 @@ TEST_CASE("statistics") {
 
 TEST_CASE("killing goes on until nobody is left") {
   V1 v;
-  CgroupsBody cgroups(v.system, v.layout, "/skiff");
+  CgroupsImpl cgroups(v.system, v.layout, "/skiff");
   REQUIRE(cgroups.create("pods/a/b").has_value());
   auto& procs = v.system.files["/cg/memory/skiff/pods/a/b/cgroup.procs"];
   procs = "10\n11\n";
@@ -386,7 +386,7 @@ TEST_CASE("version 2 for real: birth in a group, the device filter, kill and rem
   if (mount.empty()) SKIP("cgroup2 is not mounted");
   CgroupLayout layout;
   layout.hierarchies.push_back({mount, {}, "", true, "unified"});
-  CgroupsBody cgroups(real_system(), layout, "/skiff-unit-" + std::to_string(::getpid()));
+  CgroupsImpl cgroups(real_system(), layout, "/skiff-unit-" + std::to_string(::getpid()));
   REQUIRE(cgroups.create("a/b").has_value());
   std::string group = mount + "/skiff-unit-" + std::to_string(::getpid()) + "/a/b";
   auto filtered = cgroups.set_devices("a/b", container_rules);
@@ -409,11 +409,11 @@ TEST_CASE("version 2 for real: birth in a group, the device filter, kill and rem
   }
   ::close(fd);
   REQUIRE(pid > 0);
-  char answers[2] = {};
-  CHECK(::read(pipe[0], answers, 1) == 1);
-  CHECK(::read(pipe[0], answers + 1, 1) == 1);
-  CHECK(answers[0] == 'y');
-  CHECK(answers[1] == 'n');
+  char responses[2] = {};
+  CHECK(::read(pipe[0], responses, 1) == 1);
+  CHECK(::read(pipe[0], responses + 1, 1) == 1);
+  CHECK(responses[0] == 'y');
+  CHECK(responses[1] == 'n');
   CHECK(*cgroups.processes("") == std::vector<pid_t>{pid});
   CHECK(cgroups.freeze("a", true).has_value());
   CHECK(cgroups.freeze("a", false).has_value());

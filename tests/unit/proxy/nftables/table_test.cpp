@@ -62,55 +62,55 @@ TEST_CASE("endpoints keep their numbers as far as possible") {
 }
 
 TEST_CASE("the ledger nets changes and shares slots") {
-  Ledger ledger;
+  RulesetState state;
   const Slot x{"set", {1}}, y{"set", {2}};
   const auto none = std::make_shared<const std::vector<nft::Rule>>();
   const auto some = std::make_shared<const std::vector<nft::Rule>>(1, nft::Rule().counter());
-  ledger.set("b", {{{"chain-b", none}}, {{x, bytes(2)}}});
-  CHECK(count(ledger.take_changes()) == Count{1, 0, 1, 0});
-  CHECK(ledger.take_changes().empty());
+  state.set("b", {{{"chain-b", none}}, {{x, bytes(2)}}});
+  CHECK(count(state.take_changes()) == Count{1, 0, 1, 0});
+  CHECK(state.take_changes().empty());
 
   SECTION("the same again changes nothing") {
-    ledger.set("b", {{{"chain-b", none}}, {{x, bytes(2)}}});
-    CHECK(ledger.take_changes().empty());
+    state.set("b", {{{"chain-b", none}}, {{x, bytes(2)}}});
+    CHECK(state.take_changes().empty());
   }
   SECTION("to and fro is nothing") {
-    ledger.set("b", {});
-    ledger.set("b", {{{"chain-b", none}}, {{x, bytes(2)}}});
-    CHECK(ledger.take_changes().empty());
+    state.set("b", {});
+    state.set("b", {{{"chain-b", none}}, {{x, bytes(2)}}});
+    CHECK(state.take_changes().empty());
   }
   SECTION("a changed value is taken out and put in") {
-    ledger.set("b", {{{"chain-b", none}}, {{x, bytes(3)}}});
-    CHECK(count(ledger.take_changes()) == Count{0, 1, 1, 0});
+    state.set("b", {{{"chain-b", none}}, {{x, bytes(3)}}});
+    CHECK(count(state.take_changes()) == Count{0, 1, 1, 0});
   }
   SECTION("the first owner by name has the slot, the other follows") {
-    ledger.set("a", {{}, {{x, bytes(1)}, {y, {}}}});
-    auto changes = ledger.take_changes();
+    state.set("a", {{}, {{x, bytes(1)}, {y, {}}}});
+    auto changes = state.take_changes();
     CHECK(count(changes) == Count{0, 1, 2, 0});
     CHECK(changes.added["set"][0].value == nft::Bytes{1});
-    ledger.set("a", {});
-    changes = ledger.take_changes();
+    state.set("a", {});
+    changes = state.take_changes();
     CHECK(count(changes) == Count{0, 2, 1, 0});
     CHECK(changes.added["set"][0].value == nft::Bytes{2});
   }
   SECTION("a rule change replaces the chain's rules") {
-    ledger.set("b", {{{"chain-b", some}}, {{x, bytes(2)}}});
-    const auto changes = ledger.take_changes();
+    state.set("b", {{{"chain-b", some}}, {{x, bytes(2)}}});
+    const auto changes = state.take_changes();
     REQUIRE(changes.chains.size() == 1);
     CHECK_FALSE(changes.chains[0].fresh);
   }
   SECTION("a shared chain stays until its last owner goes") {
-    ledger.set("a", {{{"chain-b", none}}, {}});
-    CHECK(ledger.take_changes().empty());
-    ledger.set("b", {});
-    CHECK(count(ledger.take_changes()) == Count{0, 1, 0, 0});
-    ledger.set("a", {});
-    CHECK(count(ledger.take_changes()) == Count{0, 0, 0, 1});
+    state.set("a", {{{"chain-b", none}}, {}});
+    CHECK(state.take_changes().empty());
+    state.set("b", {});
+    CHECK(count(state.take_changes()) == Count{0, 1, 0, 0});
+    state.set("a", {});
+    CHECK(count(state.take_changes()) == Count{0, 0, 0, 1});
   }
   SECTION("gone is gone") {
-    ledger.set("b", {});
-    CHECK(count(ledger.take_changes()) == Count{0, 1, 0, 1});
-    CHECK(ledger.take_everything().empty());
+    state.set("b", {});
+    CHECK(count(state.take_changes()) == Count{0, 1, 0, 1});
+    CHECK(state.take_everything().empty());
   }
 }
 

@@ -14,7 +14,7 @@ namespace {
 
 IpAddress ip(const char* text) { return *IpAddress::parse(text); }
 
-Doors doors_of(const std::string& spec, const std::string& endpoints) {
+Frontends frontends_of(const std::string& spec, const std::string& endpoints) {
   Options options;
   options.node_name = "here";
   Table table(options);
@@ -23,12 +23,12 @@ Doors doors_of(const std::string& spec, const std::string& endpoints) {
   const auto slice = *api::parse_yaml("{addressType: IPv4, ports: [{port: 8080}], endpoints: [" +
                                       endpoints + "]}");
   table.update({"d", "web"}, &service, {&slice});
-  Doors doors;
-  table.add_doors(doors);
-  return doors;
+  Frontends frontends;
+  table.add_frontends(frontends);
+  return frontends;
 }
 
-DoorKey at(const char* address, std::uint16_t port) {
+FrontendKey at(const char* address, std::uint16_t port) {
   return {false, address == nullptr ? std::nullopt : std::optional(ip(address)), Protocol::tcp,
           port};
 }
@@ -42,46 +42,46 @@ constexpr const char* kHere = "{addresses: [10.42.0.2], nodeName: here}";
 }  // namespace
 
 TEST_CASE("a service has a door for each of its addresses, and one on the node") {
-  const Doors doors = doors_of(kBalanced, std::string(kHere) + ", " + kThere);
-  CHECK(doors.addresses == std::set{ip("10.43.0.10"), ip("192.0.2.9")});
-  REQUIRE(doors.open.size() == 3);
-  const Door& cluster = doors.open.at(at("10.43.0.10", 80));
+  const Frontends frontends = frontends_of(kBalanced, std::string(kHere) + ", " + kThere);
+  CHECK(frontends.addresses == std::set{ip("10.43.0.10"), ip("192.0.2.9")});
+  REQUIRE(frontends.open.size() == 3);
+  const Frontend& cluster = frontends.open.at(at("10.43.0.10", 80));
   CHECK(cluster.inside.targets.size() == 2);
   CHECK(cluster.outside == cluster.inside);
   CHECK_FALSE(cluster.sources.has_value());
-  const Door& balancer = doors.open.at(at("192.0.2.9", 80));
+  const Frontend& balancer = frontends.open.at(at("192.0.2.9", 80));
   CHECK(balancer.inside.targets.size() == 2);
   CHECK(balancer.outside.targets == std::vector{Target{ip("10.42.0.2"), 8080}});
   CHECK(balancer.sources->size() == 1);
-  CHECK_FALSE(doors.open.at(at(nullptr, 30080)).sources.has_value());
+  CHECK_FALSE(frontends.open.at(at(nullptr, 30080)).sources.has_value());
 }
 
 TEST_CASE("without endpoints there is no door; with some elsewhere strangers wait") {
-  const Neighbourhood near{*netlink::Prefix::parse("10.42.0.0/16"), {}};
-  CHECK(doors_of(kBalanced, "").open.empty());
-  CHECK(doors_of(kBalanced, "").addresses.size() == 2);
-  const Doors doors = doors_of(kBalanced, kThere);
-  CHECK(door_filter(doors.open.at(at("10.43.0.10", 80)), false, near).empty());
-  const Door& node_port = doors.open.at(at(nullptr, 30080));
+  const LocalLink near{*netlink::Prefix::parse("10.42.0.0/16"), {}};
+  CHECK(frontends_of(kBalanced, "").open.empty());
+  CHECK(frontends_of(kBalanced, "").addresses.size() == 2);
+  const Frontends frontends = frontends_of(kBalanced, kThere);
+  CHECK(frontend_filter(frontends.open.at(at("10.43.0.10", 80)), false, near).empty());
+  const Frontend& node_port = frontends.open.at(at(nullptr, 30080));
   CHECK(node_port.outside.targets.empty());
-  CHECK(door_filter(node_port, false, near).size() > 1);
-  Door shut = node_port;
+  CHECK(frontend_filter(node_port, false, near).size() > 1);
+  Frontend shut = node_port;
   shut.inside.targets.clear();
-  CHECK(door_filter(shut, false, near).size() == 1);
+  CHECK(frontend_filter(shut, false, near).size() == 1);
 }
 
 TEST_CASE("an address that the node itself answers at is left alone") {
-  const Doors doors =
-      doors_of("clusterIP: 10.43.0.10, ports: [{port: 8080}]", "{addresses: [10.43.0.10]}");
-  CHECK(doors.open.empty());
-  CHECK(doors.addresses.empty());
+  const Frontends frontends =
+      frontends_of("clusterIP: 10.43.0.10, ports: [{port: 8080}]", "{addresses: [10.43.0.10]}");
+  CHECK(frontends.open.empty());
+  CHECK(frontends.addresses.empty());
 }
 
 TEST_CASE("clients with affinity stay while their endpoint does, and for their time") {
   VirtualClock clock;
   SeededRandom random(7);
   asio::io_context io;
-  Chooser chooser(Env{io.get_executor(), &clock, &random, nullptr, nullptr});
+  EndpointSelector chooser(Env{io.get_executor(), &clock, &random, nullptr, nullptr});
   Pool pool{1, {}};
   for (int i = 2; i < 34; ++i) pool.targets.push_back({ip("10.42.0.2"), std::uint16_t(i)});
   const IpAddress client = ip("10.42.0.99");

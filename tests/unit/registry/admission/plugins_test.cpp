@@ -25,7 +25,7 @@ registry::Options with(const Names& on, const Names& off = {}, std::string_view 
   return options;
 }
 
-std::string refusal(const Names& on, const Names& off, std::string_view config = "null") {
+std::string rejection(const Names& on, const Names& off, std::string_view config = "null") {
   const auto settings = registry::admission_settings(on, off, parse(config));
   return settings ? "" : settings.error().message;
 }
@@ -55,14 +55,14 @@ const client::Ref kDefaultPods = kPods.in("default");
 }  // namespace
 
 TEST_CASE("names of plug-ins are checked") {
-  CHECK(refusal({"AlwaysPullImages"}, {"ServiceAccount"}) == "");
-  CHECK(refusal({}, {"PodGroupProtection"}) == "");
-  CHECK(refusal({"Nonsense"}, {})
+  CHECK(rejection({"AlwaysPullImages"}, {"ServiceAccount"}) == "");
+  CHECK(rejection({}, {"PodGroupProtection"}) == "");
+  CHECK(rejection({"Nonsense"}, {})
             .starts_with("--enable-admission-plugins: unknown admission plugin"));
-  CHECK(refusal({"LimitRanger"}, {"LimitRanger"}) != "");
-  CHECK(refusal({"EventRateLimit"}, {}) != "");
-  CHECK(refusal({}, {}, R"({"kind":"Pod"})") != "");
-  CHECK(refusal({}, {}, R"({"kind":"AdmissionConfiguration","plugins":[{"name":"PodSecurity",
+  CHECK(rejection({"LimitRanger"}, {"LimitRanger"}) != "");
+  CHECK(rejection({"EventRateLimit"}, {}) != "");
+  CHECK(rejection({}, {}, R"({"kind":"Pod"})") != "");
+  CHECK(rejection({}, {}, R"({"kind":"AdmissionConfiguration","plugins":[{"name":"PodSecurity",
       "configuration":{"defaults":{"enforce":"loose"}}}]})") != "");
 }
 
@@ -74,9 +74,10 @@ TEST_CASE("pods need no account where nobody looks for it") {
 TEST_CASE("images are always pulled") {
   Fixture f(with({"AlwaysPullImages"}));
   give_account(f);
-  const auto made = f.create(kDefaultPods, pod());
-  REQUIRE(said(made) == "");
-  CHECK((**made)["spec"]["containers"][std::size_t{0}]["imagePullPolicy"].as_string() == "Always");
+  const auto created = f.create(kDefaultPods, pod());
+  REQUIRE(said(created) == "");
+  CHECK((**created)["spec"]["containers"][std::size_t{0}]["imagePullPolicy"].as_string() ==
+        "Always");
 }
 
 TEST_CASE("a namespace's node selector becomes its pods'") {
@@ -84,9 +85,9 @@ TEST_CASE("a namespace's node selector becomes its pods'") {
       {"name":"PodNodeSelector","configuration":{"podNodeSelectorPluginConfig":{
         "clusterDefaultNodeSelector":"pool=all","default":"pool=all,pool2=x,env=test"}}}]})"));
   give_account(f);
-  const auto made = f.create(kDefaultPods, pod());
-  REQUIRE(said(made) == "");
-  CHECK((**made)["spec"]["nodeSelector"]["pool"].as_string() == "all");
+  const auto created = f.create(kDefaultPods, pod());
+  REQUIRE(said(created) == "");
+  CHECK((**created)["spec"]["nodeSelector"]["pool"].as_string() == "all");
   CHECK(said(f.create(kDefaultPods, pod(R"("nodeSelector":{"pool":"mine"})", "q"))) ==
         "pods \"q\" is forbidden: pod node label selector conflicts with its namespace node label "
         "selector");
@@ -104,9 +105,9 @@ TEST_CASE("a namespace says what its pods may tolerate") {
   give_account(f);
   annotate_default(f, "scheduler.alpha.kubernetes.io/defaultTolerations",
                    R"([{"key":"team","operator":"Exists"}])");
-  const auto made = f.create(kDefaultPods, pod());
-  REQUIRE(said(made) == "");
-  const auto tolerations = (**made)["spec"]["tolerations"].items();
+  const auto created = f.create(kDefaultPods, pod());
+  REQUIRE(said(created) == "");
+  const auto tolerations = (**created)["spec"]["tolerations"].items();
   CHECK(std::any_of(tolerations.begin(), tolerations.end(),
                     [](const Value& t) { return t["key"].as_string() == "team"; }));
   annotate_default(f, "scheduler.alpha.kubernetes.io/tolerationsWhitelist",

@@ -91,9 +91,9 @@ TEST_CASE("writes that are made together do not exceed a quota together") {
     for (int i = 0; i < 5; ++i) {
       writes.push_back(creation(kMaps, map("m" + std::to_string(i))));
     }
-    std::size_t made = 0;
-    for (const auto& result : f.run(f.client->batch(std::move(writes)))) made += result ? 1 : 0;
-    CHECK(made == (round == 0 ? 3 : 0));
+    std::size_t created = 0;
+    for (const auto& result : f.run(f.client->batch(std::move(writes)))) created += result ? 1 : 0;
+    CHECK(created == (round == 0 ? 3 : 0));
   }
 }
 

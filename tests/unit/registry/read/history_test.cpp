@@ -49,7 +49,7 @@ class Past : public Fixture {
   static std::string value_of(const registry::ItemPtr& item) {
     return item ? registry::scan::text(registry::scan::find(item->value, {"data", "a"})) : "-";
   }
-  static std::string tell(const registry::History& h) {
+  static std::string describe(const registry::History& h) {
     std::string out;
     for (const Change& c : h.changes) {
       static constexpr const char* kVerbs[] = {"created", "modified", "deleted", "kept"};
@@ -67,12 +67,12 @@ TEST_CASE("history tells who did what, with what was before") {
   p.remove("c");
   p.make("c", "alice");
   const Target t{&maps(), "default", "c", ""};
-  CHECK(Past::tell(p.history(t)) ==
+  CHECK(Past::describe(p.history(t)) ==
         "created alice/tool - x\n"
         "modified bob x y\n"
         "deleted carol/kubectl y y\n"
         "created alice/tool - x\n");
-  CHECK(Past::tell(p.history(t, 2)) ==
+  CHECK(Past::describe(p.history(t, 2)) ==
         "deleted carol/kubectl y y\n"
         "created alice/tool - x\n");
   CHECK(p.history({&maps(), "default", "never", ""}).changes.empty());
@@ -108,7 +108,7 @@ TEST_CASE("an object that has not changed since is told as it is") {
 
 TEST_CASE("exact reads tell what was, and what is gone is expired") {
   Past p;
-  const store::Revision made = p.make("c", "alice");
+  const store::Revision created = p.make("c", "alice");
   const store::Revision changed = p.change("c", "y", "bob");
   const store::Revision removed = p.remove("c");
   const Target one{&maps(), "default", "c", ""};
@@ -119,18 +119,18 @@ TEST_CASE("exact reads tell what was, and what is gone is expired") {
     o.resource_version = std::to_string(r);
     return p.run(p.registry->fetch(one, o));
   };
-  CHECK(Past::value_of(at(made).value()) == "x");
+  CHECK(Past::value_of(at(created).value()) == "x");
   CHECK(Past::value_of(at(changed).value()) == "y");
   CHECK(at(removed).error().code == Code::not_found);
   CHECK(at(removed + 1000).error().code == Code::timeout);
-  o.resource_version = std::to_string(made);
+  o.resource_version = std::to_string(created);
   const auto listed = p.run(p.registry->fetch_list(all, o));
   REQUIRE(listed.value().items.size() == 1);
   CHECK(Past::value_of(listed.value().items[0]) == "x");
-  CHECK(listed.value().revision == made);
+  CHECK(listed.value().revision == created);
   p.make("d", "alice");
   REQUIRE(p.run(p.store->compact(p.store->revision())).has_value());
-  CHECK(at(made).error().code == Code::expired);
+  CHECK(at(created).error().code == Code::expired);
   const auto gone = p.run(p.registry->fetch_list(all, o));
   CHECK(gone.error().code == Code::expired);
   CHECK(gone.error().message == "The resourceVersion for the provided list is too old.");

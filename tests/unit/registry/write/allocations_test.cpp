@@ -24,7 +24,7 @@ struct Pair {
   std::unique_ptr<store::Store> store;
   std::vector<std::unique_ptr<registry::Registry>> servers;
   std::vector<int> ports;
-  std::vector<std::string> refusals;
+  std::vector<std::string> rejections;
 
   Task<void> boot() {
     auto opened = co_await store::Store::open(env, store::make_memory_log(), {});
@@ -50,7 +50,7 @@ struct Pair {
     auto written = co_await servers[static_cast<std::size_t>(server)]->create(
         std::move(target), std::move(doc), std::move(context));
     if (!written) {
-      refusals.push_back(written.error().message);
+      rejections.push_back(written.error().message);
       co_return;
     }
     const ObjectPtr object = registry::object_of(written->item);
@@ -72,12 +72,12 @@ TEST_CASE("two servers that hand out ports at once never hand out the same") {
     pair.group.spawn("make", pair.make(i % 2, i));
   }
   pair.run(5s);
-  CHECK(pair.refusals.empty());
+  CHECK(pair.rejections.empty());
   CHECK(std::set<int>(pair.ports.begin(), pair.ports.end()).size() == 10);
   // The range is used up on both, and says so; what a server gives back the other can have.
   pair.group.spawn("make", pair.make(0, 10));
   pair.run(5s);
-  CHECK(pair.refusals.size() == 1);
+  CHECK(pair.rejections.size() == 1);
   const auto remove = [](Pair* p) -> Task<void> {
     registry::Target target{api::find_resource("", "v1", "services"), "default", "s3", ""};
     registry::WriteContext context;
@@ -91,8 +91,8 @@ TEST_CASE("two servers that hand out ports at once never hand out the same") {
   pair.run(5s);
   pair.group.spawn("make", pair.make(0, 11));
   pair.run(5s);
-  CAPTURE(pair.refusals);
-  CHECK(pair.refusals.size() == 1);
+  CAPTURE(pair.rejections);
+  CHECK(pair.rejections.size() == 1);
   CHECK(pair.ports.size() == 11);
   // Keys stand for what is in use, and for nothing else: ten ports, and eleven addresses.
   const auto keys = pair.store->range(store::Range::prefix("/skiff/allocations/"));

@@ -202,12 +202,12 @@ TEST_CASE("registries on this machine") {
 
 TEST_CASE("failures to connect in upstream's words") {
   const std::string url = "https://hub.test/v2/x/manifests/1";
-  CHECK(worded({Code::unavailable, "hub.test: Connection refused"}, "Get", url)
+  CHECK(with_message({Code::unavailable, "hub.test: Connection refused"}, "Get", url)
             .message.ends_with("connect: connection refused"));
-  CHECK(
-      worded({Code::unavailable, "cannot find the address: Name or service not known"}, "Get", url)
-          .message.ends_with("lookup hub.test: no such host"));
-  CHECK(worded({Code::timeout, "it took too long"}, "Get", url)
+  CHECK(with_message({Code::unavailable, "cannot find the address: Name or service not known"},
+                     "Get", url)
+            .message.ends_with("lookup hub.test: no such host"));
+  CHECK(with_message({Code::timeout, "it took too long"}, "Get", url)
             .message.ends_with("it took too long"));
 }
 

@@ -141,19 +141,19 @@ class FakeRegistry final : public http::Handler {
     o.address = "127.0.0.1";
     return o;
   }
-  static http::Response refuse(int status, std::string body) {
+  static http::Response reject(int status, std::string body) {
     return http::Response::text(status, std::move(body));
   }
   http::Response answer(const http::Request& request) {
     const auto& path = request.path;
     if (path == "/token") return token(request);
-    if (path == "/v2/") return refuse(200, "{}");
+    if (path == "/v2/") return reject(200, "{}");
     if (path == "/storage/layer") {
       CHECK(request.headers.get("Authorization").empty() == !tokens);
-      return refuse(200, parts.layer);
+      return reject(200, parts.layer);
     }
     if (tokens && request.headers.get("Authorization") != "Bearer good") {
-      auto r = refuse(
+      auto r = reject(
           401, R"({"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]})");
       r.headers.add(
           "WWW-Authenticate",
@@ -162,29 +162,29 @@ class FakeRegistry final : public http::Handler {
               host()));
       return r;
     }
-    if (path == "/v2/team/app/manifests/1") return refuse(200, parts.index);
-    if (path == "/v2/team/app/manifests/" + digest_of(parts.index)) return refuse(200, parts.index);
+    if (path == "/v2/team/app/manifests/1") return reject(200, parts.index);
+    if (path == "/v2/team/app/manifests/" + digest_of(parts.index)) return reject(200, parts.index);
     if (path == "/v2/team/app/manifests/" + digest_of(parts.manifest))
-      return refuse(200, parts.manifest);
-    if (path == "/v2/team/app/blobs/" + digest_of(parts.config)) return refuse(200, parts.config);
+      return reject(200, parts.manifest);
+    if (path == "/v2/team/app/blobs/" + digest_of(parts.config)) return reject(200, parts.config);
     if (path == "/v2/team/app/blobs/" + digest_of(parts.layer)) return blob(request);
-    return refuse(404, R"({"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]})");
+    return reject(404, R"({"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]})");
   }
   http::Response token(const http::Request& request) {
     if (!credentials.empty() && request.headers.get("Authorization") != credentials)
-      return refuse(401, "");
+      return reject(401, "");
     CHECK(request.query.get("scope") == "repository:team/app:pull");
     CHECK(request.query.get("service") == "fake");
-    return refuse(200, R"({"token":"good"})");
+    return reject(200, R"({"token":"good"})");
   }
   http::Response blob(const http::Request& request) {
     ranges.emplace_back(request.headers.get("Range"));
     if (broken_blobs > 0) {
       --broken_blobs;
-      return refuse(503, "later");
+      return reject(503, "later");
     }
     if (redirects) {
-      auto r = refuse(307, "");
+      auto r = reject(307, "");
       r.headers.add("Location", "/storage/layer");
       return r;
     }
@@ -192,12 +192,12 @@ class FakeRegistry final : public http::Handler {
     if (damaged) bytes[600] = '!';
     if (const auto range = request.headers.get("Range"); range.starts_with("bytes=")) {
       const auto from = std::stoul(std::string(range.substr(6)));
-      auto r = refuse(206, bytes.substr(from));
+      auto r = reject(206, bytes.substr(from));
       r.headers.add("Content-Range",
                     fmt::format("bytes {}-{}/{}", from, bytes.size() - 1, bytes.size()));
       return r;
     }
-    return refuse(200, bytes);
+    return reject(200, bytes);
   }
 
   World& world_;
@@ -230,8 +230,8 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> lend(ImageStore* store, Laye
                                                          std::uint64_t offset, bool honest) {
   const auto fd = co_await store->open_packed(std::move(layer));
   if (!fd) co_return fd.error();
-  std::unique_ptr<http::ResponseStream> answer = std::make_unique<Lent>(*fd, offset, honest);
-  co_return std::move(answer);
+  std::unique_ptr<http::ResponseStream> response = std::make_unique<Lent>(*fd, offset, honest);
+  co_return std::move(response);
 }
 
 }  // namespace
@@ -445,20 +445,20 @@ TEST_CASE("pulling") {
   SECTION("a neighbour is asked before the registry") {
     REQUIRE(world.run(store->pull(ref)).has_value());
     bool honest = true;
-    std::vector<std::string> asked;
-    const auto neighbours = [&](std::string image, LayerName layer, std::uint64_t offset) {
-      asked.push_back(std::move(image));
+    std::vector<std::string> requested;
+    const auto peers = [&](std::string image, LayerName layer, std::uint64_t offset) {
+      requested.push_back(std::move(image));
       return lend(&store.store, std::move(layer), offset, honest);
     };
     Store second(world, dir.path / "second");
-    second->set_neighbours(neighbours);
+    second->set_peers(peers);
     REQUIRE(world.run(second->pull(ref)).has_value());
-    CHECK(asked == std::vector<std::string>{registry.host() + "/team/app"});
+    CHECK(requested == std::vector<std::string>{registry.host() + "/team/app"});
     CHECK(registry.ranges.size() == 1);
     // It may lie, or have nothing any more: the registry helps.
     honest = false;
     Store third(world, dir.path / "third");
-    third->set_neighbours(neighbours);
+    third->set_peers(peers);
     REQUIRE(world.run(third->pull(ref)).has_value());
     CHECK(registry.ranges.size() == 2);
     const LayerName layer{sha256_hex(registry.parts.layer), sha256_hex(registry.parts.layer)};

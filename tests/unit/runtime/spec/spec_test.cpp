@@ -41,9 +41,9 @@ struct Fixture {
     context.cgroup_directories = {{"memory", "/cg/memory/x"}};
   }
   Value config() {
-    auto made = make_oci_config(in);
-    if (!made) FAIL(made.error().message);
-    return std::move(*made);
+    auto created = make_oci_config(in);
+    if (!created) FAIL(created.error().message);
+    return std::move(*created);
   }
   // The plan as lines: "KIND field field", numbers in decimal.
   std::vector<Step> steps() {

@@ -16,7 +16,7 @@ class Past {
     options_.path = directory_.file();
     options_.durability = Durability::relaxed;
     options_.history_bytes = 20'000;
-    options_.noted_keys = 3;
+    options_.tracked_keys = 3;
     open();
   }
 
@@ -255,7 +255,7 @@ TEST_CASE("a large state is read in pages while it changes") {
   Machine machine(directory.file());
   machine.options.durability = Durability::relaxed;
   machine.options.history_bytes = 1U << 20U;
-  machine.options.noted_keys = 2000;
+  machine.options.tracked_keys = 2000;
   REQUIRE(machine.start().has_value());
   const auto write = [&](int from, int to, const std::string& value) {
     std::vector<Op> some;
@@ -301,7 +301,7 @@ TEST_CASE("a large state is read in pages while it changes") {
 TEST_CASE("values of covered keys are sealed in the file") {
   Directory directory;
   Machine machine(directory.file());
-  machine.options.sealer = std::make_shared<ToySealer>('k');
+  machine.options.encryptor = std::make_shared<ToyEncryptor>('k');
   REQUIRE(machine.start().has_value());
   REQUIRE(machine.commit(put("/secrets/a", "hidden words")).has_value());
   REQUIRE(machine.commit(put("/pods/a", "plain words")).has_value());
@@ -318,11 +318,11 @@ TEST_CASE("values of covered keys are sealed in the file") {
     machine.stop();
   }
   SECTION("without the key") {
-    machine.options.sealer = nullptr;
+    machine.options.encryptor = nullptr;
     CHECK(has(message_of(machine.start()), "no key was given"));
   }
   SECTION("with another key") {
-    machine.options.sealer = std::make_shared<ToySealer>('w');
+    machine.options.encryptor = std::make_shared<ToyEncryptor>('w');
     const std::string message = message_of(machine.start());
     CHECK(has(message, "/secrets/a"));
     CHECK(has(message, "no key opens it"));

@@ -5,7 +5,7 @@
 //
 //   byte 0        the version, 1
 //   bytes 1-8     the key's id: the first 8 bytes of SHA-256 over "skiff seal key\0" and the key
-//   bytes 9-20    the nonce, random for each seal()
+//   bytes 9-20    the nonce, random for each encrypt()
 //   then          the ciphertext, as long as the value
 //   last 16       the authentication tag
 //
@@ -28,45 +28,45 @@ namespace skiff::pki {
 
 // The encryption keys, newest first. The first encrypts; all decrypt. Immutable and thread-safe.
 // Copies share the keys, which are wiped from memory when the last copy is destroyed.
-class SealKeys {
+class EncryptionKeys {
  public:
   // Parses one base64-encoded 32-byte key per line (as from `openssl rand -base64 32`), skipping
   // blank lines and # comments. Fails with bad_request, giving the line number but never its
   // content.
-  static Result<SealKeys> parse(std::string_view text);
+  static Result<EncryptionKeys> parse(std::string_view text);
   // A single new key.
-  static SealKeys generate(Random& random);
+  static EncryptionKeys generate(Random& random);
 
   // The inverse of parse().
   std::string to_text() const;
   // Returns these keys preceded by a new one, which becomes the encryption key.
-  SealKeys with_new_key(Random& random) const;
+  EncryptionKeys with_new_key(Random& random) const;
   // Returns these keys merged with `more`, which goes in front (and so encrypts) if `first`, else
   // at the end. A key in both takes its position from `more`.
-  SealKeys with(const SealKeys& more, bool first) const;
+  EncryptionKeys with(const EncryptionKeys& more, bool first) const;
   // The first `count` keys only; at least one stays.
-  SealKeys keep(std::size_t count) const;
+  EncryptionKeys keep(std::size_t count) const;
 
   std::size_t size() const noexcept;
   // The keys' ids as 16 hexadecimal digits, in order. They reveal nothing about the keys.
   std::vector<std::string> ids() const;
 
   // `random` must be safe to use on the calling thread.
-  std::string seal(Random& random, std::string_view name, std::string_view value) const;
+  std::string encrypt(Random& random, std::string_view name, std::string_view value) const;
   // Decrypts a value. Fails with invalid if the envelope is malformed, modified or bound to another
   // name, and with not_found, naming the key ID, if the key is missing.
-  Result<std::string> open(std::string_view name, std::string_view sealed) const;
+  Result<std::string> open(std::string_view name, std::string_view encrypted) const;
 
  private:
   struct Impl;
-  explicit SealKeys(std::shared_ptr<const Impl> impl) : impl_(std::move(impl)) {}
+  explicit EncryptionKeys(std::shared_ptr<const Impl> impl) : impl_(std::move(impl)) {}
   std::shared_ptr<const Impl> impl_;
 };
 
-// The number of bytes that seal() adds.
-inline constexpr std::size_t kSealOverhead = 1 + 8 + 12 + 16;
+// The number of bytes that encrypt() adds.
+inline constexpr std::size_t kEncryptionOverhead = 1 + 8 + 12 + 16;
 
 // Returns the key ID of an envelope, or nullopt if the input is not an envelope.
-std::optional<std::string> sealed_with(std::string_view sealed);
+std::optional<std::string> encrypted_with(std::string_view encrypted);
 
 }  // namespace skiff::pki

@@ -1,4 +1,4 @@
-#include "watch_hub.hpp"
+#include "watch_dispatcher.hpp"
 
 #include <algorithm>
 
@@ -19,26 +19,26 @@ bool is_single_key(const Range& range) {
 
 class WatchHandle final : public Watch {
  public:
-  WatchHandle(std::shared_ptr<WatchHub> hub, std::unique_ptr<Watcher> watcher)
-      : hub_(std::move(hub)), watcher_(std::move(watcher)) {}
-  ~WatchHandle() override { hub_->remove(*watcher_); }
+  WatchHandle(std::shared_ptr<WatchDispatcher> hub, std::unique_ptr<Watcher> watcher)
+      : dispatcher_(std::move(hub)), watcher_(std::move(watcher)) {}
+  ~WatchHandle() override { dispatcher_->remove(*watcher_); }
 
   Task<Result<std::vector<Event>>> next() override {
     for (;;) {
-      auto events = hub_->take(*watcher_);
+      auto events = dispatcher_->take(*watcher_);
       if (!events || !events->empty()) co_return events;
-      if (watcher_->place == Watcher::Place::lagging && !watcher_->waiting) {
+      if (watcher_->place == Watcher::Registration::lagging && !watcher_->waiting) {
         co_await yield();
       } else {
         co_await watcher_->wake.wait();
       }
     }
   }
-  Result<std::vector<Event>> poll() override { return hub_->take(*watcher_); }
-  Revision progress() const override { return hub_->progress(*watcher_); }
+  Result<std::vector<Event>> poll() override { return dispatcher_->take(*watcher_); }
+  Revision progress() const override { return dispatcher_->progress(*watcher_); }
 
  private:
-  std::shared_ptr<WatchHub> hub_;
+  std::shared_ptr<WatchDispatcher> dispatcher_;
   std::unique_ptr<Watcher> watcher_;
 };
 
@@ -84,19 +84,19 @@ void RangeTable::leave(WatchGroup& group) {
   groups_.erase({group.begin, group.end});
 }
 
-std::unique_ptr<Watch> WatchHub::add(WatchOptions options, Revision now, bool wait) {
+std::unique_ptr<Watch> WatchDispatcher::add(WatchOptions options, Revision now, bool wait) {
   now_ = now;
   if (options.after == 0) options.after = now;
   auto watcher = std::make_unique<Watcher>(std::move(options), executor_);
   watcher->cursor = watcher->options.after;
   ++watchers_;
-  join(*watcher, lagging_, Watcher::Place::lagging);
+  join(*watcher, lagging_, Watcher::Registration::lagging);
   watcher->waiting = wait;
   if (!wait) catch_up(*watcher);
   return std::make_unique<WatchHandle>(shared_from_this(), std::move(watcher));
 }
 
-void WatchHub::past_loaded(Revision start) {
+void WatchDispatcher::history_loaded(Revision start) {
   for (Watcher* watcher : lagging_.members) {
     if (!watcher->waiting) continue;
     watcher->waiting = false;
@@ -111,26 +111,26 @@ void WatchHub::past_loaded(Revision start) {
   settle(now_);
 }
 
-void WatchHub::enter(Watcher& watcher) {
+void WatchDispatcher::enter(Watcher& watcher) {
   leave(watcher);
   const WatchOptions& options = watcher.options;
   if (options.attribute) {
-    join(watcher, by_attribute_[*options.attribute], Watcher::Place::attribute);
+    join(watcher, by_attribute_[*options.attribute], Watcher::Registration::attribute);
   } else if (is_single_key(options.range)) {
-    join(watcher, by_key_[options.range.begin], Watcher::Place::key);
+    join(watcher, by_key_[options.range.begin], Watcher::Registration::key);
   } else {
-    join(watcher, ranges_.join(options.range), Watcher::Place::range);
+    join(watcher, ranges_.join(options.range), Watcher::Registration::range);
   }
 }
 
-void WatchHub::join(Watcher& watcher, WatchGroup& group, Watcher::Place place) {
+void WatchDispatcher::join(Watcher& watcher, WatchGroup& group, Watcher::Registration place) {
   watcher.place = place;
   watcher.group = &group;
   watcher.position = group.members.size();
   group.members.push_back(&watcher);
 }
 
-void WatchHub::leave(Watcher& watcher) {
+void WatchDispatcher::leave(Watcher& watcher) {
   WatchGroup* group = watcher.group;
   if (group == nullptr) return;
   group->members.back()->position = watcher.position;
@@ -138,30 +138,30 @@ void WatchHub::leave(Watcher& watcher) {
   group->members.pop_back();
   if (group->members.empty()) {
     switch (watcher.place) {
-      case Watcher::Place::key:
+      case Watcher::Registration::key:
         by_key_.erase(watcher.options.range.begin);
         break;
-      case Watcher::Place::attribute:
+      case Watcher::Registration::attribute:
         by_attribute_.erase(*watcher.options.attribute);
         break;
-      case Watcher::Place::range:
+      case Watcher::Registration::range:
         ranges_.leave(*group);
         break;
-      case Watcher::Place::lagging:
-      case Watcher::Place::none:
+      case Watcher::Registration::lagging:
+      case Watcher::Registration::none:
         break;
     }
   }
   watcher.group = nullptr;
-  watcher.place = Watcher::Place::none;
+  watcher.place = Watcher::Registration::none;
 }
 
-void WatchHub::remove(Watcher& watcher) {
+void WatchDispatcher::remove(Watcher& watcher) {
   leave(watcher);
   --watchers_;
 }
 
-bool WatchHub::matches(const Watcher& watcher, const Change& change) {
+bool WatchDispatcher::matches(const Watcher& watcher, const Change& change) {
   if (!watcher.options.range.contains(change.item->key)) return false;
   if (!watcher.options.attribute) return true;
   if (has(change.item->attributes, *watcher.options.attribute)) return true;
@@ -169,7 +169,7 @@ bool WatchHub::matches(const Watcher& watcher, const Change& change) {
   return previous != nullptr && has((*previous)->attributes, *watcher.options.attribute);
 }
 
-void WatchHub::offer(Watcher& watcher, const Change& change) {
+void WatchDispatcher::offer(Watcher& watcher, const Change& change) {
   const Revision revision = change.revision();
   if (watcher.over || revision <= watcher.options.after || revision == watcher.offered) return;
   watcher.offered = revision;
@@ -188,19 +188,19 @@ void WatchHub::offer(Watcher& watcher, const Change& change) {
   watcher.pending.push_back(change.event());
 }
 
-void WatchHub::fail(Watcher& watcher, Error error) {
+void WatchDispatcher::fail(Watcher& watcher, Error error) {
   finish(watcher, std::move(error));
   failed_.push_back(&watcher);  // its group is being walked: it leaves in settle()
 }
 
 // What it was not given yet it never will be: nobody may be told that it got further.
-void WatchHub::finish(Watcher& watcher, Error error) {
+void WatchDispatcher::finish(Watcher& watcher, Error error) {
   watcher.cursor = progress(watcher);
   watcher.over = std::move(error);
   watcher.pending = {};
 }
 
-void WatchHub::offer_attributes(const Change& change, const Attributes& attributes) {
+void WatchDispatcher::offer_attributes(const Change& change, const Attributes& attributes) {
   for (const auto& attribute : attributes) {
     const auto it = by_attribute_.find(attribute);
     if (it == by_attribute_.end()) continue;
@@ -210,7 +210,7 @@ void WatchHub::offer_attributes(const Change& change, const Attributes& attribut
   }
 }
 
-void WatchHub::publish(const Change& change) {
+void WatchDispatcher::publish(const Change& change) {
   ranges_.each_covering(change.item->key, [&](WatchGroup& group) {
     for (Watcher* watcher : group.members) offer(*watcher, change);
   });
@@ -228,7 +228,7 @@ void WatchHub::publish(const Change& change) {
   }
 }
 
-void WatchHub::settle(Revision now) {
+void WatchDispatcher::settle(Revision now) {
   now_ = now;
   for (Watcher* watcher : failed_) leave(*watcher);
   failed_.clear();
@@ -239,7 +239,7 @@ void WatchHub::settle(Revision now) {
   touched_.clear();
 }
 
-void WatchHub::before_drop(const Change& change) {
+void WatchDispatcher::before_drop(const Change& change) {
   if (lagging_.members.empty()) return;
   for (Watcher* watcher : lagging_.members) {
     if (watcher->waiting || watcher->cursor >= change.revision()) continue;
@@ -249,7 +249,7 @@ void WatchHub::before_drop(const Change& change) {
   settle(now_);
 }
 
-void WatchHub::catch_up(Watcher& watcher) {
+void WatchDispatcher::catch_up(Watcher& watcher) {
   std::size_t i = history_->first_after(watcher.cursor);
   const std::size_t stop = std::min(history_->size(), i + kCatchUpStep);
   for (; i < stop && watcher.pending.size() < watcher.options.max_pending; ++i) {
@@ -262,22 +262,23 @@ void WatchHub::catch_up(Watcher& watcher) {
   if (i == history_->size()) enter(watcher);
 }
 
-Result<std::vector<Event>> WatchHub::take(Watcher& watcher) {
+Result<std::vector<Event>> WatchDispatcher::take(Watcher& watcher) {
   if (watcher.over) return *watcher.over;
-  if (watcher.pending.empty() && watcher.place == Watcher::Place::lagging && !watcher.waiting) {
+  if (watcher.pending.empty() && watcher.place == Watcher::Registration::lagging &&
+      !watcher.waiting) {
     catch_up(watcher);
   }
   return std::exchange(watcher.pending, {});
 }
 
-Revision WatchHub::progress(const Watcher& watcher) const {
-  const bool behind = watcher.over || watcher.place == Watcher::Place::lagging;
+Revision WatchDispatcher::progress(const Watcher& watcher) const {
+  const bool behind = watcher.over || watcher.place == Watcher::Registration::lagging;
   Revision reached = behind ? watcher.cursor : now_;
   if (!watcher.pending.empty()) reached = watcher.pending.front().revision() - 1;
   return std::max(reached, watcher.options.after);
 }
 
-void WatchHub::end_all(const Error& error) {
+void WatchDispatcher::end_all(const Error& error) {
   const auto end = [&](std::vector<Watcher*> members) {
     for (Watcher* watcher : members) {
       finish(*watcher, error);
@@ -291,7 +292,7 @@ void WatchHub::end_all(const Error& error) {
   ranges_.each_group([&](WatchGroup& group) { end(group.members); });
 }
 
-void WatchHub::close(const Error& error) {
+void WatchDispatcher::close(const Error& error) {
   end_all(error);
   history_ = nullptr;
 }

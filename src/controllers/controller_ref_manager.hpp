@@ -23,13 +23,13 @@ ClaimPlan plan_claims(const api::Object& owner, const api::LabelSelector& select
                       std::span<const ObjectPtr> candidates);
 
 // The children of one kind of owner, and the wiring that turns their changes into keys of owners.
-class Children {
+class ControllerRefManager {
  public:
   using SelectorOf = std::function<Result<api::LabelSelector>(const api::Object& owner)>;
 
   // `finalizer`: one that children get when they are adopted and lose when they are released.
-  Children(Context context, Informer& owners, Informer& children, std::string kind,
-           SelectorOf selector_of, std::string finalizer = "");
+  ControllerRefManager(Context context, Informer& owners, Informer& children, std::string kind,
+                       SelectorOf selector_of, std::string finalizer = "");
 
   // Enqueues the owner when a child changes, and all potential adopters when an orphan changes.
   void watch(WorkQueue& queue);

@@ -58,8 +58,8 @@ struct Answer {
   int number = 0;  // errno when there was none
 };
 // One TCP connection from inside a namespace. Gives up after `milliseconds`.
-Answer ask(const Namespace& from, const std::string& address, std::uint16_t port,
-           int milliseconds = 2000);
+Answer send_request(const Namespace& from, const std::string& address, std::uint16_t port,
+                    int milliseconds = 2000);
 // A socket that keeps its port: what UDP clients such as resolvers do.
 class UdpClient {
  public:
@@ -67,7 +67,7 @@ class UdpClient {
   UdpClient(const UdpClient&) = delete;
   UdpClient& operator=(const UdpClient&) = delete;
   ~UdpClient();
-  Answer ask(const std::string& address, std::uint16_t port, int milliseconds = 500);
+  Answer send_request(const std::string& address, std::uint16_t port, int milliseconds = 500);
 
  private:
   int fd_ = -1;
@@ -77,8 +77,8 @@ class UdpClient {
 std::map<std::string, int> spread(const Namespace& from, const std::string& address,
                                   std::uint16_t port, int times);
 
-// A loop with everything real on it. While its thread waits for answers in ask(), it goes on: what
-// is tested may be what answers.
+// A loop with everything real on it. While its thread waits for answers in send_request(), it goes
+// on: what is tested may be what answers.
 struct World {
   World();
   World(const World&) = delete;

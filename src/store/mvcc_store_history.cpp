@@ -12,7 +12,7 @@ constexpr std::size_t kSlice = 1024;
 // Records looked at in one turn, and asked of the log at once: it looks through all of the past for
 // each page.
 constexpr std::size_t kPage = 512;
-constexpr std::size_t kPastPage = 8192;
+constexpr std::size_t kHistoryPage = 8192;
 
 }  // namespace
 
@@ -92,7 +92,7 @@ bool MvccStore::can_load(Revision after) const {
          !closed_;
 }
 
-Task<void> MvccStore::load_past() {
+Task<void> MvccStore::load_history() {
   co_await yield();
   bool good = true;
   while (good && !closed_ && load_to_ != 0 && load_to_ < window_) {
@@ -102,8 +102,8 @@ Task<void> MvccStore::load_past() {
   }
   load_to_ = 0;
   loading_ = false;
-  if (!closed_) hub_->past_loaded(window_);
-  show_metrics();
+  if (!closed_) dispatcher_->history_loaded(window_);
+  update_metrics();
 }
 
 Task<bool> MvccStore::load_back_to(Revision target) {
@@ -112,7 +112,7 @@ Task<bool> MvccStore::load_back_to(Revision target) {
   std::vector<Record> records;
   if (!co_await read_past(target, from, &records)) co_return false;
   std::vector<Change> changes;
-  if (!co_await link_past(std::move(records), &changes)) co_return false;
+  if (!co_await link_history(std::move(records), &changes)) co_return false;
   // From the newest to the oldest: what is in place is whole at any time.
   Revision expected = from;
   while (generation_ == generation && window_ == expected && !closed_) {
@@ -134,7 +134,7 @@ Task<bool> MvccStore::read_past(Revision target, Revision from, std::vector<Reco
   Revision cursor = target;
   while (cursor < from) {
     Range everything;
-    auto page = co_await log_->history(std::move(everything), cursor, from, kPastPage);
+    auto page = co_await log_->history(std::move(everything), cursor, from, kHistoryPage);
     if (!page) {
       log::warn("store", "failed to read history for a watch", {{"error", page.error()}});
       co_return false;
@@ -143,7 +143,7 @@ Task<bool> MvccStore::read_past(Revision target, Revision from, std::vector<Reco
       bytes += sizeof(Change) + History::size_of(*record.item);
       out->push_back(std::move(record));
     }
-    if (page->size() < kPastPage) break;
+    if (page->size() < kHistoryPage) break;
     cursor = out->back().item->modified;
     if ((bound != 0 && bytes > bound) || closed_) co_return false;
   }
@@ -168,7 +168,7 @@ Task<Result<void>> MvccStore::find_replaced(std::span<const Record> records,
 }
 
 // Tells each record what it replaced.
-Task<bool> MvccStore::link_past(std::vector<Record> records, std::vector<Change>* out) {
+Task<bool> MvccStore::link_history(std::vector<Record> records, std::vector<Change>* out) {
   Replaced before;
   {
     std::unordered_set<std::string_view> seen;
@@ -231,7 +231,7 @@ Task<Result<void>> MvccStore::compact(Revision revision) {
   if (closed_) co_return Error{Code::unavailable, "the store is closed"};
   if (revision > revision_) co_return in_future(revision);
   if (revision > window_) co_await trim(revision);
-  show_metrics();
+  update_metrics();
   if (closed_) co_return Error{Code::unavailable, "the store is closed"};
   co_return co_await log_->compact(revision);
 }
@@ -251,7 +251,7 @@ Task<void> MvccStore::trim(Revision revision) {
 
 void MvccStore::drop_front() {
   const Change& change = history_.front();
-  hub_->before_drop(change);
+  dispatcher_->before_drop(change);
   if (change.erase) {
     const Slot* slot = index_.find(change.item->key);
     if (slot != nullptr && slot->item == change.item) index_.remove(change.item->key);
@@ -264,7 +264,7 @@ std::size_t MvccStore::window_bound() const {
   return options_.history_bytes == 0 ? 0 : std::max(options_.history_bytes, live_bytes_ / 4);
 }
 
-void MvccStore::note_time() {
+void MvccStore::record_time() {
   if (options_.history <= Duration::zero()) return;
   const TimePoint now = env_.clock->now();
   if (times_.empty() || now - times_.back().first >= options_.history / 8) {
@@ -274,7 +274,7 @@ void MvccStore::note_time() {
 
 void MvccStore::trim_when_due() {
   if (trimming_ || closed_) return;
-  note_time();
+  record_time();
   Revision old_enough = 0;
   if (options_.history > Duration::zero()) {
     const TimePoint limit = env_.clock->now() - options_.history;
@@ -306,7 +306,7 @@ Task<void> MvccStore::trim_by_policy(Revision old_enough) {
     co_await trim(history_[i].revision());
   }
   trimming_ = false;
-  show_metrics();
+  update_metrics();
 }
 
 }  // namespace skiff::store

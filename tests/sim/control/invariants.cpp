@@ -1,4 +1,4 @@
-#include "judge.hpp"
+#include "invariants.hpp"
 
 #include <fmt/format.h>
 
@@ -17,7 +17,7 @@ using api::Value;
 struct State {
   std::map<std::string, std::vector<ObjectPtr>> all;  // by plural
   std::map<std::string, ObjectPtr> by_uid;
-  std::vector<std::string> complaints;
+  std::vector<std::string> error_messages;
 
   const std::vector<ObjectPtr>& of(const std::string& plural) { return all[plural]; }
   ObjectPtr find(const std::string& plural, const std::string& ns, const std::string& name) {
@@ -27,12 +27,12 @@ struct State {
     return nullptr;
   }
   template <class... Args>
-  void complain(const api::Object& about, fmt::format_string<Args...> format, Args&&... args) {
-    complaints.push_back(about.kind() + " " + about.key().to_string() + ": " +
-                         fmt::format(format, std::forward<Args>(args)...));
+  void report_error(const api::Object& about, fmt::format_string<Args...> format, Args&&... args) {
+    error_messages.push_back(about.kind() + " " + about.key().to_string() + ": " +
+                             fmt::format(format, std::forward<Args>(args)...));
   }
   void compare(const api::Object& about, const char* what, std::int64_t is, std::int64_t wanted) {
-    if (is != wanted) complain(about, "{} {}, not {}", is, what, wanted);
+    if (is != wanted) report_error(about, "{} {}, not {}", is, what, wanted);
   }
 };
 
@@ -90,13 +90,13 @@ bool range_in_use(State& state, const api::Object& object) {
 void nothing_is_stuck(State& state) {
   for (const auto& [uid, object] : state.by_uid) {
     if (object->deleting() && !range_in_use(state, *object)) {
-      state.complain(*object, "is being deleted for ever, finalizers {}",
-                     api::to_json(object->metadata()["finalizers"]));
+      state.report_error(*object, "is being deleted for ever, finalizers {}",
+                         api::to_json(object->metadata()["finalizers"]));
     }
     for (const Value& owner : object->metadata()["ownerReferences"].items()) {
       if (!state.by_uid.contains(owner["uid"].as_string())) {
-        state.complain(*object, "its owner {} {} is gone", owner["kind"].as_string(),
-                       owner["name"].as_string());
+        state.report_error(*object, "its owner {} {} is gone", owner["kind"].as_string(),
+                           owner["name"].as_string());
       }
     }
   }
@@ -120,7 +120,7 @@ void replicas_are_right(State& state) {
       Value pod = (*set)["spec"]["template"];
       pod.member("metadata").member("labels").erase("pod-template-hash");
       if (!templates.insert(api::to_json(pod)).second) {
-        state.complain(*deployment, "two ReplicaSets of one template");
+        state.report_error(*deployment, "two ReplicaSets of one template");
       }
     }
     state.compare(*deployment, "replicas of its sets", has, wanted);
@@ -144,7 +144,7 @@ void daemons_and_jobs_are_right(State& state) {
                   static_cast<std::int64_t>(state.of("nodes").size()));
   }
   for (const ObjectPtr& job : state.of("jobs")) {
-    if (!is_true(*job, "Complete")) state.complain(*job, "is not complete");
+    if (!is_true(*job, "Complete")) state.report_error(*job, "is not complete");
     state.compare(*job, "succeeded", (*job)["status"]["succeeded"].as_int(),
                   (*job)["spec"]["completions"].as_int(1));
   }
@@ -156,7 +156,7 @@ void claims_are_right(State& state) {
     const std::string& uid = (*volume)["spec"]["claimRef"]["uid"].as_string();
     if (uid.empty()) continue;
     ++promised[uid];
-    if (!state.by_uid.contains(uid)) state.complain(*volume, "its claim is gone");
+    if (!state.by_uid.contains(uid)) state.report_error(*volume, "its claim is gone");
   }
   for (const ObjectPtr& claim : state.of("persistentvolumeclaims")) {
     const std::string& phase = (*claim)["status"]["phase"].as_string();
@@ -174,7 +174,7 @@ void claims_are_right(State& state) {
   for (const ObjectPtr& claim : state.of("resourceclaims")) {
     for (const Value& d : (*claim)["status"]["allocation"]["devices"]["results"].items()) {
       if (!taken.insert(d["device"].as_string()).second) {
-        state.complain(*claim, "its device {} is somebody else's too", d["device"].as_string());
+        state.report_error(*claim, "its device {} is somebody else's too", d["device"].as_string());
       }
     }
   }
@@ -201,7 +201,7 @@ void services_lead_to_their_pods(State& state) {
       }
     }
     if (found != wanted) {
-      state.complain(*service, "leads to {} pods, {} are ready", found.size(), wanted.size());
+      state.report_error(*service, "leads to {} pods, {} are ready", found.size(), wanted.size());
     }
   }
   std::set<std::string> addresses;
@@ -209,7 +209,7 @@ void services_lead_to_their_pods(State& state) {
     addresses.insert((*service)["spec"]["clusterIP"].as_string());
   }
   for (const ObjectPtr& address : state.of("ipaddresses")) {
-    if (!addresses.contains(address->name())) state.complain(*address, "no Service has it");
+    if (!addresses.contains(address->name())) state.report_error(*address, "no Service has it");
   }
 }
 
@@ -230,22 +230,23 @@ void counts_are_right(State& state) {
     if (!target) continue;
     state.compare(*scaler, "replicas seen", (*scaler)["status"]["currentReplicas"].as_int(),
                   (*target)["spec"]["replicas"].as_int());
-    const std::int64_t least = (*scaler)["spec"]["minReplicas"].as_int();
-    if ((*target)["spec"]["replicas"].as_int() < least) state.complain(*scaler, "too few replicas");
+    const std::int64_t minimum = (*scaler)["spec"]["minReplicas"].as_int();
+    if ((*target)["spec"]["replicas"].as_int() < minimum)
+      state.report_error(*scaler, "too few replicas");
   }
   for (const ObjectPtr& ns : state.of("namespaces")) {
     if (!state.find("serviceaccounts", ns->name(), "default")) {
-      state.complain(*ns, "no service account");
+      state.report_error(*ns, "no service account");
     }
     if (!state.find("configmaps", ns->name(), "kube-root-ca.crt")) {
-      state.complain(*ns, "no certificate of the cluster");
+      state.report_error(*ns, "no certificate of the cluster");
     }
   }
 }
 
 }  // namespace
 
-std::vector<std::string> judge(app::Cluster& cluster) {
+std::vector<std::string> evaluate(app::Cluster& cluster) {
   State state = load_all(cluster);
   nothing_is_stuck(state);
   replicas_are_right(state);
@@ -253,7 +254,7 @@ std::vector<std::string> judge(app::Cluster& cluster) {
   claims_are_right(state);
   services_lead_to_their_pods(state);
   counts_are_right(state);
-  return std::move(state.complaints);
+  return std::move(state.error_messages);
 }
 
 }  // namespace skiff::sim

@@ -1,4 +1,4 @@
-#include "children.hpp"
+#include "controller_ref_manager.hpp"
 
 #include "objects.hpp"
 
@@ -46,8 +46,9 @@ ClaimPlan plan_claims(const api::Object& owner, const api::LabelSelector& select
   return plan;
 }
 
-Children::Children(Context context, Informer& owners, Informer& children, std::string kind,
-                   SelectorOf selector_of, std::string finalizer)
+ControllerRefManager::ControllerRefManager(Context context, Informer& owners, Informer& children,
+                                           std::string kind, SelectorOf selector_of,
+                                           std::string finalizer)
     : context_(context),
       owners_(&owners),
       children_(&children),
@@ -57,13 +58,13 @@ Children::Children(Context context, Informer& owners, Informer& children, std::s
   children.add_index(kIndex, index_keys);
 }
 
-std::vector<std::string> Children::index_keys(const api::Object& object) {
+std::vector<std::string> ControllerRefManager::index_keys(const api::Object& object) {
   const Value* controller = api::controller_of(object.root());
   if (controller != nullptr) return {(*controller)["uid"].as_string()};
   return {orphan_key(object.ns())};
 }
 
-void Children::watch(WorkQueue& queue) {
+void ControllerRefManager::watch(WorkQueue& queue) {
   queue_ = &queue;
   children_->add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
     const Value* before = previous ? api::controller_of(previous->root()) : nullptr;
@@ -80,15 +81,15 @@ void Children::watch(WorkQueue& queue) {
   });
 }
 
-void Children::enqueue_owner(const api::Object& child) {
+void ControllerRefManager::enqueue_owner(const api::Object& child) {
   const Value& reference = *api::controller_of(child.root());
   if (reference["kind"].as_string() != kind_) return;
   const ObjectPtr owner = owners_->get(child.ns(), reference["name"].as_string());
   if (!owner || owner->uid() != reference["uid"].as_string()) return;
-  queue_->add_after(owner->key(), gathering_time(children_->count_by_index(kIndex, owner->uid())));
+  queue_->add_after(owner->key(), batch_period(children_->count_by_index(kIndex, owner->uid())));
 }
 
-void Children::enqueue_adopters(const api::Object& orphan) {
+void ControllerRefManager::enqueue_adopters(const api::Object& orphan) {
   for (const ObjectPtr& owner : owners_->in_namespace(orphan.ns())) {
     const auto selector = selector_of_(*owner);
     if (selector && !selector->empty() && selector->matches(orphan.labels())) {
@@ -97,20 +98,21 @@ void Children::enqueue_adopters(const api::Object& orphan) {
   }
 }
 
-std::vector<ObjectPtr> Children::of(const api::Object& owner) const {
+std::vector<ObjectPtr> ControllerRefManager::of(const api::Object& owner) const {
   return children_->by_index(kIndex, owner.uid());
 }
 
-std::vector<ObjectPtr> Children::candidates(const api::Object& owner) const {
+std::vector<ObjectPtr> ControllerRefManager::candidates(const api::Object& owner) const {
   std::vector<ObjectPtr> out = of(owner);
   const std::vector<ObjectPtr> orphans = children_->by_index(kIndex, orphan_key(owner.ns()));
   out.insert(out.end(), orphans.begin(), orphans.end());
   return out;
 }
 
-Task<Result<std::vector<ObjectPtr>>> Children::claim(ObjectPtr owner, api::LabelSelector selector,
-                                                     std::vector<ObjectPtr> candidates,
-                                                     Outcome* outcome) {
+Task<Result<std::vector<ObjectPtr>>> ControllerRefManager::claim(ObjectPtr owner,
+                                                                 api::LabelSelector selector,
+                                                                 std::vector<ObjectPtr> candidates,
+                                                                 Outcome* outcome) {
   ClaimPlan plan = plan_claims(*owner, selector, candidates);
   if (!plan.release.empty()) {
     SKIFF_CO_CHECK(co_await release(owner, std::move(plan.release), outcome));
@@ -121,8 +123,8 @@ Task<Result<std::vector<ObjectPtr>>> Children::claim(ObjectPtr owner, api::Label
   co_return std::move(plan.mine);
 }
 
-Task<Result<void>> Children::adopt(ObjectPtr owner, std::vector<ObjectPtr> orphans,
-                                   Outcome* outcome, std::vector<ObjectPtr>* mine) {
+Task<Result<void>> ControllerRefManager::adopt(ObjectPtr owner, std::vector<ObjectPtr> orphans,
+                                               Outcome* outcome, std::vector<ObjectPtr>* mine) {
   Ref at = owners_->ref().at(owner->key());
   SKIFF_CO_TRY(const ObjectPtr fresh, co_await context_.client->get(at));
   if (fresh->uid() != owner->uid()) {
@@ -156,8 +158,8 @@ Task<Result<void>> Children::adopt(ObjectPtr owner, std::vector<ObjectPtr> orpha
   co_return Result<void>{};
 }
 
-Task<Result<void>> Children::release(ObjectPtr owner, std::vector<ObjectPtr> children,
-                                     Outcome* outcome) {
+Task<Result<void>> ControllerRefManager::release(ObjectPtr owner, std::vector<ObjectPtr> children,
+                                                 Outcome* outcome) {
   std::vector<Write> writes;
   for (const ObjectPtr& child : children) {
     Value next = child->root();

@@ -25,7 +25,7 @@ struct WatchGroup {
 };
 
 struct Watcher {
-  enum class Place : std::uint8_t { none, lagging, key, range, attribute };
+  enum class Registration : std::uint8_t { none, lagging, key, range, attribute };
 
   Watcher(WatchOptions o, Executor executor) : options(std::move(o)), wake(std::move(executor)) {}
 
@@ -33,7 +33,7 @@ struct Watcher {
   std::vector<Event> pending;
   std::optional<Error> over;
   Signal wake;
-  Place place = Place::none;
+  Registration place = Registration::none;
   WatchGroup* group = nullptr;
   std::size_t position = 0;  // in the group's members
   Revision cursor = 0;       // lagging: changes up to here were offered; over: it got up to here
@@ -76,16 +76,17 @@ class RangeTable {
 
 // A watch that starts in the past first reads the history (it lags); from the moment it has caught
 // up, changes are pushed to it. Lives as long as the store or the longest watch.
-class WatchHub : public std::enable_shared_from_this<WatchHub> {
+class WatchDispatcher : public std::enable_shared_from_this<WatchDispatcher> {
  public:
-  WatchHub(Executor executor, const History& history) : executor_(executor), history_(&history) {}
+  WatchDispatcher(Executor executor, const History& history)
+      : executor_(executor), history_(&history) {}
 
   // `now` is the newest published revision. With `wait` the history does not reach back far enough
-  // yet: the watch gets nothing until past_loaded().
+  // yet: the watch gets nothing until history_loaded().
   std::unique_ptr<Watch> add(WatchOptions options, Revision now, bool wait);
   // Every change after `start` is in the history, and nothing older will come: watches that wait
   // for more end with expired.
-  void past_loaded(Revision start);
+  void history_loaded(Revision start);
 
   void publish(const Change& change);
   // Call after publishing a batch up to `now`. Wakes the watches that have events.
@@ -120,7 +121,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void finish(Watcher& watcher, Error error);
   void catch_up(Watcher& watcher);
   void enter(Watcher& watcher);  // where its options say
-  void join(Watcher& watcher, WatchGroup& group, Watcher::Place place);
+  void join(Watcher& watcher, WatchGroup& group, Watcher::Registration place);
   void leave(Watcher& watcher);
 
   Executor executor_;

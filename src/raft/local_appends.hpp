@@ -12,7 +12,7 @@
 
 namespace skiff::raft {
 
-class OwnAppends {
+class LocalAppends {
  public:
   struct Span {
     Index first = 0;
@@ -22,21 +22,21 @@ class OwnAppends {
   // Held by the waiting coroutine, to signal that it has resumed, however it ends.
   class Ticket {
    public:
-    Ticket(OwnAppends& appends, WaiterPtr waiter, Index last)
+    Ticket(LocalAppends& appends, WaiterPtr waiter, Index last)
         : appends_(appends), waiter_(std::move(waiter)), last_(last) {}
-    ~Ticket() { appends_.gone_on(*waiter_, last_); }
+    ~Ticket() { appends_.mark_submitted(*waiter_, last_); }
     Ticket(const Ticket&) = delete;
     Ticket& operator=(const Ticket&) = delete;
     Task<Result<void>> outcome() const { return wait_for(waiter_); }
 
    private:
-    OwnAppends& appends_;
+    LocalAppends& appends_;
     WaiterPtr waiter_;
     Index last_;
   };
 
   // `changed` is called when something may be applied or decided that had to wait.
-  OwnAppends(Executor executor, std::function<void()> changed)
+  LocalAppends(Executor executor, std::function<void()> changed)
       : executor_(executor), changed_(std::move(changed)), resumed_signal_(executor) {}
 
   // The newest revision that became an entry of this leadership; 0: none.
@@ -54,12 +54,12 @@ class OwnAppends {
   // The waiter was cancelled, so the last entry is applied like another server's.
   void applied_without(Index last);
   // Fails the appends that do not end before `from`.
-  void fail(Index from, const Error& why);
+  void fail(Index from, const Error& reason);
 
   // Returns true if failed waiters have not yet resumed. Their entries may still commit.
   bool failing() const { return failing_ != 0; }
   // Waits until all notified waiters have resumed.
-  Task<void> all_gone_on();
+  Task<void> all_submitted();
 
  private:
   struct Append {
@@ -70,7 +70,7 @@ class OwnAppends {
   };
   using Appends = std::map<Index, Append>;  // by last index
   Appends::iterator erase(Appends::iterator it);
-  void gone_on(const Waiter& waiter, Index last);
+  void mark_submitted(const Waiter& waiter, Index last);
 
   Executor executor_;
   std::function<void()> changed_;

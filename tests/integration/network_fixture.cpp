@@ -1,4 +1,4 @@
-#include "network_lab.hpp"
+#include "network_fixture.hpp"
 
 #include <arpa/inet.h>
 #include <fcntl.h>
@@ -153,37 +153,37 @@ void Server::serve() {
   }
 }
 
-Answer ask(const Namespace& from, const std::string& address, std::uint16_t port,
-           int milliseconds) {
+Answer send_request(const Namespace& from, const std::string& address, std::uint16_t port,
+                    int milliseconds) {
   int fd = -1;
   from.run([&] { fd = open_socket(SOCK_STREAM | SOCK_NONBLOCK); });
   const auto to = address_of(address, port);
-  Answer answer;
-  answer.number = ETIMEDOUT;
+  Answer response;
+  response.number = ETIMEDOUT;
   std::string text;
   if (::connect(fd, reinterpret_cast<const sockaddr*>(&to), sizeof to) != 0 &&
       errno != EINPROGRESS) {
-    answer.number = errno;
+    response.number = errno;
   } else if (wait_for(fd, POLLOUT, milliseconds)) {
     int error = 0;
     socklen_t size = sizeof error;
     ::getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &size);
-    answer.number = error;
+    response.number = error;
     std::array<char, 256> buffer{};
-    while (answer.number == 0) {
+    while (response.number == 0) {
       if (!wait_for(fd, POLLIN, milliseconds)) {
-        answer.number = ETIMEDOUT;
+        response.number = ETIMEDOUT;
         break;
       }
       const ssize_t n = ::recv(fd, buffer.data(), buffer.size(), 0);
-      if (n < 0) answer.number = errno;
+      if (n < 0) response.number = errno;
       if (n <= 0) break;
       text.append(buffer.data(), static_cast<std::size_t>(n));
     }
-    if (answer.number == 0) answer = parse(text);
+    if (response.number == 0) response = parse(text);
   }
   ::close(fd);
-  return answer;
+  return response;
 }
 
 UdpClient::UdpClient(const Namespace& from) {
@@ -191,7 +191,7 @@ UdpClient::UdpClient(const Namespace& from) {
 }
 UdpClient::~UdpClient() { ::close(fd_); }
 
-Answer UdpClient::ask(const std::string& address, std::uint16_t port, int milliseconds) {
+Answer UdpClient::send_request(const std::string& address, std::uint16_t port, int milliseconds) {
   const auto to = address_of(address, port);
   if (::sendto(fd_, "?", 1, 0, reinterpret_cast<const sockaddr*>(&to), sizeof to) < 0) {
     return {"", "", errno};
@@ -207,8 +207,8 @@ std::map<std::string, int> spread(const Namespace& from, const std::string& addr
                                   std::uint16_t port, int times) {
   std::map<std::string, int> count;
   for (int i = 0; i < times; ++i) {
-    const auto answer = ask(from, address, port);
-    ++count[answer.number == 0 ? answer.name : fmt::format("error {}", answer.number)];
+    const auto response = send_request(from, address, port);
+    ++count[response.number == 0 ? response.name : fmt::format("error {}", response.number)];
   }
   return count;
 }

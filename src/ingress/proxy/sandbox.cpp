@@ -1,4 +1,4 @@
-#include "proxy/jail.hpp"
+#include "proxy/sandbox.hpp"
 
 #include <linux/filter.h>
 #include <linux/seccomp.h>
@@ -79,7 +79,7 @@ Result<void> done(int result, const char* what) {
 
 }  // namespace
 
-Result<void> enter_jail() {
+Result<void> enter_sandbox() {
   sys::System& system = sys::real_system();
   // Compiling the filter takes files; being ruled by it needs none.
   SKIFF_TRY(const sys::SeccompProgram program, sys::compile_seccomp(profile()));

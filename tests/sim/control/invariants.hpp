@@ -10,6 +10,6 @@
 namespace skiff::sim {
 
 // What does not hold, a line each.
-std::vector<std::string> judge(app::Cluster& cluster);
+std::vector<std::string> evaluate(app::Cluster& cluster);
 
 }  // namespace skiff::sim

@@ -11,7 +11,7 @@
 
 namespace skiff::apiserver {
 
-class WatchPace {
+class WatchThrottle {
  public:
   // Call after each write to a watch. `slice` is per-watch state, initially 0. Returns how long to
   // batch events before the next write.
@@ -25,15 +25,15 @@ class WatchPace {
     if (slice != slice_) ++active_;
     slice = slice_;
     const Duration pause = kShare * std::max(active_, before_);
-    return pause < kLeast ? Duration::zero() : std::min(pause, kMost);
+    return pause < kMin ? Duration::zero() : std::min(pause, kMax);
   }
 
  private:
   static constexpr Duration kSlice = std::chrono::milliseconds(100);
   // A write costs about 5 us, so watches use at most a quarter of the event loop.
   static constexpr Duration kShare = std::chrono::microseconds(20);
-  static constexpr Duration kLeast = std::chrono::milliseconds(1);  // less is not worth a timer
-  static constexpr Duration kMost = std::chrono::milliseconds(100);
+  static constexpr Duration kMin = std::chrono::milliseconds(1);  // less is not worth a timer
+  static constexpr Duration kMax = std::chrono::milliseconds(100);
   TimePoint began_{};
   std::uint32_t slice_ = 1;
   std::uint32_t active_ = 0;  // watches that have sent in this slice

@@ -1,4 +1,4 @@
-#include "eviction/evictor.hpp"
+#include "eviction/eviction_manager.hpp"
 
 #include <fmt/format.h>
 
@@ -11,7 +11,7 @@ namespace {
 
 constexpr Duration kInterval = 10s;
 constexpr Duration kTransition = 5min;  // a condition stays for so long after the last shortage
-constexpr Duration kPatience = 30s;     // for an evicted pod to be gone
+constexpr Duration kTimeout = 30s;      // for an evicted pod to be gone
 constexpr Duration kImageAge = 2min;    // an image that was needed just now may be needed again
 constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
 
@@ -28,9 +28,9 @@ std::string logs_of(const Options& options, const api::Object& pod) {
 
 }  // namespace
 
-Evictor::Evictor(Env env, const Options& options, runtime::Runtime& runtime,
-                 runtime::ImageStore& images, NodeReporter& node, PressureSet& pressures,
-                 Workers workers)
+EvictionManager::EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
+                                 runtime::ImageStore& images, NodeReporter& node,
+                                 PressureSet& pressures, Workers workers)
     : env_(env),
       options_(options),
       runtime_(runtime),
@@ -39,28 +39,28 @@ Evictor::Evictor(Env env, const Options& options, runtime::Runtime& runtime,
       pressures_(pressures),
       workers_(std::move(workers)) {}
 
-Result<void> Evictor::prepare() {
+Result<void> EvictionManager::prepare() {
   SKIFF_TRY(thresholds_, parse_thresholds(options_.eviction_hard));
   SKIFF_TRY(soft_, parse_thresholds(options_.eviction_soft));
   return {};
 }
 
-Task<void> Evictor::run() {
+Task<void> EvictionManager::run() {
   for (;;) {
     co_await look();
     co_await env_.clock->sleep_for(kInterval);
   }
 }
 
-Task<Signals> Evictor::read() {
+Task<Signals> EvictionManager::read() {
   auto look = [root = options_.root_dir] {
     return Signals{read_node_usage(), read_disk_usage(root)};
   };
   co_return co_await env_.blocking->run(std::move(look));
 }
 
-Task<void> Evictor::look() {
-  note_used_images();
+Task<void> EvictionManager::look() {
+  record_used_images();
   Signals signals = co_await read();
   const auto full = [&] {
     return used_percent(signals.disk) > static_cast<std::uint64_t>(options_.image_gc_high);
@@ -71,12 +71,12 @@ Task<void> Evictor::look() {
     if (full()) co_await collect_images(signals.disk);
     signals = co_await read();
   }
-  const std::vector<Shortage> hard = shortages(thresholds_, signals);
-  const std::vector<Shortage> soft = shortages(soft_, signals);
-  std::vector<Shortage> all = hard;
+  const std::vector<ThresholdBreach> hard = thresholds_met(thresholds_, signals);
+  const std::vector<ThresholdBreach> soft = thresholds_met(soft_, signals);
+  std::vector<ThresholdBreach> all = hard;
   all.insert(all.end(), soft.begin(), soft.end());
-  co_await note_conditions(all);
-  const std::vector<Shortage> due = overdue(soft);
+  co_await record_conditions(all);
+  const std::vector<ThresholdBreach> due = overdue(soft);
   // One pod at a time, and what it held given back before the next is chosen.
   if (!hard.empty()) {
     co_await evict_one(hard.front(), Duration(0));
@@ -86,11 +86,11 @@ Task<void> Evictor::look() {
   co_await check_storage();
 }
 
-std::vector<Shortage> Evictor::overdue(const std::vector<Shortage>& soft) {
+std::vector<ThresholdBreach> EvictionManager::overdue(const std::vector<ThresholdBreach>& soft) {
   const TimePoint now = env_.clock->now();
   std::map<std::string, TimePoint> crossed;
-  std::vector<Shortage> out;
-  for (const Shortage& s : soft) {
+  std::vector<ThresholdBreach> out;
+  for (const ThresholdBreach& s : soft) {
     const auto before = crossed_.find(s.signal);
     const TimePoint since = before == crossed_.end() ? now : before->second;
     crossed[s.signal] = since;
@@ -103,7 +103,7 @@ std::vector<Shortage> Evictor::overdue(const std::vector<Shortage>& soft) {
   return out;
 }
 
-Task<void> Evictor::check_storage() {
+Task<void> EvictionManager::check_storage() {
   std::vector<std::shared_ptr<PodWorker>> watched;
   for (const auto& worker : workers_()) {
     if (worker->runs() && has_storage_limits(worker->pod()->root())) watched.push_back(worker);
@@ -118,11 +118,11 @@ Task<void> Evictor::check_storage() {
       DiskUse use;
       for (const Value& v : (*pod)["spec"]["volumes"].items()) {
         const std::string& name = v["name"].as_string();
-        if (v["emptyDir"].is_object()) use.volumes[name] = fill_below(volumes + name).bytes;
+        if (v["emptyDir"].is_object()) use.volumes[name] = dir_usage(volumes + name).bytes;
       }
       for (const Value& c : (*pod)["spec"]["containers"].items()) {
         const std::string& name = c["name"].as_string();
-        use.containers[name] = fill_below(logs + name).bytes;
+        use.containers[name] = dir_usage(logs + name).bytes;
       }
       return use;
     };
@@ -131,14 +131,14 @@ Task<void> Evictor::check_storage() {
          usages ? *usages : std::vector<runtime::ContainerUsage>()) {
       if (u.sandbox_id == worker->sandbox()) use.containers[u.name] += u.writable_layer_bytes;
     }
-    std::string why = over_storage_limit(pod->root(), use);
-    if (!why.empty()) worker->evict(std::move(why));
+    std::string reason = over_storage_limit(pod->root(), use);
+    if (!reason.empty()) worker->evict(std::move(reason));
   }
 }
 
-Task<void> Evictor::note_conditions(const std::vector<Shortage>& found) {
+Task<void> EvictionManager::record_conditions(const std::vector<ThresholdBreach>& found) {
   const TimePoint now = env_.clock->now();
-  for (const Shortage& s : found) under_pressure_[s.condition] = now;
+  for (const ThresholdBreach& s : found) under_pressure_[s.condition] = now;
   std::erase_if(under_pressure_, [&](const auto& c) { return now - c.second > kTransition; });
   PressureSet conditions;
   for (const auto& [condition, when] : under_pressure_) conditions.insert(condition);
@@ -148,16 +148,16 @@ Task<void> Evictor::note_conditions(const std::vector<Shortage>& found) {
 }
 
 // What a pod has on the disk beside its containers' own layers.
-Task<Fill> Evictor::fill_of(ObjectPtr pod) {
+Task<DirUsage> EvictionManager::dir_usage_of(ObjectPtr pod) {
   auto measure = [volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod)] {
-    const Fill a = fill_below(volumes);
-    const Fill b = fill_below(logs);
-    return Fill{a.bytes + b.bytes, a.files + b.files};
+    const DirUsage a = dir_usage(volumes);
+    const DirUsage b = dir_usage(logs);
+    return DirUsage{a.bytes + b.bytes, a.files + b.files};
   };
   co_return co_await env_.blocking->run(std::move(measure));
 }
 
-Task<bool> Evictor::evict_one(Shortage shortage, Duration grace) {
+Task<bool> EvictionManager::evict_one(ThresholdBreach shortage, Duration grace) {
   const bool memory = shortage.resource == "memory";
   const auto usages = co_await runtime_.container_stats("");
   const auto workers = workers_();
@@ -179,12 +179,12 @@ Task<bool> Evictor::evict_one(Shortage shortage, Duration grace) {
                                                  : u.writable_layer_bytes;
     }
     if (shortage.condition == "DiskPressure") {
-      const Fill fill = co_await fill_of(worker->pod());
+      const DirUsage fill = co_await dir_usage_of(worker->pod());
       c.usage += shortage.resource == "inodes" ? fill.files : fill.bytes;
     }
     candidates.push_back(std::move(c));
   }
-  const std::size_t chosen = first_to_go(candidates);
+  const std::size_t chosen = rank_for_eviction(candidates);
   if (chosen == candidates.size()) co_return false;
   const Candidate& pod = candidates[chosen];
   std::string message =
@@ -196,13 +196,13 @@ Task<bool> Evictor::evict_one(Shortage shortage, Duration grace) {
   for (const auto& worker : workers) {
     if (worker->pod()->uid() != pod.uid) continue;
     worker->evict(message, grace);
-    const TimePoint end = env_.clock->now() + grace + kPatience;
+    const TimePoint end = env_.clock->now() + grace + kTimeout;
     while (worker->runs() && env_.clock->now() < end) co_await env_.clock->sleep_for(1s);
   }
   co_return true;
 }
 
-void Evictor::note_used_images() {
+void EvictionManager::record_used_images() {
   const TimePoint now = env_.clock->now();
   for (const runtime::ContainerStatus& c : runtime_.list_containers()) {
     used_[c.config.image_id] = now;
@@ -210,7 +210,7 @@ void Evictor::note_used_images() {
   }
 }
 
-Task<void> Evictor::collect_images(DiskUsage disk) {
+Task<void> EvictionManager::collect_images(DiskUsage disk) {
   const auto images = co_await images_.list();
   if (!images) co_return;
   const TimePoint now = env_.clock->now();

@@ -1,5 +1,5 @@
 // Event loop latency metrics.
-#include "skiff/base/loop_turns.hpp"
+#include "skiff/base/loop_latency.hpp"
 
 #include <algorithm>
 
@@ -9,13 +9,13 @@ namespace skiff {
 namespace {
 
 constexpr Duration kMinute = 1min;
-thread_local LoopTurns* measured = nullptr;  // NOLINT: Asio has nobody to ask
+thread_local LoopLatency* measured = nullptr;  // NOLINT: Asio has nobody to ask
 
 TimePoint now() noexcept { return std::chrono::steady_clock::now(); }
 
 }  // namespace
 
-LoopTurns::LoopTurns(metrics::Registry& registry)
+LoopLatency::LoopLatency(metrics::Registry& registry)
     : turns_(registry.histogram("skiff_loop_turn_seconds",
                                 "Duration of event loop iterations in seconds.",
                                 {0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3})),
@@ -27,24 +27,24 @@ LoopTurns::LoopTurns(metrics::Registry& registry)
       registry.gauge("skiff_loop_longest_turn_seconds",
                      "Longest event loop iteration of the last minute, in seconds.");
   registry.on_render(
-      [&gauge] { gauge.set(std::chrono::duration<double>(LoopTurns::longest()).count()); });
+      [&gauge] { gauge.set(std::chrono::duration<double>(LoopLatency::longest()).count()); });
 }
 
-LoopTurns::~LoopTurns() { measured = nullptr; }
+LoopLatency::~LoopLatency() { measured = nullptr; }
 
-Duration LoopTurns::longest() { return measured ? measured->longest_at(now()) : Duration{}; }
+Duration LoopLatency::longest() { return measured ? measured->longest_at(now()) : Duration{}; }
 
-void LoopTurns::ended() noexcept {
+void LoopLatency::ended() noexcept {
   if (measured == nullptr) return;
   const TimePoint at = now();
   measured->keep(at, at - measured->began_);
 }
 
-void LoopTurns::began() noexcept {
+void LoopLatency::began() noexcept {
   if (measured != nullptr) measured->began_ = now();
 }
 
-void LoopTurns::keep(TimePoint at, Duration turn) noexcept {
+void LoopLatency::keep(TimePoint at, Duration turn) noexcept {
   turns_.observe(std::chrono::duration<double>(turn).count());
   if (at - minute_ >= kMinute) {
     longest_ = {Duration{}, at - minute_ < 2 * kMinute ? longest_[0] : Duration{}};
@@ -53,7 +53,7 @@ void LoopTurns::keep(TimePoint at, Duration turn) noexcept {
   longest_[0] = std::max(longest_[0], turn);
 }
 
-Duration LoopTurns::longest_at(TimePoint at) const noexcept {
+Duration LoopLatency::longest_at(TimePoint at) const noexcept {
   const Duration age = at - minute_;
   Duration out = at - began_;  // the turn that asks
   if (age < 2 * kMinute) out = std::max(out, longest_[0]);

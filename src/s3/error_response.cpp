@@ -1,4 +1,4 @@
-#include "refusal.hpp"
+#include "error_response.hpp"
 
 #include <algorithm>
 
@@ -7,21 +7,21 @@
 namespace skiff::s3 {
 namespace {
 
-constexpr std::size_t kMostWords = 200;
+constexpr std::size_t kMaxMessageLength = 200;
 
 std::string plain(std::string text) {
   for (char& c : text) {
     if (static_cast<unsigned char>(c) < ' ' || c == '\x7f') c = ' ';
   }
-  if (text.size() > kMostWords) text = text.substr(0, kMostWords) + "...";
+  if (text.size() > kMaxMessageLength) text = text.substr(0, kMaxMessageLength) + "...";
   return text;
 }
 
-struct Advice {
+struct ErrorHint {
   std::string_view code;
   std::string_view text;
 };
-constexpr Advice kAdvice[] = {
+constexpr ErrorHint kErrorHints[] = {
     {"NoSuchBucket", "create the bucket first"},
     {"NoSuchKey", "list snapshots with skiff snapshot ls"},
     {"InvalidAccessKeyId", "the access key is unknown"},
@@ -40,15 +40,15 @@ Code code_of(int status) {
 
 }  // namespace
 
-bool is_passing(const Result<http::ClientResponse>& answer) {
-  if (!answer) {
-    return answer.error().code == Code::unavailable || answer.error().code == Code::timeout;
+bool is_passing(const Result<http::ClientResponse>& response) {
+  if (!response) {
+    return response.error().code == Code::unavailable || response.error().code == Code::timeout;
   }
   static constexpr int kLater[] = {408, 429, 500, 502, 503, 504};
-  return std::find(std::begin(kLater), std::end(kLater), answer->status) != std::end(kLater);
+  return std::find(std::begin(kLater), std::end(kLater), response->status) != std::end(kLater);
 }
 
-Error refusal(int status, const std::string& body, const std::string& what) {
+Error rejection(int status, const std::string& body, const std::string& what) {
   std::string code;
   std::string message;
   std::string region;
@@ -57,9 +57,9 @@ Error refusal(int status, const std::string& body, const std::string& what) {
     if (path == "Error/Message") message = plain(text);
     if (path == "Error/Region") region = plain(text);
   };
-  const bool told = read_xml(body, each).has_value() && !code.empty();
+  const bool notified = read_xml(body, each).has_value() && !code.empty();
   std::string out = what + ": ";
-  if (!told) {
+  if (!notified) {
     out += "the server returned " + std::to_string(status) + " " +
            std::string(http::reason_of(status));
     if (status / 100 == 3)
@@ -69,7 +69,7 @@ Error refusal(int status, const std::string& body, const std::string& what) {
   out += code;
   if (!message.empty()) out += ": " + message;
   if (!region.empty()) return {code_of(status), out + " (--s3-region " + region + ")"};
-  for (const Advice& a : kAdvice) {
+  for (const ErrorHint& a : kErrorHints) {
     if (a.code == code) out += " (" + std::string(a.text) + ")";
   }
   return {code_of(status), out};

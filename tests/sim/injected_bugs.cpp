@@ -7,7 +7,7 @@ namespace skiff::sim {
 namespace {
 
 using store::Log;
-using store::LogUser;
+using store::LogListener;
 using store::Op;
 using store::Range;
 using store::Record;
@@ -38,8 +38,8 @@ class Wrapper : public Log {
   Task<Result<void>> compact(Revision revision) override { return log_->compact(revision); }
   Task<Result<void>> sync() override { return log_->sync(); }
   Task<Result<void>> close() override { return log_->close(); }
-  void attach(LogUser& user) override { log_->attach(user); }
-  store::Decider decider() const override { return log_->decider(); }
+  void attach(LogListener& user) override { log_->attach(user); }
+  store::LeaderRole leader_role() const override { return log_->leader_role(); }
   Task<std::vector<Result<Revision>>> forward(std::vector<Op> ops) override {
     return log_->forward(std::move(ops));
   }
@@ -101,15 +101,15 @@ class StaleRead final : public Wrapper {
 };
 
 // Cut off from the others, a server decides alone, and its own word is enough.
-class TwoDeciders final : public Wrapper {
+class TwoLeaders final : public Wrapper {
  public:
   using Wrapper::Wrapper;
-  store::Decider decider() const override {
-    const store::Decider real = log_->decider();
-    return real == store::Decider::nobody ? store::Decider::here : real;
+  store::LeaderRole leader_role() const override {
+    const store::LeaderRole real = log_->leader_role();
+    return real == store::LeaderRole::nobody ? store::LeaderRole::here : real;
   }
   Task<Result<void>> append(Records records) override {
-    if (log_->decider() == store::Decider::here) co_return co_await log_->append(records);
+    if (log_->leader_role() == store::LeaderRole::here) co_return co_await log_->append(records);
     co_return Result<void>();
   }
 };
@@ -118,13 +118,13 @@ class TwoDeciders final : public Wrapper {
 class SnapshotHole final : public Wrapper {
  public:
   using Wrapper::Wrapper;
-  void attach(LogUser& user) override {
+  void attach(LogListener& user) override {
     hole_.user = &user;
     log_->attach(hole_);
   }
 
  private:
-  struct Hole final : LogUser {
+  struct Hole final : LogListener {
     void deliver(Records records) override { user->deliver(std::move(records)); }
     void replace(Recovered at, std::vector<Record> state) override {
       if (!state.empty()) state.erase(state.begin());
@@ -133,8 +133,8 @@ class SnapshotHole final : public Wrapper {
     Task<std::vector<Result<Revision>>> decide(std::vector<Op> ops) override {
       return user->decide(std::move(ops));
     }
-    void decider_changed() override { user->decider_changed(); }
-    LogUser* user = nullptr;
+    void leader_changed() override { user->leader_changed(); }
+    LogListener* user = nullptr;
   };
   Hole hole_;
 };
@@ -214,8 +214,8 @@ std::unique_ptr<Log> plant_in(Plant plant, std::unique_ptr<Log> log, World& worl
       return std::make_unique<ReuseRevision>(std::move(log));
     case Plant::stale_read:
       return std::make_unique<StaleRead>(std::move(log));
-    case Plant::two_deciders:
-      return std::make_unique<TwoDeciders>(std::move(log));
+    case Plant::two_leaders:
+      return std::make_unique<TwoLeaders>(std::move(log));
     case Plant::snapshot_hole:
       return std::make_unique<SnapshotHole>(std::move(log));
     default:

@@ -1,5 +1,5 @@
 // AES-256-GCM envelopes for encryption at rest.
-#include "skiff/pki/seal.hpp"
+#include "skiff/pki/encryption.hpp"
 
 #include <openssl/crypto.h>
 
@@ -87,11 +87,11 @@ void authenticate(EVP_CIPHER_CTX* context, std::string_view head, std::string_vi
 
 }  // namespace
 
-struct SealKeys::Impl {
+struct EncryptionKeys::Impl {
   std::vector<Key> keys;
 };
 
-Result<SealKeys> SealKeys::parse(std::string_view text) {
+Result<EncryptionKeys> EncryptionKeys::parse(std::string_view text) {
   auto impl = std::make_shared<Impl>();
   impl->keys.reserve(kMaxKeys);  // so that growing leaves no copy of a key behind
   std::size_t number = 0;
@@ -110,16 +110,16 @@ Result<SealKeys> SealKeys::parse(std::string_view text) {
     if (!twice) impl->keys.push_back(key);
   }
   if (impl->keys.empty()) return Error{Code::bad_request, "no key found"};
-  return SealKeys(std::move(impl));
+  return EncryptionKeys(std::move(impl));
 }
 
-SealKeys SealKeys::generate(Random& random) {
+EncryptionKeys EncryptionKeys::generate(Random& random) {
   auto impl = std::make_shared<Impl>();
   impl->keys.push_back(new_key(random));
-  return SealKeys(std::move(impl));
+  return EncryptionKeys(std::move(impl));
 }
 
-std::string SealKeys::to_text() const {
+std::string EncryptionKeys::to_text() const {
   std::string out;
   for (const Key& key : impl_->keys) {
     std::string raw(reinterpret_cast<const char*>(key.bytes.data()), key.bytes.size());
@@ -129,17 +129,17 @@ std::string SealKeys::to_text() const {
   return out;
 }
 
-SealKeys SealKeys::with_new_key(Random& random) const {
+EncryptionKeys EncryptionKeys::with_new_key(Random& random) const {
   auto impl = std::make_shared<Impl>();
   impl->keys.reserve(kMaxKeys);
   impl->keys.push_back(new_key(random));
   for (const Key& key : impl_->keys) {
     if (impl->keys.size() < kMaxKeys) impl->keys.push_back(key);
   }
-  return SealKeys(std::move(impl));
+  return EncryptionKeys(std::move(impl));
 }
 
-SealKeys SealKeys::with(const SealKeys& more, bool first) const {
+EncryptionKeys EncryptionKeys::with(const EncryptionKeys& more, bool first) const {
   auto impl = std::make_shared<Impl>();
   impl->keys.reserve(kMaxKeys);
   const auto known = [](const std::vector<Key>& list, const Key& key) {
@@ -153,30 +153,31 @@ SealKeys SealKeys::with(const SealKeys& more, bool first) const {
   if (first) add(more.impl_->keys, nullptr);
   add(impl_->keys, &more.impl_->keys);
   if (!first) add(more.impl_->keys, nullptr);
-  return SealKeys(std::move(impl));
+  return EncryptionKeys(std::move(impl));
 }
 
-SealKeys SealKeys::keep(std::size_t count) const {
+EncryptionKeys EncryptionKeys::keep(std::size_t count) const {
   auto impl = std::make_shared<Impl>();
   const std::size_t kept = std::clamp<std::size_t>(count, 1, impl_->keys.size());
   impl->keys.assign(impl_->keys.begin(), impl_->keys.begin() + static_cast<std::ptrdiff_t>(kept));
-  return SealKeys(std::move(impl));
+  return EncryptionKeys(std::move(impl));
 }
 
-std::size_t SealKeys::size() const noexcept { return impl_->keys.size(); }
+std::size_t EncryptionKeys::size() const noexcept { return impl_->keys.size(); }
 
-std::vector<std::string> SealKeys::ids() const {
+std::vector<std::string> EncryptionKeys::ids() const {
   std::vector<std::string> out;
   for (const Key& key : impl_->keys) out.push_back(to_hex(key.id));
   return out;
 }
 
-std::string SealKeys::seal(Random& random, std::string_view name, std::string_view value) const {
+std::string EncryptionKeys::encrypt(Random& random, std::string_view name,
+                                    std::string_view value) const {
   SKIFF_ENSURE(value.size() < std::numeric_limits<int>::max() / 2,
                "the value is too large to encrypt");
   const Key& key = impl_->keys.front();
   std::string out;
-  out.resize(value.size() + kSealOverhead);
+  out.resize(value.size() + kEncryptionOverhead);
   out[0] = static_cast<char>(kVersion);
   std::copy(key.id.begin(), key.id.end(), out.begin() + 1);
   auto* data = reinterpret_cast<unsigned char*>(out.data());
@@ -198,13 +199,13 @@ std::string SealKeys::seal(Random& random, std::string_view name, std::string_vi
   return out;
 }
 
-Result<std::string> SealKeys::open(std::string_view name, std::string_view sealed) const {
-  const auto wanted = sealed_with(sealed);
+Result<std::string> EncryptionKeys::open(std::string_view name, std::string_view encrypted) const {
+  const auto wanted = encrypted_with(encrypted);
   if (!wanted) {
     return Error{Code::invalid, "the encrypted value of " + std::string(name) +
                                     " is corrupt, or was written by a newer version of skiff"};
   }
-  const std::string_view id = sealed.substr(1, kIdBytes);
+  const std::string_view id = encrypted.substr(1, kIdBytes);
   const auto key = std::find_if(impl_->keys.begin(), impl_->keys.end(),
                                 [&](const Key& k) { return k.id == id; });
   if (key == impl_->keys.end()) {
@@ -213,16 +214,16 @@ Result<std::string> SealKeys::open(std::string_view name, std::string_view seale
                                       "the file or command that has it"};
   }
   const std::string_view cipher =
-      sealed.substr(kHeaderBytes, sealed.size() - kHeaderBytes - kTagBytes);
+      encrypted.substr(kHeaderBytes, encrypted.size() - kHeaderBytes - kTagBytes);
   std::array<unsigned char, kTagBytes> tag{};
-  std::copy(sealed.end() - kTagBytes, sealed.end(), reinterpret_cast<char*>(tag.data()));
+  std::copy(encrypted.end() - kTagBytes, encrypted.end(), reinterpret_cast<char*>(tag.data()));
   std::string out(cipher.size(), '\0');
   auto* data = reinterpret_cast<unsigned char*>(out.data());
   const CipherPtr context(EVP_CIPHER_CTX_new());
   must(context && EVP_DecryptInit_ex(context.get(), EVP_aes_256_gcm(), nullptr, key->bytes.data(),
-                                     bytes(sealed.substr(1 + kIdBytes))) == 1,
+                                     bytes(encrypted.substr(1 + kIdBytes))) == 1,
        "initialize decryption");
-  authenticate(context.get(), sealed.substr(0, 1 + kIdBytes), name, false);
+  authenticate(context.get(), encrypted.substr(0, 1 + kIdBytes), name, false);
   int n = 0;
   must(EVP_DecryptUpdate(context.get(), data, &n, bytes(cipher), length(cipher)) == 1, "open");
   must(EVP_CIPHER_CTX_ctrl(context.get(), EVP_CTRL_GCM_SET_TAG, kTagBytes, tag.data()) == 1,
@@ -237,11 +238,12 @@ Result<std::string> SealKeys::open(std::string_view name, std::string_view seale
   return out;
 }
 
-std::optional<std::string> sealed_with(std::string_view sealed) {
-  if (sealed.size() < kSealOverhead || static_cast<std::uint8_t>(sealed[0]) != kVersion) {
+std::optional<std::string> encrypted_with(std::string_view encrypted) {
+  if (encrypted.size() < kEncryptionOverhead ||
+      static_cast<std::uint8_t>(encrypted[0]) != kVersion) {
     return std::nullopt;
   }
-  return to_hex(sealed.substr(1, kIdBytes));
+  return to_hex(encrypted.substr(1, kIdBytes));
 }
 
 }  // namespace skiff::pki

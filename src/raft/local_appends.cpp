@@ -1,13 +1,13 @@
-#include "own_appends.hpp"
+#include "local_appends.hpp"
 
 namespace skiff::raft {
 
-void OwnAppends::submit(store::Revision revision) {
+void LocalAppends::submit(store::Revision revision) {
   SKIFF_ASSERT(revision > submitted_, "revisions in the Raft log must increase");
   submitted_ = revision;
 }
 
-OwnAppends::Ticket OwnAppends::add(Span span, std::size_t bytes) {
+LocalAppends::Ticket LocalAppends::add(Span span, std::size_t bytes) {
   SKIFF_ASSERT(span.first != 0 && span.first <= span.last, "an append without entries");
   SKIFF_ASSERT(appends_.empty() || appends_.rbegin()->first < span.first,
                "two appends share an entry");
@@ -21,19 +21,19 @@ OwnAppends::Ticket OwnAppends::add(Span span, std::size_t bytes) {
   return Ticket(*this, std::move(waiter), span.last);
 }
 
-OwnAppends::Appends::iterator OwnAppends::erase(Appends::iterator it) {
+LocalAppends::Appends::iterator LocalAppends::erase(Appends::iterator it) {
   SKIFF_ASSERT(bytes_ >= it->second.bytes, "more was applied than appended");
   bytes_ -= it->second.bytes;
   return appends_.erase(it);
 }
 
-std::optional<OwnAppends::Span> OwnAppends::waiting_for(Index index) const {
+std::optional<LocalAppends::Span> LocalAppends::waiting_for(Index index) const {
   const auto it = appends_.lower_bound(index);
   if (it == appends_.end() || it->second.first > index || it->second.abandoned) return {};
   return Span{it->second.first, it->first};
 }
 
-void OwnAppends::succeed(Span span) {
+void LocalAppends::succeed(Span span) {
   const auto it = appends_.find(span.last);
   SKIFF_ASSERT(it != appends_.end() && !it->second.abandoned, "the append has no waiter");
   ++succeeding_;
@@ -41,21 +41,21 @@ void OwnAppends::succeed(Span span) {
   erase(it);
 }
 
-void OwnAppends::applied_without(Index last) {
+void LocalAppends::applied_without(Index last) {
   const auto it = appends_.find(last);
   if (it == appends_.end()) return;
   SKIFF_ASSERT(it->second.abandoned, "an append was applied without notifying its waiter");
   erase(it);
 }
 
-void OwnAppends::fail(Index from, const Error& why) {
+void LocalAppends::fail(Index from, const Error& reason) {
   for (auto it = appends_.lower_bound(from); it != appends_.end(); it = erase(it)) {
     if (!it->second.abandoned) ++failing_;
-    it->second.waiter->finish(why);
+    it->second.waiter->finish(reason);
   }
 }
 
-void OwnAppends::gone_on(const Waiter& waiter, Index last) {
+void LocalAppends::mark_submitted(const Waiter& waiter, Index last) {
   if (!waiter.done) {
     const auto it = appends_.find(last);
     SKIFF_ASSERT(it != appends_.end(), "an append was removed without a result");
@@ -71,7 +71,7 @@ void OwnAppends::gone_on(const Waiter& waiter, Index last) {
   }
 }
 
-Task<void> OwnAppends::all_gone_on() {
+Task<void> LocalAppends::all_submitted() {
   while (succeeding_ > 0 || failing_ > 0) co_await resumed_signal_.wait();
 }
 

@@ -9,6 +9,6 @@ namespace skiff::ingress {
 // Switches to a dedicated user (if root), drops all capabilities for good, and limits system calls
 // to outbound sockets and non-executable memory, without file access. The process must be
 // single-threaded.
-Result<void> enter_jail();
+Result<void> enter_sandbox();
 
 }  // namespace skiff::ingress

@@ -8,10 +8,10 @@
 namespace skiff::s3 {
 
 // Returns true if the failure is transient.
-bool is_passing(const Result<http::ClientResponse>& answer);
+bool is_passing(const Result<http::ClientResponse>& response);
 
 // The error of an answer that is not 2xx, in one line with what to do about it. `what` names the
 // object or the bucket; the server's own words are shortened, without control characters.
-Error refusal(int status, const std::string& body, const std::string& what);
+Error rejection(int status, const std::string& body, const std::string& what);
 
 }  // namespace skiff::s3

@@ -14,12 +14,13 @@
 
 namespace skiff::kubelet {
 
-class Evictor {
+class EvictionManager {
  public:
   using Workers = std::function<std::vector<std::shared_ptr<PodWorker>>()>;
   // All references outlive this.
-  Evictor(Env env, const Options& options, runtime::Runtime& runtime, runtime::ImageStore& images,
-          NodeReporter& node, PressureSet& pressures, Workers workers);
+  EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
+                  runtime::ImageStore& images, NodeReporter& node, PressureSet& pressures,
+                  Workers workers);
 
   // Fails if the options contain invalid thresholds.
   Result<void> prepare();
@@ -29,17 +30,17 @@ class Evictor {
  private:
   Task<Signals> read();
   Task<void> look();
-  Task<void> note_conditions(const std::vector<Shortage>& found);
-  Task<bool> evict_one(Shortage shortage, Duration grace);
-  Task<Fill> fill_of(ObjectPtr pod);
+  Task<void> record_conditions(const std::vector<ThresholdBreach>& found);
+  Task<bool> evict_one(ThresholdBreach shortage, Duration grace);
+  Task<DirUsage> dir_usage_of(ObjectPtr pod);
   // Returns the soft thresholds whose grace period has expired. All crossed thresholds set
   // conditions.
-  std::vector<Shortage> overdue(const std::vector<Shortage>& soft);
+  std::vector<ThresholdBreach> overdue(const std::vector<ThresholdBreach>& soft);
   // Evicts pods that exceed their storage limits.
   Task<void> check_storage();
   // Removes images, least recently used first, until the disk is used less than the low mark.
   Task<void> collect_images(DiskUsage disk);
-  void note_used_images();
+  void record_used_images();
 
   Env env_;
   const Options& options_;

@@ -12,14 +12,14 @@
 
 namespace skiff {
 
-class LoopTurns {
+class LoopLatency {
  public:
   // Measures this thread's event loop until destroyed; at most one instance per thread. Exports
   // skiff_loop_turn_seconds and skiff_loop_longest_turn_seconds.
-  explicit LoopTurns(metrics::Registry& registry);
-  ~LoopTurns();
-  LoopTurns(const LoopTurns&) = delete;
-  LoopTurns& operator=(const LoopTurns&) = delete;
+  explicit LoopLatency(metrics::Registry& registry);
+  ~LoopLatency();
+  LoopLatency(const LoopLatency&) = delete;
+  LoopLatency& operator=(const LoopLatency&) = delete;
 
   // Returns the longest iteration of this thread's loop in the last one to two minutes, or zero if
   // the loop is not measured.

@@ -1,4 +1,4 @@
-#include "handlers/watch_pace.hpp"
+#include "handlers/watch_throttle.hpp"
 
 #include <catch2/catch_test_macros.hpp>
 #include <vector>
@@ -9,7 +9,7 @@ namespace {
 using std::chrono::milliseconds;
 
 // What the last of `watches` is told when each sends once, all at `now`.
-Duration all_send(WatchPace& pace, std::vector<std::uint32_t>& slices, TimePoint now) {
+Duration all_send(WatchThrottle& pace, std::vector<std::uint32_t>& slices, TimePoint now) {
   Duration pause{};
   for (std::uint32_t& slice : slices) pause = pace.sent(now, slice);
   return pause;
@@ -30,7 +30,7 @@ TEST_CASE("the more watches are sent to, the longer they gather") {
                       {100'000, milliseconds(100)}};
   for (const Row& row : rows) {
     INFO(row.watches);
-    WatchPace pace;
+    WatchThrottle pace;
     std::vector<std::uint32_t> slices(row.watches);
     TimePoint now{std::chrono::seconds(5)};
     CHECK(all_send(pace, slices, now) == row.pause);
@@ -40,7 +40,7 @@ TEST_CASE("the more watches are sent to, the longer they gather") {
 }
 
 TEST_CASE("a crowd is remembered for a while and then forgotten") {
-  WatchPace pace;
+  WatchThrottle pace;
   std::vector<std::uint32_t> crowd(1000);
   std::uint32_t one = 0;
   const TimePoint now{std::chrono::seconds(5)};

@@ -1,4 +1,4 @@
-#include "link.hpp"
+#include "transport.hpp"
 
 #include <boost/asio/write.hpp>
 #include <cstring>
@@ -10,8 +10,8 @@ namespace {
 
 constexpr std::size_t kPrefix = 5;
 
-Error broken(const std::string& why) {
-  return {Code::unavailable, "rpc error: code = Unavailable desc = " + why};
+Error broken(const std::string& reason) {
+  return {Code::unavailable, "rpc error: code = Unavailable desc = " + reason};
 }
 
 nghttp2_nv as_nv(const Header& h) {
@@ -38,7 +38,7 @@ struct Callbacks {
     std::size_t sent = 0;
   };
 
-  static Link& link(void* user) { return *static_cast<Link*>(user); }
+  static Transport& link(void* user) { return *static_cast<Transport*>(user); }
 
   static int header(nghttp2_session* /*session*/, const nghttp2_frame* frame,
                     const std::uint8_t* name, std::size_t name_size, const std::uint8_t* value,
@@ -91,7 +91,7 @@ struct Callbacks {
   }
 };
 
-Link::Link(Socket socket, Side side, StreamEvents& events)
+Transport::Transport(Socket socket, Side side, StreamEvents& events)
     : socket_(std::move(socket)), events_(events) {
   nghttp2_session_callbacks* callbacks = nullptr;
   nghttp2_session_callbacks_new(&callbacks);
@@ -107,9 +107,10 @@ Link::Link(Socket socket, Side side, StreamEvents& events)
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings, 1);
 }
 
-Link::~Link() { nghttp2_session_del(session_); }
+Transport::~Transport() { nghttp2_session_del(session_); }
 
-Result<std::int32_t> Link::request(const std::vector<Header>& headers, const std::string* body) {
+Result<std::int32_t> Transport::request(const std::vector<Header>& headers,
+                                        const std::string* body) {
   const auto nvs = as_nvs(headers);
   nghttp2_data_provider provider{};
   provider.source.ptr = const_cast<std::string*>(body);
@@ -120,8 +121,8 @@ Result<std::int32_t> Link::request(const std::vector<Header>& headers, const std
   return stream;
 }
 
-Result<void> Link::respond(std::int32_t stream, const std::vector<Header>& headers,
-                           const std::string* body, const std::vector<Header>& trailers) {
+Result<void> Transport::respond(std::int32_t stream, const std::vector<Header>& headers,
+                                const std::string* body, const std::vector<Header>& trailers) {
   const auto nvs = as_nvs(headers);
   nghttp2_data_provider provider{};
   provider.source.ptr = const_cast<std::string*>(body);
@@ -135,7 +136,7 @@ Result<void> Link::respond(std::int32_t stream, const std::vector<Header>& heade
   return {};
 }
 
-Task<Result<void>> Link::flush() {
+Task<Result<void>> Transport::flush() {
   for (;;) {
     const std::uint8_t* bytes = nullptr;
     const ssize_t size = nghttp2_session_mem_send(session_, &bytes);
@@ -148,7 +149,7 @@ Task<Result<void>> Link::flush() {
   }
 }
 
-Task<Result<bool>> Link::receive() {
+Task<Result<bool>> Transport::receive() {
   std::uint8_t input[8192];
   boost::system::error_code ec;
   const std::size_t size = co_await socket_.async_read_some(

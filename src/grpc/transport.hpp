@@ -28,14 +28,14 @@ struct Header {
   std::string_view value;
 };
 
-class Link {
+class Transport {
  public:
   using Socket = asio::generic::stream_protocol::socket;
   enum class Side : std::uint8_t { client, server };
-  Link(Socket socket, Side side, StreamEvents& events);
-  Link(const Link&) = delete;
-  Link& operator=(const Link&) = delete;
-  ~Link();
+  Transport(Socket socket, Side side, StreamEvents& events);
+  Transport(const Transport&) = delete;
+  Transport& operator=(const Transport&) = delete;
+  ~Transport();
 
   // A message as gRPC frames it, with the headers before it. `body` must outlive the stream.
   Result<std::int32_t> request(const std::vector<Header>& headers, const std::string* body);

@@ -1,4 +1,4 @@
-#include "skiff/base/loop_turns.hpp"
+#include "skiff/base/loop_latency.hpp"
 
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/post.hpp>
@@ -8,20 +8,20 @@
 using namespace skiff;
 
 TEST_CASE("the longest turn of a loop is known") {
-  CHECK(LoopTurns::longest() == Duration{});
+  CHECK(LoopLatency::longest() == Duration{});
   asio::io_context loop(1);
   metrics::Registry registry;
   {
-    const LoopTurns turns(registry);
+    const LoopLatency turns(registry);
     asio::post(loop, [] { std::this_thread::sleep_for(20ms); });
     // After a turn there is another look at the system, if only to find nothing left.
     asio::steady_timer timer(loop, 1ms);
     timer.async_wait([](boost::system::error_code) {});
     loop.run();
-    CHECK(LoopTurns::longest() >= 20ms);
+    CHECK(LoopLatency::longest() >= 20ms);
     const std::string text = registry.render();
     CHECK(text.find("skiff_loop_longest_turn_seconds 0\n") == std::string::npos);
     CHECK(text.find("skiff_loop_turn_seconds_count 0\n") == std::string::npos);
   }
-  CHECK(LoopTurns::longest() == Duration{});
+  CHECK(LoopLatency::longest() == Duration{});
 }

@@ -5,18 +5,19 @@ namespace skiff::scheduler {
 
 using api::ObjectPtr;
 
-bool Scheduler::Impl::asks_extenders(const PodInfo& pod) const {
-  return std::ranges::any_of(extenders_, [&](const auto& e) { return e->cares_for(pod); });
+bool Scheduler::Impl::uses_extenders(const PodInfo& pod) const {
+  return std::ranges::any_of(extenders_, [&](const auto& e) { return e->is_interested(pod); });
 }
 
 // The cluster goes on while extenders think: nodes are kept by name, and looked at again after.
-Task<Result<Placement>> Scheduler::Impl::place_asking(Lane* lane, PodInfoPtr pod) {
+Task<Result<Placement>> Scheduler::Impl::schedule_with_extenders(ProfileState* profile,
+                                                                 PodInfoPtr pod) {
   const std::uint64_t tie_breaker = env_.random->next();
   std::vector<Candidate> candidates;
   Placement none;
   std::map<std::string, std::size_t> reasons;
   {
-    Cycle& cycle = lane->templates->cycle_for(pod);
+    Cycle& cycle = profile->templates->cycle_for(pod);
     Search found = cycle.search(tie_breaker);
     for (const NodeInfo* node : found.fitting) {
       candidates.push_back({node->name, nodes_.get("", node->name)});
@@ -24,12 +25,12 @@ Task<Result<Placement>> Scheduler::Impl::place_asking(Lane* lane, PodInfoPtr pod
     reasons = std::move(found.reasons);
     if (candidates.empty()) {
       none.crowded = std::move(found.crowded);
-      none.helped_by = found.helped_by;
+      none.retry_on = found.retry_on;
     }
   }
   std::map<std::string, std::int64_t> points;
   for (const auto& extender : extenders_) {
-    if (!extender->cares_for(*pod) || candidates.empty()) continue;
+    if (!extender->is_interested(*pod) || candidates.empty()) continue;
     SKIFF_CO_TRY(Extender::Filtered left, co_await extender->filter(pod, candidates));
     std::erase_if(candidates, [&](const Candidate& candidate) {
       return std::ranges::find(left.nodes, candidate.name) == left.nodes.end();
@@ -37,20 +38,20 @@ Task<Result<Placement>> Scheduler::Impl::place_asking(Lane* lane, PodInfoPtr pod
     for (const auto& [reason, count] : left.reasons) reasons[reason] += count;
   }
   for (const auto& extender : extenders_) {
-    if (!extender->cares_for(*pod)) continue;
+    if (!extender->is_interested(*pod)) continue;
     const auto given = co_await extender->prioritize(pod, candidates);
     for (const auto& [node, score] : given) points[node] += score;
   }
-  Cycle& cycle = lane->templates->cycle_for(pod);
+  Cycle& cycle = profile->templates->cycle_for(pod);
   std::vector<NodeInfo*> fitting;
   for (const Candidate& candidate : candidates) {
     NodeInfo* node = snapshot_.find(candidate.name);
-    const bool there = node != nullptr && node->position != NodeInfo::kNowhere;
+    const bool there = node != nullptr && node->position != NodeInfo::kNoDomain;
     if (there && cycle.filter(*node).fits) fitting.push_back(node);
   }
   if (fitting.empty()) {
     none.message = unschedulable_message(snapshot_.nodes().size(), reasons);
-    co_return co_await ask_about_victims(lane, pod, std::move(none));
+    co_return co_await preempt_with_extenders(profile, pod, std::move(none));
   }
   std::vector<std::int64_t> totals = cycle.totals(fitting);
   for (std::size_t i = 0; i < fitting.size(); ++i) totals[i] += points[fitting[i]->name];
@@ -58,11 +59,11 @@ Task<Result<Placement>> Scheduler::Impl::place_asking(Lane* lane, PodInfoPtr pod
   co_return none;
 }
 
-Task<Result<Placement>> Scheduler::Impl::ask_about_victims(Lane* lane, PodInfoPtr pod,
-                                                           Placement none) {
-  if (!lane->framework.preempts() || !pod->preempts || waits_for_victims(*pod)) co_return none;
-  VictimsByNode ways = ways_to_make_room(lane->templates->cycle_for(pod), none.crowded, budgets_,
-                                         env_.random->next());
+Task<Result<Placement>> Scheduler::Impl::preempt_with_extenders(ProfileState* profile,
+                                                                PodInfoPtr pod, Placement none) {
+  if (!profile->framework.preempts() || !pod->preempts || waits_for_victims(*pod)) co_return none;
+  VictimsByNode ways = preemption_candidates(profile->templates->cycle_for(pod), none.crowded,
+                                             budgets_, env_.random->next());
   if (ways.empty()) co_return none;
   none.crowded.clear();  // nodes may go while the extenders think
   for (const auto& extender : extenders_) {
@@ -73,17 +74,18 @@ Task<Result<Placement>> Scheduler::Impl::ask_about_victims(Lane* lane, PodInfoPt
 }
 
 // Says what is to be written about a pod that was placed, or was not.
-void Scheduler::Impl::decide(Lane& lane, const PodInfoPtr& pod, Placement placement, Batch& batch) {
+void Scheduler::Impl::decide(ProfileState& profile, const PodInfoPtr& pod, Placement placement,
+                             Batch& batch) {
   if (placement.node != nullptr) {
     const std::string& node = placement.node->name;
-    if (tell_claims(pod, node, batch)) return;
+    if (set_selected_node(pod, node, batch)) return;
     snapshot_.assume(pod, node);
-    if (binds_alone(lane, *pod)) {
+    if (binds_individually(profile, *pod)) {
       // Before the next pod is looked at: it must not get the same.
-      for (BindPlugin* binder : lane.framework.binders(*pod)) binder->reserved(*pod, node);
-      tasks_->spawn("binding", bind_alone(&lane, pod, node));
+      for (BindPlugin* binder : profile.framework.binders(*pod)) binder->reserved(*pod, node);
+      tasks_->spawn("binding", bind_individually(&profile, pod, node));
     } else {
-      batch.add(binding(*pod, node), {Attempt::What::binding, pod, node});
+      batch.add(binding(*pod, node), {Attempt::Action::binding, pod, node});
     }
     return;
   }
@@ -92,38 +94,40 @@ void Scheduler::Impl::decide(Lane& lane, const PodInfoPtr& pod, Placement placem
     if (auto write = devices_.give_back(*pod, snapshot_)) batch.add(std::move(*write), {});
   }
   std::string message = placement.message;
-  const std::string nominated = preempt(lane, pod, placement, message, batch);
+  const std::string nominated = preempt(profile, pod, placement, message, batch);
   // It waits for those who were told to go, whatever else would help.
-  if (!nominated.empty()) placement.helped_by |= change::pod_left;
-  lane.events->event(*pod->object, "Warning", "FailedScheduling", message);
-  if (said_unschedulable(*pod, message, nominated)) {
-    queue_.failed(pod->uid, false, placement.helped_by);
+  if (!nominated.empty()) placement.retry_on |= change::pod_deleted;
+  profile.events->event(*pod->object, "Warning", "FailedScheduling", message);
+  if (marked_unschedulable(*pod, message, nominated)) {
+    queue_.failed(pod->uid, false, placement.retry_on);
     return;
   }
   batch.add(unschedulable(*pod, message, nominated, env_.clock->wall()),
-            {Attempt::What::refusal, pod, "", placement.helped_by});
+            {Attempt::Action::rejection, pod, "", placement.retry_on});
 }
 
 // Claims that wait for their first pod hear where it will run; the pod follows when they are bound.
-bool Scheduler::Impl::tell_claims(const PodInfoPtr& pod, const std::string& node, Batch& batch) {
+bool Scheduler::Impl::set_selected_node(const PodInfoPtr& pod, const std::string& node,
+                                        Batch& batch) {
   if (pod->claims.empty()) return false;
   const StorageDemand demand = storage_.demand_of(*pod);
   if (demand.settled()) return false;
   for (const ObjectPtr& claim : demand.undecided) {
-    batch.add(tell_node(*claim, node), {Attempt::What::refusal, pod, "", change::storage});
+    batch.add(notify_node(*claim, node), {Attempt::Action::rejection, pod, "", change::storage});
   }
   if (demand.undecided.empty()) queue_.failed(pod->uid, false, change::storage);
   return true;
 }
 
 // Preempts lower-priority pods. Returns the node, or "" with the reason appended to `message`.
-std::string Scheduler::Impl::preempt(Lane& lane, const PodInfoPtr& pod, const Placement& placement,
-                                     std::string& message, Batch& batch) {
-  if (const auto node = lane.framework.remedy(*pod, snapshot_)) {
+std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& pod,
+                                     const Placement& placement, std::string& message,
+                                     Batch& batch) {
+  if (const auto node = profile.framework.post_filter(*pod, snapshot_)) {
     snapshot_.nominate(pod, *node);
     return *node;
   }
-  if (snapshot_.nodes().empty() || !lane.framework.preempts()) return "";
+  if (snapshot_.nodes().empty() || !profile.framework.preempts()) return "";
   if (!pod->preempts) {
     message += " preemption: not eligible due to preemptionPolicy=Never.";
     return "";
@@ -133,29 +137,29 @@ std::string Scheduler::Impl::preempt(Lane& lane, const PodInfoPtr& pod, const Pl
     return pod->nominated_node;
   }
   const Preemption room = placement.agreed
-                              ? cheapest(*placement.agreed, snapshot_, budgets_)
-                              : make_room(lane.templates->cycle_for(pod), placement.crowded,
+                              ? select_candidate(*placement.agreed, snapshot_, budgets_)
+                              : make_room(profile.templates->cycle_for(pod), placement.crowded,
                                           budgets_, env_.random->next());
   if (room.node == nullptr) {
     message += " preemption: " + room.message;
-    snapshot_.withdraw(pod->uid);
+    snapshot_.clear_nomination(pod->uid);
     return "";
   }
   const std::string& node = room.node->name;
   for (const PodInfoPtr& victim : room.victims) {
-    snapshot_.doom(victim->uid);
-    batch.add(disruption_target(*victim, lane.name, env_.clock->wall()), {});
-    batch.add(removal(*victim), {Attempt::What::preemption, victim, ""});
-    lane.events->event(*victim->object, "Normal", "Preempted",
-                       "Preempted by pod " + pod->uid + " on node " + node);
+    snapshot_.mark_victim(victim->uid);
+    batch.add(disruption_target(*victim, profile.name, env_.clock->wall()), {});
+    batch.add(removal(*victim), {Attempt::Action::preemption, victim, ""});
+    profile.events->event(*victim->object, "Normal", "Preempted",
+                          "Preempted by pod " + pod->uid + " on node " + node);
   }
   // Whoever less important waited for this node looks for another.
   const std::vector<PodInfoPtr> others = room.node->nominated;
   for (const PodInfoPtr& other : others) {
     if (other->priority >= pod->priority) continue;
-    snapshot_.withdraw(other->uid);
+    snapshot_.clear_nomination(other->uid);
     batch.add(no_nomination(*other), {});
-    queue_.wake_pod(other->uid);
+    queue_.requeue_pod(other->uid);
   }
   snapshot_.nominate(pod, node);
   return node;
@@ -167,7 +171,7 @@ bool Scheduler::Impl::waits_for_victims(const PodInfo& pod) const {
   return node != nullptr &&
          std::any_of(node->pods.begin(), node->pods.end(), [&](const PodInfoPtr& other) {
            return other->priority < pod.priority && was_preempted(*other) &&
-                  snapshot_.leaving(*other);
+                  snapshot_.is_terminating(*other);
          });
 }
 
