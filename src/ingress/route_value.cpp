@@ -102,7 +102,7 @@ Value to_value(const Route& route) {
                              {"response", to_value(route.response)},
                              {"rewrite", to_value(route.rewrite)},
                              {"newHost", route.new_host},
-                             {"patience", route.timeout},
+                             {"timeout", route.timeout},
                              {"refused", route.refused},
                              {"lastResort", route.is_default_backend}});
   Value shares = Value::array();
@@ -141,7 +141,7 @@ Route route_from(const Value& value) {
   if (value.has("redirect")) route.redirect = redirect_from(value["redirect"]);
   route.rewrite = path_from(value["rewrite"]);
   route.new_host = value["newHost"].as_string();
-  route.timeout = static_cast<std::uint32_t>(value["patience"].as_int());
+  route.timeout = static_cast<std::uint32_t>(value["timeout"].as_int());
   route.refused = value["refused"].as_bool();
   route.is_default_backend = value["lastResort"].as_bool();
   return route;

@@ -11,9 +11,9 @@
 #include <sstream>
 
 #include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/pki/keys.hpp"
-#include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {

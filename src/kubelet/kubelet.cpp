@@ -236,7 +236,7 @@ class Kubelet::Impl {
     local_volumes_.start(*group);
     co_await claims_.start();
     group->spawn("drivers of devices", claims_.run());
-    group->spawn("plug-ins", plugins_.run());
+    group->spawn("plugins", plugins_.run());
     group->spawn("runtime events", watch_runtime());
     pods_.start(*group);
     co_await pods_.wait_synced();

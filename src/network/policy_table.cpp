@@ -424,7 +424,7 @@ void PolicyTable::update_pod(const NamespacedName& key) {
       close(key, pod, Direction::out, items);
     }
   }
-  ledger_.set(key.to_string(), std::move(items));
+  ruleset_.set(key.to_string(), std::move(items));
 }
 
 void PolicyTable::settle() {
@@ -433,12 +433,12 @@ void PolicyTable::settle() {
 
 nft::Changes PolicyTable::take_changes() {
   settle();
-  return ledger_.take_changes();
+  return ruleset_.take_changes();
 }
 
 nft::Changes PolicyTable::take_everything() {
   settle();
-  return ledger_.take_everything();
+  return ruleset_.take_everything();
 }
 
 }  // namespace skiff::network

@@ -96,7 +96,7 @@ class PolicyTable {
   std::map<std::string, nft::RulesPtr> chains_;  // made since the last change of a policy
   std::set<api::NamespacedName> dirty_;
   std::uint32_t next_id_ = 1;
-  nft::RulesetState ledger_;
+  nft::RulesetState ruleset_;
 };
 
 }  // namespace skiff::network

@@ -16,7 +16,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     for (const api::Value& plugin : (*config)["plugins"].items()) {
       const api::Value notified = cni::request(*config, plugin, *document, *document);
       SKIFF_ASSERT(notified["type"].as_string().find('/') == std::string::npos, "no path is run");
-      SKIFF_ASSERT(notified["name"] == (*document)["name"], "all plug-ins are of one network");
+      SKIFF_ASSERT(notified["name"] == (*document)["name"], "all plugins are of one network");
     }
   }
   if (const auto address = cni::address_of(*document, true); address && address->second) {

@@ -23,7 +23,7 @@ sim_plant(reuse-revision 0 2)
 sim_plant(early-ack 1 1)
 sim_plant(forget-vote 1 22)
 sim_plant(stale-read 1 1)
-sim_plant(two-deciders 1 1)
+sim_plant(two-leaders 1 1)
 sim_plant(snapshot-hole 1 1)
 
 # The controllers and the scheduler under faults. No test yet: docs/internals/simulation.md has what it found.

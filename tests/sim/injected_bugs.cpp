@@ -16,8 +16,8 @@ using store::Recovered;
 using store::Revision;
 
 constexpr std::array<std::string_view, static_cast<std::size_t>(Plant::last)> kNames = {
-    "none",       "early-ack",    "forget-vote",   "skip-on-resume", "reuse-revision",
-    "stale-read", "two-deciders", "snapshot-hole", "false-bookmark"};
+    "none",       "early-ack",   "forget-vote",   "skip-on-resume", "reuse-revision",
+    "stale-read", "two-leaders", "snapshot-hole", "false-bookmark"};
 
 // Hands everything on.
 class Wrapper : public Log {

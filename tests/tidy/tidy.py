@@ -8,6 +8,7 @@ import sys
 
 import definitions
 import fields
+import terms
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 MAX_FILE = 600
@@ -118,6 +119,8 @@ def main():
             check_words(shown, text, breaches)
         check_functions(shown, lines, breaches)
         breaches += [f"{shown}:{number}: {what}" for number, what in fields.problems(schema, str(shown), text)]
+    for path in [*sources(), *ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("tests/e2e/*/*.py")]:
+        breaches += [f"{path.relative_to(ROOT)}:{number}: {what}" for number, what in terms.problems(path, path.read_text())]
     for breach in breaches:
         print(breach)
     print(f"{count} files, {len(breaches)} breaches")

@@ -36,8 +36,8 @@ struct EtcdOptions {
 };
 
 // Opens a shared log, without connecting yet. Fails with bad_request on invalid options. replay()
-// connects first and reports failure in a one-line message for the user. decider() is `elsewhere`
-// while etcd is reachable and `nobody` otherwise.
+// connects first and reports failure in a one-line message for the user. leader_role() is
+// `elsewhere` while etcd is reachable and `nobody` otherwise.
 //
 // Every Op, volatile or not, becomes one etcd transaction, and Item::modified is etcd's revision.
 // Ops forwarded together may be reordered unless they have the same key. A write is retried only if

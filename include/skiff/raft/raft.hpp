@@ -201,7 +201,7 @@ struct RaftStatus {
   std::vector<PeerStatus> servers;
 };
 
-// Extends the store::Log contract: call append() only while decider() is `here`; forward() and
+// Extends the store::Log contract: call append() only while leader_role() is `here`; forward() and
 // barrier() work on any server. Call attach() before replay(). close() transfers leadership first.
 // Use only on the event loop.
 class RaftLog : public store::Log {

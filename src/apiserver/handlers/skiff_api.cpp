@@ -173,7 +173,7 @@ http::Response RequestHandler::store_status() const {
   const registry::Options& o = registry_.options();
   Value doc = Value::object({{"revision", s.revision()}, {"compacted", s.compacted()}});
   doc.set("window", s.window());
-  doc.set("decider", leader_name(s.leader_role()));
+  doc.set("leader", leader_name(s.leader_role()));
   if (const auto error = s.failing()) doc.set("failing", error->message);
   doc.set("serviceCIDR", o.service_cidr);
   doc.set("nodePorts", std::to_string(o.node_port_min) + "-" + std::to_string(o.node_port_max));

@@ -313,7 +313,7 @@ class ResourceClaimController final : public LoopController {
         pods_(informer(resources::kPods)),
         claims_(informer(kResourceClaims)) {}
 
-  std::string_view name() const override { return "resourceclaim-keeper"; }
+  std::string_view name() const override { return "resourceclaim-lifecycle"; }
 
   void watch(WorkQueue& queue) override {
     claims_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {

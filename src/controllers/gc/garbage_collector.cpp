@@ -219,7 +219,7 @@ void GarbageCollector::follow(const CustomResource& custom, bool served, bool re
   resources_[index] = {custom.ref, custom.kind, custom.namespaced};
   sink->gone = sink->synced = sink->overdue = false;
   sink->remote = remote;
-  if (remote) group_->spawn("patience with " + custom.ref.resource, enforce_timeout(sink));
+  if (remote) group_->spawn("sync timeout of " + custom.ref.resource, enforce_timeout(sink));
   group_->spawn("garbage collector " + custom.ref.resource, reflect_while_served(sink));
 }
 

@@ -196,7 +196,7 @@ class PersistentVolumeController final : public LoopController {
         claims_(informer(resources::kPersistentVolumeClaims)),
         volumes_(informer(resources::kPersistentVolumes)) {}
 
-  std::string_view name() const override { return "persistentvolume-keeper"; }
+  std::string_view name() const override { return "persistentvolume-lifecycle"; }
 
   void watch(WorkQueue& queue) override {
     volumes_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {

@@ -79,7 +79,7 @@ void Table::remove_port(const std::string& id) {
   it->second.local.targets.clear();
   record_udp(it->second, before);
   ports_.erase(it);
-  ledger_.set(id, {});
+  ruleset_.set(id, {});
 }
 
 void Table::update_port(Port& port, const std::vector<const api::Value*>& slices) {
@@ -101,8 +101,8 @@ void Table::update_port(Port& port, const std::vector<const api::Value*>& slices
     if (e.local) on_this_node.push_back(e.target);
     if (e.local && e.ready) port.local_ready.insert(e.target.address);
   }
-  ledger_.set(port.spec.id(),
-              items_of(port.spec, backends, port.cluster, port.local, on_this_node, pickers_));
+  ruleset_.set(port.spec.id(),
+               items_of(port.spec, backends, port.cluster, port.local, on_this_node, pickers_));
 }
 
 void Table::add_frontends(Frontends& out) const {
@@ -153,12 +153,12 @@ void Table::update_pod(const api::NamespacedName& key, const api::Value* pod) {
     };
     for (std::size_t i = 0; i < known.size(); ++i) {
       record_udp(known[i], false);
-      ledger_.set(owner(i), {});
+      ruleset_.set(owner(i), {});
     }
     known.clear();
     for (std::size_t i = 0; i < wanted.size(); ++i) {
       PodPort port{wanted[i], {next_pool_++, {wanted[i].target}}};
-      ledger_.set(owner(i), items_of(port.spec, port.pool, pickers_));
+      ruleset_.set(owner(i), items_of(port.spec, port.pool, pickers_));
       record_udp(port, true);
       known.push_back(std::move(port));
     }

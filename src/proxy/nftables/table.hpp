@@ -37,8 +37,8 @@ class Table {
   // update() and returns its key; empty if no service is large.
   std::optional<api::NamespacedName> remove_largest();
 
-  Changes take_changes() { return ledger_.take_changes(); }
-  Changes take_everything() { return ledger_.take_everything(); }
+  Changes take_changes() { return ruleset_.take_changes(); }
+  Changes take_everything() { return ruleset_.take_everything(); }
   // UDP service ports whose endpoints changed since the last call.
   std::vector<UdpFrontends> take_udp() { return std::exchange(udp_, {}); }
 
@@ -71,7 +71,7 @@ class Table {
 
   Options options_;
   bool v6_;
-  RulesetState ledger_;
+  RulesetState ruleset_;
   Pickers pickers_;
   std::map<std::string, Port> ports_;                                 // by ServicePort::id()
   std::map<api::NamespacedName, std::vector<std::string>> services_;  // their ports

@@ -160,12 +160,12 @@ void UserspaceProxy::State::install(OpenRequest& opening, Frontend frontend) {
       std::make_shared<Listener>(Listener{socket, opening.outside, std::move(frontend)});
   listeners.emplace(key, listener);
   if (key.protocol == Protocol::tcp) {
-    tasks.spawn("door of a service", accept(listener));
+    tasks.spawn("Service frontend", accept(listener));
   } else {
     UdpProxy::Choose where = [this, listener](const IpAddress& client) {
       return choose(*listener, client);
     };
-    tasks.spawn("door of a service", datagrams.serve(socket, std::move(where)));
+    tasks.spawn("Service frontend", datagrams.serve(socket, std::move(where)));
   }
 }
 

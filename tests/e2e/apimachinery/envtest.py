@@ -119,8 +119,8 @@ def both_start():
 
 def an_api_server_and_nothing_else():
     crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-    check(ask("admin", "POST", crds, CRD)[0] == 201, "no custom kind")
-    wait_for("the custom kind", lambda: ask("admin", "GET", "/apis/x.io/v1/boats")[0] == 200)
+    check(ask("admin", "POST", crds, CRD)[0] == 201, "no custom resource")
+    wait_for("the custom resource", lambda: ask("admin", "GET", "/apis/x.io/v1/boats")[0] == 200)
     boat = {"apiVersion": "x.io/v1", "kind": "Boat", "metadata": {"name": "ark"}}
     check(ask("admin", "POST", "/apis/x.io/v1/namespaces/default/boats", boat)[0] == 201, "no boat")
     labels = {"a": "b"}

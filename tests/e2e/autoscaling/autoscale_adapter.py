@@ -28,7 +28,7 @@ class Adapter(http.server.BaseHTTPRequestHandler):
         elif asked == "pods/*/hits":
             pods = cluster.json("get", "pods", "-l", "app=pods")["items"]
             answer = {"items": [{"describedObject": {"name": p["metadata"]["name"]}, "value": str(load["hits"] // len(pods))} for p in pods]}
-        elif asked in ("ingresses.networking.k8s.io/door/visits", "messages"):
+        elif asked in ("ingresses.networking.k8s.io/entry/visits", "messages"):
             answer = {"items": [{"value": str(load[path[-1]])}]}
         self.send_response(200 if answer else 404)
         self.send_header("Content-Type", "application/json")
@@ -85,7 +85,7 @@ def by_a_metric_of_the_pods():
 
 
 def by_a_metric_of_another_object():
-    autoscale("object", "visits", describedObject={"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": "door"})
+    autoscale("object", "visits", describedObject={"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": "entry"})
     comes_to("object", 4)
 
 

@@ -185,7 +185,7 @@ def main():
         unit_tests()
         cluster.start()
         cluster.kubectl("apply", "-f", "-", stdin=APPS)
-        wait_for("the custom kind", lambda: cluster.kubectl("apply", "-f", "-", stdin=BOAT, ok=False).returncode == 0)
+        wait_for("the custom resource", lambda: cluster.kubectl("apply", "-f", "-", stdin=BOAT, ok=False).returncode == 0)
         cluster.kubectl("-n", "shop", "rollout", "status", "deployment/web", "--timeout=60s")
         for part in (hostile, flows):
             page = Open(cluster)

@@ -62,7 +62,7 @@ def local_cluster_guide():
         person.types(block)
     person.types("skiff up two; echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}' > what-you-want-to-try.yaml")
     for document in ("docs/guides/dashboard.md", "docs/guides/local-clusters.md", "docs/guides/simulated-nodes.md"):
-        for block in blocks(document, "desk"):
+        for block in blocks(document, "developer"):
             person.types(block.replace("--sim-nodes 1000", "--sim-nodes 20"))  # 1000 take a minute of a busy machine
     # A person calls for what she needs; a runner has a machine of its own.
     person.types("skiff down --all")

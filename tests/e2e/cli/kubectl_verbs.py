@@ -244,7 +244,7 @@ def start():
         cluster.kubectl("apply", "-n", namespace, "-f", "-", stdin="---".join(WEB.split("---")[:2]))
     for namespace in ("theirs", "ours00"):
         cluster.kubectl("rollout", "status", "-n", namespace, "deploy/web", "--timeout=60s")
-    wait_for("the custom kind", lambda: cluster.kubectl("get", "boats", ok=False).returncode == 0)
+    wait_for("the custom resource", lambda: cluster.kubectl("get", "boats", ok=False).returncode == 0)
 
 
 def the_same_is_said():

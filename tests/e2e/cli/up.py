@@ -202,7 +202,7 @@ def nothing_is_left(who=None):
     found = subprocess.run(["nsenter", "--mount=/proc/1/ns/mnt", "find", "/sys/fs/cgroup", "-name", "skiff-up-*"],
                            capture_output=True, text=True).stdout.split()
     groups = [path for path in found if path.endswith(tuple(marks))]
-    check(not groups, f"control groups are left: {groups}")
+    check(not groups, f"cgroups are left: {groups}")
     check(who.kubectl("config", "get-contexts", "-o", "name").split() == ["work"], "contexts are left")
     check(who.kubectl("config", "current-context").strip() == "work", "another context than before is current")
 

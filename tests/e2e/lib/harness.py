@@ -147,7 +147,7 @@ def pod_groups(state):
             if subprocess.run(["mount", "-t", *kind, "none", place], capture_output=True).returncode == 0:
                 break
         else:
-            raise Failure("no control groups can be seen")
+            raise Failure("no cgroups can be seen")
         try:
             return sum(group.is_dir() for group in pathlib.Path(place).glob(f"{group_name(state)}/pods/*/*"))
         finally:

@@ -31,7 +31,7 @@ spec:
 GATEWAY = """
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
-metadata: {name: door}
+metadata: {name: entry}
 spec:
   gatewayClassName: skiff
   listeners:
@@ -41,7 +41,7 @@ apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: web}
 spec:
-  parentRefs: [{name: door}]
+  parentRefs: [{name: entry}]
   hostnames: [a.gate.example]
   rules:
   - matches: [{path: {value: /old}}]
@@ -185,7 +185,7 @@ def main():
         check(code("b.gate.example")[0] == 404, "no route has the host")
         check(code("a.gate.example", "/old/x") == (301, "http://a.gate.example:8088/new/x"), "sent elsewhere")
         check(code("a.gate.example", headers={"X-Nobody": "1"})[0] == 500, "a backend that is not there")
-        cluster.kubectl("wait", "gateway/door", "--for=condition=Programmed", "--timeout=10s")
+        cluster.kubectl("wait", "gateway/entry", "--for=condition=Programmed", "--timeout=10s")
 
         def reasons():
             parents = cluster.json("get", "httproute", "web").get("status", {}).get("parents", [])

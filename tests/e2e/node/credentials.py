@@ -33,7 +33,7 @@ providers:
     serviceAccountTokenAudience: cave
     requireServiceAccount: true
     cacheType: ServiceAccount
-    requiredServiceAccountAnnotationKeys: [cave.test/door]
+    requiredServiceAccountAnnotationKeys: [cave.test/entry]
 """
 # Writes down what it was asked.
 PLUGIN = """#!/bin/sh
@@ -104,11 +104,11 @@ def a_plugin_opens_for_many():
 
 
 def a_plugin_acts_for_an_account():
-    apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "ali", "annotations": {"cave.test/door": "4"}}},
+    apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "ali", "annotations": {"cave.test/entry": "4"}}},
           pod("four", "accounts/one:1", serviceAccountName="ali"))
     is_ready("four")
     request = asked("account")[0]
-    check(request["serviceAccountAnnotations"] == {"cave.test/door": "4"}, f"{request}")
+    check(request["serviceAccountAnnotations"] == {"cave.test/entry": "4"}, f"{request}")
     claims = json.loads(base64.urlsafe_b64decode(request["serviceAccountToken"].split(".")[1] + "=="))
     check(claims["aud"] == ["cave"] and claims["sub"] == "system:serviceaccount:default:ali", f"{claims}")
 

@@ -75,7 +75,7 @@ def a_driver_registers():
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
     cluster.image("import", str(archive))
     root = cluster.data / "kubelet"
-    wait_for("the registry of plug-ins", (root / "plugins_registry").exists)
+    wait_for("the registry of plugins", (root / "plugins_registry").exists)
     driver = subprocess.Popen([PYTHON, str(harness.ROOT / "tests" / "support" / "plugins.py"), "claims", str(root), DRIVER,
                                str(CDI_FILE)], stdout=open(log_file, "ab"), stderr=subprocess.STDOUT)
     wait_for("registered", lambda: calls("registered"), 20)

@@ -15,7 +15,7 @@ harness.fetch_kubectl()
 PYTHON = next((p for p in ("/usr/bin/python3", sys.executable)
                if subprocess.run([p, "-c", "import grpc"], capture_output=True).returncode == 0), None)
 if PYTHON is None:
-    harness.skip("needs python3-grpcio, for the driver and the plug-in")
+    harness.skip("needs python3-grpcio, for the driver and the plugin")
 harness.enter_namespace()
 cluster = Cluster()
 ROOT = cluster.data / "kubelet"
@@ -85,7 +85,7 @@ def a_driver_registers():
     archive = cluster.data / "busybox.tar"
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
     cluster.image("import", str(archive))
-    wait_for("the registry of plug-ins", (ROOT / "plugins_registry").exists)
+    wait_for("the registry of plugins", (ROOT / "plugins_registry").exists)
     Plugin("driver", "csi", str(ROOT), DRIVER, str(cluster.data / "disks"))
     wait_for("registered", lambda: plugins["driver"].calls("registered", ok=True), 20)
     node = cluster.json("get", "csinodes")["items"][0]
@@ -205,7 +205,7 @@ STEPS = [a_driver_registers, a_claim_is_attached_staged_and_mounted, a_volume_gr
          volumes_survive_and_are_given_back, unfinished_attachments_are_removed, a_driver_says_no,
          devices_are_given_to_containers]
 try:
-    code = harness.run_steps("plug-ins", STEPS, cluster)
+    code = harness.run_steps("plugins", STEPS, cluster)
 finally:
     for plugin in plugins.values():
         plugin.end()

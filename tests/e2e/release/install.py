@@ -112,7 +112,7 @@ def nothing_is_left():
     check(str(home / "data") not in pathlib.Path("/proc/self/mountinfo").read_text(), "mounts")
     groups = subprocess.run(["find", "/sys/fs/cgroup", "-name", harness.group_name(harness.state_dir(data))],
                             capture_output=True, text=True).stdout
-    check(not groups, f"control groups {groups}")
+    check(not groups, f"cgroups {groups}")
     left = subprocess.run(["pgrep", "-f", str(data)], capture_output=True, text=True).stdout
     check(not left, f"processes {left}")
 

@@ -16,10 +16,10 @@ namespace {
 namespace resources = client::resources;
 
 // An API server with both kinds of client for one user.
-class Doors {
+class Clients {
  public:
-  explicit Doors(registry::User user) : user_(std::move(user)) { run(open()); }
-  ~Doors() {
+  explicit Clients(registry::User user) : user_(std::move(user)) { run(open()); }
+  ~Clients() {
     run(server_->stop());
     http_.reset();
     group_.cancel();
@@ -91,10 +91,10 @@ using Story = Task<void> (*)(Client* client, std::string* notified);
 std::string told_by_both(const registry::User& user, Story prepare, Story story) {
   std::string notified[2];
   for (int i = 0; i < 2; ++i) {
-    Doors doors(user);
+    Clients clients(user);
     std::string ignored;
-    if (prepare != nullptr) doors.run(prepare(&doors.master(), &ignored));
-    doors.run(story(i == 0 ? &doors.direct() : &doors.http(), &notified[i]));
+    if (prepare != nullptr) clients.run(prepare(&clients.master(), &ignored));
+    clients.run(story(i == 0 ? &clients.direct() : &clients.http(), &notified[i]));
   }
   CHECK(notified[0] == notified[1]);
   return notified[0];

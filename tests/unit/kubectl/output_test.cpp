@@ -3,7 +3,6 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-
 using namespace skiff;
 using namespace skiff::kubectl;
 using api::Value;
@@ -53,4 +52,3 @@ TEST_CASE("templates and columns of one's own") {
   CHECK(rendered("json").find("\\u003c\\u0026\\u003e") != std::string::npos);
   CHECK(rendered("xml").starts_with("error: unable to match a printer"));
 }
-

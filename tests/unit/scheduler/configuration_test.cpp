@@ -48,7 +48,7 @@ std::string choice(const std::string& rest) {
 
 }  // namespace
 
-TEST_CASE("profiles choose their plug-ins") {
+TEST_CASE("profiles choose their plugins") {
   const auto configuration = parse(
       "percentageOfNodesToScore: 30\n"
       "podInitialBackoffSeconds: 2\n"

@@ -246,7 +246,7 @@ TEST_CASE("pods spread over domains") {
   }
 }
 
-TEST_CASE("plug-ins that scale their scores") {
+TEST_CASE("plugins that scale their scores") {
   std::vector<std::int64_t> scores = {0, 5, 10};
   normalize_by_max(scores, false);
   CHECK(scores == std::vector<std::int64_t>{0, 50, 100});

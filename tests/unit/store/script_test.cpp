@@ -91,7 +91,7 @@ class Script {
     if (verb == "compact") return show(loop_.run(store().compact(std::stoll(words[1]))));
     if (verb == "history") return history(words);
     if (verb == "barrier") return barrier(words);
-    if (verb == "decider") return leader_role();
+    if (verb == "leader_role") return leader_role();
     if (verb == "servers") return make_servers(std::stoi(words[1]));
     if (verb == "restart") return restart(words);
     if (verb == "leader") return leader(words[1] == "nobody" ? 0 : std::stoi(words[1]));

@@ -20,9 +20,9 @@ Value yaml(std::string_view text) {
 }
 
 // One object and those who write it, each write a second after the last.
-class Desk {
+class Fixture {
  public:
-  Desk(std::string_view group, std::string_view version, std::string_view kind)
+  Fixture(std::string_view group, std::string_view version, std::string_view kind)
       : resource_(*find_kind(group, version, kind)),
         api_version_(GroupVersion{std::string(group), std::string(version)}.to_string()) {}
 
@@ -120,22 +120,22 @@ class Desk {
 }  // namespace
 
 TEST_CASE("apply: what is left out goes away, unless another has it too") {
-  Desk desk("", "v1", "ConfigMap");
-  desk.must_apply("a", "data: {x: '1', w: '1', z: '1'}");
-  desk.must_apply("b", "data: {w: '1'}");
-  CHECK(desk.owns("a") == R"({"f:data":{"f:w":{},"f:x":{},"f:z":{}}})");
-  desk.must_apply("a", "data: {x: '2'}");
-  CHECK(desk.text("data") == R"({"w":"1","x":"2"})");
-  CHECK(desk.owns("a") == R"({"f:data":{"f:x":{}}})");
-  CHECK(desk.owns("b") == R"({"f:data":{"f:w":{}}})");
+  Fixture f("", "v1", "ConfigMap");
+  f.must_apply("a", "data: {x: '1', w: '1', z: '1'}");
+  f.must_apply("b", "data: {w: '1'}");
+  CHECK(f.owns("a") == R"({"f:data":{"f:w":{},"f:x":{},"f:z":{}}})");
+  f.must_apply("a", "data: {x: '2'}");
+  CHECK(f.text("data") == R"({"w":"1","x":"2"})");
+  CHECK(f.owns("a") == R"({"f:data":{"f:x":{}}})");
+  CHECK(f.owns("b") == R"({"f:data":{"f:w":{}}})");
   // Giving everything up leaves no entry.
-  desk.must_apply("b", "{}");
-  CHECK(desk.text("data") == R"({"x":"2"})");
-  CHECK(desk.owns("b").empty());
+  f.must_apply("b", "{}");
+  CHECK(f.text("data") == R"({"x":"2"})");
+  CHECK(f.owns("b").empty());
 }
 
 TEST_CASE("apply: conflicts name the managers and their fields") {
-  Desk desk("apps", "v1", "Deployment");
+  Fixture f("apps", "v1", "Deployment");
   constexpr std::string_view kBase = R"(
 spec:
   replicas: 1
@@ -143,11 +143,11 @@ spec:
   template:
     metadata: {labels: {app: web}}
     spec: {containers: [{name: web, image: a}]})";
-  desk.must_apply("ci", kBase);
-  desk.patch("kubectl-scale", [](Value& doc) { doc.member("spec").set("replicas", 3); });
-  CHECK(desk.owns("kubectl-scale") == R"({"f:spec":{"f:replicas":{}}})");
+  f.must_apply("ci", kBase);
+  f.patch("kubectl-scale", [](Value& doc) { doc.member("spec").set("replicas", 3); });
+  CHECK(f.owns("kubectl-scale") == R"({"f:spec":{"f:replicas":{}}})");
 
-  const auto one = desk.apply("ci", kBase);
+  const auto one = f.apply("ci", kBase);
   REQUIRE_FALSE(one.has_value());
   CHECK(one.error().code == Code::conflict);
   CHECK(one.error().message ==
@@ -163,66 +163,66 @@ spec:
 spec:
   replicas: 5
   template: {spec: {containers: [{name: web, image: b}]}})";
-  const auto two = desk.apply("else", kOther);
+  const auto two = f.apply("else", kOther);
   REQUIRE_FALSE(two.has_value());
   CHECK(two.error().message ==
         "Apply failed with 2 conflicts: conflicts with \"ci\":\n"
         "- .spec.template.spec.containers[name=\"web\"].image\n"
         "conflicts with \"kubectl-scale\" using apps/v1:\n- .spec.replicas");
 
-  desk.must_apply("else", kOther, true);
-  CHECK(desk.live()["spec"]["replicas"].as_int() == 5);
-  CHECK(desk.owns("kubectl-scale").empty());
-  CHECK(desk.owns("ci").find("f:image") == std::string::npos);
-  CHECK(desk.owns("else") == R"({"f:spec":{"f:replicas":{},"f:template":{"f:spec":{"f:containers":)"
-                             R"({"k:{\"name\":\"web\"}":{".":{},"f:image":{},"f:name":{}}}}}}})");
+  f.must_apply("else", kOther, true);
+  CHECK(f.live()["spec"]["replicas"].as_int() == 5);
+  CHECK(f.owns("kubectl-scale").empty());
+  CHECK(f.owns("ci").find("f:image") == std::string::npos);
+  CHECK(f.owns("else") == R"({"f:spec":{"f:replicas":{},"f:template":{"f:spec":{"f:containers":)"
+                          R"({"k:{\"name\":\"web\"}":{".":{},"f:image":{},"f:name":{}}}}}}})");
 }
 
 TEST_CASE("apply: a manager that hands a field over lets go without a trace") {
   // The documentation's example: replicas go from the user to the autoscaler.
-  Desk desk("apps", "v1", "Deployment");
+  Fixture f("apps", "v1", "Deployment");
   const std::string base =
       "spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: "
       "{containers: [{name: c, image: i}]}}";
-  desk.must_apply("user", base + ", replicas: 3}");
-  desk.must_apply("handover", "spec: {replicas: 3}");
-  desk.must_apply("user", base + "}");
-  CHECK(desk.live()["spec"]["replicas"].as_int() == 3);
-  desk.must_apply("autoscaler", "spec: {replicas: 7}", true);
-  CHECK(desk.owns("handover").empty());
-  CHECK(desk.live()["spec"]["replicas"].as_int() == 7);
+  f.must_apply("user", base + ", replicas: 3}");
+  f.must_apply("handover", "spec: {replicas: 3}");
+  f.must_apply("user", base + "}");
+  CHECK(f.live()["spec"]["replicas"].as_int() == 3);
+  f.must_apply("autoscaler", "spec: {replicas: 7}", true);
+  CHECK(f.owns("handover").empty());
+  CHECK(f.live()["spec"]["replicas"].as_int() == 7);
 }
 
 TEST_CASE("apply: lists by their keys, sets and atomic lists") {
-  Desk desk("", "v1", "Service");
-  desk.must_apply("a", R"(
+  Fixture f("", "v1", "Service");
+  f.must_apply("a", R"(
 metadata: {finalizers: [x/a, x/b]}
 spec:
   ports: [{port: 80, name: web}, {port: 443, name: tls}]
   externalIPs: [1.1.1.1])");
-  CHECK(desk.owns("a") ==
+  CHECK(f.owns("a") ==
         R"({"f:metadata":{"f:finalizers":{"v:\"x/a\"":{},"v:\"x/b\"":{}}},"f:spec":)"
         R"({"f:externalIPs":{},"f:ports":{"k:{\"port\":80,\"protocol\":\"TCP\"}":)"
         R"({".":{},"f:name":{},"f:port":{}},"k:{\"port\":443,\"protocol\":\"TCP\"}":)"
         R"({".":{},"f:name":{},"f:port":{}}}}})");
   // Another adds an item, and sets a field in one of ours.
-  desk.must_apply("b", R"(
+  f.must_apply("b", R"(
 metadata: {finalizers: [x/b, x/c]}
 spec: {ports: [{port: 80, nodePort: 30080}, {port: 53, protocol: UDP, name: dns}]})");
-  CHECK(to_json(desk.live()["metadata"]["finalizers"]) == R"(["x/a","x/b","x/c"])");
-  CHECK(to_json(desk.live()["spec"]["ports"]) ==
+  CHECK(to_json(f.live()["metadata"]["finalizers"]) == R"(["x/a","x/b","x/c"])");
+  CHECK(to_json(f.live()["spec"]["ports"]) ==
         R"([{"name":"web","protocol":"TCP","port":80,"targetPort":80,"nodePort":30080},)"
         R"({"name":"tls","protocol":"TCP","port":443,"targetPort":443},)"
         R"({"name":"dns","protocol":"UDP","port":53,"targetPort":53}])");
   // What both have stays when one lets go, with what the other set in it.
-  desk.must_apply("a", "spec: {externalIPs: [2.2.2.2]}");
-  CHECK(to_json(desk.live()["metadata"]["finalizers"]) == R"(["x/b","x/c"])");
-  CHECK(to_json(desk.live()["spec"]["externalIPs"]) == R"(["2.2.2.2"])");
-  CHECK(desk.live()["spec"]["ports"].size() == 2);
-  CHECK(desk.live()["spec"]["ports"].items()[0]["nodePort"].as_int() == 30080);
-  CHECK_FALSE(desk.live()["spec"]["ports"].items()[0].has("name"));
+  f.must_apply("a", "spec: {externalIPs: [2.2.2.2]}");
+  CHECK(to_json(f.live()["metadata"]["finalizers"]) == R"(["x/b","x/c"])");
+  CHECK(to_json(f.live()["spec"]["externalIPs"]) == R"(["2.2.2.2"])");
+  CHECK(f.live()["spec"]["ports"].size() == 2);
+  CHECK(f.live()["spec"]["ports"].items()[0]["nodePort"].as_int() == 30080);
+  CHECK_FALSE(f.live()["spec"]["ports"].items()[0].has("name"));
   // An atomic list belongs to one manager whole.
-  CHECK_FALSE(desk.apply("b", "spec: {externalIPs: [2.2.2.2, 3.3.3.3]}").has_value());
+  CHECK_FALSE(f.apply("b", "spec: {externalIPs: [2.2.2.2, 3.3.3.3]}").has_value());
 }
 
 TEST_CASE("apply: the configuration's order of items, with others' items between") {
@@ -244,11 +244,11 @@ TEST_CASE("apply: the configuration's order of items, with others' items between
   };
   for (const auto& row : rows) {
     INFO(row.live << " with " << row.config);
-    Desk desk("", "v1", "Pod");
-    desk.update("u", containers(row.live));
-    desk.must_apply("a", containers(row.config));
+    Fixture f("", "v1", "Pod");
+    f.update("u", containers(row.live));
+    f.must_apply("a", containers(row.config));
     std::string merged;
-    for (const Value& c : desk.live()["spec"]["containers"].items()) {
+    for (const Value& c : f.live()["spec"]["containers"].items()) {
       merged += (merged.empty() ? "" : " ") + c["name"].as_string();
     }
     CHECK(merged == row.merged);
@@ -277,22 +277,22 @@ TEST_CASE("apply: what does not fit the kind is refused in upstream's words") {
   };
   for (const auto& row : rows) {
     INFO(row.config);
-    Desk desk("apps", "v1", "Deployment");
-    const auto done = desk.apply("a", row.config);
+    Fixture f("apps", "v1", "Deployment");
+    const auto done = f.apply("a", row.config);
     REQUIRE_FALSE(done.has_value());
     CHECK(done.error().message ==
           "failed to create typed patch object (/it; apps/v1, Kind=Deployment): " +
               std::string(row.problem));
   }
-  Desk desk("", "v1", "ConfigMap");
-  const auto managed = desk.apply("a", "metadata: {managedFields: [{}]}");
+  Fixture f("", "v1", "ConfigMap");
+  const auto managed = f.apply("a", "metadata: {managedFields: [{}]}");
   REQUIRE_FALSE(managed.has_value());
   CHECK(managed.error().message == "metadata.managedFields must be nil");
 }
 
 TEST_CASE("managed fields of a create are all that was sent or defaulted") {
-  Desk desk("apps", "v1", "Deployment");
-  desk.update("kubectl-create", R"(
+  Fixture f("apps", "v1", "Deployment");
+  f.update("kubectl-create", R"(
 metadata: {labels: {app: web}}
 spec:
   selector: {matchLabels: {app: web}}
@@ -302,7 +302,7 @@ spec:
 status: {replicas: 7})");
   // As kubectl shows it for upstream, field by field.
   CHECK(
-      desk.owns("kubectl-create") ==
+      f.owns("kubectl-create") ==
       R"({"f:metadata":{"f:labels":{".":{},"f:app":{}}},"f:spec":{"f:progressDeadlineSeconds":{},)"
       R"("f:replicas":{},"f:revisionHistoryLimit":{},"f:selector":{},"f:strategy":)"
       R"({"f:rollingUpdate":{".":{},"f:maxSurge":{},"f:maxUnavailable":{}},"f:type":{}},)"
@@ -312,7 +312,7 @@ status: {replicas: 7})");
       R"("f:containerPort":{},"f:protocol":{}}},"f:resources":{},"f:terminationMessagePath":{},)"
       R"("f:terminationMessagePolicy":{}}},"f:dnsPolicy":{},"f:restartPolicy":{},)"
       R"("f:schedulerName":{},"f:securityContext":{},"f:terminationGracePeriodSeconds":{}}}}})");
-  const Value entry = desk.entries().items()[0];
+  const Value entry = f.entries().items()[0];
   CHECK(entry["operation"].as_string() == "Update");
   CHECK(entry["apiVersion"].as_string() == "apps/v1");
   CHECK(entry["fieldsType"].as_string() == "FieldsV1");
@@ -320,105 +320,103 @@ status: {replicas: 7})");
 }
 
 TEST_CASE("managed fields follow updates, patches and subresources") {
-  Desk desk("", "v1", "Pod");
-  desk.update("creator", "spec: {containers: [{name: a, image: x}]}");
-  desk.subresource = "status";
-  desk.ignored = {"spec"};
-  desk.patch("kubelet", [](Value& doc) {
+  Fixture f("", "v1", "Pod");
+  f.update("creator", "spec: {containers: [{name: a, image: x}]}");
+  f.subresource = "status";
+  f.ignored = {"spec"};
+  f.patch("kubelet", [](Value& doc) {
     doc.set("status", yaml("{phase: Running, conditions: [{type: Ready, status: 'True'}]}"));
   });
-  CHECK(desk.entries().size() == 2);
-  CHECK(desk.entries().items()[1]["subresource"].as_string() == "status");
+  CHECK(f.entries().size() == 2);
+  CHECK(f.entries().items()[1]["subresource"].as_string() == "status");
   CHECK(
-      desk.owns("kubelet") ==
+      f.owns("kubelet") ==
       R"({"f:status":{"f:conditions":{".":{},"k:{\"type\":\"Ready\"}":{".":{},)"
       R"("f:lastProbeTime":{},"f:lastTransitionTime":{},"f:status":{},"f:type":{}}},"f:phase":{}}})");
-  const std::string before = desk.managed();
-  desk.patch("kubelet", [](Value&) {});
-  CHECK(desk.managed() == before);
-  desk.subresource = "";
-  desk.ignored = {"status"};
-  desk.patch("other", [](Value& doc) {
+  const std::string before = f.managed();
+  f.patch("kubelet", [](Value&) {});
+  CHECK(f.managed() == before);
+  f.subresource = "";
+  f.ignored = {"status"};
+  f.patch("other", [](Value& doc) {
     doc.member("spec").member("containers").mutable_items()[0].set("image", "y");
   });
-  CHECK(desk.owns("creator").find("f:image\"") == std::string::npos);
-  CHECK(desk.owns("other") ==
-        R"({"f:spec":{"f:containers":{"k:{\"name\":\"a\"}":{"f:image":{}}}}})");
+  CHECK(f.owns("creator").find("f:image\"") == std::string::npos);
+  CHECK(f.owns("other") == R"({"f:spec":{"f:containers":{"k:{\"name\":\"a\"}":{"f:image":{}}}}})");
 }
 
 TEST_CASE("managed fields can be edited and emptied, but not by a subresource") {
-  Desk desk("", "v1", "ConfigMap");
-  desk.update("a", "data: {x: '1'}");
-  desk.patch("b", [](Value& doc) {
+  Fixture f("", "v1", "ConfigMap");
+  f.update("a", "data: {x: '1'}");
+  f.patch("b", [](Value& doc) {
     Value list = *parse_json(
         R"([{"manager":"renamed","operation":"Update","apiVersion":"v1","fieldsType":"FieldsV1",)"
         R"("fieldsV1":{"f:data":{".":{},"f:x":{}}}}])");
     doc.member("metadata").set("managedFields", std::move(list));
   });
-  CHECK(desk.owns("a").empty());
-  CHECK(desk.owns("renamed") == R"({"f:data":{".":{},"f:x":{}}})");
-  desk.patch("b", [](Value& doc) {
+  CHECK(f.owns("a").empty());
+  CHECK(f.owns("renamed") == R"({"f:data":{".":{},"f:x":{}}})");
+  f.patch("b", [](Value& doc) {
     doc.member("metadata").set("managedFields", Value::array({Value::object()}));
   });
-  CHECK(desk.entries().is_null());
+  CHECK(f.entries().is_null());
   // Ownership is not tracked until the first apply, which gives the existing fields an owner.
-  desk.patch("b", [](Value& doc) { doc.member("data").set("x", "2"); });
-  CHECK(desk.entries().is_null());
-  desk.must_apply("c", "data: {w: '1'}");
-  CHECK(desk.owns("before-first-apply") == R"({"f:data":{".":{},"f:x":{}}})");
-  desk.subresource = "status";
-  desk.patch("d", [](Value& doc) { doc.member("metadata").set("managedFields", Value::array()); });
-  CHECK(desk.entries().size() == 2);
+  f.patch("b", [](Value& doc) { doc.member("data").set("x", "2"); });
+  CHECK(f.entries().is_null());
+  f.must_apply("c", "data: {w: '1'}");
+  CHECK(f.owns("before-first-apply") == R"({"f:data":{".":{},"f:x":{}}})");
+  f.subresource = "status";
+  f.patch("d", [](Value& doc) { doc.member("metadata").set("managedFields", Value::array()); });
+  CHECK(f.entries().size() == 2);
 }
 
 TEST_CASE("managed fields: many updaters share one entry") {
-  Desk desk("", "v1", "ConfigMap");
-  desk.update("m10", "data: {k10: x}");
+  Fixture f("", "v1", "ConfigMap");
+  f.update("m10", "data: {k10: x}");
   for (int i = 11; i < 25; ++i) {
     const std::string n = std::to_string(i);
-    desk.patch("m" + n, [&](Value& doc) { doc.member("data").set("k" + n, "x"); });
+    f.patch("m" + n, [&](Value& doc) { doc.member("data").set("k" + n, "x"); });
   }
-  CHECK(desk.entries().size() == 10);
-  CHECK(desk.entries().items()[0]["manager"].as_string() == "ancient-changes");
-  CHECK(desk.owns("ancient-changes") ==
+  CHECK(f.entries().size() == 10);
+  CHECK(f.entries().items()[0]["manager"].as_string() == "ancient-changes");
+  CHECK(f.owns("ancient-changes") ==
         R"({"f:data":{".":{},"f:k10":{},"f:k11":{},"f:k12":{},"f:k13":{},"f:k14":{},"f:k15":{}}})");
 }
 
 TEST_CASE("apply takes over what kubectl applied from the client's side") {
-  Desk desk("", "v1", "ConfigMap");
+  Fixture f("", "v1", "ConfigMap");
   constexpr std::string_view kAnnotated = R"(
 metadata:
   annotations:
     kubectl.kubernetes.io/last-applied-configuration: >-
       {"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"it"},"data":{"x":"1","w":"1"}}
 data: {x: '1', w: '1', z: '1'})";
-  desk.update("kubectl-client-side-apply", kAnnotated);
-  CHECK_FALSE(desk.apply("else", "data: {x: '2'}").has_value());
-  const auto foreign = desk.apply("kubectl", "data: {x: '2', z: '2'}");
+  f.update("kubectl-client-side-apply", kAnnotated);
+  CHECK_FALSE(f.apply("else", "data: {x: '2'}").has_value());
+  const auto foreign = f.apply("kubectl", "data: {x: '2', z: '2'}");
   REQUIRE_FALSE(foreign.has_value());
   CHECK(foreign.error().details->causes.size() == 1);
-  desk.must_apply("kubectl", "data: {x: '2'}");
-  CHECK(desk.text("data") == R"({"w":"1","x":"2","z":"1"})");
+  f.must_apply("kubectl", "data: {x: '2'}");
+  CHECK(f.text("data") == R"({"w":"1","x":"2","z":"1"})");
   // The annotation stays true, for a kubectl that applies from its side again.
-  CHECK(desk.live()["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"]
+  CHECK(f.live()["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"]
             .as_string() ==
         "{\"apiVersion\":\"v1\",\"data\":{\"x\":\"2\"},\"kind\":\"ConfigMap\",\"metadata\":"
         "{\"name\":\"it\"}}\n");
 }
 
 TEST_CASE("apply that changes nothing changes no byte") {
-  Desk desk("", "v1", "Pod");
+  Fixture f("", "v1", "Pod");
   constexpr std::string_view kPod =
       "spec: {containers: [{name: a, image: x, resources: {limits: {cpu: 1000m}}}]}";
-  desk.must_apply("a", kPod);
-  CHECK(desk.live()["spec"]["containers"].items()[0]["resources"]["limits"]["cpu"].as_string() ==
-        "1");
-  const std::string before = desk.managed() + to_json(desk.live());
-  desk.must_apply("a", kPod);
-  CHECK(desk.managed() + to_json(desk.live()) == before);
+  f.must_apply("a", kPod);
+  CHECK(f.live()["spec"]["containers"].items()[0]["resources"]["limits"]["cpu"].as_string() == "1");
+  const std::string before = f.managed() + to_json(f.live());
+  f.must_apply("a", kPod);
+  CHECK(f.managed() + to_json(f.live()) == before);
 }
 
-TEST_CASE("custom kinds are applied by their schema") {
+TEST_CASE("custom resources are applied by their schema") {
   const Value schema = yaml(R"(
 type: object
 properties:

@@ -15,7 +15,7 @@ using store::SnapshotInfo;
 class Bench {
  public:
   Bench() : env{io.get_executor(), &clock, &random, &metrics, &blocking} {
-    directory = fs::temp_directory_path() / ("skiff-keeper-" + random.uuid());
+    directory = fs::temp_directory_path() / ("skiff-snapshots-" + random.uuid());
     fs::create_directories(directory);
   }
   ~Bench() {
@@ -103,7 +103,7 @@ TEST_CASE("snapshots come on schedule, and old ones go after new ones") {
   b.put("/a");
   SnapshotScheduler snapshotter(b.env, b.options(1h, 2), b.saving(),
                                 [&] { return b.store->revision(); });
-  b.group.spawn("keeper", snapshotter.run());
+  b.group.spawn("snapshots", snapshotter.run());
   b.advance(1min);
   REQUIRE(b.kept().size() == 1);
   const std::string first = b.kept().front();
@@ -138,7 +138,7 @@ TEST_CASE("a restart goes on with the schedule") {
   b.advance(5h);
   b.put("/b");
   SnapshotScheduler after(b.env, b.options(6h, 5), b.saving(), [&] { return b.store->revision(); });
-  b.group.spawn("keeper", after.run());
+  b.group.spawn("snapshots", after.run());
   b.advance(30min);
   CHECK(b.kept().size() == 1);
   b.advance(40min);

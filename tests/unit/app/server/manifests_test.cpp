@@ -148,7 +148,7 @@ TEST_CASE("files removed while the server was away are noticed, a lost directory
   CHECK(b.value("b") == "1");
 }
 
-TEST_CASE("kinds and namespaces come before what needs them, and a file put aside is left alone") {
+TEST_CASE("kinds and namespaces come before what needs them, and a skipped file is left alone") {
   Bench b;
   b.write("z.yaml", map("inside", "1", "shop") +
                         "apiVersion: v1\nkind: Namespace\n"

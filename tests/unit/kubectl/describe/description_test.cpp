@@ -40,7 +40,7 @@ TEST_CASE("kinds without a layout of their own show their fields under readable 
   Description out;
   const auto boat = skiff::api::parse_yaml(
       "apiVersion: example.com/v1\nkind: Boat\nmetadata: {name: ark, uid: '7', labels: {a: b}}\n"
-      "spec: {crewSize: 8, podCIDR: x, stops: [a, b], cabins: [{door: open}]}\n");
+      "spec: {crewSize: 8, podCIDR: x, stops: [a, b], cabins: [{deck: open}]}\n");
   REQUIRE(boat.has_value());
   skiff::kubectl::describe_any(out, *boat);
   CHECK(out.take() ==
@@ -54,7 +54,7 @@ TEST_CASE("kinds without a layout of their own show their fields under readable 
         "  UID:  7\n"
         "Spec:\n"
         "  Cabins:\n"
-        "    Door:     open\n"
+        "    Deck:     open\n"
         "  Crew Size:  8\n"
         "  Pod CIDR:   x\n"
         "  Stops:\n"

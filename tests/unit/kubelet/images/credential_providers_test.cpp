@@ -57,7 +57,7 @@ echo '{"kind":"CredentialProviderResponse","apiVersion":"credentialprovider.kube
 
 }  // namespace
 
-TEST_CASE("plug-ins are asked for the images they know, and their answers kept") {
+TEST_CASE("plugins are asked for the images they know, and their answers kept") {
   const Directory directory;
   directory.write("login", kPlugin);
   directory.write("config.yaml", kConfig);

@@ -276,7 +276,7 @@ TEST_CASE("a new kubelet adopts what runs") {
   CHECK(node.container()["restartCount"].as_int() == 0);
 }
 
-TEST_CASE("a resize changes the control groups of a running pod") {
+TEST_CASE("a resize changes the cgroups of a running pod") {
   const auto resources = [](const char* memory) {
     return std::string("resources: {limits: {memory: ") + memory +
            "}, requests: {memory: " + memory + "}}";

@@ -75,7 +75,7 @@ std::string name_of(const Result<void>& allowed) {
   }
 }
 
-struct Door {
+struct Fixture {
   skiff::test::Loop loop;
   skiff::test::Tasks tasks{loop};
   Reviewer api;
@@ -87,8 +87,9 @@ struct Door {
   KubeletAuth access{loop.env, api, options};
 
   // "in", or why not.
-  std::string knock(const std::string& path, const std::string& token,
-                    const std::string& certificate = "", http::Method method = http::Method::get) {
+  std::string authorize(const std::string& path, const std::string& token,
+                        const std::string& certificate = "",
+                        http::Method method = http::Method::get) {
     http::Request request;
     request.method = method;
     request.path = path;
@@ -102,11 +103,11 @@ struct Door {
     }
     request.connection = connection;
     std::string out = "no answer";
-    tasks.group.spawn("knock", run(this, &request, &out));
+    tasks.group.spawn("authorize", run(this, &request, &out));
     loop.run();
     return out;
   }
-  static Task<void> run(Door* self, const http::Request* request, std::string* out) {
+  static Task<void> run(Fixture* self, const http::Request* request, std::string* out) {
     *out = name_of(co_await self->access.check(request));
   }
 };
@@ -114,46 +115,46 @@ struct Door {
 }  // namespace
 
 TEST_CASE("a token opens what its user's roles say") {
-  Door door;
-  CHECK(door.knock("/metrics/cadvisor", "good") == "in");
-  CHECK(door.knock("/pods", "good") == "in");
-  CHECK(door.knock("/stats/summary", "good") == "forbidden");
-  CHECK(door.knock("/configz", "good") == "forbidden");
-  CHECK(door.knock("/metrics", "good", "", http::Method::post) == "forbidden");
-  CHECK(door.knock("/metrics", "bad") == "unauthorized");
-  CHECK(door.knock("/metrics", "") == "unauthorized");
+  Fixture f;
+  CHECK(f.authorize("/metrics/cadvisor", "good") == "in");
+  CHECK(f.authorize("/pods", "good") == "in");
+  CHECK(f.authorize("/stats/summary", "good") == "forbidden");
+  CHECK(f.authorize("/configz", "good") == "forbidden");
+  CHECK(f.authorize("/metrics", "good", "", http::Method::post) == "forbidden");
+  CHECK(f.authorize("/metrics", "bad") == "unauthorized");
+  CHECK(f.authorize("/metrics", "") == "unauthorized");
 }
 
 TEST_CASE("the API server's certificate needs no role, others do") {
-  Door door;
-  CHECK(door.knock("/exec/default/web/c", "", "kube-apiserver-kubelet-client") == "in");
-  CHECK(door.api.asked == 0);
-  CHECK(door.knock("/metrics", "", "prometheus") == "in");
-  CHECK(door.knock("/metrics", "", "somebody") == "forbidden");
-  CHECK(door.knock("/images", "", "prometheus") == "forbidden");
+  Fixture f;
+  CHECK(f.authorize("/exec/default/web/c", "", "kube-apiserver-kubelet-client") == "in");
+  CHECK(f.api.asked == 0);
+  CHECK(f.authorize("/metrics", "", "prometheus") == "in");
+  CHECK(f.authorize("/metrics", "", "somebody") == "forbidden");
+  CHECK(f.authorize("/images", "", "prometheus") == "forbidden");
 }
 
 TEST_CASE("another node gets layers of images, and nothing else of theirs") {
-  Door door;
-  CHECK(door.knock("/images/layers/a/b", "", "system:node:n2") == "in");
-  CHECK(door.knock("/images/layers/a/b", "", "system:node:n2", http::Method::post) == "forbidden");
-  CHECK(door.knock("/images/layers/a/b", "", "prometheus") == "forbidden");
-  CHECK(door.knock("/images/layers/a/b", "good") == "forbidden");
-  CHECK(door.knock("/images", "", "system:node:n2") == "forbidden");
+  Fixture f;
+  CHECK(f.authorize("/images/layers/a/b", "", "system:node:n2") == "in");
+  CHECK(f.authorize("/images/layers/a/b", "", "system:node:n2", http::Method::post) == "forbidden");
+  CHECK(f.authorize("/images/layers/a/b", "", "prometheus") == "forbidden");
+  CHECK(f.authorize("/images/layers/a/b", "good") == "forbidden");
+  CHECK(f.authorize("/images", "", "system:node:n2") == "forbidden");
 }
 
 TEST_CASE("answers are remembered for a while, failures to ask are not") {
-  Door door;
-  door.api.away = true;
-  CHECK(door.knock("/metrics", "good") == "the API is away");
-  door.api.away = false;
-  CHECK(door.knock("/metrics", "good") == "in");
-  const int asked = door.api.asked;
-  door.api.revoked = true;
-  CHECK(door.knock("/metrics", "good") == "in");
-  CHECK(door.api.asked == asked);
-  door.loop.run(3min);
-  CHECK(door.knock("/metrics", "good") == "forbidden");
+  Fixture f;
+  f.api.away = true;
+  CHECK(f.authorize("/metrics", "good") == "the API is away");
+  f.api.away = false;
+  CHECK(f.authorize("/metrics", "good") == "in");
+  const int asked = f.api.asked;
+  f.api.revoked = true;
+  CHECK(f.authorize("/metrics", "good") == "in");
+  CHECK(f.api.asked == asked);
+  f.loop.run(3min);
+  CHECK(f.authorize("/metrics", "good") == "forbidden");
 }
 
 TEST_CASE("a path is opened by its own subresource, or by proxy") {

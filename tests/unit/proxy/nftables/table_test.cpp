@@ -61,7 +61,7 @@ TEST_CASE("endpoints keep their numbers as far as possible") {
   }
 }
 
-TEST_CASE("the ledger nets changes and shares slots") {
+TEST_CASE("the ruleset state nets changes and shares slots") {
   RulesetState state;
   const Slot x{"set", {1}}, y{"set", {2}};
   const auto none = std::make_shared<const std::vector<nft::Rule>>();

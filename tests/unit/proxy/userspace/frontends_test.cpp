@@ -41,7 +41,7 @@ constexpr const char* kHere = "{addresses: [10.42.0.2], nodeName: here}";
 
 }  // namespace
 
-TEST_CASE("a service has a door for each of its addresses, and one on the node") {
+TEST_CASE("a service has a frontend for each of its addresses, and one on the node") {
   const Frontends frontends = frontends_of(kBalanced, std::string(kHere) + ", " + kThere);
   CHECK(frontends.addresses == std::set{ip("10.43.0.10"), ip("192.0.2.9")});
   REQUIRE(frontends.open.size() == 3);
@@ -56,7 +56,7 @@ TEST_CASE("a service has a door for each of its addresses, and one on the node")
   CHECK_FALSE(frontends.open.at(at(nullptr, 30080)).sources.has_value());
 }
 
-TEST_CASE("without endpoints there is no door; with some elsewhere strangers wait") {
+TEST_CASE("without endpoints there is no frontend; with some elsewhere strangers wait") {
   const LocalLink near{*netlink::Prefix::parse("10.42.0.0/16"), {}};
   CHECK(frontends_of(kBalanced, "").open.empty());
   CHECK(frontends_of(kBalanced, "").addresses.size() == 2);

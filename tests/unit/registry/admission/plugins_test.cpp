@@ -54,7 +54,7 @@ const client::Ref kDefaultPods = kPods.in("default");
 
 }  // namespace
 
-TEST_CASE("names of plug-ins are checked") {
+TEST_CASE("names of plugins are checked") {
   CHECK(rejection({"AlwaysPullImages"}, {"ServiceAccount"}) == "");
   CHECK(rejection({}, {"PodGroupProtection"}) == "");
   CHECK(rejection({"Nonsense"}, {})
