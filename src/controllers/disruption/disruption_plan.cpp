@@ -75,7 +75,7 @@ BudgetPlan plan_budget(const Value& budget, std::span<const ObjectPtr> pods, std
   Value condition = make_condition("DisruptionAllowed", allowed > 0 ? "True" : "False",
                                    allowed > 0 ? "SufficientPods" : "InsufficientPods", "", now);
   condition.set("observedGeneration", budget["metadata"]["generation"]);
-  const Value& present = controllers::condition(plan.status, "DisruptionAllowed");
+  const Value& present = api::find_condition(plan.status, "DisruptionAllowed");
   if (present["status"] == condition["status"] && present["reason"] == condition["reason"] &&
       present["observedGeneration"] == condition["observedGeneration"]) {
     return plan;  // the API may have dropped an empty message: not a change

@@ -9,7 +9,7 @@
 namespace skiff::kubelet {
 
 using http::Channels;
-using http::MessageForm;
+using http::Subprotocol;
 
 namespace {
 
@@ -18,7 +18,7 @@ constexpr std::string_view kSpdy = "SPDY/3.1";
 constexpr std::string_view kVersionHeader = "X-Stream-Protocol-Version";
 
 // By what clients offer, the forms of messages that a server knows.
-constexpr MessageForm kCommandProtocols[] = {
+constexpr Subprotocol kCommandProtocols[] = {
     {"", false, false},
     {"channel.k8s.io", false, false},
     {"base64.channel.k8s.io", true, false},
@@ -26,7 +26,7 @@ constexpr MessageForm kCommandProtocols[] = {
     {"v4.base64.channel.k8s.io", true, false},
     {"v5.channel.k8s.io", false, true},
 };
-constexpr MessageForm kForwardProtocols[] = {
+constexpr Subprotocol kForwardProtocols[] = {
     {"", false, false},
     {"v4.channel.k8s.io", false, false},
     {"v4.base64.channel.k8s.io", true, false},
@@ -81,7 +81,7 @@ struct StreamOptions {
 
 Task<Result<RemoteChannels>> accept_messages(Env env, http::Request request,
                                              http::Exchange* exchange, StreamOptions wants) {
-  SKIFF_CO_TRY(const MessageForm form, http::choose_subprotocol(request, kCommandProtocols));
+  SKIFF_CO_TRY(const Subprotocol form, http::choose_subprotocol(request, kCommandProtocols));
   auto socket = co_await http::WebSocket::accept(env, std::move(request), exchange,
                                                  std::string(form.protocol));
   if (!socket) co_return socket.error();
@@ -218,7 +218,7 @@ Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* e
   std::unique_ptr<http::ByteStream> tunnel;  // SPDY within WebSocket, as kubectl has it
   std::unique_ptr<Channels> link;
   if (http::is_websocket_request(request)) {
-    SKIFF_CO_TRY(const MessageForm form, http::choose_subprotocol(request, kForwardProtocols));
+    SKIFF_CO_TRY(const Subprotocol form, http::choose_subprotocol(request, kForwardProtocols));
     const bool tunnelled = form.protocol.starts_with(kSpdy);
     if (!tunnelled && ports.empty()) {
       co_return Error{Code::bad_request, "query parameter \"port\" is required"};

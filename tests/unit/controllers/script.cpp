@@ -25,7 +25,7 @@ std::string to_text(const Value& v) {
 // "spec.replicas", "metadata.ownerReferences.0.name", "conditions:Ready" (status and reason).
 std::string field_of(const Value& root, std::string path) {
   if (path.starts_with("condition:")) {
-    const Value& c = controllers::condition(root["status"], path.substr(10));
+    const Value& c = api::find_condition(root["status"], path.substr(10));
     if (c.is_null()) return "-";
     const std::string& reason = c["reason"].as_string();
     return c["status"].as_string() + (reason.empty() ? "" : "/" + reason);
@@ -172,7 +172,7 @@ class World {
   std::string ready(const std::string& count, bool desired) {
     std::vector<ObjectPtr> pods;
     for (const ObjectPtr& pod : api_.all(client::resources::kPods)) {
-      if (controllers::pod_active(pod->root()) && controllers::pod_ready(pod->root()) != desired) {
+      if (controllers::pod_active(pod->root()) && api::is_ready(pod->root()) != desired) {
         pods.push_back(pod);
       }
     }
