@@ -1,14 +1,74 @@
 // The public interface of the API server (upstream: kube-apiserver).
 #include "skiff/apiserver/apiserver.hpp"
 
-#include "request_handler.hpp"
+#include "access/state.hpp"
+#include "admission/admission.hpp"
+#include "aggregator/front_proxy_trust.hpp"
+#include "filters/chain.hpp"
+#include "router.hpp"
 
 namespace skiff::apiserver {
+namespace {
 
+std::vector<Authorizer::Member> configured_authorizers(const Options& options) {
+  if (options.access) return options.access->state().authorizers;
+  return {{Authorizer::Mode::node, nullptr}, {Authorizer::Mode::rbac, nullptr}};
+}
+
+FlowControl::Options flow_options(const Options& options) {
+  FlowControl::Options out;
+  out.seats = static_cast<int>(options.max_in_flight);
+  out.wait_timeout = options.request_timeout / 4;
+  return out;
+}
+
+}  // namespace
+
+// Owns and connects the components. Each depends only on those declared before it.
 struct ApiServer::State {
-  State(Env env, registry::Registry& registry, ServiceAccountTokens* tokens, Options options)
-      : service(env, registry, tokens, std::move(options)) {}
-  RequestHandler service;
+  State(Env e, registry::Registry& r, ServiceAccountTokens* t, Options o)
+      : env(e), registry(r), tokens(t), options(std::move(o)) {
+    registry.set_admission(&admission);
+  }
+  ~State() { registry.set_admission(nullptr); }
+
+  Env env;
+  registry::Registry& registry;
+  ServiceAccountTokens* tokens;
+  Options options;
+
+  Authenticator authenticator{env, registry, tokens, options.static_tokens};
+  Authorizer authorizer{registry.store(), configured_authorizers(options)};
+  AdmissionChain admission{env, registry, authorizer, options.own_node};
+  FlowControl flow_control{env, registry, flow_options(options)};
+  Aggregator aggregator{env, registry, options.front_proxy};
+  RemoteDiscovery remote_discovery{env, aggregator};
+  Discovery discovery{registry.catalog(), aggregator, remote_discovery};
+  OpenApi openapi{registry.catalog(), aggregator, remote_discovery, options.git_version};
+  KubeletClient kubelets{registry, options};
+  Usage usage{env, registry, options.nodes,
+              std::bind_front(&KubeletClient::url_for_node, &kubelets)};
+  RequestMetrics request_metrics{env};
+
+  HealthHandler health{registry.store(), options.checks};
+  HistoryHandler history{registry, authorizer};
+  Handlers handlers{
+      .resources = {env, registry},
+      .watch = {env, registry, options.watch_timeout, options.bookmark_interval},
+      .reviews = {env, authenticator, authorizer, options.access},
+      .metrics_api = {env, registry.store(), usage},
+      .pod_log = {env, registry, kubelets},
+      .connect = {env, registry, kubelets},
+      .proxy = {env, registry, kubelets},
+      .aggregator_proxy = {env, aggregator, flow_control, request_metrics},
+      .non_resource = {env, registry.catalog(), health, discovery, remote_discovery, openapi,
+                       tokens, version_json(options)},
+      .skiff_api = {env, registry, history, options.backups, options.git_version},
+  };
+  Router router{env, registry, admission, flow_control, request_metrics, handlers};
+
+  AuthenticationFilter authentication{env, authenticator, options.access};
+  FilterChain filters{env, registry.catalog(), authentication, authorizer, options.access, router};
 };
 
 ApiServer::ApiServer(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
@@ -18,24 +78,30 @@ ApiServer::ApiServer(Env env, registry::Registry& registry, ServiceAccountTokens
 ApiServer::~ApiServer() = default;
 
 Task<void> ApiServer::handle(http::Request request, http::Exchange& exchange) {
-  return state_->service.handle(std::move(request), exchange);
+  return state_->filters.handle(std::move(request), exchange);
 }
 
 http::Authentication ApiServer::authenticate(const http::Request& header) {
-  return state_->service.authenticate(header);
+  return state_->authentication.check_header(header);
 }
 
-void ApiServer::start(TaskGroup& group) { state_->service.start(group); }
+void ApiServer::start(TaskGroup& group) {
+  group.spawn("pace of requests", state_->flow_control.pace());
+  if (state_->options.front_proxy_ca_pem.empty()) return;
+  FrontProxyTrust trust{state_->options.client_ca_pem, state_->options.front_proxy_ca_pem};
+  group.spawn("the front proxy's trust",
+              sync_front_proxy_trust(state_->env, &state_->registry, std::move(trust)));
+}
 
 void ApiServer::mount(std::string prefix, http::Handler* handler) {
-  state_->service.mount(std::move(prefix), handler);
+  state_->router.mount(std::move(prefix), handler);
 }
 
 void ApiServer::set_front_proxy(http::TlsIdentity identity) {
-  state_->service.set_front_proxy(std::move(identity));
+  state_->aggregator.set_front_proxy(std::move(identity));
 }
 
-void ApiServer::set_ready(bool ready) noexcept { state_->service.set_ready(ready); }
+void ApiServer::set_ready(bool ready) noexcept { state_->health.set_ready(ready); }
 
 http::Response ApiServer::format_rejection(const http::Rejection& rejection) {
   Code code = Code::bad_request;

@@ -1,7 +1,9 @@
-// Proxies requests to aggregated API servers with the caller's identity, which they trust because
-// of the front proxy client certificate ("Configure the Aggregation Layer").
+#include "aggregator/proxy.hpp"
+
+#include "filters/priority_and_fairness.hpp"
+#include "proxy/bodies.hpp"
 #include "proxy/headers.hpp"
-#include "request_handler.hpp"
+#include "proxy/upgrade.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::apiserver {
@@ -40,17 +42,17 @@ std::pair<std::string_view, std::string_view> group_version(std::string_view pat
 
 }  // namespace
 
-ApiServicePtr RequestHandler::is_aggregated(const RequestInfo& info) {
+ApiServicePtr AggregatorProxy::find_service(const RequestInfo& info) {
   if (info.is_resource) return aggregator_.remote(info.group, info.version);
   const auto [group, version] = group_version(info.path);
   return group.empty() ? nullptr : aggregator_.remote(group, version);
 }
 
-Task<void> RequestHandler::forward_request(std::unique_ptr<Context> c, http::Exchange* exchange,
-                                           ApiServicePtr service) {
+Task<void> AggregatorProxy::serve(std::unique_ptr<Context> c, http::Exchange* exchange,
+                                  ApiServicePtr service) {
   FlowControl::Seat seat;
   if (c->info.verb != "watch" && !http::is_upgrade_request(c->request)) {
-    auto taken = co_await acquire_seat(c.get());
+    auto taken = co_await acquire_seat(&flow_control_, c.get());
     if (!taken) co_return co_await reject(std::move(c), exchange, taken.error());
     seat = std::move(*taken);
   }
@@ -58,12 +60,12 @@ Task<void> RequestHandler::forward_request(std::unique_ptr<Context> c, http::Exc
   if (done || exchange->answered()) co_return;
   // As upstream says it: no Status, so that clients say "currently unable to handle the request".
   http::Response rejection = http::Response::text(503, done.error().message + "\n");
-  if (c) finish(*c, rejection);
+  if (c) finish_response(*c, rejection);
   exchange->respond(std::move(rejection));
 }
 
-Task<Result<void>> RequestHandler::delegate(std::unique_ptr<Context>* context,
-                                            http::Exchange* exchange, ApiServicePtr service) {
+Task<Result<void>> AggregatorProxy::delegate(std::unique_ptr<Context>* context,
+                                             http::Exchange* exchange, ApiServicePtr service) {
   Context& c = **context;
   const TimePoint begin = env_.clock->now();
   const auto base = aggregator_.url_of(*service);
@@ -85,14 +87,15 @@ Task<Result<void>> RequestHandler::delegate(std::unique_ptr<Context>* context,
                     "error trying to reach service: " + response.error().message};
   }
   if ((*response)->status() == 101) {
-    co_return co_await join_upgrade(context, std::move(*response), exchange);
+    co_return co_await join_upgrade(env_.clock, context, std::move(*response), exchange);
   }
   http::Response head = forwarded_response_headers(**response);
-  finish(c, head);
-  if (env_.metrics) measure(head.status, c, env_.clock->now() - begin);
+  finish_response(c, head);
+  metrics_.record(c, head.status, begin);
   context->reset();  // a watch may last for days
-  co_return co_await forward_response(std::move(*response), std::move(head), ProxyLocation(),
-                                      exchange);
+  ProxyLocation no_rewriting;
+  co_return co_await send_response(response->get(), std::move(head), std::move(no_rewriting),
+                                   exchange);
 }
 
 }  // namespace skiff::apiserver

@@ -1,7 +1,6 @@
-// pods/exec, pods/attach and pods/portforward. Forwards the client's upgrade to the pod's kubelet,
-// then relays the two connections without interpreting them.
-#include "handlers/kubelet_client.hpp"
-#include "request_handler.hpp"
+#include "handlers/connect.hpp"
+
+#include "proxy/upgrade.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/query_flag.hpp"
 #include "skiff/http/websocket.hpp"
@@ -51,12 +50,27 @@ Value options_document(const Context& c) {
   return out;
 }
 
+// What the node answered instead of an upgrade goes to the client as it is.
+Task<Result<void>> forward_error(Context* c, http::ResponseStream* reply,
+                                 http::Exchange* exchange) {
+  SKIFF_CO_TRY(std::string text, co_await reply->read_all(kMaxErrorBytes));
+  if (reply->status() < 400) {
+    co_return Error{Code::internal,
+                    "invalid upgrade response: status code " + std::to_string(reply->status())};
+  }
+  http::Response response = http::Response::text(reply->status(), std::move(text));
+  const std::string_view type = reply->headers().get("Content-Type");
+  if (!type.empty()) response.headers.set("Content-Type", std::string(type));
+  finish_response(*c, response);
+  exchange->respond(std::move(response));
+  co_return Result<void>();
+}
+
 }  // namespace
 
-// Webhooks and policies are asked about CONNECT too.
-Task<Result<void>> RequestHandler::admit_connection(Context* c) {
+Task<Result<void>> admit_connection(registry::Admission* admission, Context* c) {
   const registry::Target target = target_of(*c);
-  if (!admission_.has_hooks(registry::Operation::connect, target)) co_return Result<void>();
+  if (!admission->has_hooks(registry::Operation::connect, target)) co_return Result<void>();
   registry::WriteContext context;
   context.user = c->user;
   context.warnings = &c->warnings;
@@ -68,23 +82,11 @@ Task<Result<void>> RequestHandler::admit_connection(Context* c) {
   request.resource = target.resource.get();
   request.context = &context;
   request.object = &options;
-  SKIFF_CO_CHECK(co_await admission_.mutate(request));
-  co_return co_await admission_.validate(request);
+  SKIFF_CO_CHECK(co_await admission->mutate(request));
+  co_return co_await admission->validate(request);
 }
 
-// Headers by which client and node agree on a protocol.
-http::Headers upgrade_headers(const http::Headers& given) {
-  http::Headers out;
-  for (const http::Headers::Field& f : given) {
-    const std::string name = lower(f.name);
-    if (name == "upgrade" || name.starts_with("sec-websocket-") || name.starts_with("x-stream-")) {
-      out.add(f.name, f.value);
-    }
-  }
-  return out;
-}
-
-Result<std::string> RequestHandler::connect_url(const Context& c) const {
+Result<std::string> ConnectHandler::connect_url(const Context& c) const {
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, c.info.name, ""}));
   const registry::ObjectPtr pod = registry::object_of(item);
   const http::Query& q = c.request.query;
@@ -96,28 +98,12 @@ Result<std::string> RequestHandler::connect_url(const Context& c) const {
     SKIFF_TRY(const std::string container, choose_container(pod->root(), q.get("container")));
     path = "/" + sub + path + "/" + container;
   }
-  SKIFF_TRY(const std::string node, kubelet_url_of(pod->root()));
+  SKIFF_TRY(const std::string node, kubelets_.url_for_pod(pod->root()));
   return node + path + "?" + node_query(q, sub).to_string();
 }
 
-// What the node answered instead of an upgrade goes to the client as it is.
-Task<Result<void>> RequestHandler::forward_error(Context* c, http::ResponseStream* reply,
-                                                 http::Exchange* exchange) {
-  SKIFF_CO_TRY(std::string text, co_await reply->read_all(kMaxErrorBytes));
-  if (reply->status() < 400) {
-    co_return Error{Code::internal,
-                    "invalid upgrade response: status code " + std::to_string(reply->status())};
-  }
-  http::Response response = http::Response::text(reply->status(), std::move(text));
-  const std::string_view type = reply->headers().get("Content-Type");
-  if (!type.empty()) response.headers.set("Content-Type", std::string(type));
-  finish(*c, response);
-  exchange->respond(std::move(response));
-  co_return Result<void>();
-}
-
-Task<Result<void>> RequestHandler::connect(std::unique_ptr<Context>* context,
-                                           http::Exchange* exchange) {
+Task<Result<void>> ConnectHandler::serve(std::unique_ptr<Context>* context,
+                                         http::Exchange* exchange) {
   Context& c = **context;
   const http::Method method = c.request.method;
   if (method != http::Method::get && method != http::Method::post) co_return method_not_allowed();
@@ -129,25 +115,12 @@ Task<Result<void>> RequestHandler::connect(std::unique_ptr<Context>* context,
   request.url = std::move(url);
   request.headers = upgrade_headers(c.request.headers);
   request.headers.add("Audit-ID", c.audit_id);
-  auto response = co_await options_.nodes->stream(std::move(request));
+  auto response = co_await kubelets_.client()->stream(std::move(request));
   if (!response) {
     co_return Error{Code::internal, "error dialing backend: " + response.error().message};
   }
   if ((*response)->status() != 101) co_return co_await forward_error(&c, response->get(), exchange);
-  co_return co_await join_upgrade(context, std::move(*response), exchange);
-}
-
-// Joins the client's connection with one that has been upgraded for it.
-Task<Result<void>> RequestHandler::join_upgrade(std::unique_ptr<Context>* context,
-                                                std::unique_ptr<http::ResponseStream> response,
-                                                http::Exchange* exchange) {
-  auto client = co_await exchange->upgrade(upgrade_headers(response->headers()));
-  if (!client) co_return client.error();
-  const std::unique_ptr<http::ByteStream> node = response->upgraded();
-  response.reset();
-  context->reset();  // this may last for days
-  co_await http::join(env_.clock, *client, node.get());
-  co_return Result<void>();
+  co_return co_await join_upgrade(env_.clock, context, std::move(*response), exchange);
 }
 
 }  // namespace skiff::apiserver

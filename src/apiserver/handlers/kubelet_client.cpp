@@ -1,6 +1,5 @@
 #include "handlers/kubelet_client.hpp"
 
-#include "request_handler.hpp"
 #include "skiff/api/simulated_node.hpp"
 
 namespace skiff::apiserver {
@@ -50,8 +49,8 @@ std::int64_t kubelet_port(const Value& node) {
   return node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_int(kTypical);
 }
 
-Result<std::string> RequestHandler::kubelet_url(const std::string& node_name) const {
-  if (!options_.nodes) return Error{Code::unavailable, "this server cannot reach the nodes"};
+Result<std::string> KubeletClient::url_for_node(const std::string& node_name) const {
+  if (!client_) return Error{Code::unavailable, "this server cannot reach the nodes"};
   SKIFF_TRY(const registry::ItemPtr item,
             registry_.get({api::find_resource("", "v1", "nodes"), "", node_name, ""}));
   const registry::ObjectPtr node = registry::object_of(item);
@@ -61,24 +60,24 @@ Result<std::string> RequestHandler::kubelet_url(const std::string& node_name) co
                                         "logs, ports or shells"};
   }
   const std::string port = std::to_string(kubelet_port(node->root()));
-  if (node_name == options_.own_node && !options_.own_node_address.empty()) {
-    const std::string& own = options_.own_node_address;
+  if (node_name == own_node_ && !own_node_address_.empty()) {
+    const std::string& own = own_node_address_;
     const std::string host = own.find(':') == std::string::npos ? own : "[" + own + "]";
     return "https://" + host + ":" + port;
   }
-  const std::string way = options_.way ? options_.way(node_name, "") : "";
-  if (!way.empty()) return "https://" + way;
+  const std::string tunnel = tunnel_endpoint(node_name, "");
+  if (!tunnel.empty()) return "https://" + tunnel;
   SKIFF_TRY(const std::string address, node_address(node->root()));
   return "https://" + address + ":" + port;
 }
 
-Result<std::string> RequestHandler::kubelet_url_of(const Value& pod) const {
+Result<std::string> KubeletClient::url_for_pod(const Value& pod) const {
   const std::string& node = pod["spec"]["nodeName"].as_string();
   if (node.empty()) {
     return Error{Code::bad_request,
                  "pod " + pod["metadata"]["name"].as_string() + " does not have a host assigned"};
   }
-  return kubelet_url(node);
+  return url_for_node(node);
 }
 
 }  // namespace skiff::apiserver

@@ -1,10 +1,11 @@
-// Serves the Metrics API (metrics.k8s.io) for `kubectl top` and HorizontalPodAutoscalers.
-#include "request_handler.hpp"
+#include "handlers/metrics_api.hpp"
+
+#include "handlers/encoding.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::apiserver {
 
-Task<Result<http::Response>> RequestHandler::usage(Context* c) {
+Task<Result<http::Response>> MetricsApiHandler::serve(Context* c) {
   SKIFF_CO_TRY(const api::LabelSelector selector,
                api::LabelSelector::parse(c->request.query.get("labelSelector")));
   SKIFF_CO_TRY(const api::FieldSelector fields,
@@ -19,23 +20,14 @@ Task<Result<http::Response>> RequestHandler::usage(Context* c) {
     found = co_await usage_.of_pods(std::move(ns), std::move(name));
   }
   registry::Listing listing;
-  listing.revision = registry_.store().revision();
+  listing.revision = store_.revision();
   for (const api::Value& document : found) {
     if (!selector.matches(document["metadata"]["labels"]) || !fields.matches(document)) continue;
     auto item = std::make_shared<store::Item>();
     item->value = api::to_json(document);
     listing.items.push_back(std::move(item));
   }
-  SKIFF_CO_TRY(const ResponseFormat p, response_format(*c));
-  http::Buffers body;
-  if (c->info.name.empty()) {
-    SKIFF_CO_TRY(body, present(p, listing));
-  } else if (listing.items.empty()) {
-    co_return registry::not_found_error(*c->resource, c->info.name);
-  } else {
-    SKIFF_CO_TRY(body, present(p, listing.items.front()));
-  }
-  co_return http::Response::make(200, p.form.content_type(), std::move(body));
+  co_return computed_response(*c, listing, env_.clock->wall());
 }
 
 }  // namespace skiff::apiserver

@@ -1,5 +1,7 @@
-// Non-resource URLs: health, version, metrics, discovery, OpenAPI, OpenID.
-#include "request_handler.hpp"
+#include "handlers/non_resource.hpp"
+
+#include "serializer/negotiation.hpp"
+#include "serializer/response_encoder.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -67,69 +69,41 @@ std::string openid_configuration(const ServiceAccountTokens& tokens) {
 
 }  // namespace
 
-http::Response RequestHandler::version(const Context& c) const {
-  const auto [major, minor] = major_minor(options_.git_version);
+std::string version_json(const Options& options) {
+  const auto [major, minor] = major_minor(options.git_version);
   Value doc = Value::object({{"major", major}, {"minor", minor}});
   doc.set("emulationMajor", major);
   doc.set("emulationMinor", minor);
   doc.set("minCompatibilityMajor", major);
   doc.set("minCompatibilityMinor", minor);
-  doc.set("gitVersion", options_.git_version);
-  doc.set("gitCommit", options_.git_commit);
+  doc.set("gitVersion", options.git_version);
+  doc.set("gitCommit", options.git_commit);
   doc.set("gitTreeState", "clean");
-  doc.set("buildDate", options_.build_date);
+  doc.set("buildDate", options.build_date);
   doc.set("goVersion", "");
   doc.set("compiler", "gcc");
   doc.set("platform", platform());
+  return api::to_json(doc);
+}
+
+http::Response NonResourceHandler::version(const Context& c) const {
   const auto form = negotiate(c.request);
   http::Buffers body;
-  body.emplace_back(api::to_json(doc));
+  body.emplace_back(std::string(version_));
   const Form wanted = form ? *form : Form{};
   return http::Response::make(200, wanted.content_type(), encode_as(wanted, std::move(body)));
 }
 
-http::Response RequestHandler::health(const Context& c, std::string_view kind) const {
-  const bool live = kind == "livez";
-  std::vector<std::pair<std::string, Result<void>>> results;
-  results.emplace_back("ping", Result<void>());
-  const auto failing = registry_.store().failing();
-  results.emplace_back("store", failing ? Result<void>(*failing) : Result<void>());
-  if (!live) {
-    results.emplace_back(
-        "startup", ready_ ? Result<void>()
-                          : Result<void>(Error{Code::unavailable, "not started, or stopping"}));
+Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
+  std::vector<Value> documents;
+  if (c->info.path.starts_with("/apis") || c->info.path.starts_with("/openapi")) {
+    co_await remote_discovery_.refresh();
+    if (c->info.path == "/openapi/v2") documents = co_await remote_discovery_.openapi_v2();
   }
-  for (const HealthCheck& check : options_.checks) {
-    if (!live || check.live) results.emplace_back(check.name, check.check());
-  }
-  // One check alone: /readyz/store.
-  std::string_view path = c.request.path;
-  path.remove_prefix(1);
-  if (const auto slash = path.find('/'); slash != std::string_view::npos) {
-    const std::string_view wanted = path.substr(slash + 1);
-    std::erase_if(results, [&](const auto& r) { return !wanted.empty() && r.first != wanted; });
-    if (results.empty()) return http::Response::text(404, "404 page not found\n");
-  }
-  const auto excluded = c.request.query.all("exclude");
-  std::string text;
-  bool ok = true;
-  for (const auto& [name, result] : results) {
-    if (std::find(excluded.begin(), excluded.end(), name) != excluded.end()) {
-      text += "[+]" + name + " excluded: ok\n";
-    } else if (result) {
-      text += "[+]" + name + " ok\n";
-    } else {
-      text += "[-]" + name + " failed: " + result.error().message + "\n";
-      ok = false;
-    }
-  }
-  const std::string verdict = std::string(kind) + " check " + (ok ? "passed" : "failed") + "\n";
-  if (!ok) return http::Response::text(500, text + verdict);
-  return http::Response::text(200, c.request.query.has("verbose") ? text + verdict : "ok");
+  co_return respond(*c, std::move(documents));
 }
 
-Result<http::Response> RequestHandler::serve_non_resource_path(Context& c,
-                                                               std::vector<Value> documents) {
+Result<http::Response> NonResourceHandler::respond(Context& c, std::vector<Value> documents) {
   if (c.request.method != http::Method::get && c.request.method != http::Method::head) {
     return Error{Code::method_not_allowed,
                  "the server does not allow this method on the requested resource"};
@@ -138,11 +112,11 @@ Result<http::Response> RequestHandler::serve_non_resource_path(Context& c,
   for (const std::string_view kind : {"healthz", "livez", "readyz"}) {
     if (path.substr(1).starts_with(kind) &&
         (path.size() == kind.size() + 1 || path[kind.size() + 1] == '/')) {
-      return health(c, kind);
+      return health_.serve(c, kind);
     }
   }
   if (path == "/version" || path == "/version/") return version(c);
-  if (path == "/") return json_text_response(api::to_json(root_paths(registry_.catalog()), 2));
+  if (path == "/") return json_text_response(api::to_json(root_paths(catalog_), 2));
   if (path == "/metrics" && env_.metrics) {
     http::Buffers body;
     body.emplace_back(env_.metrics->render());

@@ -1,7 +1,6 @@
-// pods/log: looks up the pod and streams the log from its kubelet.
-#include "handlers/kubelet_client.hpp"
+#include "handlers/pod_log.hpp"
+
 #include "proxy/bodies.hpp"
-#include "request_handler.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/channels.hpp"
@@ -58,8 +57,8 @@ Task<void> send_messages(http::ResponseStream* log, http::WebSocket* socket, boo
 
 }  // namespace
 
-Task<Result<void>> RequestHandler::log_in_messages(Context* c, http::ResponseStream* log,
-                                                   http::Exchange* exchange) {
+Task<Result<void>> PodLogHandler::serve_websocket(Context* c, http::ResponseStream* log,
+                                                  http::Exchange* exchange) {
   SKIFF_CO_TRY(const http::Subprotocol form, http::choose_subprotocol(c->request, kForms));
   auto socket = co_await http::WebSocket::accept(env_, std::move(c->request), exchange,
                                                  std::string(form.protocol));
@@ -76,14 +75,14 @@ Task<Result<void>> RequestHandler::log_in_messages(Context* c, http::ResponseStr
   co_return Result<void>();
 }
 
-Task<Result<void>> RequestHandler::pod_log(Context* c, http::Exchange* exchange) {
+Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
   const http::Query& q = c->request.query;
   SKIFF_CO_TRY(const registry::ItemPtr item,
                registry_.get({c->resource, c->info.ns, c->info.name, ""}));
   const registry::ObjectPtr pod = registry::object_of(item);
   SKIFF_CO_TRY(const std::string container, choose_container(pod->root(), q.get("container")));
   SKIFF_CO_CHECK(check_parameters(q));
-  SKIFF_CO_TRY(const std::string base, kubelet_url_of(pod->root()));
+  SKIFF_CO_TRY(const std::string base, kubelets_.url_for_pod(pod->root()));
   http::Query passed;
   for (const std::string_view name : kParameters) {
     if (const std::string* value = q.find(name)) passed.add(std::string(name), *value);
@@ -92,7 +91,7 @@ Task<Result<void>> RequestHandler::pod_log(Context* c, http::Exchange* exchange)
   request.url = base + "/containerLogs/" + c->info.ns + "/" + c->info.name + "/" + container;
   if (!passed.empty()) request.url += "?" + passed.to_string();
   request.headers.add("Audit-ID", c->audit_id);
-  auto stream = co_await options_.nodes->stream(std::move(request));
+  auto stream = co_await kubelets_.client()->stream(std::move(request));
   if (!stream) {
     co_return Error{Code::internal, "Get \"" + base + "\": " + stream.error().message};
   }
@@ -107,12 +106,12 @@ Task<Result<void>> RequestHandler::pod_log(Context* c, http::Exchange* exchange)
     co_return Error{code, std::move(message)};
   }
   if (http::is_websocket_request(c->request)) {
-    co_return co_await log_in_messages(c, &log, exchange);
+    co_return co_await serve_websocket(c, &log, exchange);
   }
   http::Response head = http::Response::make(200, "text/plain", {});
   head.compressible = false;
   head.patient = true;
-  finish(*c, head);
+  finish_response(*c, head);
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   co_return co_await send_rest(&log, exchange);
 }

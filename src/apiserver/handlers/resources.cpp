@@ -1,7 +1,6 @@
-// Handlers for non-streaming resource requests.
-#include "printers/printers.hpp"
-#include "request_handler.hpp"
-#include "serializer/protobuf.hpp"
+#include "handlers/resources.hpp"
+
+#include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/http/query_flag.hpp"
 #include "skiff/registry/scan.hpp"
@@ -145,8 +144,7 @@ http::Response removed_status(const api::Resource& resource, const registry::Ite
   return http::Response::make(200, "application/json", std::move(body));
 }
 
-}  // namespace
-
+// Returns ?fieldManager, or the User-Agent's prefix. Validated as upstream.
 Result<std::string> manager_of(const http::Request& request, std::string_view options_kind) {
   std::string given(request.query.get("fieldManager"));
   api::FieldErrors problems;
@@ -166,48 +164,7 @@ Result<std::string> manager_of(const http::Request& request, std::string_view op
   return out;
 }
 
-Result<Value> parse_body(const http::Request& request, std::string_view kind,
-                         std::vector<std::string>* duplicates) {
-  if (request.headers.get("Content-Type").starts_with("application/vnd.kubernetes.protobuf")) {
-    return protobuf::parse_body(request.body);
-  }
-  SKIFF_TRY(const Encoding encoding, body_encoding(request));
-  const bool json = encoding == Encoding::json;
-  auto parsed = json ? api::parse_json(request.body, {}, duplicates)
-                     : api::parse_yaml(request.body, {}, duplicates);
-  for (std::string& d : *duplicates) {
-    d = json ? "duplicate field \"" + d + "\"" : "yaml: unmarshal errors:\n  " + d;
-  }
-  if (parsed) return std::move(*parsed);
-  if (parsed.error().code != Code::bad_request) return parsed.error();
-  return Error{Code::bad_request,
-               "the object provided is unrecognized (must be of type " + std::string(kind) +
-                   "): couldn't get version/kind; json parse error: " + parsed.error().message};
-}
-
-Target RequestHandler::target_of(const Context& c) const {
-  return {c.resource, c.info.ns, c.info.name, c.info.subresource};
-}
-
-Result<ResponseFormat> RequestHandler::response_format(const Context& c) const {
-  ResponseFormat p;
-  SKIFF_TRY(p.form, negotiate(c.request, true, protobuf::is_spoken_of(*c.resource)));
-  SKIFF_TRY(p.include, parse_include(c.request.query.get("includeObject")));
-  p.resource = c.resource;
-  if (const api::Subresource* sub = c.resource->subresource(c.info.subresource)) {
-    // A Scale or Eviction has no columns of the object it belongs to.
-    if (sub->kind == "Scale") {
-      p.resource = scale_kind();
-    } else if (sub->kind != c.resource->kind) {
-      p.resource = {};
-    }
-  }
-  p.now = env_.clock->wall();
-  return p;
-}
-
-Result<registry::WriteContext> RequestHandler::write_context(Context& c,
-                                                             std::string_view options_kind) const {
+Result<registry::WriteContext> write_context(Context& c, std::string_view options_kind) {
   registry::WriteContext w;
   w.user = c.user;
   w.warnings = &c.warnings;
@@ -219,38 +176,12 @@ Result<registry::WriteContext> RequestHandler::write_context(Context& c,
   return w;
 }
 
-Result<http::Response> RequestHandler::component_statuses(Context& c) const {
-  c.warnings.emplace_back("v1 ComponentStatus is deprecated in v1.19+");
-  registry::Listing listing;
-  listing.revision = registry_.store().revision();
-  for (const std::string_view name : {"controller-manager", "etcd-0", "scheduler"}) {
-    if (!c.info.name.empty() && c.info.name != name) continue;
-    Value doc = Value::object({{"kind", "ComponentStatus"}, {"apiVersion", "v1"}});
-    doc.set("metadata", Value::object({{"name", name}, {"creationTimestamp", nullptr}}));
-    Value healthy = Value::object({{"type", "Healthy"}, {"status", "True"}, {"message", "ok"}});
-    doc.set("conditions", Value::array({std::move(healthy)}));
-    auto item = std::make_shared<store::Item>();
-    item->value = api::to_json(doc);
-    listing.items.push_back(std::move(item));
-  }
-  SKIFF_TRY(const ResponseFormat p, response_format(c));
-  http::Buffers body;
-  if (c.info.name.empty()) {
-    SKIFF_TRY(body, present(p, listing));
-  } else if (listing.items.empty()) {
-    return registry::not_found_error(*c.resource, c.info.name);
-  } else {
-    SKIFF_TRY(body, present(p, listing.items.front()));
-  }
-  return http::Response::make(200, p.form.content_type(), std::move(body));
-}
+}  // namespace
 
 constexpr std::size_t kManyObjects = 100;
 
-Task<Result<http::Response>> RequestHandler::read(Context* c) {
-  if (c->resource->is("", "componentstatuses")) co_return component_statuses(*c);
-  if (c->resource->group == "metrics.k8s.io") co_return co_await usage(c);
-  SKIFF_CO_TRY(const ResponseFormat p, response_format(*c));
+Task<Result<http::Response>> ResourceHandler::read(Context* c) {
+  SKIFF_CO_TRY(const ResponseFormat p, response_format(*c, env_.clock->wall()));
   SKIFF_CO_TRY(const registry::ListOptions options, read_options(c->request.query));
   Target target = target_of(*c);
   http::Buffers body;
@@ -277,8 +208,9 @@ Task<Result<http::Response>> RequestHandler::read(Context* c) {
   co_return http::Response::make(200, p.form.content_type(), std::move(body));
 }
 
-Result<http::Response> RequestHandler::respond(Context& c, const registry::Written& written) const {
-  SKIFF_TRY(ResponseFormat p, response_format(c));
+Result<http::Response> ResourceHandler::respond(Context& c,
+                                                const registry::Written& written) const {
+  SKIFF_TRY(ResponseFormat p, response_format(c, env_.clock->wall()));
   if (registry::scan::equals(registry::scan::find(written.item->value, {"kind"}), "Status")) {
     p.form.shape = Shape::object;
   }
@@ -286,7 +218,7 @@ Result<http::Response> RequestHandler::respond(Context& c, const registry::Writt
   return http::Response::make(written.created ? 201 : 200, p.form.content_type(), std::move(body));
 }
 
-Task<Result<http::Response>> RequestHandler::write(Context* c) {
+Task<Result<http::Response>> ResourceHandler::write(Context* c) {
   const std::string& verb = c->info.verb;
   const bool create = verb == "create";
   const bool patch = verb == "patch";
@@ -294,7 +226,7 @@ Task<Result<http::Response>> RequestHandler::write(Context* c) {
     co_return method_not_allowed();  // POST to an object, PUT to a collection
   }
   if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
-  SKIFF_CO_TRY(const ResponseFormat negotiated, response_format(*c));
+  SKIFF_CO_TRY(const ResponseFormat negotiated, response_format(*c, env_.clock->wall()));
   (void)negotiated;  // an answer that cannot be shown is refused before anything is written
   registry::WriteContext context;
   Value document;
@@ -324,10 +256,10 @@ Task<Result<http::Response>> RequestHandler::write(Context* c) {
   co_return respond(*c, *written);
 }
 
-Task<Result<http::Response>> RequestHandler::remove(Context* c) {
+Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
   // A collection of one namespace can be deleted, not that of all.
   if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
-  SKIFF_CO_TRY(const ResponseFormat p, response_format(*c));
+  SKIFF_CO_TRY(const ResponseFormat p, response_format(*c, env_.clock->wall()));
   registry::WriteContext context;
   SKIFF_CO_TRY(context, write_context(*c, "DeleteOptions"));
   registry::DeleteOptions options;
@@ -347,30 +279,6 @@ Task<Result<http::Response>> RequestHandler::remove(Context* c) {
   if (!listing) co_return listing.error();
   SKIFF_CO_TRY(http::Buffers body, present(p, *listing));
   co_return http::Response::make(200, p.form.content_type(), std::move(body));
-}
-
-Task<http::Response> RequestHandler::resource_request(Context* c) {
-  Result<http::Response> response = Error{};
-  if (c->resource) {
-    const bool known = c->info.subresource.empty() || c->resource->subresource(c->info.subresource);
-    const std::string& verb = c->info.verb;
-    if (!known) {
-      response = not_found_path();
-    } else if (verb == "create" && is_review(*c->resource)) {
-      response = co_await review(c);
-    } else if (verb == "get" || verb == "list") {
-      response = co_await read(c);
-    } else if (verb == "create" || verb == "update" || verb == "patch") {
-      response = co_await write(c);
-    } else if (verb == "delete" || verb == "deletecollection") {
-      response = co_await remove(c);
-    } else {
-      response = method_not_allowed();
-    }
-  } else {
-    response = not_found_path();
-  }
-  co_return response ? std::move(*response) : status_response(response.error());
 }
 
 }  // namespace skiff::apiserver

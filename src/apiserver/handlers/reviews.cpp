@@ -1,6 +1,7 @@
-// Identity and access reviews, such as TokenReview and SubjectAccessReview. They are not stored.
+#include "handlers/reviews.hpp"
+
 #include "access/state.hpp"
-#include "request_handler.hpp"
+#include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
 
 namespace skiff::apiserver {
@@ -89,11 +90,11 @@ Value rule_value(const PolicyRule& rule) {
 
 }  // namespace
 
-bool RequestHandler::is_review(const api::Resource& resource) const {
+bool is_review(const api::Resource& resource) {
   return resource.group == "authorization.k8s.io" || resource.group == "authentication.k8s.io";
 }
 
-Task<Result<Value>> RequestHandler::token_review(Value doc) {
+Task<Result<Value>> ReviewHandler::token_review(Value doc) {
   const std::string token = doc["spec"]["token"].as_string();
   if (token.empty()) {
     api::FieldErrors problems;
@@ -102,9 +103,9 @@ Task<Result<Value>> RequestHandler::token_review(Value doc) {
   }
   std::vector<std::string> audiences = strings(doc["spec"]["audiences"]);
   auto user = authenticator_.check_token(token, audiences);
-  if (!user && options_.access && options_.access->state().uses_remote_auth()) {
+  if (!user && access_ && access_->state().uses_remote_auth()) {
     // External tokens are validated only for this API server, not for other audiences.
-    if (audiences.empty()) user = co_await options_.access->state().authenticate(token);
+    if (audiences.empty()) user = co_await access_->state().authenticate(token);
   }
   Value status = Value::object();
   if (user) {
@@ -119,7 +120,7 @@ Task<Result<Value>> RequestHandler::token_review(Value doc) {
   co_return doc;
 }
 
-Task<Result<Value>> RequestHandler::access_review(const Context* context, Value doc) {
+Task<Result<Value>> ReviewHandler::access_review(const Context* context, Value doc) {
   const Context& c = *context;
   const std::string_view kind = c.resource->kind;
   SKIFF_CO_TRY(Attributes a, asked(doc["spec"], kind));
@@ -149,7 +150,7 @@ Task<Result<Value>> RequestHandler::access_review(const Context* context, Value 
   co_return doc;
 }
 
-Result<Value> RequestHandler::rules_review(const Context& c, Value doc) {
+Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
   const std::string& ns = doc["spec"]["namespace"].as_string();
   if (ns.empty()) return Error{Code::bad_request, "no namespace on request"};
   Value resources = Value::array();
@@ -167,7 +168,7 @@ Result<Value> RequestHandler::rules_review(const Context& c, Value doc) {
   return doc;
 }
 
-Task<Result<http::Response>> RequestHandler::review(Context* context) {
+Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
   Context& c = *context;
   if (!c.info.name.empty()) {
     co_return Error{Code::method_not_allowed,

@@ -1,104 +1,16 @@
-// skiff-specific endpoints below /skiff/v1: history, snapshots and store status.
+#include "handlers/skiff_api.hpp"
+
 #include <fstream>
 
-#include "request_handler.hpp"
+#include "handlers/state_export.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
 using api::Value;
-using registry::Change;
 
 constexpr std::string_view kOwn = "/skiff/v1/";
-constexpr std::int64_t kTypicalChanges = 500;
-constexpr std::int64_t kMaxChanges = 10'000;
 constexpr std::size_t kChunkBytes = 256 * 1024;
-
-Result<std::int64_t> number(const http::Query& query, std::string_view name,
-                            std::int64_t otherwise) {
-  const std::string* text = query.find(name);
-  if (!text || text->empty()) return otherwise;
-  std::int64_t value = 0;
-  const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
-  if (error != std::errc() || end != text->data() + text->size() || value < 0) {
-    return Error{Code::bad_request,
-                 std::string(name) + ": expected an integer, not \"" + *text + "\""};
-  }
-  return value;
-}
-
-std::string_view verb_name(Change::Verb verb) {
-  switch (verb) {
-    case Change::Verb::created:
-      return "created";
-    case Change::Verb::modified:
-      return "modified";
-    case Change::Verb::deleted:
-      return "deleted";
-    case Change::Verb::kept:
-      return "kept";
-  }
-  return {};
-}
-
-// Resolves the resource that `a` names, if any, and corrects `a` to the scope that is served.
-Result<registry::Target> history_target(registry::Catalog& catalog, std::string_view version,
-                                        Attributes& a) {
-  registry::Target target;
-  if (a.resource.empty()) {
-    const bool narrowed = !a.name.empty() || !a.group.empty() || !version.empty();
-    a.resource = a.group = "*";
-    if (narrowed)
-      return Error{Code::bad_request, "history: name, group and version require a resource"};
-  } else {
-    target.resource = version.empty() ? catalog.stored(a.group, a.resource)
-                                      : catalog.find(a.group, version, a.resource);
-    if (!target.resource) {
-      return Error{Code::not_found,
-                   "unknown resource \"" + a.resource + "\" in API group \"" + a.group + "\""};
-    }
-    if (!target.resource->namespaced) {
-      a.ns.clear();
-    } else if (a.ns.empty() && !a.name.empty()) {
-      return Error{Code::bad_request, "history: the namespace of the object is missing"};
-    }
-  }
-  if ((a.ns + a.name).find('/') != std::string::npos) {
-    return Error{Code::bad_request, "history: namespace and name must not contain '/'"};
-  }
-  target.ns = a.ns;
-  target.name = a.name;
-  return target;
-}
-
-// As much of an object as tells which one it is, and whether more than its status changed.
-std::string head_of(const registry::ItemPtr& item) {
-  const registry::ObjectPtr object = registry::object_of(item);
-  const Value& metadata = (*object)["metadata"];
-  Value head = Value::object({{"name", metadata["name"]}, {"namespace", metadata["namespace"]}});
-  head.set("uid", metadata["uid"]);
-  head.set("generation", metadata["generation"]);
-  return "{\"metadata\":" + api::to_json(head) + "}";
-}
-
-// The objects go in as the bytes they are.
-void append_change(std::string& out, const Change& c, bool with_previous, bool heads) {
-  Value head = Value::object({{"revision", c.revision}, {"verb", verb_name(c.verb)}});
-  if (c.time != WallTime{}) head.set("time", format_micro_time(c.time));
-  if (!c.author.empty()) head.set("author", c.author);
-  head.set("group", c.resource->group);
-  head.set("version", c.resource->version);
-  head.set("resource", c.resource->plural);
-  std::string text = api::to_json(head);
-  text.pop_back();
-  out += text + ",\"object\":" + (heads ? head_of(c.item) : c.item->value);
-  if (heads && c.previous) {
-    out += ",\"previous\":" + head_of(c.previous);
-  } else if (with_previous) {
-    out += ",\"previous\":" + c.previous->value;
-  }
-  out += '}';
-}
 
 std::string_view leader_name(store::LeaderRole d) {
   if (d == store::LeaderRole::here) return "here";
@@ -107,68 +19,9 @@ std::string_view leader_name(store::LeaderRole d) {
 
 }  // namespace
 
-bool is_own_path(std::string_view path) { return path.starts_with(kOwn); }
+bool is_skiff_api_path(std::string_view path) { return path.starts_with(kOwn); }
 
-std::unique_ptr<const HistoryRequest> parse_history_request(registry::Catalog& catalog,
-                                                            const http::Request& request) {
-  if (request.path != "/skiff/v1/history") return nullptr;
-  const http::Query& query = request.query;
-  Attributes a;
-  a.group = query.get("group");
-  a.resource = query.get("resource");
-  a.subresource = "history";
-  a.ns = query.get("namespace");
-  a.name = query.get("name");
-  a.verb = a.name.empty() ? "list" : "get";
-  Result<registry::Target> target = history_target(catalog, query.get("version"), a);
-  a.narrow("", "");  // history has no selectors
-  return std::make_unique<HistoryRequest>(HistoryRequest{std::move(a), std::move(target)});
-}
-
-// A request for all resources is authorized as "*", which a webhook that denies access to one
-// resource does not recognize.
-Task<void> RequestHandler::drop_forbidden_changes(Context* c, std::vector<Change>* changes) {
-  std::map<const api::Resource*, bool> allowed;
-  Attributes a = c->history->attributes;
-  for (const Change& change : *changes) {
-    if (allowed.contains(change.resource.get())) continue;
-    a.group = change.resource->group;
-    a.resource = change.resource->plural;
-    const Authorization result = co_await authorizer_.authorize(c->user.get(), &a);
-    allowed[change.resource.get()] = result.allowed();
-    if (!result.allowed()) c->warnings.push_back(forbidden_error(*c->user, a).message);
-  }
-  std::erase_if(*changes, [&](const Change& change) { return !allowed[change.resource.get()]; });
-}
-
-Task<Result<http::Response>> RequestHandler::history(Context* c) {
-  const http::Query& q = c->request.query;
-  if (!c->history->target) co_return c->history->target.error();
-  const registry::Target target = *c->history->target;
-  if (!q.get("fieldSelector").empty() || !q.get("labelSelector").empty()) {
-    c->warnings.emplace_back("history does not support selectors; the result is not filtered");
-  }
-  SKIFF_CO_TRY(const std::int64_t limit, number(q, "limit", kTypicalChanges));
-  registry::HistoryOptions options;
-  options.limit = static_cast<std::size_t>(limit == 0 ? kMaxChanges : std::min(limit, kMaxChanges));
-  SKIFF_CO_TRY(options.after, number(q, "after", 0));
-  SKIFF_CO_TRY(options.until, number(q, "until", 0));
-  SKIFF_CO_CHECK(co_await registry_.catch_up("", &c->warnings));
-  SKIFF_CO_TRY(registry::History found, co_await registry_.history(target, options));
-  if (!target.resource) co_await drop_forbidden_changes(c, &found.changes);
-  std::string out = "{\"revision\":" + std::to_string(found.revision) +
-                    ",\"compacted\":" + std::to_string(found.compacted) + ",\"changes\":[";
-  const bool heads = q.get("objects") == "heads";
-  std::set<std::string_view> seen;  // whose change before is in the answer already
-  for (const Change& change : found.changes) {
-    if (out.back() != '[') out += ',';
-    append_change(out, change, change.previous && !seen.contains(change.item->key), heads);
-    seen.insert(change.item->key);
-  }
-  co_return json_text_response(out + "]}");
-}
-
-http::Response RequestHandler::store_status() const {
+http::Response SkiffApiHandler::store_status() const {
   const store::Store& s = registry_.store();
   const registry::Options& o = registry_.options();
   Value doc = Value::object({{"revision", s.revision()}, {"compacted", s.compacted()}});
@@ -177,30 +30,29 @@ http::Response RequestHandler::store_status() const {
   if (const auto error = s.failing()) doc.set("failing", error->message);
   doc.set("serviceCIDR", o.service_cidr);
   doc.set("nodePorts", std::to_string(o.node_port_min) + "-" + std::to_string(o.node_port_max));
-  doc.set("version", options_.git_version);
+  doc.set("version", version_);
   return json_text_response(api::to_json(doc));
 }
 
-Task<Result<http::Response>> RequestHandler::snapshots(Context* c) {
-  if (!options_.backups) {
+Task<Result<http::Response>> SkiffApiHandler::snapshots(Context* c) {
+  if (!backups_) {
     co_return Error{Code::unavailable, "this server does not support snapshots"};
   }
   if (c->request.method == http::Method::post) {
-    SKIFF_CO_TRY(const store::SnapshotInfo info, co_await options_.backups->take(false));
+    SKIFF_CO_TRY(const store::SnapshotInfo info, co_await backups_->take(false));
     Value doc = Value::object({{"file", info.path}, {"revision", info.revision}});
     doc.set("keys", static_cast<std::int64_t>(info.keys));
     doc.set("bytes", static_cast<std::int64_t>(info.bytes));
     doc.set("time", format_time(info.time));
     co_return json_text_response(api::to_json(doc));
   }
-  SKIFF_CO_TRY(const Value report, co_await options_.backups->report());
+  SKIFF_CO_TRY(const Value report, co_await backups_->report());
   co_return json_text_response(api::to_json(report));
 }
 
-Task<Result<void>> RequestHandler::stream_snapshot(Context* c, http::Exchange* exchange) {
-  if (!options_.backups)
-    co_return Error{Code::unavailable, "this server does not support snapshots"};
-  SKIFF_CO_TRY(const store::SnapshotInfo info, co_await options_.backups->take(true));
+Task<Result<void>> SkiffApiHandler::stream_snapshot(Context* c, http::Exchange* exchange) {
+  if (!backups_) co_return Error{Code::unavailable, "this server does not support snapshots"};
+  SKIFF_CO_TRY(const store::SnapshotInfo info, co_await backups_->take(true));
   std::ifstream file(info.path, std::ios::binary);
   // Open files live on without a name: nothing is left behind, whatever happens to the client.
   const bool open = static_cast<bool>(file);
@@ -210,7 +62,7 @@ Task<Result<void>> RequestHandler::stream_snapshot(Context* c, http::Exchange* e
   head.compressible = false;
   head.headers.add("Skiff-Revision", std::to_string(info.revision));
   head.headers.add("Skiff-Bytes", std::to_string(info.bytes));
-  finish(*c, head);
+  finish_response(*c, head);
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   std::uint64_t sent = 0;
   while (true) {
@@ -231,7 +83,7 @@ Task<Result<void>> RequestHandler::stream_snapshot(Context* c, http::Exchange* e
   co_return Result<void>();
 }
 
-Task<void> RequestHandler::serve_skiff_path(Context* c, http::Exchange* exchange) {
+Task<void> SkiffApiHandler::serve(Context* c, http::Exchange* exchange) {
   const std::string_view path = std::string_view(c->info.path).substr(kOwn.size());
   const http::Method method = c->request.method;
   const bool get = method == http::Method::get || method == http::Method::head;
@@ -242,7 +94,7 @@ Task<void> RequestHandler::serve_skiff_path(Context* c, http::Exchange* exchange
     response = Error{Code::method_not_allowed,
                      "the server does not allow this method on the requested resource"};
   } else if (c->history) {
-    response = co_await history(c);
+    response = co_await history_.serve(c);
   } else if (path == "store") {
     response = store_status();
   } else if (path == "snapshots") {
@@ -251,13 +103,13 @@ Task<void> RequestHandler::serve_skiff_path(Context* c, http::Exchange* exchange
     if (path == "snapshot") {
       streamed = co_await stream_snapshot(c, exchange);
     } else {
-      streamed = co_await stream_state(c, exchange);
+      streamed = co_await stream_state(&registry_, c, exchange);
     }
     if (exchange->answered()) co_return;
     if (!streamed) response = streamed.error();
   }
   http::Response reply = response ? std::move(*response) : status_response(response.error());
-  finish(*c, reply);
+  finish_response(*c, reply);
   exchange->respond(std::move(reply));
 }
 

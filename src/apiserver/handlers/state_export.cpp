@@ -1,8 +1,4 @@
-// GET /skiff/v1/state: exports the store at one revision, for `skiff fork`.
-//
-// The response is JSON lines: a header, one line per key, and a trailer with the count, so that
-// truncation is detected.
-#include "request_handler.hpp"
+#include "handlers/state_export.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -27,9 +23,10 @@ std::string line_of(const store::Item& item) {
 
 }  // namespace
 
-Task<Result<void>> RequestHandler::stream_state(Context* c, http::Exchange* exchange) {
-  store::Store& store = registry_.store();
-  SKIFF_CO_CHECK(co_await registry_.catch_up("", &c->warnings));
+Task<Result<void>> stream_state(registry::Registry* registry, Context* c,
+                                http::Exchange* exchange) {
+  store::Store& store = registry->store();
+  SKIFF_CO_CHECK(co_await registry->catch_up("", &c->warnings));
   store::Revision at = store.revision();
   if (const std::string* text = c->request.query.find("revision")) {
     const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), at);
@@ -46,11 +43,11 @@ Task<Result<void>> RequestHandler::stream_state(Context* c, http::Exchange* exch
   auto page = co_await store.range_at(range, kChunk, at);
   if (!page) co_return page.error();
   Value about = Value::object({{"revision", at}, {"newest", store.revision()}});
-  about.set("serviceCIDR", registry_.options().service_cidr);
+  about.set("serviceCIDR", registry->options().service_cidr);
   http::Response head = http::Response::make(200, "application/json", {});
   head.compressible = false;
   head.body.emplace_back(api::to_json(about) + "\n");
-  finish(*c, head);
+  finish_response(*c, head);
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   std::int64_t keys = 0;
   while (true) {

@@ -1,6 +1,6 @@
-// Watches over HTTP: one JSON document a line, each made of the object's shared bytes between two
-// literals, so that an event costs its watchers a reference and a system call.
-#include "request_handler.hpp"
+#include "handlers/watch_stream.hpp"
+
+#include "handlers/encoding.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/http/query_flag.hpp"
 
@@ -222,20 +222,20 @@ Result<WatchRequest> parse_options(const Context& c, Duration usual, Random& ran
 
 }  // namespace
 
-Task<Result<std::shared_ptr<WatchSession>>> RequestHandler::begin_watch(Context* c,
-                                                                        http::Exchange* exchange) {
+Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
+                                                                http::Exchange* exchange) {
   if (!c->resource->allows(api::kWatch)) {
     co_return Error{Code::method_not_allowed,
                     "the server does not allow this method on the requested resource"};
   }
-  SKIFF_CO_TRY(ResponseFormat p, response_format(*c));
+  SKIFF_CO_TRY(ResponseFormat p, response_format(*c, env_.clock->wall()));
   const bool protobuf = p.form.encoding == Encoding::protobuf;
   if (p.form.encoding == Encoding::yaml) {
     co_return Error{Code::not_acceptable,
                     "only the following media types are accepted for watches: application/json, "
                     "application/vnd.kubernetes.protobuf"};
   }
-  SKIFF_CO_TRY(const WatchRequest wanted, parse_options(*c, options_.watch_timeout, *env_.random));
+  SKIFF_CO_TRY(const WatchRequest wanted, parse_options(*c, default_timeout_, *env_.random));
   const TimePoint end = env_.clock->now() + wanted.timeout;
   registry::Target target = target_of(*c);
   target.name.clear();
@@ -245,7 +245,7 @@ Task<Result<std::shared_ptr<WatchSession>>> RequestHandler::begin_watch(Context*
   http::Response head = http::Response::make(
       200, protobuf ? "application/vnd.kubernetes.protobuf;stream=watch" : "application/json", {});
   head.compressible = false;
-  finish(*c, head);
+  finish_response(*c, head);
   if (!watcher) {
     // Told in the stream, where clients look for it.
     head.body = error_event(p.form, watcher.error());
@@ -254,10 +254,9 @@ Task<Result<std::shared_ptr<WatchSession>>> RequestHandler::begin_watch(Context*
   }
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   co_return std::make_shared<WatchSession>(env_, *exchange, std::move(*watcher), p,
-                                           options_.bookmark_interval, end, watch_throttle_,
-                                           protobuf_events_);
+                                           bookmark_interval_, end, throttle_, protobuf_events_);
 }
 
-Task<void> RequestHandler::run_watch(WatchSession* session) { return session->run(); }
+Task<void> WatchHandler::run(WatchSession* session) { return session->run(); }
 
 }  // namespace skiff::apiserver

@@ -1,10 +1,10 @@
-// The proxy subresources: any HTTP request to a pod, a service's pods or a node, through the API.
+#include "proxy/proxy.hpp"
+
 #include <boost/asio/ip/address.hpp>
 
-#include "handlers/kubelet_client.hpp"
 #include "proxy/bodies.hpp"
 #include "proxy/headers.hpp"
-#include "request_handler.hpp"
+#include "proxy/upgrade.hpp"
 #include "skiff/apiserver/bodies.hpp"
 #include "skiff/http/websocket.hpp"
 
@@ -50,11 +50,11 @@ struct ProxyTarget {
 };
 
 // Where a pod on `node` is reached.
-std::string url_of(const Options& options, const ProxyTarget& to, const std::string& address,
+std::string url_of(const KubeletClient& kubelets, const ProxyTarget& to, const std::string& address,
                    const std::string& node) {
   const std::string port = !to.port.empty() ? to.port : to.scheme == "https" ? "443" : "80";
-  const std::string way = options.way ? options.way(node, address + ":" + port) : "";
-  return way.empty() ? to.url(address) : to.scheme + "://" + way;
+  const std::string tunnel = kubelets.tunnel_endpoint(node, address + ":" + port);
+  return tunnel.empty() ? to.url(address) : to.scheme + "://" + tunnel;
 }
 
 // Nobody gets at what only this machine itself should reach.
@@ -85,7 +85,7 @@ std::size_t prefix_length(std::string_view target, const RequestInfo& info) {
 
 }  // namespace
 
-Result<std::string> RequestHandler::pod_url(const Context& c) const {
+Result<std::string> ProxyHandler::pod_url(const Context& c) const {
   SKIFF_TRY(ProxyTarget to, ProxyTarget::parse(c.info.name, "pod"));
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, to.name, ""}));
   const registry::ObjectPtr pod = registry::object_of(item);
@@ -96,11 +96,11 @@ Result<std::string> RequestHandler::pod_url(const Context& c) const {
   }
   const std::string& address = (*pod)["status"]["podIP"].as_string();
   SKIFF_CHECK(check_address(address));
-  return url_of(options_, to, address, (*pod)["spec"]["nodeName"].as_string());
+  return url_of(kubelets_, to, address, (*pod)["spec"]["nodeName"].as_string());
 }
 
 // Endpoints can be written by anybody: only addresses that pods of the namespace have are gone to.
-bool RequestHandler::is_pods_address(const std::string& ns, const Value& address) const {
+bool ProxyHandler::is_pods_address(const std::string& ns, const Value& address) const {
   const Value& target = address["targetRef"];
   if (target["namespace"].as_string() != ns) return false;
   const auto item =
@@ -113,7 +113,7 @@ bool RequestHandler::is_pods_address(const std::string& ns, const Value& address
   return false;
 }
 
-Result<std::string> RequestHandler::service_url(const Context& c) const {
+Result<std::string> ProxyHandler::service_url(const Context& c) const {
   SKIFF_TRY(ProxyTarget to, ProxyTarget::parse(c.info.name, "service"));
   const auto unavailable = [](const std::string& what, const std::string& name) {
     return Error{Code::unavailable, what + " for service \"" + name + "\""};
@@ -141,20 +141,20 @@ Result<std::string> RequestHandler::service_url(const Context& c) const {
         const Value& address = addresses[(first + i) % addresses.size()];
         if (!is_pods_address(c.info.ns, address)) continue;
         to.port = std::to_string(port["port"].as_int());
-        return url_of(options_, to, address["ip"].as_string(), address["nodeName"].as_string());
+        return url_of(kubelets_, to, address["ip"].as_string(), address["nodeName"].as_string());
       }
     }
   }
   return unavailable("no endpoints available", c.info.name);
 }
 
-Result<std::string> RequestHandler::node_url(const Context& c, http::Client** client) {
+Result<std::string> ProxyHandler::node_url(const Context& c, http::Client** client) {
   SKIFF_TRY(const ProxyTarget to, ProxyTarget::parse(c.info.name, "node"));
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, "", to.name, ""}));
   const registry::ObjectPtr node = registry::object_of(item);
   if (to.port.empty() || to.port == std::to_string(kubelet_port(node->root()))) {
-    *client = options_.nodes;
-    return kubelet_url(to.name);
+    *client = kubelets_.client();
+    return kubelets_.url_for_node(to.name);
   }
   SKIFF_TRY(const std::string address, node_address(node->root()));
   SKIFF_CHECK(check_address(address));
@@ -162,7 +162,7 @@ Result<std::string> RequestHandler::node_url(const Context& c, http::Client** cl
 }
 
 // Pods show certificates of their own making, and a connection that is kept may be a dead pod's.
-http::Client& RequestHandler::pod_client() {
+http::Client& ProxyHandler::pod_client() {
   if (!pod_client_) {
     http::ClientOptions options;
     options.tls.insecure_skip_verify = true;
@@ -172,8 +172,8 @@ http::Client& RequestHandler::pod_client() {
   return *pod_client_;
 }
 
-Task<Result<void>> RequestHandler::proxy(std::unique_ptr<Context>* context,
-                                         http::Exchange* exchange) {
+Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
+                                       http::Exchange* exchange) {
   Context& c = **context;
   http::Client* client = &pod_client();
   Result<std::string> base = c.resource->is("", "nodes")      ? node_url(c, &client)
@@ -195,7 +195,7 @@ Task<Result<void>> RequestHandler::proxy(std::unique_ptr<Context>* context,
     if (!upgrade && (method == http::Method::get || method == http::Method::head)) {
       http::Response moved = http::Response::text(301, "");
       moved.headers.add("Location", place.prefix + rest);
-      finish(c, moved);
+      finish_response(c, moved);
       exchange->respond(std::move(moved));
       co_return Result<void>();
     }
@@ -212,7 +212,7 @@ Task<Result<void>> RequestHandler::proxy(std::unique_ptr<Context>* context,
     if (const std::string* moved = head.headers.find("Location")) {
       head.headers.set("Location", rewrite_url(*moved, place));
     }
-    finish(c, head);
+    finish_response(c, head);
     return head;
   };
   const auto* body = dynamic_cast<http::BodyReader*>(exchange);
@@ -231,16 +231,10 @@ Task<Result<void>> RequestHandler::proxy(std::unique_ptr<Context>* context,
                     "error trying to reach service: " + response.error().message};
   }
   if ((*response)->status() == 101) {
-    co_return co_await join_upgrade(context, std::move(*response), exchange);
+    co_return co_await join_upgrade(env_.clock, context, std::move(*response), exchange);
   }
   http::Response head = head_of(**response);
   co_return co_await send_response(response->get(), std::move(head), std::move(place), exchange);
-}
-
-Task<Result<void>> RequestHandler::forward_response(std::unique_ptr<http::ResponseStream> response,
-                                                    http::Response head, ProxyLocation place,
-                                                    http::Exchange* exchange) {
-  co_return co_await send_response(response.get(), std::move(head), std::move(place), exchange);
 }
 
 bool streams_request_body(const http::Request& header) {

@@ -1,5 +1,6 @@
-// User impersonation (kubectl --as); see "User impersonation" in the Kubernetes documentation.
-#include "request_handler.hpp"
+#include "filters/impersonation.hpp"
+
+#include "filters/authorization.hpp"
 
 #include "skiff/base/text.hpp"
 
@@ -92,8 +93,8 @@ bool allowed_for_request(AccessChecks& checks, const User& real, const User& wan
 
 }  // namespace
 
-Result<UserPtr> RequestHandler::impersonate(const Context& c, const UserPtr& real,
-                                            AccessChecks& checks) {
+Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
+  const UserPtr& real = c.real_user;
   const http::Headers& headers = c.request.headers;
   auto user = std::make_shared<User>();
   user->name = headers.get("Impersonate-User");

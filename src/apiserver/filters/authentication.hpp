@@ -1,0 +1,34 @@
+// Identifies the user of a request (upstream: WithAuthentication).
+#pragma once
+
+#include "authn/authenticate.hpp"
+#include "request_context.hpp"
+
+namespace skiff::apiserver {
+
+// Returns true if `path` allows anonymous access.
+bool is_public_path(std::string_view path);
+
+// Moves a bearer token from Sec-WebSocket-Protocol to the Authorization header.
+void take_token_from_protocols(http::Headers& headers);
+
+// `access` is null if no external authenticator is configured.
+class AuthenticationFilter {
+ public:
+  AuthenticationFilter(Env env, Authenticator& authenticator, Access* access)
+      : env_(env), authenticator_(authenticator), access_(access) {}
+
+  // Sets c.real_user from the cluster's own credentials, or fails with unauthorized.
+  Result<void> authenticate(Context& c);
+  // Also consults the JWT issuers and the token webhook. Requires `access`.
+  Task<Result<void>> authenticate_remote(Context* c);
+  // Checks the credentials before the request body is read, without waiting.
+  http::Authentication check_header(const http::Request& header);
+
+ private:
+  Env env_;
+  Authenticator& authenticator_;
+  Access* access_;
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,51 @@
+// The filters that every request passes before the router (upstream: DefaultBuildHandlerChain):
+// request info, authentication, impersonation, authorization, audit. The router applies flow
+// control and metrics, because their scope depends on the route.
+//
+// A stage returns the next stage's task and is a coroutine only if it has to wait. Without external
+// authentication, authorization webhooks and auditing, the chain allocates no coroutine frame.
+#pragma once
+
+#include "authz/authorizer.hpp"
+#include "filters/authentication.hpp"
+#include "request_context.hpp"
+
+namespace skiff::apiserver {
+
+class AuditEntry;
+class Router;
+
+// `access` may be null. All dependencies must outlive the chain.
+class FilterChain {
+ public:
+  FilterChain(Env env, registry::Catalog& catalog, AuthenticationFilter& authentication,
+              Authorizer& authorizer, Access* access, Router& router)
+      : env_(env),
+        catalog_(catalog),
+        authentication_(authentication),
+        authorizer_(authorizer),
+        access_(access),
+        router_(router) {}
+
+  Task<void> handle(http::Request request, http::Exchange& exchange);
+
+ private:
+  Task<void> with_local_auth(std::unique_ptr<Context> context, http::Exchange* exchange);
+  Task<void> with_remote_auth(std::unique_ptr<Context> context, http::Exchange* exchange);
+  // A rejection is passed along in `allowed`, so that it is audited too.
+  Task<void> with_audit(std::unique_ptr<Context> context, http::Exchange* exchange,
+                        Result<void> allowed);
+  Task<void> dispatch_audited(std::unique_ptr<Context> context, http::Exchange* exchange,
+                              Result<void> allowed, std::unique_ptr<AuditEntry> entry);
+  Task<void> dispatch(std::unique_ptr<Context> context, http::Exchange* exchange,
+                      Result<void> allowed);
+
+  Env env_;
+  registry::Catalog& catalog_;
+  AuthenticationFilter& authentication_;
+  Authorizer& authorizer_;
+  Access* access_;
+  Router& router_;
+};
+
+}  // namespace skiff::apiserver

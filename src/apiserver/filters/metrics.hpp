@@ -1,0 +1,48 @@
+// Request metrics (upstream: MonitorRequest, RecordLongRunning).
+#pragma once
+
+#include <map>
+#include <string>
+
+#include "request_context.hpp"
+#include "skiff/base/metrics.hpp"
+
+namespace skiff::apiserver {
+
+// Counts a stream while it lasts.
+class InFlightGuard {
+ public:
+  explicit InFlightGuard(metrics::Gauge* gauge) : gauge_(gauge) {
+    if (gauge_) gauge_->add(1);
+  }
+  InFlightGuard(const InFlightGuard&) = delete;
+  InFlightGuard& operator=(const InFlightGuard&) = delete;
+  ~InFlightGuard() {
+    if (gauge_) gauge_->add(-1);
+  }
+
+ private:
+  metrics::Gauge* gauge_;
+};
+
+// Records nothing if env.metrics is null.
+class RequestMetrics {
+ public:
+  explicit RequestMetrics(Env env);
+
+  // Records a response and the time since `begin`.
+  void record(const Context& c, int status, TimePoint begin);
+  InFlightGuard record_long_running() { return InFlightGuard(long_running_); }
+
+ private:
+  struct Series {
+    metrics::Histogram* durations = nullptr;
+    std::map<int, metrics::Counter*> requests;  // by status
+  };
+
+  Env env_;
+  std::map<std::string, Series> by_verb_;
+  metrics::Gauge* long_running_ = nullptr;
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,22 @@
+// Request decoding and response negotiation shared by the resource handlers.
+#pragma once
+
+#include "request_context.hpp"
+#include "serializer/negotiation.hpp"
+#include "serializer/response_encoder.hpp"
+
+namespace skiff::apiserver {
+
+// Parses the body as JSON, YAML or protobuf. `kind` is used in the error message.
+Result<api::Value> parse_body(const http::Request& request, std::string_view kind,
+                              std::vector<std::string>* duplicates);
+
+// Negotiates the format for c.resource. Ages in tables are relative to `now`.
+Result<ResponseFormat> response_format(const Context& c, WallTime now);
+
+// Responds to a get or list of objects that are not stored. For a get, `listing` holds the object,
+// or is empty if it was not found.
+Result<http::Response> computed_response(const Context& c, const registry::Listing& listing,
+                                         WallTime now);
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,28 @@
+// GET /skiff/v1/history: the retained changes of objects.
+#pragma once
+
+#include "authz/authorizer.hpp"
+#include "request_context.hpp"
+
+namespace skiff::apiserver {
+
+// Returns null unless `request` is for /skiff/v1/history.
+std::unique_ptr<const HistoryRequest> parse_history_request(registry::Catalog& catalog,
+                                                            const http::Request& request);
+
+class HistoryHandler {
+ public:
+  HistoryHandler(registry::Registry& registry, Authorizer& authorizer)
+      : registry_(registry), authorizer_(authorizer) {}
+
+  // Requires c->history.
+  Task<Result<http::Response>> serve(Context* c);
+
+ private:
+  Task<void> drop_forbidden_changes(Context* c, std::vector<registry::Change>* changes);
+
+  registry::Registry& registry_;
+  Authorizer& authorizer_;
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,23 @@
+// Handlers for non-streaming resource requests.
+#pragma once
+
+#include "request_context.hpp"
+
+namespace skiff::apiserver {
+
+class ResourceHandler {
+ public:
+  ResourceHandler(Env env, registry::Registry& registry) : env_(env), registry_(registry) {}
+
+  Task<Result<http::Response>> read(Context* c);    // get, list
+  Task<Result<http::Response>> write(Context* c);   // create, update, patch
+  Task<Result<http::Response>> remove(Context* c);  // delete, deletecollection
+
+ private:
+  Result<http::Response> respond(Context& c, const registry::Written& written) const;
+
+  Env env_;
+  registry::Registry& registry_;
+};
+
+}  // namespace skiff::apiserver

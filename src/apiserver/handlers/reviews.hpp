@@ -1,0 +1,31 @@
+// Identity and access reviews, such as TokenReview and SubjectAccessReview. They are not stored.
+#pragma once
+
+#include "authn/authenticate.hpp"
+#include "authz/authorizer.hpp"
+#include "request_context.hpp"
+
+namespace skiff::apiserver {
+
+bool is_review(const api::Resource& resource);
+
+// `access` may be null.
+class ReviewHandler {
+ public:
+  ReviewHandler(Env env, Authenticator& authenticator, Authorizer& authorizer, Access* access)
+      : env_(env), authenticator_(authenticator), authorizer_(authorizer), access_(access) {}
+
+  Task<Result<http::Response>> serve(Context* context);  // create
+
+ private:
+  Task<Result<api::Value>> token_review(api::Value doc);
+  Task<Result<api::Value>> access_review(const Context* c, api::Value doc);
+  Result<api::Value> rules_review(const Context& c, api::Value doc);
+
+  Env env_;
+  Authenticator& authenticator_;
+  Authorizer& authorizer_;
+  Access* access_;
+};
+
+}  // namespace skiff::apiserver

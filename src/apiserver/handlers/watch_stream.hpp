@@ -1,0 +1,36 @@
+// Watches over HTTP: one JSON document a line, each made of the object's shared bytes between two
+// literals, so that an event costs its watchers a reference and a system call.
+#pragma once
+
+#include "handlers/watch_throttle.hpp"
+#include "request_context.hpp"
+#include "serializer/event_cache.hpp"
+
+namespace skiff::apiserver {
+
+class WatchSession;
+
+class WatchHandler {
+ public:
+  WatchHandler(Env env, registry::Registry& registry, Duration default_timeout,
+               Duration bookmark_interval)
+      : env_(env),
+        registry_(registry),
+        default_timeout_(default_timeout),
+        bookmark_interval_(bookmark_interval) {}
+
+  // Sends the response header. Call run() next, unless the result is null.
+  Task<Result<std::shared_ptr<WatchSession>>> begin(Context* c, http::Exchange* exchange);
+  // Sends events until the watch ends. Does not need the Context.
+  static Task<void> run(WatchSession* session);
+
+ private:
+  Env env_;
+  registry::Registry& registry_;
+  Duration default_timeout_;
+  Duration bookmark_interval_;
+  WatchThrottle throttle_;
+  EventCache protobuf_events_;
+};
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,31 @@
+// The proxy subresources: any HTTP request to a pod, a service's pods or a node, through the API.
+#pragma once
+
+#include "handlers/kubelet_client.hpp"
+#include "request_context.hpp"
+
+namespace skiff::apiserver {
+
+class ProxyHandler {
+ public:
+  ProxyHandler(Env env, registry::Registry& registry, const KubeletClient& kubelets)
+      : env_(env), registry_(registry), kubelets_(kubelets) {}
+
+  // Frees `context` once the connection is upgraded.
+  Task<Result<void>> serve(std::unique_ptr<Context>* context, http::Exchange* exchange);
+
+ private:
+  // Returns the proxy target for a pod, Service or node: "http://10.42.0.7:80".
+  Result<std::string> pod_url(const Context& c) const;
+  Result<std::string> service_url(const Context& c) const;
+  Result<std::string> node_url(const Context& c, http::Client** client);
+  bool is_pods_address(const std::string& ns, const api::Value& address) const;
+  http::Client& pod_client();
+
+  Env env_;
+  registry::Registry& registry_;
+  const KubeletClient& kubelets_;
+  std::unique_ptr<http::Client> pod_client_;  // created on first use
+};
+
+}  // namespace skiff::apiserver

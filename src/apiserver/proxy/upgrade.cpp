@@ -1,0 +1,31 @@
+#include "proxy/upgrade.hpp"
+
+#include "skiff/base/text.hpp"
+#include "skiff/http/websocket.hpp"
+
+namespace skiff::apiserver {
+
+http::Headers upgrade_headers(const http::Headers& given) {
+  http::Headers out;
+  for (const http::Headers::Field& f : given) {
+    const std::string name = lower(f.name);
+    if (name == "upgrade" || name.starts_with("sec-websocket-") || name.starts_with("x-stream-")) {
+      out.add(f.name, f.value);
+    }
+  }
+  return out;
+}
+
+Task<Result<void>> join_upgrade(Clock* clock, std::unique_ptr<Context>* context,
+                                std::unique_ptr<http::ResponseStream> response,
+                                http::Exchange* exchange) {
+  auto client = co_await exchange->upgrade(upgrade_headers(response->headers()));
+  if (!client) co_return client.error();
+  const std::unique_ptr<http::ByteStream> node = response->upgraded();
+  response.reset();
+  context->reset();  // this may last for days
+  co_await http::join(clock, *client, node.get());
+  co_return Result<void>();
+}
+
+}  // namespace skiff::apiserver

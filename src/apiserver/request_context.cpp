@@ -1,0 +1,85 @@
+#include "request_context.hpp"
+
+#include <set>
+
+#include "skiff/api/codec.hpp"
+#include "skiff/base/log.hpp"
+
+namespace skiff::apiserver {
+namespace {
+
+// RFC 7234 section 5.5: 299 is a warning that lasts.
+std::string warning_header(std::string_view text) {
+  std::string out = "299 - \"";
+  for (const char c : text) {
+    if (c == '"' || c == '\\') out += '\\';
+    out += static_cast<unsigned char>(c) < 0x20 ? ' ' : c;
+  }
+  out += '"';
+  return out;
+}
+
+// Each once. Beyond 4 KB in all they are cut to 256 bytes each, and the last ones left out.
+void add_warnings(const std::vector<std::string>& warnings, http::Headers& headers) {
+  constexpr std::size_t kAll = 4096, kEach = 256;
+  std::size_t wanted = 0, written = 0;
+  std::set<std::string_view> left(warnings.begin(), warnings.end());
+  for (const std::string_view text : left) wanted += text.size();
+  for (std::string_view text : warnings) {
+    if (left.erase(text) == 0 || text.empty() || written >= kAll) continue;
+    if (wanted > kAll) text = text.substr(0, kEach);
+    while (!api::is_utf8(text)) text.remove_suffix(1);
+    written += text.size();
+    headers.add("Warning", warning_header(text));
+  }
+}
+
+// By the id that the client, the audit log and the node know the request by. A failure of ours is
+// worth a line always, everything else only for who looks for it.
+void record_response(const Context& c, const http::Response& response) {
+  constexpr int kOurs = 500;
+  // An answer without a body yet is passed on from somewhere else.
+  const bool failed = response.status == kOurs && !response.body.empty();
+  const log::Level level = failed ? log::Level::warn : log::Level::debug;
+  if (!log::enabled(level)) return;
+  // A Status of ours, or a node's plain words.
+  constexpr std::size_t kMax = 1000;
+  std::string reason = failed ? http::join(response.body) : "";
+  const auto status = api::parse_json(reason);
+  reason = status ? (*status)["message"].as_string() : reason.substr(0, kMax);
+  log::write(level, "apiserver", failed ? "request failed" : "request completed",
+             {{"request", c.audit_id},
+              {"user", c.user ? c.user->name : ""},
+              {"verb", c.info.verb},
+              {"path", c.info.path},
+              {"status", response.status},
+              {"error", reason}});
+}
+
+}  // namespace
+
+registry::Target target_of(const Context& c) {
+  return {c.resource, c.info.ns, c.info.name, c.info.subresource};
+}
+
+void finish_response(Context& c, http::Response& response) {
+  if (c.flow && !c.flow->rules.uid.empty()) {
+    response.headers.add("X-Kubernetes-PF-FlowSchema-UID", c.flow->rules.uid);
+    response.headers.add("X-Kubernetes-PF-PriorityLevel-UID", c.flow->level->uid);
+  }
+  response.headers.add("Audit-Id", c.audit_id);
+  if (!response.headers.has("Cache-Control")) {
+    response.headers.add("Cache-Control", "no-cache, private");
+  }
+  add_warnings(c.warnings, response.headers);
+  record_response(c, response);
+}
+
+Task<void> reject(std::unique_ptr<Context> c, http::Exchange* exchange, Error reason) {
+  http::Response rejection = status_response(reason);
+  finish_response(*c, rejection);
+  exchange->respond(std::move(rejection));
+  co_return;
+}
+
+}  // namespace skiff::apiserver
