@@ -2,7 +2,9 @@
 #include "skiff/api/quota.hpp"
 
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/resource.hpp"
 
 namespace skiff::api {
 namespace {
@@ -42,7 +44,7 @@ bool is_compute(std::string_view name) {
 // Limits and requests are limited apart; a bare "cpu" is a request. Devices and other resources
 // of nodes are only known as requests.
 void add_pod(const Value& pod, ResourceList& out) {
-  const std::string& phase = pod["status"]["phase"].as_string();
+  const std::string& phase = corev1::Pod(pod).status().phase();
   if (is_terminal_phase(phase)) return;
   out.emplace("pods", kOne);
   for (const auto& [name, quantity] : pod_requests(pod)) {
@@ -54,31 +56,30 @@ void add_pod(const Value& pod, ResourceList& out) {
   }
 }
 
-void add_service(const Value& service, ResourceList& out) {
-  const Value& spec = service["spec"];
-  const std::string& type = spec["type"].as_string();
-  const bool balanced = type == "LoadBalancer";
-  auto ports = static_cast<std::int64_t>(spec["ports"].size());
-  if (type != "NodePort" && !balanced) ports = 0;
-  if (balanced && !spec["allocateLoadBalancerNodePorts"].as_bool(true)) {
-    const auto list = spec["ports"].items();
-    ports = std::count_if(list.begin(), list.end(),
-                          [](const Value& port) { return port["nodePort"].as_int() != 0; });
+void add_service(corev1::Service service, ResourceList& out) {
+  const auto spec = service.spec();
+  const auto type = spec.type();
+  const bool balanced = type == corev1::ServiceType::kLoadBalancer;
+  auto ports = static_cast<std::int64_t>(spec.ports().size());
+  if (type != corev1::ServiceType::kNodePort && !balanced) ports = 0;
+  if (balanced && spec.has_allocate_load_balancer_node_ports() &&
+      !spec.allocate_load_balancer_node_ports()) {
+    ports = std::ranges::count_if(spec.ports(), [](auto port) { return port.node_port() != 0; });
   }
   out["services.nodeports"] = Quantity::of(ports);
   out["services.loadbalancers"] = Quantity::of(balanced ? 1 : 0);
 }
 
-void add_claim(const Value& claim, ResourceList& out) {
-  const Value* beta =
-      claim["metadata"]["annotations"].find("volume.beta.kubernetes.io/storage-class");
+void add_claim(corev1::PersistentVolumeClaim claim, ResourceList& out) {
+  constexpr std::string_view kBeta = "volume.beta.kubernetes.io/storage-class";
+  const auto annotations = claim.metadata().annotations();
   const std::string& chosen =
-      beta != nullptr ? beta->as_string() : claim["spec"]["storageClassName"].as_string();
+      annotations.contains(kBeta) ? annotations[kBeta] : claim.spec().storage_class_name();
   const std::string of_class = chosen + std::string(kOfClass);
   if (!chosen.empty()) out[of_class + "persistentvolumeclaims"] = kOne;
-  ResourceList storage = amounts_of(claim["spec"]["resources"]["requests"]);
+  ResourceList storage = amounts_of(claim.spec().resources().requests().json());
   // What an expansion that failed half way has already taken.
-  raise(storage, amounts_of(claim["status"]["allocatedResources"]));
+  raise(storage, amounts_of(claim.status().allocated_resources().json()));
   const auto at = storage.find("storage");
   if (at == storage.end()) return;
   const Quantity bytes = Quantity::of(at->second.value(), at->second.format());
@@ -86,34 +87,34 @@ void add_claim(const Value& claim, ResourceList& out) {
   if (!chosen.empty()) out[of_class + "requests.storage"] = bytes;
 }
 
-void add_devices(const Value& claim, ResourceList& out) {
-  const auto requested = [](const Value& request) {
-    const std::int64_t count =
-        request["allocationMode"].as_string() == "All" ? kMaxDevices : request["count"].as_int(1);
-    const std::string name = request["deviceClassName"].as_string() + std::string(kDevices);
+void add_devices(resourcev1::ResourceClaim claim, ResourceList& out) {
+  const auto requested = [](auto request) {
+    std::int64_t count = request.count() == 0 ? 1 : request.count();
+    if (request.allocation_mode() == resourcev1::DeviceAllocationMode::kAll) count = kMaxDevices;
+    const std::string name = request.device_class_name() + std::string(kDevices);
     return ResourceList{{name, Quantity::of(count)}};
   };
-  for (const Value& request : claim["spec"]["devices"]["requests"].items()) {
-    if (request["exactly"].is_object()) add(out, requested(request["exactly"]));
+  for (const auto request : claim.spec().devices().requests()) {
+    if (request.has_exactly()) add(out, requested(request.exactly()));
     // One of them will be chosen: the dearest of each class counts.
     ResourceList dearest;
-    for (const Value& choice : request["firstAvailable"].items()) raise(dearest, requested(choice));
+    for (const auto choice : request.first_available()) raise(dearest, requested(choice));
     add(out, dearest);
   }
 }
 
 bool crosses_namespaces(const Value& pod) {
-  const Value& affinity = pod["spec"]["affinity"];
-  for (const std::string_view side : {"podAffinity", "podAntiAffinity"}) {
-    for (const std::string_view list : {"requiredDuringSchedulingIgnoredDuringExecution",
-                                        "preferredDuringSchedulingIgnoredDuringExecution"}) {
-      for (const Value& item : affinity[side][list].items()) {
-        const Value& term = item.has("podAffinityTerm") ? item["podAffinityTerm"] : item;
-        if (!term["namespaces"].empty() || !term["namespaceSelector"].is_null()) return true;
-      }
-    }
-  }
-  return false;
+  const auto affinity = corev1::Pod(pod).spec().affinity();
+  const auto crosses = [](corev1::PodAffinityTerm term) {
+    return !term.namespaces().empty() || term.has_namespace_selector();
+  };
+  const auto any_crosses = [&](auto side) {
+    return std::ranges::any_of(side.required_during_scheduling_ignored_during_execution(),
+                               crosses) ||
+           std::ranges::any_of(side.preferred_during_scheduling_ignored_during_execution(), crosses,
+                               &corev1::WeightedPodAffinityTerm::pod_affinity_term);
+  };
+  return any_crosses(affinity.pod_affinity()) || any_crosses(affinity.pod_anti_affinity());
 }
 
 // Whether one of `names` fulfils a scope that compares names; without names, whether none does.
@@ -131,46 +132,48 @@ bool selects(const Value& scope, std::string_view name, const std::vector<std::s
   });
 }
 
-std::vector<std::string> attribute_classes(const Value& claim) {
+std::vector<std::string> attribute_classes(corev1::PersistentVolumeClaim claim) {
   std::vector<std::string> out;
-  for (const Value* name :
-       {&claim["spec"]["volumeAttributesClassName"],
-        &claim["status"]["currentVolumeAttributesClassName"],
-        &claim["status"]["modifyVolumeStatus"]["targetVolumeAttributesClassName"]}) {
-    if (!name->as_string().empty()) out.push_back(name->as_string());
+  for (const std::string* name :
+       {&claim.spec().volume_attributes_class_name(),
+        &claim.status().current_volume_attributes_class_name(),
+        &claim.status().modify_volume_status().target_volume_attributes_class_name()}) {
+    if (!name->empty()) out.push_back(*name);
   }
   return out;
 }
 
 // `scope`: {scopeName, operator, values}.
 bool in_scope(const GroupResource& kind, const Value& object, const Value& scope) {
-  const std::string& name = scope["scopeName"].as_string();
-  if (name == "VolumeAttributesClass") {
+  using Scope = corev1::ResourceQuotaScope;
+  const Scope name = corev1::ScopedResourceSelectorRequirement(scope).scope_name();
+  if (name == Scope::kVolumeAttributesClass) {
     return kind.resource == "persistentvolumeclaims" &&
-           selects(scope, name, attribute_classes(object));
+           selects(scope, name.str(), attribute_classes(corev1::PersistentVolumeClaim(object)));
   }
   if (!is_pods(kind)) return false;
-  const bool ends = object["spec"]["activeDeadlineSeconds"].as_int(-1) >= 0;
-  const bool best_effort = object["status"]["qosClass"].as_string() == "BestEffort";
-  if (name == "Terminating") return ends;
-  if (name == "NotTerminating") return !ends;
-  if (name == "BestEffort") return best_effort;
-  if (name == "NotBestEffort") return !best_effort;
-  if (name == "CrossNamespacePodAffinity") return crosses_namespaces(object);
-  if (name != "PriorityClass") return false;
-  const std::string& priority = object["spec"]["priorityClassName"].as_string();
-  return selects(scope, name,
+  const corev1::Pod pod(object);
+  const bool ends =
+      pod.spec().has_active_deadline_seconds() && pod.spec().active_deadline_seconds() >= 0;
+  const bool best_effort = pod.status().qos_class() == "BestEffort";
+  if (name == Scope::kTerminating) return ends;
+  if (name == Scope::kNotTerminating) return !ends;
+  if (name == Scope::kBestEffort) return best_effort;
+  if (name == Scope::kNotBestEffort) return !best_effort;
+  if (name == Scope::kCrossNamespacePodAffinity) return crosses_namespaces(object);
+  if (name != Scope::kPriorityClass) return false;
+  const std::string& priority = pod.spec().priority_class_name();
+  return selects(scope, name.str(),
                  priority.empty() ? std::vector<std::string>() : std::vector{priority});
 }
 
-bool in_all_scopes(const GroupResource& kind, const Value& object, const Value& spec) {
-  for (const Value& name : spec["scopes"].items()) {
-    const Value scope = Value::object({{"scopeName", name}, {"operator", "Exists"}});
+bool in_all_scopes(const GroupResource& kind, const Value& object, corev1::ResourceQuotaSpec spec) {
+  for (const auto name : spec.scopes()) {
+    const Value scope = Value::object({{"scopeName", name.str()}, {"operator", "Exists"}});
     if (!in_scope(kind, object, scope)) return false;
   }
-  const auto expressions = spec["scopeSelector"]["matchExpressions"].items();
-  return std::all_of(expressions.begin(), expressions.end(),
-                     [&](const Value& scope) { return in_scope(kind, object, scope); });
+  return std::ranges::all_of(spec.scope_selector().match_expressions(),
+                             [&](auto scope) { return in_scope(kind, object, scope.json()); });
 }
 
 }  // namespace
@@ -199,20 +202,21 @@ std::optional<GroupResource> quota_kind(std::string_view resource) {
 ResourceList quota_usage(const GroupResource& kind, const Value& object) {
   ResourceList out{{count_name(kind), kOne}};
   if (kind.group == "resource.k8s.io" && kind.resource == "resourceclaims")
-    add_devices(object, out);
+    add_devices(resourcev1::ResourceClaim(object), out);
   if (!kind.group.empty()) return out;
   if (kind.resource == "pods") {
     add_pod(object, out);
     return out;
   }
   if (has_plain_name(kind.resource)) out[kind.resource] = kOne;
-  if (kind.resource == "services") add_service(object, out);
-  if (kind.resource == "persistentvolumeclaims") add_claim(object, out);
+  if (kind.resource == "services") add_service(corev1::Service(object), out);
+  if (kind.resource == "persistentvolumeclaims")
+    add_claim(corev1::PersistentVolumeClaim(object), out);
   return out;
 }
 
 QuotaTally::QuotaTally(Value spec) : spec_(std::move(spec)) {
-  for (const Member& m : spec_["hard"].members()) {
+  for (const Member& m : corev1::ResourceQuotaSpec(spec_).hard().members()) {
     auto kind = quota_kind(m.name);
     if (!kind) continue;
     kinds_.insert(std::move(*kind));
@@ -221,7 +225,8 @@ QuotaTally::QuotaTally(Value spec) : spec_(std::move(spec)) {
 }
 
 ResourceList QuotaTally::share(const GroupResource& kind, const Value& object) const {
-  if (!kinds_.contains(kind) || !in_all_scopes(kind, object, spec_)) return {};
+  if (!kinds_.contains(kind) || !in_all_scopes(kind, object, corev1::ResourceQuotaSpec(spec_)))
+    return {};
   ResourceList taken = quota_usage(kind, object);
   std::erase_if(taken, [&](const auto& entry) { return !used_.contains(entry.first); });
   return taken;
@@ -240,8 +245,7 @@ bool QuotaTally::change(const GroupResource& kind, const Value* before, const Va
   ResourceList more;
   if (before != nullptr) {
     // What was taken for a pod that leaves may have been given back since.
-    const auto at =
-        is_pods(kind) ? leaving_.find((*before)["metadata"]["uid"].as_string()) : leaving_.end();
+    const auto at = is_pods(kind) ? leaving_.find(object_meta(*before).uid()) : leaving_.end();
     if (at == leaving_.end()) {
       less = share(kind, *before);
     } else {
@@ -251,12 +255,12 @@ bool QuotaTally::change(const GroupResource& kind, const Value* before, const Va
   }
   if (after != nullptr) {
     more = share(kind, *after);
-    const Value& metadata = (*after)["metadata"];
-    const Value& grace = metadata["deletionGracePeriodSeconds"];
-    const auto deleted = parse_time(metadata["deletionTimestamp"].as_string());
-    if (is_pods(kind) && deleted && grace.is_int() && !more.empty()) {
-      const WallTime stuck = *deleted + std::chrono::seconds(grace.as_int());
-      leaving_[metadata["uid"].as_string()] = {stuck, more};
+    const auto metadata = object_meta(*after);
+    const auto grace = metadata.deletion_grace_period_seconds();
+    const auto deleted = parse_time(metadata.deletion_timestamp());
+    if (is_pods(kind) && deleted && metadata.has_deletion_grace_period_seconds() && !more.empty()) {
+      const WallTime stuck = *deleted + std::chrono::seconds(grace);
+      leaving_[metadata.uid()] = {stuck, more};
     }
   }
   return apply(less, more);
@@ -297,9 +301,10 @@ std::optional<WallTime> QuotaTally::next_stuck() const {
 }
 
 std::string QuotaTally::missing_constraints(const Value& pod) const {
-  const Value& together = pod["spec"]["resources"];
-  if (!together["requests"].empty() || !together["limits"].empty()) return "";
-  if (!in_all_scopes({"", "pods"}, pod, spec_)) return "";
+  const auto spec = corev1::Pod(pod).spec();
+  const auto together = spec.resources();
+  if (!together.requests().empty() || !together.limits().empty()) return "";
+  if (!in_all_scopes({"", "pods"}, pod, corev1::ResourceQuotaSpec(spec_))) return "";
   std::string out;
   for (const auto& [name, quantity] : used_) {
     std::string_view what = name;
@@ -308,10 +313,10 @@ std::string QuotaTally::missing_constraints(const Value& pod) const {
     if (what.starts_with(kRequests)) what.remove_prefix(kRequests.size());
     if (what != "cpu" && what != "memory") continue;
     std::set<std::string> silent;
-    for (const std::string_view list : {"containers", "initContainers"}) {
-      for (const Value& c : pod["spec"][list].items()) {
-        if (!c["resources"][limit ? "limits" : "requests"].has(what)) {
-          silent.insert(c["name"].as_string());
+    for (const auto list : {spec.containers(), spec.init_containers()}) {
+      for (const auto c : list) {
+        if (!(limit ? c.resources().limits() : c.resources().requests()).contains(what)) {
+          silent.insert(c.name());
         }
       }
     }

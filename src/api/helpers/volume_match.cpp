@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::api {
@@ -10,10 +11,9 @@ namespace {
 
 constexpr const char* kOldClass = "volume.beta.kubernetes.io/storage-class";
 
-bool has_modes(const Value& volume, const Value& claim) {
-  const auto offered = volume["accessModes"].items();
-  return std::ranges::all_of(claim["accessModes"].items(), [&](const Value& mode) {
-    return std::find(offered.begin(), offered.end(), mode) != offered.end();
+bool has_modes(corev1::PersistentVolumeSpec volume, corev1::PersistentVolumeClaimSpec claim) {
+  return std::ranges::all_of(claim.access_modes(), [&](auto mode) {
+    return volume.access_modes().contains(corev1::PersistentVolumeAccessMode::Constant{mode.str()});
   });
 }
 
@@ -26,8 +26,9 @@ bool selected(const Value& labels, const Value& selector) {
 }  // namespace
 
 std::string storage_class_of(const Value& object) {
-  const std::string& old = object["metadata"]["annotations"][kOldClass].as_string();
-  return old.empty() ? object["spec"]["storageClassName"].as_string() : old;
+  const std::string& old = object_meta(object).annotations()[kOldClass];
+  // A PersistentVolume has the field at the same path.
+  return old.empty() ? corev1::PersistentVolumeClaim(object).spec().storage_class_name() : old;
 }
 
 Quantity storage_size(const Value& resources) {
@@ -36,15 +37,14 @@ Quantity storage_size(const Value& resources) {
 }
 
 bool volume_matches_claim(const Value& volume, const Value& claim) {
-  const Value& has = volume["spec"];
-  const Value& wants = claim["spec"];
-  const auto same = [&](const char* field, std::string_view usual) {
-    return has[field].as_string_or(usual) == wants[field].as_string_or(usual);
-  };
-  return storage_class_of(volume) == storage_class_of(claim) && same("volumeMode", "Filesystem") &&
-         same("volumeAttributesClassName", "") && has_modes(has, wants) &&
-         selected(volume["metadata"]["labels"], wants["selector"]) &&
-         storage_size(has["capacity"]) >= storage_size(wants["resources"]["requests"]);
+  const auto has = corev1::PersistentVolume(volume).spec();
+  const auto wants = corev1::PersistentVolumeClaim(claim).spec();
+  const auto mode = [](auto spec) { return spec.volume_mode().json().as_string_or("Filesystem"); };
+  return storage_class_of(volume) == storage_class_of(claim) && mode(has) == mode(wants) &&
+         has.volume_attributes_class_name() == wants.volume_attributes_class_name() &&
+         has_modes(has, wants) &&
+         selected(object_meta(volume).labels().json(), wants.selector().json()) &&
+         storage_size(has.capacity().json()) >= storage_size(wants.resources().requests().json());
 }
 
 }  // namespace skiff::api

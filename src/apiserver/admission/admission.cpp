@@ -3,13 +3,18 @@
 #include <algorithm>
 
 #include "authz/resource_claim_status.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/certificates.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
+namespace metav1 = api::metav1;
+
 using api::Value;
+using api::certificatesv1::CertificateSigningRequest;
 using registry::AdmissionRequest;
 using registry::Plugin;
 
@@ -46,9 +51,9 @@ Error reject(const AdmissionRequest& request, const std::string& reason) {
 Result<void> restrict_subject(const AdmissionRequest& request) {
   constexpr std::string_view kSigner = "kubernetes.io/kube-apiserver-client";
   constexpr const char* kMasters = "system:masters";
-  const Value& spec = (*request.object)["spec"];
-  if (spec["signerName"].as_string() != kSigner) return {};
-  const auto pem = base64_decode(spec["request"].as_string());
+  const auto spec = CertificateSigningRequest(*request.object).spec();
+  if (spec.signer_name() != kSigner) return {};
+  const auto pem = base64_decode(spec.request());
   const auto requested =
       pem ? pki::SigningRequest::from_pem(*pem) : Result<pki::SigningRequest>(pem.error());
   if (!requested) return reject(request, "failed to parse CSR: " + requested.error().message);
@@ -71,17 +76,15 @@ bool only_for_collection(const AdmissionRequest& request) {
 }
 
 // Owners that would wait for this object, and did not before.
-std::vector<const Value*> newly_blocked(const AdmissionRequest& request) {
-  const Value none;
-  const Value& before = request.old ? (*request.old)["metadata"]["ownerReferences"] : none;
-  std::vector<const Value*> out;
-  for (const Value& owner : (*request.object)["metadata"]["ownerReferences"].items()) {
-    if (!owner["blockOwnerDeletion"].as_bool()) continue;
-    const auto old = before.items();
-    const bool known = std::any_of(old.begin(), old.end(), [&](const Value& o) {
-      return o["uid"] == owner["uid"] && o["blockOwnerDeletion"].as_bool();
+std::vector<metav1::OwnerReference> newly_blocked(const AdmissionRequest& request) {
+  const auto before = api::object_meta(request.old).owner_references();
+  std::vector<metav1::OwnerReference> out;
+  for (const auto owner : api::object_meta(*request.object).owner_references()) {
+    if (!owner.block_owner_deletion()) continue;
+    const bool known = std::ranges::any_of(before, [&](metav1::OwnerReference o) {
+      return o.uid() == owner.uid() && o.block_owner_deletion();
     });
-    if (!known) out.push_back(&owner);
+    if (!known) out.push_back(owner);
   }
   return out;
 }
@@ -110,14 +113,15 @@ Result<void> AdmissionChain::admit_certificate(AccessChecks& checks,
     return restrict_subject(request);
   }
   if (!request.old || subresource.empty()) return {};
-  const Value& old = *request.old;
+  const CertificateSigningRequest old(*request.old);
   const bool approves = subresource == "approval";
   const bool signs = subresource == "status" &&
-                     !(old["status"]["certificate"] == (*request.object)["status"]["certificate"]);
+                     !(old.status().certificate() ==
+                       CertificateSigningRequest(*request.object).status().certificate());
   const Plugin plugin = approves ? Plugin::certificate_approval : Plugin::certificate_signing;
   if ((!approves && !signs) || !has(plugin)) return {};
   const std::string_view verb = approves ? "approve" : "sign";
-  const std::string& signer = old["spec"]["signerName"].as_string();
+  const std::string& signer = old.spec().signer_name();
   if (may_use_signer(checks, *request.context->user, verb, signer)) return {};
   return Error{Code::forbidden, "certificatesigningrequests.certificates.k8s.io \"" +
                                     request.target->name +
@@ -130,11 +134,11 @@ Result<void> AdmissionChain::admit_certificate(AccessChecks& checks,
 Result<void> AdmissionChain::admit_owners(AccessChecks& checks, const AdmissionRequest& request) {
   const registry::Target& target = *request.target;
   const User& user = *request.context->user;
-  const Value none;
-  const Value& before = request.old ? (*request.old)["metadata"]["ownerReferences"] : none;
-  const Value& owners = (*request.object)["metadata"]["ownerReferences"];
+  const auto before = api::object_meta(request.old).owner_references();
+  const auto owners = api::object_meta(*request.object).owner_references();
   const bool status_of_pod = request.resource->is("", "pods") && target.subresource == "status";
-  if (status_of_pod || owners == before || (owners.empty() && before.empty())) return {};
+  if (status_of_pod || owners.json() == before.json() || (owners.empty() && before.empty()))
+    return {};
   if (request.old) {
     const Attributes a{.verb = "delete",
                        .group = std::string(target.resource->group),
@@ -146,14 +150,13 @@ Result<void> AdmissionChain::admit_owners(AccessChecks& checks, const AdmissionR
       return reject(request, "cannot set an ownerRef on a resource you can't delete");
     }
   }
-  for (const Value* owner : newly_blocked(request)) {
-    const std::string& version = (*owner)["apiVersion"].as_string();
+  for (const auto owner : newly_blocked(request)) {
+    const std::string& version = owner.api_version();
     const std::size_t slash = version.find('/');
     const std::string group = slash == std::string::npos ? "" : version.substr(0, slash);
     const api::ResourcePtr kind = registry_.catalog().find_kind(
-        group, slash == std::string::npos ? version : version.substr(slash + 1),
-        (*owner)["kind"].as_string());
-    const std::string what = version + ' ' + (*owner)["kind"].as_string();
+        group, slash == std::string::npos ? version : version.substr(slash + 1), owner.kind());
+    const std::string what = version + ' ' + owner.kind();
     if (!kind) {
       return reject(request,
                     "cannot set blockOwnerDeletion in this case because there is no " + what);
@@ -163,7 +166,7 @@ Result<void> AdmissionChain::admit_owners(AccessChecks& checks, const AdmissionR
                        .resource = std::string(kind->plural),
                        .subresource = "finalizers",
                        .ns = kind->namespaced ? target.ns : "",
-                       .name = (*owner)["name"].as_string()};
+                       .name = owner.name()};
     if (!checks.allows(user, a)) {
       return reject(request,
                     "cannot set blockOwnerDeletion if an ownerReference refers to a resource you "

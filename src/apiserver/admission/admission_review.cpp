@@ -1,8 +1,11 @@
 #include "admission/admission_review.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/views/meta.hpp"
 
 namespace skiff::apiserver {
 namespace {
+
+namespace metav1 = api::metav1;
 
 using api::Value;
 using registry::AdmissionRequest;
@@ -75,15 +78,15 @@ Value options_of(const AdmissionRequest& request, std::string_view kind) {
 }  // namespace
 
 Result<void> VersionedAttributes::change(Value next) {
-  if (object["kind"].as_string() == asked->kind) {
+  const metav1::PartialObjectMetadata before(object);
+  if (before.kind() == asked->kind) {
     SKIFF_CHECK(api::decode(*asked->type, next, nullptr));
     api::apply_defaults(*asked, next);
   }
-  const auto keeps = [&](const char* field) {
-    return next["metadata"][field] == object["metadata"][field];
-  };
-  const bool same = next["kind"] == object["kind"] && next["apiVersion"] == object["apiVersion"] &&
-                    keeps("namespace") && (old.is_null() || keeps("name"));
+  const metav1::PartialObjectMetadata after(next);
+  const bool same = after.kind() == before.kind() && after.api_version() == before.api_version() &&
+                    after.metadata().namespace_() == before.metadata().namespace_() &&
+                    (old.is_null() || after.metadata().name() == before.metadata().name());
   if (!same)
     return Error{Code::internal, "the kind, version, namespace or name of the object was changed"};
   object = std::move(next);

@@ -3,9 +3,16 @@
 
 #include "admission/admission_review.hpp"
 #include "authz/node_authorizer.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/authentication.hpp"
+#include "skiff/api/views/resource.hpp"
 
 namespace skiff::apiserver {
 namespace {
+
+namespace authenticationv1 = api::authenticationv1;
+namespace corev1 = api::corev1;
+namespace resourcev1 = api::resourcev1;
 
 using api::Value;
 using registry::AdmissionRequest;
@@ -40,13 +47,12 @@ bool may_label(std::string_view name) {
 
 Result<void> admit_labels(const AdmissionRequest& r, bool of_server) {
   constexpr std::string_view kServerRole = "node-role.kubernetes.io/control-plane";
-  const Value& now = (*r.object)["metadata"]["labels"];
-  const Value none;
-  const Value& before = r.old ? (*r.old)["metadata"]["labels"] : none;
-  for (const Value* list : {&now, &before}) {
-    for (const api::Member& m : list->members()) {
+  const auto now = api::object_meta(*r.object).labels();
+  const auto before = api::object_meta(r.old).labels();
+  for (const auto list : {now, before}) {
+    for (const api::Member& m : list.members()) {
       const std::string name{std::string_view(m.name)};
-      if (may_label(name) || now[name] == before[name]) continue;
+      if (may_label(name) || now.json()[name] == before.json()[name]) continue;
       if (of_server && name == kServerRole) continue;
       return refused(r, "a node may not change its label " + name);
     }
@@ -56,17 +62,17 @@ Result<void> admit_labels(const AdmissionRequest& r, bool of_server) {
 
 Result<void> admit_node(const std::string& node, const AdmissionRequest& r, bool of_server) {
   if (!r.object) return refused(r, "a node may not delete nodes");
-  if ((*r.object)["metadata"]["name"].as_string() != node) {
+  if (api::object_meta(*r.object).name() != node) {
     return refused(r, "node \"" + node + "\" may not modify other nodes");
   }
-  if (r.old && !((*r.old)["spec"]["taints"] == (*r.object)["spec"]["taints"])) {
+  if (r.old && corev1::Node(*r.old).spec().taints().json() !=
+                   corev1::Node(*r.object).spec().taints().json()) {
     return refused(r, "a node may not change its taints");
   }
   // The garbage collector deletes what has an owner that is gone: taints would go with the node.
-  const Value none;
-  const Value& owners = r.old ? (*r.old)["metadata"]["ownerReferences"] : none;
-  const Value& wanted = (*r.object)["metadata"]["ownerReferences"];
-  if (!(owners == wanted) && !(owners.empty() && wanted.empty())) {
+  const auto owners = api::object_meta(r.old).owner_references();
+  const auto wanted = api::object_meta(*r.object).owner_references();
+  if (owners.json() != wanted.json() && !(owners.empty() && wanted.empty())) {
     return refused(r, "a node may not change its owner references");
   }
   return admit_labels(r, of_server);
@@ -75,14 +81,14 @@ Result<void> admit_node(const std::string& node, const AdmissionRequest& r, bool
 // Nodes make pods only to show those that they run without being asked (static pods).
 Result<void> admit_new_pod(const std::string& node, const AdmissionRequest& r) {
   const Value& pod = *r.object;
-  if (!pod["metadata"]["annotations"].has("kubernetes.io/config.mirror")) {
+  if (!api::object_meta(pod).annotations().contains("kubernetes.io/config.mirror")) {
     return refused(r, "a node may only create mirror pods");
   }
-  if (pod["spec"]["nodeName"].as_string() != node) {
+  if (corev1::Pod(pod).spec().node_name() != node) {
     return refused(r, "a node may only create pods for itself");
   }
-  for (const Value& owner : pod["metadata"]["ownerReferences"].items()) {
-    if (owner["kind"].as_string() != "Node" || owner["name"].as_string() != node)
+  for (const auto owner : api::object_meta(pod).owner_references()) {
+    if (owner.kind() != "Node" || owner.name() != node)
       return refused(r, "a mirror pod may only be owned by its node");
   }
   if (!used_by(pod).empty()) {
@@ -96,15 +102,20 @@ Result<void> admit_new_pod(const std::string& node, const AdmissionRequest& r) {
 Result<void> admit_pod(const std::string& node, const AdmissionRequest& r) {
   if (r.target->subresource == "eviction") return {};  // authorized by the pod's name
   if (!r.old) return admit_new_pod(node, r);
-  if ((*r.old)["spec"]["nodeName"].as_string() != node)
+  const corev1::Pod old(*r.old);
+  if (old.spec().node_name() != node)
     return refused(r, "node \"" + node + "\" may only modify pods that are bound to it");
   if (!r.object) return {};
+  const corev1::Pod updated(*r.object);
   // By labels it could draw a Service's clients to its pod, by claims read those of others.
-  if ((*r.object)["metadata"]["labels"] != (*r.old)["metadata"]["labels"])
+  if (updated.metadata().labels().json() != old.metadata().labels().json())
     return refused(r, "a node may not change the labels of a pod");
-  for (const char* field : {"resourceClaimStatuses", "extendedResourceClaimStatus"}) {
-    if ((*r.object)["status"][field] != (*r.old)["status"][field])
-      return refused(r, "a node may not change the ResourceClaims of a pod");
+  const auto now = updated.status();
+  const auto before = old.status();
+  if (now.resource_claim_statuses().json() != before.resource_claim_statuses().json() ||
+      now.extended_resource_claim_status().json() !=
+          before.extended_resource_claim_status().json()) {
+    return refused(r, "a node may not change the ResourceClaims of a pod");
   }
   return {};
 }
@@ -126,70 +137,73 @@ Result<void> admit_storage(const AdmissionRequest& r) {
 
 // An unbound token would outlive the pod and the node's own permissions.
 Result<void> admit_token(store::Store& store, const std::string& node, const AdmissionRequest& r) {
-  const Value& bound = (*r.object)["spec"]["boundObjectRef"];
-  const auto pod = store.get("/core/pods/" + r.target->ns + "/" + bound["name"].as_string());
-  const bool own = pod && (*registry::object_of(*pod))["spec"]["nodeName"].as_string() == node;
-  if (bound["kind"].as_string() == "Pod" && own) return {};
+  const auto bound = authenticationv1::TokenRequest(*r.object).spec().bound_object_ref();
+  const auto pod = store.get("/core/pods/" + r.target->ns + "/" + bound.name());
+  const bool own = pod && corev1::Pod(registry::object_of(*pod)->root()).spec().node_name() == node;
+  if (bound.kind() == "Pod" && own) return {};
   return refused(r, "a node may only request tokens that are bound to one of its pods");
 }
 
 void add(std::vector<std::string>& out, std::string_view kind, const std::string& ns,
-         const Value& name) {
-  if (name.as_string().empty()) return;
-  out.push_back(std::string(kind) + "/" + ns + "/" + name.as_string());
+         const std::string& name) {
+  if (name.empty()) return;
+  out.push_back(std::string(kind) + "/" + ns + "/" + name);
 }
 
-void add_container(std::vector<std::string>& out, const std::string& ns, const Value& container) {
-  for (const Value& e : container["env"].items()) {
-    add(out, "secrets", ns, e["valueFrom"]["secretKeyRef"]["name"]);
-    add(out, "configmaps", ns, e["valueFrom"]["configMapKeyRef"]["name"]);
+void add_container(std::vector<std::string>& out, const std::string& ns,
+                   corev1::Container container) {
+  for (const auto e : container.env()) {
+    add(out, "secrets", ns, e.value_from().secret_key_ref().name());
+    add(out, "configmaps", ns, e.value_from().config_map_key_ref().name());
   }
-  for (const Value& e : container["envFrom"].items()) {
-    add(out, "secrets", ns, e["secretRef"]["name"]);
-    add(out, "configmaps", ns, e["configMapRef"]["name"]);
+  for (const auto e : container.env_from()) {
+    add(out, "secrets", ns, e.secret_ref().name());
+    add(out, "configmaps", ns, e.config_map_ref().name());
   }
 }
 
 void add_volume(std::vector<std::string>& out, const std::string& ns, const Value& pod,
-                const Value& volume) {
-  add(out, "secrets", ns, volume["secret"]["secretName"]);
-  add(out, "configmaps", ns, volume["configMap"]["name"]);
-  for (const Value& source : volume["projected"]["sources"].items()) {
-    add(out, "secrets", ns, source["secret"]["name"]);
-    add(out, "configmaps", ns, source["configMap"]["name"]);
+                corev1::Volume volume) {
+  add(out, "secrets", ns, volume.secret().secret_name());
+  add(out, "configmaps", ns, volume.config_map().name());
+  for (const auto source : volume.projected().sources()) {
+    add(out, "secrets", ns, source.secret().name());
+    add(out, "configmaps", ns, source.config_map().name());
   }
-  add(out, "persistentvolumeclaims", ns, volume["persistentVolumeClaim"]["claimName"]);
-  if (!volume["ephemeral"].is_null()) {
-    const Value claim(pod["metadata"]["name"].as_string() + "-" + volume["name"].as_string());
+  add(out, "persistentvolumeclaims", ns, volume.persistent_volume_claim().claim_name());
+  if (volume.has_ephemeral()) {
+    const std::string claim = api::object_meta(pod).name() + "-" + volume.name();
     add(out, "persistentvolumeclaims", ns, claim);
   }
-  add(out, "secrets", ns, volume["csi"]["nodePublishSecretRef"]["name"]);
-  for (const char* kind : {"cephfs", "flexVolume", "iscsi", "rbd", "scaleIO", "storageos"}) {
-    add(out, "secrets", ns, volume[kind]["secretRef"]["name"]);
+  add(out, "secrets", ns, volume.csi().node_publish_secret_ref().name());
+  for (const auto secret : {volume.cephfs().secret_ref(), volume.flex_volume().secret_ref(),
+                            volume.iscsi().secret_ref(), volume.rbd().secret_ref(),
+                            volume.scale_io().secret_ref(), volume.storageos().secret_ref()}) {
+    add(out, "secrets", ns, secret.name());
   }
-  add(out, "secrets", ns, volume["azureFile"]["secretName"]);
+  add(out, "secrets", ns, volume.azure_file().secret_name());
 }
 
 }  // namespace
 
 std::vector<std::string> used_by(const Value& pod) {
   std::vector<std::string> out;
-  const std::string& ns = pod["metadata"]["namespace"].as_string();
-  const Value& spec = pod["spec"];
-  add(out, "serviceaccounts", ns, spec["serviceAccountName"]);
-  for (const Value& s : spec["imagePullSecrets"].items()) add(out, "secrets", ns, s["name"]);
-  for (const char* list : {"initContainers", "containers", "ephemeralContainers"}) {
-    for (const Value& c : spec[list].items()) add_container(out, ns, c);
+  const std::string& ns = api::object_meta(pod).namespace_();
+  const auto spec = corev1::Pod(pod).spec();
+  add(out, "serviceaccounts", ns, spec.service_account_name());
+  for (const auto s : spec.image_pull_secrets()) add(out, "secrets", ns, s.name());
+  for (const auto list : api::container_lists(spec)) {
+    for (const auto c : list) add_container(out, ns, c);
   }
-  for (const Value& v : spec["volumes"].items()) add_volume(out, ns, pod, v);
-  for (const Value& c : spec["resourceClaims"].items()) {
-    add(out, "resourceclaims", ns, c["resourceClaimName"]);
+  for (const auto v : spec.volumes()) add_volume(out, ns, pod, v);
+  for (const auto c : spec.resource_claims()) {
+    add(out, "resourceclaims", ns, c.resource_claim_name());
   }
-  for (const Value& c : pod["status"]["resourceClaimStatuses"].items()) {
-    add(out, "resourceclaims", ns, c["resourceClaimName"]);
+  for (const auto c : corev1::Pod(pod).status().resource_claim_statuses()) {
+    add(out, "resourceclaims", ns, c.resource_claim_name());
   }
-  const Value& extended = pod["status"]["extendedResourceClaimStatus"];
-  add(out, "resourceclaims", ns, extended["resourceClaimName"]);
+  const auto extended = corev1::Pod(pod).status().extended_resource_claim_status();
+  add(out, "resourceclaims", ns, extended.resource_claim_name());
   return out;
 }
 
@@ -204,11 +218,11 @@ Result<void> NodeAuthorizer::permit(store::Store& store, const std::string& node
   const Value& object = *r.object;
   const bool named_alike =
       kind.is("coordination.k8s.io", "leases") || kind.is("storage.k8s.io", "csinodes");
-  if (named_alike && object["metadata"]["name"].as_string() != node) {
+  if (named_alike && api::object_meta(object).name() != node) {
     return refused(r, "node \"" + node + "\" may only modify the object with its own name");
   }
   const bool slice = kind.is("resource.k8s.io", "resourceslices");
-  if (slice && object["spec"]["nodeName"].as_string() != node) {
+  if (slice && resourcev1::ResourceSlice(object).spec().node_name() != node) {
     return refused(r, "node \"" + node + "\" may only modify its own ResourceSlices");
   }
   return {};

@@ -2,11 +2,16 @@
 
 #include "admission/admission_review.hpp"
 #include "skiff/api/apply.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
+
+namespace admissionregistrationv1 = api::admissionregistrationv1;
+namespace metav1 = api::metav1;
 
 using api::Value;
 using api::cel::Program;
@@ -19,10 +24,10 @@ std::string_view resource_in(std::string_view key) {
   return key.substr(0, key.find('/'));
 }
 
-std::set<std::string> variables_of(const Value& spec) {
+std::set<std::string> variables_of(admissionregistrationv1::ValidatingAdmissionPolicySpec spec) {
   std::set<std::string> out = {"object",    "oldObject",       "request", "authorizer",
                                "variables", "namespaceObject", "Object",  "JSONPatch"};
-  if (spec["paramKind"].is_object()) out.insert("params");
+  if (spec.has_param_kind()) out.insert("params");
   return out;
 }
 
@@ -48,15 +53,15 @@ Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_
   }
   if (!change.is_object())
     return Error{Code::invalid, "type mismatch: an apply configuration must be an Object"};
-  change.set("apiVersion", next["apiVersion"]);
-  change.set("kind", next["kind"]);
+  change.set("apiVersion", metav1::PartialObjectMetadata(next).api_version());
+  change.set("kind", metav1::PartialObjectMetadata(next).kind());
   api::FieldWrite write;
   write.type = shown.asked->type;
-  write.kind = next["kind"].as_string();
+  write.kind = metav1::PartialObjectMetadata(next).kind();
   for (const api::Subresource& sub : shown.asked->subresources) {
     if (sub.type && sub.kind == write.kind) write.type = sub.type;
   }
-  write.api_version = next["apiVersion"].as_string();
+  write.api_version = metav1::PartialObjectMetadata(next).api_version();
   write.manager = "policy";
   write.now = "1970-01-01T00:00:00Z";  // who owns the fields was settled before admission
   SKIFF_TRY(api::Applied applied, api::apply_configuration(write, &next, "", change, true));
@@ -67,47 +72,51 @@ Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_
 
 // Expressions were checked when the policy was written: what does not compile was never stored.
 Policies::Policy Policies::compile(const Value& doc, bool mutating) {
-  const Value& spec = doc["spec"];
+  // The fields that both kinds share are read through the first view.
+  const auto spec = admissionregistrationv1::ValidatingAdmissionPolicy(doc).spec();
+  const auto mutating_spec = admissionregistrationv1::MutatingAdmissionPolicy(doc).spec();
   const std::set<std::string> variables = variables_of(spec);
-  const auto program = [&](const Value& text) {
-    auto created = Program::compile(text.as_string(), variables);
+  const auto program = [&](const std::string& text) {
+    auto created = Program::compile(text, variables);
     return created ? std::optional<Program>(std::move(*created)) : std::nullopt;
   };
   Policy p;
-  p.name = doc["metadata"]["name"].as_string();
+  p.name = api::object_meta(doc).name();
   p.mutating = mutating;
-  p.fails_closed = spec["failurePolicy"].as_string() != "Ignore";
-  p.reinvoked = spec["reinvocationPolicy"].as_string() == "IfNeeded";
-  p.param_version = spec["paramKind"]["apiVersion"].as_string();
-  p.param_kind = spec["paramKind"]["kind"].as_string();
-  p.rules = WriteRule::parse(spec["matchConstraints"]["resourceRules"]);
-  p.excluded = WriteRule::parse(spec["matchConstraints"]["excludeResourceRules"]);
-  p.select_by(spec["matchConstraints"]);
-  for (const Value& c : spec["matchConditions"].items()) {
-    if (auto created = program(c["expression"])) p.conditions.push_back(std::move(*created));
+  p.fails_closed = spec.failure_policy() != admissionregistrationv1::FailurePolicyType::kIgnore;
+  p.reinvoked = mutating_spec.reinvocation_policy() ==
+                admissionregistrationv1::ReinvocationPolicyType::kIfNeeded;
+  p.param_version = spec.param_kind().api_version();
+  p.param_kind = spec.param_kind().kind();
+  const auto match = spec.match_constraints();
+  p.rules = WriteRule::parse(match.resource_rules());
+  p.excluded = WriteRule::parse(match.exclude_resource_rules());
+  p.select_by(match.match_policy(), match.namespace_selector(), match.object_selector());
+  for (const auto c : spec.match_conditions()) {
+    if (auto created = program(c.expression())) p.conditions.push_back(std::move(*created));
   }
-  for (const Value& v : spec["variables"].items()) {
-    if (auto created = program(v["expression"])) {
-      p.variables.push_back({v["name"].as_string(), std::move(*created)});
+  for (const auto v : spec.variables()) {
+    if (auto created = program(v.expression())) {
+      p.variables.push_back({v.name(), std::move(*created)});
     }
   }
-  for (const Value& v : spec["validations"].items()) {
-    auto created = program(v["expression"]);
+  for (const auto v : spec.validations()) {
+    auto created = program(v.expression());
     if (!created) continue;
-    Validation one{std::move(*created), v["message"].as_string(), std::nullopt,
-                   v["reason"].as_string()};
-    if (!v["messageExpression"].as_string().empty()) {
-      one.message_program = program(v["messageExpression"]);
+    Validation one{std::move(*created), v.message(), std::nullopt, v.reason().str()};
+    if (!v.message_expression().empty()) {
+      one.message_program = program(v.message_expression());
     }
     p.validations.push_back(std::move(one));
   }
-  for (const Value& a : spec["auditAnnotations"].items()) {
-    if (auto created = program(a["valueExpression"]))
-      p.audit_annotations.push_back({a["key"].as_string(), std::move(*created)});
+  for (const auto a : spec.audit_annotations()) {
+    if (auto created = program(a.value_expression()))
+      p.audit_annotations.push_back({a.key(), std::move(*created)});
   }
-  for (const Value& m : spec["mutations"].items()) {
-    const bool patch = m["patchType"].as_string() == "JSONPatch";
-    auto created = program(m[patch ? "jsonPatch" : "applyConfiguration"]["expression"]);
+  for (const auto m : mutating_spec.mutations()) {
+    const bool patch = m.patch_type() == admissionregistrationv1::MutationPatchType::kJSONPatch;
+    auto created =
+        program(patch ? m.json_patch().expression() : m.apply_configuration().expression());
     if (created) p.mutations.push_back({std::move(*created), patch});
   }
   return p;
@@ -127,18 +136,20 @@ void Policies::apply(const store::Item& item, bool erased) {
     policies_.emplace(item.key, std::make_shared<const Policy>(compile(*parsed, mutating)));
     return;
   }
-  const Value& spec = (*parsed)["spec"];
+  // A mutating binding lacks only validationActions.
+  const auto spec = admissionregistrationv1::ValidatingAdmissionPolicyBinding(*parsed).spec();
   Binding b;
-  b.name = (*parsed)["metadata"]["name"].as_string();
-  b.policy = spec["policyName"].as_string();
+  b.name = api::object_meta(*parsed).name();
+  b.policy = spec.policy_name();
   b.mutating = mutating;
-  b.rules = WriteRule::parse(spec["matchResources"]["resourceRules"]);
+  const auto match = spec.match_resources();
+  b.rules = WriteRule::parse(match.resource_rules());
   if (b.rules.empty())
     b.rules.push_back({{"*"}, {"*"}, {"*"}, {"*/*"}});  // all that the policy names
-  b.excluded = WriteRule::parse(spec["matchResources"]["excludeResourceRules"]);
-  b.select_by(spec["matchResources"]);
-  b.params = spec["paramRef"];
-  b.actions = spec["validationActions"];
+  b.excluded = WriteRule::parse(match.exclude_resource_rules());
+  b.select_by(match.match_policy(), match.namespace_selector(), match.object_selector());
+  b.params = spec.param_ref().json();
+  b.actions = spec.validation_actions().json();
   bindings_.emplace(item.key, std::make_shared<const Binding>(std::move(b)));
 }
 
@@ -176,7 +187,8 @@ Result<std::vector<api::ObjectPtr>> Policies::parameters(const Policy& policy,
                  "paramKind: '" +
                      policy.param_version + ", Kind=" + policy.param_kind + "'"};
   }
-  std::string ns = binding.params["namespace"].as_string();
+  const admissionregistrationv1::ParamRef ref(binding.params);
+  std::string ns = ref.namespace_();
   if (ns.empty() && resource->namespaced) ns = request.target->ns;
   if (ns.empty() == resource->namespaced) {
     const std::string reason =
@@ -185,17 +197,18 @@ Result<std::vector<api::ObjectPtr>> Policies::parameters(const Policy& policy,
                    : "paramRef.namespace must not be provided for a cluster-scoped `paramKind`";
     return Error{Code::internal, "failed to configure binding: " + reason};
   }
-  if (const std::string& name = binding.params["name"].as_string(); !name.empty()) {
+  if (const std::string& name = ref.name(); !name.empty()) {
     const auto item = registry_.get({resource, ns, name, ""});
     if (item) out.push_back(registry::object_of(*item));
-  } else if (binding.params["selector"].is_object()) {
-    SKIFF_TRY(const auto selector, api::LabelSelector::from(binding.params["selector"]));
+  } else if (ref.has_selector()) {
+    SKIFF_TRY(const auto selector, api::LabelSelector::from(ref.selector().json()));
     registry::ListOptions matching;
     matching.label_selector = selector.to_string();
     SKIFF_TRY(const auto found, registry_.list({resource, ns, "", ""}, matching));
     for (const registry::ItemPtr& item : found.items) out.push_back(registry::object_of(item));
   }
-  if (out.empty() && binding.params["parameterNotFoundAction"].as_string() != "Allow") {
+  if (out.empty() && ref.parameter_not_found_action() !=
+                         admissionregistrationv1::ParameterNotFoundActionType::kAllow) {
     return Error{Code::internal,
                  "failed to configure binding: no params found for policy binding with `Deny` "
                  "parameterNotFoundAction"};
@@ -281,11 +294,13 @@ struct Policies::PolicyDecisions {
   std::map<std::string, std::vector<std::string>> annotations;
 
   void fail(const Bound& bound, std::size_t index, Code code, const std::string& reason) {
-    for (const Value& action : bound.binding->actions.items()) {
-      if (action.as_string() == "Deny" && verdict) verdict = bound.denial(request, code, reason);
-      if (action.as_string() == "Warn")
+    using admissionregistrationv1::ValidationAction;
+    for (const auto action : api::ListView<ValidationAction>(bound.binding->actions)) {
+      if (action == ValidationAction::kDeny && verdict)
+        verdict = bound.denial(request, code, reason);
+      if (action == ValidationAction::kWarn)
         request.context->warn("Validation failed for " + bound.title() + ": " + reason);
-      if (action.as_string() != "Audit") continue;
+      if (action != ValidationAction::kAudit) continue;
       failures.push_back(Value::object({{"message", reason},
                                         {"policy", bound.policy->name},
                                         {"binding", bound.binding->name},

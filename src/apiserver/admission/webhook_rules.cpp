@@ -1,8 +1,12 @@
 #include "admission/webhook_rules.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/admissionregistration.hpp"
 #include "webhook_client.hpp"
 
 namespace skiff::apiserver {
 namespace {
+
+namespace admissionregistrationv1 = api::admissionregistrationv1;
 
 using api::Value;
 using registry::Operation;
@@ -12,21 +16,25 @@ constexpr std::string_view kMutating =
 constexpr std::string_view kValidating =
     "/admissionregistration.k8s.io/validatingwebhookconfigurations/";
 
-WebhookPtr compile(const Value& hook, const std::string& configuration) {
+// Also for a ValidatingWebhook, which lacks only reinvocationPolicy.
+WebhookPtr compile(admissionregistrationv1::MutatingWebhook hook,
+                   const std::string& configuration) {
   auto out = std::make_shared<Webhook>();
-  out->name = hook["name"].as_string();
+  out->name = hook.name();
   out->configuration = configuration;
-  out->rules = WriteRule::parse(hook["rules"]);
-  out->select_by(hook);
-  out->fails_closed = hook["failurePolicy"].as_string() != "Ignore";
-  out->reinvoked = hook["reinvocationPolicy"].as_string() == "IfNeeded";
-  const std::string& effects = hook["sideEffects"].as_string();
-  out->dry_run = effects == "None" || effects == "NoneOnDryRun";
-  out->timeout = std::chrono::seconds(hook["timeoutSeconds"].as_int(10));
-  out->client = hook["clientConfig"];
-  out->review_version = review_version(hook["admissionReviewVersions"]);
-  for (const Value& c : hook["matchConditions"].items()) {
-    auto program = api::cel::Program::compile(c["expression"].as_string(),
+  out->rules = WriteRule::parse(hook.rules());
+  out->select_by(hook.match_policy(), hook.namespace_selector(), hook.object_selector());
+  out->fails_closed = hook.failure_policy() != admissionregistrationv1::FailurePolicyType::kIgnore;
+  out->reinvoked =
+      hook.reinvocation_policy() == admissionregistrationv1::ReinvocationPolicyType::kIfNeeded;
+  const auto effects = hook.side_effects();
+  out->dry_run = effects == admissionregistrationv1::SideEffectClass::kNone ||
+                 effects == admissionregistrationv1::SideEffectClass::kNoneOnDryRun;
+  out->timeout = std::chrono::seconds(hook.has_timeout_seconds() ? hook.timeout_seconds() : 10);
+  out->client = hook.client_config().json();
+  out->review_version = review_version(hook.admission_review_versions().json());
+  for (const auto c : hook.match_conditions()) {
+    auto program = api::cel::Program::compile(c.expression(),
                                               {"object", "oldObject", "request", "authorizer"});
     if (program) out->conditions.push_back(std::move(*program));  // else it was never stored
   }
@@ -41,8 +49,9 @@ void WebhookRules::apply(const store::Item& item, bool erased) {
   const auto parsed = erased ? Result<Value>(Value()) : api::parse_json(item.value);
   if (!parsed) return;
   std::vector<WebhookPtr> hooks;
-  for (const Value& hook : (*parsed)["webhooks"].items()) {
-    hooks.push_back(compile(hook, (*parsed)["metadata"]["name"].as_string()));
+  for (const auto hook :
+       admissionregistrationv1::MutatingWebhookConfiguration(*parsed).webhooks()) {
+    hooks.push_back(compile(hook, api::object_meta(*parsed).name()));
   }
   if (!hooks.empty()) by_key_.emplace(item.key, std::move(hooks));
 }

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include "admission/admission_review.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/text.hpp"
 #include "status.hpp"
@@ -10,40 +11,41 @@
 namespace skiff::apiserver {
 namespace {
 
+namespace metav1 = api::metav1;
+
 using api::Value;
 using registry::AdmissionRequest;
 
 constexpr std::string_view kReview = "AdmissionReview";
 
-Code code_of(const Value& status) {
+Code code_of(metav1::Status status) {
   std::optional<Code> found;
   for (int i = 0; i < static_cast<int>(Code::canceled); ++i) {
     const auto code = static_cast<Code>(i);
-    if (http_status(code) != status["code"].as_int()) continue;
+    if (http_status(code) != status.code()) continue;
     found = code;
-    if (reason_of(code) == status["reason"].as_string()) break;
+    if (reason_of(code) == status.reason()) break;
   }
   return found.value_or(Code::bad_request);
 }
 
 // Clients show an invalid object by these, not by the message.
-std::shared_ptr<const ErrorDetails> details_of(const Value& reported) {
-  if (!reported.is_object()) return nullptr;
+std::shared_ptr<const ErrorDetails> details_of(metav1::StatusDetails reported) {
+  if (!reported.json().is_object()) return nullptr;
   auto out = std::make_shared<ErrorDetails>();
-  out->group = reported["group"].as_string();
-  out->kind = reported["kind"].as_string();
-  out->name = reported["name"].as_string();
-  for (const Value& cause : reported["causes"].items()) {
-    out->causes.push_back(
-        {cause["reason"].as_string(), cause["message"].as_string(), cause["field"].as_string()});
+  out->group = reported.group();
+  out->kind = reported.kind();
+  out->name = reported.name();
+  for (const auto cause : reported.causes()) {
+    out->causes.push_back({cause.reason(), cause.message(), cause.field()});
   }
   return out;
 }
 
 Error denied(const Webhook& hook, const Value& response) {
-  const Value& status = response["status"];
-  const std::string& message = status["message"].as_string();
-  const std::string& reason = status["reason"].as_string();
+  const metav1::Status status(response["status"]);
+  const std::string& message = status.message();
+  const std::string& reason = status.reason();
   std::string text = "admission webhook \"" + hook.name + "\" denied the request";
   if (!message.empty()) {
     text += ": " + message;
@@ -52,7 +54,7 @@ Error denied(const Webhook& hook, const Value& response) {
   } else {
     text += " without explanation";
   }
-  return {code_of(status), std::move(text), details_of(status["details"])};
+  return {code_of(status), std::move(text), details_of(status.details())};
 }
 
 Error failed(const Webhook& hook, const std::string& reason) {

@@ -1,18 +1,17 @@
 #include "admission/write_matcher.hpp"
 
 #include "admission/admission_review.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/admissionregistration.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
+namespace admissionregistrationv1 = api::admissionregistrationv1;
+namespace metav1 = api::metav1;
+
 using api::Value;
 using registry::Operation;
-
-std::vector<std::string> strings(const Value& list) {
-  std::vector<std::string> out;
-  for (const Value& v : list.items()) out.push_back(v.as_string());
-  return out;
-}
 
 bool matches_or_wildcard(const std::vector<std::string>& list, std::string_view wanted) {
   return std::any_of(list.begin(), list.end(),
@@ -51,16 +50,22 @@ bool is_beyond_admission(const api::Resource& r) {
          r.group == "authorization.k8s.io";
 }
 
-std::vector<WriteRule> WriteRule::parse(const Value& rules) {
+std::vector<WriteRule> WriteRule::parse(
+    api::ListView<admissionregistrationv1::RuleWithOperations> rules) {
+  return parse(api::ListView<admissionregistrationv1::NamedRuleWithOperations>(rules.json()));
+}
+
+std::vector<WriteRule> WriteRule::parse(
+    api::ListView<admissionregistrationv1::NamedRuleWithOperations> rules) {
   std::vector<WriteRule> out;
-  for (const Value& r : rules.items()) {
+  for (const auto r : rules) {
     WriteRule rule;
-    rule.operations = strings(r["operations"]);
-    rule.groups = strings(r["apiGroups"]);
-    rule.versions = strings(r["apiVersions"]);
-    rule.resources = strings(r["resources"]);
-    rule.names = strings(r["resourceNames"]);
-    rule.scope = r["scope"].as_string_or("*");
+    for (const auto operation : r.operations()) rule.operations.push_back(operation.str());
+    rule.groups = api::to_vector(r.api_groups());
+    rule.versions = api::to_vector(r.api_versions());
+    rule.resources = api::to_vector(r.resources());
+    rule.names = api::to_vector(r.resource_names());
+    rule.scope = r.has_scope() ? r.scope().str() : "*";
     out.push_back(std::move(rule));
   }
   return out;
@@ -80,14 +85,16 @@ bool WriteRule::matches(Operation operation, const api::Resource& resource,
   });
 }
 
-void WriteMatcher::select_by(const Value& from) {
-  equivalent = from["matchPolicy"].as_string() != "Exact";
-  const auto select = [&](std::string_view field, api::LabelSelector& into) {
-    if (!from[field].is_object()) return;  // everything
-    if (auto s = api::LabelSelector::from(from[field])) into = std::move(*s);
+void WriteMatcher::select_by(admissionregistrationv1::MatchPolicyType match_policy,
+                             metav1::LabelSelector namespace_selector,
+                             metav1::LabelSelector object_selector) {
+  equivalent = match_policy != admissionregistrationv1::MatchPolicyType::kExact;
+  const auto select = [](metav1::LabelSelector selector, api::LabelSelector& into) {
+    if (!selector.is_set()) return;  // everything
+    if (auto s = api::LabelSelector::from(selector.json())) into = std::move(*s);
   };
-  select("namespaceSelector", namespaces);
-  select("objectSelector", objects);
+  select(namespace_selector, namespaces);
+  select(object_selector, objects);
 }
 
 api::ResourcePtr WriteMatcher::first_match(const std::vector<WriteRule>& list, Operation operation,
@@ -125,8 +132,7 @@ api::ResourcePtr WriteMatcher::matched_resource(registry::Registry& registry,
 bool WriteMatcher::selects(registry::Registry& registry,
                            const registry::AdmissionRequest& request) const {
   const auto labels = [](const Value* doc) -> const Value& {
-    static const Value none;
-    return doc ? (*doc)["metadata"]["labels"] : none;
+    return api::object_meta(doc).labels().json();
   };
   if (!objects.empty() && !(request.object && objects.matches(labels(request.object))) &&
       !(request.old && objects.matches(labels(request.old)))) {

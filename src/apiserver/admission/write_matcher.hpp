@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/registry/admission.hpp"
 #include "store_mirror.hpp"
 
@@ -22,7 +23,10 @@ struct WriteRule {
   std::vector<std::string> names;      // of objects; empty: all
   std::string scope = "*";             // "*", "Cluster", "Namespaced"
 
-  static std::vector<WriteRule> parse(const api::Value& rules);
+  static std::vector<WriteRule> parse(
+      api::ListView<api::admissionregistrationv1::RuleWithOperations> rules);
+  static std::vector<WriteRule> parse(
+      api::ListView<api::admissionregistrationv1::NamedRuleWithOperations> rules);
   bool matches(registry::Operation operation, const api::Resource& resource,
                std::string_view subresource, const std::string* name) const;
 };
@@ -34,8 +38,10 @@ struct WriteMatcher {
   api::LabelSelector namespaces;
   api::LabelSelector objects;
 
-  // Takes matchPolicy, namespaceSelector and objectSelector from `from`.
-  void select_by(const api::Value& from);
+  // An absent selector matches everything.
+  void select_by(api::admissionregistrationv1::MatchPolicyType match_policy,
+                 api::metav1::LabelSelector namespace_selector,
+                 api::metav1::LabelSelector object_selector);
 
   // Returns true if the write may match, judging without the object.
   bool applies_to(registry::Operation operation, const registry::Target& target,

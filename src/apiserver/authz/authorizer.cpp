@@ -3,9 +3,13 @@
 #include <algorithm>
 
 #include "access/webhooks.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/rbac.hpp"
 
 namespace skiff::apiserver {
 namespace {
+
+namespace rbacv1 = api::rbacv1;
 
 const PolicyRule kEverything{{"*"}, {"*"}, {"*"}, {}, {}};
 const PolicyRule kEveryUrl{{"*"}, {}, {}, {}, {"*"}};
@@ -104,7 +108,7 @@ Result<void> Authorizer::check_escalation(AccessChecks& checks, const User& user
                                           const api::Resource& resource, const std::string& ns,
                                           const api::Value& doc) {
   const bool binding = resource.plural.ends_with("bindings");
-  const std::string& name = doc["metadata"]["name"].as_string();
+  const std::string& name = api::object_meta(doc).name();
   Attributes a{.verb = binding ? "bind" : "escalate",
                .group = std::string(resource.group),
                .resource = std::string(resource.plural),
@@ -112,18 +116,18 @@ Result<void> Authorizer::check_escalation(AccessChecks& checks, const User& user
                .name = name};
   std::vector<PolicyRule> granted;
   if (binding) {
-    const bool cluster = doc["roleRef"]["kind"].as_string() == "ClusterRole";
+    const bool cluster = rbacv1::RoleBinding(doc).role_ref().kind() == "ClusterRole";
     a.resource = cluster ? "clusterroles" : "roles";
-    a.name = doc["roleRef"]["name"].as_string();
+    a.name = rbacv1::RoleBinding(doc).role_ref().name();
     if (checks.allows(user, a)) return {};
     const std::vector<PolicyRule>* rules = rbac_.role(cluster, ns, a.name);
     if (rules) granted = *rules;
     if (!rules) return forbidden_error(user, a);
   } else {
     if (checks.allows(user, a)) return {};
-    granted = PolicyRule::parse(doc["rules"]);
+    granted = PolicyRule::parse(rbacv1::Role(doc).rules());
     // It may gather the rules of any role there is.
-    if (doc.has("aggregationRule")) granted = {kEverything, kEveryUrl};
+    if (rbacv1::ClusterRole(doc).has_aggregation_rule()) granted = {kEverything, kEveryUrl};
   }
   const auto owned = rbac_.rules_for(user, ns);
   Budget comparisons(30'000'000);

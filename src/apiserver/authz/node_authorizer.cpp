@@ -3,10 +3,13 @@
 #include <algorithm>
 
 #include "authz/attributes.hpp"
+#include "skiff/api/views/networking.hpp"
 #include "skiff/registry/scan.hpp"
 
 namespace skiff::apiserver {
 namespace {
+
+namespace networkingv1 = api::networkingv1;
 
 using api::Value;
 
@@ -36,9 +39,8 @@ bool shown_to_clients(store::Store& store, const std::string& ns, const std::str
            });
   };
   const auto ingress = [&](const Value& object) {
-    const auto all = object["spec"]["tls"].items();
-    return std::any_of(all.begin(), all.end(),
-                       [&](const Value& tls) { return tls["secretName"].as_string() == secret; });
+    return std::ranges::any_of(networkingv1::Ingress(object).spec().tls(),
+                               [&](auto tls) { return tls.secret_name() == secret; });
   };
   const auto gateway = [&](const Value& object) {
     for (const Value& listener : object["spec"]["listeners"].items()) {

@@ -1,18 +1,17 @@
 #include "authz/rbac.hpp"
 #include <set>
 
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/rbac.hpp"
+
 namespace skiff::apiserver {
 namespace {
+
+namespace rbacv1 = api::rbacv1;
 
 using api::Value;
 
 constexpr std::string_view kPrefix = Rbac::kRules;
-
-std::vector<std::string> strings(const Value& list) {
-  std::vector<std::string> out;
-  for (const Value& v : list.items()) out.push_back(v.as_string());
-  return out;
-}
 
 bool has(const std::vector<std::string>& list, std::string_view what) {
   return std::find(list.begin(), list.end(), what) != list.end();
@@ -46,11 +45,11 @@ bool url_matches(const std::vector<std::string>& list, std::string_view path) {
   return false;
 }
 
-std::string subject_key(const Value& subject, const std::string& ns) {
-  const std::string& kind = subject["kind"].as_string();
-  const std::string& name = subject["name"].as_string();
+std::string subject_key(rbacv1::Subject subject, const std::string& ns) {
+  const std::string& kind = subject.kind();
+  const std::string& name = subject.name();
   if (kind == "ServiceAccount") {
-    const std::string& own = subject["namespace"].as_string();
+    const std::string& own = subject.namespace_();
     return "User:system:serviceaccount:" + (own.empty() ? ns : own) + ":" + name;
   }
   return kind + ":" + name;
@@ -87,11 +86,12 @@ bool narrow_rules(RuleSets& sets, std::vector<std::string> PolicyRule::*field,
 
 }  // namespace
 
-std::vector<PolicyRule> PolicyRule::parse(const Value& rules) {
+std::vector<PolicyRule> PolicyRule::parse(api::ListView<rbacv1::PolicyRule> rules) {
   std::vector<PolicyRule> out;
-  for (const Value& r : rules.items()) {
-    out.push_back({strings(r["verbs"]), strings(r["apiGroups"]), strings(r["resources"]),
-                   strings(r["resourceNames"]), strings(r["nonResourceURLs"])});
+  for (const auto r : rules) {
+    out.push_back({api::to_vector(r.verbs()), api::to_vector(r.api_groups()),
+                   api::to_vector(r.resources()), api::to_vector(r.resource_names()),
+                   api::to_vector(r.non_resource_urls())});
   }
   return out;
 }
@@ -150,14 +150,15 @@ void Rbac::apply(const store::Item& item, bool erased) {
   if (!parsed) return;
   const Value& doc = *parsed;
   if (!binding) {
-    roles_.emplace(item.key, PolicyRule::parse(doc["rules"]));
+    roles_.emplace(item.key, PolicyRule::parse(rbacv1::Role(doc).rules()));
     return;
   }
+  const rbacv1::RoleBinding source(doc);  // a ClusterRoleBinding has the same fields
   Binding b;
-  b.ns = doc["metadata"]["namespace"].as_string();
-  b.cluster_role = doc["roleRef"]["kind"].as_string() == "ClusterRole";
-  b.role = doc["roleRef"]["name"].as_string();
-  for (const Value& s : doc["subjects"].items()) b.subjects.push_back(subject_key(s, b.ns));
+  b.ns = api::object_meta(doc).namespace_();
+  b.cluster_role = source.role_ref().kind() == "ClusterRole";
+  b.role = source.role_ref().name();
+  for (const auto s : source.subjects()) b.subjects.push_back(subject_key(s, b.ns));
   for (const std::string& s : b.subjects) by_subject_[s].insert(item.key);
   bindings_.emplace(item.key, std::move(b));
 }

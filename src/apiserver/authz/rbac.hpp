@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "authz/attributes.hpp"
+#include "skiff/api/views/rbac.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/registry/registry.hpp"
 #include "store_mirror.hpp"
@@ -23,7 +24,7 @@ struct PolicyRule {
   std::vector<std::string> names;
   std::vector<std::string> urls;
 
-  static std::vector<PolicyRule> parse(const api::Value& rules);
+  static std::vector<PolicyRule> parse(api::ListView<api::rbacv1::PolicyRule> rules);
   bool allows(const Attributes& a) const;
   // Whether every single thing `other` allows is allowed by one of `owned`.
   // Also false if `comparisons` is exceeded.

@@ -3,11 +3,14 @@
 #include <algorithm>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/views/resource.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
-using api::Value;
+namespace resourcev1 = api::resourcev1;
+
+using DeviceStatuses = api::ListView<resourcev1::AllocatedDeviceStatus>;
 
 constexpr const char* kNodeOfToken = "authentication.kubernetes.io/node-name";
 
@@ -30,14 +33,14 @@ std::string rejection(AccessChecks& checks, const User& user, const std::vector<
 }
 
 // The only node that the devices can be used on; "" when there are more.
-std::string node_of(const Value& allocation) {
+std::string node_of(resourcev1::AllocationResult allocation) {
   constexpr std::size_t kFirst = 0;
-  const Value& terms = allocation["nodeSelector"]["nodeSelectorTerms"];
-  const Value& fields = terms[kFirst]["matchFields"];
-  const Value& nodes = fields[kFirst]["values"];
-  const bool one = terms.size() == 1 && terms[kFirst]["matchExpressions"].empty() &&
+  const auto terms = allocation.node_selector().node_selector_terms();
+  const auto fields = terms[kFirst].match_fields();
+  const auto nodes = fields[kFirst].values();
+  const bool one = terms.size() == 1 && terms[kFirst].match_expressions().empty() &&
                    fields.size() == 1 && nodes.size() == 1;
-  return one ? nodes[kFirst].as_string() : "";
+  return one ? nodes[kFirst] : "";
 }
 
 // Its token was made for a pod on that node.
@@ -48,13 +51,13 @@ bool runs_on(const User& user, const std::string& node) {
 }
 
 // Drivers of which a device's entry came, went or changed.
-std::set<std::string> changed_drivers(const Value& now, const Value& before) {
+std::set<std::string> changed_drivers(DeviceStatuses now, DeviceStatuses before) {
   std::set<std::string> out;
   for (const auto& [list, other] : {std::pair(&now, &before), std::pair(&before, &now)}) {
-    const auto others = other->items();
-    for (const Value& device : list->items()) {
-      if (std::ranges::find(others, device) != others.end()) continue;
-      out.insert(device["driver"].as_string());
+    const auto others = other->json().items();
+    for (const auto device : *list) {
+      if (std::ranges::find(others, device.json()) != others.end()) continue;
+      out.insert(device.driver());
     }
   }
   return out;
@@ -68,11 +71,11 @@ Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionR
                         request.object && request.target->subresource == "status";
   if (!concerns) return {};
   const User& user = *request.context->user;
-  const Value& now = (*request.object)["status"];
-  const Value& before = (*request.old)["status"];
+  const auto now = resourcev1::ResourceClaim(*request.object).status();
+  const auto before = resourcev1::ResourceClaim(*request.old).status();
   api::FieldErrors errors;
-  const bool binds =
-      now["allocation"] != before["allocation"] || now["reservedFor"] != before["reservedFor"];
+  const bool binds = now.allocation().json() != before.allocation().json() ||
+                     now.reserved_for().json() != before.reserved_for().json();
   const std::string reason =
       binds ? rejection(checks, user, {"update", "patch"}, "binding", "", "") : "";
   if (!reason.empty()) {
@@ -81,12 +84,12 @@ Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionR
                      "resource=\"resourceclaims/binding\", verb=\"update\" permission: " +
                          reason);
   }
-  if (now["allocation"].is_object()) {
+  if (now.has_allocation()) {
     std::vector<std::string> verbs = {"arbitrary-node:update", "arbitrary-node:patch"};
-    if (runs_on(user, node_of(now["allocation"]))) {
+    if (runs_on(user, node_of(now.allocation()))) {
       verbs.insert(verbs.begin(), {"associated-node:update", "associated-node:patch"});
     }
-    for (const std::string& driver : changed_drivers(now["devices"], before["devices"])) {
+    for (const std::string& driver : changed_drivers(now.devices(), before.devices())) {
       const std::string no = rejection(checks, user, verbs, "driver", request.target->ns, driver);
       if (no.empty()) continue;
       errors.forbidden("status.devices",

@@ -3,21 +3,22 @@
 #include "access/state.hpp"
 #include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/authentication.hpp"
+#include "skiff/api/views/authorization.hpp"
 
 namespace skiff::apiserver {
 namespace {
+
+namespace authenticationv1 = api::authenticationv1;
+namespace authorizationv1 = api::authorizationv1;
+namespace metav1 = api::metav1;
 
 using api::Value;
 
 Value list_of(const std::vector<std::string>& items) {
   Value out = Value::array();
   for (const std::string& i : items) out.push_back(i);
-  return out;
-}
-
-std::vector<std::string> strings(const Value& list) {
-  std::vector<std::string> out;
-  for (const Value& v : list.items()) out.push_back(v.as_string());
   return out;
 }
 
@@ -31,48 +32,49 @@ Value user_info(const User& user) {
 
 // The text of a selector that may be given as such or in parts. Only equality can narrow a
 // question.
-std::string selector_text(const Value& selector) {
-  std::string out = selector["rawSelector"].as_string();
-  for (const Value& r : selector["requirements"].items()) {
-    if (r["operator"].as_string() != "In" || r["values"].size() != 1) continue;
+std::string selector_text(auto selector) {
+  std::string out = selector.raw_selector();
+  for (const auto item : selector.requirements()) {
+    const metav1::LabelSelectorRequirement r(item.json());  // same fields for both selectors
+    if (r.operator_() != "In" || r.values().size() != 1) continue;
     if (!out.empty()) out += ',';
-    out += r["key"].as_string() + '=' + r["values"].items().front().as_string();
+    out += r.key() + '=' + r.values()[0];
   }
   return out;
 }
 
 // What spec.resourceAttributes or spec.nonResourceAttributes ask about.
-Result<Attributes> asked(const Value& spec, std::string_view kind) {
-  const Value& r = spec["resourceAttributes"];
-  const Value& n = spec["nonResourceAttributes"];
-  if (r.is_null() == n.is_null()) {
+Result<Attributes> asked(authorizationv1::SubjectAccessReviewSpec spec, std::string_view kind) {
+  const auto r = spec.resource_attributes();
+  const auto n = spec.non_resource_attributes();
+  if (r.is_set() == n.is_set()) {
     api::FieldErrors problems;
-    problems.invalid("spec.resourceAttributes", r,
-                     r.is_null() ? "exactly one of nonResourceAttributes or resourceAttributes "
+    problems.invalid("spec.resourceAttributes", r.json(),
+                     !r.is_set() ? "exactly one of nonResourceAttributes or resourceAttributes "
                                    "must be specified"
                                  : "cannot be specified in combination with nonResourceAttributes");
     return problems.to_error("authorization.k8s.io", kind, "");
   }
   Attributes a;
-  if (!n.is_null()) {
+  if (n.is_set()) {
     a.is_resource = false;
-    a.path = n["path"].as_string();
-    a.verb = n["verb"].as_string();
+    a.path = n.path();
+    a.verb = n.verb();
     return a;
   }
-  a.verb = r["verb"].as_string();
-  a.group = r["group"].as_string();
-  a.resource = r["resource"].as_string();
-  a.subresource = r["subresource"].as_string();
+  a.verb = r.verb();
+  a.group = r.group();
+  a.resource = r.resource();
+  a.subresource = r.subresource();
   // As roles write it: "pods/exec".
   if (const auto slash = a.resource.find('/');
       slash != std::string::npos && a.subresource.empty()) {
     a.subresource = a.resource.substr(slash + 1);
     a.resource.resize(slash);
   }
-  a.ns = r["namespace"].as_string();
-  a.name = r["name"].as_string();
-  a.narrow(selector_text(r["labelSelector"]), selector_text(r["fieldSelector"]));
+  a.ns = r.namespace_();
+  a.name = r.name();
+  a.narrow(selector_text(r.label_selector()), selector_text(r.field_selector()));
   return a;
 }
 
@@ -95,13 +97,14 @@ bool is_review(const api::Resource& resource) {
 }
 
 Task<Result<Value>> ReviewHandler::token_review(Value doc) {
-  const std::string token = doc["spec"]["token"].as_string();
+  const auto spec = authenticationv1::TokenReview(doc).spec();
+  const std::string token = spec.token();
   if (token.empty()) {
     api::FieldErrors problems;
     problems.required("spec.token", "token is required for TokenReview in authentication");
     co_return problems.to_error("authentication.k8s.io", "TokenReview", "");
   }
-  std::vector<std::string> audiences = strings(doc["spec"]["audiences"]);
+  std::vector<std::string> audiences = api::to_vector(spec.audiences());
   auto user = authenticator_.check_token(token, audiences);
   if (!user && access_ && access_->state().uses_remote_auth()) {
     // External tokens are validated only for this API server, not for other audiences.
@@ -123,13 +126,14 @@ Task<Result<Value>> ReviewHandler::token_review(Value doc) {
 Task<Result<Value>> ReviewHandler::access_review(const Context* context, Value doc) {
   const Context& c = *context;
   const std::string_view kind = c.resource->kind;
-  SKIFF_CO_TRY(Attributes a, asked(doc["spec"], kind));
+  // The local and self reviews have the same fields or fewer.
+  const auto spec = authorizationv1::SubjectAccessReview(doc).spec();
+  SKIFF_CO_TRY(Attributes a, asked(spec, kind));
   User user = *c.user;
   if (kind != "SelfSubjectAccessReview") {
-    const Value& spec = doc["spec"];
-    user = {spec["user"].as_string(), spec["uid"].as_string(), strings(spec["groups"]), {}};
-    for (const api::Member& m : spec["extra"].members()) {
-      user.extra.emplace_back(m.name, strings(m.value));
+    user = {spec.user(), spec.uid(), api::to_vector(spec.groups()), {}};
+    for (const api::Member& m : spec.extra().members()) {
+      user.extra.emplace_back(m.name, api::to_vector(api::ListView<std::string>(m.value)));
     }
     if (user.name.empty() && user.groups.empty()) {
       api::FieldErrors problems;
@@ -151,7 +155,7 @@ Task<Result<Value>> ReviewHandler::access_review(const Context* context, Value d
 }
 
 Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
-  const std::string& ns = doc["spec"]["namespace"].as_string();
+  const std::string& ns = authorizationv1::SelfSubjectRulesReview(doc).spec().namespace_();
   if (ns.empty()) return Error{Code::bad_request, "no namespace on request"};
   Value resources = Value::array();
   Value urls = Value::array();

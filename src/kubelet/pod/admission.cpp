@@ -3,10 +3,13 @@
 #include <algorithm>
 
 #include "skiff/api/helpers/scheduling.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/linux/security.hpp"
 
 namespace skiff::kubelet {
 namespace {
+
+namespace corev1 = api::corev1;
 
 // Those that are both namespaced and harmless to other pods (Kubernetes, "Using sysctls").
 constexpr std::string_view kSafeSysctls[] = {
@@ -28,7 +31,7 @@ std::optional<Rejection> check_sysctl(const Value& pod, const std::string& given
   }
   const bool network = name.starts_with("net.");
   if (network && is_host_network(pod)) return forbidden("not allowed with host net enabled");
-  if (!network && pod["spec"]["hostIPC"].as_bool()) {
+  if (!network && corev1::Pod(pod).spec().host_ipc()) {
     return forbidden("not allowed with host ipc enabled");
   }
   return std::nullopt;
@@ -36,12 +39,12 @@ std::optional<Rejection> check_sysctl(const Value& pod, const std::string& given
 
 // A profile that is asked for and not there would be a promise broken in silence.
 std::optional<Rejection> check_apparmor(const Value& pod) {
-  const Value& spec = pod["spec"];
-  const std::string& of_pod = spec["securityContext"]["appArmorProfile"]["type"].as_string();
-  bool wanted = !of_pod.empty() && of_pod != "Unconfined";
-  for (const char* list : {"initContainers", "containers", "ephemeralContainers"}) {
-    for (const Value& c : spec[list].items()) {
-      const std::string profile = apparmor_of(pod, c);
+  const auto spec = corev1::Pod(pod).spec();
+  const auto of_pod = spec.security_context().app_armor_profile().type();
+  bool wanted = !of_pod.empty() && of_pod != corev1::AppArmorProfileType::kUnconfined;
+  for (const auto list : api::container_lists(spec)) {
+    for (const auto c : list) {
+      const std::string profile = apparmor_of(pod, c.json());
       wanted = wanted || (!profile.empty() && profile != "unconfined");
     }
   }
@@ -54,11 +57,11 @@ std::optional<Rejection> check_apparmor(const Value& pod) {
 std::optional<Rejection> check_under_pressure(const Value& pod,
                                               const std::set<std::string>& pressures) {
   constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
-  if (pressures.empty() || pod["spec"]["priority"].as_int() >= kCritical) return std::nullopt;
+  if (pressures.empty() || corev1::Pod(pod).spec().priority() >= kCritical) return std::nullopt;
   const bool only_memory = pressures.size() == 1 && pressures.contains("MemoryPressure");
   if (only_memory &&
       (qos_class_of(pod) != "besteffort" ||
-       api::any_tolerates(pod["spec"]["tolerations"],
+       api::any_tolerates(corev1::Pod(pod).spec().tolerations().json(),
                           {"node.kubernetes.io/memory-pressure", "", "NoSchedule"}))) {
     return std::nullopt;
   }
@@ -77,48 +80,50 @@ std::string sysctl_name(std::string name) {
 }
 
 std::optional<Rejection> check_admission(const Value& pod) {
-  const Value& spec = pod["spec"];
-  const Value& os_label = spec["nodeSelector"]["kubernetes.io/os"];
-  if (os_label.is_string() && os_label.as_string() != "linux") {
+  const auto spec = corev1::Pod(pod).spec();
+  constexpr std::string_view kOsLabel = "kubernetes.io/os";
+  if (spec.node_selector().contains(kOsLabel) && spec.node_selector()[kOsLabel] != "linux") {
     return Rejection{
         "PodOSSelectorNodeLabelDoesNotMatch",
         "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label"};
   }
-  if (spec["os"]["name"].as_string_or("linux") != "linux") {
+  if (spec.os().name().is_set() && spec.os().name() != corev1::OSName::kLinux) {
     return Rejection{"PodOSNotSupported",
                      "Failed to admit pod as the OS field doesn't match node OS"};
   }
-  for (const Value& s : spec["securityContext"]["sysctls"].items()) {
-    if (auto no = check_sysctl(pod, s["name"].as_string())) return no;
+  for (const auto s : spec.security_context().sysctls()) {
+    if (auto no = check_sysctl(pod, s.name())) return no;
   }
   return check_apparmor(pod);
 }
 
 std::string apparmor_of(const Value& pod, const Value& container) {
-  const auto name_of = [](const Value& profile) -> std::string {
-    const std::string& type = profile["type"].as_string();
-    if (type == "RuntimeDefault") return "runtime/default";
-    if (type == "Localhost") return "localhost/" + profile["localhostProfile"].as_string();
+  const auto name_of = [](corev1::AppArmorProfile profile) -> std::string {
+    const auto type = profile.type();
+    if (type == corev1::AppArmorProfileType::kRuntimeDefault) return "runtime/default";
+    if (type == corev1::AppArmorProfileType::kLocalhost)
+      return "localhost/" + profile.localhost_profile();
     return "unconfined";
   };
-  const Value& own = container["securityContext"]["appArmorProfile"];
-  if (own.is_object()) return name_of(own);
+  const auto own = corev1::Container(container).security_context().app_armor_profile();
+  if (own.is_set()) return name_of(own);
   // Only static pods still have it there alone: the API server makes fields of it.
   const std::string key =
-      "container.apparmor.security.beta.kubernetes.io/" + container["name"].as_string();
-  const std::string& old = pod["metadata"]["annotations"][key].as_string();
+      "container.apparmor.security.beta.kubernetes.io/" + corev1::Container(container).name();
+  const std::string& old = api::object_meta(pod).annotations()[key];
   if (!old.empty()) return old;
-  const Value& of_pod = pod["spec"]["securityContext"]["appArmorProfile"];
-  return of_pod.is_object() ? name_of(of_pod) : "";
+  const auto of_pod = corev1::Pod(pod).spec().security_context().app_armor_profile();
+  return of_pod.is_set() ? name_of(of_pod) : "";
 }
 
 bool has_node_constraints(const Value& pod) {
-  const auto affinity = api::PodNodeAffinity::parse(pod["spec"]);
+  const auto affinity = api::PodNodeAffinity::parse(corev1::Pod(pod).spec().json());
   return !affinity.node_selector.empty() || affinity.terms.required.has_value();
 }
 
 std::optional<Rejection> check_node_affinity(const Value& pod, const api::Object& node) {
-  if (api::PodNodeAffinity::parse(pod["spec"]).allows(node.labels(), node.name())) {
+  if (api::PodNodeAffinity::parse(corev1::Pod(pod).spec().json())
+          .allows(node.labels(), node.name())) {
     return std::nullopt;
   }
   return Rejection{

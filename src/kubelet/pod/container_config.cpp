@@ -3,18 +3,15 @@
 #include "pod/admission.hpp"
 #include "pod/hostname.hpp"
 #include "pod/resources.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/runtime/image_user.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
-constexpr std::size_t kMaxHostname = 64;  // the kernel's
+namespace corev1 = api::corev1;
 
-// The container's own setting, else the pod's.
-const Value& setting(const Value& pod, const Value& container, const char* name) {
-  const Value& own = container["securityContext"][name];
-  return own.is_null() ? pod["spec"]["securityContext"][name] : own;
-}
+constexpr std::size_t kMaxHostname = 64;  // the kernel's
 
 Result<void> check_non_root(const runtime::SecurityContext& security, const std::string& image_user,
                             const std::string& who) {
@@ -34,47 +31,47 @@ Result<void> check_non_root(const runtime::SecurityContext& security, const std:
   return {};
 }
 
-Result<runtime::SecurityContext> security_context(const Value& pod, const Value& container,
+Result<runtime::SecurityContext> security_context(const Value& pod, corev1::Container container,
                                                   const runtime::Image& image) {
   runtime::SecurityContext s;
-  const Value& own = container["securityContext"];
-  s.privileged = own["privileged"].as_bool();
-  s.no_new_privileges = own["allowPrivilegeEscalation"].is_bool() &&
-                        !own["allowPrivilegeEscalation"].as_bool() && !s.privileged;
-  s.read_only_root = own["readOnlyRootFilesystem"].as_bool();
-  for (const Value& c : own["capabilities"]["add"].items()) {
-    s.add_capabilities.push_back(c.as_string());
+  const auto own = container.security_context();
+  // The container's settings take precedence over the pod's.
+  const auto of_pod = corev1::Pod(pod).spec().security_context();
+  s.privileged = own.privileged();
+  s.no_new_privileges =
+      own.has_allow_privilege_escalation() && !own.allow_privilege_escalation() && !s.privileged;
+  s.read_only_root = own.read_only_root_filesystem();
+  s.add_capabilities = api::to_vector(own.capabilities().add());
+  s.drop_capabilities = api::to_vector(own.capabilities().drop());
+  if (of_pod.has_run_as_user()) s.run_as_user = of_pod.run_as_user();
+  if (own.has_run_as_user()) s.run_as_user = own.run_as_user();
+  if (of_pod.has_run_as_group()) s.run_as_group = of_pod.run_as_group();
+  if (own.has_run_as_group()) s.run_as_group = own.run_as_group();
+  for (const auto g : of_pod.supplemental_groups()) {
+    s.supplemental_groups.push_back(g);
   }
-  for (const Value& c : own["capabilities"]["drop"].items()) {
-    s.drop_capabilities.push_back(c.as_string());
-  }
-  const Value& user = setting(pod, container, "runAsUser");
-  if (user.is_int()) s.run_as_user = user.as_int();
-  const Value& group = setting(pod, container, "runAsGroup");
-  if (group.is_int()) s.run_as_group = group.as_int();
-  const Value& of_pod = pod["spec"]["securityContext"];
-  for (const Value& g : of_pod["supplementalGroups"].items()) {
-    s.supplemental_groups.push_back(g.as_int());
-  }
-  if (of_pod["fsGroup"].is_int()) s.supplemental_groups.push_back(of_pod["fsGroup"].as_int());
-  s.strict_supplemental_groups = of_pod["supplementalGroupsPolicy"].as_string() == "Strict";
-  const Value& seccomp = setting(pod, container, "seccompProfile");
-  if (seccomp["type"].as_string() == "Unconfined")
+  if (of_pod.has_fs_group()) s.supplemental_groups.push_back(of_pod.fs_group());
+  s.strict_supplemental_groups =
+      of_pod.supplemental_groups_policy() == corev1::SupplementalGroupsPolicy::kStrict;
+  const auto seccomp = own.has_seccomp_profile() ? own.seccomp_profile() : of_pod.seccomp_profile();
+  if (seccomp.type() == corev1::SeccompProfileType::kUnconfined)
     s.seccomp.type = runtime::SeccompType::unconfined;
-  if (seccomp["type"].as_string() == "Localhost") {
-    s.seccomp = {runtime::SeccompType::localhost, seccomp["localhostProfile"].as_string()};
+  if (seccomp.type() == corev1::SeccompProfileType::kLocalhost) {
+    s.seccomp = {runtime::SeccompType::localhost, seccomp.localhost_profile()};
   }
-  s.apparmor = apparmor_of(pod, container);
-  for (const auto& [part, value] : setting(pod, container, "seLinuxOptions").members()) {
+  s.apparmor = apparmor_of(pod, container.json());
+  const auto selinux =
+      own.has_se_linux_options() ? own.se_linux_options() : of_pod.se_linux_options();
+  for (const auto& [part, value] : selinux.json().members()) {
     if (!s.privileged) s.selinux[part] = value.as_string();
   }
-  if (own["procMount"].as_string() == "Unmasked") {
+  if (own.proc_mount() == corev1::ProcMountType::kUnmasked) {
     s.masked_paths.emplace();
     s.readonly_paths.emplace();
   }
-  if (setting(pod, container, "runAsNonRoot").as_bool()) {
+  if (own.has_run_as_non_root() ? own.run_as_non_root() : of_pod.run_as_non_root()) {
     const std::string who =
-        "(pod: \"" + pod_label(pod) + "\", container: " + container["name"].as_string() + ")";
+        "(pod: \"" + pod_label(pod) + "\", container: " + container.name() + ")";
     SKIFF_CHECK(check_non_root(s, image.config.user, who));
   }
   return s;
@@ -83,29 +80,29 @@ Result<runtime::SecurityContext> security_context(const Value& pod, const Value&
 }  // namespace
 
 std::string log_directory_name(const Value& pod) {
-  const Value& m = pod["metadata"];
-  return m["namespace"].as_string() + "_" + m["name"].as_string() + "_" + m["uid"].as_string();
+  const auto m = api::object_meta(pod);
+  return m.namespace_() + "_" + m.name() + "_" + m.uid();
 }
 
 Result<runtime::SandboxConfig> sandbox_config(const Value& pod, const Options& options,
                                               std::uint32_t attempt) {
-  const Value& spec = pod["spec"];
-  const Value& m = pod["metadata"];
+  const auto spec = corev1::Pod(pod).spec();
+  const auto m = api::object_meta(pod);
   runtime::SandboxConfig c;
-  c.name = m["name"].as_string();
-  c.name_space = m["namespace"].as_string();
-  c.uid = m["uid"].as_string();
+  c.name = m.name();
+  c.name_space = m.namespace_();
+  c.uid = m.uid();
   c.attempt = attempt;
-  for (const auto& [k, v] : m["labels"].members()) c.labels[std::string(k)] = v.as_string();
-  for (const auto& [k, v] : m["annotations"].members())
+  for (const auto& [k, v] : m.labels().members()) c.labels[std::string(k)] = v.as_string();
+  for (const auto& [k, v] : m.annotations().members())
     c.annotations[std::string(k)] = v.as_string();
-  c.host_network = spec["hostNetwork"].as_bool();
-  c.host_pid = spec["hostPID"].as_bool();
-  c.host_ipc = spec["hostIPC"].as_bool();
-  c.share_process_namespace = spec["shareProcessNamespace"].as_bool();
+  c.host_network = spec.host_network();
+  c.host_pid = spec.host_pid();
+  c.host_ipc = spec.host_ipc();
+  c.share_process_namespace = spec.share_process_namespace();
   if (!c.host_network) {
     const HostName name = host_name_of(pod, options.cluster_domain);
-    c.hostname = spec["setHostnameAsFQDN"].as_bool() ? name.full() : name.host;
+    c.hostname = spec.set_hostname_as_fqdn() ? name.full() : name.host;
     if (c.hostname.size() > kMaxHostname) {
       return invalid("failed to construct FQDN from pod hostname and cluster domain, FQDN " +
                      c.hostname + " is too long (" + std::to_string(kMaxHostname) +
@@ -113,40 +110,41 @@ Result<runtime::SandboxConfig> sandbox_config(const Value& pod, const Options& o
                      " characters requested)");
     }
   }
-  c.user_namespace = !spec["hostUsers"].as_bool(true);
+  c.user_namespace = spec.has_host_users() && !spec.host_users();
   c.log_directory = options.log_dir + "/" + log_directory_name(pod);
   c.qos_class = qos_class_of(pod);
   c.resources = pod_resources(pod);
   if (options.pod_pids_limit > 0) c.resources.pids_limit = options.pod_pids_limit;
-  for (const Value& s : spec["securityContext"]["sysctls"].items()) {
-    c.sysctls[sysctl_name(s["name"].as_string())] = s["value"].as_string();
+  for (const auto s : spec.security_context().sysctls()) {
+    c.sysctls[sysctl_name(s.name())] = s.value();
   }
   return c;
 }
 
-Result<runtime::ContainerConfig> container_config(const Value& pod, const Value& container,
+Result<runtime::ContainerConfig> container_config(const Value& pod, const Value& container_json,
                                                   const runtime::Image& image,
                                                   const Environment& environment) {
+  const corev1::Container container(container_json);
   runtime::ContainerConfig c;
-  c.name = container["name"].as_string();
-  c.image = container["image"].as_string();
+  c.name = container.name();
+  c.image = container.image();
   c.image_id = image.id;
   c.image_config = image.config;
   c.rootfs.lower_dirs = image.layers;
   Budget expanded(kMaxExpandedBytes);
-  for (const Value& part : container["command"].items()) {
-    SKIFF_TRY(c.command.emplace_back(), expand(part.as_string(), environment, expanded));
+  for (const std::string& part : container.command()) {
+    SKIFF_TRY(c.command.emplace_back(), expand(part, environment, expanded));
   }
-  for (const Value& part : container["args"].items()) {
-    SKIFF_TRY(c.args.emplace_back(), expand(part.as_string(), environment, expanded));
+  for (const std::string& part : container.args()) {
+    SKIFF_TRY(c.args.emplace_back(), expand(part, environment, expanded));
   }
-  c.working_dir = container["workingDir"].as_string();
+  c.working_dir = container.working_dir();
   c.env.assign(environment.begin(), environment.end());
-  c.stdin_open = container["stdin"].as_bool();
-  c.stdin_once = container["stdinOnce"].as_bool();
-  c.tty = container["tty"].as_bool();
-  c.stop_signal = container["lifecycle"]["stopSignal"].as_string();
-  c.resources = container_resources(pod, container);
+  c.stdin_open = container.stdin_();
+  c.stdin_once = container.stdin_once();
+  c.tty = container.tty();
+  c.stop_signal = container.lifecycle().stop_signal().str();
+  c.resources = container_resources(pod, container_json);
   SKIFF_TRY(c.security, security_context(pod, container, image));
   return c;
 }

@@ -3,10 +3,13 @@
 #include <set>
 
 #include "errors.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {
+
+namespace corev1 = api::corev1;
 
 constexpr const char* kLists[] = {"containers", "initContainers", "ephemeralContainers"};
 
@@ -14,12 +17,12 @@ constexpr const char* kLists[] = {"containers", "initContainers", "ephemeralCont
 bool adds_images(const Value& pod, const Value* old) {
   if (!old) return true;
   std::set<std::string_view> known;
-  for (const char* list : kLists) {
-    for (const Value& c : (*old)["spec"][list].items()) known.insert(c["image"].as_string());
+  for (const auto list : api::container_lists(corev1::Pod(*old).spec())) {
+    for (const auto c : list) known.insert(c.image());
   }
-  for (const char* list : kLists) {
-    for (const Value& c : pod["spec"][list].items()) {
-      if (!known.contains(c["image"].as_string())) return true;
+  for (const auto list : api::container_lists(corev1::Pod(pod).spec())) {
+    for (const auto c : list) {
+      if (!known.contains(c.image())) return true;
     }
   }
   return false;
@@ -44,25 +47,28 @@ void pull_always(Value& pod, const Value* old) {
 
 Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old) {
   if (!adds_images(pod, old)) return {};
-  const auto refuse = [&](const std::string& field, const Value& policy) {
-    return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(),
-                             field + ": Unsupported value: \"" + policy.as_string() +
-                                 "\": supported values: \"Always\"");
+  const auto refuse = [&](const std::string& field, corev1::PullPolicy policy) {
+    return errors::forbidden(
+        call.resource, api::object_meta(pod).name(),
+        field + ": Unsupported value: \"" + policy.str() + "\": supported values: \"Always\"");
   };
-  for (const char* list : kLists) {
-    const auto containers = pod["spec"][list].items();
+  const auto spec = corev1::Pod(pod).spec();
+  for (const auto& [list, containers] :
+       {std::pair("containers", spec.containers()),
+        std::pair("initContainers", spec.init_containers()),
+        std::pair("ephemeralContainers", api::ephemeral_containers(spec))}) {
     for (std::size_t i = 0; i < containers.size(); ++i) {
-      const Value& policy = containers[i]["imagePullPolicy"];
-      if (policy.as_string() == "Always") continue;
+      const auto policy = containers[i].image_pull_policy();
+      if (policy == corev1::PullPolicy::kAlways) continue;
       return refuse("spec." + std::string(list) + '[' + std::to_string(i) + "].imagePullPolicy",
                     policy);
     }
   }
-  const auto volumes = pod["spec"]["volumes"].items();
+  const auto volumes = spec.volumes();
   for (std::size_t i = 0; i < volumes.size(); ++i) {
-    const Value& image = volumes[i]["image"];
-    if (image.is_null() || image["pullPolicy"].as_string() == "Always") continue;
-    return refuse("spec.volumes[" + std::to_string(i) + "].image.pullPolicy", image["pullPolicy"]);
+    const auto image = volumes[i].image();
+    if (!image.is_set() || image.pull_policy() == corev1::PullPolicy::kAlways) continue;
+    return refuse("spec.volumes[" + std::to_string(i) + "].image.pullPolicy", image.pull_policy());
   }
   return {};
 }

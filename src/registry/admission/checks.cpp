@@ -3,11 +3,17 @@
 #include <algorithm>
 
 #include "errors.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
+#include "skiff/api/views/storage.hpp"
+#include "skiff/api/volume_match.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {
+
+namespace corev1 = api::corev1;
+namespace storagev1 = api::storagev1;
 
 using api::Quantity;
 
@@ -17,39 +23,34 @@ Quantity amount(const api::ResourceList& of, std::string_view name) {
 }
 
 Error reject(const Call& call, const Value& doc, std::string_view reason) {
-  return errors::forbidden(call.resource, doc["metadata"]["name"].as_string(), reason);
+  return errors::forbidden(call.resource, api::object_meta(doc).name(), reason);
 }
 
 // External addresses let whoever makes a Service take others' traffic (CVE-2020-8554).
 Result<void> external_ips(const Call& call, const Value& doc, const Value* old) {
-  const Value none;
-  const auto known = old ? (*old)["spec"]["externalIPs"].items() : none.items();
-  for (const Value& ip : doc["spec"]["externalIPs"].items()) {
-    if (std::find(known.begin(), known.end(), ip) != known.end()) continue;
+  const auto known = api::view_or_null<corev1::Service>(old).spec().external_ips();
+  for (const std::string& ip : corev1::Service(doc).spec().external_ips()) {
+    if (known.contains(ip)) continue;
     return reject(call, doc, "Use of external IPs is denied by admission control");
   }
   return {};
 }
 
-std::string class_of(const Value& claim) {
-  constexpr const char* kBeta = "volume.beta.kubernetes.io/storage-class";
-  const std::string& old_way = claim["metadata"]["annotations"][kBeta].as_string();
-  return old_way.empty() ? claim["spec"]["storageClassName"].as_string() : old_way;
-}
-
 Result<void> pvc_resize(const Call& call, const Value& doc, const Value& old) {
   const auto size = [](const Value& claim) {
-    return amount(api::amounts_of(claim["spec"]["resources"]["requests"]), "storage");
+    return amount(
+        api::amounts_of(corev1::PersistentVolumeClaim(claim).spec().resources().requests().json()),
+        "storage");
   };
   if (!(size(doc) > size(old))) return {};
-  if (old["status"]["phase"].as_string() != "Bound") {
+  if (corev1::PersistentVolumeClaim(old).status().phase() != "Bound") {
     return reject(call, doc, "Only bound persistent volume claims can be expanded");
   }
-  const std::string name = class_of(doc);
-  const ItemPtr item = name.empty() || name != class_of(old)
+  const std::string name = api::storage_class_of(doc);
+  const ItemPtr item = name.empty() || name != api::storage_class_of(old)
                            ? nullptr
                            : call.core.find("storage.k8s.io", "storageclasses", "", name);
-  if (item && (*object_of(item))["allowVolumeExpansion"].as_bool()) return {};
+  if (item && storagev1::StorageClass(object_of(item)->root()).allow_volume_expansion()) return {};
   return reject(call, doc,
                 "only dynamically provisioned pvc can be resized and the storageclass that "
                 "provisions the pvc must support resize");
@@ -66,12 +67,13 @@ Error refuse_resize(const Call& call, const Value& pod, const std::string& reaso
 
 // What its node can never give is refused now, instead of staying Infeasible.
 Result<void> pod_resize(const Call& call, const Value& pod, const Value& old) {
-  const std::string& name = pod["spec"]["nodeName"].as_string();
-  if (name.empty() || pod["metadata"]["generation"] == old["metadata"]["generation"]) return {};
+  const std::string& name = corev1::Pod(pod).spec().node_name();
+  if (name.empty() || api::object_meta(pod).generation() == api::object_meta(old).generation())
+    return {};
   const ItemPtr item = call.core.find("", "nodes", "", name);
   if (!item) return reject(call, pod, "node \"" + name + "\" not found");
   const ObjectPtr node = object_of(item);
-  const std::string_view os = node->metadata()["labels"]["kubernetes.io/os"].as_string();
+  const std::string_view os = api::object_meta(node->root()).labels()["kubernetes.io/os"];
   if (!os.empty() && os != "linux") {
     return refuse_resize(call, pod,
                          "pod resize is only supported on linux nodes, node \"" + name +
@@ -79,7 +81,8 @@ Result<void> pod_resize(const Call& call, const Value& pod, const Value& old) {
                          "UnsupportedPlatform");
   }
   const api::ResourceList wanted = api::pod_requests(pod);
-  const api::ResourceList there = api::amounts_of((*node)["status"]["allocatable"]);
+  const api::ResourceList there =
+      api::amounts_of(corev1::Node(node->root()).status().allocatable().json());
   std::string missing;
   const auto compare = [&](std::string_view resource, bool milli) {
     const Quantity requested = amount(wanted, resource);
@@ -111,8 +114,10 @@ Result<void> checks(Call& call, const AdmissionRequest& request) {
   const Value& doc = *request.object;
   const api::Resource& kind = call.resource;
   const std::string& part = call.target.subresource;
-  const bool claim_changes = kind.is("", "persistentvolumeclaims") && request.old &&
-                             doc["spec"]["resources"] != (*request.old)["spec"]["resources"];
+  const bool claim_changes =
+      kind.is("", "persistentvolumeclaims") && request.old &&
+      corev1::PersistentVolumeClaim(doc).spec().resources().json() !=
+          corev1::PersistentVolumeClaim(*request.old).spec().resources().json();
   if (part == "resize" || claim_changes) SKIFF_CHECK(check_limit_ranges(call, doc));
   if (kind.is("", "pods") && part == "resize" && request.old &&
       core.has(Plugin::pod_resize_validator)) {

@@ -2,13 +2,16 @@
 
 #include <algorithm>
 
+#include "skiff/api/views/core.hpp"
 #include "skiff/registry/admission.hpp"
 
 namespace skiff::registry {
 namespace {
 
+namespace corev1 = api::corev1;
+
 std::string key_of(EventLimit::Type type, const AdmissionRequest& request) {
-  const Value& event = *request.object;
+  const corev1::Event event(*request.object);
   switch (type) {
     case EventLimit::Type::server:
       return {};
@@ -20,11 +23,12 @@ std::string key_of(EventLimit::Type type, const AdmissionRequest& request) {
       break;
   }
   std::string key;
-  for (const Value* part : {&event["source"]["component"], &event["source"]["host"]}) {
-    key += part->as_string() + '\n';
-  }
-  for (const char* part : {"kind", "namespace", "name", "uid", "apiVersion"}) {
-    key += event["involvedObject"][part].as_string() + '\n';
+  const auto source = event.source();
+  const auto object = event.involved_object();
+  for (const std::string* part :
+       {&source.component(), &source.host(), &object.kind(), &object.namespace_(), &object.name(),
+        &object.uid(), &object.api_version()}) {
+    key += *part + '\n';
   }
   return key;
 }

@@ -1,6 +1,7 @@
 // The LimitRanger admission plugin: defaults for containers, then the minima, maxima and ratios of
 // every LimitRange of the namespace.
 #include "errors.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/text.hpp"
 #include "strategy/strategy.hpp"
@@ -8,16 +9,19 @@
 namespace skiff::registry::admission {
 namespace {
 
+namespace corev1 = api::corev1;
+
 using api::Quantity;
 using api::ResourceList;
 
 constexpr std::string_view kNote = "kubernetes.io/limit-ranger";
 
 // Adds what `defaults` has and `resources[kind]` lacks; names what was added.
-std::vector<std::string> fill(Value& container, std::string_view kind, const Value& defaults) {
+std::vector<std::string> fill(Value& container, std::string_view kind,
+                              api::MapView<Value> defaults) {
   std::vector<std::string> added;
   for (const api::Member& m : defaults.members()) {
-    if (container["resources"][kind].has(m.name)) continue;
+    if (corev1::Container(container).resources().json()[kind].has(m.name)) continue;
     container.member("resources").member(kind).set(m.name, m.value);
     added.push_back(m.name);
   }
@@ -25,7 +29,7 @@ std::vector<std::string> fill(Value& container, std::string_view kind, const Val
   return added;
 }
 
-void apply_defaults_of(Value& pod, const Value& limit) {
+void apply_defaults_of(Value& pod, corev1::LimitRangeItem limit) {
   std::vector<std::string> notes;
   Value& spec = pod.member("spec");
   for (const auto& [list, word] :
@@ -33,9 +37,9 @@ void apply_defaults_of(Value& pod, const Value& limit) {
     Value* containers = spec.find(list);
     if (!containers) continue;
     for (Value& c : containers->mutable_items()) {
-      const std::string& name = c["name"].as_string();
-      const auto requests = fill(c, "requests", limit["defaultRequest"]);
-      const auto limits = fill(c, "limits", limit["default"]);
+      const std::string name = corev1::Container(c).name();
+      const auto requests = fill(c, "requests", limit.default_request());
+      const auto limits = fill(c, "limits", limit.default_());
       if (!requests.empty()) {
         notes.push_back(join(requests, ", ") + " request for " + word + " " + name);
       }
@@ -51,15 +55,15 @@ void apply_defaults_of(Value& pod, const Value& limit) {
 // Checks one set of requests and limits against one item of a LimitRange.
 class LimitChecker {
  public:
-  LimitChecker(const Value& limit, std::vector<std::string>& rejections)
-      : limit_(limit), type_(limit["type"].as_string()), rejections_(rejections) {}
+  LimitChecker(corev1::LimitRangeItem limit, std::vector<std::string>& rejections)
+      : limit_(limit), type_(limit.type()), rejections_(rejections) {}
 
   void check(const ResourceList& requests, const ResourceList& limits) {
-    for (const auto& [name, bound] : api::amounts_of(limit_["min"]))
+    for (const auto& [name, bound] : api::amounts_of(limit_.min().json()))
       minimum(name, bound, requests, limits);
-    for (const auto& [name, bound] : api::amounts_of(limit_["max"]))
+    for (const auto& [name, bound] : api::amounts_of(limit_.max().json()))
       maximum(name, bound, requests, limits);
-    for (const auto& [name, bound] : api::amounts_of(limit_["maxLimitRequestRatio"])) {
+    for (const auto& [name, bound] : api::amounts_of(limit_.max_limit_request_ratio().json())) {
       ratio(name, bound, requests, limits);
     }
   }
@@ -119,20 +123,22 @@ class LimitChecker {
     }
   }
 
-  const Value& limit_;
+  corev1::LimitRangeItem limit_;
   std::string type_;
   std::vector<std::string>& rejections_;
 };
 
-void check_pod(const Value& pod, const Value& limit, std::vector<std::string>& rejections) {
+void check_pod(const Value& pod, corev1::LimitRangeItem limit,
+               std::vector<std::string>& rejections) {
   LimitChecker checker(limit, rejections);
-  const std::string& type = limit["type"].as_string();
+  const std::string& type = limit.type();
   if (type == "Pod") checker.check(api::pod_requests(pod), api::pod_limits(pod));
   if (type != "Container") return;
-  for (const std::string_view list : {"containers", "initContainers"}) {
-    for (const Value& c : pod["spec"][list].items()) {
-      checker.check(api::amounts_of(c["resources"]["requests"]),
-                    api::amounts_of(c["resources"]["limits"]));
+  const auto spec = corev1::Pod(pod).spec();
+  for (const auto list : {spec.containers(), spec.init_containers()}) {
+    for (const auto c : list) {
+      checker.check(api::amounts_of(c.resources().requests().json()),
+                    api::amounts_of(c.resources().limits().json()));
     }
   }
 }
@@ -151,8 +157,8 @@ std::vector<ObjectPtr> ranges_of(Call& call) {
 Result<void> limit_ranges(Call& call, Value& doc) {
   if (!call.resource.is("", "pods")) return check_limit_ranges(call, doc);
   for (const ObjectPtr& range : ranges_of(call)) {
-    for (const Value& limit : range->root()["spec"]["limits"].items()) {
-      if (limit["type"].as_string() == "Container") apply_defaults_of(doc, limit);
+    for (const auto limit : corev1::LimitRange(range->root()).spec().limits()) {
+      if (limit.type() == "Container") apply_defaults_of(doc, limit);
     }
   }
   return check_limit_ranges(call, doc);
@@ -162,19 +168,20 @@ Result<void> check_limit_ranges(Call& call, const Value& doc) {
   const bool pod = call.resource.is("", "pods");
   std::vector<std::string> rejections;
   for (const ObjectPtr& range : ranges_of(call)) {
-    for (const Value& limit : range->root()["spec"]["limits"].items()) {
+    for (const auto limit : corev1::LimitRange(range->root()).spec().limits()) {
       if (pod) {
         check_pod(doc, limit, rejections);
-      } else if (limit["type"].as_string() == "PersistentVolumeClaim") {
-        const Value& resources = doc["spec"]["resources"];
+      } else if (limit.type() == "PersistentVolumeClaim") {
+        const auto resources = corev1::PersistentVolumeClaim(doc).spec().resources();
         LimitChecker(limit, rejections)
-            .check(api::amounts_of(resources["requests"]), api::amounts_of(resources["limits"]));
+            .check(api::amounts_of(resources.requests().json()),
+                   api::amounts_of(resources.limits().json()));
       }
     }
   }
   if (rejections.empty()) return {};
   const std::string all = join(rejections, ", ");
-  return errors::forbidden(call.resource, doc["metadata"]["name"].as_string(),
+  return errors::forbidden(call.resource, api::object_meta(doc).name(),
                            rejections.size() == 1 ? all : "[" + all + "]");
 }
 

@@ -4,91 +4,94 @@
 #include <algorithm>
 
 #include "errors.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {
 
+namespace corev1 = api::corev1;
+
 constexpr const char* kMark = "kubernetes.io/enforce-mountable-secrets";
 
-bool names(const Value& references, const Value& secret) {
-  const auto all = references.items();
-  return std::any_of(all.begin(), all.end(), [&](const Value& r) { return r["name"] == secret; });
+bool names(auto references, const std::string& secret) {
+  return std::ranges::any_of(references, [&](auto r) { return r.name() == secret; });
 }
 
 // Complains of the first secret that the account does not lend.
 class SecretChecker {
  public:
-  explicit SecretChecker(const api::Object& account)
-      : name_(account.name()), secrets_(account["secrets"]), pulls_(account["imagePullSecrets"]) {}
+  explicit SecretChecker(corev1::ServiceAccount account)
+      : name_(account.metadata().name()),
+        secrets_(account.secrets()),
+        pulls_(account.image_pull_secrets()) {}
 
-  void volumes(const Value& pod) {
-    for (const Value& v : pod["spec"]["volumes"].items()) {
-      if (!v["secret"].is_null()) want(v["secret"]["secretName"], "volume with secret.secretName");
-      for (const Value& source : v["projected"]["sources"].items()) {
-        if (!source["secret"].is_null())
-          want(source["secret"]["name"], "volume with a projected secret");
+  void volumes(corev1::PodSpec spec) {
+    for (const auto v : spec.volumes()) {
+      if (v.has_secret()) want(v.secret().secret_name(), "volume with secret.secretName");
+      for (const auto source : v.projected().sources()) {
+        if (source.has_secret()) want(source.secret().name(), "volume with a projected secret");
       }
     }
   }
-  void containers(const Value& pod, const char* list, const std::string& word) {
-    for (const Value& c : pod["spec"][list].items()) {
-      const std::string who = word + " " + c["name"].as_string();
-      for (const Value& e : c["env"].items()) {
-        const Value& reference = e["valueFrom"]["secretKeyRef"];
-        if (reference.is_null()) continue;
-        want(reference["name"],
-             who + " with envVar " + e["name"].as_string() + " referencing secret.secretName");
+  void containers(api::ListView<corev1::Container> list, const std::string& word) {
+    for (const auto c : list) {
+      const std::string who = word + " " + c.name();
+      for (const auto e : c.env()) {
+        const auto reference = e.value_from().secret_key_ref();
+        if (!reference.is_set()) continue;
+        want(reference.name(), who + " with envVar " + e.name() + " referencing secret.secretName");
       }
-      for (const Value& e : c["envFrom"].items()) {
-        if (e["secretRef"].is_null()) continue;
-        want(e["secretRef"]["name"], who + " with envFrom referencing secret.secretName");
+      for (const auto e : c.env_from()) {
+        if (!e.has_secret_ref()) continue;
+        want(e.secret_ref().name(), who + " with envFrom referencing secret.secretName");
       }
     }
   }
-  void pulls(const Value& pod) {
-    const auto all = pod["spec"]["imagePullSecrets"].items();
+  void pulls(corev1::PodSpec spec) {
+    const auto all = spec.image_pull_secrets();
     for (std::size_t i = 0; i < all.size() && problem_.empty(); ++i) {
-      if (names(pulls_, all[i]["name"])) continue;
-      problem_ = "imagePullSecrets[" + std::to_string(i) + "].name=\"" +
-                 all[i]["name"].as_string() + "\" is not allowed because service account " + name_ +
+      if (names(pulls_, all[i].name())) continue;
+      problem_ = "imagePullSecrets[" + std::to_string(i) + "].name=\"" + all[i].name() +
+                 "\" is not allowed because service account " + name_ +
                  " does not reference that imagePullSecret";
     }
   }
   const std::string& problem() const { return problem_; }
 
  private:
-  void want(const Value& secret, const std::string& what) {
+  void want(const std::string& secret, const std::string& what) {
     if (!problem_.empty() || names(secrets_, secret)) return;
-    problem_ = what + "=\"" + secret.as_string() + "\" is not allowed because service account " +
-               name_ + " does not reference that secret";
+    problem_ = what + "=\"" + secret + "\" is not allowed because service account " + name_ +
+               " does not reference that secret";
   }
 
   std::string name_;
-  const Value& secrets_;
-  const Value& pulls_;
+  api::ListView<corev1::ObjectReference> secrets_;
+  api::ListView<corev1::LocalObjectReference> pulls_;
   std::string problem_;
 };
 
 }  // namespace
 
 Result<void> mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral) {
-  const std::string& name = pod["spec"]["serviceAccountName"].as_string();
+  const auto spec = corev1::Pod(pod).spec();
+  const std::string& name = spec.service_account_name();
   const ItemPtr item = call.core.find("", "serviceaccounts", call.target.ns, name);
   if (!item || item->value.find(kMark) == std::string::npos) return {};
   const ObjectPtr account = object_of(item);
-  if (account->metadata()["annotations"][kMark].as_string() != "true") return {};
-  SecretChecker checker(*account);
+  if (api::object_meta(account->root()).annotations()[kMark] != "true") return {};
+  SecretChecker checker{corev1::ServiceAccount(account->root())};
   if (only_ephemeral) {
-    checker.containers(pod, "ephemeralContainers", "ephemeral container");
+    checker.containers(api::ephemeral_containers(spec), "ephemeral container");
   } else {
-    checker.volumes(pod);
-    checker.containers(pod, "initContainers", "init container");
-    checker.containers(pod, "containers", "container");
-    checker.pulls(pod);
+    checker.volumes(spec);
+    checker.containers(spec.init_containers(), "init container");
+    checker.containers(spec.containers(), "container");
+    checker.pulls(spec);
   }
   if (checker.problem().empty()) return {};
-  return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(), checker.problem());
+  return errors::forbidden(call.resource, api::object_meta(pod).name(), checker.problem());
 }
 
 }  // namespace skiff::registry::admission

@@ -6,11 +6,14 @@
 
 #include "errors.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {
+
+namespace corev1 = api::corev1;
 
 constexpr const char* kNodeSelector = "scheduler.alpha.kubernetes.io/node-selector";
 constexpr const char* kDefaultTolerations = "scheduler.alpha.kubernetes.io/defaultTolerations";
@@ -22,7 +25,7 @@ constexpr std::string_view kTopology[] = {"topology.kubernetes.io/zone",
 using Labels = std::map<std::string, std::string, std::less<>>;
 
 Error forbid_pod(const Call& call, const Value& pod, std::string_view reason) {
-  return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(), reason);
+  return errors::forbidden(call.resource, api::object_meta(pod).name(), reason);
 }
 
 // `a=b,c=d`; anything else a selector may say has no meaning here.
@@ -40,7 +43,7 @@ Result<Labels> labels_of(const std::string& text) {
 
 Value annotations_of_namespace(const Call& call) {
   const ItemPtr ns = call.core.find("", "namespaces", "", call.target.ns);
-  return ns ? object_of(ns)->metadata()["annotations"] : Value();
+  return ns ? api::object_meta(object_of(ns)->root()).annotations().json() : Value();
 }
 
 std::string configured_selector(const Call& call, std::string_view name) {
@@ -50,25 +53,25 @@ std::string configured_selector(const Call& call, std::string_view name) {
 }
 
 // What a toleration leaves out means something: equal, every effect.
-std::string_view operator_of(const Value& toleration) {
-  return toleration["operator"].as_string_or("Equal");
+std::string_view operator_of(corev1::Toleration toleration) {
+  return toleration.operator_().json().as_string_or("Equal");
 }
 
 // Whether `wide` tolerates everything that `narrow` does.
-bool covers(const Value& wide, const Value& narrow) {
-  if (wide == narrow) return true;
-  const std::string& key = wide["key"].as_string();
-  const std::string& effect = wide["effect"].as_string();
+bool covers(const Value& wide_json, const Value& narrow_json) {
+  if (wide_json == narrow_json) return true;
+  const corev1::Toleration wide(wide_json);
+  const corev1::Toleration narrow(narrow_json);
+  const std::string& key = wide.key();
+  const auto effect = wide.effect();
   const bool exists = operator_of(wide) == "Exists";
-  if (key != narrow["key"].as_string() && !(key.empty() && exists)) return false;
-  if (!effect.empty() && effect != narrow["effect"].as_string()) return false;
-  const Value& seconds = wide["tolerationSeconds"];
-  if (effect == "NoExecute" && !seconds.is_null()) {
-    const Value& requested = narrow["tolerationSeconds"];
-    if (requested.is_null() || requested.as_int() > seconds.as_int()) return false;
+  if (key != narrow.key() && !(key.empty() && exists)) return false;
+  if (!effect.empty() && effect.str() != narrow.effect().str()) return false;
+  if (effect == corev1::TaintEffect::kNoExecute && wide.has_toleration_seconds()) {
+    if (!narrow.has_toleration_seconds()) return false;
+    if (narrow.toleration_seconds() > wide.toleration_seconds()) return false;
   }
-  const bool same_value =
-      operator_of(narrow) == "Equal" && narrow["value"].as_string() == wide["value"].as_string();
+  const bool same_value = operator_of(narrow) == "Equal" && narrow.value() == wide.value();
   return exists || same_value;
 }
 
@@ -108,15 +111,15 @@ Result<void> restrict_nodes(const Call& call, Value& pod) {
   SKIFF_TRY(const Labels allowed, labels_of(configured_selector(call, call.target.ns)));
   Value& spec = pod.member("spec");
   for (const auto& [name, value] : wanted) {
-    const Value* own = spec["nodeSelector"].find(name);
-    if (own && own->as_string() != value) {
+    const auto own = corev1::Pod(pod).spec().node_selector();
+    if (own.contains(name) && own[name] != value) {
       return forbid_pod(call, pod,
                         "pod node label selector conflicts with its namespace node label selector");
     }
     spec.member("nodeSelector").set(name, value);
   }
   if (allowed.empty()) return {};
-  for (const api::Member& m : spec["nodeSelector"].members()) {
+  for (const api::Member& m : corev1::Pod(pod).spec().node_selector().members()) {
     const auto at = allowed.find(m.name);
     if (at != allowed.end() && at->second == m.value.as_string()) continue;
     return forbid_pod(call, pod,
@@ -139,13 +142,14 @@ Result<void> restrict_tolerations(const Call& call, Value& pod, bool created) {
                                    {"effect", "NoSchedule"}}));
   }
   Value& spec = pod.member("spec");
-  if (!extra.empty()) spec.set("tolerations", merge(spec["tolerations"], extra));
+  if (!extra.empty())
+    spec.set("tolerations", merge(corev1::Pod(pod).spec().tolerations().json(), extra));
   SKIFF_TRY(const Value allowed,
             tolerations_of(annotations, kAllowedTolerations, settings.allowed_tolerations));
   if (allowed.empty()) return {};
-  for (const Value& toleration : spec["tolerations"].items()) {
+  for (const auto toleration : corev1::Pod(pod).spec().tolerations()) {
     const auto list = allowed.items();
-    const auto wide = [&](const Value& a) { return covers(a, toleration); };
+    const auto wide = [&](const Value& a) { return covers(a, toleration.json()); };
     if (std::any_of(list.begin(), list.end(), wide)) continue;
     const char* scope = annotations.has(kAllowedTolerations) ? "namespace" : "cluster";
     return forbid_pod(
@@ -167,9 +171,10 @@ bool is_extended(std::string_view resource) {
 // Nodes with rare devices are tainted with the device's name to keep others away.
 void tolerate_devices(Value& pod) {
   std::set<std::string> devices;
-  for (const char* list : {"containers", "initContainers"}) {
-    for (const Value& c : pod["spec"][list].items()) {
-      for (const api::Member& m : c["resources"]["requests"].members()) {
+  const auto spec = corev1::Pod(pod).spec();
+  for (const auto list : {spec.containers(), spec.init_containers()}) {
+    for (const auto c : list) {
+      for (const api::Member& m : c.resources().requests().members()) {
         if (is_extended(m.name)) devices.emplace(m.name);
       }
     }
@@ -184,10 +189,10 @@ void tolerate_devices(Value& pod) {
 }
 
 Result<void> limit_anti_affinity(const Call& call, const Value& pod) {
-  constexpr const char* kRequired = "requiredDuringSchedulingIgnoredDuringExecution";
   constexpr std::string_view kHost = "kubernetes.io/hostname";
-  for (const Value& term : pod["spec"]["affinity"]["podAntiAffinity"][kRequired].items()) {
-    const std::string& key = term["topologyKey"].as_string();
+  const auto anti_affinity = corev1::Pod(pod).spec().affinity().pod_anti_affinity();
+  for (const auto term : anti_affinity.required_during_scheduling_ignored_during_execution()) {
+    const std::string& key = term.topology_key();
     if (key == kHost) continue;
     return forbid_pod(call, pod,
                       "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey " + key +
@@ -202,10 +207,11 @@ void copy_topology(const Core& core, std::string_view node, Value& pod) {
   if (node.empty() || !core.has(Plugin::pod_topology_labels)) return;
   const ItemPtr item = core.find("", "nodes", "", node);
   if (!item) return;
-  const Value& labels = object_of(item)->metadata()["labels"];
+  const ObjectPtr object = object_of(item);
+  const auto labels = api::object_meta(object->root()).labels();
   for (const std::string_view name : kTopology) {
-    if (const Value* zone = labels.find(name)) {
-      pod.member("metadata").member("labels").set(name, *zone);
+    if (labels.contains(name)) {
+      pod.member("metadata").member("labels").set(name, labels[name]);
     }
   }
 }

@@ -1,11 +1,14 @@
 // Admission plugins for new pods: ServiceAccount, Priority, DefaultTolerationSeconds.
 #include "errors.hpp"
 #include "keys.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/registry/scan.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {
+
+namespace corev1 = api::corev1;
 
 constexpr std::string_view kTokenPath = "/var/run/secrets/kubernetes.io/serviceaccount";
 constexpr std::string_view kTokenVolume = "kube-api-access-";
@@ -15,16 +18,15 @@ constexpr std::int64_t kTokenSeconds = 3607;
 constexpr std::int64_t kTolerationSeconds = 300;
 constexpr std::int64_t kSharedMode = 0644;
 
-const std::string& pod_name(const Value& pod) { return pod["metadata"]["name"].as_string(); }
+const std::string& pod_name(const Value& pod) { return api::object_meta(pod).name(); }
 
 bool is_mirror(const Value& pod) {
-  return pod["metadata"]["annotations"].has("kubernetes.io/config.mirror");
+  return api::object_meta(pod).annotations().contains("kubernetes.io/config.mirror");
 }
 
-bool mounts_token(const Value& container) {
-  const auto mounts = container["volumeMounts"].items();
-  return std::any_of(mounts.begin(), mounts.end(),
-                     [](const Value& m) { return m["mountPath"].as_string() == kTokenPath; });
+bool mounts_token(corev1::Container container) {
+  return std::ranges::any_of(container.volume_mounts(),
+                             [](auto mount) { return mount.mount_path() == kTokenPath; });
 }
 
 // The token, the cluster's root certificates and the namespace, projected into one directory
@@ -46,14 +48,15 @@ Value token_volume(std::string name) {
 void mount_token(Call& call, Value& pod) {
   Value& spec = pod.member("spec");
   bool needed = false;
-  for (const std::string_view list : {"initContainers", "containers"}) {
-    for (const Value& c : spec[list].items()) needed = needed || !mounts_token(c);
+  const corev1::PodSpec view(spec);
+  for (const auto list : {view.init_containers(), view.containers()}) {
+    for (const auto c : list) needed = needed || !mounts_token(c);
   }
   if (!needed) return;
   std::string name;
-  for (const Value& v : spec["volumes"].items()) {
-    if (v["name"].as_string().starts_with(kTokenVolume) && v["projected"].is_object()) {
-      name = v["name"].as_string();
+  for (const auto v : view.volumes()) {
+    if (v.name().starts_with(kTokenVolume) && v.has_projected()) {
+      name = v.name();
     }
   }
   if (name.empty()) {
@@ -66,7 +69,7 @@ void mount_token(Call& call, Value& pod) {
     Value* containers = spec.find(list);
     if (!containers) continue;
     for (Value& c : containers->mutable_items()) {
-      if (!mounts_token(c)) c.member("volumeMounts").push_back(mount);
+      if (!mounts_token(corev1::Container(c))) c.member("volumeMounts").push_back(mount);
     }
   }
 }
@@ -87,7 +90,7 @@ Class class_of(const store::Item& item) {
 }
 
 Result<Class> class_for(Call& call, const Value& pod) {
-  const std::string& name = pod["spec"]["priorityClassName"].as_string();
+  const std::string& name = corev1::Pod(pod).spec().priority_class_name();
   if (!name.empty()) {
     const ItemPtr item = call.core.find("scheduling.k8s.io", "priorityclasses", "", name);
     if (item) return class_of(*item);
@@ -108,8 +111,9 @@ Result<Class> class_for(Call& call, const Value& pod) {
 Result<void> service_account(Call& call, Value& pod) {
   if (is_mirror(pod)) return {};
   Value& spec = pod.member("spec");
-  std::string name = spec["serviceAccountName"].as_string();
-  if (name.empty()) name = spec["serviceAccount"].as_string();
+  const corev1::PodSpec view(spec);
+  std::string name = view.service_account_name();
+  if (name.empty()) name = view.service_account();
   if (name.empty()) name = "default";
   spec.set("serviceAccountName", name);
   spec.set("serviceAccount", name);
@@ -121,10 +125,10 @@ Result<void> service_account(Call& call, Value& pod) {
                                  ": serviceaccount \"" + name + "\" not found");
   }
   bool mount = scan::find(account->value, {"automountServiceAccountToken"}) != "false";
-  if (const Value& own = spec["automountServiceAccountToken"]; own.is_bool()) mount = own.as_bool();
+  if (view.has_automount_service_account_token()) mount = view.automount_service_account_token();
   if (mount) mount_token(call, pod);
   const std::string_view secrets = scan::find(account->value, {"imagePullSecrets"});
-  if (!secrets.empty() && spec["imagePullSecrets"].empty()) {
+  if (!secrets.empty() && view.image_pull_secrets().empty()) {
     SKIFF_TRY(Value parsed, api::parse_json(secrets));
     spec.set("imagePullSecrets", std::move(parsed));
   }
@@ -134,15 +138,15 @@ Result<void> service_account(Call& call, Value& pod) {
 Result<void> priority(Call& call, Value& pod) {
   SKIFF_TRY(const Class chosen, class_for(call, pod));
   Value& spec = pod.member("spec");
-  const Value& requested = spec["priority"];
-  if (requested.is_int() && requested.as_int() != chosen.value) {
+  const corev1::PodSpec view(spec);
+  if (view.has_priority() && view.priority() != chosen.value) {
     return errors::forbidden(
         call.resource, pod_name(pod),
-        "the integer value of priority (" + std::to_string(requested.as_int()) +
+        "the integer value of priority (" + std::to_string(view.priority()) +
             ") must not be provided in pod spec; priority admission controller computed " +
             std::to_string(chosen.value) + " from the given PriorityClass name");
   }
-  const std::string& policy = spec["preemptionPolicy"].as_string();
+  const std::string& policy = view.preemption_policy().str();
   if (!policy.empty() && policy != chosen.preemption) {
     return errors::forbidden(
         call.resource, pod_name(pod),
@@ -161,11 +165,11 @@ void default_tolerations(Value& pod) {
   for (const std::string_view key :
        {"node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"}) {
     bool tolerated = false;
-    for (const Value& t : spec["tolerations"].items()) {
-      const std::string& have = t["key"].as_string();
-      const std::string& effect = t["effect"].as_string();
-      tolerated =
-          tolerated || ((have == key || have.empty()) && (effect == "NoExecute" || effect.empty()));
+    for (const auto t : corev1::PodSpec(spec).tolerations()) {
+      const std::string& have = t.key();
+      const auto effect = t.effect();
+      tolerated = tolerated || ((have == key || have.empty()) &&
+                                (effect == corev1::TaintEffect::kNoExecute || effect.empty()));
     }
     if (tolerated) continue;
     Value toleration = Value::object({{"key", key},
@@ -183,24 +187,25 @@ void add_missing(Value& doc, const Value& old, std::string_view member) {
 }
 
 // The volume with the token, and where it is mounted.
-void keep_token(Value& spec, const Value& old) {
+void keep_token(Value& spec, corev1::PodSpec old) {
   std::string name;
-  for (const Value& v : old["volumes"].items()) {
-    if (!v["name"].as_string().starts_with(kTokenVolume)) continue;
-    const auto have = spec["volumes"].items();
-    if (std::find(have.begin(), have.end(), v) != have.end()) return;
-    name = v["name"].as_string();
-    spec.member("volumes").push_back(v);
+  for (const auto v : old.volumes()) {
+    if (!v.name().starts_with(kTokenVolume)) continue;
+    const auto have = corev1::PodSpec(spec).volumes().json().items();
+    if (std::find(have.begin(), have.end(), v.json()) != have.end()) return;
+    name = v.name();
+    spec.member("volumes").push_back(v.json());
   }
   if (name.empty()) return;
-  for (const std::string_view list : {"initContainers", "containers"}) {
+  for (const auto& [list, before] : {std::pair("initContainers", old.init_containers()),
+                                     std::pair("containers", old.containers())}) {
     Value* containers = spec.find(list);
     if (!containers) continue;
     for (std::size_t i = 0; i < containers->size(); ++i) {
       Value& container = containers->mutable_items()[i];
-      for (const Value& mount : old[list][i]["volumeMounts"].items()) {
-        if (mount["name"].as_string() != name || mounts_token(container)) continue;
-        container.member("volumeMounts").push_back(mount);
+      for (const auto mount : before[i].volume_mounts()) {
+        if (mount.name() != name || mounts_token(corev1::Container(container))) continue;
+        container.member("volumeMounts").push_back(mount.json());
       }
     }
   }
@@ -213,10 +218,10 @@ void keep_added(const Core& core, Value& pod, const Value& old) {
   for (const std::string_view name :
        {"serviceAccountName", "serviceAccount", "priority", "priorityClassName", "preemptionPolicy",
         "imagePullSecrets"}) {
-    add_missing(spec, old["spec"], name);
+    add_missing(spec, corev1::Pod(old).spec().json(), name);
   }
   if (core.has(Plugin::default_toleration_seconds)) default_tolerations(pod);
-  keep_token(spec, old["spec"]);
+  keep_token(spec, corev1::Pod(old).spec());
 }
 
 }  // namespace skiff::registry::admission

@@ -3,11 +3,16 @@
 
 #include "errors.hpp"
 #include "keys.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_security.hpp"
+#include "skiff/api/views/batch.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {
+
+namespace batchv1 = api::batchv1;
+namespace corev1 = api::corev1;
 
 namespace rules = api::pod_security;
 using rules::Level;
@@ -21,21 +26,27 @@ const Value* template_of(const api::Resource& resource, const Value& doc) {
   const std::string_view kind = resource.kind;
   const bool apps = resource.group == "apps" && kind != "ControllerRevision";
   const bool core = resource.group.empty() && kind == "ReplicationController";
-  if (apps || core || (resource.group == "batch" && kind == "Job")) return &doc["spec"]["template"];
-  if (resource.group == "batch" && kind == "CronJob") {
-    return &doc["spec"]["jobTemplate"]["spec"]["template"];
+  if (apps || core || (resource.group == "batch" && kind == "Job")) {
+    return &batchv1::Job(doc).spec().template_().json();  // the same path in all of them
   }
-  return resource.group.empty() && kind == "PodTemplate" ? &doc["template"] : nullptr;
+  if (resource.group == "batch" && kind == "CronJob") {
+    return &batchv1::CronJob(doc).spec().job_template().spec().template_().json();
+  }
+  return resource.group.empty() && kind == "PodTemplate"
+             ? &corev1::PodTemplate(doc).template_().json()
+             : nullptr;
 }
 
 // Of what may change in a running pod, only images and new containers matter to the standards.
 bool changes_containers(const Value& pod, const Value& old) {
-  for (const std::string_view list : {"containers", "initContainers", "ephemeralContainers"}) {
-    const auto now = pod["spec"][list].items();
-    const auto before = old["spec"][list].items();
+  const auto lists = api::container_lists(corev1::Pod(pod).spec());
+  const auto old_lists = api::container_lists(corev1::Pod(old).spec());
+  for (std::size_t list = 0; list < lists.size(); ++list) {
+    const auto now = lists[list];
+    const auto before = old_lists[list];
     if (now.size() != before.size()) return true;
     for (std::size_t i = 0; i < now.size(); ++i) {
-      if (!(now[i]["image"] == before[i]["image"])) return true;
+      if (now[i].image() != before[i].image()) return true;
     }
   }
   return false;
@@ -46,26 +57,26 @@ std::string describe(const Policy& policy, const std::vector<rules::Violation>& 
 }
 
 Result<void> check(const Call& call, const Policies& policies, const Value& pod, bool enforces) {
-  const Value& metadata = pod["metadata"];
-  const Value& spec = pod["spec"];
+  const auto metadata = api::object_meta(pod);
+  const auto spec = corev1::Pod(pod).spec();
   if (call.context.audit) {
     const std::string prefix(kLabels);
     if (enforces)
       call.context.annotate(prefix + "enforce-policy", rules::to_string(policies.enforce));
-    const auto found = rules::violations(policies.audit, metadata, spec);
+    const auto found = rules::violations(policies.audit, metadata.json(), spec.json());
     if (!found.empty())
       call.context.annotate(prefix + "audit-violations",
                             "would violate" + describe(policies.audit, found));
   }
   if (enforces) {
-    const auto found = rules::violations(policies.enforce, metadata, spec);
+    const auto found = rules::violations(policies.enforce, metadata.json(), spec.json());
     if (!found.empty()) {
-      return errors::forbidden(call.resource, metadata["name"].as_string(),
+      return errors::forbidden(call.resource, metadata.name(),
                                "violates" + describe(policies.enforce, found));
     }
     if (policies.warn == policies.enforce) return {};
   }
-  const auto found = rules::violations(policies.warn, metadata, spec);
+  const auto found = rules::violations(policies.warn, metadata.json(), spec.json());
   if (!found.empty()) {
     call.warn("would violate" + describe(policies.warn, found));
   }
@@ -77,7 +88,8 @@ void warn_about_pods(const Call& call, const std::string& ns, const Policy& poli
   std::map<std::string, std::vector<std::string>> names;
   for (const ItemPtr& item : call.core.all("", "pods", ns)) {
     const ObjectPtr pod = object_of(item);
-    const auto found = rules::violations(policy, pod->metadata(), pod->root()["spec"]);
+    const auto found =
+        rules::violations(policy, pod->metadata(), corev1::Pod(pod->root()).spec().json());
     if (found.empty()) continue;
     names[rules::describe(found, false)].push_back(pod->name());
   }
@@ -96,14 +108,14 @@ void warn_about_pods(const Call& call, const std::string& ns, const Policy& poli
 }
 
 Result<void> check_namespace(const Call& call, const AdmissionRequest& request) {
-  const Value& now = (*request.object)["metadata"];
-  const Value& before = request.old ? (*request.old)["metadata"] : now["none"];
+  const auto now = api::object_meta(*request.object);
+  const auto before = api::object_meta(request.old);
   api::FieldErrors errors;
   api::FieldErrors known;
   const Policies& defaults = call.core.options.admission->pod_security;
-  const Policies policies = rules::policies_of(now["labels"], &errors, defaults);
-  const Policies old = rules::policies_of(before["labels"], &known, defaults);
-  const std::string& name = now["name"].as_string();
+  const Policies policies = rules::policies_of(now.labels().json(), &errors, defaults);
+  const Policies old = rules::policies_of(before.labels().json(), &known, defaults);
+  const std::string& name = now.name();
   const auto same = [](const Cause& a, const Cause& b) {
     return a.field == b.field && a.message == b.message;
   };
@@ -133,7 +145,7 @@ bool is_exempt(const Call& call, const Value& pod) {
     return !name.empty() && std::find(list.begin(), list.end(), name) != list.end();
   };
   return has(settings.exempt_namespaces, call.target.ns) ||
-         has(settings.exempt_runtime_classes, pod["spec"]["runtimeClassName"].as_string()) ||
+         has(settings.exempt_runtime_classes, corev1::Pod(pod).spec().runtime_class_name()) ||
          (call.context.user && has(settings.exempt_users, call.context.user->name));
 }
 
@@ -148,7 +160,7 @@ Result<void> pod_security(const Call& call, const AdmissionRequest& request) {
   if (core && resource.kind == "Namespace" && subresource.empty()) {
     return check_namespace(call, request);
   }
-  const bool pod = core && resource.kind == "Pod" && !(*request.object)["spec"].is_null() &&
+  const bool pod = core && resource.kind == "Pod" && corev1::Pod(*request.object).spec().is_set() &&
                    (subresource.empty() || subresource == "ephemeralcontainers");
   const Value* created = subresource.empty() ? template_of(resource, *request.object) : nullptr;
   if (!pod && !created) return {};
@@ -160,8 +172,8 @@ Result<void> pod_security(const Call& call, const AdmissionRequest& request) {
     return {};
   const Value& subject = pod ? *request.object : *created;
   if (is_exempt(call, subject)) return {};
-  const Policies policies =
-      rules::policies_of(object_of(ns)->metadata()["labels"], nullptr, defaults);
+  const Policies policies = rules::policies_of(
+      api::object_meta(object_of(ns)->root()).labels().json(), nullptr, defaults);
   return check(call, policies, subject, pod);
 }
 

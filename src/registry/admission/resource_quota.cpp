@@ -2,11 +2,14 @@
 #include "admission/quota_usage.hpp"
 #include "errors.hpp"
 #include "keys.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/registry/scan.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry {
 namespace {
+
+namespace corev1 = api::corev1;
 
 using api::Quantity;
 using api::ResourceList;
@@ -34,7 +37,7 @@ Result<void> check_said(const Call& call, const std::string& quota, const api::Q
                         const Value& pod) {
   const std::string missing_constraints = tally.missing_constraints(pod);
   if (missing_constraints.empty()) return {};
-  return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(),
+  return errors::forbidden(call.resource, api::object_meta(pod).name(),
                            "failed quota: " + quota + ": must specify " + missing_constraints);
 }
 
@@ -120,7 +123,7 @@ void QuotaUsage::update_accounts(Page& page, const std::vector<ItemPtr>& quotas)
     if (at == page.accounts.end()) at = page.accounts.try_emplace(std::string(name)).first;
     Account& account = at->second;
     account.spec_json = spec;
-    account.tally = api::QuotaTally(object_of(item)->root()["spec"]);
+    account.tally = api::QuotaTally(corev1::ResourceQuota(object_of(item)->root()).spec().json());
     if (account.tally.kinds().contains(page.kind)) recount(page, &account);
   }
   if (names.size() == page.accounts.size()) return;
@@ -129,7 +132,8 @@ void QuotaUsage::update_accounts(Page& page, const std::vector<ItemPtr>& quotas)
 
 Result<void> QuotaUsage::check(const Call& call, const std::string& quota, const Account& account,
                                const Value& doc, const ResourceList& wanted) {
-  const ResourceList hard = api::amounts_of(account.tally.spec()["hard"]);
+  const ResourceList hard =
+      api::amounts_of(corev1::ResourceQuotaSpec(account.tally.spec()).hard().json());
   ResourceList taken = account.tally.used();
   api::add(taken, account.total_reserved);
   ResourceList exceeded;
@@ -137,7 +141,7 @@ Result<void> QuotaUsage::check(const Call& call, const std::string& quota, const
     if (of(taken, resource) + quantity > of(hard, resource)) exceeded.emplace(resource, quantity);
   }
   if (exceeded.empty()) return {};
-  return errors::forbidden(call.resource, doc["metadata"]["name"].as_string(),
+  return errors::forbidden(call.resource, api::object_meta(doc).name(),
                            "exceeded quota: " + quota + ", requested: " + list(wanted, exceeded) +
                                ", used: " + list(taken, exceeded) +
                                ", limited: " + list(hard, exceeded));
@@ -160,7 +164,7 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   follow(page);
   update_accounts(page, quotas);
 
-  const std::string key = prefix + doc["metadata"]["name"].as_string();
+  const std::string key = prefix + api::object_meta(doc).name();
   std::vector<std::pair<Account*, ResourceList>> charges;
   for (auto& [name, account] : page.accounts) {
     account.tally.forget_stuck(call.core.env.clock->wall());

@@ -1,35 +1,39 @@
 // RuntimeClass admission: copies a class's overhead and scheduling constraints to its pods
 // (KEP-585, KEP-688).
 #include "errors.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/node.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {
 
+namespace corev1 = api::corev1;
+namespace nodev1 = api::nodev1;
+
 Error rejected(const Call& call, const Value& pod, const std::string& reason) {
-  return errors::forbidden(call.resource, pod["metadata"]["name"].as_string(),
-                           "pod rejected: " + reason);
+  return errors::forbidden(call.resource, api::object_meta(pod).name(), "pod rejected: " + reason);
 }
 
-Result<void> set_overhead(const Call& call, const Value& runtime, Value& pod) {
-  const Value& fixed = runtime["overhead"]["podFixed"];
-  const Value& requested = pod["spec"]["overhead"];
+Result<void> set_overhead(const Call& call, nodev1::RuntimeClass runtime, Value& pod) {
+  const auto fixed = runtime.overhead().pod_fixed();
+  const auto requested = corev1::Pod(pod).spec().overhead();
   if (fixed.empty()) {
     if (requested.empty()) return {};
     return rejected(call, pod,
                     "Pod Overhead set without corresponding RuntimeClass defined Overhead");
   }
-  if (!requested.empty() && !(requested == fixed)) {
+  if (!requested.empty() && requested.json() != fixed.json()) {
     return rejected(call, pod, "Pod's Overhead doesn't match RuntimeClass's defined Overhead");
   }
-  pod.member("spec").set("overhead", fixed);
+  pod.member("spec").set("overhead", fixed.json());
   return {};
 }
 
-Result<void> set_placement(const Call& call, const Value& scheduling, Value& pod) {
+Result<void> set_placement(const Call& call, nodev1::Scheduling scheduling, Value& pod) {
   Value& spec = pod.member("spec");
-  for (const api::Member& m : scheduling["nodeSelector"].members()) {
-    const Value& requested = spec["nodeSelector"][m.name];
+  for (const api::Member& m : scheduling.node_selector().members()) {
+    const Value& requested = corev1::Pod(pod).spec().node_selector().json()[m.name];
     if (!requested.is_null() && !(requested == m.value)) {
       return rejected(call, pod,
                       "conflict: runtimeClass.scheduling.nodeSelector[" + std::string(m.name) +
@@ -38,10 +42,10 @@ Result<void> set_placement(const Call& call, const Value& scheduling, Value& pod
     }
     spec.member("nodeSelector").set(m.name, m.value);
   }
-  for (const Value& t : scheduling["tolerations"].items()) {
-    const auto have = spec["tolerations"].items();
-    if (std::find(have.begin(), have.end(), t) == have.end()) {
-      spec.member("tolerations").push_back(t);
+  for (const auto t : scheduling.tolerations()) {
+    const auto have = corev1::Pod(pod).spec().tolerations().json().items();
+    if (std::find(have.begin(), have.end(), t.json()) == have.end()) {
+      spec.member("tolerations").push_back(t.json());
     }
   }
   return {};
@@ -50,14 +54,15 @@ Result<void> set_placement(const Call& call, const Value& scheduling, Value& pod
 }  // namespace
 
 Result<void> runtime_class(Call& call, Value& pod) {
-  const std::string name = pod["spec"]["runtimeClassName"].as_string();
-  static const Value nothing;
-  if (name.empty()) return set_overhead(call, nothing, pod);
+  const std::string name = corev1::Pod(pod).spec().runtime_class_name();
+  if (name.empty())
+    return set_overhead(call, api::view_or_null<nodev1::RuntimeClass>(nullptr), pod);
   const ItemPtr item = call.core.find("node.k8s.io", "runtimeclasses", "", name);
   if (!item) return rejected(call, pod, "RuntimeClass \"" + name + "\" not found");
-  const ObjectPtr runtime = object_of(item);
-  SKIFF_CHECK(set_overhead(call, runtime->root(), pod));
-  return set_placement(call, (*runtime)["scheduling"], pod);
+  const ObjectPtr object = object_of(item);
+  const nodev1::RuntimeClass runtime(object->root());
+  SKIFF_CHECK(set_overhead(call, runtime, pod));
+  return set_placement(call, runtime.scheduling(), pod);
 }
 
 }  // namespace skiff::registry::admission
