@@ -8,6 +8,8 @@
 #include <cerrno>
 #include <filesystem>
 
+#include "skiff/base/unique_fd.hpp"
+
 namespace skiff::files {
 namespace {
 
@@ -16,13 +18,6 @@ namespace fs = std::filesystem;
 constexpr mode_t kPrivate = 0600;
 constexpr mode_t kPublic = 0644;
 constexpr std::size_t kMaxFile = 4 * 1024 * 1024;
-
-struct File {
-  int fd = -1;
-  ~File() {
-    if (fd >= 0) ::close(fd);
-  }
-};
 
 Result<void> make_directory(const fs::path& directory) {
   if (directory.empty() || fs::is_directory(directory)) return {};
@@ -51,11 +46,11 @@ Result<void> write_file(const std::string& path, std::string_view bytes, mode_t 
   ::unlink(fresh.c_str());  // left over from a crash; its mode may be another
   Result<void> written;
   {
-    const File file{
+    const UniqueFd file{
         ::open(fresh.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, mode)};
-    if (file.fd < 0) return errno_error(errno, "failed to create " + fresh);
-    ::fchmod(file.fd, mode);  // whatever the umask is
-    written = write_and_sync(file.fd, bytes, fresh);
+    if (file.get() < 0) return errno_error(errno, "failed to create " + fresh);
+    ::fchmod(file.get(), mode);  // whatever the umask is
+    written = write_and_sync(file.get(), bytes, fresh);
   }
   if (written && ::rename(fresh.c_str(), path.c_str()) != 0) {
     written = errno_error(errno, "failed to rename " + fresh + " to " + path);
@@ -65,8 +60,8 @@ Result<void> write_file(const std::string& path, std::string_view bytes, mode_t 
     return written;
   }
   const std::string parent = target.parent_path().empty() ? "." : target.parent_path().string();
-  const File directory{::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
-  if (directory.fd >= 0) ::fsync(directory.fd);  // the rename itself
+  const UniqueFd directory{::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
+  if (directory.get() >= 0) ::fsync(directory.get());  // the rename itself
   return {};
 }
 
@@ -81,12 +76,12 @@ Result<void> write_public(const std::string& path, std::string_view bytes) {
 }
 
 Result<std::string> read(const std::string& path) {
-  const File file{::open(path.c_str(), O_RDONLY | O_CLOEXEC)};
-  if (file.fd < 0) return errno_error(errno, "failed to open " + path);
+  const UniqueFd file{::open(path.c_str(), O_RDONLY | O_CLOEXEC)};
+  if (file.get() < 0) return errno_error(errno, "failed to open " + path);
   std::string out;
   char buffer[16 * 1024];
   for (;;) {
-    const ssize_t n = ::read(file.fd, buffer, sizeof buffer);
+    const ssize_t n = ::read(file.get(), buffer, sizeof buffer);
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) return errno_error(errno, "failed to read " + path);
     if (n == 0) return out;

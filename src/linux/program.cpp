@@ -12,40 +12,24 @@
 #include <csignal>
 #include <utility>
 
+#include "skiff/base/unique_fd.hpp"
+
 namespace skiff::sys {
 namespace {
 
-class Descriptor {
- public:
-  explicit Descriptor(int fd = -1) : fd_(fd) {}
-  Descriptor(Descriptor&& other) noexcept : fd_(std::exchange(other.fd_, -1)) {}
-  Descriptor& operator=(Descriptor&& other) noexcept {
-    std::swap(fd_, other.fd_);
-    return *this;
-  }
-  ~Descriptor() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  int get() const { return fd_; }
-  void reset() { *this = Descriptor(); }
-
- private:
-  int fd_;
-};
-
 struct Pipe {
-  Descriptor out, in;
+  UniqueFd out, in;
 };
 
 Result<Pipe> make_pipe() {
   int ends[2];
   if (::pipe2(ends, O_CLOEXEC) != 0) return errno_error(errno, "pipe");
-  return Pipe{Descriptor(ends[0]), Descriptor(ends[1])};
+  return Pipe{UniqueFd(ends[0]), UniqueFd(ends[1])};
 }
 
 // A file in memory: a program that never reads its input cannot hold us up.
-Result<Descriptor> file_with(const std::string& text) {
-  Descriptor file(::memfd_create("input", MFD_CLOEXEC));
+Result<UniqueFd> file_with(const std::string& text) {
+  UniqueFd file(::memfd_create("input", MFD_CLOEXEC));
   if (file.get() < 0) return errno_error(errno, "memfd_create");
   std::size_t done = 0;
   while (done < text.size()) {
@@ -134,7 +118,7 @@ Result<void> collect(const Program& program, const Pipe& output, const Pipe& err
 }  // namespace
 
 Result<ProgramResult> run_program(const Program& program) {
-  SKIFF_TRY(const Descriptor input, file_with(program.input));
+  SKIFF_TRY(const UniqueFd input, file_with(program.input));
   SKIFF_TRY(Pipe output, make_pipe());
   SKIFF_TRY(Pipe errors, make_pipe());
   SKIFF_TRY(const pid_t pid, start(program, input.get(), output.in.get(), errors.in.get()));

@@ -8,15 +8,11 @@
 
 namespace skiff::s3 {
 
-File::~File() {
-  if (fd_ >= 0) ::close(fd_);
-}
-
 Result<void> File::open(const std::string& path) {
   path_ = path;
-  fd_ = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  fd_.reset(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   struct stat about {};
-  if (fd_ < 0 || ::fstat(fd_, &about) != 0) return errno_error(errno, "failed to read " + path);
+  if (!fd_ || ::fstat(fd_.get(), &about) != 0) return errno_error(errno, "failed to read " + path);
   size_ = static_cast<std::uint64_t>(about.st_size);
   return {};
 }
@@ -25,9 +21,9 @@ Result<void> File::resume(const std::string& path, std::uint64_t from) {
   path_ = path;
   if (from == 0) ::unlink(path.c_str());  // its mode may be another
   const int fresh = from == 0 ? O_CREAT | O_EXCL : 0;
-  fd_ = ::open(path.c_str(), O_WRONLY | O_CLOEXEC | fresh, 0600);
+  fd_.reset(::open(path.c_str(), O_WRONLY | O_CLOEXEC | fresh, 0600));
   const auto at = static_cast<off_t>(from);
-  if (fd_ < 0 || ::ftruncate(fd_, at) != 0 || ::lseek(fd_, at, SEEK_SET) != at) {
+  if (!fd_ || ::ftruncate(fd_.get(), at) != 0 || ::lseek(fd_.get(), at, SEEK_SET) != at) {
     return errno_error(errno, "failed to write " + path);
   }
   return {};
@@ -38,7 +34,7 @@ Result<std::string> File::read(std::uint64_t from, std::size_t bytes) const {
   std::size_t have = 0;
   while (have < bytes) {
     const ssize_t n =
-        ::pread(fd_, out.data() + have, bytes - have, static_cast<off_t>(from + have));
+        ::pread(fd_.get(), out.data() + have, bytes - have, static_cast<off_t>(from + have));
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) return errno_error(errno, "failed to read " + path_);
     if (n == 0) return Error{Code::conflict, path_ + " was truncated while being read"};
@@ -49,7 +45,7 @@ Result<std::string> File::read(std::uint64_t from, std::size_t bytes) const {
 
 Result<void> File::append(std::string_view bytes) {
   while (!bytes.empty()) {
-    const ssize_t n = ::write(fd_, bytes.data(), bytes.size());
+    const ssize_t n = ::write(fd_.get(), bytes.data(), bytes.size());
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) return errno_error(errno, "failed to write " + path_);
     bytes.remove_prefix(static_cast<std::size_t>(n));
@@ -58,7 +54,7 @@ Result<void> File::append(std::string_view bytes) {
 }
 
 Result<void> File::sync() {
-  return ::fsync(fd_) == 0 ? Result<void>() : errno_error(errno, "failed to write " + path_);
+  return ::fsync(fd_.get()) == 0 ? Result<void>() : errno_error(errno, "failed to write " + path_);
 }
 
 }  // namespace skiff::s3

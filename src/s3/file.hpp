@@ -6,16 +6,12 @@
 #include <string_view>
 
 #include "skiff/base/result.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::s3 {
 
 class File {
  public:
-  File() = default;
-  ~File();
-  File(const File&) = delete;
-  File& operator=(const File&) = delete;
-
   Result<void> open(const std::string& path);  // to read
   // Opens for writing at offset `from`, with mode 0600. With 0, the file is recreated.
   Result<void> resume(const std::string& path, std::uint64_t from);
@@ -27,7 +23,7 @@ class File {
 
  private:
   std::string path_;
-  int fd_ = -1;
+  UniqueFd fd_;
   std::uint64_t size_ = 0;
 };
 

@@ -26,16 +26,15 @@ std::string escaped(std::string_view text) {
   return out;
 }
 
-AccessLog::~AccessLog() { write_to(-1); }
+AccessLog::~AccessLog() { flush(); }
 
 void AccessLog::write_to(int fd) {
   flush();
-  if (fd_ >= 0) ::close(fd_);
-  fd_ = fd;
+  fd_.reset(fd);
 }
 
 void AccessLog::add(const AccessLogEntry& v) {
-  if (fd_ < 0) return;
+  if (!fd_) return;
   const double seconds = std::chrono::duration<double>(env_.clock->now() - v.begun).count();
   lines_ += fmt::format("{} - - [{}] \"{} {} HTTP/{}\" {} {} \"{}\" \"{}\" {:.3f} {} {} {}\n",
                         or_dash(v.peer), format_time(env_.clock->wall()), escaped(v.method),
@@ -60,8 +59,8 @@ Task<void> AccessLog::run() {
 
 // A full disk costs lines, not requests.
 void AccessLog::flush() {
-  if (fd_ >= 0 && !lines_.empty()) {
-    [[maybe_unused]] const ssize_t written = ::write(fd_, lines_.data(), lines_.size());
+  if (fd_ && !lines_.empty()) {
+    [[maybe_unused]] const ssize_t written = ::write(fd_.get(), lines_.data(), lines_.size());
   }
   lines_.clear();
 }

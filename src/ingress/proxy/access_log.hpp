@@ -5,6 +5,7 @@
 #include <string>
 
 #include "skiff/base/env.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/http/message.hpp"
 
 namespace skiff::ingress {
@@ -34,7 +35,7 @@ class AccessLog {
 
  private:
   Env env_;
-  int fd_ = -1;
+  UniqueFd fd_;
   std::string lines_;
   Signal something_;
 };

@@ -5,20 +5,13 @@
 #include <cerrno>
 
 #include "skiff/api/value.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
 constexpr std::string_view kLayers = "/images/layers/";
 constexpr std::size_t kChunkBytes = 1U << 20U;
-
-struct OpenFile {
-  int fd;
-  explicit OpenFile(int f) : fd(f) {}
-  OpenFile(const OpenFile&) = delete;
-  OpenFile& operator=(const OpenFile&) = delete;
-  ~OpenFile() { ::close(fd); }
-};
 
 // Empty at the end.
 Result<std::string> read_piece(int fd, off_t from) {
@@ -72,14 +65,14 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageStore* images, http:
     exchange->respond(http::Response::text(404, opened.error().message + "\n"));
     co_return;
   }
-  const OpenFile file(*opened);
+  const UniqueFd file(*opened);
   off_t from = 0;
   const std::string_view wanted = request.query.get("from");
   std::from_chars(wanted.data(), wanted.data() + wanted.size(), from);
   http::Response head = http::Response::make(from == 0 ? 200 : 206, "application/octet-stream", {});
   if (!co_await exchange->start(std::move(head))) co_return;
   for (;;) {
-    auto read = [fd = file.fd, from] { return read_piece(fd, from); };
+    auto read = [fd = file.get(), from] { return read_piece(fd, from); };
     auto piece = co_await blocking->run(std::move(read));
     if (!piece) {
       exchange->abort();

@@ -8,6 +8,8 @@
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <filesystem>
 
+#include "skiff/base/unique_fd.hpp"
+
 namespace skiff::kubelet {
 namespace {
 
@@ -122,24 +124,6 @@ std::int64_t tail_offset(int fd, std::int64_t lines) {
   return 0;
 }
 
-class Fd {
- public:
-  explicit Fd(int fd = -1) : fd_(fd) {}
-  Fd(Fd&& o) noexcept : fd_(std::exchange(o.fd_, -1)) {}
-  Fd& operator=(Fd&& o) noexcept {
-    std::swap(fd_, o.fd_);
-    return *this;
-  }
-  ~Fd() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  int get() const { return fd_; }
-  int release() { return std::exchange(fd_, -1); }
-
- private:
-  int fd_;
-};
-
 // Waits for writes to, or renames in, the log's directory.
 class DirectoryWatch {
  public:
@@ -171,7 +155,7 @@ bool was_rotated(int fd, const std::string& path) {
 }  // namespace
 
 std::string log_tail(const std::string& path, std::size_t lines, std::size_t bytes) {
-  const Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (fd.get() < 0) return "";
   std::int64_t offset = tail_offset(fd.get(), static_cast<std::int64_t>(lines));
   Formatter formatter(LogOptions{});
@@ -198,7 +182,7 @@ Task<Result<void>> read_log(Env env, std::string path, LogOptions options,
   // A tail is taken from the newest file alone, as upstream does.
   if (options.tail_lines) files.erase(files.begin(), files.end() - 1);
   for (std::size_t i = 0; i < files.size();) {
-    Fd fd(::open(files[i].c_str(), O_RDONLY | O_CLOEXEC));
+    UniqueFd fd(::open(files[i].c_str(), O_RDONLY | O_CLOEXEC));
     const bool newest = i + 1 == files.size();
     if (fd.get() < 0 && (!newest || !options.follow)) {
       ++i;
@@ -224,7 +208,7 @@ Task<Result<void>> read_log(Env env, std::string path, LogOptions options,
       }
       if (!newest || !options.follow || !alive) break;
       if (fd.get() < 0 || was_rotated(fd.get(), path)) {
-        fd = Fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+        fd = UniqueFd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
         offset = 0;
         if (fd.get() >= 0) continue;
       }

@@ -11,6 +11,8 @@
 #include <cerrno>
 #include <cstring>
 
+#include "skiff/base/unique_fd.hpp"
+
 namespace skiff::netlink {
 namespace {
 
@@ -124,9 +126,6 @@ std::string extended_text(const nlmsghdr& head, ByteView payload) {
 class KernelSocket final : public Socket {
  public:
   explicit KernelSocket(int fd) noexcept : fd_(fd), buffer_(64U << 10U) {}
-  KernelSocket(const KernelSocket&) = delete;
-  KernelSocket& operator=(const KernelSocket&) = delete;
-  ~KernelSocket() override { ::close(fd_); }
 
   Result<Reply> exchange(ByteView request, Until until) override {
     drain();
@@ -151,7 +150,7 @@ class KernelSocket final : public Socket {
  private:
   // Late answers of an exchange that failed half-way must not be taken for this one's.
   void drain() {
-    while (::recv(fd_, buffer_.data(), buffer_.size(), MSG_DONTWAIT | MSG_TRUNC) > 0) {
+    while (::recv(fd_.get(), buffer_.data(), buffer_.size(), MSG_DONTWAIT | MSG_TRUNC) > 0) {
     }
   }
 
@@ -159,24 +158,24 @@ class KernelSocket final : public Socket {
     // The whole request is one datagram, and the kernel wants it within the send buffer.
     if (request.size() > send_buffer_) {
       const auto wanted = static_cast<int>(request.size() + request.size() / 8 + 4096);
-      if (::setsockopt(fd_, SOL_SOCKET, SO_SNDBUFFORCE, &wanted, sizeof wanted) != 0) {
-        ::setsockopt(fd_, SOL_SOCKET, SO_SNDBUF, &wanted, sizeof wanted);
+      if (::setsockopt(fd_.get(), SOL_SOCKET, SO_SNDBUFFORCE, &wanted, sizeof wanted) != 0) {
+        ::setsockopt(fd_.get(), SOL_SOCKET, SO_SNDBUF, &wanted, sizeof wanted);
       }
       send_buffer_ = request.size();
     }
-    while (::send(fd_, request.data(), request.size(), 0) < 0) {
+    while (::send(fd_.get(), request.data(), request.size(), 0) < 0) {
       if (errno != EINTR) return errno_error(errno, "failed to write to netlink");
     }
     return {};
   }
 
   ssize_t receive(int flags) {
-    const ssize_t size = ::recv(fd_, buffer_.data(), 0, MSG_PEEK | MSG_TRUNC | flags);
+    const ssize_t size = ::recv(fd_.get(), buffer_.data(), 0, MSG_PEEK | MSG_TRUNC | flags);
     if (size < 0) return size;
     if (static_cast<std::size_t>(size) > buffer_.size()) {
       buffer_.resize(static_cast<std::size_t>(size));
     }
-    return ::recv(fd_, buffer_.data(), buffer_.size(), flags);
+    return ::recv(fd_.get(), buffer_.data(), buffer_.size(), flags);
   }
 
   // True when the conversation is over.
@@ -208,7 +207,7 @@ class KernelSocket final : public Socket {
                : "";
   }
 
-  int fd_;
+  UniqueFd fd_;
   std::size_t send_buffer_ = 32U << 10U;
   Bytes buffer_;
 };

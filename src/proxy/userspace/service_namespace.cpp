@@ -70,8 +70,6 @@ Result<std::unique_ptr<ServiceNamespace>> ServiceNamespace::make(bool v4, bool v
   return space;
 }
 
-ServiceNamespace::~ServiceNamespace() { ::close(fd_); }
-
 bool ServiceNamespace::passes() const {
   auto outside = Route::open();
   auto inside = Route::open(path());
@@ -81,7 +79,7 @@ bool ServiceNamespace::passes() const {
   return !outer || !inner || (outer->running && inner->running);
 }
 
-std::string ServiceNamespace::path() const { return fmt::format("/proc/self/fd/{}", fd_); }
+std::string ServiceNamespace::path() const { return fmt::format("/proc/self/fd/{}", fd_.get()); }
 
 Result<void> ServiceNamespace::connect(bool v4, bool v6) {
   SKIFF_TRY(Route outside, Route::open());
@@ -91,7 +89,7 @@ Result<void> ServiceNamespace::connect(bool v4, bool v6) {
   netlink::VethPair pair;
   pair.name = kOuter;
   pair.peer_name = kInner;
-  pair.peer_netns = fd_;
+  pair.peer_netns = fd_.get();
   SKIFF_CHECK(outside.add_veth(pair));
   SKIFF_TRY(const auto outer, outside.link(kOuter));
   SKIFF_TRY(Route inside, Route::open(path()));

@@ -10,6 +10,7 @@
 #include <string>
 
 #include "skiff/base/result.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/linux/netlink.hpp"
 #include "skiff/linux/ranges.hpp"
 
@@ -23,7 +24,6 @@ class ServiceNamespace {
   static Result<std::unique_ptr<ServiceNamespace>> make(bool v4, bool v6);
   ServiceNamespace(const ServiceNamespace&) = delete;
   ServiceNamespace& operator=(const ServiceNamespace&) = delete;
-  ~ServiceNamespace();
 
   // Assigns exactly these addresses.
   Result<void> hold(const std::set<netlink::IpAddress>& addresses);
@@ -40,7 +40,7 @@ class ServiceNamespace {
   Result<void> change(netlink::Route& inside, netlink::Route& outside,
                       const netlink::IpAddress& address, bool held) const;
 
-  int fd_;
+  UniqueFd fd_;
   int outer_ = 0, inner_ = 0;  // the link's ends
   std::set<netlink::IpAddress> held_;
 };

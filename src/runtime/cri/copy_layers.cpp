@@ -19,8 +19,8 @@ constexpr std::size_t copy_chunk = 16U << 20U;
 Error failed(const std::string& path) { return errno_error(errno, "failed to copy " + path); }
 
 Result<void> copy_file(const std::string& from, const std::string& to, const struct stat& st) {
-  OwnedFd in(::open(from.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
-  OwnedFd out(::open(to.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, st.st_mode & 0777U));
+  UniqueFd in(::open(from.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
+  UniqueFd out(::open(to.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, st.st_mode & 0777U));
   if (!in || !out) return failed(from);
   while (true) {
     ssize_t n = ::copy_file_range(in.get(), nullptr, out.get(), nullptr, copy_chunk, 0);

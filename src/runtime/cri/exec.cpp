@@ -19,26 +19,26 @@ using protocol::Tag;
 using protocol::Type;
 
 struct Pipe {
-  OwnedFd read;
-  OwnedFd write;
+  UniqueFd read;
+  UniqueFd write;
 };
 
 Result<Pipe> make_pipe() {
   int fds[2];
   if (::pipe2(fds, O_CLOEXEC) < 0) return errno_error(errno, "pipe");
   Pipe pipe;
-  pipe.read = OwnedFd(fds[0]);
-  pipe.write = OwnedFd(fds[1]);
+  pipe.read = UniqueFd(fds[0]);
+  pipe.write = UniqueFd(fds[1]);
   return pipe;
 }
 
-void set_nonblocking(const OwnedFd& fd) {
+void set_nonblocking(const UniqueFd& fd) {
   if (fd) ::fcntl(fd.get(), F_SETFL, ::fcntl(fd.get(), F_GETFL) | O_NONBLOCK);
 }
 
 // One output stream of exec_sync: kept up to a limit, read to the end in any case.
 struct CapturedOutput {
-  CapturedOutput(skiff::Executor executor, OwnedFd fd, std::size_t keep)
+  CapturedOutput(skiff::Executor executor, UniqueFd fd, std::size_t keep)
       : descriptor(executor, fd.release()), limit(keep) {
     descriptor.non_blocking(true);
   }
@@ -114,7 +114,7 @@ class StreamImpl : public Stream {
     if (::ioctl(terminal.get(), TIOCSWINSZ, &w) < 0) return errno_error(errno, "TIOCSWINSZ");
     return {};
   }
-  OwnedFd in, out, err, terminal;
+  UniqueFd in, out, err, terminal;
 };
 
 class ExecStream final : public StreamImpl {
@@ -150,7 +150,7 @@ class AttachStream final : public StreamImpl {
 
 Task<Result<RuntimeImpl::Started>> RuntimeImpl::start_exec(ContainerPtr c,
                                                            std::vector<std::string> command,
-                                                           bool tty, std::vector<OwnedFd> stdio) {
+                                                           bool tty, std::vector<UniqueFd> stdio) {
   if (command.empty()) co_return Error{Code::invalid, "exec: no command"};
   auto owner = find_sandbox(c->status.sandbox_id);
   if (!owner) co_return owner.error();
@@ -194,8 +194,8 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   if (!found) co_return found.error();
   SKIFF_CO_TRY(Pipe out, make_pipe());
   SKIFF_CO_TRY(Pipe err, make_pipe());
-  OwnedFd null(::open("/dev/null", O_RDONLY | O_CLOEXEC));
-  std::vector<OwnedFd> stdio;
+  UniqueFd null(::open("/dev/null", O_RDONLY | O_CLOEXEC));
+  std::vector<UniqueFd> stdio;
   stdio.push_back(std::move(null));
   stdio.push_back(std::move(out.write));
   stdio.push_back(std::move(err.write));
@@ -245,14 +245,14 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
   Pipe in;
   Pipe out;
   Pipe err;
-  std::vector<OwnedFd> stdio;
+  std::vector<UniqueFd> stdio;
   if (!request.tty) {
     SKIFF_CO_TRY(out, make_pipe());
     SKIFF_CO_TRY(err, make_pipe());
     if (request.stdin_open) {
       SKIFF_CO_TRY(in, make_pipe());
     } else {
-      in.read = OwnedFd(::open("/dev/null", O_RDONLY | O_CLOEXEC));
+      in.read = UniqueFd(::open("/dev/null", O_RDONLY | O_CLOEXEC));
     }
     stdio.push_back(std::move(in.read));
     stdio.push_back(std::move(out.write));
@@ -265,9 +265,9 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
   if (request.tty) {
     stream->terminal = std::move(started->terminal);
     set_nonblocking(stream->terminal);
-    stream->out = OwnedFd(::fcntl(stream->terminal.get(), F_DUPFD_CLOEXEC, 3));
+    stream->out = UniqueFd(::fcntl(stream->terminal.get(), F_DUPFD_CLOEXEC, 3));
     if (request.stdin_open) {
-      stream->in = OwnedFd(::fcntl(stream->terminal.get(), F_DUPFD_CLOEXEC, 3));
+      stream->in = UniqueFd(::fcntl(stream->terminal.get(), F_DUPFD_CLOEXEC, 3));
     }
   } else {
     stream->in = std::move(in.write);
@@ -292,7 +292,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id) {
   const bool tty = c->status.config.tty;
   SKIFF_CO_TRY(Pipe out, make_pipe());
   SKIFF_CO_TRY(Pipe err, make_pipe());
-  std::vector<OwnedFd> sinks;
+  std::vector<UniqueFd> sinks;
   sinks.push_back(std::move(out.write));
   if (!tty) sinks.push_back(std::move(err.write));
   auto request = shim->next_request();
@@ -309,7 +309,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id) {
   }
   auto& received = (*response)->descriptors;
   if (!received.empty()) {
-    if (tty) stream->terminal = OwnedFd(::fcntl(received.front().get(), F_DUPFD_CLOEXEC, 3));
+    if (tty) stream->terminal = UniqueFd(::fcntl(received.front().get(), F_DUPFD_CLOEXEC, 3));
     if (c->status.config.stdin_open) stream->in = std::move(received.front());
     set_nonblocking(stream->in);
   }

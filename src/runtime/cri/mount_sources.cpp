@@ -25,13 +25,13 @@ int open_or_create(int root, const std::string& path, mode_t mode) {
   if (fd != -ENOENT) return fd;
   auto slash = path.rfind('/');
   std::string name = slash == std::string::npos ? path : path.substr(slash + 1);
-  OwnedFd above(slash == std::string::npos ? ::fcntl(root, F_DUPFD_CLOEXEC, 3)
-                                           : open_or_create(root, path.substr(0, slash), mode));
+  UniqueFd above(slash == std::string::npos ? ::fcntl(root, F_DUPFD_CLOEXEC, 3)
+                                            : open_or_create(root, path.substr(0, slash), mode));
   if (!above) return -ENOENT;
   int r = sys::real_system().make_directory_at(above.get(), name.c_str(), mode);
   if (r < 0 && r != -EEXIST) return r;
   if (r == 0) {  // the umask has taken away what pods need that do not run as root
-    const OwnedFd created(
+    const UniqueFd created(
         ::openat(above.get(), name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
     if (!created || ::fchmod(created.get(), mode) != 0) return -errno;
   }
@@ -47,13 +47,13 @@ Result<std::string> resolve_sub_path(const Mount& m) {
   };
   std::string sub = m.sub_path;
   while (sub.ends_with('/')) sub.pop_back();
-  OwnedFd root(::open(m.host_path.c_str(), O_PATH | O_CLOEXEC));
+  UniqueFd root(::open(m.host_path.c_str(), O_PATH | O_CLOEXEC));
   if (!root) return errno_error(errno, "volume " + m.host_path);
   struct stat st;
   mode_t mode = ::fstat(root.get(), &st) == 0 ? st.st_mode & 03777U : 0750U;
   int opened = open_or_create(root.get(), sub, mode);
   if (opened < 0) return failed(opened);
-  OwnedFd fd(opened);
+  UniqueFd fd(opened);
   std::string canonical;
   int r = sys::real_system().read_link(
       AT_FDCWD, ("/proc/self/fd/" + std::to_string(fd.get())).c_str(), canonical);

@@ -140,10 +140,10 @@ class RuntimeImpl final : public Runtime {
     std::shared_ptr<ShimClient> shim;
     std::string exec_id;
     std::shared_ptr<ShimClient::ExecExit> end;
-    OwnedFd terminal;
+    UniqueFd terminal;
   };
   Task<Result<Started>> start_exec(ContainerPtr container, std::vector<std::string> command,
-                                   bool tty, std::vector<OwnedFd> stdio);
+                                   bool tty, std::vector<UniqueFd> stdio);
 
   Result<SandboxPtr> find_sandbox(const std::string& id) const;
   Result<ContainerPtr> find_container(const std::string& id) const;

@@ -18,18 +18,6 @@ constexpr std::size_t max_queued = 16U << 20U;
 
 }  // namespace
 
-OwnedFd& OwnedFd::operator=(OwnedFd&& other) noexcept {
-  if (this != &other) {
-    reset();
-    fd_ = other.release();
-  }
-  return *this;
-}
-
-void OwnedFd::reset() noexcept {
-  if (fd_ >= 0) ::close(std::exchange(fd_, -1));
-}
-
 ShimClient::ShimClient(Executor executor)
     : executor_(executor), socket_(executor), writer_(executor) {}
 
@@ -37,13 +25,13 @@ ShimClient::~ShimClient() = default;
 
 Result<void> ShimClient::connect(const std::string& directory) {
   // By way of a descriptor: the address of a socket is short, a state directory may not be.
-  OwnedFd dir(::open(directory.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+  UniqueFd dir(::open(directory.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
   if (!dir) return errno_error(errno, "failed to open " + directory);
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
   std::string path = "/proc/self/fd/" + std::to_string(dir.get()) + "/shim.sock";
   std::memcpy(address.sun_path, path.data(), path.size());
-  OwnedFd fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  UniqueFd fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   if (!fd || ::connect(fd.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) < 0) {
     int error = errno;
     Error e = errno_error(error, "failed to connect to " + directory + "/shim.sock");
@@ -58,7 +46,7 @@ Result<void> ShimClient::connect(const std::string& directory) {
   return {};
 }
 
-void ShimClient::post(std::string frame, std::vector<OwnedFd> descriptors) {
+void ShimClient::post(std::string frame, std::vector<UniqueFd> descriptors) {
   if (!connected_) return;
   queued_ += frame.size();
   if (queued_ > max_queued) return lose();  // a shim that does not read is as good as gone
@@ -116,7 +104,7 @@ bool ShimClient::flush() {
 }
 
 Task<Result<ShimClient::ResponsePtr>> ShimClient::call(std::uint64_t request, std::string frame,
-                                                       std::vector<OwnedFd> descriptors) {
+                                                       std::vector<UniqueFd> descriptors) {
   auto self = shared_from_this();
   auto pending = std::make_shared<Pending>(executor_);
   if (!connected_) co_return Error{Code::unavailable, "the pod's shim has exited"};
@@ -186,7 +174,7 @@ bool ShimClient::receive(const std::function<void(const Message&)>& on_exit) {
     auto outcome = protocol::parse(rest, m, used);
     if (outcome == protocol::Parse::more) break;
     if (outcome == protocol::Parse::damaged || m.descriptors > received_.size()) return false;
-    std::vector<OwnedFd> descriptors;
+    std::vector<UniqueFd> descriptors;
     for (int i = 0; i < m.descriptors; ++i) {
       descriptors.push_back(std::move(received_.front()));
       received_.pop_front();
@@ -203,7 +191,7 @@ bool ShimClient::receive(const std::function<void(const Message&)>& on_exit) {
 }
 
 void ShimClient::dispatch(std::string_view bytes, const Message& m,
-                          std::vector<OwnedFd> descriptors,
+                          std::vector<UniqueFd> descriptors,
                           const std::function<void(const Message&)>& on_exit) {
   if (m.type == Type::exited) {
     if (!m.has(Tag::exec)) return on_exit(m);

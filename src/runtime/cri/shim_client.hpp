@@ -11,25 +11,9 @@
 
 #include "protocol.hpp"
 #include "skiff/base/task.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::runtime {
-
-// A descriptor that closes itself.
-class OwnedFd {
- public:
-  OwnedFd() = default;
-  explicit OwnedFd(int fd) noexcept : fd_(fd) {}
-  OwnedFd(OwnedFd&& other) noexcept : fd_(other.release()) {}
-  OwnedFd& operator=(OwnedFd&& other) noexcept;
-  ~OwnedFd() { reset(); }
-  int get() const noexcept { return fd_; }
-  explicit operator bool() const noexcept { return fd_ >= 0; }
-  int release() noexcept { return std::exchange(fd_, -1); }
-  void reset() noexcept;
-
- private:
-  int fd_ = -1;
-};
 
 class ShimClient : public std::enable_shared_from_this<ShimClient> {
  public:
@@ -37,7 +21,7 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   struct Response {
     std::string bytes;
     protocol::Message message;
-    std::vector<OwnedFd> descriptors;
+    std::vector<UniqueFd> descriptors;
     std::vector<std::shared_ptr<Response>> entries;  // of list
   };
   using ResponsePtr = std::shared_ptr<Response>;
@@ -58,9 +42,9 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   // Sends a request (a finished frame numbered `request`) and waits for its answer. A `failed`
   // answer is an internal error with the shim's words; a lost connection is unavailable.
   Task<Result<ResponsePtr>> call(std::uint64_t request, std::string frame,
-                                 std::vector<OwnedFd> descriptors = {});
+                                 std::vector<UniqueFd> descriptors = {});
   // Sends without waiting; the answer is dropped.
-  void post(std::string frame, std::vector<OwnedFd> descriptors = {});
+  void post(std::string frame, std::vector<UniqueFd> descriptors = {});
 
   // The exit status of an exec process.
   struct ExecExit {
@@ -88,11 +72,11 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   struct Outgoing {
     std::string bytes;
     std::size_t sent = 0;
-    std::vector<OwnedFd> descriptors;
+    std::vector<UniqueFd> descriptors;
   };
   bool receive(const std::function<void(const protocol::Message&)>& on_exit);
   void dispatch(std::string_view bytes, const protocol::Message& m,
-                std::vector<OwnedFd> descriptors,
+                std::vector<UniqueFd> descriptors,
                 const std::function<void(const protocol::Message&)>& on_exit);
   bool flush();  // false when the socket takes no more now
   static Task<void> write_rest(std::shared_ptr<ShimClient> self);
@@ -103,7 +87,7 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   bool connected_ = false;
   std::uint64_t requests_ = 0;
   std::string input_;
-  std::deque<OwnedFd> received_;
+  std::deque<UniqueFd> received_;
   std::deque<Outgoing> output_;
   std::size_t queued_ = 0;
   std::map<std::uint64_t, std::shared_ptr<Pending>> pending_;

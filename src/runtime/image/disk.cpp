@@ -17,28 +17,12 @@
 #include "image/digest.hpp"
 #include "image/layer_stack.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::runtime {
 namespace {
 
 namespace fs = std::filesystem;
-
-// Closes what it holds.
-class Fd {
- public:
-  explicit Fd(int fd) noexcept : fd_(fd) {}
-  Fd(const Fd&) = delete;
-  Fd& operator=(const Fd&) = delete;
-  ~Fd() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  int get() const noexcept { return fd_; }
-  int release() noexcept { return std::exchange(fd_, -1); }
-  explicit operator bool() const noexcept { return fd_ >= 0; }
-
- private:
-  int fd_;
-};
 
 Result<void> write_all(int fd, std::string_view data, const std::string& path) {
   while (!data.empty()) {
@@ -51,7 +35,7 @@ Result<void> write_all(int fd, std::string_view data, const std::string& path) {
 }
 
 Result<std::string> read_file(const std::string& path) {
-  const Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!fd) return errno_error(errno, "failed to read " + path);
   std::string text;
   std::array<char, 65'536> buffer{};
@@ -68,7 +52,7 @@ Result<std::string> read_file(const std::string& path) {
 Result<void> replace_file(const std::string& path, std::string_view content) {
   const std::string temporary = path + ".new";
   {
-    const Fd fd(::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+    const UniqueFd fd(::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
     if (!fd) return errno_error(errno, "failed to write " + temporary);
     SKIFF_CHECK(write_all(fd.get(), content, temporary));
     if (::fsync(fd.get()) != 0) return errno_error(errno, "failed to write " + temporary);
@@ -76,7 +60,7 @@ Result<void> replace_file(const std::string& path, std::string_view content) {
   if (::rename(temporary.c_str(), path.c_str()) != 0) {
     return errno_error(errno, "failed to write " + path);
   }
-  const Fd directory(
+  const UniqueFd directory(
       ::open(fs::path(path).parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!directory || ::fsync(directory.get()) != 0)
     return errno_error(errno, "failed to write " + path);
@@ -198,7 +182,7 @@ Result<bool> ImageDisk::make_directory_layer(const std::vector<std::string>& dif
 Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::string& diff_id,
                                         const std::string& packed,
                                         const UnpackLimits& limits) const {
-  const Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!fd) return errno_error(errno, "failed to read " + path);
   std::vector<char> buffer(256U << 10U);
   const ByteSource source = [&]() -> Result<std::span<const char>> {
@@ -213,7 +197,7 @@ Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::stri
 }
 
 Result<void> ImageDisk::sync() const {
-  const Fd root(::open(root_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  const UniqueFd root(::open(root_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!root || ::syncfs(root.get()) != 0)
     return errno_error(errno, "failed to write the image store");
   return {};
@@ -293,9 +277,9 @@ Result<std::string> ImageDisk::make_builtin(const std::string& hex,
   // A link costs nothing; other file systems and odd modes need a copy (shared blocks if they can).
   if (!usable ||
       ::linkat(AT_FDCWD, executable.c_str(), AT_FDCWD, file.c_str(), AT_SYMLINK_FOLLOW) != 0) {
-    const Fd from(::open(executable.c_str(), O_RDONLY | O_CLOEXEC));
+    const UniqueFd from(::open(executable.c_str(), O_RDONLY | O_CLOEXEC));
     if (!from) return errno_error(errno, "failed to read " + executable);
-    const Fd to(::open(file.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0755));
+    const UniqueFd to(::open(file.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0755));
     if (!to) return errno_error(errno, "failed to write " + file);
     if (::ioctl(to.get(), FICLONE, from.get()) != 0) {
       for (off_t done = 0; done < s.st_size;) {
@@ -318,7 +302,7 @@ std::vector<std::string> ImageDisk::builtins() const { return names_in(root_ + "
 
 Result<int> ImageDisk::spool(int fd) const {
   std::string path = root_ + "/ingest/spool-XXXXXX";
-  Fd file(::mkostemp(path.data(), O_CLOEXEC));
+  UniqueFd file(::mkostemp(path.data(), O_CLOEXEC));
   if (!file) return errno_error(errno, "failed to create a temporary file in " + root_ + "/ingest");
   ::unlink(path.c_str());
   std::vector<char> buffer(256U << 10U);

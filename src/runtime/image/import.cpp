@@ -8,6 +8,7 @@
 #include "image/archive.hpp"
 #include "image/state.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -63,14 +64,8 @@ Result<std::vector<NewLayer>> unpack_missing(ImageArchive& archive, const ImageD
 
 // A descriptor of the archive's own that can be read twice; closed by the last owner.
 struct OpenArchive {
-  int fd = -1;
+  UniqueFd fd;
   std::optional<ImageArchive> archive;
-  OpenArchive() = default;
-  OpenArchive(const OpenArchive&) = delete;
-  OpenArchive& operator=(const OpenArchive&) = delete;
-  ~OpenArchive() {
-    if (fd >= 0) ::close(fd);
-  }
 };
 
 Result<std::shared_ptr<OpenArchive>> open_archive(int fd, const ImageDisk& disk,
@@ -78,12 +73,13 @@ Result<std::shared_ptr<OpenArchive>> open_archive(int fd, const ImageDisk& disk,
                                                   const std::string& architecture) {
   auto open = std::make_shared<OpenArchive>();
   if (::lseek(fd, 0, SEEK_CUR) < 0) {
-    SKIFF_TRY(open->fd, disk.spool(fd));
+    SKIFF_TRY(const int copy, disk.spool(fd));
+    open->fd.reset(copy);
   } else {
-    open->fd = ::fcntl(fd, F_DUPFD_CLOEXEC, 0);
-    if (open->fd < 0) return errno_error(errno, "failed to read the archive");
+    open->fd.reset(::fcntl(fd, F_DUPFD_CLOEXEC, 0));
+    if (!open->fd) return errno_error(errno, "failed to read the archive");
   }
-  SKIFF_TRY(auto archive, ImageArchive::open(open->fd, limits, architecture));
+  SKIFF_TRY(auto archive, ImageArchive::open(open->fd.get(), limits, architecture));
   open->archive.emplace(std::move(archive));
   return open;
 }
@@ -160,12 +156,8 @@ Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, st
   };
   const auto fd = co_await state->env.blocking->run(std::move(open));
   if (!fd) co_return fd.error();
-  struct Closer {
-    int fd;
-    ~Closer() { ::close(fd); }
-  };
-  const Closer closer{*fd};
-  auto images = co_await state->import_fd(*fd, std::move(name));
+  const UniqueFd file(*fd);
+  auto images = co_await state->import_fd(file.get(), std::move(name));
   if (!images) co_return annotate(images.error(), path);
   co_return std::move(images);
 }

@@ -24,15 +24,15 @@ using protocol::Type;
 constexpr int start_error_code = 128;  // what CRI runtimes report for a container that never ran
 
 struct Pipe {
-  Fd read;
-  Fd write;
+  UniqueFd read;
+  UniqueFd write;
 };
 
 bool make_pipe(Pipe& pipe, bool read_nonblocking) {
   int fds[2];
   if (::pipe2(fds, O_CLOEXEC) < 0) return false;
-  pipe.read = Fd(fds[0]);
-  pipe.write = Fd(fds[1]);
+  pipe.read = UniqueFd(fds[0]);
+  pipe.write = UniqueFd(fds[1]);
   if (read_nonblocking) ::fcntl(fds[0], F_SETFL, O_NONBLOCK);
   return true;
 }
@@ -43,8 +43,8 @@ class PidNamespaceScope {
   explicit PidNamespaceScope(const std::string& path) {
     if (path.empty()) return;
     auto& system = sys::real_system();
-    own_ = Fd(system.open_at(AT_FDCWD, "/proc/self/ns/pid", O_RDONLY, 0, 0));
-    Fd other(system.open_at(AT_FDCWD, path.c_str(), O_RDONLY, 0, 0));
+    own_ = UniqueFd(system.open_at(AT_FDCWD, "/proc/self/ns/pid", O_RDONLY, 0, 0));
+    UniqueFd other(system.open_at(AT_FDCWD, path.c_str(), O_RDONLY, 0, 0));
     error_ = !own_ || !other ? -ESRCH : system.setns(other.get(), CLONE_NEWPID);
   }
   ~PidNamespaceScope() {
@@ -55,7 +55,7 @@ class PidNamespaceScope {
   int error() const noexcept { return error_; }
 
  private:
-  Fd own_;
+  UniqueFd own_;
   int error_ = 0;
 };
 
@@ -68,15 +68,15 @@ bool oom_killed(const std::string& file) {
 
 }  // namespace
 
-pid_t Shim::fork_process(const Launch& launch, Fd& report) {
+pid_t Shim::fork_process(const Launch& launch, UniqueFd& report) {
   int pair[2];
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) < 0) return -errno;
-  report = Fd(pair[0]);
-  Fd far_end(pair[1]);
+  report = UniqueFd(pair[0]);
+  UniqueFd far_end(pair[1]);
   auto& system = sys::real_system();
-  Fd cgroup;
+  UniqueFd cgroup;
   if (!launch.cgroup_directory.empty()) {
-    cgroup = Fd(system.open_at(AT_FDCWD, launch.cgroup_directory.c_str(), O_PATH, 0, 0));
+    cgroup = UniqueFd(system.open_at(AT_FDCWD, launch.cgroup_directory.c_str(), O_PATH, 0, 0));
     if (!cgroup) return -ENOENT;
   }
   PidNamespaceScope scope(launch.pid_namespace);
@@ -145,7 +145,7 @@ void Shim::start(Client& client, const Message& m) {
   launch.stdio[0] = in.read.get();
   launch.stdio[1] = out.write.get();
   launch.stdio[2] = err.write.get();
-  Fd report;
+  UniqueFd report;
   c.pid = fork_process(launch, report);
   if (c.pid < 0) {
     r = std::exchange(c.pid, 0);
@@ -157,7 +157,7 @@ void Shim::start(Client& client, const Message& m) {
   if (!tty) watch_streams(c, std::move(out.read), std::move(err.read));
 }
 
-void Shim::watch_streams(Container& c, Fd out, Fd err) {
+void Shim::watch_streams(Container& c, UniqueFd out, UniqueFd err) {
   c.out = std::make_unique<Output>(*this, c, std::move(out), "stdout");
   loop_.watch(c.out->fd(), *c.out);
   if (!err) return;
@@ -165,7 +165,7 @@ void Shim::watch_streams(Container& c, Fd out, Fd err) {
   loop_.watch(c.err->fd(), *c.err);
 }
 
-void Shim::exec(Client& client, const Message& m, std::vector<Fd> descriptors) {
+void Shim::exec(Client& client, const Message& m, std::vector<UniqueFd> descriptors) {
   Container* c = find(m.text(Tag::container));
   if (!c || c->state != State::running) {
     return client.fail(m.request, "the container is not running");
@@ -180,13 +180,13 @@ void Shim::exec(Client& client, const Message& m, std::vector<Fd> descriptors) {
   launch.clone_flags = m.number(Tag::clone_flags);
   launch.cgroup_directory = m.text(Tag::cgroup_directory);
   launch.pid_namespace = "/proc/" + std::to_string(c->pid) + "/ns/pid";
-  Fd root(sys::real_system().pidfd_open(c->pid));
+  UniqueFd root(sys::real_system().pidfd_open(c->pid));
   launch.root = root.get();
   launch.steps = m.text(Tag::steps);
   for (std::size_t i = 0; i < descriptors.size() && i < 3; ++i) {
     launch.stdio[i] = descriptors[i].get();
   }
-  Fd report;
+  UniqueFd report;
   e.pid = fork_process(launch, report);
   if (e.pid < 0) {
     int r = std::exchange(e.pid, 0);
@@ -202,7 +202,7 @@ void Shim::launched(Container* c, Exec* e) {
     e->launched = true;
     Frame frame(Type::ok, e->request, e->terminal ? 1 : 0);
     frame.put(Tag::pid, static_cast<std::uint64_t>(e->pid));
-    std::vector<Fd> descriptors;
+    std::vector<UniqueFd> descriptors;
     if (e->terminal) descriptors.push_back(std::move(e->terminal));
     if (e->client) e->client->send(frame.finish(), std::move(descriptors));
     return;
@@ -210,7 +210,7 @@ void Shim::launched(Container* c, Exec* e) {
   c->report.reset();
   if (c->terminal) {
     ::fcntl(c->terminal.get(), F_SETFL, O_NONBLOCK);
-    watch_streams(*c, Fd(c->terminal.get()), Fd());
+    watch_streams(*c, UniqueFd(c->terminal.get()), UniqueFd());
   }
   c->state = State::running;
   c->started_at = wall_nanoseconds();
@@ -284,7 +284,7 @@ void Shim::finish(Container& c) {
   c.err.reset();
   c.log.reset();
   if (!written) return;
-  Fd fd(::open(file.c_str(), O_RDONLY | O_CLOEXEC));
+  UniqueFd fd(::open(file.c_str(), O_RDONLY | O_CLOEXEC));
   if (fd) ::fdatasync(fd.get());
 }
 
@@ -316,7 +316,7 @@ bool Shim::write_record(const Container& c, const char* name, bool ended) const 
   text += "\n";
   std::string path = c.directory + "/" + name;
   std::string temporary = path + ".tmp";
-  Fd fd(::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+  UniqueFd fd(::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
   if (!fd) return false;
   if (::write(fd.get(), text.data(), text.size()) != static_cast<ssize_t>(text.size()))
     return false;

@@ -27,11 +27,6 @@ std::int64_t read_clock(clockid_t id) noexcept {
 std::int64_t wall_nanoseconds() noexcept { return read_clock(CLOCK_REALTIME); }
 std::int64_t monotonic_nanoseconds() noexcept { return read_clock(CLOCK_MONOTONIC); }
 
-void Fd::reset(int fd) noexcept {
-  if (fd_ >= 0) ::close(fd_);
-  fd_ = fd;
-}
-
 Loop::Loop() : epoll_(::epoll_create1(EPOLL_CLOEXEC)) {}
 
 void Loop::watch(int fd, Watcher& watcher, bool writable) {
@@ -116,7 +111,7 @@ void Client::handle_input() {
       dead_ = true;
       return;
     }
-    std::vector<Fd> descriptors;
+    std::vector<UniqueFd> descriptors;
     for (int i = 0; i < m.descriptors; ++i) {
       descriptors.push_back(std::move(received_.front()));
       received_.pop_front();
@@ -131,7 +126,7 @@ void Client::handle_input() {
   }
 }
 
-void Client::send(std::string frame, std::vector<Fd> descriptors) {
+void Client::send(std::string frame, std::vector<UniqueFd> descriptors) {
   queued_ += frame.size();
   if (queued_ > max_queued) {
     dead_ = true;

@@ -20,7 +20,6 @@
 namespace skiff::runtime {
 namespace {
 
-using shim::Fd;
 
 int report_error(const std::string& what) {
   std::string line = "skiff shim: " + what + "\n";
@@ -67,8 +66,8 @@ std::string with_errno(std::string_view what) {
 pid_t start_pause(const std::string& directory) {
   int pipe[2];
   if (::pipe2(pipe, O_CLOEXEC) < 0) return -errno;
-  Fd near(pipe[0]);
-  Fd far(pipe[1]);
+  UniqueFd near(pipe[0]);
+  UniqueFd far(pipe[1]);
   pid_t pid = sys::real_system().fork_into(CLONE_NEWPID | CLONE_NEWNS, -1, nullptr);
   if (pid == 0) run_pause(directory, far.get());
   if (pid < 0) return pid;
@@ -80,11 +79,11 @@ pid_t start_pause(const std::string& directory) {
 }
 
 // Bound by a relative name: socket addresses are short, state directories may not be.
-Fd listen_in(const std::string& directory, std::string& error) {
+UniqueFd listen_in(const std::string& directory, std::string& error) {
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
   std::strcpy(address.sun_path, "shim.sock");
-  Fd fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  UniqueFd fd(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   ::umask(0077);
   if (!fd || ::chdir(directory.c_str()) < 0 ||
       (::unlink(address.sun_path) < 0 && errno != ENOENT) ||
@@ -99,11 +98,12 @@ Fd listen_in(const std::string& directory, std::string& error) {
 }
 
 // Runs as a shim in a child of the starting process. `ready` is told once the pause process runs.
-[[noreturn]] void run_shim(Fd listener, const std::string& directory, bool share_pid, Fd ready) {
+[[noreturn]] void run_shim(UniqueFd listener, const std::string& directory, bool share_pid,
+                           UniqueFd ready) {
   ::setsid();
   ::prctl(PR_SET_NAME, "skiff-shim");
   ::prctl(PR_SET_CHILD_SUBREAPER, 1);
-  Fd null(::open("/dev/null", O_RDWR | O_CLOEXEC));
+  UniqueFd null(::open("/dev/null", O_RDWR | O_CLOEXEC));
   for (int fd = 0; fd < 2; ++fd) ::dup2(null.get(), fd);
   // Only what kills for sure ends a shim: skiff asks it to end over the socket.
   for (int number : {SIGHUP, SIGINT, SIGTERM, SIGPIPE, SIGQUIT, SIGUSR1, SIGUSR2}) {
@@ -113,7 +113,7 @@ Fd listen_in(const std::string& directory, std::string& error) {
   sigemptyset(&wanted);
   sigaddset(&wanted, SIGCHLD);
   ::sigprocmask(SIG_BLOCK, &wanted, nullptr);
-  Fd signals(::signalfd(-1, &wanted, SFD_CLOEXEC | SFD_NONBLOCK));
+  UniqueFd signals(::signalfd(-1, &wanted, SFD_CLOEXEC | SFD_NONBLOCK));
   pid_t pause = 0;
   if (share_pid) {
     pause = start_pause(directory);
@@ -156,12 +156,12 @@ int shim_main(int argc, char** argv) {
   shim::StepRunner runner(system);
   if (!runner.run(m.text(protocol::Tag::steps))) return report_error(runner.error());
   std::string error;
-  Fd listener = listen_in(directory, error);
+  UniqueFd listener = listen_in(directory, error);
   if (!listener) return report_error(error);
   int pipe[2];
   if (::pipe2(pipe, O_CLOEXEC) < 0) return report_error(with_errno("pipe"));
-  Fd near(pipe[0]);
-  Fd far(pipe[1]);
+  UniqueFd near(pipe[0]);
+  UniqueFd far(pipe[1]);
   pid_t pid = ::fork();
   if (pid < 0) return report_error(with_errno("fork"));
   if (pid == 0) {

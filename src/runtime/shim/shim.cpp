@@ -27,7 +27,7 @@ constexpr std::size_t max_clients = 16;
 
 }  // namespace
 
-Shim::Shim(Fd listener, Fd signals, pid_t pause, std::string directory) noexcept
+Shim::Shim(UniqueFd listener, UniqueFd signals, pid_t pause, std::string directory) noexcept
     : listener_(std::move(listener)),
       signals_(std::move(signals)),
       pause_(pause),
@@ -49,7 +49,7 @@ void Shim::run() {
 }
 
 void Shim::accept() {
-  Fd fd(::accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
+  UniqueFd fd(::accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
   if (!fd || clients_.size() >= max_clients) return;
   abandoned_at_ = 0;
   Client& client = clients_.emplace_back(*this, std::move(fd));
@@ -77,7 +77,7 @@ void Shim::drop_clients() {
   }
 }
 
-void Shim::handle(Client& client, const Message& m, std::vector<Fd> descriptors) {
+void Shim::handle(Client& client, const Message& m, std::vector<UniqueFd> descriptors) {
   switch (m.type) {
     case Type::hello: {
       Frame frame(Type::ok, m.request);
@@ -194,7 +194,7 @@ void Shim::reopen(Client& client, const Message& m) {
   client.ok(m.request);
 }
 
-void Shim::attach(Client& client, const Message& m, std::vector<Fd> descriptors) {
+void Shim::attach(Client& client, const Message& m, std::vector<UniqueFd> descriptors) {
   Container* c = find(m.text(Tag::container));
   if (!c || c->state != State::running) {
     return client.fail(m.request, "the container is not running");
@@ -205,7 +205,7 @@ void Shim::attach(Client& client, const Message& m, std::vector<Fd> descriptors)
     ::fcntl(descriptors[i].get(), F_SETPIPE_SZ, 1 << 20);
     if (streams[i]) streams[i]->sinks.push_back(std::move(descriptors[i]));
   }
-  std::vector<Fd> response;
+  std::vector<UniqueFd> response;
   int input = c->terminal ? c->terminal.get() : c->input.get();
   if (input >= 0) response.emplace_back(::fcntl(input, F_DUPFD_CLOEXEC, 3));
   if (c->flags & protocol::flag_stdin_once) c->input.reset();
@@ -216,7 +216,7 @@ void Shim::attach(Client& client, const Message& m, std::vector<Fd> descriptors)
 // The socket is made here because here is the pod's network; who asked waits for the connection.
 void Shim::dial(Client& client, const Message& m) {
   const bool v6 = m.number(Tag::flags) == 6;
-  std::vector<Fd> response;
+  std::vector<UniqueFd> response;
   response.emplace_back(
       ::socket(v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   auto port = htons(static_cast<std::uint16_t>(m.number(Tag::port)));

@@ -13,31 +13,12 @@
 #include "protocol.hpp"
 #include "shim/log_file.hpp"
 #include "shim/log_splitter.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::runtime::shim {
 
 std::int64_t wall_nanoseconds() noexcept;
 std::int64_t monotonic_nanoseconds() noexcept;
-
-// A descriptor that closes itself.
-class Fd {
- public:
-  Fd() = default;
-  explicit Fd(int fd) noexcept : fd_(fd) {}
-  Fd(Fd&& other) noexcept : fd_(other.release()) {}
-  Fd& operator=(Fd&& other) noexcept {
-    reset(other.release());
-    return *this;
-  }
-  ~Fd() { reset(); }
-  int get() const noexcept { return fd_; }
-  explicit operator bool() const noexcept { return fd_ >= 0; }
-  int release() noexcept { return std::exchange(fd_, -1); }
-  void reset(int fd = -1) noexcept;
-
- private:
-  int fd_ = -1;
-};
 
 class Watcher {
  public:
@@ -57,7 +38,7 @@ class Loop {
   void used_much() noexcept { bulky_ = true; }
 
  private:
-  Fd epoll_;
+  UniqueFd epoll_;
   bool bulky_ = true;  // initially true, because of startup
 };
 
@@ -68,10 +49,10 @@ struct Exec;
 // One connection from skiff.
 class Client final : public Watcher {
  public:
-  Client(Shim& shim, Fd fd) : shim_(shim), fd_(std::move(fd)) {}
+  Client(Shim& shim, UniqueFd fd) : shim_(shim), fd_(std::move(fd)) {}
   void ready() override;
   // Queues a frame. A client that does not read is dropped: it will connect again and list.
-  void send(std::string frame, std::vector<Fd> descriptors = {});
+  void send(std::string frame, std::vector<UniqueFd> descriptors = {});
   void flush();
   void fail(std::uint64_t request, std::string_view message, int exit_code = 0);
   void ok(std::uint64_t request) { send(protocol::Frame(protocol::Type::ok, request).finish()); }
@@ -82,16 +63,16 @@ class Client final : public Watcher {
   struct Outgoing {
     std::string bytes;
     std::size_t sent = 0;
-    std::vector<Fd> descriptors;
+    std::vector<UniqueFd> descriptors;
   };
   void receive();
   void handle_input();
   static constexpr std::size_t max_queued = 4U << 20U;
 
   Shim& shim_;
-  Fd fd_;
+  UniqueFd fd_;
   std::string input_;
-  std::deque<Fd> received_;
+  std::deque<UniqueFd> received_;
   std::deque<Outgoing> output_;
   std::size_t queued_ = 0;
   bool dead_ = false;
@@ -101,7 +82,7 @@ class Client final : public Watcher {
 // The status that a child reports before exec.
 class Report final : public Watcher {
  public:
-  Report(Shim& shim, Fd fd, Container* container, Exec* exec)
+  Report(Shim& shim, UniqueFd fd, Container* container, Exec* exec)
       : shim_(shim), fd_(std::move(fd)), container_(container), exec_(exec) {}
   void ready() override { drain(); }
   // Reads what there is. Ends in Shim::launched or Shim::launch_failed once the far end is closed.
@@ -109,9 +90,9 @@ class Report final : public Watcher {
   int fd() const noexcept { return fd_.get(); }
 
  private:
-  void receive_terminal(Fd master);
+  void receive_terminal(UniqueFd master);
   Shim& shim_;
-  Fd fd_;
+  UniqueFd fd_;
   Container* container_;
   Exec* exec_;
   bool about_to_exec_ = false;
@@ -121,7 +102,7 @@ class Report final : public Watcher {
 // One of a container's output streams.
 class Output final : public Watcher {
  public:
-  Output(Shim& shim, Container& container, Fd fd, std::string_view stream)
+  Output(Shim& shim, Container& container, UniqueFd fd, std::string_view stream)
       : shim_(shim), container_(container), fd_(std::move(fd)), splitter_(stream) {}
   void ready() override { read_some(); }
   // Everything that is in the pipe now.
@@ -130,13 +111,13 @@ class Output final : public Watcher {
   void close();
   bool open() const noexcept { return static_cast<bool>(fd_); }
   int fd() const noexcept { return fd_.get(); }
-  std::vector<Fd> sinks;  // attached readers
+  std::vector<UniqueFd> sinks;  // attached readers
 
  private:
   void deliver(std::string_view data);
   Shim& shim_;
   Container& container_;
-  Fd fd_;
+  UniqueFd fd_;
   LogSplitter splitter_;
 };
 
@@ -157,8 +138,8 @@ struct Container {
   std::unique_ptr<LogFile> log;
   std::unique_ptr<Output> out, err;
   std::unique_ptr<Report> report;
-  Fd input;     // the write end of its stdin
-  Fd terminal;  // master
+  UniqueFd input;     // the write end of its stdin
+  UniqueFd terminal;  // master
   Client* starter = nullptr;
   std::uint64_t start_request = 0;
 };
@@ -171,7 +152,7 @@ struct Exec {
   pid_t pid = 0;
   bool launched = false;
   std::unique_ptr<Report> report;
-  Fd terminal;
+  UniqueFd terminal;
 };
 
 // What fork needs to know.
@@ -186,12 +167,12 @@ struct Launch {
 
 class Shim {
  public:
-  Shim(Fd listener, Fd signals, pid_t pause, std::string directory) noexcept;
+  Shim(UniqueFd listener, UniqueFd signals, pid_t pause, std::string directory) noexcept;
   // Until shut down.
   void run();
 
   Loop& loop() noexcept { return loop_; }
-  void handle(Client& client, const protocol::Message& m, std::vector<Fd> descriptors);
+  void handle(Client& client, const protocol::Message& m, std::vector<UniqueFd> descriptors);
   void accept();
   void reap();
   void launched(Container* container, Exec* exec);
@@ -212,20 +193,20 @@ class Shim {
   };
 
   void start(Client& client, const protocol::Message& m);
-  void exec(Client& client, const protocol::Message& m, std::vector<Fd> descriptors);
+  void exec(Client& client, const protocol::Message& m, std::vector<UniqueFd> descriptors);
   void signal(Client& client, const protocol::Message& m);
   void stop(Client& client, const protocol::Message& m);
   void list(Client& client, const protocol::Message& m);
   void remove(Client& client, const protocol::Message& m);
   void reopen(Client& client, const protocol::Message& m);
-  void attach(Client& client, const protocol::Message& m, std::vector<Fd> descriptors);
+  void attach(Client& client, const protocol::Message& m, std::vector<UniqueFd> descriptors);
   void dial(Client& client, const protocol::Message& m);
   void shut_down(Client& client, const protocol::Message& m);
 
   // Forks and runs the steps in the child. The pid, or a negative errno.
-  pid_t fork_process(const Launch& launch, Fd& report);
+  pid_t fork_process(const Launch& launch, UniqueFd& report);
   [[noreturn]] void child(const Launch& launch, int report);
-  void watch_streams(Container& c, Fd out, Fd err);
+  void watch_streams(Container& c, UniqueFd out, UniqueFd err);
   void ended(Container& c, int status);
   void ended(Exec& e, int status);
   void finish(Container& c);
@@ -240,8 +221,8 @@ class Shim {
   Exec* find_exec(std::string_view id);
 
   Loop loop_;
-  Fd listener_;
-  Fd signals_;
+  UniqueFd listener_;
+  UniqueFd signals_;
   pid_t pause_;
   std::string directory_;
   Listener on_connect_;

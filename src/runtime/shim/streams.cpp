@@ -27,7 +27,7 @@ void Output::deliver(std::string_view data) {
   std::int64_t now = wall_nanoseconds();
   splitter_.feed(data, now, lines);
   if (!lines.empty()) container_.log->write(lines, now);
-  std::erase_if(sinks, [data](const Fd& sink) {
+  std::erase_if(sinks, [data](const UniqueFd& sink) {
     // A reader that is a whole pipe behind is cut off rather than served with holes.
     return ::write(sink.get(), data.data(), data.size()) != static_cast<ssize_t>(data.size());
   });
@@ -71,7 +71,7 @@ void Report::drain() {
     if (header && header->cmsg_type == SCM_RIGHTS) {
       int fd = -1;
       std::memcpy(&fd, CMSG_DATA(header), sizeof fd);
-      receive_terminal(Fd(fd));
+      receive_terminal(UniqueFd(fd));
     }
     if (buffer[0] == StepRunner::about_to_exec && n == 1) {
       about_to_exec_ = true;
@@ -92,7 +92,7 @@ void Report::drain() {
   shim_.launch_failed(container_, exec_, reason);
 }
 
-void Report::receive_terminal(Fd master) {
+void Report::receive_terminal(UniqueFd master) {
   if (exec_) {
     exec_->terminal = std::move(master);
   } else {
