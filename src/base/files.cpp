@@ -8,6 +8,7 @@
 #include <cerrno>
 #include <filesystem>
 
+#include "skiff/base/atomic_file.hpp"
 #include "skiff/base/unique_fd.hpp"
 
 namespace skiff::files {
@@ -28,41 +29,13 @@ Result<void> make_directory(const fs::path& directory) {
   return {};
 }
 
-Result<void> write_and_sync(int fd, std::string_view bytes, const std::string& path) {
-  while (!bytes.empty()) {
-    const ssize_t n = ::write(fd, bytes.data(), bytes.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "failed to write " + path);
-    bytes.remove_prefix(static_cast<std::size_t>(n));
-  }
-  if (::fsync(fd) != 0) return errno_error(errno, "failed to write " + path);
-  return {};
-}
-
 Result<void> write_file(const std::string& path, std::string_view bytes, mode_t mode) {
-  const fs::path target(path);
-  SKIFF_CHECK(make_directory(target.parent_path()));
-  const std::string fresh = path + ".new";
-  ::unlink(fresh.c_str());  // left over from a crash; its mode may be another
-  Result<void> written;
-  {
-    const UniqueFd file{
-        ::open(fresh.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, mode)};
-    if (file.get() < 0) return errno_error(errno, "failed to create " + fresh);
-    ::fchmod(file.get(), mode);  // whatever the umask is
-    written = write_and_sync(file.get(), bytes, fresh);
-  }
-  if (written && ::rename(fresh.c_str(), path.c_str()) != 0) {
-    written = errno_error(errno, "failed to rename " + fresh + " to " + path);
-  }
-  if (!written) {
-    ::unlink(fresh.c_str());
-    return written;
-  }
-  const std::string parent = target.parent_path().empty() ? "." : target.parent_path().string();
-  const UniqueFd directory{::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
-  if (directory.get() >= 0) ::fsync(directory.get());  // the rename itself
-  return {};
+  SKIFF_CHECK(make_directory(fs::path(path).parent_path()));
+  AtomicFile file(path, ".new");
+  SKIFF_CHECK(file.open(mode));
+  SKIFF_CHECK(file.write(bytes));
+  SKIFF_CHECK(file.sync());
+  return file.commit();
 }
 
 }  // namespace

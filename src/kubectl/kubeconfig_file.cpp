@@ -10,6 +10,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
@@ -141,33 +142,18 @@ class Lock {
   bool held_ = false;
 };
 
-Result<void> write_whole(int fd, std::string_view text) {
-  while (!text.empty()) {
-    const ssize_t n = ::write(fd, text.data(), text.size());
-    if (n < 0 && errno != EINTR) return errno_error(errno, "failed to write");
-    if (n > 0) text.remove_prefix(static_cast<std::size_t>(n));
-  }
-  return ::fsync(fd) == 0 ? Result<void>() : errno_error(errno, "failed to write");
-}
-
 Result<void> replace_file(const std::string& path, std::string_view text) {
   struct stat was {};
   // A new file belongs to whom its directory belongs to: `sudo skiff up` may write to a user's.
   const bool exists = ::stat(path.c_str(), &was) == 0;
   if (!exists && ::stat(fs::path(path).parent_path().c_str(), &was) != 0) was = {};
-  const std::string fresh = path + ".skiff-new";
-  ::unlink(fresh.c_str());
-  const int fd = ::open(fresh.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-  if (fd < 0) return errno_error(errno, "failed to create " + fresh);
-  if (::fchown(fd, was.st_uid, was.st_gid) != 0) errno = 0;  // not ours to give: it stays ours
-  if (exists) ::fchmod(fd, was.st_mode & 07777U);
-  Result<void> done = write_whole(fd, text);
-  ::close(fd);
-  if (done && ::rename(fresh.c_str(), path.c_str()) != 0) {
-    done = errno_error(errno, "failed to replace " + path);
-  }
-  if (!done) ::unlink(fresh.c_str());
-  return done;
+  files::AtomicFile file(path, ".skiff-new");
+  SKIFF_CHECK(file.open());
+  if (::fchown(file.fd(), was.st_uid, was.st_gid) != 0) errno = 0;  // best effort: needs privilege
+  if (exists) ::fchmod(file.fd(), was.st_mode & 07777U);
+  SKIFF_CHECK(file.write(text));
+  SKIFF_CHECK(file.sync());
+  return file.commit();
 }
 
 Result<Value> read_config(const std::string& path) {

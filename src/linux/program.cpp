@@ -12,6 +12,7 @@
 #include <csignal>
 #include <utility>
 
+#include "skiff/base/atomic_file.hpp"
 #include "skiff/base/unique_fd.hpp"
 
 namespace skiff::sys {
@@ -31,13 +32,7 @@ Result<Pipe> make_pipe() {
 Result<UniqueFd> file_with(const std::string& text) {
   UniqueFd file(::memfd_create("input", MFD_CLOEXEC));
   if (file.get() < 0) return errno_error(errno, "memfd_create");
-  std::size_t done = 0;
-  while (done < text.size()) {
-    const ssize_t n = ::write(file.get(), text.data() + done, text.size() - done);
-    if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return errno_error(errno, "write");
-    done += static_cast<std::size_t>(n);
-  }
+  SKIFF_CHECK(files::write_all(file.get(), text, "the program's input"));
   ::lseek(file.get(), 0, SEEK_SET);
   return file;
 }

@@ -6,6 +6,8 @@
 
 #include <cerrno>
 
+#include "skiff/base/atomic_file.hpp"
+
 namespace skiff::s3 {
 
 Result<void> File::open(const std::string& path) {
@@ -44,13 +46,7 @@ Result<std::string> File::read(std::uint64_t from, std::size_t bytes) const {
 }
 
 Result<void> File::append(std::string_view bytes) {
-  while (!bytes.empty()) {
-    const ssize_t n = ::write(fd_.get(), bytes.data(), bytes.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "failed to write " + path_);
-    bytes.remove_prefix(static_cast<std::size_t>(n));
-  }
-  return {};
+  return files::write_all(fd_.get(), bytes, path_);
 }
 
 Result<void> File::sync() {

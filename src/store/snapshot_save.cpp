@@ -1,12 +1,6 @@
 // Saves a snapshot. Items are collected on the event loop, one slice per iteration, and a pool
 // thread encodes and writes them.
-#include <fcntl.h>
-#include <sys/stat.h>
-#include <unistd.h>
-
-#include <cerrno>
-#include <cstdio>
-
+#include "skiff/base/atomic_file.hpp"
 #include "skiff/store/store.hpp"
 #include "snapshot_format.hpp"
 
@@ -16,65 +10,10 @@ namespace {
 constexpr std::size_t kKeysPerIteration = 1000;  // keys gathered in one turn of the loop
 constexpr std::size_t kBlockBytes = 1U << 20U;   // a block is closed once it is this large
 
-// A file that is removed again unless it was finished.
-class NewFile {
- public:
-  explicit NewFile(std::string path) : path_(std::move(path)), temporary_(path_ + ".part") {}
-  NewFile(const NewFile&) = delete;
-  NewFile& operator=(const NewFile&) = delete;
-  ~NewFile() {
-    if (fd_ < 0) return;
-    ::close(fd_);
-    ::unlink(temporary_.c_str());
-  }
-
-  Result<void> create() {
-    ::unlink(temporary_.c_str());  // of one that was killed
-    fd_ = ::open(temporary_.c_str(), O_CREAT | O_EXCL | O_WRONLY | O_CLOEXEC | O_NOFOLLOW, 0600);
-    return fd_ < 0 ? Result<void>(failed("create")) : Result<void>();
-  }
-  Result<void> write(std::string_view bytes) {
-    size_ += bytes.size();
-    while (!bytes.empty()) {
-      const ssize_t n = ::write(fd_, bytes.data(), bytes.size());
-      if (n < 0 && errno == EINTR) continue;
-      if (n < 0) return failed("write");
-      bytes.remove_prefix(static_cast<std::size_t>(n));
-    }
-    return {};
-  }
-  Result<void> finish() {
-    if (::fsync(fd_) != 0) return failed("write");
-    if (::rename(temporary_.c_str(), path_.c_str()) != 0) return failed("rename");
-    ::close(std::exchange(fd_, -1));
-    const std::size_t slash = path_.rfind('/');
-    const std::string directory = slash == std::string::npos ? "." : path_.substr(0, slash + 1);
-    const int fd = ::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    const bool synced = fd >= 0 && ::fsync(fd) == 0;
-    if (fd >= 0) ::close(fd);
-    return synced ? Result<void>() : Result<void>(failed("sync the directory of"));
-  }
-  std::uint64_t size() const noexcept { return size_; }
-
- private:
-  Error failed(const char* doing) const {
-    const int number = errno;
-    if (number == ENOSPC || number == EDQUOT) {
-      return {Code::unavailable, "failed to write the snapshot " + path_ +
-                                     ": the disk is full; free up space, or write it elsewhere"};
-    }
-    return errno_error(number, std::string("failed to ") + doing + " the snapshot " + path_);
-  }
-  std::string path_;
-  std::string temporary_;
-  int fd_ = -1;
-  std::uint64_t size_ = 0;
-};
-
 Result<SnapshotInfo> write_snapshot(SnapshotInfo info, const std::vector<ItemPtr>& items,
                                     const Encryptor* encryptor) {
-  NewFile file(info.path);
-  SKIFF_CHECK(file.create());
+  files::AtomicFile file(info.path);
+  SKIFF_CHECK(file.open());
   std::string head(kSnapshotMagic);
   put_number(head, kSnapshotFormat, 4);
   SKIFF_CHECK(file.write(head));
@@ -92,10 +31,18 @@ Result<SnapshotInfo> write_snapshot(SnapshotInfo info, const std::vector<ItemPtr
   put_number(end, items.size(), 8);
   put_number(end, file.size(), 8);
   SKIFF_CHECK(file.write(encode_block(BlockType::end, index, end)));
-  SKIFF_CHECK(file.finish());
+  SKIFF_CHECK(file.sync());
+  SKIFF_CHECK(file.commit());
   info.keys = items.size();
   info.bytes = file.size();
   return info;
+}
+
+Error save_error(const Error& cause, const std::string& path) {
+  // errno_error() uses this code only for ENOSPC and EDQUOT.
+  if (cause.code != Code::unavailable) return annotate(cause, "failed to create the snapshot");
+  return {Code::unavailable, "failed to write the snapshot " + path +
+                                 ": the disk is full; free up space, or write it elsewhere"};
 }
 
 }  // namespace
@@ -122,7 +69,9 @@ Task<Result<SnapshotInfo>> save_snapshot(Env env, const Store& store, std::strin
     if (more) co_await yield();
   }
   auto work = [info = std::move(info), items = std::move(items), encryptor = options.encryptor] {
-    return write_snapshot(info, items, encryptor.get());
+    auto written = write_snapshot(info, items, encryptor.get());
+    if (!written) written = save_error(written.error(), info.path);
+    return written;
   };
   if (env.blocking == nullptr) co_return work();
   co_return co_await env.blocking->run(std::move(work));

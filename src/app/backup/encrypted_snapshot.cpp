@@ -8,7 +8,7 @@
 #include <fstream>
 #include <memory>
 
-#include "backup/new_file.hpp"
+#include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/pki/age.hpp"
 #include "skiff/pki/certificate.hpp"
@@ -70,7 +70,7 @@ class Writer {
     SKIFF_CHECK(file_.write(encrypt_.finish()));
     return file_.sync();
   }
-  NewFile& file() noexcept { return file_; }
+  files::AtomicFile& file() noexcept { return file_; }
 
  private:
   static la_ssize_t take(archive* /*archive*/, void* self, const void* bytes, std::size_t size) {
@@ -88,7 +88,7 @@ class Writer {
   }
 
   pki::AgeEncryptor encrypt_;
-  NewFile file_;
+  files::AtomicFile file_;
   archive* archive_;
   Result<void> written_;
 };
@@ -263,7 +263,7 @@ class Reader {
     if (directory_.empty()) {
       return archive_read_data_skip(archive_) == ARCHIVE_OK ? Result<void>() : problem();
     }
-    NewFile file(directory_ + "/" + kSnapshot);
+    files::AtomicFile file(directory_ + "/" + kSnapshot);
     SKIFF_CHECK(file.open());
     std::string piece(kChunkBytes, '\0');
     for (;;) {
@@ -272,7 +272,7 @@ class Reader {
       if (n == 0) break;
       SKIFF_CHECK(file.write(std::string_view(piece).substr(0, static_cast<std::size_t>(n))));
     }
-    return file.keep();
+    return file.commit();
   }
 
   std::string path_;
@@ -307,8 +307,8 @@ Result<void> encrypt_snapshot(Random& random, const std::string& passphrase,
   SKIFF_CHECK(add_keys(writer, keys, info.time));
   SKIFF_CHECK(add_snapshot(writer, info));
   SKIFF_CHECK(writer.close());
-  SKIFF_CHECK(check_encrypted(writer.file().part(), passphrase));
-  return writer.file().keep();
+  SKIFF_CHECK(check_encrypted(writer.file().temporary_path(), passphrase));
+  return writer.file().commit();
 }
 
 Result<EncryptedSnapshot> check_encrypted(const std::string& path, const std::string& passphrase) {

@@ -8,7 +8,6 @@
 #include <filesystem>
 
 #include "backup/encrypted_snapshot.hpp"
-#include "backup/new_file.hpp"
 #include "backup/restore.hpp"
 #include "backup/s3_upload.hpp"
 #include "backup/snapshot.hpp"
@@ -17,6 +16,7 @@
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "options/snapshot_options.hpp"
+#include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/kubectl/flags.hpp"
 
@@ -65,7 +65,7 @@ Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments requested) {
     SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
     co_return client::error_from_response(stream->status(), text);
   }
-  NewFile file(requested.path);
+  files::AtomicFile file(requested.path);
   SKIFF_CO_CHECK(file.open());
   for (;;) {
     SKIFF_CO_TRY(const std::string piece, co_await stream->read());
@@ -73,8 +73,8 @@ Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments requested) {
     SKIFF_CO_CHECK(file.write(piece));
   }
   SKIFF_CO_CHECK(file.sync());
-  SKIFF_CO_TRY(SnapshotInfo info, store::check_snapshot(file.part()));
-  SKIFF_CO_CHECK(file.keep());
+  SKIFF_CO_TRY(SnapshotInfo info, store::check_snapshot(file.temporary_path()));
+  SKIFF_CO_CHECK(file.commit());
   info.path = requested.path;
   co_return info;
 }

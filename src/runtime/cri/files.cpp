@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <filesystem>
 #include "skiff/api/quantity.hpp"
+#include "skiff/base/atomic_file.hpp"
 
 namespace skiff::runtime {
 
@@ -75,23 +76,10 @@ Result<std::string> read_text(const std::string& path, std::size_t limit) {
 }
 
 Result<void> write_text(const std::string& path, std::string_view text) {
-  std::string temporary = path + ".tmp";
-  int fd = ::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
-  if (fd < 0) return errno_error(errno, "failed to write " + temporary);
-  int error = ::fchmod(fd, 0644) == 0 ? 0 : errno;  // whatever the umask: containers read some
-  while (!text.empty() && error == 0) {
-    ssize_t n = ::write(fd, text.data(), text.size());
-    if (n >= 0) {
-      text.remove_prefix(static_cast<std::size_t>(n));
-    } else if (errno != EINTR) {
-      error = errno;
-    }
-  }
-  ::close(fd);
-  if (error == 0 && ::rename(temporary.c_str(), path.c_str()) != 0) error = errno;
-  if (error == 0) return {};
-  ::unlink(temporary.c_str());
-  return errno_error(error, "failed to write " + path);
+  files::AtomicFile file(path, ".tmp");
+  SKIFF_CHECK(file.open(0644));  // containers read some of these files
+  SKIFF_CHECK(file.write(text));
+  return file.commit();  // no sync(): it would delay every pod start
 }
 
 Result<void> make_directories(const std::string& path, unsigned mode) {

@@ -16,6 +16,8 @@
 
 #include "image/digest.hpp"
 #include "image/layer_stack.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/unique_fd.hpp"
 
@@ -23,16 +25,6 @@ namespace skiff::runtime {
 namespace {
 
 namespace fs = std::filesystem;
-
-Result<void> write_all(int fd, std::string_view data, const std::string& path) {
-  while (!data.empty()) {
-    const ssize_t n = ::write(fd, data.data(), data.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return errno_error(errno, "failed to write " + path);
-    data.remove_prefix(static_cast<std::size_t>(n));
-  }
-  return {};
-}
 
 Result<std::string> read_file(const std::string& path) {
   const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
@@ -46,25 +38,6 @@ Result<std::string> read_file(const std::string& path) {
     if (n == 0) return text;
     text.append(buffer.data(), static_cast<std::size_t>(n));
   }
-}
-
-// Replaces `path` by way of a temporary file; on the disk when this returns.
-Result<void> replace_file(const std::string& path, std::string_view content) {
-  const std::string temporary = path + ".new";
-  {
-    const UniqueFd fd(::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
-    if (!fd) return errno_error(errno, "failed to write " + temporary);
-    SKIFF_CHECK(write_all(fd.get(), content, temporary));
-    if (::fsync(fd.get()) != 0) return errno_error(errno, "failed to write " + temporary);
-  }
-  if (::rename(temporary.c_str(), path.c_str()) != 0) {
-    return errno_error(errno, "failed to write " + path);
-  }
-  const UniqueFd directory(
-      ::open(fs::path(path).parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!directory || ::fsync(directory.get()) != 0)
-    return errno_error(errno, "failed to write " + path);
-  return {};
 }
 
 std::vector<std::string> names_in(const std::string& directory) {
@@ -133,13 +106,13 @@ Result<std::string> ImageDisk::open() const {
 }
 
 Result<void> ImageDisk::write_index(const std::string& json) const {
-  return replace_file(root_ + "/index.json", json);
+  return files::write_private(root_ + "/index.json", json);
 }
 
 Result<void> ImageDisk::write_blob(const std::string& hex, std::string_view content) const {
   std::error_code error;
   if (fs::exists(blob_path(hex), error)) return {};
-  return replace_file(blob_path(hex), content);
+  return files::write_private(blob_path(hex), content);
 }
 
 Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& diff_id,
@@ -311,8 +284,8 @@ Result<int> ImageDisk::spool(int fd) const {
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) return errno_error(errno, "failed to read the archive");
     if (n == 0) break;
-    SKIFF_CHECK(
-        write_all(file.get(), {buffer.data(), static_cast<std::size_t>(n)}, "the archive's copy"));
+    SKIFF_CHECK(files::write_all(file.get(), {buffer.data(), static_cast<std::size_t>(n)},
+                                 "the archive's copy"));
   }
   return file.release();
 }

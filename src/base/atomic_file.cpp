@@ -1,0 +1,72 @@
+#include "skiff/base/atomic_file.hpp"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+
+namespace skiff::files {
+namespace {
+
+Result<void> sync_parent_directory(const std::string& path) {
+  const std::size_t slash = path.rfind('/');
+  const std::string parent = slash == std::string::npos ? "." : path.substr(0, slash + 1);
+  const UniqueFd directory(::open(parent.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (directory && ::fsync(directory.get()) == 0) return {};
+  // A directory cannot be synced if it is write-only or its file system lacks the operation.
+  if (errno == EACCES || errno == EINVAL) return {};
+  return errno_error(errno, "failed to sync the directory of " + path);
+}
+
+}  // namespace
+
+Result<void> write_all(int fd, std::string_view bytes, const std::string& name) {
+  while (!bytes.empty()) {
+    const ssize_t n = ::write(fd, bytes.data(), bytes.size());
+    if (n < 0 && errno == EINTR) continue;
+    if (n < 0) return errno_error(errno, "failed to write " + name);
+    bytes.remove_prefix(static_cast<std::size_t>(n));
+  }
+  return {};
+}
+
+AtomicFile::~AtomicFile() {
+  if (pending_) ::unlink(temporary_path_.c_str());
+}
+
+Result<void> AtomicFile::open(mode_t mode) {
+  // A stale file is never reused: it could be a symlink or have a different owner.
+  constexpr int kFlags = O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC;
+  const char* name = temporary_path_.c_str();
+  fd_.reset(::open(name, kFlags, mode));
+  if (!fd_ && errno == EEXIST && ::unlink(name) == 0) fd_.reset(::open(name, kFlags, mode));
+  if (!fd_) return errno_error(errno, "failed to create " + temporary_path_);
+  pending_ = true;
+  ::fchmod(fd_.get(), mode);  // fails on file systems without modes, such as FAT
+  return {};
+}
+
+Result<void> AtomicFile::write(std::string_view bytes) {
+  SKIFF_CHECK(write_all(fd_.get(), bytes, temporary_path_));
+  size_ += bytes.size();
+  return {};
+}
+
+Result<void> AtomicFile::sync() {
+  if (::fsync(fd_.get()) != 0) return errno_error(errno, "failed to write " + temporary_path_);
+  synced_ = true;
+  return {};
+}
+
+Result<void> AtomicFile::commit() {
+  fd_.reset();
+  if (::rename(temporary_path_.c_str(), path_.c_str()) != 0) {
+    return errno_error(errno, "failed to rename " + temporary_path_ + " to " + path_);
+  }
+  pending_ = false;
+  return synced_ ? sync_parent_directory(path_) : Result<void>();
+}
+
+}  // namespace skiff::files

@@ -1,0 +1,69 @@
+#include "skiff/base/atomic_file.hpp"
+
+#include <sys/stat.h>
+
+#include <catch2/catch_test_macros.hpp>
+#include <cstdlib>
+#include <filesystem>
+
+#include "skiff/base/files.hpp"
+
+using namespace skiff;
+namespace fs = std::filesystem;
+
+namespace {
+
+struct ExistingFile {
+  ExistingFile() {
+    REQUIRE(::mkdtemp(directory.data()) != nullptr);
+    path = directory + "/file";
+    REQUIRE(files::write_private(path, "old").has_value());
+  }
+  ~ExistingFile() { fs::remove_all(directory); }
+
+  std::string directory = fs::temp_directory_path() / "skiff-atomic-XXXXXX";
+  std::string path;
+};
+
+}  // namespace
+
+TEST_CASE_METHOD(ExistingFile, "AtomicFile replaces the content and mode only on commit") {
+  files::AtomicFile file(path);
+  const mode_t mask = ::umask(0077);
+  const auto opened = file.open(0644);
+  ::umask(mask);
+  REQUIRE(opened.has_value());
+  REQUIRE(file.write("ne").has_value());
+  REQUIRE(file.write("w").has_value());
+  REQUIRE(file.sync().has_value());
+  CHECK(file.size() == 3);
+  CHECK(*files::read(path) == "old");
+  REQUIRE(file.commit().has_value());
+  CHECK(*files::read(path) == "new");
+  CHECK(fs::status(path).permissions() == fs::perms{0644});
+  CHECK_FALSE(fs::exists(file.temporary_path()));
+}
+
+TEST_CASE_METHOD(ExistingFile, "AtomicFile removes its temporary file") {
+  {
+    files::AtomicFile file(path);
+    REQUIRE(file.open().has_value());
+    SECTION("without a commit") { CHECK(fs::exists(path + ".part")); }
+    SECTION("after a failed commit") {
+      fs::remove(path);
+      fs::create_directory(path);
+      CHECK_FALSE(file.commit().has_value());
+    }
+  }
+  CHECK_FALSE(fs::exists(path + ".part"));
+}
+
+TEST_CASE_METHOD(ExistingFile, "AtomicFile does not follow a symlink at its temporary path") {
+  files::AtomicFile file(directory + "/other");
+  fs::create_symlink(path, file.temporary_path());
+  REQUIRE(file.open().has_value());
+  REQUIRE(file.write("new").has_value());
+  REQUIRE(file.commit().has_value());
+  CHECK(*files::read(path) == "old");
+  CHECK(*files::read(directory + "/other") == "new");
+}
