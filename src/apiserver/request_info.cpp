@@ -6,18 +6,6 @@
 namespace skiff::apiserver {
 namespace {
 
-std::vector<std::string_view> split(std::string_view path) {
-  std::vector<std::string_view> parts;
-  parts.reserve(8);
-  while (!path.empty()) {
-    const auto slash = path.find('/');
-    if (slash != 0) parts.push_back(path.substr(0, slash));
-    if (slash == std::string_view::npos) break;
-    path.remove_prefix(slash + 1);
-  }
-  return parts;
-}
-
 std::string_view verb_of(const http::Request& request, const RequestInfo& info, bool watch_path) {
   const bool named = !info.name.empty();
   switch (request.method) {
@@ -45,7 +33,7 @@ std::string_view verb_of(const http::Request& request, const RequestInfo& info, 
 RequestInfo parse_request(const http::Request& request) {
   RequestInfo info;
   info.path = request.path;
-  std::vector<std::string_view> parts = split(info.path);
+  std::vector<std::string_view> parts = split_nonempty(info.path, "/");
   std::size_t at = 0;
   bool resource = false;
   if (parts.size() >= 3 && parts[0] == "api") {

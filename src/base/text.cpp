@@ -105,6 +105,32 @@ std::string_view next_token(std::string_view& rest, char separator) noexcept {
   return part;
 }
 
+std::vector<std::string_view> split(std::string_view text, char separator) {
+  std::vector<std::string_view> parts;
+  for (;;) {
+    const std::size_t end = text.find(separator);
+    parts.push_back(text.substr(0, end));
+    if (end == std::string_view::npos) return parts;
+    text.remove_prefix(end + 1);
+  }
+}
+
+template <class Part>
+std::vector<Part> split_nonempty(std::string_view text, std::string_view separators) {
+  std::vector<Part> parts;
+  parts.reserve(8);  // one allocation for the path of an API request
+  while (!text.empty()) {
+    const std::size_t end =
+        separators.size() == 1 ? text.find(separators[0]) : text.find_first_of(separators);
+    if (end != 0) parts.emplace_back(text.substr(0, end));
+    if (end == std::string_view::npos) break;
+    text.remove_prefix(end + 1);
+  }
+  return parts;
+}
+template std::vector<std::string_view> split_nonempty(std::string_view, std::string_view);
+template std::vector<std::string> split_nonempty(std::string_view, std::string_view);
+
 std::string join(std::span<const std::string> parts, std::string_view separator) {
   std::string out;
   for (std::size_t i = 0; i < parts.size(); ++i) {

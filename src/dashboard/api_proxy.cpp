@@ -1,6 +1,7 @@
 #include "api_proxy.hpp"
 
 #include "request_checks.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::dashboard {
@@ -21,15 +22,11 @@ void copy(const http::Headers& from, http::Headers& to, std::initializer_list<co
 // What the browser offers, without the words that were for the page's server.
 std::string cluster_protocols(const http::Headers& headers) {
   std::string out;
-  std::string_view rest = headers.get("Sec-WebSocket-Protocol");
-  while (!rest.empty()) {
-    const std::size_t comma = std::min(rest.find(','), rest.size());
-    std::string_view word = rest.substr(0, comma);
+  for (std::string_view word : split(headers.get("Sec-WebSocket-Protocol"), ',')) {
     word.remove_prefix(std::min(word.find_first_not_of(' '), word.size()));
     if (!word.empty() && !word.starts_with(kOwnProtocol)) {
       out.append(out.empty() ? "" : ", ").append(word);
     }
-    rest.remove_prefix(std::min(comma + 1, rest.size()));
   }
   return out;
 }

@@ -26,7 +26,7 @@ Value strings(const std::vector<std::string>& words) {
 }
 
 // A flag that may be repeated, and may have commas.
-std::vector<std::string> split(const std::vector<std::string>& values) {
+std::vector<std::string> flag_values(const std::vector<std::string>& values) {
   std::vector<std::string> out;
   for (const std::string& value : values) {
     std::stringstream in(value);
@@ -130,7 +130,7 @@ Result<Value> secret(const std::string& sort, const std::string& name, const Req
 
 Result<Value> deployment(const std::string& name, const Request& r) {
   const Options& o = r.options;
-  const auto images = split(o.list("image"));
+  const auto images = flag_values(o.list("image"));
   if (images.empty()) return bad_request("required flag(s) \"image\" not set");
   if (images.size() > 1 && !r.after_dashes.empty()) {
     return bad_request("cannot specify multiple --image options and command");
@@ -215,7 +215,7 @@ Result<Value> service(const std::string& sort, const std::string& name, const Re
   Value& spec = v.member("spec");
   if (type == "ExternalName") spec.set("externalName", r.options.text("external-name"));
   Value ports = Value::array();
-  for (const std::string& pair : split(r.options.list("tcp"))) {
+  for (const std::string& pair : flag_values(r.options.list("tcp"))) {
     const std::size_t colon = pair.find(':');
     const std::int64_t port = std::atoll(pair.c_str());
     if (port < 1 || port > 65535) return bad_request("invalid port: " + pair);
@@ -243,10 +243,10 @@ Result<Value> service(const std::string& sort, const std::string& name, const Re
 
 // --verb=get,list --resource=pods,deployments.apps/scale: one rule for each API group.
 Result<Value> rules(const Request& r) {
-  const auto verbs = split(r.options.list("verb"));
+  const auto verbs = flag_values(r.options.list("verb"));
   if (verbs.empty()) return bad_request("at least one verb must be specified");
   std::map<std::string, std::vector<std::string>> by_group;
-  for (const std::string& given : split(r.options.list("resource"))) {
+  for (const std::string& given : flag_values(r.options.list("resource"))) {
     const std::size_t slash = given.find('/');
     const auto named = parse_names({given.substr(0, slash)});
     if (!named) return named.error();
@@ -258,13 +258,13 @@ Result<Value> rules(const Request& r) {
   for (const auto& [group, resources] : by_group) {
     Value rule = Value::object({{"apiGroups", Value::array({group})}});
     if (!r.options.list("resource-name").empty()) {
-      rule.set("resourceNames", strings(split(r.options.list("resource-name"))));
+      rule.set("resourceNames", strings(flag_values(r.options.list("resource-name"))));
     }
     rule.set("resources", strings(resources));
     rule.set("verbs", strings(verbs));
     out.push_back(std::move(rule));
   }
-  const auto urls = split(r.options.list("non-resource-url"));
+  const auto urls = flag_values(r.options.list("non-resource-url"));
   if (!urls.empty()) {
     out.push_back(Value::object({{"nonResourceURLs", strings(urls)}, {"verbs", strings(verbs)}}));
   }
@@ -290,11 +290,11 @@ Result<Value> binding(const char* kind, const std::string& name, const Request& 
             {{"apiGroup", kGroup}, {"kind", whole ? "ClusterRole" : "Role"}, {"name", to}}));
   Value subjects = Value::array();
   for (const auto& [flag, who] : {std::pair{"user", "User"}, std::pair{"group", "Group"}}) {
-    for (const std::string& one : split(r.options.list(flag))) {
+    for (const std::string& one : flag_values(r.options.list(flag))) {
       subjects.push_back(Value::object({{"apiGroup", kGroup}, {"kind", who}, {"name", one}}));
     }
   }
-  for (const std::string& account : split(r.options.list("serviceaccount"))) {
+  for (const std::string& account : flag_values(r.options.list("serviceaccount"))) {
     const std::size_t colon = account.find(':');
     if (colon == std::string::npos) return bad_request("serviceaccount must be <namespace>:<name>");
     subjects.push_back(Value::object({{"kind", "ServiceAccount"},

@@ -9,6 +9,7 @@
 
 #include <cerrno>
 
+#include "skiff/base/text.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/linux/users.hpp"
 
@@ -36,17 +37,6 @@ std::string unescape(std::string_view text) {
     out.push_back(text[i]);
   }
   return out;
-}
-
-std::vector<std::string_view> split(std::string_view line, char separator) {
-  std::vector<std::string_view> words;
-  while (!line.empty()) {
-    auto end = line.find(separator);
-    if (end != 0) words.push_back(line.substr(0, end));
-    if (end == std::string_view::npos) break;
-    line.remove_prefix(end + 1);
-  }
-  return words;
 }
 
 int to_int(std::string_view text) {
@@ -81,9 +71,9 @@ Result<void> unpin_namespace(const std::string& path) {
 
 std::vector<MountEntry> parse_mountinfo(std::string_view text) {
   std::vector<MountEntry> entries;
-  for (std::string_view line : split(text, '\n')) {
+  for (std::string_view line : split_nonempty(text, "\n")) {
     // ID PARENT MAJOR:MINOR ROOT POINT OPTIONS [TAG...] - TYPE SOURCE SUPER_OPTIONS
-    auto words = split(line, ' ');
+    auto words = split_nonempty(line, " ");
     std::size_t dash = 6;
     while (dash < words.size() && words[dash] != "-") ++dash;
     if (words.size() < 7 || dash + 1 >= words.size()) continue;
@@ -106,9 +96,9 @@ UserRange user_range() {
   if (real_system().read_file("/proc/self/uid_map", text) < 0) return {};  // no such namespaces
   constexpr std::uint64_t all = 4294967295;
   UserRange range{false, 0};
-  for (std::string_view line : split(text, '\n')) {
+  for (std::string_view line : split_nonempty(text, "\n")) {
     std::uint64_t count = 0;  // FIRST-INSIDE FIRST-OUTSIDE COUNT
-    const auto words = split(line, ' ');
+    const auto words = split_nonempty(line, " ");
     if (words.size() == 3) {
       std::from_chars(words[2].data(), words[2].data() + words[2].size(), count);
     }

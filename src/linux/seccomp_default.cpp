@@ -5,6 +5,7 @@
 #include <cerrno>
 
 #include "seccomp_impl.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::sys {
 namespace {
@@ -103,20 +104,6 @@ constexpr std::uint64_t allowed_personalities[] = {0x0, 0x8, 0x20000, 0x20008, 0
 constexpr std::uint64_t namespace_flags = 0x7e020000;
 constexpr std::uint64_t vsock_family = 40;
 
-std::vector<std::string> words(const char* text) {
-  std::vector<std::string> out;
-  std::string word;
-  for (const char* p = text;; ++p) {
-    if (*p != ' ' && *p != '\n' && *p != '\0') {
-      word.push_back(*p);
-      continue;
-    }
-    if (!word.empty()) out.push_back(std::move(word));
-    word.clear();
-    if (*p == '\0') return out;
-  }
-}
-
 SeccompRule allow(std::vector<std::string> names, std::vector<SeccompArg> args = {}) {
   SeccompRule rule;
   rule.names = std::move(names);
@@ -138,7 +125,7 @@ SeccompProfile default_profile_on(std::uint32_t native, CapabilitySet capabiliti
   // The 32-bit programs that the same kernel runs.
   if (native == SCMP_ARCH_X86_64) profile.architectures = {"SCMP_ARCH_X86", "SCMP_ARCH_X32"};
   if (native == SCMP_ARCH_AARCH64) profile.architectures = {"SCMP_ARCH_ARM"};
-  profile.rules.push_back(allow(words(always_allowed)));
+  profile.rules.push_back(allow(split_nonempty<std::string>(always_allowed, " \n")));
   for (auto value : allowed_personalities) {
     profile.rules.push_back(allow({"personality"}, {{0, value, 0, "SCMP_CMP_EQ"}}));
   }
@@ -147,7 +134,7 @@ SeccompProfile default_profile_on(std::uint32_t native, CapabilitySet capabiliti
   for (const auto& grant : with_capability) {
     auto number = capability_number(grant.capability);
     if (((capabilities >> static_cast<unsigned>(*number)) & 1U) == 0) continue;
-    profile.rules.push_back(allow(words(grant.names)));
+    profile.rules.push_back(allow(split_nonempty<std::string>(grant.names, " \n")));
     admin |= grant.capability == "CAP_SYS_ADMIN";
   }
   if (!admin) {

@@ -4,6 +4,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "skiff/base/result.hpp"
 
@@ -17,6 +18,13 @@ bool iequals(std::string_view a, std::string_view b) noexcept;  // case-insensit
 std::string_view trim(std::string_view text, std::string_view blank = " \t\r\n") noexcept;
 // Removes and returns the prefix of `rest` up to the first `separator`, or all of `rest`.
 std::string_view next_token(std::string_view& rest, char separator) noexcept;
+// Splits at every `separator` and keeps empty parts, so there is at least one. The parts point into
+// `text`.
+std::vector<std::string_view> split(std::string_view text, char separator);
+// Splits at each of the characters in `separators` and drops empty parts. `Part` is
+// std::string_view, which points into `text`, or std::string.
+template <class Part = std::string_view>
+std::vector<Part> split_nonempty(std::string_view text, std::string_view separators);
 std::string join(std::span<const std::string> parts, std::string_view separator);
 
 std::string to_hex(std::string_view bytes);  // lower-case digits

@@ -41,16 +41,6 @@ constexpr Shorthand kShorthands[] = {
     {"@hourly", "0 * * * *"},
 };
 
-std::vector<std::string_view> split(std::string_view text, char separator) {
-  std::vector<std::string_view> out;
-  while (true) {
-    const std::size_t at = text.find(separator);
-    out.push_back(text.substr(0, at));
-    if (at == std::string_view::npos) return out;
-    text.remove_prefix(at + 1);
-  }
-}
-
 Result<unsigned> number(std::string_view text) {
   unsigned value = 0;
   const char* end = text.data() + text.size();
@@ -115,19 +105,6 @@ Result<std::uint64_t> parse_field(std::string_view text, const Bounds& bounds, b
   return bits;
 }
 
-std::vector<std::string_view> words(std::string_view text) {
-  std::vector<std::string_view> out;
-  constexpr std::string_view kBlank = " \t\n\v\f\r";
-  while (true) {
-    const std::size_t begin = text.find_first_not_of(kBlank);
-    if (begin == std::string_view::npos) return out;
-    text.remove_prefix(begin);
-    const std::size_t end = std::min(text.find_first_of(kBlank), text.size());
-    out.push_back(text.substr(0, end));
-    text.remove_prefix(end);
-  }
-}
-
 std::chrono::year_month_day day_of(const CivilMinute& m) {
   return std::chrono::year(m.year) / std::chrono::month(m.month) / std::chrono::day(m.day);
 }
@@ -160,7 +137,7 @@ Result<Schedule> Schedule::parse(std::string_view text) {
     }
     text = known->schedule;
   }
-  const std::vector<std::string_view> fields = words(text);
+  const std::vector<std::string_view> fields = split_nonempty(text, " \t\n\v\f\r");
   if (fields.size() != 5) {
     std::string list;
     for (const std::string_view f : fields) list += (list.empty() ? "" : " ") + std::string(f);

@@ -1,5 +1,7 @@
 #include "apimachinery/flow_defaults.hpp"
 
+#include "skiff/base/text.hpp"
+
 namespace skiff::controllers {
 namespace {
 
@@ -61,18 +63,9 @@ constexpr Schema kDefaultSchemas[] = {
     {"global-default", "global-default", 9900, "ByUser", kAllSubjects, kAll, kAnyPath},
 };
 
-std::vector<std::string_view> split(std::string_view text, char at) {
-  std::vector<std::string_view> out;
-  while (!text.empty()) {
-    out.push_back(text.substr(0, text.find(at)));
-    text.remove_prefix(std::min(out.back().size() + 1, text.size()));
-  }
-  return out;
-}
-
 Value list(std::string_view text) {
   Value out = Value::array();
-  for (const std::string_view one : split(text, ',')) out.push_back(one == "-" ? "" : one);
+  for (const std::string_view one : split_nonempty(text, ",")) out.push_back(one == "-" ? "" : one);
   return out;
 }
 
@@ -121,11 +114,11 @@ Value subject(std::string_view text) {
 
 Value schema(const Schema& s) {
   Value rule = Value::object();
-  for (const std::string_view one : split(s.subjects, ',')) {
+  for (const std::string_view one : split_nonempty(s.subjects, ",")) {
     rule.member("subjects").push_back(subject(one));
   }
-  for (const std::string_view text : split(s.resources, ';')) {
-    const auto words = split(text, ' ');
+  for (const std::string_view text : split_nonempty(s.resources, ";")) {
+    const auto words = split_nonempty(text, " ");
     Value resource = Value::object(
         {{"verbs", list(words[0])}, {"apiGroups", list(words[1])}, {"resources", list(words[2])}});
     if (words[3] == "c") resource.set("clusterScope", true);
@@ -133,7 +126,7 @@ Value schema(const Schema& s) {
     rule.member("resourceRules").push_back(std::move(resource));
   }
   if (!s.paths.empty()) {
-    const auto words = split(s.paths, ' ');
+    const auto words = split_nonempty(s.paths, " ");
     rule.member("nonResourceRules")
         .push_back(Value::object({{"verbs", list(words[0])}, {"nonResourceURLs", list(words[1])}}));
   }

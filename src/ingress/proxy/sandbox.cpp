@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <cerrno>
 
+#include "skiff/base/text.hpp"
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/system.hpp"
 
@@ -28,16 +29,6 @@ constexpr std::string_view kAllowed =
     "clock_nanosleep nanosleep gettimeofday getrandom exit exit_group rt_sigreturn "
     "rt_sigprocmask rt_sigaction sigaltstack getpid gettid tgkill sched_yield "
     "restart_syscall fstat lseek getuid geteuid getgid getegid membarrier rseq";
-
-std::vector<std::string> words(std::string_view text) {
-  std::vector<std::string> out;
-  while (!text.empty()) {
-    const std::size_t end = std::min(text.find(' '), text.size());
-    out.emplace_back(text.substr(0, end));
-    text.remove_prefix(std::min(end + 1, text.size()));
-  }
-  return out;
-}
 
 sys::SeccompRule allow(std::vector<std::string> names, std::vector<sys::SeccompArg> args = {}) {
   sys::SeccompRule rule;
@@ -58,7 +49,7 @@ sys::SeccompArg without(unsigned index, std::uint64_t bits) {
 sys::SeccompProfile profile() {
   sys::SeccompProfile out;
   out.default_errno_ret = EPERM;
-  out.rules.push_back(allow(words(kAllowed)));
+  out.rules.push_back(allow(split_nonempty<std::string>(kAllowed, " ")));
   out.rules.push_back(allow({"socket"}, {equals(0, AF_INET)}));
   out.rules.push_back(allow({"socket"}, {equals(0, AF_INET6)}));
   // Memory is never code.

@@ -3,20 +3,11 @@
 #include "images/image_api.hpp"
 #include "server/configz.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/http/query_flag.hpp"
 
 namespace skiff::kubelet {
 namespace {
-
-std::vector<std::string> split_path(std::string_view path) {
-  std::vector<std::string> parts;
-  while (!path.empty()) {
-    const std::size_t end = std::min(path.find('/'), path.size());
-    if (end > 0) parts.emplace_back(path.substr(0, end));
-    path.remove_prefix(std::min(end + 1, path.size()));
-  }
-  return parts;
-}
 
 Result<std::optional<std::int64_t>> number(const http::Query& query, const char* name,
                                            std::int64_t minimum) {
@@ -94,7 +85,7 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     co_return;
   }
   if (is_stream_path(request.path)) {
-    std::vector<std::string> path = split_path(request.path);
+    std::vector<std::string> path = split_nonempty<std::string>(request.path, "/");
     co_await streams_.handle(std::move(request), &exchange, std::move(path));
     co_return;
   }
@@ -137,7 +128,7 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
 }
 
 Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchange) {
-  const std::vector<std::string> parts = split_path(request.path);
+  const std::vector<std::string> parts = split_nonempty<std::string>(request.path, "/");
   if (parts.size() != 4) {
     exchange.respond(
         http::Response::text(404, "expected /containerLogs/NAMESPACE/POD/CONTAINER\n"));

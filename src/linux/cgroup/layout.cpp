@@ -7,6 +7,8 @@
 
 #include <cerrno>
 
+#include "skiff/base/text.hpp"
+
 namespace skiff::sys {
 namespace {
 
@@ -20,17 +22,6 @@ bool contains(const List& list, std::string_view word) {
   return std::find(std::begin(list), std::end(list), word) != std::end(list);
 }
 
-std::vector<std::string> split(std::string_view text, std::string_view separators) {
-  std::vector<std::string> out;
-  while (!text.empty()) {
-    auto end = text.find_first_of(separators);
-    if (end != 0) out.emplace_back(text.substr(0, end));
-    if (end == std::string_view::npos) break;
-    text.remove_prefix(end + 1);
-  }
-  return out;
-}
-
 struct Membership {
   std::vector<std::string> controllers;  // empty: the unified hierarchy
   std::string path;
@@ -39,12 +30,13 @@ struct Membership {
 // Lines "ID:CONTROLLERS:PATH" (cgroups(7)).
 std::vector<Membership> parse_memberships(std::string_view text) {
   std::vector<Membership> out;
-  for (const auto& line : split(text, "\n")) {
+  for (const auto& line : split_nonempty<std::string>(text, "\n")) {
     auto first = line.find(':');
     auto second = first == std::string::npos ? first : line.find(':', first + 1);
     if (second == std::string::npos) continue;
     Membership m;
-    m.controllers = split(std::string_view(line).substr(first + 1, second - first - 1), ",");
+    m.controllers = split_nonempty<std::string>(
+        std::string_view(line).substr(first + 1, second - first - 1), ",");
     m.path = line.substr(second + 1);
     out.push_back(std::move(m));
   }
@@ -92,7 +84,7 @@ CgroupLayout parse_cgroup_layout(std::string_view mountinfo, std::string_view se
     h.unified = mount.type == "cgroup2";
     if (h.unified) {
       if (unified) continue;
-      for (const auto& c : split(v2_controllers, " \n")) {
+      for (const auto& c : split_nonempty<std::string>(v2_controllers, " \n")) {
         if (contains(v2_wanted, c)) h.controllers.push_back(c);
       }
       if (auto* path = own_path(memberships, "")) h.own_path = below_mount(*path, mount.root);
@@ -100,7 +92,7 @@ CgroupLayout parse_cgroup_layout(std::string_view mountinfo, std::string_view se
       continue;
     }
     std::string tracking;
-    for (const auto& option : split(mount.super_options, ",")) {
+    for (const auto& option : split_nonempty<std::string>(mount.super_options, ",")) {
       if (contains(v1_wanted, option) && !layout.has(option)) h.controllers.push_back(option);
       if (option.starts_with("name=")) tracking = option;
     }

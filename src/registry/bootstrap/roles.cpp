@@ -64,7 +64,7 @@ std::string_view cut(std::string_view& rest, char end) {
   return out;
 }
 
-Value split(std::string_view list) {
+Value rule_values(std::string_view list) {
   Value out = Value::array();
   while (!list.empty()) {
     const std::string_view one = cut(list, ',');
@@ -74,14 +74,14 @@ Value split(std::string_view list) {
 }
 
 Value rule_of(std::string_view line) {
-  Value rule = Value::object({{"verbs", split(cut(line, ' '))}});
+  Value rule = Value::object({{"verbs", rule_values(cut(line, ' '))}});
   if (line.find(' ') == std::string_view::npos) {
-    rule.set("nonResourceURLs", split(line));
+    rule.set("nonResourceURLs", rule_values(line));
     return rule;
   }
-  rule.set("apiGroups", split(cut(line, ' ')));
-  rule.set("resources", split(cut(line, ' ')));
-  if (!line.empty()) rule.set("resourceNames", split(line));
+  rule.set("apiGroups", rule_values(cut(line, ' ')));
+  rule.set("resources", rule_values(cut(line, ' ')));
+  if (!line.empty()) rule.set("resourceNames", rule_values(line));
   return rule;
 }
 

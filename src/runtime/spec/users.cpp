@@ -1,6 +1,7 @@
 #include "spec/users.hpp"
 
 #include "image/layer_stack.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/runtime/image_user.hpp"
 
@@ -20,16 +21,6 @@ std::optional<std::int64_t> number(std::string_view text) {
   auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   if (text.empty() || error != std::errc{} || end != text.data() + text.size()) return std::nullopt;
   return value;
-}
-
-std::vector<std::string_view> split(std::string_view text, char separator) {
-  std::vector<std::string_view> out;
-  while (true) {
-    auto end = text.find(separator);
-    out.push_back(text.substr(0, end));
-    if (end == std::string_view::npos) return out;
-    text.remove_prefix(end + 1);
-  }
 }
 
 template <class Match>

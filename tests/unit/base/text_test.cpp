@@ -77,3 +77,13 @@ TEST_CASE("base64 is refused where Go refuses it") {
     CHECK(base64url_decode(bad).has_error());
   }
 }
+
+TEST_CASE("split keeps empty parts and split_nonempty drops them") {
+  using Parts = std::vector<std::string_view>;
+  CHECK(split("", ',') == Parts{""});
+  CHECK(split(",a,,b,", ',') == Parts{"", "a", "", "b", ""});
+  CHECK(split_nonempty("", ",").empty());
+  CHECK(split_nonempty(",,", ",").empty());
+  CHECK(split_nonempty(",a,,b,c,", ",") == Parts{"a", "b", "c"});
+  CHECK(join(split_nonempty<std::string>("a \nb\nc", " \n"), "|") == "a|b|c");
+}
