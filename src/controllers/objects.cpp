@@ -2,6 +2,8 @@
 
 #include <charconv>
 
+#include "skiff/base/fnv.hpp"
+
 namespace skiff::controllers {
 
 bool set_condition(Value& status, Value desired) {
@@ -146,13 +148,8 @@ std::string template_hash(const Value& pod_template, std::optional<std::int64_t>
   std::string text;
   append_canonical_json(text, pod_template);
   if (collisions) text += "#" + std::to_string(*collisions);
-  std::uint32_t hash = 2166136261U;
-  for (const char c : text) {
-    hash ^= static_cast<std::uint8_t>(c);
-    hash *= 16777619U;
-  }
   static constexpr std::string_view kSafe = "bcdfghjklmnpqrstvwxz2456789";
-  std::string encoded = std::to_string(hash);
+  std::string encoded = std::to_string(fnv1a_32(text));
   for (char& c : encoded) c = kSafe[static_cast<std::uint8_t>(c) % kSafe.size()];
   return encoded;
 }

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "skiff/base/fnv.hpp"
+
 namespace skiff::network {
 
 using netlink::IpAddress;
@@ -42,11 +44,7 @@ bool AddressPool::take(const IpAddress& address) { return taken_.insert(address)
 void AddressPool::give_back(const IpAddress& address) { taken_.erase(address); }
 
 std::string host_interface(std::string_view pod_id) {
-  std::uint64_t hash = 14'695'981'039'346'656'037ULL;  // FNV-1a
-  for (const char c : pod_id) {
-    hash = (hash ^ static_cast<std::uint8_t>(c)) * 1'099'511'628'211ULL;
-  }
-  return fmt::format("skf{:012x}", hash >> 16U);
+  return fmt::format("skf{:012x}", fnv1a_64(pod_id) >> 16U);
 }
 
 netlink::MacAddress mac_of(const IpAddress& address) {

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <netinet/in.h>
 
+#include "skiff/base/fnv.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::network {
@@ -81,12 +82,8 @@ void log_oversized_policy(const NamespacedName& key, std::string_view cause) {
 // A name for the chain of pods that these policies select.
 std::string chain_name(std::string_view direction, const std::string& ns,
                        const std::vector<std::string>& policies) {
-  std::uint64_t hash = 0xcbf29ce484222325;  // FNV-1a
-  for (const std::string& name : policies) {
-    for (const char c : name + "/") {
-      hash = (hash ^ static_cast<unsigned char>(c)) * 0x100000001b3;
-    }
-  }
+  std::uint64_t hash = kFnv64OffsetBasis;
+  for (const std::string& name : policies) hash = fnv1a_64(name + "/", hash);
   return fmt::format("{}/{}/{:016x}", direction, ns, hash);
 }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/base/fnv.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -14,14 +15,9 @@ constexpr Duration kInitialBackOff = 10s;  // as a kubelet's, doubling
 constexpr Duration kMaxBackOff = 5min;
 constexpr int kTerminated = 143;  // ended by SIGTERM
 
-// FNV-1a: a number that belongs to this pod and this purpose.
+// A pseudo-random number that depends only on the arguments.
 std::uint64_t number_of(const api::Object& pod, std::string_view purpose, std::int64_t round) {
-  std::uint64_t hash = 14695981039346656037U;
-  for (const std::string& part : {pod.uid(), std::string(purpose), std::to_string(round)}) {
-    for (const char c : part) {
-      hash = (hash ^ static_cast<std::uint8_t>(c)) * 1099511628211U;
-    }
-  }
+  const std::uint64_t hash = fnv1a_64(pod.uid() + std::string(purpose) + std::to_string(round));
   return hash ^ (hash >> 32U);
 }
 

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "skiff/base/fnv.hpp"
+
 namespace skiff::apiserver {
 namespace {
 
@@ -36,15 +38,6 @@ void add_subject(const Value& s, FlowSchema::Subjects& out) {
   const std::string& name = account["name"].as_string();
   out.accounts.push_back("system:serviceaccount:" + account["namespace"].as_string() + ":" +
                          (name == "*" ? "" : name));
-}
-
-// FNV-1a.
-std::uint64_t hash(std::string_view text, std::uint64_t seed = 14695981039346656037U) {
-  for (const char c : text) {
-    seed ^= static_cast<unsigned char>(c);
-    seed *= 1099511628211U;
-  }
-  return seed;
 }
 
 }  // namespace
@@ -114,9 +107,9 @@ bool FlowSchema::matches(const registry::User& user, const RequestInfo& info) co
 }
 
 std::uint64_t FlowSchema::flow_of(const registry::User& user, const RequestInfo& info) const {
-  const std::uint64_t schema = hash(name);
-  if (distinguisher == Distinguisher::by_user) return hash(user.name, schema);
-  if (distinguisher == Distinguisher::by_namespace) return hash(info.ns, schema);
+  const std::uint64_t schema = fnv1a_64(name);
+  if (distinguisher == Distinguisher::by_user) return fnv1a_64(user.name, schema);
+  if (distinguisher == Distinguisher::by_namespace) return fnv1a_64(info.ns, schema);
   return schema;
 }
 

@@ -11,6 +11,7 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/app/cluster.hpp"
+#include "skiff/base/fnv.hpp"
 #include "skiff/kubectl/flags.hpp"
 
 namespace skiff::app {
@@ -96,13 +97,13 @@ std::vector<SimProblem> problems(Cluster& cluster) {
   return out;
 }
 
-// FNV-1a over who is where.
+// A hash of the name, node and phase of every pod.
 std::string checksum(Cluster& cluster) {
-  std::uint64_t hash = 14695981039346656037U;
+  std::uint64_t hash = kFnv64OffsetBasis;
   for (const api::ObjectPtr& pod : all_of(cluster, kPods)) {
     const std::string text = pod->key().to_string() + '@' + (*pod)["spec"]["nodeName"].as_string() +
                              '/' + (*pod)["status"]["phase"].as_string() + '\n';
-    for (const char c : text) hash = (hash ^ static_cast<std::uint8_t>(c)) * 1099511628211U;
+    hash = fnv1a_64(text, hash);
   }
   char text[17];
   std::snprintf(text, sizeof text, "%016llx", static_cast<unsigned long long>(hash));

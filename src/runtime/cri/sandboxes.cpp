@@ -6,6 +6,7 @@
 
 #include "cri/runtime_impl.hpp"
 #include "cri/shim_client.hpp"
+#include "skiff/base/fnv.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/linux/users.hpp"
@@ -58,10 +59,8 @@ Result<void> check(const SandboxConfig& config) {
 
 std::string cgroup_name(std::string_view state_dir) {
   if (state_dir == "/run/skiff") return "skiff";
-  std::uint32_t hash = 2166136261U;  // FNV-1a
-  for (const char c : state_dir) hash = (hash ^ static_cast<unsigned char>(c)) * 16777619U;
   char name[16];
-  std::snprintf(name, sizeof name, "skiff-%08x", hash);
+  std::snprintf(name, sizeof name, "skiff-%08x", fnv1a_32(state_dir));
   return name;
 }
 
