@@ -1,6 +1,5 @@
 // Label selectors.
 #include <algorithm>
-#include <charconv>
 #include <optional>
 
 #include "skiff/api/selector.hpp"
@@ -17,10 +16,7 @@ std::string quoted(std::string_view s) { return "'" + std::string(s) + "'"; }
 
 std::optional<std::int64_t> to_int(std::string_view s) noexcept {
   if (!s.empty() && s[0] == '+') s.remove_prefix(1);
-  std::int64_t v = 0;
-  const auto [rest, ec] = std::from_chars(s.data(), s.data() + s.size(), v);
-  if (ec != std::errc() || rest != s.data() + s.size()) return std::nullopt;
-  return v;
+  return parse_integer(s);
 }
 
 // One problem as it is, several in brackets: as upstream joins them.

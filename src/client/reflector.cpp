@@ -1,9 +1,8 @@
 // The list-and-watch loop (upstream: Reflector).
 #include "skiff/client/reflector.hpp"
 
-#include <charconv>
-
 #include "backoff.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::client {
 namespace {
@@ -97,9 +96,7 @@ Task<void> follow(Reflector* r) {
 }  // namespace
 
 std::int64_t parse_revision(std::string_view text) noexcept {
-  std::int64_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  return error == std::errc{} && end == text.data() + text.size() ? value : 0;
+  return parse_integer(text).value_or(0);
 }
 
 Task<void> reflect(Env env, Client* client, Ref ref, ListOptions options, WatchSink* sink) {

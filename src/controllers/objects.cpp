@@ -1,8 +1,7 @@
 #include "objects.hpp"
 
-#include <charconv>
-
 #include "skiff/base/fnv.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
 
@@ -99,21 +98,14 @@ bool controlled_by(const Value& object, std::string_view uid) {
   return owner != nullptr && (*owner)["uid"].as_string() == uid;
 }
 
-std::optional<std::int64_t> to_int(std::string_view text) {
-  std::int64_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (text.empty() || error != std::errc{} || end != text.data() + text.size()) return std::nullopt;
-  return value;
-}
-
 std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_up,
                             std::int64_t fallback) {
   if (value.is_null()) return fallback;
   if (value.is_int()) return value.as_int();
   const std::string& text = value.as_string();
-  if (!text.ends_with('%')) return to_int(text).value_or(0);
+  if (!text.ends_with('%')) return parse_integer(text).value_or(0);
   const std::int64_t percent =
-      to_int(std::string_view(text).substr(0, text.size() - 1)).value_or(0);
+      parse_integer(std::string_view(text).substr(0, text.size() - 1)).value_or(0);
   const std::int64_t scaled = percent * total;
   return round_up ? (scaled + 99) / 100 : scaled / 100;
 }

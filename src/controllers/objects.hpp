@@ -54,7 +54,4 @@ void append_canonical_json(std::string& out, const Value& value);
 // Returns true if the error means that the namespace is terminating, so retrying is pointless.
 bool namespace_terminating(const Error& error);
 
-// A decimal number, or nothing.
-std::optional<std::int64_t> to_int(std::string_view text);
-
 }  // namespace skiff::controllers

@@ -1,6 +1,6 @@
 // The ConfigMap kube-system/kube-dns, in the form that Kubernetes' own DNS servers read.
-#include <charconv>
 
+#include "skiff/base/text.hpp"
 #include "upstream.hpp"
 
 namespace skiff::dns {
@@ -19,9 +19,8 @@ std::optional<Peer> peer_of(std::string_view text) {
   std::string_view host = text.substr(0, colon);
   if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
   const auto address = netlink::IpAddress::parse(host);
-  const auto [end, error] = std::from_chars(port.data(), port.data() + port.size(), peer.port);
-  const bool good = address && error == std::errc() && end == port.data() + port.size();
-  if (!good || peer.port == 0) return std::nullopt;
+  peer.port = parse_integer<std::uint16_t>(port).value_or(0);
+  if (!address || peer.port == 0) return std::nullopt;
   peer.address = *address;
   return peer;
 }

@@ -1,7 +1,5 @@
 #include "wire.hpp"
 
-#include <charconv>
-
 #include "skiff/base/text.hpp"
 
 namespace skiff::etcd {
@@ -161,14 +159,8 @@ Result<std::int64_t> read_int(const api::Value& object, std::string_view name) {
   const api::Value& member = object[name];
   if (member.is_null()) return std::int64_t{0};
   if (member.is_int()) return member.as_int();
-  std::int64_t n = 0;
-  const std::string& text = member.as_string();
-  const char* end = text.data() + text.size();
-  const auto [stop, problem] = std::from_chars(text.data(), end, n);
-  if (text.empty() || problem != std::errc() || stop != end) {
-    return malformed(std::string(name) + " is not a number");
-  }
-  return n;
+  if (const auto n = parse_integer(member.as_string())) return *n;
+  return malformed(std::string(name) + " is not a number");
 }
 
 Result<RangeResponse> read_range(const api::Value& response) {

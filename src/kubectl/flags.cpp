@@ -2,7 +2,8 @@
 #include "skiff/kubectl/flags.hpp"
 
 #include <algorithm>
-#include <charconv>
+
+#include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -103,9 +104,9 @@ Result<void> Flags::set(Flag& flag, std::string_view value, std::string_view sho
   if (auto* text = std::get_if<std::string*>(&flag.target)) {
     **text = std::string(value);
   } else if (auto* number = std::get_if<std::int64_t*>(&flag.target)) {
-    const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), **number);
-    if (error != std::errc() || end != value.data() + value.size())
-      return refuse("expected an integer");
+    const auto parsed = parse_integer(value);
+    if (!parsed) return refuse("expected an integer");
+    **number = *parsed;
   } else if (auto* boolean = std::get_if<bool*>(&flag.target)) {
     if (value != "true" && value != "false") return refuse("expected true or false");
     **boolean = value == "true";

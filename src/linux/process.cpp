@@ -49,8 +49,9 @@ int parse_realtime(std::string_view name) noexcept {
   int offset = 0;
   if (!name.empty()) {
     if (name.front() != (sign > 0 ? '+' : '-')) return 0;
-    auto [end, error] = std::from_chars(name.data() + 1, name.data() + name.size(), offset);
-    if (error != std::errc{} || end != name.data() + name.size()) return 0;
+    const auto parsed = parse_integer<int>(name.substr(1));
+    if (!parsed) return 0;
+    offset = *parsed;
   }
   int number = base + sign * offset;
   return number >= rt_min && number <= rt_max ? number : 0;
@@ -101,10 +102,8 @@ int open_self_read_only() {
 }  // namespace
 
 int parse_signal(std::string_view text) noexcept {
-  int number = 0;
-  auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  if (error == std::errc{} && end == text.data() + text.size()) {
-    return number >= 1 && number <= rt_max ? number : 0;
+  if (const auto number = parse_integer<int>(text)) {
+    return *number >= 1 && *number <= rt_max ? *number : 0;
   }
   std::string name = upper(text);
   std::string_view bare = name;

@@ -1,6 +1,10 @@
 // String utilities. Case handling is ASCII-only and independent of the locale.
 #pragma once
 
+#include <charconv>
+#include <concepts>
+#include <cstdint>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -26,6 +30,17 @@ std::vector<std::string_view> split(std::string_view text, char separator);
 template <class Part = std::string_view>
 std::vector<Part> split_nonempty(std::string_view text, std::string_view separators);
 std::string join(std::span<const std::string> parts, std::string_view separator);
+
+// Parses all of `text` as a decimal integer. Returns nullopt if it is empty, is out of range for
+// `T`, or contains anything but digits and, for a signed `T`, a leading '-'.
+template <std::integral T = std::int64_t>
+std::optional<T> parse_integer(std::string_view text) noexcept {
+  T value = 0;
+  const char* end = text.data() + text.size();
+  const auto [stop, error] = std::from_chars(text.data(), end, value);
+  if (error != std::errc() || stop != end) return std::nullopt;
+  return value;
+}
 
 std::string to_hex(std::string_view bytes);  // lower-case digits
 

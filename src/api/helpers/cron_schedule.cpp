@@ -42,13 +42,8 @@ constexpr Shorthand kShorthands[] = {
 };
 
 Result<unsigned> number(std::string_view text) {
-  unsigned value = 0;
-  const char* end = text.data() + text.size();
-  const auto [at, error] = std::from_chars(text.data(), end, value);
-  if (text.empty() || error != std::errc{} || at != end) {
-    return bad_request("failed to parse int from " + std::string(text));
-  }
-  return value;
+  if (const auto value = parse_integer<unsigned>(text)) return *value;
+  return bad_request("failed to parse int from " + std::string(text));
 }
 
 Result<unsigned> number_or_name(std::string_view text, const Bounds& bounds) {

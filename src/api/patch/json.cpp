@@ -1,10 +1,10 @@
 // JSON patch, RFC 6902, with JSON pointers, RFC 6901. Errors follow the wording that API clients
 // know from upstream's server.
-#include <charconv>
 #include <optional>
 
 #include "skiff/api/patch.hpp"
 #include "skiff/base/budget.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::api {
 namespace {
@@ -102,11 +102,7 @@ Result<Pointer> JsonPatch::pointer_of(const Value& operation, std::string_view m
 // RFC 6901, section 4: digits without a leading zero.
 std::optional<std::size_t> JsonPatch::index_of(std::string_view token) noexcept {
   if (token.empty() || (token.size() > 1 && token[0] == '0')) return std::nullopt;
-  std::size_t index = 0;
-  const char* last = token.data() + token.size();
-  const auto [rest, ec] = std::from_chars(token.data(), last, index);
-  if (ec != std::errc() || rest != last) return std::nullopt;
-  return index;
+  return parse_integer<std::size_t>(token);
 }
 
 Value* JsonPatch::find(std::span<const std::string> tokens) noexcept {

@@ -1,19 +1,12 @@
 #include "proxy/bodies.hpp"
 
-#include <charconv>
+#include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
 // Longer pages go to the client as they are.
 constexpr std::size_t kMaxPage = 4 * 1024 * 1024;
-
-std::optional<std::size_t> number_in(std::string_view text) {
-  std::size_t number = 0;
-  const char* end = text.data() + text.size();
-  const bool whole = !text.empty() && std::from_chars(text.data(), end, number).ptr == end;
-  return whole ? std::optional(number) : std::nullopt;
-}
 
 Error unreachable(const Error& reason) {
   return {Code::unavailable, "error trying to reach service: " + reason.message};
@@ -55,7 +48,7 @@ Task<void> handle_upload(http::RequestStream* upload, HeadOf head_of, ProxyLocat
 Task<Result<void>> forward_upload(Executor executor, http::Client* client,
                                   http::ClientRequest request, HeadOf head_of, ProxyLocation place,
                                   http::Exchange* exchange) {
-  const auto length = number_in(request.headers.get("Content-Length"));
+  const auto length = parse_integer<std::size_t>(request.headers.get("Content-Length"));
   auto upload = co_await http::begin_request(client, std::move(request), length);
   if (!upload) co_return unreachable(upload.error());
   auto* body = dynamic_cast<http::BodyReader*>(exchange);
@@ -74,7 +67,7 @@ Task<Result<void>> send_response(http::ResponseStream* response, http::Response 
   const bool page = !place.prefix.empty() &&
                     head.headers.get("Content-Type").starts_with("text/html") &&
                     !head.headers.has("Content-Encoding");
-  const auto length = number_in(response->headers().get("Content-Length"));
+  const auto length = parse_integer<std::size_t>(response->headers().get("Content-Length"));
   const bool gather = page || (length && *length <= kMaxPage);
   std::string first;
   bool whole = false;

@@ -1,9 +1,9 @@
 #include "tunnel/client.hpp"
 
 #include <algorithm>
-#include <charconv>
 
 #include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
 #include "tunnel/server.hpp"
 #include "tunnel/tcp_stream.hpp"
 
@@ -38,12 +38,11 @@ Result<TunnelTarget> TunnelTarget::parse(const std::string& text, const TunnelOp
   TunnelTarget out;
   const std::size_t colon = std::min(text.rfind(':'), text.size());
   out.host = text.substr(0, colon);
-  const char* end = text.data() + text.size();
-  const char* begin = text.data() + std::min(colon + 1, text.size());
-  const auto [stop, error] = std::from_chars(begin, end, out.port);
+  const std::size_t begin = std::min(colon + 1, text.size());
+  out.port = parse_integer<std::uint16_t>(text.substr(begin)).value_or(0);
   const auto address = netlink::IpAddress::parse(out.host);
   const bool pod = address && options.pods.contains(*address);
-  if (error != std::errc() || stop != end || out.port == 0 || !pod) {
+  if (out.port == 0 || !pod) {
     return Error{Code::bad_request, "the tunnel target must be a pod or the kubelet, not " + text};
   }
   return out;

@@ -3,6 +3,8 @@
 #include <cmath>
 #include <limits>
 
+#include "skiff/base/text.hpp"
+
 namespace skiff::controllers {
 namespace {
 
@@ -27,7 +29,7 @@ std::int64_t resolved(const Rollout& r, const char* field, bool round_up) {
 }
 
 std::optional<std::int64_t> annotation(const ReplicaSetInfo& set, const char* name) {
-  return to_int(set.object->annotations()[name].as_string());
+  return parse_integer(set.object->annotations()[name].as_string());
 }
 
 // The one set to scale when there is nothing to spread over.
@@ -222,7 +224,7 @@ std::vector<Scale> plan_recreate_down(const Rollout& r) {
 }
 
 std::int64_t revision_of_set(const api::Object& rs) {
-  return to_int(rs.annotations()[kRevision].as_string()).value_or(0);
+  return parse_integer(rs.annotations()[kRevision].as_string()).value_or(0);
 }
 
 namespace {
@@ -260,7 +262,7 @@ Value new_set_annotations(const Rollout& r, const Value& present, std::int64_t r
     if (!own_annotation(m.name)) out.set(m.name, m.value);
   }
   const std::string old = out[kRevision].as_string();
-  if (to_int(old).value_or(0) < revision) {
+  if (parse_integer(old).value_or(0) < revision) {
     out.set(kRevision, std::to_string(revision));
     if (!old.empty()) {
       out.set(kRevisionHistory, extend_history(out[kRevisionHistory].as_string(), old));

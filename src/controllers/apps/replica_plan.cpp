@@ -2,6 +2,7 @@
 #include <cmath>
 
 #include "apps/replica_set.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -51,7 +52,7 @@ Rank rank_of(const api::Object& pod, const std::map<std::string, int>& doubled, 
   rank.assigned = !node.empty();
   rank.phase = phase_rank(root["status"]["phase"].as_string());
   rank.ready = api::is_ready(root);
-  rank.cost = to_int(pod.annotations()[kDeletionCost].as_string()).value_or(0);
+  rank.cost = parse_integer(pod.annotations()[kDeletionCost].as_string()).value_or(0);
   const auto crowd = doubled.find(node);
   rank.crowd = crowd == doubled.end() ? 0 : -crowd->second;
   rank.ready_age = rank.ready ? age_bucket(pod_ready_since(root), now) : 0;

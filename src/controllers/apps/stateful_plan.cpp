@@ -7,6 +7,7 @@
 #include "burst.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/budget.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -358,7 +359,7 @@ std::optional<std::int64_t> ordinal_of(std::string_view set, std::string_view po
   }
   const std::string_view digits = pod.substr(set.size() + 1);
   if (digits.front() == '-') return std::nullopt;
-  return to_int(digits);
+  return parse_integer(digits);
 }
 
 Value stateful_pod(const api::Object& set, const TemplateRevision& revision, std::int64_t ordinal) {

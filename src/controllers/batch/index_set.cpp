@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "objects.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
 
@@ -12,8 +13,8 @@ IndexSet IndexSet::parse(std::string_view text, std::int64_t end) {
     const std::string_view part = text.substr(0, text.find(','));
     text.remove_prefix(std::min(text.size(), part.size() + 1));
     const std::size_t dash = part.find('-');
-    const auto first = to_int(part.substr(0, dash));
-    const auto last = dash == std::string_view::npos ? first : to_int(part.substr(dash + 1));
+    const auto first = parse_integer(part.substr(0, dash));
+    const auto last = dash == std::string_view::npos ? first : parse_integer(part.substr(dash + 1));
     if (!first || !last || *first < 0 || *first > *last || *first >= end) continue;
     out.insert(*first, std::min(*last, end - 1));
   }

@@ -4,6 +4,7 @@
 #include "apps/replica_set.hpp"
 #include "batch/job.hpp"
 #include "burst.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -28,12 +29,13 @@ Value job_condition(std::string_view type, std::string_view status, std::string_
 }
 
 std::optional<std::int64_t> index_of(const api::Object& pod) {
-  const auto index = to_int(pod.annotations()[kIndexLabel].as_string());
+  const auto index = parse_integer(pod.annotations()[kIndexLabel].as_string());
   return index && *index >= 0 ? index : std::nullopt;
 }
 
 std::int64_t number_in(const api::Object& pod, const char* annotation) {
-  return std::max<std::int64_t>(0, to_int(pod.annotations()[annotation].as_string()).value_or(0));
+  return std::max<std::int64_t>(
+      0, parse_integer(pod.annotations()[annotation].as_string()).value_or(0));
 }
 std::int64_t failures_at_index(const api::Object& pod) {
   return number_in(pod, kFailureCount) + number_in(pod, kIgnoredCount);

@@ -2,6 +2,7 @@
 // dynamic provisioning, and updates volumes whose PVC was deleted.
 #include "controller.hpp"
 #include "skiff/api/volume_match.hpp"
+#include "skiff/base/text.hpp"
 #include "storage/volume_plan.hpp"
 
 namespace skiff::controllers {
@@ -240,7 +241,7 @@ class PersistentVolumeController final : public LoopController {
   }
 
   static std::int64_t revision_of_claim(const Value& ref) {
-    return to_int(ref["resourceVersion"].as_string()).value_or(0);
+    return parse_integer(ref["resourceVersion"].as_string()).value_or(0);
   }
 
   Informer& claims_;

@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/redirect_error.hpp>
-#include <charconv>
 
 #include "proxy/headers.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::ingress {
@@ -29,11 +29,7 @@ http::ClientOptions client_options() {
 }
 
 std::optional<std::size_t> length_of(const http::Headers& headers) {
-  const std::string_view text = headers.get("Content-Length");
-  std::size_t length = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), length);
-  if (error != std::errc() || text.empty() || end != text.data() + text.size()) return std::nullopt;
-  return length;
+  return parse_integer<std::size_t>(headers.get("Content-Length"));
 }
 
 Duration timeout_of(const Route& route) {

@@ -1,8 +1,8 @@
 #include "prober/actions.hpp"
 
 #include <boost/asio/ip/tcp.hpp>
-#include <charconv>
 
+#include "skiff/base/text.hpp"
 #include "skiff/grpc/grpc.hpp"
 #include "skiff/grpc/message.hpp"
 
@@ -45,10 +45,8 @@ Result<std::int64_t> port_of(const Value& port, const Value& container) {
   for (const Value& p : container["ports"].items()) {
     if (p["name"].as_string() == port.as_string()) return p["containerPort"].as_int();
   }
-  std::int64_t number = 0;
   const std::string& text = port.as_string();
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  if (error == std::errc() && end == text.data() + text.size()) return number;
+  if (const auto number = parse_integer(text)) return *number;
   return unavailable("couldn't find port: " + text);
 }
 

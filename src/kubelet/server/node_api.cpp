@@ -13,12 +13,11 @@ Result<std::optional<std::int64_t>> number(const http::Query& query, const char*
                                            std::int64_t minimum) {
   const std::string* text = query.find(name);
   if (text == nullptr || text->empty()) return std::optional<std::int64_t>();
-  std::int64_t value = 0;
-  const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
-  if (error != std::errc() || end != text->data() + text->size() || value < minimum) {
+  const auto value = parse_integer(*text);
+  if (!value || *value < minimum) {
     return Error{Code::bad_request, std::string(name) + ": invalid value \"" + *text + "\""};
   }
-  return std::optional<std::int64_t>(value);
+  return value;
 }
 
 http::Response json(Value v) {

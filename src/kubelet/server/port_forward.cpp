@@ -1,6 +1,7 @@
 #include "server/port_forward.hpp"
 
 #include "server/descriptor.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::kubelet {
 
@@ -11,9 +12,8 @@ namespace {
 constexpr std::size_t kMaxConnections = 1000;  // of one client, whose second stream is missing
 
 Result<std::uint16_t> parse_port(std::string_view text) {
-  std::uint16_t port = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), port);
-  if (error != std::errc() || end != text.data() + text.size() || port == 0) {
+  const std::uint16_t port = parse_integer<std::uint16_t>(text).value_or(0);
+  if (port == 0) {
     return Error{Code::bad_request, "unable to parse \"" + std::string(text) + "\" as a port"};
   }
   return port;

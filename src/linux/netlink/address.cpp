@@ -3,8 +3,8 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
 
+#include "skiff/base/text.hpp"
 #include "skiff/linux/netlink.hpp"
 
 namespace skiff::netlink {
@@ -53,13 +53,9 @@ Result<Prefix> Prefix::parse(std::string_view text) {
   if (slash == std::string_view::npos) return bad;
   auto address = IpAddress::parse(text.substr(0, slash));
   if (!address) return bad;
-  unsigned length = 0;
-  const auto digits = text.substr(slash + 1);
-  const auto [end, error] = std::from_chars(digits.begin(), digits.end(), length);
-  if (error != std::errc{} || end != digits.end() || length > address->view().size() * 8) {
-    return bad;
-  }
-  return Prefix{*address, static_cast<std::uint8_t>(length)};
+  const auto length = parse_integer<std::uint8_t>(text.substr(slash + 1));
+  if (!length || *length > address->view().size() * 8) return bad;
+  return Prefix{*address, *length};
 }
 
 Bytes Prefix::mask() const {

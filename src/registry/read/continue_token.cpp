@@ -38,9 +38,9 @@ Result<ContinueToken> ContinueToken::decode(std::string_view text) {
     parts[i] = text.substr(0, dot);
     text.remove_prefix(std::min(dot + 1, text.size()));
   }
-  const auto revision = parse_int64(parts[1]);
-  const auto remaining = parse_int64(parts[2]);
-  const auto begun = parse_int64(parts[3]);
+  const auto revision = parse_integer(parts[1]);
+  const auto remaining = parse_integer(parts[2]);
+  const auto begun = parse_integer(parts[3]);
   auto after = unhex(parts[4]);
   if (parts[0] != kVersion || !revision || !remaining || !begun || !after || *revision < -1 ||
       *revision == 0) {

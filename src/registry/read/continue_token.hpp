@@ -21,11 +21,4 @@ struct ContinueToken {
   static Result<ContinueToken> decode(std::string_view text);
 };
 
-inline std::optional<std::int64_t> parse_int64(std::string_view text) {
-  std::int64_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc() || end != text.data() + text.size()) return std::nullopt;
-  return value;
-}
-
 }  // namespace skiff::registry

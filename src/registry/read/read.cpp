@@ -7,6 +7,7 @@
 #include "read/selection.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/encode.hpp"
 
@@ -163,9 +164,8 @@ Result<ItemPtr> shown(const Target& target, const Result<ItemPtr>& item) {
 
 Result<Revision> parse_revision(std::string_view text) {
   if (text.empty()) return Revision{0};
-  Revision value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc() || end != text.data() + text.size() || value < 0) {
+  const Revision value = parse_integer<Revision>(text).value_or(-1);
+  if (value < 0) {
     const std::string quoted = '"' + std::string(text) + '"';
     return bad_request("resourceVersion: Invalid value: " + quoted +
                        ": strconv.ParseUint: parsing " + quoted + ": invalid syntax");

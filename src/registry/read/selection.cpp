@@ -4,6 +4,7 @@
 #include "keys.hpp"
 #include "read/continue_token.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
 
 namespace skiff::registry {
@@ -107,8 +108,8 @@ bool holds(const api::LabelSelector::Requirement& r, std::string_view raw) {
     case Operator::greater:
     case Operator::less: {
       if (raw.empty() || r.values.empty()) return false;
-      const auto have = parse_int64(scan::text(raw));
-      const auto want = parse_int64(r.values.front());
+      const auto have = parse_integer(scan::text(raw));
+      const auto want = parse_integer(r.values.front());
       if (!have || !want) return false;
       return r.op == Operator::greater ? *have > *want : *have < *want;
     }

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <boost/asio/ip/address.hpp>
 
+#include "skiff/base/text.hpp"
+
 namespace skiff::registry {
 namespace {
 
@@ -53,9 +55,7 @@ Result<ServiceAllocator::Pool> ServiceAllocator::parse_pool(std::string_view cid
   const auto parsed = parse_address(cidr.substr(0, slash));
   int bits = -1;
   if (slash != std::string_view::npos) {
-    const std::string_view tail = cidr.substr(slash + 1);
-    const auto [end, error] = std::from_chars(tail.data(), tail.data() + tail.size(), bits);
-    if (error != std::errc() || end != tail.data() + tail.size()) bits = -1;
+    bits = parse_integer<int>(cidr.substr(slash + 1)).value_or(-1);
   }
   const int limit = parsed && parsed->is_v4() ? 32 : 128;
   if (!parsed || bits < 0 || bits > limit - 2) {

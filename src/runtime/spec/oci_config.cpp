@@ -2,6 +2,7 @@
 
 #include <sys/stat.h>
 
+#include "skiff/base/text.hpp"
 #include "skiff/linux/security.hpp"
 
 namespace skiff::runtime {
@@ -97,10 +98,7 @@ Result<Value> rlimits(const StringMap& limits) {
     auto colon = value.find(':');
     auto number = [](std::string_view text) -> std::optional<std::int64_t> {
       if (text == "unlimited" || text == "-1") return -1;
-      std::int64_t n = 0;
-      auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), n);
-      if (error != std::errc{} || end != text.data() + text.size()) return std::nullopt;
-      return n;
+      return parse_integer(text);
     };
     auto soft = number(std::string_view(value).substr(0, colon));
     auto hard =

@@ -17,10 +17,7 @@ struct PasswdEntry {
 
 std::optional<std::int64_t> number(std::string_view text) {
   if (text.starts_with('+')) text.remove_prefix(1);  // other runtimes accept a sign
-  std::int64_t value = 0;
-  auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (text.empty() || error != std::errc{} || end != text.data() + text.size()) return std::nullopt;
-  return value;
+  return parse_integer(text);
 }
 
 template <class Match>

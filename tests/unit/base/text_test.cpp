@@ -87,3 +87,15 @@ TEST_CASE("split keeps empty parts and split_nonempty drops them") {
   CHECK(split_nonempty(",a,,b,c,", ",") == Parts{"a", "b", "c"});
   CHECK(join(split_nonempty<std::string>("a \nb\nc", " \n"), "|") == "a|b|c");
 }
+
+TEST_CASE("parse_integer accepts only a complete decimal number in range") {
+  CHECK(parse_integer("010") == 10);
+  CHECK(parse_integer("-9223372036854775808") == INT64_MIN);
+  for (const char* text : {"", "-", "+1", " 1", "1 ", "1.0", "0x1", "9223372036854775808"}) {
+    CAPTURE(text);
+    CHECK_FALSE(parse_integer(text).has_value());
+  }
+  CHECK(parse_integer<std::uint16_t>("65535") == 65535);
+  CHECK_FALSE(parse_integer<std::uint16_t>("65536").has_value());
+  CHECK_FALSE(parse_integer<unsigned>("-1").has_value());
+}

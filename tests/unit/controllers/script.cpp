@@ -7,6 +7,7 @@
 #include "objects.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/controllers/controllers.hpp"
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
@@ -35,7 +36,7 @@ std::string field_of(const Value& root, std::string path) {
     // A member's name may have dots: in annotations and labels the rest is one name.
     std::string step = path.substr(0, path.find('.'));
     path.erase(0, step.size() + 1);
-    if (const auto index = controllers::to_int(step); index && v->is_array()) {
+    if (const auto index = parse_integer(step); index && v->is_array()) {
       v = &(*v)[static_cast<std::size_t>(*index)];
       continue;
     }
