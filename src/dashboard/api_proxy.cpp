@@ -2,6 +2,7 @@
 
 #include "request_checks.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/http/reverse_proxy.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::dashboard {
@@ -38,31 +39,22 @@ Task<Result<void>> proxy_plain(client::HttpClient* cluster, http::Request reques
   requested.method_name = request.method_name;
   requested.url = request.target;
   requested.timeout = kTimeout;
-  copy(request.headers, requested.headers, {"Accept", "Content-Type", "If-None-Match"});
+  copy(http::end_to_end_headers(request.headers), requested.headers,
+       {"Accept", "Content-Type", "If-None-Match"});
   requested.body = std::move(request.body);
   SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(requested)));
   http::Response head;
   head.status = response->status();
   head.compressible = false;
   head.patient = true;
-  copy(response->headers(), head.headers,
+  copy(http::end_to_end_headers(response->headers()), head.headers,
        {"Content-Type", "Content-Encoding", "ETag", "Warning", "Retry-After"});
   // Whatever a pod or an aggregated server says, no browser takes it for a page.
   head.headers.add("X-Content-Type-Options", "nosniff");
   head.headers.add("Content-Security-Policy", "default-src 'none'; sandbox");
   head.headers.add("Cache-Control", "no-store");
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
-  for (;;) {
-    auto part = co_await response->read();
-    if (!part) {
-      exchange->abort();
-      co_return part.error();
-    }
-    if (part->empty()) co_return Result<void>();
-    http::Buffers bytes;
-    bytes.emplace_back(std::move(*part));
-    SKIFF_CO_CHECK(co_await exchange->write(std::move(bytes)));
-  }
+  co_return co_await http::send_rest(response.get(), exchange);
 }
 
 Task<Result<void>> proxy_upgrade(Env env, client::HttpClient* cluster, http::Request request,

@@ -85,21 +85,7 @@ Task<Result<void>> send_response(http::ResponseStream* response, http::Response 
   }
   head.body.emplace_back(std::move(first));
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
-  co_return co_await send_rest(response, exchange);
-}
-
-Task<Result<void>> send_rest(http::ResponseStream* response, http::Exchange* exchange) {
-  for (;;) {
-    auto part = co_await response->read();
-    if (!part) {
-      exchange->abort();
-      co_return part.error();
-    }
-    if (part->empty()) co_return Result<void>();
-    http::Buffers bytes;
-    bytes.emplace_back(std::move(*part));
-    SKIFF_CO_CHECK(co_await exchange->write(std::move(bytes)));
-  }
+  co_return co_await http::send_rest(response, exchange);
 }
 
 }  // namespace skiff::apiserver

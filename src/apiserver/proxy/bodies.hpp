@@ -5,6 +5,7 @@
 
 #include "proxy/links.hpp"
 #include "skiff/http/bodies.hpp"
+#include "skiff/http/reverse_proxy.hpp"
 
 namespace skiff::apiserver {
 
@@ -12,9 +13,6 @@ namespace skiff::apiserver {
 // empty. All pointers must outlive the call.
 Task<Result<void>> send_response(http::ResponseStream* response, http::Response head,
                                  ProxyLocation place, http::Exchange* exchange);
-
-// Streams the rest of `response`. Call after exchange->start().
-Task<Result<void>> send_rest(http::ResponseStream* response, http::Exchange* exchange);
 
 // Builds the client's response header from the backend's.
 using HeadOf = std::function<http::Response(const http::ResponseStream& response)>;

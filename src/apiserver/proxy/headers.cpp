@@ -1,6 +1,7 @@
 #include "proxy/headers.hpp"
 
 #include "skiff/base/text.hpp"
+#include "skiff/http/reverse_proxy.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::apiserver {
@@ -10,22 +11,15 @@ bool is_one_of(std::string_view name, std::initializer_list<std::string_view> na
   return std::find(names.begin(), names.end(), name) != names.end();
 }
 
-bool is_hop_by_hop(std::string_view name) {
-  return is_one_of(name, {"connection", "keep-alive", "proxy-authenticate", "proxy-authorization",
-                          "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade",
-                          "content-length"});
-}
-
 }  // namespace
 
 http::Headers forwarded_request_headers(const http::Request& request) {
   http::Headers out;
-  for (const http::Headers::Field& f : request.headers) {
+  for (const http::Headers::Field& f : http::end_to_end_headers(request.headers)) {
     const std::string name = lower(f.name);
-    const bool ours =
-        is_one_of(name, {"authorization", "x-forwarded-uri", "x-forwarded-for", "expect"}) ||
-        name.starts_with("impersonate-") || name.starts_with("x-remote-");
-    if (!ours && !is_hop_by_hop(name)) out.add(f.name, f.value);
+    const bool ours = is_one_of(name, {"authorization", "x-forwarded-uri", "x-forwarded-for"}) ||
+                      name.starts_with("impersonate-") || name.starts_with("x-remote-");
+    if (!ours) out.add(f.name, f.value);
   }
   std::string through(request.headers.get("X-Forwarded-For"));
   if (!through.empty()) through += ", ";
@@ -41,14 +35,14 @@ http::Response forwarded_response_headers(const http::ResponseStream& response) 
   out.status = response.status();
   out.compressible = false;
   out.patient = true;
-  for (const http::Headers::Field& f : response.headers()) {
+  for (const http::Headers::Field& f : http::end_to_end_headers(response.headers())) {
     const std::string name = lower(f.name);
     // Whom a browser may ask across sites is the API server's to say.
     const bool ours =
         is_one_of(name, {"date", "audit-id", "access-control-allow-credentials",
                          "access-control-allow-headers", "access-control-allow-methods",
                          "access-control-allow-origin"});
-    if (!ours && !is_hop_by_hop(name)) out.headers.add(f.name, f.value);
+    if (!ours) out.headers.add(f.name, f.value);
   }
   return out;
 }

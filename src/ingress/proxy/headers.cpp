@@ -5,39 +5,21 @@
 
 #include "router.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/http/reverse_proxy.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::ingress {
 namespace {
 
-constexpr std::array<std::string_view, 10> kHopByHopHeaders = {
-    "connection", "keep-alive", "proxy-connection",  "proxy-authenticate", "te",
-    "trailer",    "upgrade",    "transfer-encoding", "content-length",     "expect"};
 // Only the proxy can know.
 constexpr std::array<std::string_view, 7> kUntrustedHeaders = {
     "x-forwarded-for",    "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto",
     "x-forwarded-scheme", "x-real-ip",        "forwarded"};
 
-bool is_one_of(std::string_view name, std::span<const std::string_view> names) {
-  return std::ranges::find(names, name) != names.end();
-}
-
 void apply(const HeaderChanges& changes, http::Headers& headers) {
   for (const std::string& name : changes.remove) headers.erase(name);
   for (const auto& [name, value] : changes.set) headers.set(name, value);
   for (const auto& [name, value] : changes.add) headers.add(name, value);
-}
-
-// Without what belongs to one connection, named here or by the sender in Connection.
-http::Headers passed_on(const http::Headers& headers) {
-  http::Headers out;
-  out.reserve(headers.size() + 8);
-  for (const http::Headers::Field& field : headers) {
-    const std::string name = lower(field.name);
-    if (is_one_of(name, kHopByHopHeaders) || headers.has_token("Connection", name)) continue;
-    out.add(field.name, field.value);
-  }
-  return out;
 }
 
 bool over_tls(const http::Request& request) { return !request.connection->tls_version.empty(); }
@@ -84,7 +66,7 @@ std::string matched_path(const http::Request& request, const Route& route) {
 
 http::Headers request_headers(const http::Request& request, const Route& route,
                               const WeightedBackend& share) {
-  http::Headers out = passed_on(request.headers);
+  http::Headers out = http::end_to_end_headers(request.headers);
   for (const std::string_view name : kUntrustedHeaders) out.erase(name);
   const http::ConnectionInfo& from = *request.connection;
   const std::string host(request.headers.get("Host"));
@@ -104,7 +86,7 @@ http::Headers request_headers(const http::Request& request, const Route& route,
 
 http::Headers response_headers(const http::Headers& response, const Route& route,
                                const WeightedBackend& share) {
-  http::Headers out = passed_on(response);
+  http::Headers out = http::end_to_end_headers(response);
   out.erase("Date");  // the server writes its own
   apply(route.response, out);
   apply(share.response, out);
