@@ -10,6 +10,7 @@
 #include "pod/terminal_state.hpp"
 #include "pod/worker.hpp"
 #include "server/node_api.hpp"
+#include "skiff/api/version.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/local_volumes.hpp"
 
@@ -31,7 +32,7 @@ http::ClientOptions probe_options() {
   http::ClientOptions options;
   options.tls.insecure_skip_verify = true;  // as upstream: a probe asks whether it answers, not who
   options.max_idle_per_host = 0;
-  options.user_agent = "kube-probe/1.36";
+  options.user_agent = std::string("kube-probe/") + api::kKubernetesVersion;
   return options;
 }
 

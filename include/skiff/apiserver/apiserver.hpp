@@ -33,6 +33,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/version.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/http/server.hpp"
@@ -113,7 +114,7 @@ class Backups {
 class Access;  // access.hpp
 
 struct Options {
-  std::string git_version = "v1.36.0+skiff";  // kubectl reads major and minor from it
+  std::string git_version = api::git_version();  // kubectl reads major and minor from it
   std::string git_commit;
   std::string build_date;
   std::vector<StaticToken> static_tokens;

@@ -20,7 +20,7 @@ constexpr std::string_view platform() {
 #endif
 }
 
-// "v1.36.0+skiff" is major "1", minor "35".
+// "v1.36.0+skiff" is major "1", minor "36".
 std::pair<std::string, std::string> major_minor(std::string_view version) {
   if (version.starts_with('v')) version.remove_prefix(1);
   const auto first = version.find('.');

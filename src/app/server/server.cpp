@@ -20,6 +20,7 @@
 #include "server/leader.hpp"
 #include "server/manifests.hpp"
 #include "server/mux.hpp"
+#include "skiff/api/version.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/loop_latency.hpp"
@@ -464,7 +465,7 @@ class Server {
 
 }  // namespace
 
-std::string kubernetes_version() { return "v1.36.0+skiff." SKIFF_VERSION; }
+std::string kubernetes_version() { return api::git_version() + "." SKIFF_VERSION; }
 
 int run_server(ServerOptions options) { return run_process<Server>(std::move(options)); }
 
