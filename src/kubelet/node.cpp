@@ -147,11 +147,8 @@ Value NodeReporter::conditions(const Value& before) const {
     Value c = Value::object({{"type", type}, {"status", status}});
     c.set("lastHeartbeatTime", now);
     c.set("lastTransitionTime", now);
-    for (const Value& old : before["conditions"].items()) {
-      if (old["type"].as_string() == type && old["status"].as_string() == status) {
-        c.set("lastTransitionTime", old["lastTransitionTime"]);
-      }
-    }
+    const Value& old = api::find_condition(before, type);
+    if (old["status"].as_string() == status) c.set("lastTransitionTime", old["lastTransitionTime"]);
     c.set("reason", reason);
     c.set("message", std::move(message));
     list.push_back(std::move(c));

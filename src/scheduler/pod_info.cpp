@@ -76,7 +76,7 @@ const api::ResourceOptions& scoring_defaults() {
 void collect_ports(const Value& spec, std::vector<HostPort>& out) {
   for (const char* list : {"containers", "initContainers"}) {
     for (const Value& c : spec[list].items()) {
-      if (list[0] == 'i' && c["restartPolicy"].as_string() != "Always") continue;
+      if (list[0] == 'i' && !api::is_sidecar(c)) continue;
       for (const Value& p : c["ports"].items()) {
         if (p["hostPort"].as_int() <= 0) continue;
         out.push_back({std::string(p["protocol"].as_string_or("TCP")),

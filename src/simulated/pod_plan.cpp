@@ -46,9 +46,8 @@ std::int64_t restarts(const api::Object& pod) {
 // Keeps the transition time of a condition that says the same as before.
 Value condition(const Value& before, std::string_view type, bool holds, const std::string& now) {
   const char* status = holds ? "True" : "False";
-  for (const Value& c : before["conditions"].items()) {
-    if (c["type"].as_string() == type && c["status"].as_string() == status) return c;
-  }
+  const Value& old = api::find_condition(before, type);
+  if (old["status"].as_string() == status) return old;
   return Value::object({{"type", type}, {"status", status}, {"lastTransitionTime", now}});
 }
 
@@ -130,7 +129,7 @@ Value running(const api::Object& pod, const std::string& address, std::int64_t r
   out.set("podIPs", Value::array({Value::object({{"ip", address}})}));
   Value inits = Value::array();
   for (const Value& c : pod["spec"]["initContainers"].items()) {
-    const bool sidecar = c["restartPolicy"].as_string() == "Always";
+    const bool sidecar = api::is_sidecar(c);
     Value done = Value::object({{"terminated", ended(0, now, now)}});
     inits.push_back(container_status(pod, c, sidecar ? state : done, true, 0));
   }

@@ -26,6 +26,10 @@ struct Policy {
 
 std::string to_string(const Policy& policy);  // "restricted:latest"
 
+// Whether Kubernetes 1.`minor` considers a sysctl safe: namespaced and without effect on other
+// pods. `name` is separated by dots.
+bool is_safe_sysctl(std::string_view name, int minor = kLatest);
+
 struct Violation {
   std::string reason;
   std::string detail;  // the offending containers and values

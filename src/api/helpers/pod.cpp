@@ -11,6 +11,11 @@ bool is_pod_terminal(const Value& pod) {
   return is_terminal_phase(corev1::Pod(pod).status().phase());
 }
 
+bool is_sidecar(const Value& init_container) {
+  return corev1::Container(init_container).restart_policy() ==
+         corev1::ContainerRestartPolicy::kAlways;
+}
+
 std::string_view qos_class(const Value& pod) {
   bool any = false;
   bool guaranteed = true;

@@ -2,6 +2,7 @@
 #include "skiff/api/pod_resources.hpp"
 
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/views/core.hpp"
 
 namespace skiff::api {
@@ -28,7 +29,7 @@ class ContainerSum {
     ResourceList sidecars;
     ResourceList peak;
     for (const auto container : spec.init_containers()) {
-      if (container.restart_policy() == corev1::ContainerRestartPolicy::kAlways) {
+      if (is_sidecar(container.json())) {
         const ResourceList own =
             with_defaults(effective(container, status_.init_container_statuses()));
         add(total, own);

@@ -297,10 +297,7 @@ void sysctls(PodSpec spec, int minor, Found& found) {
   std::string bad;
   for (const auto sysctl : spec.security_context().sysctls()) {
     const std::string& name = sysctl.name();
-    const bool safe =
-        std::any_of(kSafeSysctls.begin(), kSafeSysctls.end(),
-                    [&](const SafeSysctl& s) { return s.name == name && s.since <= minor; });
-    if (!safe) bad += (bad.empty() ? "" : ", ") + name;
+    if (!is_safe_sysctl(name, minor)) bad += (bad.empty() ? "" : ", ") + name;
   }
   if (!bad.empty()) found.push_back({"forbidden sysctls", bad});
 }
@@ -524,6 +521,11 @@ void read_version(const Value& labels, std::string_view mode, int& minor, FieldE
 }
 
 }  // namespace
+
+bool is_safe_sysctl(std::string_view name, int minor) {
+  return std::any_of(kSafeSysctls.begin(), kSafeSysctls.end(),
+                     [&](const SafeSysctl& s) { return s.name == name && s.since <= minor; });
+}
 
 std::string to_string(const Policy& policy) {
   constexpr std::array<std::string_view, 3> names{"privileged", "baseline", "restricted"};

@@ -1,4 +1,5 @@
 // Validates CertificateSigningRequests. The PEM contents are left to the signer.
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
@@ -29,9 +30,8 @@ void check_signing_request(const Subject& s) {
 }
 
 const Value* condition_of(const Value& request, std::string_view type) {
-  for (const Value& c : request["status"]["conditions"].items())
-    if (c["type"].as_string() == type) return &c;
-  return nullptr;
+  const Value& condition = find_condition(request["status"], type);
+  return condition.is_null() ? nullptr : &condition;
 }
 
 // A decision is final, and is made through the subresource that takes the right to approve.

@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <set>
 
+#include "skiff/api/helpers/pod.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -238,7 +239,7 @@ void validate_init_containers(FieldErrors& errors, const Path& path, const Value
     const std::string& name = c["name"].as_string();
     if (!name.empty() && !names.insert(name).second)
       errors.duplicate(child(here, "name"), c["name"]);
-    if (c["restartPolicy"].as_string() == "Always") {
+    if (is_sidecar(c)) {
       validate_probes_and_hooks(errors, here, c);
       continue;
     }

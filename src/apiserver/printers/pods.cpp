@@ -18,10 +18,6 @@ const Value& spec_of(const Value& pod, std::string_view list, std::string_view n
   return none;
 }
 
-bool is_sidecar(const Value& container) {
-  return container["restartPolicy"].as_string() == "Always";
-}
-
 // Why a container ended: its reason, or what the kernel said.
 std::string ended(const Value& terminated) {
   const std::string& reason = terminated["reason"].as_string();
@@ -50,7 +46,7 @@ struct Summary {
 // False once the first init container that is not done has been seen.
 bool record_init(const Value& pod, std::size_t index, const Value& status, Summary& s) {
   const Value& spec = spec_of(pod, "initContainers", status["name"].as_string());
-  const bool sidecar = is_sidecar(spec);
+  const bool sidecar = api::is_sidecar(spec);
   s.restarts += status["restartCount"].as_int();
   Summary::later(s.last_restart, status);
   if (sidecar) {
@@ -141,7 +137,7 @@ std::string readiness_gates(const Value& pod) {
 Cells pod(const Value& o, WallTime now) {
   const Summary s = summarize(o);
   auto total = static_cast<std::int64_t>(o["spec"]["containers"].size());
-  for (const Value& c : o["spec"]["initContainers"].items()) total += is_sidecar(c) ? 1 : 0;
+  for (const Value& c : o["spec"]["initContainers"].items()) total += api::is_sidecar(c) ? 1 : 0;
   std::string restarts = number(s.restarts);
   if (s.restarts != 0 && s.last_restart) {
     restarts += " (" + api::human_duration(now - *s.last_restart) + " ago)";

@@ -1,6 +1,7 @@
 #include "apimachinery/storage_migration.hpp"
 
 #include "custom_resources.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/schema.hpp"
 
 namespace skiff::controllers {
@@ -8,10 +9,6 @@ namespace {
 
 constexpr std::int64_t kMigrationPageSize = 200;
 const Ref kMigrations{"storagemigration.k8s.io", "v1beta1", "storageversionmigrations", "", "", ""};
-
-bool holds(const api::Object& migration, std::string_view type) {
-  return api::find_condition(migration["status"], type)["status"].as_string() == "True";
-}
 
 // The status of a definition whose objects are all in its storage version.
 Value migrated_status(const api::Object& definition) {
@@ -63,10 +60,11 @@ class MigrationController final : public LoopController {
 Task<Result<Outcome>> MigrationController::reconcile(NamespacedName key) {
   Outcome outcome;
   const ObjectPtr migration = migrations_.get(key);
-  if (!migration || holds(*migration, "Succeeded") || holds(*migration, "Failed"))
+  if (!migration || api::is_condition_true(migration->root(), "Succeeded") ||
+      api::is_condition_true(migration->root(), "Failed"))
     co_return outcome;
   Value status = (*migration)["status"];
-  const bool running = holds(*migration, "Running");
+  const bool running = api::is_condition_true(migration->root(), "Running");
   if (running) {
     const Value& which = (*migration)["spec"]["resource"];
     const Result<void> done =

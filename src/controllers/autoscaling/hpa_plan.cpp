@@ -3,6 +3,7 @@
 #include <cmath>
 #include <set>
 
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 
 namespace skiff::controllers {
@@ -68,7 +69,7 @@ Result<std::int64_t> request_of(const api::Object& pod, const PodTarget& target)
   bool found = target.container.empty();
   for (const std::string_view list : {"containers", "initContainers"}) {
     for (const Value& c : spec[list].items()) {
-      if (list == "initContainers" && c["restartPolicy"].as_string() != "Always") continue;
+      if (list == "initContainers" && !api::is_sidecar(c)) continue;
       const std::string& name = c["name"].as_string();
       if (!target.container.empty() && name != target.container) continue;
       found = true;

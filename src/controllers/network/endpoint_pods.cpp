@@ -2,6 +2,7 @@
 #include <set>
 
 #include "network/endpoint_plan.hpp"
+#include "skiff/api/helpers/pod.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -27,7 +28,7 @@ std::int64_t target_port(const Value& port, const Value& pod) {
     if (const std::int64_t found = find(c); found != 0) return found;
   }
   for (const Value& c : pod["spec"]["initContainers"].items()) {
-    if (c["restartPolicy"].as_string() != "Always") continue;
+    if (!api::is_sidecar(c)) continue;
     if (const std::int64_t found = find(c); found != 0) return found;
   }
   return 0;

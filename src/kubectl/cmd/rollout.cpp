@@ -3,6 +3,7 @@
 #include <set>
 
 #include "session.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -23,11 +24,9 @@ struct Progress {
 Result<Progress> progress_of_deployment(const api::Object& d) {
   const Value& status = d["status"];
   const std::string& name = d.name();
-  for (const Value& c : status["conditions"].items()) {
-    if (c["type"].as_string() == "Progressing" &&
-        c["reason"].as_string() == "ProgressDeadlineExceeded") {
-      return bad_request("deployment \"" + name + "\" exceeded its progress deadline");
-    }
+  const Value& progressing = api::find_condition(status, "Progressing");
+  if (progressing["reason"].as_string() == "ProgressDeadlineExceeded") {
+    return bad_request("deployment \"" + name + "\" exceeded its progress deadline");
   }
   const std::string waiting = "Waiting for deployment \"" + name + "\" rollout to finish: ";
   const std::int64_t wanted = d["spec"]["replicas"].as_int(1);

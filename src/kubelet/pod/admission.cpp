@@ -3,29 +3,18 @@
 #include <algorithm>
 
 #include "skiff/api/helpers/scheduling.hpp"
+#include "skiff/api/pod_security.hpp"
 #include "skiff/linux/security.hpp"
 
 namespace skiff::kubelet {
 namespace {
-
-// Those that are both namespaced and harmless to other pods (Kubernetes, "Using sysctls").
-constexpr std::string_view kSafeSysctls[] = {
-    "kernel.shm_rmid_forced",           "net.ipv4.ip_local_port_range",
-    "net.ipv4.ip_local_reserved_ports", "net.ipv4.ip_unprivileged_port_start",
-    "net.ipv4.ping_group_range",        "net.ipv4.tcp_fin_timeout",
-    "net.ipv4.tcp_keepalive_intvl",     "net.ipv4.tcp_keepalive_probes",
-    "net.ipv4.tcp_keepalive_time",      "net.ipv4.tcp_rmem",
-    "net.ipv4.tcp_syncookies",          "net.ipv4.tcp_wmem",
-};
 
 std::optional<Rejection> check_sysctl(const Value& pod, const std::string& given) {
   const std::string name = sysctl_name(given);
   const auto forbidden = [&](const std::string& reason) {
     return Rejection{"SysctlForbidden", "forbidden sysctl: \"" + name + "\" " + reason};
   };
-  if (std::find(std::begin(kSafeSysctls), std::end(kSafeSysctls), name) == std::end(kSafeSysctls)) {
-    return forbidden("not allowlisted");
-  }
+  if (!api::pod_security::is_safe_sysctl(name)) return forbidden("not allowlisted");
   const bool network = name.starts_with("net.");
   if (network && is_host_network(pod)) return forbidden("not allowed with host net enabled");
   if (!network && pod["spec"]["hostIPC"].as_bool()) {

@@ -5,10 +5,12 @@
 #include <string_view>
 #include <vector>
 
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/object.hpp"
 
 namespace skiff::kubelet {
 
+using api::is_sidecar;
 using api::ObjectPtr;
 using api::Value;
 
@@ -18,11 +20,6 @@ inline RestartPolicy restart_policy_of(const Value& pod) {
   const std::string& policy = pod["spec"]["restartPolicy"].as_string();
   if (policy == "Never") return RestartPolicy::never;
   return policy == "OnFailure" ? RestartPolicy::on_failure : RestartPolicy::always;
-}
-
-// An init container that keeps running beside the others (KEP-753).
-inline bool is_sidecar(const Value& container) {
-  return container["restartPolicy"].as_string() == "Always";
 }
 
 inline const Value* find_named(const Value& list, std::string_view name) {

@@ -172,22 +172,19 @@ class Conditions {
     Value c = Value::object({{"type", type}, {"status", status}});
     c.set("observedGeneration", pod_["metadata"]["generation"].as_int());
     c.set("lastProbeTime", nullptr);
-    const Value* before = nullptr;
-    for (const Value& old : pod_["status"]["conditions"].items()) {
-      if (old["type"].as_string() == type) before = &old;
-    }
-    const bool same = before != nullptr && (*before)["status"].as_string() == status &&
-                      (*before)["lastTransitionTime"].is_string();
-    c.set("lastTransitionTime", same ? (*before)["lastTransitionTime"] : Value(now_));
+    const Value& before = api::find_condition(pod_["status"], type);
+    const bool same =
+        before["status"].as_string() == status && before["lastTransitionTime"].is_string();
+    c.set("lastTransitionTime", same ? before["lastTransitionTime"] : Value(now_));
     // A patch merges conditions by type: what no longer holds has to be taken away by name.
     if (!reason.empty()) {
       c.set("reason", reason);
-    } else if (before != nullptr && before->has("reason")) {
+    } else if (!before.is_null() && before.has("reason")) {
       c.set("reason", nullptr);
     }
     if (!message.empty()) {
       c.set("message", message);
-    } else if (before != nullptr && before->has("message")) {
+    } else if (!before.is_null() && before.has("message")) {
       c.set("message", nullptr);
     }
     list_.push_back(std::move(c));
@@ -195,8 +192,7 @@ class Conditions {
   // One that holds only sometimes: takes it away when it is there and no longer true.
   void set_if(const char* type, bool holds, const std::string& reason, const std::string& message) {
     if (holds) return set(type, true, reason, message);
-    for (const Value& old : pod_["status"]["conditions"].items()) {
-      if (old["type"].as_string() != type) continue;
+    if (!api::find_condition(pod_["status"], type).is_null()) {
       list_.push_back(Value::object({{"type", type}, {"$patch", "delete"}}));
     }
   }

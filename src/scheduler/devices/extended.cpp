@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/quantity.hpp"
 
 namespace skiff::scheduler {
@@ -15,8 +16,6 @@ struct Request {
   std::int64_t count = 0;
 };
 
-bool runs_on(const Value& init) { return init["restartPolicy"].as_string() == "Always"; }
-
 // One resource of one pod.
 class Resource {
  public:
@@ -28,13 +27,13 @@ class Resource {
 
   void read() {
     for (std::size_t i = 0; i < containers_.size(); ++i) {
-      if (i >= inits_ || runs_on(*containers_[i])) lasting_[i] = more(i, 0);
+      if (i >= inits_ || api::is_sidecar(*containers_[i])) lasting_[i] = more(i, 0);
       if (!lasting_[i].name.empty()) map(i, lasting_[i].name);
     }
     // Init containers run one after another: the hungriest of them asks for all.
     std::vector<std::size_t> short_of;
     for (std::size_t i = 0; i < inits_; ++i) {
-      if (runs_on(*containers_[i])) continue;
+      if (api::is_sidecar(*containers_[i])) continue;
       const Request extra = more(i, reuse(i));
       if (extra.name.empty()) continue;
       short_of.push_back(i);

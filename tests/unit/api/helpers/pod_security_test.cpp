@@ -126,3 +126,10 @@ TEST_CASE("what a namespace's labels ask for", "[api][pod_security]") {
   CHECK(to_string(wrong.warn) == "privileged:latest");
   CHECK(errors.causes().size() == 2);
 }
+
+TEST_CASE("a sysctl is safe from the version that allowed it") {
+  CHECK(rules::is_safe_sysctl("net.ipv4.tcp_rmem"));
+  CHECK(rules::is_safe_sysctl("net.ipv4.tcp_rmem", 32));
+  CHECK_FALSE(rules::is_safe_sysctl("net.ipv4.tcp_rmem", 31));
+  CHECK_FALSE(rules::is_safe_sysctl("kernel.msgmax"));
+}

@@ -37,3 +37,9 @@ TEST_CASE("a request of zero below a limit makes a pod Burstable") {
                         .value();
   CHECK(qos_class(pod) == "Burstable");
 }
+
+TEST_CASE("only restartPolicy Always makes an init container a sidecar") {
+  CHECK(is_sidecar(Value::object({{"restartPolicy", "Always"}})));
+  CHECK_FALSE(is_sidecar(Value::object({{"restartPolicy", "OnFailure"}})));
+  CHECK_FALSE(is_sidecar(Value::object()));
+}
