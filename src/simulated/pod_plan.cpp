@@ -3,6 +3,7 @@
 #include <algorithm>
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/base/fnv.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -14,14 +15,9 @@ constexpr Duration kInitialBackOff = 10s;  // as a kubelet's, doubling
 constexpr Duration kMaxBackOff = 5min;
 constexpr int kTerminated = 143;  // ended by SIGTERM
 
-// FNV-1a: a number that belongs to this pod and this purpose.
+// A pseudo-random number that depends only on the arguments.
 std::uint64_t number_of(const api::Object& pod, std::string_view purpose, std::int64_t round) {
-  std::uint64_t hash = 14695981039346656037U;
-  for (const std::string& part : {pod.uid(), std::string(purpose), std::to_string(round)}) {
-    for (const char c : part) {
-      hash = (hash ^ static_cast<std::uint8_t>(c)) * 1099511628211U;
-    }
-  }
+  const std::uint64_t hash = fnv1a_64(pod.uid() + std::string(purpose) + std::to_string(round));
   return hash ^ (hash >> 32U);
 }
 
@@ -50,9 +46,8 @@ std::int64_t restarts(const api::Object& pod) {
 // Keeps the transition time of a condition that says the same as before.
 Value condition(const Value& before, std::string_view type, bool holds, const std::string& now) {
   const char* status = holds ? "True" : "False";
-  for (const Value& c : before["conditions"].items()) {
-    if (c["type"].as_string() == type && c["status"].as_string() == status) return c;
-  }
+  const Value& old = api::find_condition(before, type);
+  if (old["status"].as_string() == status) return old;
   return Value::object({{"type", type}, {"status", status}, {"lastTransitionTime", now}});
 }
 
@@ -134,7 +129,7 @@ Value running(const api::Object& pod, const std::string& address, std::int64_t r
   out.set("podIPs", Value::array({Value::object({{"ip", address}})}));
   Value inits = Value::array();
   for (const Value& c : pod["spec"]["initContainers"].items()) {
-    const bool sidecar = c["restartPolicy"].as_string() == "Always";
+    const bool sidecar = api::is_sidecar(c);
     Value done = Value::object({{"terminated", ended(0, now, now)}});
     inits.push_back(container_status(pod, c, sidecar ? state : done, true, 0));
   }

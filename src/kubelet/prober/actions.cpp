@@ -1,8 +1,9 @@
 #include "prober/actions.hpp"
 
 #include <boost/asio/ip/tcp.hpp>
-#include <charconv>
 
+#include "skiff/api/version.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/grpc/grpc.hpp"
 #include "skiff/grpc/message.hpp"
 
@@ -45,10 +46,8 @@ Result<std::int64_t> port_of(const Value& port, const Value& container) {
   for (const Value& p : container["ports"].items()) {
     if (p["name"].as_string() == port.as_string()) return p["containerPort"].as_int();
   }
-  std::int64_t number = 0;
   const std::string& text = port.as_string();
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  if (error == std::errc() && end == text.data() + text.size()) return number;
+  if (const auto number = parse_integer(text)) return *number;
   return unavailable("couldn't find port: " + text);
 }
 
@@ -83,7 +82,7 @@ Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::
   SKIFF_CO_CHECK(co_await connect(&socket, host, port));
   grpc::CallHeaders headers;
   headers.authority = host_port(host, port);
-  headers.user_agent = "kube-probe/1.36";
+  headers.user_agent = std::string("kube-probe/") + api::kKubernetesVersion;
   auto calling =
       grpc::call_over_tcp(std::move(socket), std::move(headers), "/grpc.health.v1.Health/Check",
                           grpc::Message().text(1, service).take());
