@@ -18,7 +18,7 @@ namespace {
 
 constexpr Duration kGrace = 10s;  // for requests that are being answered when the end comes
 // For all listeners together. Every client of the proxy is anonymous.
-constexpr std::size_t kMemoryBudgetBytes = 96 * 1024 * 1024;
+constexpr std::size_t kMemoryBudgetBytes = 64 * 1024 * 1024;
 
 class Proxy {
  public:
