@@ -5,6 +5,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/resource.hpp"
+#include "skiff/api/volume_match.hpp"
 
 namespace skiff::api {
 namespace {
@@ -71,10 +72,7 @@ void add_service(corev1::Service service, ResourceList& out) {
 }
 
 void add_claim(corev1::PersistentVolumeClaim claim, ResourceList& out) {
-  constexpr std::string_view kBeta = "volume.beta.kubernetes.io/storage-class";
-  const auto annotations = claim.metadata().annotations();
-  const std::string& chosen =
-      annotations.contains(kBeta) ? annotations[kBeta] : claim.spec().storage_class_name();
+  const std::string chosen = storage_class_of(claim.json());
   const std::string of_class = chosen + std::string(kOfClass);
   if (!chosen.empty()) out[of_class + "persistentvolumeclaims"] = kOne;
   ResourceList storage = amounts_of(claim.spec().resources().requests().json());

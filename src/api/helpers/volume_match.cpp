@@ -26,9 +26,10 @@ bool selected(const Value& labels, const Value& selector) {
 }  // namespace
 
 std::string storage_class_of(const Value& object) {
-  const std::string& old = object_meta(object).annotations()[kOldClass];
+  const auto annotations = object_meta(object).annotations();
+  if (annotations.contains(kOldClass)) return annotations[kOldClass];
   // A PersistentVolume has the field at the same path.
-  return old.empty() ? corev1::PersistentVolumeClaim(object).spec().storage_class_name() : old;
+  return corev1::PersistentVolumeClaim(object).spec().storage_class_name();
 }
 
 Quantity storage_size(const Value& resources) {

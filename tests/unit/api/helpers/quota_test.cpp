@@ -1,6 +1,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "skiff/api/quota.hpp"
+#include "skiff/api/volume_match.hpp"
 #include "skiff/base/random.hpp"
 
 using namespace skiff;
@@ -244,4 +245,12 @@ TEST_CASE("a running total never drifts") {
       REQUIRE(text(running.used()) == text(anew.used()));
     }
   }
+}
+
+TEST_CASE(
+    "an empty storage class annotation overrides the spec for binding, as it does for quota") {
+  const Value claim = yaml(
+      "{metadata: {annotations: {volume.beta.kubernetes.io/storage-class: ''}}, spec: "
+      "{storageClassName: fast}}");
+  CHECK(storage_class_of(claim).empty());
 }
