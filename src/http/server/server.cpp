@@ -18,8 +18,8 @@ namespace {
 
 constexpr Duration kSweepInterval = 100ms;  // deadlines are kept to within this
 constexpr Duration kAcceptDelay = 100ms;
-// Between accepts while the budget is nearly full, so that clients have time to authenticate before
-// newer connections displace them.
+// Between batches of accepts while the budget is nearly full, so that clients have time to
+// authenticate before newer connections displace them.
 constexpr Duration kAcceptThrottle = 20ms;
 constexpr int kAcceptsPerIteration = 64;  // then others have theirs
 constexpr std::size_t kTrimThreshold =
@@ -50,6 +50,7 @@ struct Server::Impl : ServerCore {
 
   std::unique_ptr<asio::posix::stream_descriptor> acceptor;
   std::uint16_t port = 0;
+  int accepted = 0;       // since the last check for kAcceptThrottle
   std::size_t crowd = 0;  // the most connections since memory was last given back
 
   Task<void> accept_all();
@@ -72,6 +73,7 @@ bool Server::Impl::accept_some() {
       Connection* added = connection.get();
       connections.emplace(added, std::move(connection));
       crowd = std::max(crowd, connections.size());
+      ++accepted;
       added->begin();
     } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
       log::warn("http", "failed to accept connections; raise the open file limit",
@@ -93,6 +95,8 @@ Task<void> Server::Impl::accept_all() {
                                   asio::redirect_error(asio::use_awaitable, ec));
     if (ec || stopping) co_return;
     if (!accept_some()) co_await env.clock->sleep_for(kAcceptDelay);
+    if (accepted < kAcceptsPerTurn) continue;
+    accepted = 0;
     if (options.budget->nearly_full()) co_await env.clock->sleep_for(kAcceptThrottle);
   }
 }
