@@ -27,10 +27,19 @@ Task<void> PodWorker::run_volume_refresh() {
 }
 
 Task<void> PodWorker::refresh_volumes() {
+  // Timers stop during a suspend, so this polls. All pods do so at once, to share one wake-up.
+  const auto until_clock_jumps = [](PodWorker* self) -> Task<void> {
+    constexpr Duration kPeriod = 10s;
+    Clock& clock = *self->env_.clock;
+    for (;;) {
+      co_await clock.sleep_for(kPeriod - clock.now().time_since_epoch() % kPeriod);
+      if (self->ctx_.volumes.clock_jumped(self->pod_->uid())) co_return;
+    }
+  };
   int failures = 0;
   TimePoint next = ctx_.volumes.renewal(pod_->uid());
   while (volumes_ready_) {
-    co_await refresh_trigger_.wait(next);
+    co_await race(refresh_trigger_.wait(next), until_clock_jumps(this));
     auto refresh = contain(env_, "kubelet", pod_->key().to_string(),
                            ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_)));
     const Result<void> refreshed = co_await std::move(refresh);

@@ -213,6 +213,15 @@ VolumeFile token_file(const Value& pod, const std::string& token, int mode) {
   return {token, owner >= 0 || context.has("fsGroup") ? 0600 : mode, owner};
 }
 
+Duration wall_offset(const Clock& clock) {
+  return clock.wall().time_since_epoch() - clock.now().time_since_epoch();
+}
+
+// The shortest-lived token has two minutes left when it is renewed, so small steps do no harm.
+bool offset_changed(const Clock& clock, Duration earlier) {
+  return std::chrono::abs(wall_offset(clock) - earlier) > 30s;
+}
+
 }  // namespace
 
 struct VolumeManager::Content {
@@ -422,7 +431,9 @@ Task<Result<void>> VolumeManager::add_token(ObjectPtr pod, const Value* source, 
   const std::int64_t seconds = (*source)["expirationSeconds"].as_int(3600);
   const std::string key = std::to_string(seconds) + "/" + audience + "//" + path;
   Token token = tokens_[pod->uid()][key];
-  if (token.token.empty() || token.renew_at <= env_.clock->now()) {
+  if (token.token.empty() || token.renew_at <= env_.clock->now() ||
+      offset_changed(*env_.clock, token.clock_offset)) {
+    token.clock_offset = wall_offset(*env_.clock);
     const TimePoint requested = env_.clock->now();
     Result<ObjectPtr> response = co_await request_token(&client_, pod, audience, seconds);
     if (response) {
@@ -490,6 +501,14 @@ TimePoint VolumeManager::renewal(const std::string& uid) const {
   if (it == tokens_.end()) return soonest;
   for (const auto& [key, token] : it->second) soonest = std::min(soonest, token.renew_at);
   return soonest;
+}
+
+bool VolumeManager::clock_jumped(const std::string& uid) const {
+  const auto jumped = [this](const auto& entry) {
+    return offset_changed(*env_.clock, entry.second.clock_offset);
+  };
+  const auto it = tokens_.find(uid);
+  return it != tokens_.end() && std::ranges::any_of(it->second, jumped);
 }
 
 void VolumeManager::forget(const std::string& uid) {

@@ -76,13 +76,17 @@ class VolumeManager {
 
   // When the soonest token of the pod wants to be renewed; TimePoint::max() without tokens.
   TimePoint renewal(const std::string& uid) const;
+  // Returns true if the wall clock has jumped since one of the pod's tokens was requested, as after
+  // a suspend. The token may be invalid although renewal() is still ahead; set_up() renews it.
+  bool clock_jumped(const std::string& uid) const;
   void forget(const std::string& uid);
 
  private:
   struct Token {
     std::string token;
     TimePoint renew_at;
-    int failures = 0;  // consecutive failed renewals
+    Duration clock_offset{};  // wall time minus monotonic time at the latest request
+    int failures = 0;         // consecutive failed renewals
   };
 
   // Empty for a PVC or CSI volume that has not been set up since the kubelet started.

@@ -97,6 +97,16 @@ TEST_CASE("a failed token renewal backs off and does not block other sources") {
   CHECK(node.token_age() <= 40s);
 }
 
+TEST_CASE("a token is renewed once after a suspend or a clock step") {
+  NodeWithVolumes node("containers: [{name: a, " + kDemo + "}]");
+  for (const auto jump : {8h, -2h}) {
+    node.loop.clock.jump_wall(jump);
+    node.loop.run(2min);
+    CHECK(node.token_age() > 100s);
+    CHECK(node.token_age() < 130s);
+  }
+}
+
 TEST_CASE("a sync loop cannot spin") {
   const auto run = [](SyncTrigger* trigger, bool request, int* count) -> Task<void> {
     for (; *count < 10'000; ++*count) {
