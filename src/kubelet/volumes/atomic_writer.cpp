@@ -176,17 +176,22 @@ Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
     std::error_code ec;
     if (fs::exists(fs::path(mount.host_path) / in_data, ec)) mount.sub_path = in_data;
   }
+  // The runtime adds these file mounts itself.
+  for (const char* file : {"/etc/hostname/", "/etc/hosts/", "/etc/resolv.conf/"}) {
+    by_path.emplace(file, nullptr);
+  }
   std::vector<std::string> parents;  // the mounts around the current one, outermost first
   for (const auto& [path, mount] : by_path) {
     while (!parents.empty() && !path.starts_with(parents.back())) parents.pop_back();
     const runtime::Mount* outer = parents.empty() ? nullptr : by_path.at(parents.back());
     if (outer != nullptr && volumes.contains(outer->host_path)) {
       const fs::path inside = fs::path(outer->sub_path) / path.substr(parents.back().size());
-      const Result<void> created = make_mount_point(
-          outer->host_path, inside.lexically_normal().parent_path(), source_is_directory(*mount));
+      const Result<void> created =
+          make_mount_point(outer->host_path, inside.lexically_normal().parent_path(),
+                           mount != nullptr && source_is_directory(*mount));
       if (!created) {
-        return annotate(created.error(),
-                        "failed to create the mount point " + mount->container_path);
+        return annotate(created.error(), "failed to create the mount point " +
+                                             fs::path(path).parent_path().string());
       }
     }
     parents.push_back(path);

@@ -79,4 +79,15 @@ def ephemeral_container_starts():
     wait_for("its nested mount", lambda: read("secret", "debug", "/c/debug/k") == "i")
 
 
-sys.exit(harness.run_steps("nested_volumes", [start_server, containers_start, mounts_survive_updates, ephemeral_container_starts], cluster))
+def volume_at_etc():
+    for name, host_network in (("etc", False), ("etc-host", True)):
+        cluster.kubectl("create", "-f", "-", stdin=json.dumps({
+            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {
+                "hostNetwork": host_network, "volumes": [{"name": "outer", "configMap": {"name": "inner"}}],
+                "containers": [container("main", ("outer", "/etc"))]}}))
+        wait_for(f"the ConfigMap in {name}", lambda: read(name, "main", "/etc/k") == "i")
+    check(read("etc", "main", "/etc/hostname").strip() == "etc", "/etc/hostname is not the pod's")
+
+
+STEPS = [start_server, containers_start, mounts_survive_updates, ephemeral_container_starts, volume_at_etc]
+sys.exit(harness.run_steps("nested_volumes", STEPS, cluster))
