@@ -114,7 +114,7 @@ Task<PullOutcome> ImagePuller::pull_image(ObjectPtr pod, PullRequest want) {
     out.problem = {
         "ErrImageNeverPull",
         "Container image \"" + want.image + "\" is not present with pull policy of Never",
-        TimePoint::max()};
+        env_.clock->now() + kInitialBackOff};  // it may be imported later
     events_.event(*pod, "Warning", "ErrImageNeverPull", out.problem.message, want.field_path);
     co_return out;
   }

@@ -163,6 +163,16 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
   co_return placed;
 }
 
+// Pulls that share a layer share its part file, so only one at a time may download it.
+struct DownloadGuard {
+  ImageStore::State& state;
+  const std::string& digest;
+  ~DownloadGuard() {
+    state.downloading.erase(digest);
+    state.download_ended.notify_all();
+  }
+};
+
 }  // namespace
 
 void Fetch::note(const std::string& layer, std::uint64_t bytes) {
@@ -174,9 +184,16 @@ void Fetch::note(const std::string& layer, std::uint64_t bytes) {
 Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
   while (!fetch->error && fetch->next < fetch->wanted.size()) {
     const auto [layer, diff_id] = fetch->wanted[fetch->next++];
+    auto& state = *fetch->state;
+    while (!state.downloading.insert(layer.digest).second) co_await state.download_ended.wait();
+    const DownloadGuard guard{state, layer.digest};
+    if (state.missing_layers(std::vector<std::string>(1, diff_id)).empty()) {
+      fetch->note(layer.digest, layer.size);
+      continue;
+    }
     auto got = co_await fetch_layer(fetch, layer, diff_id);
     if (got) {
-      fetch->state->unpacked[got->diff_id] = got->size;
+      state.unpacked[got->diff_id] = got->size;
     } else if (!fetch->error) {
       fetch->error = annotate(got.error(), "layer " + layer.digest);
     }

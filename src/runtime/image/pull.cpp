@@ -97,7 +97,8 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   arrival.config = std::move(*config);
   arrival.manifest = std::move(manifest->document);
   arrival.parsed = std::move(*config_document);
-  if (!ref.tag.empty()) arrival.tags.push_back(ref.name() + ":" + ref.tag);
+  // With a digest the tag was not resolved, so it may name another image.
+  if (ref.digest.empty() && !ref.tag.empty()) arrival.tags.push_back(ref.name() + ":" + ref.tag);
   arrival.digests.push_back(ref.name() + "@" + outer_digest);
   auto admitted = co_await admit(std::move(arrival));
   co_return std::move(admitted);

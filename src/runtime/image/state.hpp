@@ -92,6 +92,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   std::map<std::string, std::shared_ptr<Pull>> pulls;            // by reference and keyring
   std::map<std::string, std::unique_ptr<http::Client>> clients;  // by registry
   std::map<std::string, int> leases;                             // by diff id
+  std::set<std::string> downloading;                             // layer digests
+  Signal download_ended{env.executor};
   std::function<bool(const std::string&)> in_use;
   PeerImageMirror peers;  // may be empty
 };

@@ -378,6 +378,7 @@ class Registry:
         })
         self.call("PUT", f"/v2/{repository}/manifests/{tag}", manifest,
                   "application/vnd.docker.distribution.manifest.v2+json")
+        return digest(manifest.encode())
 
     def stop(self):
         self.process.terminate()

@@ -1,6 +1,8 @@
 """Layer structures, names and registry redirects that occur with real images."""
+import concurrent.futures
 import http.server
 import json
+import os
 import subprocess
 import tarfile
 import threading
@@ -139,6 +141,39 @@ def redirect_to_another_registry():
     pull_through("other", "public")
 
 
+def digest_does_not_move_the_tag():
+    registry = harness.Registry(testbed.data)
+    try:
+        name = f"127.0.0.1:{registry.port}/pinned:1"
+        digest = registry.push("pinned", "other", ["true"], [BUSYBOX, layer(entry("f", b"pinned"))])
+        testbed.load(layer(entry("f", b"tagged")), name=name)
+        for policy in ("IfNotPresent", "Never"):
+            testbed.expect("pinned", f"{name}@{digest}", "cat /f", imagePullPolicy=policy)
+        testbed.expect("tagged", name, "cat /f")
+    finally:
+        registry.stop()
+
+
+def concurrent_pulls_of_one_layer():
+    registry = harness.Registry(testbed.data)
+    try:
+        shared = layer(entry("large", os.urandom(16 << 20)))
+        for tag in "abcd":
+            registry.push("shared", tag, [tag], [shared])
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            list(pool.map(lambda tag: testbed.image("pull", f"127.0.0.1:{registry.port}/shared:{tag}"), "abcd"))
+    finally:
+        registry.stop()
+
+
+def import_after_the_pod_was_created():
+    testbed.kubectl("run", "early", "--image=late:1", "--image-pull-policy=Never", "--restart=Never")
+    harness.wait_for("the refusal", lambda: "ErrImageNeverPull" in testbed.kubectl("get", "pod", "early").stdout)
+    testbed.load(name="late:1")
+    testbed.kubectl("wait", "pod/early", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=30s")
+
+
 STEPS = [start, repeated_layers, implicit_directories, passwd_across_layers, spellings_of_a_name, buildah_image,
-         imported_digest, volume_instruction, redirect_to_storage, redirect_to_another_registry]
+         imported_digest, volume_instruction, redirect_to_storage, redirect_to_another_registry,
+         digest_does_not_move_the_tag, concurrent_pulls_of_one_layer, import_after_the_pod_was_created]
 raise SystemExit(harness.run_steps("image_formats", STEPS, testbed))
