@@ -257,7 +257,8 @@ bool QuotaTally::change(const GroupResource& kind, const Value* before, const Va
     const auto grace = metadata.deletion_grace_period_seconds();
     const auto deleted = parse_time(metadata.deletion_timestamp());
     if (is_pods(kind) && deleted && metadata.has_deletion_grace_period_seconds() && !more.empty()) {
-      const WallTime stuck = *deleted + std::chrono::seconds(grace);
+      const WallTime stuck =
+          *deleted + std::chrono::seconds(std::min<std::int64_t>(grace, INT32_MAX));
       leaving_[metadata.uid()] = {stuck, more};
     }
   }

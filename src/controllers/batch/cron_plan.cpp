@@ -174,7 +174,7 @@ void CronPlanner::schedule(const Result<TimeZone>& zone) {
   }
   WallTime after = last_.value_or(created_at(cron_));
   const Value& deadline = spec_["startingDeadlineSeconds"];
-  if (!deadline.is_null()) after = std::max(after, now_ - seconds(deadline.as_int()));
+  if (!deadline.is_null()) after = std::max(after, now_ - clamped_seconds(deadline.as_int()));
   const std::optional<WallTime> run = last_run(*parsed, *zone, after, now_);
   if (run) {
     int missed = 0;

@@ -277,7 +277,7 @@ std::optional<JobPlanner::End> JobPlanner::evaluate_limits() {
   const Value& deadline = spec_["activeDeadlineSeconds"];
   const auto started = time_of(status_["startTime"]);
   if (deadline.is_null() || !started || suspended()) return std::nullopt;
-  const Duration left = *started + std::chrono::seconds(deadline.as_int()) - now_;
+  const Duration left = *started + clamped_seconds(deadline.as_int()) - now_;
   if (left <= Duration{}) {
     return End{false, "DeadlineExceeded", "Job was active longer than specified deadline"};
   }

@@ -101,7 +101,7 @@ WallTime finished_at(const Value& pod) {
   if (ready["status"].as_string() == "False" && unready) return *unready;
   const Value& meta = pod["metadata"];
   if (const auto deleted = time_of(meta["deletionTimestamp"])) {
-    return *deleted - std::chrono::seconds(meta["deletionGracePeriodSeconds"].as_int());
+    return *deleted - clamped_seconds(meta["deletionGracePeriodSeconds"].as_int());
   }
   return time_of(meta["creationTimestamp"]).value_or(WallTime{});
 }

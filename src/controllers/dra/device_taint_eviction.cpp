@@ -57,8 +57,8 @@ std::optional<WallTime> claim_eviction(const api::Object& claim, const DeviceTai
         seconds = std::min(seconds.value_or(timeout), timeout);
       }
       if (always) continue;
-      const WallTime when = time_of(taint["timeAdded"]).value_or(WallTime{}) +
-                            std::chrono::seconds(seconds.value_or(0));
+      const WallTime when =
+          time_of(taint["timeAdded"]).value_or(WallTime{}) + clamped_seconds(seconds.value_or(0));
       first = std::min(first.value_or(when), when);
     }
   }

@@ -120,7 +120,7 @@ std::optional<Eviction> plan_eviction(const Value& pod, const Value& taints) {
   }
   if (!any) return std::nullopt;
   if (!seconds) return Eviction{.never = true};
-  return Eviction{.after = std::chrono::seconds(*seconds)};
+  return Eviction{.after = clamped_seconds(*seconds)};
 }
 
 Value disrupted_status(const Value& pod, std::string_view reason, std::string_view message,

@@ -27,8 +27,17 @@ Task<Result<void>> PodWorker::run_hook(ObjectPtr pod, std::string name, std::str
     co_return co_await run_exec(&ctx_.runtime, id, &(*hook)["exec"], limit);
   }
   if (hook->has("sleep")) {
-    const Duration pause = std::chrono::seconds((*hook)["sleep"]["seconds"].as_int());
-    co_await env_.clock->sleep_for(limit > Duration(0) ? std::min(pause, limit) : pause);
+    const Duration pause = clamped_seconds((*hook)["sleep"]["seconds"].as_int());
+    const auto until_exited = [](PodWorker* self, const std::string* container) -> Task<void> {
+      for (;;) {
+        const auto status = self->ctx_.runtime.container_status(*container);
+        if (!status || status->state != runtime::ContainerState::running) co_return;
+        co_await self->changed_.wait();
+      }
+    };
+    Task<void> sleeping =
+        env_.clock->sleep_for(limit > Duration(0) ? std::min(pause, limit) : pause);
+    co_await race(std::move(sleeping), until_exited(this, &id));
     co_return Result<void>();
   }
   const Value& container = *find_container(pod->root(), name);

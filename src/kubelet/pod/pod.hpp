@@ -1,6 +1,8 @@
 // Shared accessors for pod documents.
 #pragma once
 
+#include <algorithm>
+#include <chrono>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -51,6 +53,11 @@ inline std::string container_field(const Value& pod, const std::string& name) {
     }
   }
   return "";
+}
+
+// A 64-bit count of seconds from the API, limited to 68 years so that times cannot overflow.
+inline std::chrono::seconds clamped_seconds(std::int64_t count) {
+  return std::chrono::seconds(std::clamp<std::int64_t>(count, INT32_MIN, INT32_MAX));
 }
 
 inline bool is_host_network(const Value& pod) { return pod["spec"]["hostNetwork"].as_bool(); }

@@ -47,8 +47,8 @@ Duration PodWorker::grace_period() const {
   const Value& deleting = pod_->metadata()["deletionGracePeriodSeconds"];
   if (gone_) return Duration(0);
   if (disrupted_) return disrupted_grace_;
-  if (deleting.is_int()) return std::chrono::seconds(deleting.as_int());
-  return std::chrono::seconds((*pod_)["spec"]["terminationGracePeriodSeconds"].as_int(30));
+  if (deleting.is_int()) return clamped_seconds(deleting.as_int());
+  return clamped_seconds((*pod_)["spec"]["terminationGracePeriodSeconds"].as_int(30));
 }
 
 Task<void> PodWorker::stop_container(std::string name, std::string id, Duration grace, bool hook) {
@@ -82,7 +82,7 @@ Task<void> PodWorker::kill(std::vector<Kill> kills) {
     for (const char* probe : {"livenessProbe", "startupProbe"}) {
       if (container == nullptr) continue;
       const Value& own = (*container)[probe]["terminationGracePeriodSeconds"];
-      if (own.is_int()) grace = std::chrono::seconds(own.as_int());
+      if (own.is_int()) grace = clamped_seconds(own.as_int());
     }
     co_await stop_container(k.name, k.id, grace, true);
     prober_.forget(k.name);
@@ -137,7 +137,16 @@ Task<void> PodWorker::stop_all() {
         instances_, [this](const auto& one) { return prober_.health(one.first).ready; });
   };
   auto ready = count_ready();
-  while (*left > 0) {
+  while (*left > 0 || !sidecars.empty()) {
+    if (*left == 0) {
+      const Duration rest = std::max<Duration>(end - env_.clock->now(), Duration(2s));
+      const auto sidecar = std::move(sidecars.back());
+      sidecars.pop_back();
+      ++*left;
+      tasks_.spawn("stop " + sidecar.first, stop_and_count(sidecar.first, sidecar.second,
+                                                           std::min(rest, grace_period()), left));
+      continue;
+    }
     // A pod that drains says by its readiness probe when it serves no more.
     const auto was_ready = std::exchange(ready, count_ready());
     if (ready != was_ready && failed_reason_.empty() && !terminal_in_api() && runs()) publish();
@@ -152,12 +161,6 @@ Task<void> PodWorker::stop_all() {
       }
     }
     co_await changed_.wait();
-  }
-  for (auto it = sidecars.rbegin(); it != sidecars.rend(); ++it) {
-    const Duration rest = std::max<Duration>(end - env_.clock->now(), Duration(2s));
-    const std::string name = it->first;
-    const std::string id = it->second;
-    co_await stop_container(name, id, std::min<Duration>(rest, grace_period()), true);
   }
 }
 

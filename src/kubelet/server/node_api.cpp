@@ -44,7 +44,7 @@ Result<LogOptions> parse_log_options(const http::Query& query, WallTime now) {
   SKIFF_TRY(options.tail_lines, number(query, "tailLines", 0));
   SKIFF_TRY(options.limit_bytes, number(query, "limitBytes", 1));
   SKIFF_TRY(const auto seconds, number(query, "sinceSeconds", 1));
-  if (seconds) options.since = now - std::chrono::seconds(*seconds);
+  if (seconds) options.since = now - clamped_seconds(*seconds);
   if (const std::string* time = query.find("sinceTime"); time != nullptr && !time->empty()) {
     SKIFF_TRY(options.since, parse_time(*time));
   }

@@ -52,8 +52,9 @@ void bump_generation(Value& metadata) {
   }
 }
 
-std::string seconds_later(const WallTime from, std::int64_t seconds) {
-  return format_time(from + std::chrono::seconds(seconds));
+// Limited to 68 years, so that the deletion timestamp cannot overflow.
+std::chrono::seconds grace_duration(std::int64_t seconds) {
+  return std::chrono::seconds(std::clamp<std::int64_t>(seconds, INT32_MIN, INT32_MAX));
 }
 
 Result<void> check_preconditions(const Call& call, const DeleteOptions& options,
@@ -91,13 +92,14 @@ Graceful start_grace(Call& call, const Strategy& strategy, const DeleteOptions& 
     if (!requested || *requested >= current.as_int()) return Graceful::pending;
     const auto deadline = parse_time(metadata["deletionTimestamp"].as_string());
     const std::int64_t seconds = std::max<std::int64_t>(*requested, 0);
-    const std::int64_t shift = seconds - current.as_int();
-    if (deadline) metadata.set("deletionTimestamp", seconds_later(*deadline, shift));
+    const auto shift = grace_duration(seconds) - grace_duration(current.as_int());
+    if (deadline) metadata.set("deletionTimestamp", format_time(*deadline + shift));
     metadata.set("deletionGracePeriodSeconds", seconds);
     return Graceful::updated;
   }
   const std::int64_t seconds = strategy.grace(doc, requested);
-  metadata.set("deletionTimestamp", seconds_later(call.core.env.clock->wall(), seconds));
+  metadata.set("deletionTimestamp",
+               format_time(call.core.env.clock->wall() + grace_duration(seconds)));
   metadata.set("deletionGracePeriodSeconds", seconds);
   bump_generation(metadata);
   return Graceful::updated;

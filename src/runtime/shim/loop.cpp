@@ -3,6 +3,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <ctime>
 
@@ -49,7 +50,8 @@ void Loop::turn(std::int64_t deadline) {
   int timeout = bulky_ ? quiet_milliseconds : -1;
   if (deadline > 0) {
     std::int64_t wait = deadline - monotonic_nanoseconds();
-    int until = wait <= 0 ? 0 : static_cast<int>(wait / 1'000'000 + 1);
+    int until =
+        wait <= 0 ? 0 : static_cast<int>(std::min<std::int64_t>(wait / 1'000'000 + 1, INT32_MAX));
     if (timeout < 0 || until < timeout) timeout = until;
   }
   // One at a time: a handler may destroy other watchers.
