@@ -42,7 +42,7 @@ skiff_module(app         COLD MODULES apiserver scheduler controllers kubelet pr
            LIBS skiff::archive)
 
 add_executable(skiff src/app/cmd/main.cpp)
-# Of a template that several modules instantiate the linker keeps the first copy: the fast one.
+# The linker keeps the first instantiation of a template, so the -O2 modules are linked first.
 get_property(hot_libraries GLOBAL PROPERTY SKIFF_HOT_LIBRARIES)
 target_link_libraries(skiff PRIVATE ${hot_libraries} skiff_app)
 target_include_directories(skiff PRIVATE src/app)

@@ -12,10 +12,10 @@ set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
 set(CMAKE_FIND_ROOT_PATH_MODE_INCLUDE ONLY)
 set(CMAKE_FIND_ROOT_PATH_MODE_PACKAGE ONLY)
 
-# Wherever the checkout lies, the program is the same.
+# Make the binary independent of the checkout's path.
 set(CMAKE_C_FLAGS_INIT "-ffile-prefix-map=${CMAKE_SYSROOT}= -ffile-prefix-map=${SKIFF_ROOT}=.")
 set(CMAKE_CXX_FLAGS_INIT "${CMAKE_C_FLAGS_INIT}")
-# The C library of the sysroot has Debian's latest corrections; the compiler's own copy stays as it was made. The
-# linker is a program of this machine and links for all.
+# Link the sysroot's C library, which has Debian's latest fixes, instead of the cross compiler's
+# copy. The host's linker supports all targets.
 set(CMAKE_EXE_LINKER_FLAGS_INIT
     "-B${CMAKE_SYSROOT}/usr/lib/aarch64-linux-gnu/ -L${CMAKE_SYSROOT}/usr/lib/aarch64-linux-gnu -static -B/usr/bin/ -fuse-ld=mold")

@@ -9,11 +9,12 @@ add_link_options(-fuse-ld=mold)
 add_compile_options(-Wall -Wextra -Werror -Wno-missing-field-initializers
                     "$<$<COMPILE_LANGUAGE:CXX>:-Wno-maybe-uninitialized;-Wno-mismatched-new-delete>" -fpch-preprocess)
 if(SKIFF_UNITY)
-  # GCC takes an included source file for a header. Collecting its garbage below 700 MB only costs time.
+  # GCC treats an included source file as a header, which causes false linkage warnings. Its garbage
+  # collection only costs time below 700 MB.
   add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-subobject-linkage> --param=ggc-min-heapsize=700000)
 endif()
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
-  # As on amd64, where most tests run: `char` has a sign, and a * b + c is rounded twice.
+  # Match amd64, where most tests run: signed `char` and no fused multiply-add.
   add_compile_options(-fsigned-char -ffp-contract=off)
 endif()
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
@@ -54,7 +55,7 @@ skiff_dependency(yaml LIBS yaml)
 skiff_dependency(re2 LIBS re2)
 skiff_dependency(sqlite LIBS sqlite3)
 skiff_dependency(xxhash LIBS xxhash)
-# The core alone, from the static archive: the shared one would bring libuv along.
+# Link only the core from the static archive, because the shared library depends on libuv.
 find_library(SKIFF_LIB_raft NAMES libraft.a REQUIRED)
 skiff_dependency(raft LIBS raft)
 if(SKIFF_STATIC)

@@ -32,14 +32,14 @@ Maintainer: The skiff authors <skiff@localhost>
 Installed-Size: {size}
 Section: admin
 Priority: optional
-Description: Kubernetes as one small program
- One static executable is the API server, the scheduler, the controllers, the
- kubelet, the service proxy and the container runtime of a cluster. It needs
- nothing else installed.
+Description: lightweight Kubernetes distribution in a single binary
+ skiff contains the API server, scheduler, controllers, kubelet, Service proxy
+ and container runtime in one static binary without runtime dependencies.
  .
- The service is installed and not started: systemctl enable --now skiff.
+ The service is not started automatically. To start it, run
+ "systemctl enable --now skiff".
 """
-# A service that runs goes on with the new program; its pods never notice.
+# Restart a running service with the new binary. Pods keep running.
 POSTINST = """#!/bin/sh
 set -e
 if [ -d /run/systemd/system ]; then
@@ -61,7 +61,7 @@ def epoch():
 
 
 def archive(files, when):
-    """files: path -> (bytes, mode). The tar's bytes, with every directory on the way."""
+    """Returns a tar archive of files (path -> (bytes, mode)) and their parent directories."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.GNU_FORMAT) as tar:
         directories = {str(parent) for path in files for parent in pathlib.PurePosixPath(path).parents}
@@ -98,8 +98,9 @@ def linked_packages(listed):
     return [line.split() for line in listed.splitlines() if len(line.split()) == 2]
 
 
-def page_packages():
-    """What the page in the executable is made of, as its lock file has it; what only builds or tests it is left out."""
+def dashboard_packages():
+    """Returns the npm packages that are bundled in the dashboard, without development
+    dependencies."""
     lock = json.loads((ROOT / "web" / "package-lock.json").read_text())
     return [(path.rpartition("node_modules/")[2], p["version"]) for path, p in lock["packages"].items() if path and not p.get("dev")]
 
@@ -112,7 +113,7 @@ def bill_of_materials(version, binary, when, listed):
     own["checksums"] = [{"algorithm": "SHA256", "checksumValue": hashlib.sha256(binary).hexdigest()}]
     own["licenseDeclared"] = "Apache-2.0"
     parts = [package(name, number, "Organization: Debian") for name, number in linked_packages(listed)]
-    parts += [package(name, number, "NOASSERTION") for name, number in page_packages()]
+    parts += [package(name, number, "NOASSERTION") for name, number in dashboard_packages()]
     links = [{"spdxElementId": "SPDXRef-DOCUMENT", "relationshipType": "DESCRIBES", "relatedSpdxElement": own["SPDXID"]}]
     links += [{"spdxElementId": own["SPDXID"], "relationshipType": "STATIC_LINK", "relatedSpdxElement": p["SPDXID"]}
               for p in parts]
@@ -131,7 +132,7 @@ def main():
     target.mkdir(parents=True, exist_ok=True)
     architecture = ARCHITECTURES.get(int.from_bytes(binary[18:20], "little"))
     if binary[:4] != b"\x7fELF" or architecture is None:
-        sys.exit(f"{sys.argv[1]} is no executable for {' or '.join(ARCHITECTURES.values())}")
+        sys.exit(f"{sys.argv[1]} is not an executable for {' or '.join(ARCHITECTURES.values())}")
     version = re.search(r"project\(skiff VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text()).group(1)
     when = epoch()
     listed = pathlib.Path(sys.argv[3]).read_text() if len(sys.argv) == 4 else None
@@ -148,7 +149,7 @@ def main():
     size = sum(len(data) for data, _ in installed.values()) // 1024 + 1
     control = {
         "control": (CONTROL.format(version=version, architecture=architecture, size=size).encode(), 0o644),
-        "conffiles": (b"/etc/skiff.yaml\n", 0o644),  # what is changed there stays
+        "conffiles": (b"/etc/skiff.yaml\n", 0o644),  # upgrades keep local changes
         "postinst": (POSTINST.encode(), 0o755),
         "prerm": (PRERM.encode(), 0o755),
         "md5sums": ("".join(f"{hashlib.md5(data).hexdigest()}  {path}\n" for path, (data, _) in sorted(installed.items()))

@@ -10,25 +10,25 @@ import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
-LIBRARIES = ("lib", "rapidjson", "zlib", "nettle")  # how the names of what is linked begin
+LIBRARIES = ("lib", "rapidjson", "zlib", "nettle")  # name prefixes of linked packages
 
 
 def libraries():
-    """[(package, whether it comes from the backports suite)]: what third_party/packages.txt has to link with."""
+    """Returns (package, is from backports) for each library in third_party/packages.txt."""
     words = [line.split() for line in (ROOT / "third_party" / "packages.txt").read_text().splitlines()]
     names = [w[1] for w in words if w[:1] == ["build"] and w[1].startswith(LIBRARIES)]
     return [(name.partition("/")[0], name.endswith("/backports")) for name in names]
 
 
 def apt_options(architecture, state):
-    """apt for another architecture, whose memory is the folder `state`."""
+    """Returns the apt options for a foreign architecture, with apt's state in `state`."""
     return ["-q", "-o", f"APT::Architecture={architecture}", "-o", f"APT::Architectures={architecture}",
             "-o", f"Dir::State={state}/state", "-o", f"Dir::State::status={state}/status", "-o", f"Dir::Cache={state}/cache",
             "-o", "Acquire::Languages=none", "-o", "APT::Sandbox::User=root"]
 
 
 def wanted(codename):
-    """What `apt-get download` is asked for; only Debian 12 needs another suite for some."""
+    """Returns the arguments for `apt-get download`. Only Debian 12 needs backports."""
     return [name + (f"/{codename}-backports" if backports and codename == "bookworm" else "") for name, backports in libraries()]
 
 
@@ -50,7 +50,7 @@ def fill(architecture, target):
     subprocess.run(["apt-get", *options, "download", *wanted(codename())], check=True, stdout=subprocess.DEVNULL,
                    cwd=state / "packages")
     fresh.mkdir()
-    # What old packages still have in /lib goes to /usr/lib too. The time is now's: what was built with others is stale.
+    # Merge /lib into /usr/lib. Files get the current time, so that dependent objects are rebuilt.
     (fresh / "usr" / "lib").mkdir(parents=True)
     (fresh / "lib").symlink_to("usr/lib")
     taken = []

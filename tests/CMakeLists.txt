@@ -11,10 +11,9 @@ add_library(skiff_test_pch OBJECT ${CMAKE_SOURCE_DIR}/cmake/pch.cpp)
 target_link_libraries(skiff_test_pch PRIVATE skiff_base)
 target_precompile_headers(skiff_test_pch PRIVATE ${CMAKE_SOURCE_DIR}/src/base/pch.hpp <catch2/catch_test_macros.hpp>)
 
-# What unit tests share stands on the client module and nothing above it, so that a module's tests need no
-# module above the module.
+# The test support library depends on no module above client.
 file(GLOB support CONFIGURE_DEPENDS support/*.cpp)
-# Checkers of histories and watches know no module: unit/store and sim share them.
+# The history and watch checkers depend on no module. unit/store and sim share them.
 set(checkers ${CMAKE_CURRENT_SOURCE_DIR}/support/linearizability.cpp ${CMAKE_CURRENT_SOURCE_DIR}/support/watch_checker.cpp)
 list(REMOVE_ITEM support ${checkers})
 add_library(skiff_support_store STATIC ${checkers})

@@ -9,7 +9,7 @@ function(skiff_fuzz name)
   set_tests_properties(fuzz.${name} PROPERTIES LABELS fuzz)
 endfunction()
 
-# skiff_fuzz_inside(NAME MODULE): a target that calls what the module keeps to itself.
+# skiff_fuzz_inside(NAME MODULE): a target that uses the module's private headers.
 function(skiff_fuzz_inside name module)
   skiff_fuzz(${name} skiff_${module})
   target_include_directories(fuzz_${name} PRIVATE ${CMAKE_SOURCE_DIR}/src/${module})
