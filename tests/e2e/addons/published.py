@@ -72,7 +72,7 @@ class Installation:
             self.helm("uninstall", self.name)
             self.cluster.kubectl("delete", "namespace", self.name, "--timeout=60s")
         self.cluster.kubectl("delete", "crds", "--all", "--timeout=60s")
-        wait_for("what is left to go", lambda: self.cluster.json("get", "crds")["items"] == [])
+        wait_for("deletion of the remaining objects", lambda: self.cluster.json("get", "crds")["items"] == [])
 
 
 def main():

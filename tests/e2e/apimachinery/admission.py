@@ -131,7 +131,7 @@ def writing_it_again_migrates_it():
     check(len(hooks.reviews) == asked, "it is still stored in v1")
 
 
-def a_watch_after_a_list_hears_of_what_was_listed():
+def a_watch_after_a_list_reports_listed_objects():
     ropes = "/apis/example.com/v1/ropes"
     since = json.loads(cluster.kubectl("get", "--raw", ropes).stdout)["metadata"]["resourceVersion"]
     cluster.kubectl("delete", "rope", "sheet")
@@ -161,7 +161,7 @@ def rules_know_the_types_of_their_schema():
     check("failed rule: self.start" in told, told)
 
 
-def objects_outlive_a_stricter_definition():
+def objects_survive_a_stricter_crd():
     properties = {name: schema for name, schema in TRIP.items() if name != "cargo"}
     define_trips({**properties, "flag": {"type": "string", "default": "red"}}, "self.miles > 100.0", "self == oldSelf")
     told = cluster.kubectl("label", "trip", "t", "seen=yes").stderr
@@ -171,6 +171,6 @@ def objects_outlive_a_stricter_definition():
 
 
 STEPS = [an_injected_container_is_admitted_like_the_others, a_policy_may_only_warn_and_audit, rejection_keeps_causes,
-         a_webhook_sees_the_version_it_asked_for, writing_it_again_migrates_it, a_watch_after_a_list_hears_of_what_was_listed,
-         rules_know_the_types_of_their_schema, objects_outlive_a_stricter_definition]
+         a_webhook_sees_the_version_it_asked_for, writing_it_again_migrates_it, a_watch_after_a_list_reports_listed_objects,
+         rules_know_the_types_of_their_schema, objects_survive_a_stricter_crd]
 raise SystemExit(harness.run_steps("admission", STEPS, cluster))

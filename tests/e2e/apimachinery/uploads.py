@@ -139,7 +139,7 @@ def large_bodies_arrive():
     check(peak() - before < 8_000, f"the server grew by {peak() - before} KiB")
 
 
-def connections_are_used_again():
+def connections_are_reused():
     connection = connect()
     for chunked in (True, False, True):
         check(post(connection, PODS + "/sum", chunked) == (200, SUM), "a second request on the connection")
@@ -176,7 +176,7 @@ def a_slow_pod_slows_its_client():
         check(peak() - before < 8_000, f"the server grew by {peak() - before} KiB")
 
 
-def an_early_answer_is_heard():
+def an_early_response_is_delivered():
     for open_one in (connect, through_kubectl):
         connection = open_one()
         connection.putrequest("POST", PODS + "/no")
@@ -187,7 +187,7 @@ def an_early_answer_is_heard():
         check((answer.status, answer.read()) == (413, b"too much"), f"{open_one.__name__}: {answer.status}")
 
 
-def both_sides_may_speak():
+def streams_are_bidirectional():
     connection = connect()
     connection.putrequest("POST", PODS + "/echo")
     connection.putheader("Transfer-Encoding", "chunked")
@@ -203,7 +203,7 @@ def both_sides_may_speak():
     check(answer.read() == b"", "the end")
 
 
-def a_client_that_leaves_is_forgotten():
+def a_client_disconnect_is_cleaned_up():
     files = f"/proc/{cluster.process.pid}/fd"
 
     def open_sockets():
@@ -220,8 +220,8 @@ def a_client_that_leaves_is_forgotten():
     wait_for("its connections are closed", lambda: open_sockets() <= before, 20)
 
 
-STEPS = [start, large_bodies_arrive, connections_are_used_again, a_slow_pod_slows_its_client, an_early_answer_is_heard,
-         both_sides_may_speak, a_client_that_leaves_is_forgotten]
+STEPS = [start, large_bodies_arrive, connections_are_reused, a_slow_pod_slows_its_client, an_early_response_is_delivered,
+         streams_are_bidirectional, a_client_disconnect_is_cleaned_up]
 try:
     code = harness.run_steps("uploads", STEPS, cluster)
 finally:

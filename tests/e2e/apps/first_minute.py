@@ -142,10 +142,10 @@ def rolling_update_loses_nothing():
     try:
         cluster.kubectl("set", "image", "deployment/web", "web=skiff/demo:v2")
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
-        wait_for("the old pods to go", lambda: len(cluster.json("get", "pods", "-l", "app=web")["items"]) == 3)
+        wait_for("deletion of the old pods", lambda: len(cluster.json("get", "pods", "-l", "app=web")["items"]) == 3)
         cluster.kubectl("rollout", "undo", "deployment/web")
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
-        wait_for("the old pods to go", lambda: len(cluster.json("get", "pods", "-l", "app=web")["items"]) == 3)
+        wait_for("deletion of the old pods", lambda: len(cluster.json("get", "pods", "-l", "app=web")["items"]) == 3)
     finally:
         for hammer in hammers:
             hammer.stop()
@@ -195,7 +195,7 @@ def pulled_image():
         registry.stop()
 
 
-def bad_pods_say_why():
+def failing_pods_report_a_reason():
     cluster.kubectl("run", "nowhere", "--image=127.0.0.1:5999/none:1")
     cluster.kubectl("run", "nocommand", "--image=local/busybox:1", "--command", "--", "/no/such/file")
     cluster.kubectl("run", "huge", "--image=skiff/demo",
@@ -286,6 +286,6 @@ def delete_everything():
 
 sys.exit(harness.run_steps("first minute", [
     start_server, node_is_ready, apply_web, show_it, requests_spread, a_pod_reaches_its_service, scale,
-    rolling_update_loses_nothing, imported_image, pulled_image, bad_pods_say_why, killed_under_load,
+    rolling_update_loses_nothing, imported_image, pulled_image, failing_pods_report_a_reason, killed_under_load,
     upgraded, delete_everything,
 ], cluster))

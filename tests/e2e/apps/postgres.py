@@ -122,7 +122,7 @@ def is_ready():
     check(done.returncode == 0, done.stderr + said[-2000:])
 
 
-def a_database_runs_in_a_claim():
+def a_database_runs_on_a_pvc():
     cluster.start()
     archive = cluster.data / "postgres.tar"
     make_image(archive)
@@ -185,6 +185,6 @@ def other_pods_reach_it_by_name():
     wait_for("its answer", lambda: "reached" in cluster.kubectl("logs", "client", ok=False).stdout, 60)
 
 
-STEPS = [a_database_runs_in_a_claim, committed_rows_survive_that_everything_is_killed, another_pod_finds_the_data,
+STEPS = [a_database_runs_on_a_pvc, committed_rows_survive_that_everything_is_killed, another_pod_finds_the_data,
          other_pods_reach_it_by_name]
 raise SystemExit(harness.run_steps("postgres", STEPS, cluster))

@@ -54,7 +54,7 @@ def replicas():
     return cluster.json("get", "deployment", "web")["spec"]["replicas"]
 
 
-def up_with_the_load():
+def scales_up_under_load():
     (LOAD / "on").touch()
     cluster.kubectl("autoscale", "deployment", "web", "--min=1", "--max=3", "--cpu-percent=50")
     cluster.kubectl("patch", "hpa", "web", "-p", json.dumps(RULES))
@@ -74,7 +74,7 @@ def down_without_it():
     check(conditions.get("AbleToScale") == "True" and "ScalingLimited" in conditions, str(conditions))
 
 
-def says_what_it_cannot_read():
+def reports_unavailable_metrics():
     cluster.kubectl("apply", "-f", "-", stdin="""
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -94,5 +94,5 @@ spec:
     wait_for("the metric's absence", lambda: conditions().get("ScalingActive") == "FailedGetExternalMetric")
 
 
-sys.exit(harness.run_steps("autoscale", [start_server, up_with_the_load, down_without_it, says_what_it_cannot_read],
+sys.exit(harness.run_steps("autoscale", [start_server, scales_up_under_load, down_without_it, reports_unavailable_metrics],
                            cluster))

@@ -79,21 +79,21 @@ def comes_to(name, replicas):
         raise harness.Failure(f"{problem}\n{cluster.kubectl('describe', 'hpa', name).stdout}") from None
 
 
-def by_a_metric_of_the_pods():
+def scales_on_a_pods_metric():
     autoscale("pods", "hits")
     comes_to("pods", 3)
 
 
-def by_a_metric_of_another_object():
+def scales_on_an_object_metric():
     autoscale("object", "visits", describedObject={"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": "entry"})
     comes_to("object", 4)
 
 
-def by_a_queue_to_zero_and_back():
+def scales_to_and_from_zero():
     autoscale("external", "messages", least=0)
     for messages in (50, 0, 20):
         load["messages"] = messages
         comes_to("external", messages // 10)
 
 
-sys.exit(harness.run_steps("autoscale_adapter", [start, by_a_metric_of_the_pods, by_a_metric_of_another_object, by_a_queue_to_zero_and_back], cluster))
+sys.exit(harness.run_steps("autoscale_adapter", [start, scales_on_a_pods_metric, scales_on_an_object_metric, scales_to_and_from_zero], cluster))

@@ -247,7 +247,7 @@ def start():
     wait_for("the custom resource", lambda: cluster.kubectl("get", "boats", ok=False).returncode == 0)
 
 
-def the_same_is_said():
+def output_matches_kubectl():
     wrong = []
     count = 0
     for line in COMMANDS.strip().splitlines():
@@ -277,4 +277,4 @@ def a_short_command_is_no_failure():
     check(code == 0 and "deleted" in said, said + complaint)
 
 
-raise SystemExit(harness.run_steps("kubectl verbs", [start, the_same_is_said, a_short_command_is_no_failure], cluster))
+raise SystemExit(harness.run_steps("kubectl verbs", [start, output_matches_kubectl, a_short_command_is_no_failure], cluster))

@@ -77,7 +77,7 @@ def two_agents_join():
     check("the token is unknown" in words, words)
 
 
-def pods_run_and_tell_their_logs_everywhere():
+def pods_and_logs_work_on_every_node():
     a.kubectl("apply", "-f", "-", stdin=WEB)
     wait_for("6 pods", lambda: len(pods("app=web")) == 6, 60)
     there = pods("app=web")
@@ -105,7 +105,7 @@ def layers_come_from_peers():
         registry.stop()
 
 
-def a_shop_is_open_on_every_node():
+def ingress_works_on_every_node():
     """Names, policies and Ingresses of configs/examples/shop.yaml, whose parts lie on different machines."""
     def of(part):
         return {p["metadata"]["name"]: p["spec"]["nodeName"] for p in objects("pods", "-n", "shop", "-l", f"app={part}")
@@ -136,7 +136,7 @@ def a_shop_is_open_on_every_node():
     a.kubectl("delete", "namespace", "shop", "--timeout=60s")
 
 
-def a_node_sees_its_own_only():
+def a_node_reads_only_its_own_objects():
     def ask(*words):
         return subprocess.run(["ip", "netns", "exec", b.space, str(harness.tools_dir() / "kubectl"), "--kubeconfig",
                                str(b.data / "kubeconfig")] + list(words), capture_output=True, text=True)
@@ -146,7 +146,7 @@ def a_node_sees_its_own_only():
         check("orbidden" in done.stderr, f"{words}: {done.stdout}{done.stderr}")
 
 
-def claims_keep_their_data():
+def pvcs_keep_their_data():
     a.kubectl("apply", "-f", "-", stdin=STORE)
     wait_for("two pods with claims", lambda: len(pods("app=db")) == 2, 60)
     before = pods("app=db")
@@ -163,7 +163,7 @@ def claims_keep_their_data():
     wait_for("no volumes", lambda: not objects("pv"), 30)
 
 
-def everybody_may_be_killed():
+def nodes_recover_from_sigkill():
     before = pods("app=web")
     b.kill()
     a.kill()
@@ -184,6 +184,6 @@ def a_node_is_drained_and_removed():
     check({n["metadata"]["name"] for n in objects("nodes")} == {"a", "b"}, "node c is still there")
 
 
-STEPS = [two_agents_join, pods_run_and_tell_their_logs_everywhere, layers_come_from_peers, a_shop_is_open_on_every_node,
-         a_node_sees_its_own_only, claims_keep_their_data, everybody_may_be_killed, a_node_is_drained_and_removed]
+STEPS = [two_agents_join, pods_and_logs_work_on_every_node, layers_come_from_peers, ingress_works_on_every_node,
+         a_node_reads_only_its_own_objects, pvcs_keep_their_data, nodes_recover_from_sigkill, a_node_is_drained_and_removed]
 raise SystemExit(harness.run_steps("agents", STEPS, testbed))

@@ -82,7 +82,7 @@ class Load:
         return max(y - x for x, y in zip(times, times[1:])), len(times)
 
 
-def one_server_becomes_the_first_of_several():
+def a_single_server_converts_to_ha():
     a.start()
     a.kubectl("create", "secret", "generic", "before", "--from-literal=password=swordfish")
     write(a, "before")
@@ -166,7 +166,7 @@ def every_server_serves():
     check(ips["subsets"], "endpoints")
 
 
-def addresses_are_given_once():
+def addresses_are_allocated_once():
     """All three servers hand out service addresses and node ports of a small range at once."""
     def make(server, number):
         for i in range(15):
@@ -205,7 +205,7 @@ def the_leader_is_killed_under_load():
     nothing_lost()
 
 
-def the_leader_is_cut_off():
+def the_leader_is_partitioned():
     leader = testbed.leader()
     rest = testbed.others(leader)
     load = Load("cut", rest)
@@ -253,7 +253,7 @@ def packets_are_lost():
     nothing_lost()
 
 
-def the_leader_is_stopped_and_goes_on():
+def the_leader_is_paused_and_resumed():
     leader = testbed.leader()
     load = Load("stop", testbed.others(leader))
     time.sleep(1)
@@ -313,7 +313,7 @@ def without_a_quorum():
     check("NO QUORUM" in testbed.command("status").stdout, "status")
 
 
-def the_survivor_is_made_a_cluster():
+def cluster_reset_on_the_last_server():
     line = a.refused("--cluster-reset")
     check("in use" in line or "another" in line or "locked" in line, line)
     a.stop()
@@ -372,8 +372,8 @@ def a_snapshot_becomes_three_new_servers():
     check(secret["data"]["password"] == "c3dvcmRmaXNo", "the secret cannot be read")
 
 
-STEPS = [one_server_becomes_the_first_of_several, others_join, wrong_joins, every_server_serves,
-         addresses_are_given_once, the_leader_is_killed_under_load, the_leader_is_cut_off, packets_are_lost,
-         the_leader_is_stopped_and_goes_on, a_leader_that_leaves_hands_over, keys_are_rotated_everywhere,
-         without_a_quorum, the_survivor_is_made_a_cluster, three_again_and_back_to_one, a_snapshot_becomes_three_new_servers]
+STEPS = [a_single_server_converts_to_ha, others_join, wrong_joins, every_server_serves,
+         addresses_are_allocated_once, the_leader_is_killed_under_load, the_leader_is_partitioned, packets_are_lost,
+         the_leader_is_paused_and_resumed, a_leader_that_leaves_hands_over, keys_are_rotated_everywhere,
+         without_a_quorum, cluster_reset_on_the_last_server, three_again_and_back_to_one, a_snapshot_becomes_three_new_servers]
 raise SystemExit(harness.run_steps("cluster_ha", STEPS, testbed))

@@ -121,7 +121,7 @@ def pods_land_on_all_three():
         check(ipaddress.ip_address(ip) in ipaddress.ip_network(given[node]), f"{name}: {ip} on {node}: {given}")
 
 
-def everybody_reaches_every_pod():
+def all_pods_are_reachable():
     there = pods()
     for name, ip, _ in there:
         for server in testbed.servers.values():
@@ -155,7 +155,7 @@ def seen_by(where, port, ask):
         listener.wait()
 
 
-def pods_see_whom_they_talk_to():
+def source_addresses_are_preserved():
     """Nothing on the way rewrites the address of a pod that talks to one on another machine; to the rest of the world
     it shows its node's."""
     there = pods()
@@ -168,7 +168,7 @@ def pods_see_whom_they_talk_to():
     check(seen == a.ip, f"machine c sees {seen} instead of {a.ip}")
 
 
-def logs_come_from_everywhere():
+def logs_work_across_nodes():
     for name, _, _ in pods():
         for server in testbed.servers.values():
             text = server.kubectl("logs", name).stdout
@@ -266,7 +266,7 @@ def a_machine_is_lost():
         wait_for(f"routes of {server.name}", lambda s=server: len(routes(s)) == 1, 10)
 
 
-STEPS = [three_servers_come_up, pods_land_on_all_three, everybody_reaches_every_pod, pods_see_whom_they_talk_to,
-         logs_come_from_everywhere, services_spread_over_all, routes_are_kept, a_killed_server_finds_its_pods, without_a_quorum,
+STEPS = [three_servers_come_up, pods_land_on_all_three, all_pods_are_reachable, source_addresses_are_preserved,
+         logs_work_across_nodes, services_spread_over_all, routes_are_kept, a_killed_server_finds_its_pods, without_a_quorum,
          a_machine_is_lost]
 raise SystemExit(harness.run_steps("cluster_pods", STEPS, testbed))

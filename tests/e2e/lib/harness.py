@@ -94,7 +94,7 @@ def check(condition, what):
 
 
 def wait_for(what, probe, seconds=30.0, pause=0.1):
-    """The first true answer of probe()."""
+    """Returns the first true result of probe()."""
     end = time.monotonic() + seconds
     last = None
     while time.monotonic() < end:
@@ -102,11 +102,11 @@ def wait_for(what, probe, seconds=30.0, pause=0.1):
         if last:
             return last
         time.sleep(pause)
-    raise Failure(f"{what}: not within {seconds:g} s (last answer: {last!r})")
+    raise Failure(f"{what}: timed out after {seconds:g} s (last result: {last!r})")
 
 
 def text_of(path):
-    """What the file says; nothing when there is none."""
+    """Returns the contents of the file, or an empty string if it does not exist."""
     path = pathlib.Path(path)
     return path.read_text() if path.exists() else ""
 
@@ -404,7 +404,7 @@ def run_steps(title, steps, cluster):
             except (Failure, subprocess.TimeoutExpired, OSError, KeyError, IndexError, ValueError) as problem:
                 failed += 1
                 print(f"FAIL {step.__name__}: {problem}")
-                print("--- the server's last words:\n" + cluster.tail(40))
+                print("--- end of the server log:\n" + cluster.tail(40))
                 break
             passed += 1
             print(f"ok   {step.__name__} ({time.monotonic() - began:.2f} s)", flush=True)

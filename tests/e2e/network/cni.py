@@ -77,7 +77,7 @@ def pods_find_services_by_name():
     check(not pathlib.Path("/sys/class/net/skiff0").exists(), "skiff has made its own bridge")
 
 
-def a_restart_asks_no_plugin():
+def a_restart_calls_no_plugin():
     before = addresses()
     cluster.kill()
     cluster.start()
@@ -86,7 +86,7 @@ def a_restart_asks_no_plugin():
     check(before < addresses() and (len(calls("ADD")), len(calls("DEL"))) == (3, 0), harness.text_of(home / "calls"))
 
 
-def a_failure_is_told_and_loses_no_address():
+def a_failure_is_reported_and_leaks_no_address():
     (home / "refuse-ADD").touch()
     run("unlucky")
     wait_for("an event", lambda: 'plugin type="witness" failed (add): the agent is away' in cluster.kubectl("get", "events").stdout)
@@ -95,7 +95,7 @@ def a_failure_is_told_and_loses_no_address():
     check(addresses() == leases(), f"{addresses()} {leases()}")
 
 
-def neither_does_a_reboot():
+def a_reboot_leaks_no_address():
     before = addresses()
     cluster.kill()
     harness.end_pods(cluster.state)
@@ -107,12 +107,12 @@ def neither_does_a_reboot():
     wait_for("the old sandboxes to be forgotten", lambda: len(list((cluster.data / "cni").iterdir())) == len(before))
 
 
-def pods_leave_by_the_chain_they_came_by():
+def teardown_uses_the_original_plugin_chain():
     (home / "net.d" / "10-theirs.conflist").unlink()
     cluster.kubectl("delete", "pods", "--all")
     wait_for("no leases", lambda: not leases() and not any((cluster.data / "cni").iterdir()))
 
 
-STEPS = [the_node_waits_for_a_plugin, pods_find_services_by_name, a_restart_asks_no_plugin, a_failure_is_told_and_loses_no_address,
-         neither_does_a_reboot, pods_leave_by_the_chain_they_came_by]
+STEPS = [the_node_waits_for_a_plugin, pods_find_services_by_name, a_restart_calls_no_plugin, a_failure_is_reported_and_leaks_no_address,
+         a_reboot_leaks_no_address, teardown_uses_the_original_plugin_chain]
 raise SystemExit(harness.run_steps("cni", STEPS, cluster))

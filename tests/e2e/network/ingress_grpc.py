@@ -92,7 +92,7 @@ def calls_have_trailers_and_errors():
         check({one.result().decode() for one in many} == set(ADDRESSES), "calls of one connection are not spread")
 
 
-def both_sides_talk_in_turns():
+def bidirectional_streaming():
     for channel in channels:
         words = queue.Queue()
         answers = channel.stream_stream("/test/Talk")(iter(words.get, None), timeout=30)
@@ -103,7 +103,7 @@ def both_sides_talk_in_turns():
         check(not list(answers) and answers.code() == grpc.StatusCode.OK, str(answers))
 
 
-def a_slow_reader_holds_up_nobody_but_its_writer():
+def a_slow_reader_blocks_only_its_stream():
     stream = channels[0].unary_stream("/test/Pour")(b"", timeout=120)
     time.sleep(1)
     for _ in range(20):
@@ -112,7 +112,7 @@ def a_slow_reader_holds_up_nobody_but_its_writer():
     check(sum(map(len, stream)) == 200 << 20, "bytes are missing")
 
 
-def a_call_is_taken_back():
+def a_call_is_cancelled():
     call = channels[1].unary_unary("/test/Hang").future(b"")
     check(begun.wait(30), "it does not arrive")
     call.cancel()
@@ -129,5 +129,5 @@ def endpoints_leave():
         channel.close()
 
 
-sys.exit(harness.run_steps("ingress_grpc", [start, calls_have_trailers_and_errors, both_sides_talk_in_turns,
-                                            a_slow_reader_holds_up_nobody_but_its_writer, a_call_is_taken_back, endpoints_leave], cluster))
+sys.exit(harness.run_steps("ingress_grpc", [start, calls_have_trailers_and_errors, bidirectional_streaming,
+                                            a_slow_reader_blocks_only_its_stream, a_call_is_cancelled, endpoints_leave], cluster))

@@ -37,7 +37,7 @@ def answers(address, port):
             return False
 
 
-def a_service_leads_to_its_pod():
+def a_service_routes_to_its_pod():
     cluster.start(90)
     cluster.kubectl("create", "deployment", "far", "--image=skiff/demo")
     service = cluster.json("expose", "deployment", "far", "--protocol=SCTP", "--port=80", "--target-port=9000", "--type=NodePort")
@@ -52,4 +52,4 @@ def a_service_leads_to_its_pod():
         listener.kill()
 
 
-sys.exit(harness.run_steps("sctp", [a_service_leads_to_its_pod], cluster))
+sys.exit(harness.run_steps("sctp", [a_service_routes_to_its_pod], cluster))

@@ -75,14 +75,14 @@ def a_node_without_a_key_is_sent_nothing():
     check("node b cannot reach nodes that use WireGuard" in told, told)
 
 
-def an_encrypted_one_cannot():
+def wireguard_traffic_is_encrypted():
     b.stop()
     b.begin(*JOIN, "--pod-network", "wireguard")
     wait_for("a way", lambda: reaches("a", "b") and reaches("b", "a"), 60)
     check(SECRET.encode() not in overheard(lambda: check(reaches("a", "b"), "no answer")), "it can be read")
 
 
-def node_ports_lead_through_it():
+def node_ports_work_over_wireguard():
     a.kubectl("expose", "pod", "on-b", "--type=NodePort", "--port=8080")
     port = a.kubectl("get", "service", "on-b", "-o", "jsonpath={.spec.ports[0].nodePort}").stdout
     wait_for("an answer", lambda: "on-b" in subprocess.run(["curl", "-sm3", f"http://{a.ip}:{port}/"], capture_output=True, text=True).stdout)
@@ -111,6 +111,6 @@ def a_removed_node_is_no_peer():
     wait_for("no way", lambda: not reaches("a", "b"))
 
 
-STEPS = [a_plain_network_can_be_read, a_node_without_a_key_is_sent_nothing, an_encrypted_one_cannot, node_ports_lead_through_it,
+STEPS = [a_plain_network_can_be_read, a_node_without_a_key_is_sent_nothing, wireguard_traffic_is_encrypted, node_ports_work_over_wireguard,
          a_new_agent_follows_the_cluster_from_behind_nat, a_restart_keeps_the_key_and_a_lost_link_comes_back, a_removed_node_is_no_peer]
 raise SystemExit(harness.run_steps("wireguard", STEPS, testbed))

@@ -70,7 +70,7 @@ def ask_udp(client):
         return 0
 
 
-def services_lead_to_all_endpoints():
+def services_route_to_all_endpoints():
     cluster.start()
     wait_for("the pods' bridge", lambda: " Ready " in cluster.kubectl("get", "nodes").stdout)
     for port in PORTS:
@@ -89,7 +89,7 @@ def services_lead_to_all_endpoints():
         pass
 
 
-def udp_clients_are_led_away_from_who_leaves():
+def udp_flows_leave_removed_endpoints():
     client = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     first = wait_for("an answer", lambda: ask_udp(client), 10)
     check({ask_udp(client) for _ in range(10)} == {first}, "a client's datagrams go here and there")
@@ -97,7 +97,7 @@ def udp_clients_are_led_away_from_who_leaves():
     wait_for("the other answers", lambda: ask_udp(client) == sum(PORTS) - first, 10)
 
 
-def no_request_is_lost_or_led_astray():
+def no_request_is_lost_or_misrouted():
     answers, over = [], threading.Event()
 
     def visit():
@@ -122,5 +122,5 @@ def no_request_is_lost_or_led_astray():
     check(len(answers) > 100 and all(answers), f"{answers.count(0)} of {len(answers)} requests had no answer")
 
 
-raise SystemExit(harness.run_steps("without_nftables", [services_lead_to_all_endpoints, udp_clients_are_led_away_from_who_leaves,
-                                                        no_request_is_lost_or_led_astray], cluster))
+raise SystemExit(harness.run_steps("without_nftables", [services_route_to_all_endpoints, udp_flows_leave_removed_endpoints,
+                                                        no_request_is_lost_or_misrouted], cluster))

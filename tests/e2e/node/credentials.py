@@ -75,7 +75,7 @@ def start():
     cluster.start()
 
 
-def a_stranger_is_not_let_in():
+def an_anonymous_pull_is_rejected():
     apply(pod("stranger", "private/one:1"))
 
     def waits():
@@ -84,14 +84,14 @@ def a_stranger_is_not_let_in():
     wait_for("no image", waits)
 
 
-def a_pull_secret_opens():
+def a_pull_secret_authenticates():
     login = json.dumps({"auths": {"127.0.0.*:5000": {"auth": base64.b64encode(b"ali:open sesame").decode()}}})
     apply({"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/dockerconfigjson", "metadata": {"name": "key"},
            "stringData": {".dockerconfigjson": login}}, pod("guest", "private/one:1", imagePullSecrets=[{"name": "key"}]))
     is_ready("guest")
 
 
-def a_plugin_opens_for_many():
+def a_credential_provider_serves_many_pulls():
     apply(pod("one", "team/one:1"), pod("two", "team/two:1"))
     is_ready("one", "two")
     check(1 <= len(asked("cave")) <= 2, f"{asked('cave')}")  # two at the same moment may both ask
@@ -103,7 +103,7 @@ def a_plugin_opens_for_many():
     check(len(asked("cave")) == before, "what it said is not kept")
 
 
-def a_plugin_acts_for_an_account():
+def a_credential_provider_uses_a_service_account():
     apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "ali", "annotations": {"cave.test/entry": "4"}}},
           pod("four", "accounts/one:1", serviceAccountName="ali"))
     is_ready("four")
@@ -120,13 +120,13 @@ def image_volumes_follow_their_registry():
          "volumeMounts": [{"name": "v", "mountPath": "/v"}]}]}
     registry.push("team/files", "1", None, [harness.layer_of(word=b"old"), harness.layer_of(more=b"1")])
     apply(pod("reader", "", **mount))
-    wait_for("its first word", lambda: cluster.kubectl("logs", "reader", ok=False).stdout == "old\n")
+    wait_for("its first log line", lambda: cluster.kubectl("logs", "reader", ok=False).stdout == "old\n")
     registry.push("team/files", "1", None, [harness.layer_of(word=b"new"), harness.layer_of(more=b"2")])
     cluster.kubectl("exec", "reader", "--", "sh", "-c", "echo > /tmp/go")
     wait_for("the new one", lambda: cluster.kubectl("logs", "reader", ok=False).stdout == "new\n", 60)
 
 
-STEPS = [start, a_stranger_is_not_let_in, a_pull_secret_opens, a_plugin_opens_for_many, a_plugin_acts_for_an_account,
+STEPS = [start, an_anonymous_pull_is_rejected, a_pull_secret_authenticates, a_credential_provider_serves_many_pulls, a_credential_provider_uses_a_service_account,
          image_volumes_follow_their_registry]
 registry = Registry(str(cluster.data), closed=True)
 try:

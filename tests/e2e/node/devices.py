@@ -98,7 +98,7 @@ def a_pod_gets_its_device():
     check("allocated,reserved" in state, state)
 
 
-def a_sick_device_shows():
+def an_unhealthy_device_is_reported():
     def health():
         statuses = {s["name"]: s for s in cluster.json("get", "pod", "first")["status"]["containerStatuses"]}
         check("allocatedResourcesStatus" not in statuses["other"], str(statuses["other"]))
@@ -116,7 +116,7 @@ def the_next_waits():
     check("1 of 1 devices match, 0 of them free" in why, why)
 
 
-def a_killed_server_knows_who_has_what():
+def device_allocations_survive_sigkill():
     cluster.kill()
     cluster.start()
     wait_for("the driver again", lambda: len(calls("registered")) == 2, 20)
@@ -128,7 +128,7 @@ def a_killed_server_knows_who_has_what():
     check(len(calls("prepare")) == 1, "prepared twice: " + str(calls("prepare")))
 
 
-def the_device_goes_to_the_next():
+def a_released_device_is_reallocated():
     claim = claim_of("first")
     cluster.kubectl("delete", "pod", "first", "--timeout=60s")
     ready("second")
@@ -149,7 +149,7 @@ def a_hook_finishes_the_container():
     cluster.kubectl("delete", "pod", "hooked", "--timeout=60s")
 
 
-def a_pod_that_ends_gives_its_device_back():
+def a_terminated_pod_releases_its_device():
     apply(pod("third", "true"), pod("fourth", "true"))
     for name in ("third", "fourth"):
         cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", f"pod/{name}", "--timeout=60s")
@@ -157,8 +157,8 @@ def a_pod_that_ends_gives_its_device_back():
     check(len(calls("unprepare")) == 5, str(calls("unprepare")))
 
 
-STEPS = [a_driver_registers, a_pod_gets_its_device, a_sick_device_shows, the_next_waits, a_killed_server_knows_who_has_what,
-         the_device_goes_to_the_next, a_hook_finishes_the_container, a_pod_that_ends_gives_its_device_back]
+STEPS = [a_driver_registers, a_pod_gets_its_device, an_unhealthy_device_is_reported, the_next_waits, device_allocations_survive_sigkill,
+         a_released_device_is_reallocated, a_hook_finishes_the_container, a_terminated_pod_releases_its_device]
 try:
     code = harness.run_steps("devices", STEPS, cluster)
 finally:

@@ -54,7 +54,7 @@ def filled(disk, content):
     shutil.rmtree(disk / "filler")
 
 
-def no_room_for_an_image():
+def no_disk_space_for_an_image():
     archive = cluster.data / "more.tar"
     harness.docker_archive(archive, "local/more:1", ["sh"], layers=[harness.layer_of(large=bytes(1 << 20))])
     with filled(IMAGES, bytes(1 << 20)):
@@ -77,4 +77,4 @@ def a_pod_has_all_its_processes():
     cluster.kubectl("delete", "pod", "greedy", "--grace-period=1", "--timeout=60s")
 
 
-sys.exit(harness.run_steps("exhaustion", [start, no_room_for_an_image, no_inode_for_a_container, a_pod_has_all_its_processes], cluster))
+sys.exit(harness.run_steps("exhaustion", [start, no_disk_space_for_an_image, no_inode_for_a_container, a_pod_has_all_its_processes], cluster))

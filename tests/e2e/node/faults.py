@@ -80,7 +80,7 @@ def start():
     before.update(traces())
 
 
-def killed_containers_do_as_their_policy_says():
+def killed_containers_follow_the_restart_policy():
     apply(pod("always", "sleep 1000"), pod("never", "sleep 1000", "Never"), pod("onfailure", "sleep 1000", "OnFailure"))
     for name in ("always", "never", "onfailure"):
         wait_for(f"{name} runs", lambda: state(name)[0], 60)
@@ -92,7 +92,7 @@ def killed_containers_do_as_their_policy_says():
     check(ended["exitCode"] == 137, str(ended))
 
 
-def a_killed_shim_takes_its_pod_along():
+def a_killed_shim_terminates_its_pod():
     for name in ("always", "onfailure"):
         shim, child = shim_of(name)
         os.kill(shim, signal.SIGKILL)
@@ -186,7 +186,7 @@ def nothing_is_left():
     wait_for("no trace", lambda: traces() == before, 20)
 
 
-STEPS = [start, killed_containers_do_as_their_policy_says, a_killed_shim_takes_its_pod_along,
+STEPS = [start, killed_containers_follow_the_restart_policy, a_killed_shim_terminates_its_pod,
          a_server_is_killed_while_pods_come_and_go, a_killed_servers_child_still_has_its_sockets, the_machine_gets_another_address,
          many_pods_come_and_go, nothing_is_left]
 

@@ -101,7 +101,7 @@ def kill_shim():
         os.kill(shim, signal.SIGKILL)
 
 
-def a_node_that_was_thought_silent_speaks_up():
+def a_node_marked_unreachable_recovers():
     a.kubectl("patch", "node", "b", "--subresource=status", "-p", '{"status":{"conditions":[{"type":"Ready","status":"Unknown"}]}}')
     a.kubectl("wait", "--for=condition=Ready", "node/b", "--timeout=40s")
 
@@ -159,5 +159,5 @@ def nothing_is_left():
     wait_for("no trace", lambda: not any(traces().values()), 30)
 
 
-STEPS = [join, a_node_that_was_thought_silent_speaks_up, killed_at_every_moment, a_full_disk, no_inodes, no_processes, nothing_is_left]
+STEPS = [join, a_node_marked_unreachable_recovers, killed_at_every_moment, a_full_disk, no_inodes, no_processes, nothing_is_left]
 raise SystemExit(harness.run_steps("faults of an agent", STEPS, testbed))

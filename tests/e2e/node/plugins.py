@@ -161,7 +161,7 @@ def a_privileged_container_gets_its_block_volume():
     cluster.kubectl("delete", "pod", "privileged")
 
 
-def volumes_survive_and_are_given_back():
+def volumes_survive_and_are_released():
     cluster.kill()
     cluster.start()
     wait_for("the driver again", lambda: len(plugins["driver"].calls("registered", ok=True)) == 2, 20)
@@ -173,7 +173,7 @@ def volumes_survive_and_are_given_back():
     wait_for("no attachment", lambda: not cluster.json("get", "volumeattachments")["items"], 20)
 
 
-def a_driver_says_no():
+def a_driver_returns_an_error():
     apply(*volume("bad", "missing"), pod("three", [{"name": "d", "persistentVolumeClaim": {"claimName": "bad"}}],
                                          {"volumeMounts": [{"name": "d", "mountPath": "/d"}]}))
     why = "rpc error: code = NotFound desc = volume missing: 100% gone"
@@ -202,7 +202,7 @@ def devices_are_given_to_containers():
 
 STEPS = [a_driver_registers, a_claim_is_attached_staged_and_mounted, a_volume_grows, blocks_and_inline_volumes,
          a_privileged_container_gets_its_block_volume,
-         volumes_survive_and_are_given_back, unfinished_attachments_are_removed, a_driver_says_no,
+         volumes_survive_and_are_released, unfinished_attachments_are_removed, a_driver_returns_an_error,
          devices_are_given_to_containers]
 try:
     code = harness.run_steps("plugins", STEPS, cluster)

@@ -412,7 +412,7 @@ def huge_pages_are_a_volume():
     check(takes("2097152") and not takes("4194304"), "a container's limit of one page does not hold")
 
 
-def the_node_has_pods_of_its_own():
+def static_pods_run():
     node = cluster.json("get", "nodes")["items"][0]
     check(node["spec"]["taints"] == [{"key": "old", "value": "yes", "effect": "PreferNoSchedule"}], f"{node['spec']}")
     file = cluster.data / "static-pods" / "own.yaml"
@@ -423,7 +423,7 @@ def the_node_has_pods_of_its_own():
     wait_for("its end", lambda: cluster.kubectl("get", "pod", name, ok=False).returncode != 0)
 
 
-def the_node_tells_what_is_used():
+def the_node_reports_resource_usage():
     path = f"/api/v1/nodes/{cluster.json('get', 'nodes')['items'][0]['metadata']['name']}/proxy"
     pods = json.loads(cluster.kubectl("get", "--raw", path + "/stats/summary").stdout)["pods"]
     grows = next(p for p in pods if p["podRef"]["name"] == "grows")
@@ -444,7 +444,7 @@ def the_machine_is_shut_down():
     status = cluster.json("get", "pod", "told")["status"]
     check(status.get("reason") == "Terminated" and "node shutdown" in status["message"], f"{status}")
     # The API is ready a moment before the node is.
-    wait_for("its last word", lambda: cluster.kubectl("logs", "told", ok=False).stdout == "bye\n")
+    wait_for("its last log line", lambda: cluster.kubectl("logs", "told", ok=False).stdout == "bye\n")
 
 
 def volumes_of_servers():
@@ -478,6 +478,6 @@ def volumes_of_servers():
 
 STEPS = [start_server, everything_shows, volumes_of_servers, an_ephemeral_container_joins, a_running_pod_is_resized,
          readiness_follows_redirects_to_the_end,
-    prestop_runs_before_the_end, a_claim_is_for_one_pod_alone, the_node_has_pods_of_its_own, the_node_tells_what_is_used,
+    prestop_runs_before_the_end, a_claim_is_for_one_pod_alone, static_pods_run, the_node_reports_resource_usage,
          a_disk_is_formatted_once, huge_pages_are_a_volume, the_machine_is_shut_down]
 sys.exit(harness.run_steps("pod_fields", STEPS, cluster))

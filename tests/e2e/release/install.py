@@ -89,7 +89,7 @@ def an_upgrade_keeps_pods():
     check(pod.endswith(" 0 true;") and running() == pod, "the pod went on")
 
 
-def broken_upgrades_go_back():
+def failed_upgrades_roll_back():
     """One cannot be started at all, the other runs and never becomes ready."""
     before, pod = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running()
     kubectl("create", "configmap", "kept", "--from-literal=a=b")
@@ -117,5 +117,5 @@ def nothing_is_left():
     check(not left, f"processes {left}")
 
 
-STEPS = [it_runs_as_a_service, an_upgrade_keeps_pods, broken_upgrades_go_back, nothing_is_left]
+STEPS = [it_runs_as_a_service, an_upgrade_keeps_pods, failed_upgrades_roll_back, nothing_is_left]
 sys.exit(harness.run_steps("install", STEPS, TestCluster()))

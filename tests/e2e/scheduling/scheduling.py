@@ -121,14 +121,14 @@ def profiles_have_their_own_rules():
     check(f"is on {node}" in why("packed"), why("packed"))
 
 
-def says_what_would_have_to_change():
+def explains_an_unschedulable_pod():
     run("big", resources="{requests: {cpu: '1000'}}")
     wait_for("the reason", lambda: "Insufficient cpu" in complaint_of("big"))
     text = why("big")
     check("Insufficient cpu (the pod requests 1k cpu" in text, text)
 
 
-def an_extender_has_a_say():
+def an_extender_affects_placement():
     run("licensed", resources="{requests: {example.com/licence: 1}, limits: {example.com/licence: 1}}")
     wait_for("the reason", lambda: "no licence is left" in complaint_of("licensed"))
     Licences.left = 1
@@ -169,6 +169,6 @@ def a_wrong_configuration_is_one_line():
 
 
 sys.exit(harness.run_steps("scheduling", [
-    start, profiles_have_their_own_rules, says_what_would_have_to_change, an_extender_has_a_say,
+    start, profiles_have_their_own_rules, explains_an_unschedulable_pod, an_extender_affects_placement,
     an_extender_agrees_to_victims_or_not, another_scheduler_places_its_pods, a_wrong_configuration_is_one_line,
 ], cluster))

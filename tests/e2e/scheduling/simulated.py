@@ -50,7 +50,7 @@ def fewer_are_left_after_a_restart():
     wait_for("3 nodes", lambda: ready_nodes() == 3)
 
 
-def the_same_seed_plays_the_same():
+def the_same_seed_is_deterministic():
     scenario = str(harness.ROOT / "configs" / "examples" / "simulation" / "scenario.yaml")
     with tempfile.NamedTemporaryFile(suffix=".html") as page:
         told = [cluster.skiff_command("sim", scenario, "--html", page.name).stdout for _ in range(2)]
@@ -60,5 +60,5 @@ def the_same_seed_plays_the_same():
         check("<svg" in page.read().decode(), "no charts")
 
 
-STEPS = [fifty_nodes_are_ready, a_deployment_spreads_over_them, a_job_ends, fewer_are_left_after_a_restart, the_same_seed_plays_the_same]
+STEPS = [fifty_nodes_are_ready, a_deployment_spreads_over_them, a_job_ends, fewer_are_left_after_a_restart, the_same_seed_is_deterministic]
 sys.exit(harness.run_steps("simulated", STEPS, cluster))
