@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints flags.md: what every command says of itself. usage: make.py build/skiff > docs/reference/flags.md"""
+"""Prints flags.md: the help text of every command. usage: make.py build/skiff > docs/reference/flags.md"""
 import os
 import re
 import subprocess
@@ -10,11 +10,11 @@ why; history undo; snapshot; fork; image; token; user; encryption; support; sim;
 
 
 def help_of(skiff, command):
-    # The defaults of root, whoever runs this.
+    # Show root's defaults, regardless of the current user.
     environment = {"XDG_DATA_HOME": "/var/lib", "HOME": "/root", "PATH": "/usr/bin"}
     done = subprocess.run([skiff, *command.split(), "--help"], capture_output=True, text=True, env=environment, timeout=20)
     if done.returncode != 0 or not done.stdout:
-        sys.exit(f"skiff {command} --help: {done.stderr or 'says nothing'}")
+        sys.exit(f"skiff {command} --help: {done.stderr or 'no output'}")
     return done.stdout.strip()
 
 
@@ -23,8 +23,8 @@ def main():
     left_out = set(re.findall(r"^  skiff (\S+)", help_of(skiff, ""), re.M)) - set(re.findall(r"\w+", COMMANDS)) - {"version"}
     if left_out:
         sys.exit(f"commands that are not in {__file__}: {left_out}")
-    print("# Every command and flag\n\nMade by `./dev docs` from what the program says of itself; a test keeps it current. Flags of `skiff server` and "
-          "`skiff agent`\ncan stand in a file as well (`--config`), without their dashes.")
+    print("# Command-line reference\n\nGenerated from the `--help` output by `./dev docs`. Flags of `skiff server` and "
+          "`skiff agent`\ncan also be set in a configuration file (`--config`), without the leading dashes.")
     for group in COMMANDS.replace("\n", " ").split(";"):
         names = [group.strip()] if group.strip() in ("server remove", "check network", "check security") else group.split()
         print("\n## " + ", ".join(f"skiff {name}" for name in names))
