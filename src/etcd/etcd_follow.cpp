@@ -137,7 +137,7 @@ Task<Error> EtcdLog::watch_once() {
     }
     if (response->canceled) {
       compacted_ = std::max(compacted_, response->compacted);
-      co_return Error{Code::expired, "etcd was compacted beyond what was delivered"};
+      co_return Error{Code::expired, "etcd compacted revisions that this server has not read"};
     }
     if (response->created) {
       quick = false;

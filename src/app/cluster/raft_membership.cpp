@@ -112,8 +112,8 @@ Task<Result<void>> RaftMembership::prepare() {
                       "with an empty --data-dir"};
     }
     if (me_.name != options_.node_name) {
-      co_return Error{Code::conflict, "this data directory is the server " + me_.name +
-                                          "'s: start it with --node-name " + me_.name};
+      co_return Error{Code::conflict, "this data directory belongs to server " + me_.name +
+                                          "; start it with --node-name " + me_.name};
     }
     if (!me_.joining) co_return Result<void>();
     if (begins) {

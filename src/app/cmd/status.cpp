@@ -207,7 +207,7 @@ void print_encryption(const std::string& name, const api::Value& e) {
               e["kinds"].as_string().c_str(), e["encrypting"].as_string().c_str(),
               e["source"].as_string().c_str(), e["from"].as_string().c_str());
   if (!e["done"].as_bool()) {
-    std::printf("  rewriting: %lld of %lld objects done\n",
+    std::printf("  re-encrypting: %lld of %lld objects done\n",
                 static_cast<long long>(e["rewritten"].as_int()),
                 static_cast<long long>(e["total"].as_int()));
   }

@@ -538,20 +538,19 @@ int ls_main(std::vector<std::string> args) {
 
 int pause_main(std::vector<std::string> args) {
   return for_each(
-      "pause", "usage: skiff pause [NAME...]      it uses no processor until skiff resume\n", args,
-      "is paused", [](const LocalCluster& d) { return signal_inside(d, SIGSTOP); });
+      "pause", "usage: skiff pause [NAME...]      suspend a local cluster until skiff resume\n",
+      args, "is paused", [](const LocalCluster& d) { return signal_inside(d, SIGSTOP); });
 }
 
 int resume_main(std::vector<std::string> args) {
-  return for_each("resume",
-                  "usage: skiff resume [NAME...]      goes on where skiff pause stopped it\n", args,
-                  "resumed", [](const LocalCluster& d) { return signal_inside(d, SIGCONT); });
+  return for_each("resume", "usage: skiff resume [NAME...]      resume a paused local cluster\n",
+                  args, "resumed", [](const LocalCluster& d) { return signal_inside(d, SIGCONT); });
 }
 
 int down_main(std::vector<std::string> args) {
   return for_each("down",
-                  "usage: skiff down [NAME...]      removes a cluster and everything in it\n", args,
-                  "deleted", down);
+                  "usage: skiff down [NAME...]      delete a local cluster and all its data\n",
+                  args, "deleted", down);
 }
 
 }  // namespace skiff::app

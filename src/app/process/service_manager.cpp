@@ -43,7 +43,7 @@ class Systemd final : public ServiceManager {
   Result<void> install(const std::string& command) override {
     // Pods belong to their shims and outlive the server: only the server itself is stopped.
     const std::string unit = R"([Unit]
-Description=skiff: Kubernetes as one small program
+Description=skiff: Kubernetes in a single binary
 After=network-online.target
 Wants=network-online.target
 
@@ -84,7 +84,7 @@ class OpenRc final : public ServiceManager {
   Result<void> install(const std::string& command) override {
     const std::size_t space = command.find(' ');
     const std::string script = R"(#!/sbin/openrc-run
-description="skiff: Kubernetes as one small program"
+description="skiff: Kubernetes in a single binary"
 supervisor=supervise-daemon
 command=")" + command.substr(0, space) +
                                "\"\ncommand_args=\"" + command.substr(space + 1) + R"("

@@ -176,7 +176,7 @@ Task<Result<void>> ManifestController::define_addons() {
     if (!created && created.error().code != Code::already_exists) co_return created.error();
     // Whoever accepts its names is a controller, perhaps on another server.
     if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
-      co_return Error{Code::unavailable, "the kind Addon is not served yet"};
+      co_return Error{Code::unavailable, "the Addon CRD is not established yet"};
     }
   }
   defined_ = true;

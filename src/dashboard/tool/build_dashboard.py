@@ -35,13 +35,13 @@ def install(web):
             stamp.write_text(wanted)
             return ""
         why = " ".join(done.stderr.split())[-300:]
-    return "npm cannot get the page's packages: " + why
+    return "failed to install the dashboard's npm packages: " + why
 
 
 def files_of(dist):
     for path in sorted(p for p in dist.rglob("*") if p.is_file()):
         name = "/" + str(path.relative_to(dist))
-        # No time stamp: the same page gives the same program.
+        # No time stamp: the build is reproducible.
         yield "/" if name == "/index.html" else name, TYPES[path.suffix], gzip.compress(path.read_bytes(), 9, mtime=0)
 
 
@@ -64,7 +64,7 @@ def source_of(files, folder):
 
 
 def build(web, output):
-    """"" or why there is no page."""
+    """"Returns "" on success, or the reason why the dashboard was not built."""
     if shutil.which("npm") is None:
         return "npm is missing"
     with open(output.parent / ".lock", "w") as lock:
@@ -76,7 +76,7 @@ def build(web, output):
     done = subprocess.run(["node", "node_modules/vite/bin/vite.js", "build", "--logLevel", "warn", "--emptyOutDir",
                            "--outDir", str(dist)], cwd=web, capture_output=True, text=True)
     if done.returncode != 0:
-        sys.exit("the page does not build:\n" + done.stdout + done.stderr)
+        sys.exit("failed to build the dashboard:\n" + done.stdout + done.stderr)
     output.write_text(source_of(list(files_of(dist)), output.parent))
     return ""
 
@@ -85,7 +85,7 @@ def main():
     web, output = (pathlib.Path(p).resolve() for p in sys.argv[1:])
     why = build(web, output)
     if why:
-        print(f"skiff is built without its page (skiff open): {why}", file=sys.stderr)
+        print(f"skiff is built without the dashboard (skiff open): {why}", file=sys.stderr)
         output.write_text(source_of([], output.parent))
         os.utime(output, (0, 0))
 

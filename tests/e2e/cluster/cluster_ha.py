@@ -283,7 +283,7 @@ def a_leader_that_leaves_hands_over():
 
 def keys_are_rotated_everywhere():
     testbed.command("encryption", "rotate")
-    wait_for("everything rewritten", lambda: "rewriting" not in testbed.command("encryption", "status").stdout, 20)
+    wait_for("everything rewritten", lambda: "re-encrypting" not in testbed.command("encryption", "status").stdout, 20)
     firsts = {json.loads(s.get("/skiff/v1/encryption")[1])["encrypting"] for s in (a, b, c)}
     check(len(firsts) == 1, f"different keys: {firsts}")
     check("swordfish" in b.kubectl("get", "secret", "before", "-o", "go-template={{.data.password|base64decode}}")

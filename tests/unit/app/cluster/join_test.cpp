@@ -139,7 +139,10 @@ TEST_CASE("what a server is told about its cluster is held against its data dire
   };
   const Row rows[] = {
       {{"n", 7, true, false, true}, false, "", "this server was removed from its cluster"},
-      {{"other", 7, false, false, false}, false, "", "this data directory is the server other's"},
+      {{"other", 7, false, false, false},
+       false,
+       "",
+       "this data directory belongs to server other;"},
       {{"n", 7, true, true, false}, false, "", "this server has not finished joining"},
       {{"n", 7, true, true, false}, false, "https://127.0.0.1:1", "--token is required to join"},
       {{}, true, "", "/tmp"},
