@@ -35,7 +35,7 @@ const Value& Object::root() const {
       log::warn("api", "failed to decode an object: not a JSON object; treating it as empty", {});
       return root_.emplace(Value::object());
     }
-    // Half of many objects, and hardly anybody looks at it: whoever does reads json().
+    // managedFields is often half of an object and rarely needed. It remains available from json().
     if (Value* metadata = parsed->find("metadata")) metadata->erase("managedFields");
     root_ = std::move(*parsed);
   }

@@ -166,7 +166,7 @@ std::string binary_text(Wide units) {
 struct Parts {
   bool negative = false;
   std::string_view num;    // digits before the point, without leading zeros
-  std::string_view denom;  // and after it
+  std::string_view denom;  // digits after the decimal point
   Suffix suffix;
 };
 

@@ -97,7 +97,7 @@ Task<Result<std::vector<Value>>> Converter::by_webhook(api::ResourcePtr to,
 
 Task<Result<void>> Converter::convert(const api::Resource* from, api::ResourcePtr to,
                                       Value* document) {
-  // What a subresource speaks (Scale, Eviction) has one version.
+  // Subresource types (Scale, Eviction) have only one version.
   if (from == to.get() || (*document)["kind"].as_string() != from->kind) co_return Result<void>();
   if (!to->custom || !to->custom->conversion) {
     registry::convert(*from, *to, *document);

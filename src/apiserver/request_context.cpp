@@ -34,15 +34,14 @@ void add_warnings(const std::vector<std::string>& warnings, http::Headers& heade
   }
 }
 
-// By the id that the client, the audit log and the node know the request by. A failure of ours is
-// worth a line always, everything else only for who looks for it.
+// Logs the response with its audit ID: internal errors as warnings, all others at debug level.
 void record_response(const Context& c, const http::Response& response) {
   constexpr int kOurs = 500;
-  // An answer without a body yet is passed on from somewhere else.
+  // A response that has no body yet is being proxied.
   const bool failed = response.status == kOurs && !response.body.empty();
   const log::Level level = failed ? log::Level::warn : log::Level::debug;
   if (!log::enabled(level)) return;
-  // A Status of ours, or a node's plain words.
+  // The body is a Status, or plain text from a kubelet.
   constexpr std::size_t kMax = 1000;
   std::string reason = failed ? http::join(response.body) : "";
   const auto status = api::parse_json(reason);

@@ -52,7 +52,7 @@ RequestInfo parse_request(const http::Request& request) {
   }
   info.is_resource = true;
   bool watch_path = false;
-  if (parts[at] == "watch" && parts.size() > at + 1) {  // the old way to say ?watch=1
+  if (parts[at] == "watch" && parts.size() > at + 1) {  // legacy form of ?watch=1
     watch_path = true;
     ++at;
   }

@@ -8,7 +8,7 @@
 namespace skiff::apiserver {
 namespace {
 
-// ?timeout=30s says how long the client will wait. Answers take less, so only its form is checked.
+// Only the syntax of ?timeout= is checked; responses normally take less time.
 Result<void> check_timeout(const http::Request& request) {
   const std::string* text = request.query.find("timeout");
   if (text == nullptr || text->empty()) return {};
@@ -18,7 +18,7 @@ Result<void> check_timeout(const http::Request& request) {
                "invalid timeout specified in the request URL - " + parsed.error().message};
 }
 
-// A definition says which of its versions are on their way out.
+// Adds a warning if the API version is deprecated.
 void warn_about_deprecation(Context& c) {
   if (!c.resource) return;
   if (c.resource->is("", "endpoints")) {
@@ -115,7 +115,7 @@ Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange
   const InFlightGuard counted = metrics_.record_long_running();
   Result<void> done;
   if (c->info.verb == "watch") {
-    // Only its beginning counts: from then on it costs what changes.
+    // A watch holds a seat only during initialization.
     auto seat = co_await acquire_seat(&flow_control_, c.get());
     if (!seat) co_return co_await reject(std::move(c), exchange, seat.error());
     const auto session = co_await handlers_.watch.begin(c.get(), exchange);

@@ -1,3 +1,4 @@
+// Atomic file replacement by write and rename.
 #include "skiff/base/atomic_file.hpp"
 
 #include <fcntl.h>

@@ -55,7 +55,7 @@ void LoopLatency::keep(TimePoint at, Duration turn) noexcept {
 
 Duration LoopLatency::longest_at(TimePoint at) const noexcept {
   const Duration age = at - minute_;
-  Duration out = at - began_;  // the turn that asks
+  Duration out = at - began_;  // the current iteration
   if (age < 2 * kMinute) out = std::max(out, longest_[0]);
   if (age < kMinute) out = std::max(out, longest_[1]);
   return out;

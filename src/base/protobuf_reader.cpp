@@ -1,3 +1,4 @@
+// Reader for the protobuf wire format.
 #include "skiff/base/protobuf_reader.hpp"
 
 #include <protozero/pbf_reader.hpp>

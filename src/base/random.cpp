@@ -65,11 +65,11 @@ void read_entropy(std::span<std::uint8_t> out) {
   }
 }
 
-// What one call of the system gave and nobody has had yet.
+// Unused random bytes from the last system call.
 struct EntropyPool {
   std::array<std::uint8_t, 512> bytes;
   std::size_t left;
-  unsigned process;  // the child of a fork must not use what its parent has
+  unsigned process;  // a forked child must not reuse its parent's bytes
 };
 thread_local EntropyPool entropy_pool{};
 std::atomic<unsigned> process{0};
@@ -87,7 +87,7 @@ void SystemRandom::fill(std::span<std::uint8_t> out) {
   entropy_pool.left -= out.size();
   std::uint8_t* const from = entropy_pool.bytes.data() + entropy_pool.left;
   std::memcpy(out.data(), from, out.size());
-  std::memset(from, 0, out.size());  // so that it is nowhere else
+  std::memset(from, 0, out.size());  // leave no copy in memory
 }
 
 void SeededRandom::fill(std::span<std::uint8_t> out) {

@@ -100,8 +100,8 @@ void TaskGroup::cancel() {
   // Emitting may finish tasks at once, which takes them off the list: walk a copy.
   const std::vector<std::shared_ptr<Entry>> copy(entries_.begin(), entries_.end());
   for (const auto& entry : copy) {
-    // On the loop this happens at once. From outside it happens when the loop runs, by when the
-    // task may be gone, and co_spawn's handler would reach for what went with it.
+    // From another thread, this runs later. The task may have ended by then, and co_spawn's
+    // cancellation handler would access freed memory.
     asio::dispatch(executor_, [entry] {
       if (!entry->ended) entry->signal.emit(asio::cancellation_type::terminal);
     });

@@ -45,7 +45,7 @@ std::string nanos_hex(WallTime t) {
   return buffer;
 }
 
-// What Event.involvedObject says about an object.
+// Builds the reference for Event.involvedObject.
 Value reference_to(const Value& about, std::string_view field_path) {
   const Value& meta = about["metadata"];
   Value ref = Value::object({{"kind", about["kind"]}});
@@ -113,7 +113,7 @@ bool EventRecorder::State::combine(const std::string& similar_key, const std::st
   return group.messages.size() >= kMaxSimilar && !group.messages.contains(message);
 }
 
-// Forgets what no longer influences anything; at most once a minute, so its cost is spread.
+// Removes expired entries, at most once a minute.
 void EventRecorder::State::sweep() {
   const TimePoint now = env.clock->now();
   if (now - last_sweep < 1min) return;

@@ -288,12 +288,12 @@ Task<Result<ObjectPtr>> HttpClient::remove(Ref ref, DeleteOptions options) {
 
 namespace {
 
-// What the workers of one batch share.
+// State shared by the workers of one batch.
 struct Batch {
   std::vector<Write> writes;
   std::vector<Result<ObjectPtr>> results;
   std::vector<std::vector<std::size_t>> objects;  // the writes of each object, in their order
-  std::size_t next = 0;                           // of `objects`
+  std::size_t next = 0;                           // index into `objects`
 };
 
 std::vector<std::vector<std::size_t>> by_object(const std::vector<Write>& writes) {
@@ -302,7 +302,7 @@ std::vector<std::vector<std::size_t>> by_object(const std::vector<Write>& writes
   for (std::size_t i = 0; i < writes.size(); ++i) {
     const Ref ref = writes[i].ref.of(writes[i].object).sub("");
     const auto [at, added] = known.try_emplace(path_of(ref), out.size());
-    // A name that the server makes up is nobody else's.
+    // A generated name cannot refer to the same object as another write.
     if (added || ref.name.empty()) {
       out.push_back({i});
     } else {
@@ -335,7 +335,7 @@ Task<void> write_some(HttpClient* client, Batch* batch) {
   }
 }
 
-// No TaskGroup: whoever joins one is deaf to cancellation from then on, and the caller goes on.
+// Avoids TaskGroup, because joining one would disable cancellation for the caller.
 Task<void> write_at_once(HttpClient* client, Batch* batch, std::size_t workers) {
   using namespace asio::experimental::awaitable_operators;  // NOLINT
   Task<void> one = write_some(client, batch);

@@ -21,7 +21,7 @@ struct Loop {
   struct Parked {
     Outcome writes;
     TimePoint until;
-    bool wanted = false;  // came up again while its writes were not visible
+    bool wanted = false;  // requeued before its writes were visible
   };
 
   Env env;
@@ -32,7 +32,7 @@ struct Loop {
   std::size_t wanted = 0;  // parked keys with `wanted` set
   std::set<const Informer*> listening;
 
-  // Caches tell their progress to every loop that ever waited for them.
+  // Subscribes the loop to the progress of each cache that it waits for.
   void listen(const Outcome& outcome, const std::shared_ptr<Loop>& self) {
     outcome.for_each_cache([&](const Informer& cache) {
       if (!listening.insert(&cache).second) return;
@@ -78,7 +78,7 @@ struct Loop {
   }
 
   void failed(const api::NamespacedName& key, const Error& error) {
-    // Lost races: the caches will show what happened.
+    // These are routine races, which the next cache update resolves.
     const bool routine = error.code == Code::conflict || error.code == Code::not_found;
     const auto level = routine ? log::Level::debug : log::Level::warn;
     if (log::enabled(level)) {

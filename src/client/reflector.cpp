@@ -23,7 +23,7 @@ struct Reflector {
   ListOptions options;
   WatchSink* sink;
   Backoff backoff;
-  std::string revision;  // of the last thing seen
+  std::string revision;  // last observed resourceVersion
 };
 
 // One consistent list, page by page.

@@ -11,7 +11,7 @@ namespace {
 constexpr std::string_view kStream = "/page/stream";
 constexpr const char* kStreamProtocol = "skiff.stream";
 constexpr std::string_view kOwnProtocol = "skiff.";
-constexpr Duration kTimeout = 2min;  // for the head of an answer
+constexpr Duration kTimeout = 2min;  // for response headers
 constexpr std::size_t kMaxErrorBytes = 1024 * 1024;
 
 void copy(const http::Headers& from, http::Headers& to, std::initializer_list<const char*> names) {
@@ -20,7 +20,7 @@ void copy(const http::Headers& from, http::Headers& to, std::initializer_list<co
   }
 }
 
-// What the browser offers, without the words that were for the page's server.
+// Returns the browser's subprotocols, without those meant for the dashboard server.
 std::string cluster_protocols(const http::Headers& headers) {
   std::string out;
   for (std::string_view word : split(headers.get("Sec-WebSocket-Protocol"), ',')) {
@@ -49,7 +49,7 @@ Task<Result<void>> proxy_plain(client::HttpClient* cluster, http::Request reques
   head.patient = true;
   copy(http::end_to_end_headers(response->headers()), head.headers,
        {"Content-Type", "Content-Encoding", "ETag", "Warning", "Retry-After"});
-  // Whatever a pod or an aggregated server says, no browser takes it for a page.
+  // Prevent browsers from rendering responses from pods or aggregated servers as HTML.
   head.headers.add("X-Content-Type-Options", "nosniff");
   head.headers.add("Content-Security-Policy", "default-src 'none'; sandbox");
   head.headers.add("Cache-Control", "no-store");
@@ -79,7 +79,7 @@ Task<Result<void>> proxy_upgrade(Env env, client::HttpClient* cluster, http::Req
   co_return Result<void>();
 }
 
-// Reads what the page says, which is nothing, until it goes.
+// Discards input until the browser disconnects.
 Task<void> wait_for_disconnect(http::WebSocket* socket) {
   std::array<char, 128> buffer{};
   while (co_await socket->read_some(buffer)) {

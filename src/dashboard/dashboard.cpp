@@ -14,8 +14,7 @@ namespace {
 
 using api::Value;
 
-// Scripts and styles are the program's own, and nothing is asked of anybody else. Editor and
-// terminal write styles of their own, hence 'unsafe-inline' for these alone.
+// Allow only same-origin resources. The editor and terminal need 'unsafe-inline' for styles.
 constexpr const char* kPolicy =
     "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' "
     "data:; "
@@ -82,7 +81,7 @@ http::Response asset_response(const Asset& asset) {
   http::Response out = http::Response::make(200, asset.type, std::move(body));
   out.compressible = false;
   out.headers.add("Content-Encoding", "gzip");
-  // Names of files below /assets/ change with what is in them.
+  // File names under /assets/ contain a content hash.
   const bool lasting = asset.path.starts_with("/assets/");
   out.headers.add("Cache-Control", lasting ? "max-age=31536000, immutable" : "no-store");
   return out;
@@ -153,7 +152,7 @@ Result<void> Dashboard::listen() {
 std::string Dashboard::new_link() {
   const std::string& address = impl_->options.address;
   const bool v6 = address.find(':') != std::string::npos;
-  // What follows '#' stays in the browser: it is in no request, log or Referer.
+  // The URL fragment stays in the browser: it appears in no request, log or Referer.
   return "http://" + (v6 ? "[" + address + "]" : address) + ":" +
          std::to_string(impl_->server->port()) + "/#key=" + impl_->sessions.new_key();
 }

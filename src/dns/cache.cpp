@@ -7,7 +7,7 @@ namespace {
 
 constexpr std::uint32_t kMaxTtl = 300,
                         kMaxNegativeTtl = 30;  // seconds; moved servers are found soon
-constexpr std::size_t kMaxRecords = 100;       // of an answer worth its memory
+constexpr std::size_t kMaxRecords = 100;       // larger responses are not cached
 
 std::string key_of(const QueryKey& requested) {
   std::string key = lower(requested.question.name);

@@ -58,7 +58,7 @@ class Reader {
   void name(Name& out) {
     const std::size_t begin = out.size();
     std::size_t at = at_;
-    std::size_t before = at_;  // where the next pointer must lead to lies below this
+    std::size_t before = at_;  // the next compression pointer must be below this
     bool jumped = false;
     for (;;) {
       if (!good_ || at >= packet_.size()) return void(fail());

@@ -3,10 +3,10 @@
 namespace skiff::dns {
 namespace {
 
-constexpr std::size_t kMaxEntries = 4096;  // answers
+constexpr std::size_t kMaxEntries = 4096;  // cached responses
 constexpr int kMaxAliases = 8;
 
-// Questions that are turned away whatever the name.
+// Returns the error code for queries that are rejected regardless of the name.
 std::optional<Rcode> rejection(const Message& query) {
   if (query.edns && query.edns->version != 0) return Rcode::bad_version;
   if (query.opcode != 0) return Rcode::not_implemented;
@@ -35,7 +35,7 @@ Message reply_to(const Message& query) {
 Resolver::Resolver(Env env, const Zone& zone, Upstream& upstream)
     : env_(env), zone_(zone), upstream_(upstream), cache_(kMaxEntries) {}
 
-// Follows aliases as far as memory goes.
+// Follows CNAMEs as far as in-memory data allows.
 Resolver::Resolution Resolver::begin(const Message& query) {
   Resolution p{reply_to(query), {query.question, false, query.checking_disabled}, false};
   p.next.dnssec_ok = query.edns && query.edns->dnssec_ok;
@@ -70,7 +70,7 @@ void Resolver::finish(Resolution& p, Message found) const {
   reply.authoritative = false;
   reply.authentic = alone && found.authentic;
   reply.truncated = found.truncated;
-  // What has no place in a plain reply was between that server and us.
+  // Extended RCODEs concern only our exchange with the upstream server.
   reply.rcode = found.rcode > Rcode{15} ? Rcode::server_failure : found.rcode;
   const auto append = [](std::vector<Record>& to, std::vector<Record>& from) {
     to.insert(to.end(), std::make_move_iterator(from.begin()), std::make_move_iterator(from.end()));

@@ -22,9 +22,9 @@ constexpr std::size_t kBatchSize = 32;
 constexpr std::size_t kMaxQuery = 1280;    // bytes; questions are short
 constexpr std::size_t kMaxWaiting = 1000;  // questions that wait for other servers
 constexpr std::size_t kMaxStreams = 200;   // TCP connections
-constexpr Duration kIdle = 10s;            // of a TCP connection
+constexpr Duration kIdle = 10s;            // TCP idle timeout
 
-// Of a client, or our own.
+// An IPv4 or IPv6 socket address.
 union Endpoint {
   sockaddr any;
   sockaddr_in v4;
@@ -71,7 +71,7 @@ Result<void> hold_address(const netlink::IpAddress& address) {
   return route.add_address(lo.index, {address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)});
 }
 
-// One row of datagrams, with where each came from.
+// A batch of datagrams and their source addresses.
 struct Row {
   Row() {
     for (std::size_t i = 0; i < kBatchSize; ++i) {
@@ -82,7 +82,7 @@ struct Row {
       heads[i].msg_hdr.msg_iovlen = 1;
     }
   }
-  // How many came; 0 when none waits.
+  // Returns the number of datagrams received; 0 if none are pending.
   std::size_t receive(int fd) {
     for (auto& h : heads) h.msg_hdr.msg_namelen = sizeof(Endpoint);
     const int n = ::recvmmsg(fd, heads.data(), kBatchSize, MSG_DONTWAIT, nullptr);
@@ -114,7 +114,7 @@ struct Replies {
     while (sent < count) {
       const int n =
           ::sendmmsg(fd, heads.data() + sent, static_cast<unsigned>(count - sent), MSG_DONTWAIT);
-      // The first one was refused (its client is gone): the others are not to blame.
+      // Skip a datagram that fails, so that the others are still sent.
       sent += n > 0 ? static_cast<std::size_t>(n) : 1;
     }
     count = 0;
@@ -132,7 +132,7 @@ std::size_t datagram_limit(const Message& query) {
   return query.edns ? std::clamp(query.edns->payload, kPlain, kSafePayload) : kPlain;
 }
 
-// To what is no proper question. Empty for answers, which must never be answered.
+// Builds the reply to a malformed query. Returns "" for responses, which must never be answered.
 std::string error_reply(std::string_view packet) {
   if (packet.size() < kHeader || (static_cast<unsigned char>(packet[2]) & 0x80U) != 0) return "";
   std::string reply(packet.substr(0, kHeader));
@@ -252,7 +252,7 @@ Task<void> Server::State::accept(Descriptor* listener) {
 
 namespace {
 
-// The next question; empty at the end of the connection, however it came.
+// Reads the next query. Returns "" on EOF or error.
 Task<std::string> read_framed(asio::ip::tcp::socket* socket) {
   std::string into(2, '\0');
   error_code ec;
@@ -281,7 +281,7 @@ Task<bool> write_framed(asio::ip::tcp::socket* socket, std::string packet) {
 }  // namespace
 
 Task<void> Server::State::serve_stream(int fd) {
-  // Reads and writes do not ask which family it is.
+  // The address family does not matter for reads and writes.
   asio::ip::tcp::socket socket(env.executor, asio::ip::tcp::v4(), fd);
   for (;;) {
     Task<std::string> reading = read_framed(&socket);

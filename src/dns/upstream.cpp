@@ -26,7 +26,7 @@ asio::ip::address address_of(const netlink::IpAddress& ip) {
 
 Error failed(const error_code& ec) { return {Code::unavailable, "DNS: " + ec.message()}; }
 
-// Strangers may send datagrams too: only what answers this very question counts.
+// Datagrams can be spoofed, so accept only a response that matches the query.
 bool answers(const Message& m, const QueryKey& requested, std::uint16_t id) {
   return m.response && m.id == id && m.question.type == requested.question.type &&
          m.question.klass == requested.question.klass &&

@@ -11,7 +11,7 @@ using netlink::IpAddress;
 
 namespace {
 
-constexpr std::uint32_t kTtl = 5;  // seconds; what is answered changes as fast as endpoints do
+constexpr std::uint32_t kTtl = 5;  // seconds; short because endpoints change often
 constexpr std::string_view kSchemaVersion = "1.1.0";
 constexpr const char* kServiceLabel = "kubernetes.io/service-name";
 constexpr const char* kHeadlessLabel = "service.kubernetes.io/headless";
@@ -293,8 +293,8 @@ class Zone::Lookup {
     }
   }
 
-  // address namespace. Whether there is such a pod is not looked up: every node would have to hold
-  // all pods. Only addresses of pods have such names, so nobody can claim others by them.
+  // ADDRESS.NAMESPACE. The pod's existence is not verified, because every node would have to cache
+  // all pods. Only pod addresses resolve, so these names cannot point elsewhere.
   void pods(Labels labels) {
     if (labels.size() < 2) return void(exists_ = true);
     if (labels.size() != 2) return;

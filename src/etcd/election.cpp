@@ -10,8 +10,7 @@
 namespace skiff::etcd {
 namespace {
 
-constexpr Duration kMaxElectionBackoff =
-    1s;  // between attempts: what an outage of etcd costs at its end
+constexpr Duration kMaxElectionBackoff = 1s;  // bounds the recovery delay after an etcd outage
 
 // Refusals that no waiting mends.
 bool is_final(const Error& error) {
@@ -65,8 +64,8 @@ Task<Result<void>> EtcdElection::campaign() {
   std::string reported;
   for (;;) {
     if (is_leader()) co_return Result<void>();
-    co_await tasks_.join();  // of a leadership that is over
-    // Joining makes deaf to cancellation, for good; whoever stands must be able to give up.
+    co_await tasks_.join();  // tasks of the previous term
+    // Joining disables cancellation, but a campaign must remain cancellable.
     co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
     auto won = co_await run_campaign();
     if (won && *won) {
@@ -146,8 +145,8 @@ Task<Result<bool>> EtcdElection::run_campaign() {
   co_return won;
 }
 
-// Resolves when the leader's key was deleted, and now and then without that: who looks again in
-// vain has renewed his spare lease.
+// Returns when the leader's key is deleted, and periodically, so that the candidate renews its
+// standby lease.
 Task<Result<void>> EtcdElection::wait_for_end(Revision after) {
   const std::string body = watch_body(keys_.leader, keys_.leader + '\0', after);
   auto lines = co_await gateway_.open("/v3/watch", body);
@@ -167,7 +166,7 @@ Task<Result<void>> EtcdElection::wait_for_end(Revision after) {
   co_return Result<void>();
 }
 
-// How long the lease now lives from before the request; zero: it is gone.
+// Returns the lease's TTL, measured from before the request; zero if it has expired.
 Task<Result<Duration>> EtcdElection::renew(std::int64_t lease) {
   const std::string body = "{\"ID\":\"" + std::to_string(lease) + "\"}";
   const auto response = co_await gateway_.call("/v3/lease/keepalive", body);

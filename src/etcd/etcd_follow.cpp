@@ -55,7 +55,7 @@ Task<Result<Revision>> EtcdLog::probe() {
   co_return response->kvs.empty() ? Revision{1} : response->kvs[0].modified;
 }
 
-// While nothing was heard of etcd it may have been wiped, and filled beyond what is known here.
+// While disconnected, etcd may have been wiped and refilled past our revision.
 Task<Result<void>> EtcdLog::check_instance() {
   const RangeRequest request{codec_.keys.instance};
   const auto response = co_await gateway_.probe(request);
@@ -64,7 +64,7 @@ Task<Result<void>> EtcdLog::check_instance() {
   co_return replaced("its data was deleted");
 }
 
-// What this server has in memory and what etcd has cannot be brought together.
+// This server's in-memory state has diverged irrecoverably from etcd.
 Error EtcdLog::replaced(const std::string& how) {
   replaced_ = Error{Code::unavailable, "etcd at " + gateway_.endpoint() +
                                            " was replaced or restored from a backup (" + how +
@@ -84,7 +84,7 @@ Task<void> EtcdLog::follow() {
       if (anew) continue;
       ended = anew.error();
     } else if (followed_) {
-      // It worked until now: soon again, wherever etcd answers.
+      // The watch was healthy, so reset the backoff and try the next endpoint.
       pause = options_.backoff;
       const bool others = options_.endpoints.size() > 1;
       gateway_.move_on();
@@ -115,7 +115,7 @@ Task<Error> EtcdLog::watch_once() {
   auto lines = co_await gateway_.open("/v3/watch", body);
   if (!lines) co_return lines.error();
   Folder folder(codec_);
-  Revision due = 0;  // what must have been delivered when next the watch is silent
+  Revision due = 0;  // must be delivered before the next idle timeout
   bool quick = true;
   for (;;) {
     const Duration idle = quick ? std::min(options_.health_interval, options_.request_timeout)
@@ -164,7 +164,7 @@ Result<void> EtcdLog::take(const WatchResponse& response, Folder& folder) {
     return Error{Code::expired, "another client modified skiff's keys in etcd at revision " +
                                     std::to_string(folded.foreign)};
   }
-  // An answer without events says that there are none up to its revision.
+  // A response without events is a progress notification.
   if (response.events.empty() && !response.created && !response.fragment) {
     next_ = std::max(next_, response.revision + 1);
   }
@@ -186,8 +186,8 @@ Task<Result<void>> EtcdLog::resync() {
   co_return Result<void>();
 }
 
-// Time is each server's own and monotonic, so that no wrong clock can make etcd forget too early:
-// whoever saw first that a revision is old enough has etcd compact it.
+// Each server uses its monotonic clock, so a wrong wall clock cannot cause early compaction. The
+// first server to find a revision old enough compacts it.
 Task<void> EtcdLog::retain() {
   std::deque<std::pair<TimePoint, Revision>> seen;  // which revision was newest when
   const Duration step = std::max<Duration>(options_.history / 8, kMinRetention);
@@ -228,7 +228,7 @@ Task<Result<void>> EtcdLog::retain_from(Revision target) {
   TxnRequest txn(key, expect);
   txn.put(key, std::to_string(target));
   const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
-  // A full database takes no note of it, and needs it all the more.
+  // A full database rejects this write but needs compaction most, so compact anyway.
   if (!response) co_return co_await compact(target);
   const auto read = read_txn(*response);
   if (!read) co_return read.error();

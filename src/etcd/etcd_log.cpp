@@ -82,7 +82,7 @@ Task<Result<void>> EtcdLog::compact(Revision revision) {
   co_return Result<void>();
 }
 
-// Barriers that come while a read is under way need one that begins after them: they share it.
+// Barriers that arrive during a read share the next read, which starts after them.
 Task<Result<Revision>> EtcdLog::barrier() {
   if (leader_role() == store::LeaderRole::nobody) co_return offline_error();
   if (!next_round_) next_round_ = std::make_shared<Round>(env_.executor);

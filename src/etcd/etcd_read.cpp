@@ -71,8 +71,8 @@ Task<Result<std::string>> EtcdLog::claim(std::string key, std::string value) {
   co_return read->ranges[0].kvs[0].value;
 }
 
-// The first server over an etcd says what it will keep there and for which cluster; later ones
-// understand it and are of the same, or do not touch it.
+// The first server records the data format and cluster ID. Later servers write nothing unless both
+// match.
 Task<Result<void>> EtcdLog::check_format() {
   const std::string& name = codec_.keys.format;
   const std::string wanted = std::to_string(kFormat);
@@ -112,7 +112,7 @@ Task<Result<bool>> EtcdLog::readable(Revision at) {
   co_return response.error();
 }
 
-// etcd does not tell up to where it is compacted; whether a revision can be read it does.
+// etcd does not report its compacted revision, so probe which revisions are readable.
 Task<Result<void>> EtcdLog::find_compacted(Revision newest) {
   const RangeRequest request{codec_.keys.compaction};
   const auto noted = co_await gateway_.range(request);
@@ -137,7 +137,7 @@ Task<Result<void>> EtcdLog::find_compacted(Revision newest) {
   co_return Result<void>();
 }
 
-// An error that tells of compaction is a reason to look how far it went.
+// On a compaction error, fetches the compacted revision.
 Task<Error> EtcdLog::as_expired(Error error) {
   if (error.code != Code::expired) co_return error;
   const auto newest = co_await probe();

@@ -7,7 +7,7 @@
 namespace skiff::etcd {
 namespace {
 
-constexpr int kMaxAttempts = 64;  // of an Op that expects nothing and always loses the race
+constexpr int kMaxAttempts = 64;  // conflict retries for an Op without a precondition
 constexpr std::size_t kMaxJobs = 50'000;
 constexpr std::size_t kMaxBytes = 256U << 20U;
 
@@ -125,9 +125,9 @@ Task<Result<EtcdLog::KeyState>> EtcdLog::inspect(std::string key, bool with_valu
   co_return known;
 }
 
-// An Op that says what it expects is one transaction. One that does not, and an erase, whose
-// tombstone tells of what it erases, looks first and expects what it saw: so a repetition never
-// writes twice.
+// An Op with a precondition is one transaction. Other Ops, and erases (whose tombstone describes
+// the erased value), read the key first and use the result as their precondition, so that a retry
+// never writes twice.
 Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
   const Op& op = job->op;
   if (op.key.empty() ||
@@ -161,7 +161,7 @@ Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
   co_return Error{Code::too_many_requests, quoted(op) + " has too many concurrent modifications"};
 }
 
-// An erase that brings no last state of its own shows the one there was.
+// An erase without a final value uses the last stored value.
 Result<void> EtcdLog::take_over(Envelope& tombstone, const Op& op, const KeyState& known) const {
   if (!known.envelope) return {};
   if (op.attributes.empty()) tombstone.attributes = known.envelope->attributes;
@@ -227,7 +227,7 @@ Task<Result<EtcdLog::Written>> EtcdLog::write(JobPtr job, KeyState known) {
   co_return out;
 }
 
-// A repetition found the key changed: by its own first attempt?
+// After a retry finds the key changed, checks whether the first attempt succeeded.
 Task<Result<Revision>> EtcdLog::own_write(std::string key, bool erase, std::uint64_t write_id) {
   const RangeRequest request{erase ? codec_.keys.newest : codec_.keys.object(key)};
   const auto response = co_await gateway_.range(request);

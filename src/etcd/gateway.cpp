@@ -92,8 +92,7 @@ std::optional<std::string> LineReader::take_line() {
   return line;
 }
 
-// Puts what comes into the object, not into its result: so nothing is lost when a timeout gives up
-// on the result in the moment in which it is there.
+// Stores the data in the reader instead of returning it, so that a racing timeout cannot lose it.
 Task<Result<void>> LineReader::fill() {
   auto part = co_await stream_->read();
   if (!part) {
@@ -232,7 +231,7 @@ Task<Result<api::Value>> Gateway::call_with_timeout(Duration limit, std::string 
                                                     std::string body, bool* maybe_done) {
   const TimePoint deadline = env_.clock->now() + limit;
   Duration pause = kInitialDelay;
-  std::size_t broken = 0;  // attempts that never heard of etcd
+  std::size_t broken = 0;  // attempts without a response from etcd
   bool renewed = false;
   for (;;) {
     const std::size_t requested = at_;

@@ -145,7 +145,7 @@ Task<Result<std::unique_ptr<ClientCall>>> begin(Env env, std::string path, std::
 Task<Result<std::string>> unary_response(ClientCall* call) {
   SKIFF_CO_TRY(auto response, co_await call->next());
   if (!response) co_return error_of(13, "no response message received before the status");
-  // What the status says comes after the message.
+  // The status follows the message, in the trailers.
   SKIFF_CO_TRY(const auto more, co_await call->next());
   if (more) co_return error_of(13, "more than one response message received");
   co_return std::move(*response);

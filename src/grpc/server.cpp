@@ -12,7 +12,7 @@ namespace {
 
 constexpr std::size_t kMaxWaiting = 100;  // calls of one connection
 
-// gRPC's number of what the error resembles most.
+// Returns the closest gRPC status code.
 const char* status_of(Code code) {
   switch (code) {
     case Code::bad_request:
@@ -49,7 +49,7 @@ std::string encode_percent(std::string_view text) {
   return out;
 }
 
-// The calls that came over one connection, answered one after the other.
+// Serves the calls of one connection sequentially.
 class ServerConnection final : private StreamEvents {
  public:
   ServerConnection(Transport::Socket socket, const std::map<std::string, Server::Method>& methods)

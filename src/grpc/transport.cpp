@@ -16,7 +16,7 @@ Error broken(const std::string& reason) {
 
 nghttp2_nv as_nv(const Header& h) {
   const auto bytes = [](std::string_view text) {
-    // The library copies what it is given: nothing writes there.
+    // nghttp2 copies the data and never modifies it.
     return reinterpret_cast<std::uint8_t*>(const_cast<char*>(text.data()));
   };
   return {bytes(h.name), bytes(h.value), h.name.size(), h.value.size(), NGHTTP2_NV_FLAG_NONE};
@@ -31,7 +31,7 @@ std::vector<nghttp2_nv> as_nvs(const std::vector<Header>& headers) {
 
 }  // namespace
 
-// What nghttp2 calls. A body is a std::string whose read part is counted by the stream's user data.
+// nghttp2 callbacks. A body is a std::string whose read part is counted by the stream's user data.
 struct Callbacks {
   struct Body {
     const std::string* bytes;

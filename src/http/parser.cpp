@@ -23,8 +23,8 @@ constexpr std::size_t kReserve = 64 * 1024;
 constexpr std::size_t kFramingAllowance = 64 * 1024;
 constexpr std::size_t kMaxChunkHeader = 16 * 1024;
 
-// The shortest end of a chunked body is "0" and two line ends. Shown less than that twice, Beast's
-// parser fails an assertion of its own: what may become such an end waits here.
+// The shortest final chunk is "0" and two CRLFs. Beast's parser asserts if it is given a shorter
+// prefix twice, so such input is held back.
 constexpr std::size_t kMinChunkEnd = 5;
 
 template <class Message>

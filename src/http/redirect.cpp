@@ -1,3 +1,4 @@
+// HTTP redirect handling.
 #include "skiff/http/redirect.hpp"
 
 #include <filesystem>

@@ -1,3 +1,4 @@
+// Header rules shared by the reverse proxies.
 #include "skiff/http/reverse_proxy.hpp"
 
 #include <algorithm>

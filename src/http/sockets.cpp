@@ -27,7 +27,7 @@ void set_option(int fd, int level, int name, int value) noexcept {
   ::setsockopt(fd, level, name, &value, sizeof value);
 }
 
-// Small messages leave at once; a peer that vanished without a word is noticed within two minutes.
+// Disables Nagle's algorithm, and detects dead peers within two minutes.
 void set_socket_options(int fd) noexcept {
   set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
   set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1);

@@ -17,7 +17,7 @@ namespace {
 constexpr std::size_t kBatch = 128 * 1024;        // plain bytes encrypted before they are sent
 constexpr std::size_t kRecord = 16 * 1024;        // the most one TLS record holds
 constexpr std::size_t kCopyThreshold = 4 * 1024;  // shorter pieces are joined into a record
-constexpr std::size_t kMaxChunks = 64;            // of one sendmsg
+constexpr std::size_t kMaxChunks = 64;            // per sendmsg call
 
 // OpenSSL writes its records here; flush() sends them together.
 int sink_write(BIO* bio, const char* data, int size) {

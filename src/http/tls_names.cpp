@@ -37,7 +37,7 @@ Result<void> TlsContext::add_names(const TlsServerOptions& options) {
     by_name_.emplace(name, std::move(*context));
   }
   if (by_name_.empty()) return {};
-  // Whoever shakes hands keeps this object until that is done.
+  // The caller keeps this object alive until the handshake completes.
   SSL_CTX_set_tlsext_servername_callback(context_, choose_identity);
   SSL_CTX_set_tlsext_servername_arg(context_, this);
   return {};

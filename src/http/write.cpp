@@ -16,7 +16,7 @@ bool is_framing(std::string_view name) noexcept {
          iequals(name, "Connection");
 }
 
-// A line break would let a value start a header field of its own.
+// A line break in a value would allow header injection.
 void append_safely(std::string& out, std::string_view text) {
   for (const char c : text) out += c == '\r' || c == '\n' || c == '\0' ? ' ' : c;
 }

@@ -85,7 +85,7 @@ void Catalog::record_service(const NamespacedName& service) {
   moved_();
 }
 
-// The oldest first: where two ask for the same host and path, it has them.
+// Sorted by age, because the oldest Ingress wins a host and path conflict.
 std::vector<ObjectPtr> Catalog::served_ingresses() const {
   const api::ControllerOf controller_of = [this](std::string_view name) -> std::string_view {
     const ObjectPtr known = classes_.get("", std::string(name));

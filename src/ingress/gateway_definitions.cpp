@@ -5,7 +5,7 @@
 namespace skiff::ingress {
 namespace {
 
-// What several of the schemas below refer to.
+// YAML anchors shared by the schemas below.
 constexpr const char* kShared = R"yaml(
 name: &name {type: string, minLength: 1, maxLength: 253}
 short: &short {type: string, minLength: 1, maxLength: 63,
@@ -445,7 +445,7 @@ api::Value version_of(const api::Value& kind, const std::string& name, bool firs
 }
 
 api::Value definition_of(const char* text) {
-  // Anchors reach no further than a document: what is shared comes first in each.
+  // Anchors are scoped to one document, so the shared part is prepended to each.
   const auto kind = api::parse_yaml(std::string(kShared) + text);
   SKIFF_ASSERT(kind.has_value(), "invalid built-in CRD");
   api::Value names = (*kind)["names"];

@@ -57,8 +57,7 @@ Task<void> Gateways::run(TaskGroup* group) {
 
 GatewayPlan Gateways::plan(const WebPorts& web) const {
   if (!ready_) return {};
-  // A certificate that is bad is replaced by the default one; the listener's status says what is
-  // wrong.
+  // An invalid certificate is replaced by the default one and reported in the listener's status.
   return plan_gateways(known_.world(), web);
 }
 

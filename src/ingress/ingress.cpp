@@ -15,7 +15,7 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr Duration kGather = 10ms;  // changes come in flocks
+constexpr Duration kGather = 10ms;  // debounce interval
 constexpr Duration kRetry = 1s;
 constexpr Duration kLogCheckPeriod = 60s;
 constexpr off_t kLogSize = 64 * 1024 * 1024;
@@ -97,7 +97,7 @@ struct Ingress::State {
     co_return Result<void>{};
   }
 
-  // Ports come last: whoever connects finds everything in place.
+  // Ports are opened last, so that the first client finds the complete configuration.
   Task<Result<void>> serve_ports() {
     const std::map<std::uint16_t, bool> wanted =
         catalog.ports();  // a copy: it may change meanwhile

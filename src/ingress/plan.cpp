@@ -136,7 +136,7 @@ std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports) 
     Route route = base;
     route.is_default_backend = true;
     route.shares = backends_of(spec["defaultBackend"], ns);
-    // What no rule matches on the Ingress' own hosts is surely its own.
+    // The default backend serves unmatched paths on this Ingress's own hosts.
     for (const Value& rule : spec["rules"].items()) {
       Route own = route;
       own.host = rule["host"].as_string();

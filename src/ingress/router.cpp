@@ -82,7 +82,7 @@ struct Router::Patterns {
   Pattern path;
   std::vector<std::pair<std::string, Pattern>> headers, query;
 
-  // Null for what is no regular expression: it matches nothing.
+  // Returns null for an invalid pattern, which then matches nothing.
   static Pattern compile(const std::string& text) {
     constexpr std::int64_t kMemory = 1 << 20;
     re2::RE2::Options options;

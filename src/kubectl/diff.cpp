@@ -30,7 +30,7 @@ bool identifies(const Value& list, std::string_view field) {
   return true;
 }
 
-// The field by which both lists' elements can be told apart; "" for none.
+// Returns the field that uniquely identifies the elements of both lists, or "".
 std::string_view identifying_field(const Value& a, const Value& b) {
   for (const std::string_view field : kIdentifying) {
     if (identifies(a, field) && identifies(b, field)) return field;
@@ -95,7 +95,7 @@ void compare(const std::string& path, const Value* a, const Value* b,
     if (a->is_object() && b->is_object()) return compare_objects(path, *a, *b, out);
     if (a->is_array() && b->is_array()) return compare_lists(path, *a, *b, out);
   }
-  // Labels, annotations and data are better told one by one.
+  // Show labels, annotations and data entry by entry.
   const bool map = (a == nullptr && b != nullptr && b->is_object() && !b->members().empty()) ||
                    (b == nullptr && a != nullptr && a->is_object() && !a->members().empty());
   if (map) {

@@ -22,7 +22,7 @@ namespace {
 namespace fs = std::filesystem;
 using api::Value;
 
-// Of the lists clusters, users and contexts, whose entries are told apart by their name.
+// Sets an entry by name in the clusters, users or contexts list.
 void put_named(Value& config, const char* list, const std::string& name, const char* key,
                const Value& body) {
   Value entry = Value::object({{"name", name}, {key, body}});
@@ -110,7 +110,7 @@ bool is_earlier_copy(const Value& config, const Value& own) {
   return first_entry(config, "cluster")["server"] == first_entry(own, "cluster")["server"];
 }
 
-// The lock file that kubectl uses: whoever makes it may write.
+// kubectl's lock file. The process that creates it holds the lock.
 class Lock {
  public:
   explicit Lock(std::string path) : path_(std::move(path)) {}
@@ -144,7 +144,7 @@ class Lock {
 
 Result<void> replace_file(const std::string& path, std::string_view text) {
   struct stat was {};
-  // A new file belongs to whom its directory belongs to: `sudo skiff up` may write to a user's.
+  // A new file gets its directory's owner, because `sudo skiff up` may write a user's kubeconfig.
   const bool exists = ::stat(path.c_str(), &was) == 0;
   if (!exists && ::stat(fs::path(path).parent_path().c_str(), &was) != 0) was = {};
   files::AtomicFile file(path, ".skiff-new");

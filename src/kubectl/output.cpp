@@ -61,7 +61,7 @@ struct Piece {
   std::string text;
   std::optional<JsonPath> path;
   bool absolute = false;  // $: from the document's top, also in a loop
-  bool whole = false;     // {@}: what the loop is at
+  bool whole = false;     // {@}: the current element
   std::vector<Piece> body;
   bool loop = false;
 };
@@ -99,7 +99,7 @@ class TemplateParser {
     return piece;
   }
 
-  // What stands between { and }, which may be inside of quotes.
+  // Returns the text between { and }, allowing for quoted braces.
   Result<std::string> take_braces() {
     char quote = 0;
     const std::size_t begin = ++at_;

@@ -14,7 +14,7 @@ namespace {
 using api::Resource;
 using api::Value;
 
-// Who makes these makes them again.
+// Controllers recreate these resources.
 constexpr std::array<std::string_view, 5> kMade = {"endpoints", "endpointslices", "events",
                                                    "leases", "controllerrevisions"};
 // Created before everything else, in this order: others need them to be there.
@@ -22,7 +22,7 @@ constexpr std::array<std::string_view, 11> kFirst = {
     "resourcequotas", "limitranges",     "serviceaccounts",     "secrets",
     "configmaps",     "roles",           "rolebindings",        "persistentvolumeclaims",
     "services",       "networkpolicies", "poddisruptionbudgets"};
-// What the cluster gave a Service; two versions of one Service may differ in it only by accident.
+// Server-allocated Service fields. Differences in them are not user changes.
 constexpr std::array<std::string_view, 4> kServiceGiven = {"clusterIP", "clusterIPs", "ipFamilies",
                                                            "ipFamilyPolicy"};
 
@@ -44,7 +44,7 @@ bool is_controllers(std::string_view annotation) {
          annotation.starts_with("volume.kubernetes.io/");
 }
 
-// `to` keeps its own of what controllers wrote there, and nothing of what they wrote in `from`.
+// Replaces the controller-managed annotations of `doc` with those of `now`.
 void keep_controllers_annotations(Value& doc, const Value& now) {
   Value merged = Value::object();
   for (const api::Member& m : doc["metadata"]["annotations"].members()) {
@@ -132,7 +132,7 @@ Value recreated(const Resource& r, const Value& was) {
   Value& metadata = doc.member("metadata");
   for (const std::string_view name :
        {"uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds",
-        // An owner that is gone, or came back as another, would take the object with it.
+        // A deleted or recreated owner would cause the object to be garbage collected.
         "ownerReferences"}) {
     metadata.erase(name);
   }
@@ -155,14 +155,14 @@ bool is_controlled(const Resource& r, const Value& object) {
 
 namespace {
 
-// A Job that has run its course: created anew it would do its work a second time.
+// Recreating a finished Job would run it again.
 bool is_finished(const Dated& d) {
   return is(*d.resource, "batch", "jobs") && (api::is_condition_true(d.object, "Complete") ||
                                               api::is_condition_true(d.object, "Failed"));
 }
 
-// Claims that StatefulSets make are nobody's by default, so that data outlives its set: an undo of
-// the set, or of its size, must not take them. They are named TEMPLATE-SET-ORDINAL.
+// StatefulSet PVCs (TEMPLATE-SET-ORDINAL) have no owner by default, so that data outlives the set.
+// Undoing its creation or scaling must not delete them.
 class StatefulClaims {
  public:
   void add(const std::vector<Dated>& objects) {

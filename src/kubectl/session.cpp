@@ -42,7 +42,7 @@ const Resource* resolve_kind(const std::string& word) {
   }
   for (const Resource& r : api::resources()) {
     if (!is_meant(r, word)) continue;
-    // One kind may be served under two groups: what it is stored as is what is shown.
+    // If two groups serve one kind, prefer its storage group.
     if (found == nullptr || (r.group == r.storage_group && r.version == r.storage_version &&
                              found->group != found->storage_group)) {
       found = &r;
@@ -126,7 +126,7 @@ std::string find_kubeconfig(const std::string& given) {
   if (!given.empty()) return given;
   if (const std::string set = variable("KUBECONFIG"); !set.empty()) return set;
   const std::string home = variable("HOME").empty() ? "." : variable("HOME");
-  // Where `skiff server` keeps its data when it is told nothing else.
+  // The default data directory of `skiff server`.
   const std::string xdg = variable("XDG_DATA_HOME");
   const std::string data = xdg.empty() ? home + "/.local/share" : xdg;
   const std::string own = (::geteuid() == 0 ? std::string("/var/lib") : data) + "/skiff/kubeconfig";

@@ -55,7 +55,7 @@ struct VerbEntry {
   const char* value_name;
   const char* help;
   char short_name = '\0';
-  const char* standard = "";  // of numbers too
+  const char* standard = "";  // default value, as text
 };
 
 constexpr VerbEntry kRows[] = {
@@ -232,7 +232,7 @@ void add_flags(Flags& f, Request& r, bool* show_help) {
   f.add("ignore-not-found", &r.ignore_not_found, "", "do not fail if an object does not exist");
   f.add("no-headers", &r.no_headers, "", "omit the header line");
   f.add("show-labels", &r.show_labels, "", "show labels as the last column");
-  // `rollout status` watches unless told otherwise; get and events only when told.
+  // `rollout status` watches by default; get and events only with --watch.
   f.add("watch", is("rollout ") ? &r.wait : &r.watch, "", "watch for changes", 'w');
   if (!is("rollout ")) f.add("wait", &r.wait, "", "wait until deletion completes (default true)");
   if (is("scale create ")) f.add("replicas", &r.replicas, "N", "number of replicas");

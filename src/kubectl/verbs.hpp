@@ -19,7 +19,7 @@ void add_flags(Flags& flags, Request& request, bool* show_help);
 
 // A script for `shell` (bash, zsh, fish) that completes verbs, kinds and names; "" for another.
 std::string completion_script(const std::string& shell);
-// What may follow `words`: one a line. Kinds and names come from the cluster.
+// Prints shell completions, one per line. Resource types and names come from the cluster.
 Task<Result<int>> run_complete(Session* session);
 
 }  // namespace skiff::kubectl

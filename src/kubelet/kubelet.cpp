@@ -30,7 +30,7 @@ client::ListOptions on_node(const std::string& node) {
 
 http::ClientOptions probe_options() {
   http::ClientOptions options;
-  options.tls.insecure_skip_verify = true;  // as upstream: a probe asks whether it answers, not who
+  options.tls.insecure_skip_verify = true;  // as upstream: probes do not verify certificates
   options.max_idle_per_host = 0;
   options.user_agent = std::string("kube-probe/") + api::kKubernetesVersion;
   return options;
@@ -137,7 +137,7 @@ class Kubelet::Impl {
   }
 
   Task<void> stop() {
-    stopping_ = true;  // the informer still runs: pods it tells of find nobody from now on
+    stopping_ = true;  // ignore further informer events
     if (listening_) co_await server_.stop(1s);
     co_await devices_.stop();
     co_await claims_.stop();
@@ -160,7 +160,7 @@ class Kubelet::Impl {
     const Duration others = options_.shutdown_grace - options_.shutdown_grace_critical;
     co_await shut_down_pods(false, others);
     co_await shut_down_pods(true, options_.shutdown_grace_critical);
-    co_await env_.clock->sleep_for(1s);  // what became of them is still told
+    co_await env_.clock->sleep_for(1s);  // allow final status updates
   }
 
  private:
@@ -197,7 +197,7 @@ class Kubelet::Impl {
     return {{"CSIPlugin", storage}, {"DRAPlugin", devices}};
   }
 
-  // Volumes of a pod that is long gone: their driver may have to come first.
+  // Retries teardown of an orphaned pod's volumes, whose driver may not have registered yet.
   Task<void> retry_teardown(std::string uid) {
     for (;;) {
       const Result<void> done = co_await volumes_.tear_down(uid);
@@ -231,7 +231,7 @@ class Kubelet::Impl {
 
   Task<void> run(TaskGroup* group) {
     co_await node_.register_node();
-    // Also when the network has become ready meanwhile: the Node does not say so yet.
+    // Needed even if the network is ready by now, because the Node status is outdated.
     if (network_is_late_) group->spawn("node network", await_network());
     group->spawn("node status", node_.run());
     local_volumes_.start(*group);
@@ -248,8 +248,7 @@ class Kubelet::Impl {
     group->spawn("static pods", static_pods_.run());
   }
 
-  // The controller that gives a new node its range needs a moment: only after that the Node says it
-  // is not ready, and has a taint put on it.
+  // Allow time for pod CIDR allocation before reporting NotReady, which would taint the node.
   Task<void> await_network() {
     const auto soon =
         co_await with_timeout(*env_.clock, kNetworkTimeout, "pod network", network_->wait_ready());
@@ -263,8 +262,7 @@ class Kubelet::Impl {
     co_await node_.report();
   }
 
-  // Hands what an earlier kubelet left to the pods it belongs to, and removes what belongs to
-  // nobody.
+  // Assigns the state left by a previous kubelet to its pods, and removes orphans.
   Task<void> adopt() {
     std::map<std::string, ObjectPtr> known;
     for (const auto& [key, pod] : pods_.all()) known[pod->uid()] = pod;

@@ -53,7 +53,7 @@ std::string go_architecture(const std::string& machine) {
 
 std::string ki(std::int64_t bytes) { return std::to_string(bytes / 1024) + "Ki"; }
 
-// What pods may have of `all`: without what is reserved, and what the node keeps free for itself.
+// Computes allocatable: `all` minus reservations and the eviction threshold.
 std::string without(const std::string& all, const Options& options, const std::string& resource) {
   auto left = *Quantity::parse(all);
   const auto reserved = options.reserved.find(resource);
@@ -77,7 +77,7 @@ Value taint(const std::string& text) {
   return out;
 }
 
-// As after a sleep or a cut cable. Its pods are evicted unless it speaks up.
+// Happens after a suspend or network partition. Pods are evicted unless the status is updated.
 bool is_thought_silent(const api::Object& node) {
   return api::find_condition(node["status"], "Ready")["status"].as_string() == "Unknown";
 }
@@ -117,7 +117,7 @@ NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& ru
                {"memory", ki(machine_.memory_bytes)},
                {"ephemeral-storage", ki(machine_.disk_bytes)},
                {"pods", std::to_string(options.max_pods)}};
-  // As upstream keeps 10% of the disk from pods.
+  // Reserve 10% of the disk, as upstream.
   const std::string disk = std::to_string(machine_.disk_bytes / 10 * 9);
   allocatable_ = {{"cpu", without(capacity_["cpu"], options, "cpu")},
                   {"ephemeral-storage", without(disk, options, "ephemeral-storage")},
@@ -256,7 +256,7 @@ Task<void> NodeReporter::register_node() {
   for (const auto& [k, v] : options_.node_labels) labels.set(k, v);
   // Where the provisioner of local-path may put volumes.
   Value notes = Value::object({{"skiff.io/local-path", Value(options_.storage_dir)}});
-  Value changed = notes;  // of a Node that is there: an empty one is taken off
+  Value changed = notes;  // on an existing Node, an empty value removes the entry
   for (const auto& [k, v] : options_.node_annotations) {
     if (!v.empty()) notes.set(k, v);
     changed.set(k, v.empty() ? Value() : Value(v));
@@ -298,7 +298,7 @@ Task<void> NodeReporter::report() {
   }
 }
 
-// Two writes at once could land in either order, and the older view of the node would stay.
+// Serializes status writes, so that an older status cannot overwrite a newer one.
 Task<Result<void>> NodeReporter::write_status() {
   while (writing_) co_await written_.wait();
   writing_ = true;
@@ -314,7 +314,7 @@ Task<Result<void>> NodeReporter::write_status_now() {
   SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(ref));
   Value status = co_await make_status((*node)["status"]);
   reported_ = true;
-  // Heartbeat times alone are not worth a write to the disk: the lease says that the node is alive.
+  // Skip updates that change only heartbeat times: the Lease already shows liveness.
   Value without_heartbeat = status;
   for (Value& c : without_heartbeat.member("conditions").mutable_items())
     c.erase("lastHeartbeatTime");
@@ -366,7 +366,7 @@ Task<void> NodeReporter::renew_lease() {
   if (written) {
     lease_ = (*written)->root();
   } else {
-    lease_ = Value();  // conflict or gone: read it anew
+    lease_ = Value();  // conflict or deleted: read it again
     log::debug("kubelet", "failed to renew node lease", {{"error", written.error()}});
   }
 }

@@ -18,7 +18,7 @@ constexpr Duration kSettleDelay = 50ms;  // between bind and listen
 constexpr Duration kRetry = 5s;
 constexpr Duration kTimeout = 5s;
 
-// Sockets below the directory, and what tells each from a later one of the same name.
+// Returns the sockets under the directory, each with an ID that changes if it is recreated.
 std::map<std::string, std::string> sockets_in(const std::string& directory) {
   std::map<std::string, std::string> out;
   std::error_code ec;

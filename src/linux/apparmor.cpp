@@ -11,8 +11,8 @@ namespace {
 
 constexpr std::string_view kDefault = "skiff-default";
 
-// What no container needs, over and above what its namespaces, capabilities and masked paths leave
-// it: mounts, and the kernel's own files should they turn up somewhere else (apparmor.d(5)).
+// Denies mounts and access to kernel files, in addition to the restrictions of namespaces,
+// capabilities and masked paths (apparmor.d(5)).
 constexpr std::string_view kDefaultText = R"(
 profile skiff-default flags=(attach_disconnected,mediate_deleted) {
   file,
@@ -76,7 +76,7 @@ Result<std::string> apparmor_profile(const std::string& wanted, bool privileged)
     return Error{Code::not_found, "apparmor profile not found " + name};
   }
   if (privileged) return std::string();
-  // Confined ourselves we may not choose, and need not: containers inherit what holds for us.
+  // If skiff itself is confined, it cannot select a profile, and containers inherit its own.
   const bool free = read_apparmor_file("/proc/self/attr/current").starts_with("unconfined");
   const Result<void> loaded =
       free ? load_default() : Error{Code::unavailable, "skiff itself is confined by AppArmor"};

@@ -266,7 +266,7 @@ std::string text_of(netlink::ByteView bytes) {
   return out;
 }
 
-// "table chain" when this is a chain of the forward hook that drops what nothing accepts.
+// Returns "table chain" for a forward chain with policy drop.
 std::string dropping_chain(const netlink::Message& message) {
   if (message.payload.size() < kFamilyHeader) return "";
   std::string table;
@@ -303,7 +303,7 @@ Finding check_firewall() {
     writer.raw(header);
     writer.end_message();
     const auto reply = (*socket)->exchange(writer.bytes(), netlink::Until::done);
-    if (!reply) continue;  // without nf_tables, or the right to look: said elsewhere
+    if (!reply) continue;  // another check reports missing nf_tables access
     for (const netlink::Message& message : reply->messages) {
       const std::string chain = dropping_chain(message);
       if (chain.empty() || !f.ok) continue;

@@ -1,3 +1,4 @@
+// overlayfs mount support.
 #include "skiff/linux/overlay.hpp"
 
 #include <sys/mount.h>

@@ -85,8 +85,9 @@ int open_self_read_only() {
   ::_exit(127);
 }
 
-// A function of its own: after vfork nothing may change what the parent still reads. vfork copies
-// no page tables; being born in a group takes clone3, which does. The pid, or a negative errno.
+// A separate function, because a vfork child must not modify the parent's variables. vfork avoids
+// copying page tables, but starting in a cgroup requires clone3. Returns the PID or a negative
+// errno.
 [[gnu::noinline]] pid_t fork_self(int group, int exe, char* const* argv, char* const* envp,
                                   const int (&stdio)[3]) {
   if (group < 0) {

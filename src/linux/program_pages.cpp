@@ -19,7 +19,7 @@ struct Segments {
   std::size_t count = 0;
 };
 
-// Of the program itself, which comes first; what cannot be written has no content of its own.
+// Finds the read-only segments of the executable (the first entry), which have no dirty pages.
 int find_segments(dl_phdr_info* info, std::size_t, void* out) noexcept {
   auto& segments = *static_cast<Segments*>(out);
   const auto page = static_cast<std::uintptr_t>(::sysconf(_SC_PAGESIZE));
@@ -41,7 +41,7 @@ void drop_program_pages() noexcept {
   for (std::size_t i = 0; i < segments.count; ++i) {
     const auto [begin, end] = segments.ranges[i];
     auto* start = reinterpret_cast<void*>(begin);
-    ::madvise(start, end - begin, MADV_NOHUGEPAGE);  // or one touch brings 2 MB back
+    ::madvise(start, end - begin, MADV_NOHUGEPAGE);  // otherwise one access faults in 2 MB
     ::madvise(start, end - begin, MADV_DONTNEED);
   }
 }

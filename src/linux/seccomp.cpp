@@ -82,7 +82,7 @@ using Context = std::unique_ptr<void, Release>;
 
 Result<void> add_rule(void* context, const SeccompRule& rule, std::uint32_t default_action) {
   SKIFF_TRY(std::uint32_t action, parse_action(rule.action, rule.errno_ret));
-  if (action == default_action) return {};  // libseccomp refuses what changes nothing
+  if (action == default_action) return {};  // libseccomp rejects redundant rules
   std::vector<scmp_arg_cmp> args;
   for (const auto& a : rule.args) {
     SKIFF_TRY(scmp_arg_cmp cmp, parse_arg(a));
@@ -135,8 +135,8 @@ std::string fingerprint(const SeccompProfile& profile) {
   return key;
 }
 
-// A node runs a handful of different profiles; past the limit the memory starts anew. Replaced
-// whole, so that threads share it without a lock; a lost race compiles a profile twice.
+// A node runs a handful of different profiles; past the limit the cache is cleared. Replaced whole,
+// so that threads share it without a lock; a lost race compiles a profile twice.
 using Cache = std::map<std::string, SeccompProgram>;
 constexpr std::size_t cache_limit = 32;
 

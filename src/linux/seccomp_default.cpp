@@ -10,7 +10,7 @@
 namespace skiff::sys {
 namespace {
 
-// One name a word; grouped by what they are about.
+// Whitespace-separated system call names, grouped by purpose.
 constexpr const char* always_allowed = R"(
 accept accept4 bind connect getpeername getsockname getsockopt listen recv recvfrom recvmmsg
 recvmmsg_time64 recvmsg send sendmmsg sendmsg sendto setsockopt shutdown socketcall socketpair

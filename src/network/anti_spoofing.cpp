@@ -57,7 +57,7 @@ Rule neighbour_discovery(const Kind& ip6, std::uint8_t type) {
   return rule;
 }
 
-// Pods say where they are themselves and nothing else (RFC 4861).
+// Pods may advertise only their own addresses (RFC 4861).
 void write_neighbours(nft::Batch& batch, const Kind& ip6) {
   constexpr std::uint32_t kTarget = 8;
   for (const std::uint8_t type : {kRouterAdvertisement, kRedirect}) {

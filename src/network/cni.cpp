@@ -184,7 +184,7 @@ struct CniNetwork::State {
   const CniOptions options;
   std::string failure;  // with the configuration
   std::set<std::string> busy;
-  std::set<std::string> abandoned;  // attached, and wanted by nobody
+  std::set<std::string> abandoned;  // attached, but no longer needed
   Signal abandoned_one;
   BlockingPool threads{kMaxConcurrent};
 };

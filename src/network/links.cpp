@@ -142,8 +142,8 @@ Result<void> forward_v4(const std::string& bridge) {
 
 // IPv6 has no sysctl for sending redirects. Pods get none, because they know only their gateway.
 Result<void> forward_v6(netlink::Route& route) {
-  // Machines that forward stop listening to routers, and would lose the default route they have
-  // from one: 2 says "all the same".
+  // Forwarding disables router advertisements, which would drop the default route. accept_ra=2
+  // keeps them enabled.
   SKIFF_TRY(const auto routes, route.routes());
   SKIFF_TRY(const auto links, route.links());
   for (const RouteEntry& r : routes) {
@@ -156,7 +156,7 @@ Result<void> forward_v6(netlink::Route& route) {
   return netlink::write_sysctl("net/ipv6/conf/all/forwarding", "1");
 }
 
-// For a link that is to have addresses of ours and no others.
+// Prepares an interface that has only statically assigned addresses.
 Result<void> prepare_v6(const std::string& link) {
   const std::string base = "net/ipv6/conf/" + link;
   const Result<void> on = netlink::write_sysctl(base + "/disable_ipv6", "0");
@@ -165,7 +165,7 @@ Result<void> prepare_v6(const std::string& link) {
                                         "); remove IPv6 from --cluster-cidr and --service-cidr"};
   }
   SKIFF_CHECK(netlink::write_sysctl(base + "/accept_ra", "0"));
-  // Nobody else can have our addresses: there is no need to wait and see.
+  // Our addresses are unique, so skip duplicate address detection.
   return netlink::write_sysctl(base + "/accept_dad", "0");
 }
 
@@ -293,7 +293,7 @@ Result<void> attach_veth(const VethConfig& p) {
   if (result) result = set_up_pod_veth(p);
   if (result) result = limit("", p.host_interface, p.bandwidth.ingress);
   if (result) result = limit(p.netns_path, kPodInterface, p.bandwidth.egress);
-  // Undoing is best effort: the first failure is what the caller must hear.
+  // Cleanup is best effort; return the original error.
   if (!result) (void)detach_veth(p);
   return result;
 }
@@ -350,7 +350,7 @@ Result<void> detach_veth(const VethConfig& p) {
     return link.error();
   }
   auto gone = route.delete_link(link->index);
-  // What stays behind is of no use to anybody: links' numbers do not come again.
+  // Leftover entries are harmless, because interface indexes are not reused.
   if (p.guarded) (void)disable_anti_spoofing(port_of(p, link->index));
   return gone;
 }

@@ -20,8 +20,8 @@ struct Network::State {
   Signal started;
   std::vector<AddressPool> pools;  // one a family; empty before the start
   Bridge bridge;
-  // A pod is entered before its pair is made: whatever interrupts that, its address stays its own
-  // until it is detached.
+  // A pod is recorded before its veth pair is created, so its address stays reserved until it is
+  // detached, even if setup is interrupted.
   std::map<std::string, PodAddress> pods;
   std::set<std::string> busy;
 
@@ -187,7 +187,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
     const VethConfig p = state->veth_config_for(pod_id, address, sandbox.netns_path);
     auto look = [p] { return is_attached(p); };
     if (co_await state->env.blocking->run(std::move(look))) co_return address;
-    // Half-made, or the pair of a namespace that is gone.
+    // The veth pair is incomplete or belongs to a deleted namespace.
     auto remove = [p] { return detach_veth(p); };
     auto removed = co_await state->env.blocking->run(std::move(remove));
     if (!removed) co_return removed.error();

@@ -23,7 +23,7 @@ client::ListOptions of_node(const std::string& name) {
   return options;
 }
 
-// As policies name the proxy of k3s, and of this project.
+// The labels by which NetworkPolicies select the Ingress proxy of k3s or skiff.
 api::Value proxy_labels() {
   return api::Value::object({{"app", "skiff-ingress"}, {"app.kubernetes.io/name", "traefik"}});
 }
@@ -34,8 +34,8 @@ PolicyPod dns_server(const IpAddress& address) {
   return pod;
 }
 
-// The addresses that a node's own programs come from, seen from other nodes: its own, and the first
-// of its pods' ranges.
+// The source addresses of a node's host traffic: its node IPs and the first address of each pod
+// CIDR.
 std::vector<IpAddress> node_source_addresses(const api::Object& node) {
   std::vector<IpAddress> out;
   for (const api::Value& a : node["status"]["addresses"].items()) {
@@ -90,7 +90,7 @@ struct PolicyController::State {
   TaskGroup* group = nullptr;
   std::vector<PolicyTable> tables;  // one a family
   std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
-  // What the node gave its pods: known here before the API says so, and never out of date.
+  // Addresses of local pods. These are always current, unlike the pod status.
   std::map<NamespacedName, std::vector<IpAddress>> addresses;
   bool active = false;  // the table exists, and all pods are watched
   bool dirty = true, rebuild = true;
@@ -104,7 +104,7 @@ struct PolicyController::State {
     changed.notify_all();
   }
 
-  // An address that went on to another pod is not the old one's any more, whatever its status says.
+  // A pod's status may still show an address that was reassigned to another pod.
   bool held_by_another(const NamespacedName& key, const IpAddress& address) const {
     return std::ranges::any_of(addresses, [&](const auto& a) {
       return a.first != key && std::ranges::find(a.second, address) != a.second.end();
@@ -208,14 +208,14 @@ struct PolicyController::State {
     co_return Result<void>();
   }
 
-  // What there is to do in one family's table; `whole`: all of it anew.
+  // Returns the changes to one IP family's table. `whole` rebuilds the table.
   nft::Batch batch_for(PolicyTable& table, bool whole) const {
     nft::Batch batch(table.ip().family, options.table);
     if (active) {
       if (whole) write_policy_skeleton(batch, table.ip());
       const nft::Changes changes = whole ? table.take_everything() : table.take_changes();
       changes.write(batch);
-    } else if (whole) {  // what a former run left
+    } else if (whole) {  // clean up after a previous run
       batch.add_table();
       batch.delete_table();
     }
@@ -283,7 +283,7 @@ Task<void> PolicyController::State::run() {
       first_failure = true;
       continue;
     }
-    // A table that is not what it was thought to be is mended by making it anew.
+    // Rebuild a table that differs from the expected state.
     if (std::exchange(first_failure, false)) continue;
     co_await env.clock->sleep_for(retry);
     retry = std::min(retry * 2, kLastRetry);

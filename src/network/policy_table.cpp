@@ -193,7 +193,7 @@ void PolicyTable::set_policy(const NamespacedName& key, const Value* document) {
     enable_all();
   }
   const auto previous = policies_.extract(key);
-  // The new one first: what both use stays as it is.
+  // Add the new policy before removing the old one, so that shared state is kept.
   if (document != nullptr) {
     CompiledPolicy& next = policies_[key];
     next.policy = parse_policy(*document);

@@ -1,4 +1,4 @@
-// All policies on their way into the kernel: documents in, changes out. Belongs to the loop.
+// Compiles NetworkPolicies into incremental nftables changes. Loop thread only.
 //
 // Two maps lead from the address of a pod of this node to a chain: `egress` for what it sends,
 // `ingress` for what it is sent. A pod that no policy selects is in neither. Pods that the same

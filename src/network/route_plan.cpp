@@ -70,8 +70,7 @@ bool reaches_out(const KernelState& now, bool v6) {
   });
 }
 
-// The node's address that is on a link of ours, and that link. A route leads through a gateway of
-// its own family.
+// Returns the peer's on-link address and its interface. A gateway must have the route's IP family.
 std::optional<std::pair<IpAddress, int>> neighbour(const Peer& peer, const KernelState& now,
                                                    const LocalNode& here) {
   for (const IpAddress& address : peer.addresses) {
@@ -90,8 +89,8 @@ std::optional<RouteEntry> tunnel_to(const Peer& peer, const KernelState& now,
   });
   const Prefix* own = here.ranges.of(peer.range.address.v6);
   if (link == now.links.end() || own == nullptr) return std::nullopt;
-  // What the node itself sends must find its way back into the tunnel: it comes from the bridge,
-  // whose address is there a moment after the start.
+  // Host traffic uses the bridge address as its source, so that replies return through the tunnel.
+  // That address appears shortly after startup.
   const IpAddress source = netlink::nth_address(*own, 1);
   if (!holds(now, source)) return std::nullopt;
   for (const IpAddress& address : peer.addresses) {
@@ -176,7 +175,7 @@ netlink::Ranges local_cidrs(std::span<const api::ObjectPtr> nodes, const RouteOp
 netlink::MacAddress tunnel_mac(const Prefix& range) {
   const auto& b = range.address.bytes;
   if (!range.address.v6) return {0x0a, 0x59, b[0], b[1], b[2], b[3]};
-  // Those of the /64 that tell nodes apart.
+  // Use the bytes of the /64 prefix that differ between nodes.
   return {0x0a, 0x5b, b[4], b[5], b[6], b[7]};
 }
 

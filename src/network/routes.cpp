@@ -13,11 +13,11 @@ namespace {
 
 using api::ObjectPtr;
 
-constexpr Duration kGather = 50ms;  // changes of routes come in flocks
+constexpr Duration kGather = 50ms;  // debounce interval
 constexpr Duration kRetry = 5s;
-constexpr std::uint16_t kTunnelPort = 8472;  // what Linux and flannel use
+constexpr std::uint16_t kTunnelPort = 8472;  // the default of Linux and flannel
 
-// What a former look and this one have to say differ only in what matters here.
+// Returns true if a Node update affects routes.
 bool concerns_routes(const ObjectPtr& before, const ObjectPtr& now) {
   if (!before || !now) return true;
   return before->uid() != now->uid() ||
@@ -70,7 +70,7 @@ Result<void> remove_link(netlink::Route& route, std::string_view name) {
   return link ? route.delete_link(link->index) : Result<void>();
 }
 
-// `peers` is null while the Nodes are not known: those of the last run stay.
+// `peers` is null until Nodes are synced; the previous run's peers are kept meanwhile.
 Result<RouteChanges> sync_wireguard(WireGuardLink& wireguard, const std::vector<Peer>* peers,
                                     const LocalNode& here, const netlink::Ranges& cluster) {
   SKIFF_TRY(auto route, netlink::Route::open());

@@ -83,7 +83,7 @@ std::string derive(const Secret& key, std::string_view salt, std::string_view in
 }
 
 std::string derive_scrypt(std::string_view passphrase, std::string_view salt, int work) {
-  init_openssl();  // this comes before all else here
+  init_openssl();  // must precede other OpenSSL calls
   const std::string full = std::string(kSaltLabel) + std::string(salt);
   std::string out(32, '\0');
   constexpr std::uint64_t kBlocks = 8;
@@ -147,7 +147,7 @@ class Cipher {
   bool seals_;
 };
 
-// Of the piece so many, and whether it is the last.
+// The nonce encodes the chunk number and the last-chunk flag.
 Nonce piece_nonce(std::uint64_t number, bool last) {
   Nonce out{};
   for (std::size_t i = 0; i < 8; ++i) {
@@ -177,7 +177,7 @@ struct Header {
   int work = 0;
   std::string wrapped;         // the file's key
   std::string_view signed_by;  // the MAC's text
-  std::string_view covered;    // what the MAC is of
+  std::string_view covered;    // the bytes that the MAC covers
 };
 
 // `text` ends before the line end of its last line.
@@ -218,7 +218,7 @@ struct AgeEncryptor::Stream {
 };
 
 AgeEncryptor::AgeEncryptor(Random& random, std::string_view passphrase, int work) {
-  // All at once: short pieces would come out of a stock that is kept for identifiers.
+  // Use one large request, because small ones are served from a buffer meant for identifiers.
   const Secret fresh(random_bytes(random, kFileKey + kSalt + kPayloadNonce));
   const Secret file_key(fresh.text.substr(0, kFileKey));
   const std::string salt = fresh.text.substr(kFileKey, kSalt);
@@ -238,7 +238,7 @@ AgeEncryptor::~AgeEncryptor() { OPENSSL_cleanse(piece_.data(), piece_.size()); }
 std::string AgeEncryptor::add(std::string_view bytes) {
   std::string out = std::exchange(ready_, "");
   while (!bytes.empty()) {
-    // Which piece is the last shows only when more comes, or nothing.
+    // Hold a full chunk until it is known whether it is the last.
     if (piece_.size() == kChunkBytes) {
       out += stream_->cipher.encrypt(piece_nonce(stream_->number++, false), piece_);
       piece_.clear();
@@ -296,7 +296,7 @@ Result<bool> AgeDecryptor::read_header() {
 Result<std::string> AgeDecryptor::add(std::string_view bytes) {
   std::string out;
   while (!bytes.empty()) {
-    // Never more than a piece is held, whatever comes at once.
+    // Buffer at most one chunk, regardless of the input size.
     const std::size_t n = std::min(bytes.size(), kChunkBytes);
     rest_ += bytes.substr(0, n);
     bytes.remove_prefix(n);

@@ -7,8 +7,8 @@
 namespace skiff::pki {
 namespace {
 
-// A clock that stands before skiff was written is wrong, and what it would make valid would be
-// expired once it is set right.
+// An earlier time means that the clock is wrong, and certificates would expire once it is
+// corrected.
 constexpr WallTime kMinPlausibleTime{std::chrono::sys_days{std::chrono::year(2025) / 12 / 1}};
 constexpr Duration kBackdate = 1h;
 constexpr std::size_t kSerialBytes = 16;
@@ -184,7 +184,7 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
   X509_set_issuer_name(x, X509_get_subject_name(issuer));
   X509_set_pubkey(x, key.impl().key.get());
   add_extension(x, NID_basic_constraints, "critical,CA:FALSE");
-  // RSA keys of requests may also carry keys across (TLS 1.2); those of ours only sign.
+  // RSA keys from CSRs may be used for key encipherment (TLS 1.2); our own keys only sign.
   add_extension(x, NID_key_usage, "critical,digitalSignature,keyEncipherment");
   if (options.server || options.client) {
     const char* usage = !options.client   ? "serverAuth"

@@ -73,7 +73,7 @@ const unsigned char* bytes(std::string_view s) {
 }
 int length(std::string_view s) { return static_cast<int>(s.size()); }
 
-// What is authenticated beside the value: the version and key id, then the name to the end.
+// Adds the associated data: version, key ID and name.
 void authenticate(EVP_CIPHER_CTX* context, std::string_view head, std::string_view name,
                   bool sealing) {
   int ignored = 0;

@@ -91,7 +91,7 @@ PrivateKey PrivateKey::generate(Random& random) {
   const GroupPtr group(EC_GROUP_new_by_curve_name(NID_X9_62_prime256v1));
   must(group != nullptr, "find the curve");
   const BIGNUM* order = EC_GROUP_get0_order(group.get());
-  // A scalar in [1, order): what falls outside is thrown again, so that all are equally likely.
+  // Rejection sampling gives a uniform scalar in [1, order).
   BnPtr scalar;
   do {
     std::array<std::uint8_t, kScalar> bytes{};

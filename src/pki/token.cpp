@@ -7,7 +7,7 @@
 namespace skiff::pki {
 namespace {
 
-constexpr std::size_t kHalf = 32;  // of a signature: r, then s, each of fixed length
+constexpr std::size_t kHalf = 32;  // size of r and of s in a signature
 constexpr std::size_t kMaxToken = 64 * 1024;
 
 using SignaturePtr = std::unique_ptr<ECDSA_SIG, OpensslFree<ECDSA_SIG_free>>;

@@ -23,9 +23,9 @@ constexpr const char* kServiceLabel = "kubernetes.io/service-name";
 constexpr const char* kIndex = "service-name";  // DNS has the same
 constexpr Duration kInitialRetry = 1s, kLastRetry = 1min;
 
-// A packet that the kernel takes for none of its connection's is not translated back, and whoever
-// gets it resets the connection: so with one outside the window, and a minute after one side has
-// closed. Where this may not be set, Services work all the same.
+// Packets that conntrack considers invalid are not translated back, and the receiver resets the
+// connection. This affects out-of-window packets and connections half-closed for a minute. Failure
+// to set these sysctls is not fatal.
 void keep_connections() {
   (void)netlink::write_sysctl("net/netfilter/nf_conntrack_tcp_be_liberal", "1");
   (void)netlink::write_sysctl("net/netfilter/nf_conntrack_tcp_timeout_close_wait", "3600");
@@ -65,7 +65,7 @@ struct Kernel {
     return bytes;
   }
 
-  // Of a former run, before the balancer takes over; there is none where nftables is missing.
+  // Removes a previous run's nftables table, if any, before the userspace proxy starts.
   void remove_table(const std::string& name) {
     for (const bool v6 : {false, true}) {
       nft::Batch batch(nft::ip_header(v6).family, name);
@@ -250,7 +250,7 @@ Task<bool> Proxy::State::write_without_largest(Table* table) {
   co_return false;
 }
 
-// What the tables say, by sockets.
+// Applies the tables to the userspace proxy.
 Task<void> Proxy::State::balance() {
   Frontends frontends;
   for (Table& t : tables) {
@@ -349,7 +349,7 @@ Task<void> Proxy::State::run() {
   } catch (...) {
     stopped = std::current_exception();
   }
-  // Whoever cancels waits until the ports are closed.
+  // Cancellation waits until the ports are closed.
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   co_await health.stop();
   if (balancer) co_await balancer->stop();

@@ -99,7 +99,7 @@ bool apply_batch(Entries::Loaded& loaded, Entries::Batch batch) {
   loaded.committed = std::max(loaded.committed, batch.committed);
   if (batch.first != 0) {
     const Index end = loaded.first + loaded.entries.size();
-    // The first entries that are read may follow ones that are gone with an older file.
+    // Earlier entries may have been deleted with an older segment.
     if (loaded.entries.empty() && !batch.restart && batch.first > loaded.first) {
       loaded.first = batch.first;
     } else if (batch.first > end || batch.first < loaded.first) {

@@ -10,7 +10,7 @@
 
 namespace skiff::raft {
 
-// --- What a POST carries.
+// --- POST body encoding.
 
 std::string encode_frames(const std::vector<std::string>& frames) {
   std::string out;
@@ -101,7 +101,7 @@ constexpr Duration kPause = std::chrono::milliseconds(100);  // after a failure
 http::ClientOptions client_options(const HttpNetworkOptions& options) {
   http::ClientOptions out;
   out.tls = options.tls;
-  // A server that is gone must not keep us from noticing that it is back.
+  // A short connect timeout detects a recovered server quickly.
   out.connect_timeout = std::min<Duration>(options.timeout, std::chrono::seconds(1));
   out.user_agent = "skiff-raft";
   return out;
@@ -178,7 +178,7 @@ class Impl final : public HttpNetwork, public http::Handler {
     bool sending = false;
   };
 
-  // Each POST takes all that waits, as far as it fits; a frame that does not fit goes in pieces.
+  // Each POST carries as many queued frames as fit. Oversized frames are fragmented.
   Task<void> send_all(std::shared_ptr<Peer> peer) {
     while (!peer->queue.empty()) {
       Result<void> outcome;
@@ -197,7 +197,7 @@ class Impl final : public HttpNetwork, public http::Handler {
       }
       if (outcome) continue;
       throttled_log_(peer->address, "failed to reach Raft peer", outcome.error());
-      // By the time it can be, what waits here is old.
+      // The queued frames will be stale by the time the peer is reachable.
       peer->queue.clear();
       peer->bytes = 0;
       co_await env_.clock->sleep_for(kPause);

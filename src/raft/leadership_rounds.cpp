@@ -22,13 +22,13 @@ bool LeadershipRounds::begin(TimePoint now, std::set<Id> voters) {
 }
 
 bool LeadershipRounds::confirm(std::uint64_t round, Id voter, std::size_t voters) {
-  if (!open_ || round != number_) return false;  // an answer that was late
+  if (!open_ || round != number_) return false;  // stale response
   yes_.insert(voter);
   if (yes_.size() <= voters / 2) return false;
   open_ = false;
   std::erase_if(reads_, [&](const Read& read) {
     if (read.round <= round) read.waiter->finish({});
-    return read.waiter->done || read.waiter.use_count() == 1;  // nobody waits any more
+    return read.waiter->done || read.waiter.use_count() == 1;  // no waiter is left
   });
   return true;
 }

@@ -16,7 +16,7 @@ constexpr int kEntriesPerIteration = 64;
 
 Task<void> RaftLogImpl::apply_loop() {
   int turn = 0;
-  co_await yield();  // the store is not to hear of anything before replay() has returned
+  co_await yield();  // do not notify the store before replay() returns
   for (;;) {
     const bool applied = co_await apply_one();
     if (applied) {
@@ -72,7 +72,7 @@ void RaftLogImpl::apply_servers(Index index) {
   members_changed();
 }
 
-// The store knows what it appended, and publishes it when it hears that it is committed.
+// The store already has the records it appended, and publishes them once they are committed.
 void RaftLogImpl::apply_own(LocalAppends::Span span) {
   SKIFF_ASSERT(span.first == applied_ + 1, "the append was already partially applied");
   for (Index i = span.first; i <= span.last; ++i) {
@@ -85,7 +85,7 @@ void RaftLogImpl::apply_own(LocalAppends::Span span) {
   change_signal_.notify_all();
 }
 
-// What this store does not know yet.
+// Applies an entry that the local store does not have yet.
 Task<Result<void>> RaftLogImpl::apply_records(Index index) {
   auto decoded = decode_records(*entries_.at(index).data, options_.encryptor.get());
   if (!decoded) co_return decoded.error();
@@ -126,7 +126,7 @@ Task<void> RaftLogImpl::flush_when_due() {
   apply_signal_.notify_all();
 }
 
-// By size; and when those for whom more was kept have caught up, or are gone.
+// Compacts when the log is too large, or when lagging followers have caught up or failed.
 void RaftLogImpl::compact_when_due() {
   if (forgetting_ || closed_) return;
   const bool much = entries_.bytes() > 2 * options_.keep_bytes + retained_for_lagging_;
@@ -137,7 +137,7 @@ void RaftLogImpl::compact_when_due() {
   tasks_.spawn("raft entries", compact_entries());
 }
 
-// What the servers that have answered lately all have.
+// Returns the highest index replicated to all recently responsive servers.
 Index RaftLogImpl::min_match_index() const {
   Index minimum = entries_.last();
   if (!leading()) return minimum;
@@ -145,7 +145,7 @@ Index RaftLogImpl::min_match_index() const {
     if (s.id == options_.id || !recently_active(s.id)) continue;
     const auto out = transfers_.to(s.id);
     const Index has = out ? out->index() : core_.matched(s.id);
-    minimum = std::min(minimum, has);  // to go on from there, the core looks at its term
+    minimum = std::min(minimum, has);  // the core needs this entry's term to continue
   }
   return minimum;
 }
@@ -155,7 +155,8 @@ unsigned RaftLogImpl::trailing_entries(Index index) {
   const Index known = min_match_index();
   const int again = peers_.repeated_snapshots(
       [this](Id id) { return transfers_.to(id) || core_.matched(id) < applied_; });
-  // Whoever lacks more than a snapshot has is better off with one, unless that is for ever so.
+  // Prefer a snapshot when a follower lags by more than its size. The limit grows with each repeat,
+  // so that the follower eventually catches up.
   const std::size_t limit = std::max(options_.lagging_retain_bytes, transfers_.size())
                             << static_cast<unsigned>(std::min(again, 3));
   const auto trail = entries_.trail(index, known, options_.keep_bytes, limit);

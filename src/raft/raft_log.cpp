@@ -73,7 +73,7 @@ Result<void> RaftLogImpl::make_reset(Entries::Loaded& loaded, Entries::Batch& ba
   return {};
 }
 
-// What is on disk, and what this start makes of it.
+// Loads the on-disk state and prepares it for this start.
 Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
   auto loading = co_await options_.entries->load();
   if (!loading) co_return loading.error();
@@ -113,7 +113,7 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
   co_return loaded;
 }
 
-// The inner log's state, and over it what is known to be committed and not in it yet.
+// Replays the inner log, overlaid with committed entries that it does not contain yet.
 Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay_inner(
     const std::function<void(Record)>& each) {
   std::map<std::string, Record> newer;
@@ -261,12 +261,12 @@ LeaderRole RaftLogImpl::leader_role() const {
   }
   const Id leader = core_.leader();
   if (leader == 0 || leader == options_.id || !leader_contact_) return LeaderRole::nobody;
-  // Who is in no list keeps a dead leader for ever.
+  // A server outside the configuration would otherwise never forget a dead leader.
   const bool recent = env_.clock->now() - *leader_contact_ < 2 * options_.election_timeout;
   return recent ? LeaderRole::elsewhere : LeaderRole::nobody;
 }
 
-// --- What the inner log knows.
+// --- Reads delegated to the inner log.
 
 Task<Result<std::vector<Record>>> RaftLogImpl::history(store::Range range, Revision after,
                                                        Revision until, std::size_t limit) {

@@ -139,7 +139,7 @@ Task<Result<void>> RaftLogImpl::promote_as_leader(Id id) {
   co_return co_await submit_servers(std::move(all));
 }
 
-// Until the server has what the leader has, or nearly (dissertation, 4.2.1).
+// Waits until the server has nearly caught up with the leader (dissertation, 4.2.1).
 Task<Result<void>> RaftLogImpl::catch_up(Id id) {
   if (core_.matched(id) == core_.last()) co_return Result<void>();
   skiff_update update;
@@ -173,7 +173,7 @@ Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
   }
   if (id == options_.id) co_return Error{Code::conflict, "the leader cannot remove itself"};
   log::info("raft", "removing server", {{"server", id}, {"address", server->address}});
-  // It will not hear of it from raft.
+  // Raft does not notify the removed server.
   const Server gone = *server;
   std::erase_if(all, [&](const Server& s) { return s.id == id; });
   const auto outcome = co_await submit_servers(std::move(all));
@@ -254,7 +254,7 @@ Task<Result<void>> RaftLogImpl::hand_over(Id to) {
       co_await log->change_signal_.wait();
     }
   };
-  // Who was to take over may have ended since, and a majority with it: then nobody ever leads.
+  // The transfer target may have stopped and broken the quorum, so that no leader is ever elected.
   auto waiting = wait(this, term);
   co_return co_await with_timeout(*env_.clock, kTransferTimeout, "leadership transfer",
                                   std::move(waiting));
@@ -266,7 +266,7 @@ Task<Result<void>> RaftLogImpl::force_new_cluster() {
     co_return Error{Code::conflict,
                     "the cluster still has a leader; remove the other servers instead"};
   }
-  // Nothing may happen in between: what is on its way to the disk first, then the core anew.
+  // Stop processing, flush pending disk writes, then restart the core.
   started_ = false;
   options_.network->receive({});
   requests_.fail_all({Code::unavailable, "this server is resetting the cluster"});

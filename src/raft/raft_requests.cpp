@@ -21,7 +21,7 @@ Error unknown(std::string_view reason) {
 
 // --- Asking.
 
-// Fails with a sentence that says when nothing was sent.
+// The error message states if the request was never sent.
 Task<Result<OpResults>> RaftLogImpl::pending_batch(FrameType type, std::string payload) {
   const auto to = find(core_.leader());
   if (leader_role() != LeaderRole::elsewhere || !to) co_return not_leader_error();
@@ -84,7 +84,7 @@ void RaftLogImpl::receive_response(std::string_view payload) {
   }
 }
 
-// --- Being asked.
+// --- Incoming requests.
 
 void RaftLogImpl::answer(FrameType type, Id to, std::uint64_t request, const OpResults& verdicts) {
   std::string body;
@@ -161,10 +161,9 @@ Task<void> RaftLogImpl::handle_read(FrameHeader header, std::uint64_t request) {
   answer(FrameType::revision, header.from, request, verdicts);
 }
 
-// --- Read index (dissertation, 6.4). The leader notes what is committed and asks the voters
-// whether they know of a later term. A majority that does not means that no other leader had been
-// elected by then; so nothing acknowledged or shown before the question is missing from what was
-// noted. The answer waits until that is applied.
+// --- Read index (dissertation, 6.4). The leader records its commit index and confirms with a
+// majority of voters that there is no later term. That index then covers every write acknowledged
+// or visible before the request. The response waits until it is applied.
 
 Task<Result<Revision>> RaftLogImpl::barrier() {
   if (leader_role() == LeaderRole::here) co_return co_await confirm_leadership();
@@ -180,7 +179,8 @@ Task<Result<Revision>> RaftLogImpl::barrier() {
 
 Task<Result<Revision>> RaftLogImpl::confirm_leadership() {
   if (leader_role() != LeaderRole::here) co_return not_leader_error();
-  // What is committed others may show already; here an append of several entries is shown as one.
+  // Other servers may already expose committed entries. Here, a multi-entry append becomes visible
+  // atomically.
   const Index committed = core_.committed();
   WaiterPtr majority;
   if (core_.voters() > 1) {

@@ -13,9 +13,9 @@ namespace {
 constexpr std::size_t kWindow = 4;  // parts that were not acknowledged yet
 constexpr std::size_t kRecordsPerRead = 1024;
 constexpr Duration kRepeat = std::chrono::seconds(1);
-constexpr int kTimeout = 15;                          // repeats without an answer
+constexpr int kTimeout = 15;                          // retries without a response
 constexpr int kFewer = 3;                             // of those once the server has everything
-constexpr Duration kGone = std::chrono::seconds(10);  // who has said nothing for so long
+constexpr Duration kGone = std::chrono::seconds(10);  // a peer silent for this long is down
 
 }  // namespace
 
@@ -25,7 +25,7 @@ bool RaftLogImpl::recently_active(Id id) const {
 
 // --- To another server.
 
-// The core asks once: from then on it waits for a snapshot to be in place.
+// The core requests a snapshot only once, then waits for its installation.
 void RaftLogImpl::start_snapshot(Id to) {
   if (closing_) return;
   const auto out = transfers_.begin(to, core_.snapshot_index());
@@ -94,7 +94,7 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing out) {
   co_return co_await wait_installed(to, out, std::move(last));
 }
 
-// That takes a large one a while. Asked with the last part, the server says that it is still at it.
+// Installing a large snapshot takes time. Resend the last part to poll the follower.
 Task<Result<void>> RaftLogImpl::wait_installed(Id to, Transfers::Outgoing out, std::string last) {
   auto wait = [](RaftLogImpl* log, Id server, OutgoingSnapshot* o) -> Task<Result<void>> {
     while (!o->stopped() && log->core_.matched(server) < o->index()) {
@@ -122,7 +122,7 @@ Task<Result<void>> RaftLogImpl::send_part(Id to, Transfers::Outgoing out, Snapsh
   return wait_acked(to, std::move(out), kWindow);
 }
 
-// Until at most so many parts are on their way. What is lost is sent again.
+// Waits until at most `at_most` parts are unacknowledged, and resends lost parts.
 Task<Result<void>> RaftLogImpl::wait_acked(Id to, Transfers::Outgoing out, std::size_t at_most) {
   int silent = 0;
   while (out->unacknowledged().size() > at_most) {
@@ -220,8 +220,8 @@ void RaftLogImpl::offer_snapshot(const FrameHeader& header) {
   if (wanted) tasks_.spawn("raft install", install(snapshot));
 }
 
-// The inner log first: should the machine stop in between, it is ahead of the entries, and what
-// they say again is skipped.
+// Update the inner log first. After a crash in between, it is ahead of the entries, and duplicates
+// are skipped.
 Task<void> RaftLogImpl::install(std::shared_ptr<IncomingSnapshot> snapshot) {
   const SnapshotMark mark = snapshot->mark();
   const store::Recovered at = snapshot->at();

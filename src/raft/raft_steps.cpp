@@ -8,14 +8,15 @@ using store::LeaderRole;
 
 namespace {
 
-// Entries of one message together; a larger one goes alone.
+// Total entry bytes per message. A larger entry is sent alone.
 constexpr std::size_t kMessageBytes = 512U << 10U;
 constexpr Duration kRetryDisk = std::chrono::seconds(1);
 constexpr int kLost = 2;
 
 }  // namespace
 
-// --- What a step asks for. `given`: the entries that it was given, from index `given_first` on.
+// --- Processing the output of a Raft step. `given` holds its input entries, starting at index
+// `given_first`.
 
 void RaftLogImpl::process_update(skiff_update& update, std::span<const Entry> given,
                                  Index given_first) {
@@ -38,7 +39,7 @@ void RaftLogImpl::process_update(skiff_update& update, std::span<const Entry> gi
   change_signal_.notify_all();
 }
 
-// What is sent from now on may tell of it, and so waits for the disk.
+// Later messages may depend on this state, so hold them until it is durable.
 void RaftLogImpl::promise(const HardState& state) { outbox_.hold_until(disk_.put_state(state)); }
 
 void RaftLogImpl::truncate(Index from) {
@@ -81,7 +82,7 @@ void RaftLogImpl::send_core(const skiff_message& message) {
   send_frame_to(FrameType::core, *to, encode_core(message, {}));
 }
 
-// In several messages when it is much, and so that a list of servers always comes first in one.
+// Splits large appends into several messages. A configuration entry always starts a message.
 void RaftLogImpl::send_append(const skiff_message& message, const Server& to) {
   skiff_message part = message;
   std::vector<Entry> entries;
@@ -122,7 +123,7 @@ void RaftLogImpl::state_changed() {
   const bool leads = leading();
   if (leads && !was_leading_) {
     term_first_ = entries_.last();
-    removed_ = false;  // whoever said so has been overruled: its entry was never committed
+    removed_ = false;  // the removal entry was never committed
     appends_.begin_leadership();
     peers_.begin_leadership();
     log::info("raft", "became Raft leader", {{"term", core_.term()}, {"index", term_first_}});
@@ -142,7 +143,7 @@ void RaftLogImpl::state_changed() {
   apply_signal_.notify_all();
 }
 
-// The end of everything that happens: timers, and whoever wants to know what changed.
+// Runs after every event: rearms timers and notifies observers.
 void RaftLogImpl::settle() {
   if (!core_.started() || closed_) return;
   arm();
@@ -150,7 +151,7 @@ void RaftLogImpl::settle() {
   told_.leader = core_.leader();
   told_.term = core_.term();
   if (told_ != before) {
-    // Whoever was asked may have done it or not, and its answer may not come any more.
+    // Pending requests have an unknown outcome and may never get a response.
     requests_.fail_all(
         {Code::unavailable, "the leader changed; it is not known whether the request was applied"});
   }
@@ -165,7 +166,7 @@ void RaftLogImpl::settle() {
 
 void RaftLogImpl::arm() {
   if (closed_ || !started_) return;
-  // Alone there is nobody to speak to or to hear from.
+  // A single-server cluster needs no heartbeats or election timeout.
   if (leading() && core_.size() == 1) return;
   const TimePoint when = core_.next_timeout();
   if (armed_ && *armed_ <= when) return;
@@ -190,7 +191,7 @@ void RaftLogImpl::tick() {
     }
     process_update(update);
   }
-  // Something got lost: ask again.
+  // A message was lost, so start a new round.
   if (rounds_.give_up(env_.clock->now(), options_.heartbeat)) next_round();
   if (retained_for_lagging_ > 0) compact_when_due();
   settle();
@@ -222,7 +223,7 @@ Task<void> RaftLogImpl::write_loop() {
 void RaftLogImpl::write_failed(const Error& error) {
   if (disk_.failed(error)) log::error("raft", "failed to write the Raft log", {{"error", error}});
   appends_.fail(0, {Code::unavailable, error.message});
-  // They stay in the log and may yet be made: nothing is decided before that is known.
+  // These entries may still be committed, so accept no writes until their outcome is known.
   if (leading()) term_first_ = entries_.last();
   if (leading() && core_.voters() > 1) {
     skiff_update update;
@@ -236,7 +237,7 @@ void RaftLogImpl::written(const DiskQueue::Write& write) {
   outbox_.written(write.number);
   disk_.written(write.number);
   const std::vector<Entry>& entries = write.batch.entries;
-  // Some may have been replaced meanwhile; what is still there is a prefix.
+  // Some entries may have been replaced; the remaining ones form a prefix.
   std::size_t left = entries.size();
   while (left > 0 && entries_.term_of(write.batch.first + left - 1) != entries[left - 1].term) {
     --left;
@@ -248,7 +249,7 @@ void RaftLogImpl::written(const DiskQueue::Write& write) {
   settle();
 }
 
-// --- What arrives.
+// --- Incoming frames.
 
 bool RaftLogImpl::accept(const FrameHeader& header) {
   const std::string who = "server " + std::to_string(header.from) + " at " + header.address;

@@ -37,9 +37,9 @@ constexpr std::string_view kConditionsAnnotation = "autoscaling.alpha.kubernetes
 
 struct MetricForm {
   std::string_view source;    // "pods"
-  std::string_view selector;  // what v1 calls metric.selector
-  std::string_view value;     // what v1 calls target.value; "" if it has none
-  std::string_view average;   // what v1 calls target.averageValue
+  std::string_view selector;  // v1 name of metric.selector
+  std::string_view value;     // v1 name of target.value; "" if none
+  std::string_view average;   // v1 name of target.averageValue
 };
 constexpr MetricForm kMetricForms[] = {
     {"resource", "", "", "targetAverageValue"},
@@ -195,7 +195,7 @@ void set_type(Value& doc, const api::Resource& resource) {
 bool served_as_stored(const api::Resource& served, const store::Item& item) {
   const std::string_view written = scan::find(item.value, {"apiVersion"});
   if (!scan::equals(written, std::string(served.group) + "/" + std::string(served.version))) {
-    return served.custom->conversion != nullptr;  // will, when the webhook has been asked
+    return served.custom->conversion != nullptr;  // true after webhook conversion
   }
   // Among several versions it may have been written by one that knows more fields.
   return item.modified > served.custom->revision &&

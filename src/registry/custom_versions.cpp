@@ -15,8 +15,8 @@ std::string api_version_of(const api::Resource& r) {
   return api::GroupVersion{std::string(r.group), std::string(r.version)}.to_string();
 }
 
-// Objects that begin or cease to match show only after they were converted, so this remembers which
-// ones the client was told are not for it. Any other it may know from a list.
+// Selectors can be evaluated only after conversion, so this tracks the objects that the client
+// knows do not match. It may know any other object from a list.
 class ConvertingWatcher final : public Watcher {
  public:
   ConvertingWatcher(Core& core, const api::ResourcePtr& served, Selection selection,

@@ -26,7 +26,7 @@ std::vector<store::Op> EventExpiry::due(store::Store& store) {
     const Entry entry = std::move(entries_.front());
     entries_.pop_front();
     const auto item = store.get(entry.key);
-    if (!item || (*item)->modified != entry.modified) continue;  // gone, or written since
+    if (!item || (*item)->modified != entry.modified) continue;  // deleted or updated
     Encoded last = reopen((*item)->value);
     store::Op op;
     op.type = store::Op::Type::erase;

@@ -16,7 +16,7 @@ void append_collection(std::string& out, std::string_view group, std::string_vie
 }  // namespace
 
 const api::Resource& stored(const api::Resource& served) {
-  // What a webhook converts is kept as it was written (custom_versions.hpp).
+  // With a conversion webhook, objects are stored as written (custom_versions.hpp).
   if (served.custom) return served.custom->conversion ? served : *served.custom->stored;
   if (served.storage_version.empty() ||
       (served.storage_group == served.group && served.storage_version == served.version)) {

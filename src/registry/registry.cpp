@@ -73,7 +73,7 @@ Task<void> write_bootstrap_later(Core* core) {
   co_await adopt_allocations(core);
 }
 
-// Events that other servers wrote are noted by nobody who is left; whoever comes to decide does.
+// A new leader takes over the expiry of Events that other servers wrote.
 Task<void> adopt_peer_events(Core* core) {
   for (;;) {
     while (core->store.leader_role() != store::LeaderRole::here) {
@@ -86,8 +86,8 @@ Task<void> adopt_peer_events(Core* core) {
   }
 }
 
-// Who wrote an Event removes it, unless that server is gone by then. What is overdue any server
-// removes: over an external datastore nobody ever comes to decide.
+// The server that wrote an Event expires it. In case it is down, any server removes overdue Events,
+// because an external datastore has no store leader to take them over.
 Task<void> adopt_overdue_events(Core* core) {
   constexpr Duration kOverdue = 5min;
   const Duration lifetime = core->options.event_ttl;

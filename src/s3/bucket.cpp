@@ -17,7 +17,7 @@ constexpr std::size_t kMebibyte = 1U << 20U;
 constexpr std::uint64_t kPart = 8 * kMebibyte;
 constexpr std::uint64_t kMaxParts = 9'000;  // the API's limit is 10,000
 constexpr Duration kRequestLimit = 5min;    // a part of 8 MiB passes at 30 KB/s
-constexpr Duration kIdleTimeout = 2min;     // of an answer that has begun
+constexpr Duration kIdleTimeout = 2min;     // while reading a response
 constexpr int kAttempts = 6;
 constexpr Duration kInitialDelay = 1s;
 constexpr std::size_t kMaxPages = 1'000;
@@ -56,7 +56,7 @@ Result<Page> parse_page(const std::string& body, const std::string& prefix) {
   return page;
 }
 
-// What `path` of an answer says; invalid when it says nothing.
+// Returns the text at `path` in an XML response. Fails with invalid if it is missing.
 Result<std::string> wanted(const std::string& body, std::string_view path) {
   std::string out;
   const XmlVisitor each = [&](std::string_view at, const std::string& text) {
@@ -76,7 +76,7 @@ Bucket::Bucket(Env env, std::string name, Settings settings)
         return o;
       }()) {}
 
-// Signed anew for each attempt: signatures are good for minutes.
+// Each attempt is signed again, because signatures expire within minutes.
 Task<Result<http::ClientRequest>> Bucket::prepare(Call call) {
   const std::function<Result<Credentials>()> read = settings_.credentials;
   SKIFF_CO_TRY(const Credentials who, co_await env_.blocking->run(read));
@@ -108,7 +108,7 @@ Task<Result<http::ClientRequest>> Bucket::prepare(Call call) {
 Task<bool> Bucket::later(int attempt) {
   if (attempt + 1 >= kAttempts) co_return false;
   const Duration pause = kInitialDelay * (1 << attempt);
-  // Several servers that were refused together do not come back together.
+  // Add jitter, so that servers do not retry at the same time.
   const auto more = static_cast<std::uint64_t>(pause.count() / 2);
   co_await env_.clock->sleep_for(pause + Duration(env_.random->below(more)));
   co_return true;
@@ -220,7 +220,7 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
     complete.method = http::Method::post;
     complete.body = std::move(*list);
     const auto done = co_await perform(std::move(complete));
-    // It may answer 200 before it knows whether that is true.
+    // S3 can return status 200 with an error in the body.
     const bool whole = done && wanted(done->body, "CompleteMultipartUploadResult/ETag");
     if (whole) co_return Result<void>();
     const std::string what = ServiceRef{name_, key}.to_string();
@@ -266,7 +266,7 @@ Task<Result<void>> Bucket::get(std::string key, std::string file) {
     const std::uint64_t before = have;
     const auto whole = co_await receive(key, file, &have);
     if (whole && *whole) co_return Result<void>();
-    if (have > before) attempt = 0;  // it goes on, if haltingly
+    if (have > before) attempt = 0;  // progress resets the retry count
     bool again = false;
     if (whole) again = co_await later(attempt);
     if (again) continue;
@@ -278,7 +278,7 @@ Task<Result<void>> Bucket::get(std::string key, std::string file) {
   }
 }
 
-// False when it broke off and may be gone on with: `have` bytes are in the file.
+// Returns false if the download was interrupted and can resume at offset `have`.
 Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint64_t* have) {
   Call call;
   call.key = key;

@@ -63,7 +63,7 @@ class Parser {
   }
 
  private:
-  // Takes all up to and with `end`; false when it does not come.
+  // Consumes input up to and including `end`. Returns false if it is missing.
   bool skip_past(std::string_view end) {
     const std::size_t at = rest_.find(end);
     if (at == std::string_view::npos) return false;

@@ -15,7 +15,7 @@ Task<void> Scheduler::Impl::write(Batch batch) {
 }
 
 void Scheduler::Impl::settle(const Attempt& attempt, const Result<ObjectPtr>& result) {
-  if (attempt.what == Attempt::Action::note) return;  // the informer tells
+  if (attempt.what == Attempt::Action::note) return;  // the informer delivers the update
   const std::string& uid = attempt.pod->uid;
   if (attempt.what == Attempt::Action::rejection) {
     queue_.failed(uid, false, attempt.retry_on);
@@ -45,7 +45,7 @@ void Scheduler::Impl::finish_binding(const PodInfoPtr& pod, const std::string& n
   snapshot_.forget(pod->uid);
   const Code code = result.error().code;
   if (code == Code::not_found || code == Code::conflict) {
-    // Deleted meanwhile, or bound by someone else: the informer tells.
+    // The pod was deleted or bound elsewhere; the informer delivers the update.
     queue_.failed(pod->uid, code == Code::conflict);
     return;
   }
@@ -63,7 +63,7 @@ bool Scheduler::Impl::binds_individually(const ProfileState& profile, const PodI
   return by_extender || !profile.framework.binders(pod).empty();
 }
 
-// Whoever says first that it has bound the pod; else the scheduler does it.
+// Runs bind plugins until one binds the pod, falling back to the default binding.
 Task<Result<void>> Scheduler::Impl::run_bind_plugins(std::vector<BindPlugin*> binders,
                                                      PodInfoPtr pod, std::string node) {
   for (BindPlugin* binder : binders) {

@@ -103,7 +103,7 @@ Result<void> read_plugins(const Value& plugins, const std::string& path, Profile
   for (const std::string_view point : kPoints) {
     std::vector<PluginUse> rest = everywhere;
     remove(rest, plugins[point]["disabled"]);
-    // What is named for this very point comes first.
+    // Plugins enabled explicitly for this extension point come first.
     std::vector<PluginUse> uses = enabled(plugins[point]);
     for (const PluginUse& use : rest) {
       if (std::ranges::find(uses, use.name, &PluginUse::name) == uses.end()) uses.push_back(use);

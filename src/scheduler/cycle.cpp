@@ -3,7 +3,7 @@
 namespace skiff::scheduler {
 namespace {
 constexpr const char* kOtherNode = "node(s) didn't match Pod's node affinity/selector";
-constexpr std::size_t kMaxTemplates = 16;  // each hears of every pod that comes or goes
+constexpr std::size_t kMaxTemplates = 16;  // each is updated when a pod is added or removed
 }  // namespace
 
 Cycle::Cycle(const Framework& framework, const PodInfo& pod, const Snapshot& snapshot)
@@ -22,7 +22,7 @@ void Cycle::next(const PodInfo& pod) {
     state_.set(slot, nullptr);
     plugin.prepare(state_, pod, snapshot_);
   }
-  // Reasons may name what is one pod's own, such as its claim: they must not pile up.
+  // Reasons can contain pod-specific names, such as a claim's, so bound the cache.
   constexpr std::size_t kMaxRefusals = 64;
   if (rejections_.size() > kMaxRefusals) {
     rejections_.clear();
@@ -105,7 +105,7 @@ Cycle::FilterResult Cycle::with_nominated_pods(const Filters& filters, NodeInfo&
   for (const PodInfoPtr& other : promised) add(node, other);
   const FilterResult result = first_rejection(filters, node);
   for (const PodInfoPtr& other : promised) remove(node, *other);
-  // They may never come: the pod must not depend on them either.
+  // Nominated pods may never be bound, so the pod must also fit without them.
   return result != kFits || promised.empty() ? result : first_rejection(filters, node);
 }
 

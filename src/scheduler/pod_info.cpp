@@ -86,7 +86,7 @@ void collect_ports(const Value& spec, std::vector<HostPort>& out) {
   }
 }
 
-// As nodes report images.
+// Normalizes an image name to the form in the node status.
 std::string with_tag(const std::string& image) {
   const std::size_t slash = image.rfind('/');
   const std::size_t colon = image.rfind(':');

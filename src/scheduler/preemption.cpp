@@ -21,7 +21,7 @@ bool more_important(const PodInfoPtr& a, const PodInfoPtr& b) {
 
 }  // namespace
 
-// Who would have to leave one node.
+// The preemption victims on one node.
 struct Eviction {
   NodeInfo* node = nullptr;
   Status verdict = {};  // a refusal: the pod would not fit without any of them either
@@ -87,7 +87,7 @@ class DryRun {
     Eviction out{&node_, cycle_.filter(node_)};
     if (out.verdict.fits) {
       std::sort(staying_.begin(), staying_.end(), more_important);
-      // Those whose leaving would break a budget are the first that may stay.
+      // First try to reprieve pods whose eviction would violate a PDB.
       const std::int64_t violations = reprieve(take_violating(staying_, budgets), out.victims);
       reprieve(staying_, out.victims);
       out.weigh(violations);
@@ -142,7 +142,7 @@ Candidates find_candidates(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
   bool within_budgets = false;
   for (std::size_t i = 0; i < crowded.size(); ++i) {
     NodeInfo& node = *crowded[(tie_breaker + i) % crowded.size()];
-    // What a budget allows changes with pods on other nodes.
+    // PDB allowances depend on pods on other nodes, so cached results cannot be used.
     auto* kept = budgets.empty() ? cycle.eviction(node) : nullptr;
     std::shared_ptr<const Eviction> way = kept != nullptr ? *kept : nullptr;
     if (!way) {

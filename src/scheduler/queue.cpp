@@ -117,7 +117,7 @@ void SchedulingQueue::failed(const std::string& uid, bool retry, Changes retry_o
   constexpr int kMaxDoublings = 20;
   const int doublings = std::min(e.attempts++, kMaxDoublings);
   e.ready_at = env_.clock->now() + std::min(initial_backoff_ * (1 << doublings), max_backoff_);
-  // Nobody knows what would help: anything may.
+  // Without a hint, retry on any cluster event.
   if (retry_on == 0) retry_on = change::any;
   if (retry || e.woken || missed_event(e, retry_on)) {
     back_off(e);

@@ -9,7 +9,7 @@ bool Scheduler::Impl::uses_extenders(const PodInfo& pod) const {
   return std::ranges::any_of(extenders_, [&](const auto& e) { return e->is_interested(pod); });
 }
 
-// The cluster goes on while extenders think: nodes are kept by name, and looked at again after.
+// Nodes can change during extender calls, so they are tracked by name and rechecked afterwards.
 Task<Result<Placement>> Scheduler::Impl::schedule_with_extenders(ProfileState* profile,
                                                                  PodInfoPtr pod) {
   const std::uint64_t tie_breaker = env_.random->next();
@@ -73,7 +73,7 @@ Task<Result<Placement>> Scheduler::Impl::preempt_with_extenders(ProfileState* pr
   co_return none;
 }
 
-// Says what is to be written about a pod that was placed, or was not.
+// Adds the writes for a successful or failed scheduling attempt to `batch`.
 void Scheduler::Impl::decide(ProfileState& profile, const PodInfoPtr& pod, Placement placement,
                              Batch& batch) {
   if (placement.node != nullptr) {
@@ -95,7 +95,7 @@ void Scheduler::Impl::decide(ProfileState& profile, const PodInfoPtr& pod, Place
   }
   std::string message = placement.message;
   const std::string nominated = preempt(profile, pod, placement, message, batch);
-  // It waits for those who were told to go, whatever else would help.
+  // A nominated pod also waits for its victims to be deleted.
   if (!nominated.empty()) placement.retry_on |= change::pod_deleted;
   profile.events->event(*pod->object, "Warning", "FailedScheduling", message);
   if (marked_unschedulable(*pod, message, nominated)) {
@@ -106,7 +106,7 @@ void Scheduler::Impl::decide(ProfileState& profile, const PodInfoPtr& pod, Place
             {Attempt::Action::rejection, pod, "", placement.retry_on});
 }
 
-// Claims that wait for their first pod hear where it will run; the pod follows when they are bound.
+// Sets the selected node on WaitForFirstConsumer PVCs. The pod is bound after they are.
 bool Scheduler::Impl::set_selected_node(const PodInfoPtr& pod, const std::string& node,
                                         Batch& batch) {
   if (pod->claims.empty()) return false;
@@ -153,7 +153,7 @@ std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& po
     profile.events->event(*victim->object, "Normal", "Preempted",
                           "Preempted by pod " + pod->uid + " on node " + node);
   }
-  // Whoever less important waited for this node looks for another.
+  // Clear the nominations of lower-priority pods on this node.
   const std::vector<PodInfoPtr> others = room.node->nominated;
   for (const PodInfoPtr& other : others) {
     if (other->priority >= pod->priority) continue;
@@ -165,7 +165,7 @@ std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& po
   return node;
 }
 
-// Pods were told to go for this one, and have not gone yet.
+// Returns true if the pod's preemption victims are still terminating.
 bool Scheduler::Impl::waits_for_victims(const PodInfo& pod) const {
   const NodeInfo* node = pod.nominated_node.empty() ? nullptr : snapshot_.find(pod.nominated_node);
   return node != nullptr &&

@@ -17,7 +17,7 @@ namespace resources = client::resources;
 constexpr Duration kMaxTimeSlice = std::chrono::milliseconds(5);  // requests wait for it
 constexpr const char* kPodsByResourceClaim = "scheduler: device claim";
 
-// What an update of a Node changed that pods may wait for. Heartbeats change nothing.
+// Returns the changes to a Node that may make pods schedulable. Ignores heartbeats.
 Changes changes_of(const api::Object& old, const api::Object& now) {
   Changes out = 0;
   if (old.labels() != now.labels()) out |= change::node_labels;
@@ -34,7 +34,7 @@ bool is_placed(const ObjectPtr& pod) {
   return pod && !(*pod)["spec"]["nodeName"].as_string().empty();
 }
 
-// What only an extender counts must not be missed on the node.
+// Excludes extender-managed resources from the node fit check.
 void leave_to_extenders(const std::vector<ExtenderOptions>& extenders, Profile& profile) {
   for (const ExtenderOptions& extender : extenders) {
     for (const std::string& name : extender.ignored_resources) {
@@ -152,7 +152,7 @@ void Scheduler::Impl::on_claim(const std::string& ns, const std::string& claim) 
   });
 }
 
-// Without any claim: what drivers offer has changed.
+// Two null arguments mean that the available devices changed.
 void Scheduler::Impl::on_resource_claim(const ObjectPtr& old, const ObjectPtr& now) {
   if (!old && !now) {
     std::set<std::string, std::less<>> claimable;
@@ -289,7 +289,7 @@ Result<Explanation> Scheduler::Impl::explain(const api::NamespacedName& key) {
   if (profile == nullptr) {
     return Error{Code::not_found, "the pod uses another scheduler, " + out.scheduler};
   }
-  // As if it were not there yet.
+  // Evaluate the pod as if it were unscheduled.
   Value root = object->root();
   root.member("spec").erase("nodeName");
   const PodInfo pod(api::Object::make(std::move(root)));

@@ -161,7 +161,7 @@ void Storage::add_csi_volumes(const PodInfo& pod, std::set<CsiVolume>& out) cons
       if (csi.is_object()) out.insert({csi["driver"].as_string(), csi["volumeHandle"].as_string()});
       continue;
     }
-    // Not made yet: it will be one more of the driver that makes it.
+    // An unprovisioned volume counts against its provisioner's limit.
     const ObjectPtr made_by = classes_.get("", (*claim)["spec"]["storageClassName"].as_string());
     if (made_by) out.insert({(*made_by)["provisioner"].as_string(), claim->key().to_string()});
   }

@@ -22,7 +22,7 @@ constexpr const char* kCreatedAtStart = "skiff.io/simulated-at-start";  // a lab
 constexpr std::size_t kBatch = 512;
 constexpr Duration kRetryDelay = 1s;
 
-// What the largest common machines have; whoever wants others applies Nodes of his own.
+// The size of a large server. Users can apply their own Node objects for other sizes.
 Value default_resources() {
   return Value::object(
       {{"cpu", "32"}, {"memory", "256Gi"}, {"ephemeral-storage", "1Ti"}, {"pods", "110"}});
@@ -42,7 +42,7 @@ Value conditions(const std::string& now) {
   return out;
 }
 
-// Adds to a node's status what it lacks to be used.
+// Fills in the status fields that make a node schedulable.
 Value complete_status(const Value& status, const std::string& now) {
   Value out = status.is_null() ? Value::object() : status;
   if (out["capacity"].empty()) out.set("capacity", default_resources());
@@ -126,7 +126,7 @@ struct Nodes::State {
     more.notify_all();
   }
 
-  // The write for a step whose time has come; nothing when it is out of date.
+  // Returns the write for a due step, or nullopt if the step is stale.
   std::optional<Write> carry_out(const Due& next) {
     const ObjectPtr pod = pods.get(next.pod);
     if (!pod || pod->resource_version() != next.revision) return std::nullopt;
@@ -172,7 +172,7 @@ struct Nodes::State {
     }
   }
 
-  // Nodes that nobody spoke for until now.
+  // Initializes nodes that have not been simulated yet.
   Task<void> wake_nodes() {
     std::vector<Write> writes;
     const std::string now = format_time(env.clock->wall());
@@ -212,7 +212,7 @@ struct Nodes::State {
     }
   }
 
-  // The nodes that the options ask for, and no others of an earlier start.
+  // Creates the configured nodes and deletes extra ones from earlier runs.
   Task<void> reconcile_count() {
     co_await nodes.wait_synced();
     std::vector<Write> writes;

@@ -102,7 +102,7 @@ Value containers(const api::Object& pod, const Value& state, bool ready, std::in
   return out;
 }
 
-// What stays the same from step to step, with the new phase and containers.
+// Builds a status from the constant fields, the new phase and the container statuses.
 Value status_with(const api::Object& pod, const char* phase, Value container_statuses, bool ready,
                   const std::string& now) {
   Value out = Value::object({{"phase", phase}});
@@ -164,7 +164,7 @@ Duration back_off(std::int64_t restarted) {
   return std::min(out, kMaxBackOff);
 }
 
-// What is left of `span` since `begin`.
+// Returns the time remaining in `span`, which started at `begin`.
 Duration left_of(Duration span, const Value& begin, WallTime now) {
   const auto since = parse_time(begin.as_string());
   const Duration passed = since ? Duration(now - *since) : Duration::zero();
@@ -184,7 +184,8 @@ std::optional<Step> end_of_run(const api::Object& pod, const Rule& rule, const V
   return Step{after, false, over(pod, code, text_of(now, after))};
 }
 
-// Its app ends when it is told to. Who tracks finished pods must see how it ended.
+// Simulated containers exit on request. Controllers that track finished pods must see the final
+// status.
 Step end_of_deleted(const api::Object& pod, WallTime now) {
   const bool watched = !pod.metadata()["finalizers"].empty();
   if (!watched || api::is_pod_terminal(pod.root())) return {Duration::zero(), true, {}};

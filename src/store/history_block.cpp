@@ -23,7 +23,7 @@ bool get_signed(std::string_view& in, std::int64_t& out) {
   return true;
 }
 
-// Whatever the bytes say: no overflow that the language does not know.
+// Wrapping addition, so that corrupt input cannot cause undefined behavior.
 std::int64_t add(std::int64_t a, std::int64_t b) {
   return static_cast<std::int64_t>(static_cast<std::uint64_t>(a) + static_cast<std::uint64_t>(b));
 }

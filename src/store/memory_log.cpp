@@ -50,7 +50,7 @@ class Pages final : public StateReader {
 
 }  // namespace
 
-// What serves a log that finds a key's version at any revision without a search.
+// Default implementation, for logs that can look up a key at any revision directly.
 
 std::unique_ptr<StateReader> Log::read_state(Range range, Revision at) {
   return std::make_unique<Pages>(*this, std::move(range), at);
@@ -68,7 +68,7 @@ Task<Result<std::vector<Record>>> Log::superseded_by(std::vector<Record> records
   co_return out;
 }
 
-// What a log of one server answers to what only shared ones are asked.
+// Single-server defaults for the methods that only shared logs implement.
 
 Task<std::vector<Result<Revision>>> Log::forward(std::vector<Op> ops) {
   const Result<Revision> rejection =

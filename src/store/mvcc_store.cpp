@@ -64,7 +64,7 @@ MvccStore::~MvccStore() {
 Task<Result<void>> MvccStore::replay() {
   log_->attach(from_log_);
   const int generation = generation_;
-  // A state that arrives meanwhile makes the rest of the replay old.
+  // A snapshot installed during replay makes the remaining records obsolete.
   auto each = [this, generation](Record record) {
     if (generation_ == generation) place(std::move(record));
   };
@@ -159,7 +159,7 @@ const Slot* MvccStore::newest(std::string_view key) const {
   return index_.find(key);
 }
 
-// What the Op supersedes (null or erased: nothing), or why it is refused.
+// Returns the slot that the Op supersedes (null or erased if none), or the reason for rejection.
 Result<const Slot*> MvccStore::verdict(const Op& op) const {
   const auto quoted = [&] { return "\"" + op.key + "\""; };
   if (op.value.size() > options_.max_value_bytes) {
@@ -271,8 +271,8 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
   }
   waiting_bytes_ += batch->bytes - had_bytes;
   if (batch->records->size() == had) {
-    // A refusal must not tell of what may still fail, and the refused will read again at once: they
-    // wait for what stood in their way.
+    // A rejection must not expose an uncommitted write, and the caller will reread immediately, so
+    // wait for the conflicting write.
     if (refused_by == 0) co_return co_await confirm(std::move(ops), std::move(verdicts));
     if (in_flight_ && refused_by <= in_flight_->records->back().item->modified) batch = in_flight_;
   } else if (!writing_) {
@@ -288,8 +288,8 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {
   co_return verdicts;
 }
 
-// All was refused, for what is published here. With several servers that may be old news: another
-// may decide by now. So a refusal is told once nothing newer is known to those who would know.
+// All operations were rejected against local state, which is stale if another server has become the
+// leader. Report the rejections only after confirming that the state is current.
 Task<std::vector<Result<ItemPtr>>> MvccStore::confirm(std::vector<Op> ops,
                                                       std::vector<Result<ItemPtr>> verdicts) {
   const Revision known = last_assigned_;
@@ -301,7 +301,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::confirm(std::vector<Op> ops,
 }
 
 Task<void> MvccStore::write_batches() {
-  co_await yield();  // whoever is ready in this turn shares the first append
+  co_await yield();  // batch the writers of this loop iteration
   while (gathering_ && !gathering_->records->empty()) {
     const std::shared_ptr<Batch> batch = std::exchange(gathering_, nullptr);
     in_flight_ = batch;
@@ -332,7 +332,7 @@ void MvccStore::fail(Batch& batch, const Error& error) {
   metrics_.failures.add();
   pending_.clear();
   finish(batch, notified);
-  // What has gathered meanwhile was checked against what is now undone.
+  // The next batch was validated against state that is now rolled back.
   if (const auto later = std::exchange(gathering_, nullptr)) finish(*later, notified);
 }
 
@@ -346,7 +346,7 @@ void MvccStore::finish(Batch& batch, std::optional<Error> error) {
 void MvccStore::publish(const std::vector<Record>& records) {
   std::size_t published = 0;
   for (const Record& record : records) {
-    if (record.item->modified <= revision_) continue;  // it came on two ways
+    if (record.item->modified <= revision_) continue;  // duplicate delivery
     const auto it = pending_.find(record.item->key);
     if (it != pending_.end() && it->second.item == record.item) pending_.erase(it);
     apply(record);

@@ -9,8 +9,7 @@ namespace {
 // Changes forgotten, scanned or put back in one turn of the loop: well under a millisecond.
 constexpr std::size_t kSlice = 1024;
 
-// Records looked at in one turn, and asked of the log at once: it looks through all of the past for
-// each page.
+// Records per loop iteration, and per log request. The log scans all history for each page.
 constexpr std::size_t kPage = 512;
 constexpr std::size_t kHistoryPage = 8192;
 
@@ -42,8 +41,8 @@ Task<Result<Page>> MvccStore::range_at(Range range, std::size_t limit, Revision 
   co_return page;
 }
 
-// Where the window ends may move while the log is asked: what was asked of the log ends where the
-// window began then, and the next step looks again.
+// The window can move during a log read. Each read ends at the window's start at that time, and the
+// next step checks again.
 Task<Result<std::vector<Record>>> MvccStore::history(Range range, Revision after, Revision until,
                                                      std::size_t limit) {
   if (after < compacted()) co_return too_old(after, compacted());
@@ -113,7 +112,7 @@ Task<bool> MvccStore::load_back_to(Revision target) {
   if (!co_await read_past(target, from, &records)) co_return false;
   std::vector<Change> changes;
   if (!co_await link_history(std::move(records), &changes)) co_return false;
-  // From the newest to the oldest: what is in place is whole at any time.
+  // Load from newest to oldest, so that the window is always contiguous.
   Revision expected = from;
   while (generation_ == generation && window_ == expected && !closed_) {
     for (std::size_t n = 0; n < kSlice && !changes.empty(); ++n) {
@@ -167,7 +166,7 @@ Task<Result<void>> MvccStore::find_replaced(std::span<const Record> records,
   co_return Result<void>();
 }
 
-// Tells each record what it replaced.
+// Links each record to its previous version.
 Task<bool> MvccStore::link_history(std::vector<Record> records, std::vector<Change>* out) {
   Replaced before;
   {
@@ -192,7 +191,7 @@ Task<bool> MvccStore::link_history(std::vector<Record> records, std::vector<Chan
     } else if (const auto old = before.find(record.item->key); old != before.end()) {
       change.replaced = Slot{old->second, false};
     }
-    // One copy in memory of what is still the newest.
+    // Share the item with the index if it is still the latest version.
     const Slot* now = index_.find(record.item->key);
     const bool same = now != nullptr && now->item->modified == record.item->modified;
     if (same) {
@@ -214,7 +213,7 @@ Task<bool> MvccStore::link_history(std::vector<Record> records, std::vector<Chan
 
 void MvccStore::install(Change change) {
   if (change.erase) {
-    // Replay knows nothing of keys that are gone: reads at older revisions begin at this slot.
+    // Replay omits deleted keys, so add a slot for reads at older revisions.
     const Slot* slot = index_.find(change.item->key);
     if (slot == nullptr) {
       index_.replace(Slot{change.item, true});
@@ -259,7 +258,7 @@ void MvccStore::drop_front() {
   history_.pop_front();
 }
 
-// What the past may take: in a large store more happens in the same time.
+// The history window's memory limit. It grows with the store, because large stores change faster.
 std::size_t MvccStore::window_bound() const {
   return options_.history_bytes == 0 ? 0 : std::max(options_.history_bytes, live_bytes_ / 4);
 }

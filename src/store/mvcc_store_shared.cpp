@@ -20,7 +20,7 @@ class Counted {
   std::size_t bytes_;
 };
 
-// A refusal tells of a state that the caller will want to read.
+// These errors imply a state that the caller is likely to read next.
 bool depends_on_state(const Error& error) {
   return error.code == Code::conflict || error.code == Code::already_exists ||
          error.code == Code::not_found;
@@ -69,7 +69,7 @@ void MvccStore::leader_moved() {
   if (log_->leader_role() != LeaderRole::here) give_up();
   settled_signal_.notify_all();
   leader_signal_.notify_all();
-  // Who waits for a revision to show waits in vain when there is no connection.
+  // Wake revision waiters, which cannot make progress without a connection.
   for (const auto& [revision, signal] : until_) signal->notify_all();
 }
 
@@ -138,7 +138,7 @@ Task<std::vector<Result<ItemPtr>>> MvccStore::forward(std::vector<Op> ops) {
     if (v) needed = std::max(needed, *v);
     if (!v && depends_on_state(v.error())) refused = true;
   }
-  std::optional<Error> behind;  // this server cannot show what a refusal was about
+  std::optional<Error> behind;  // set if this server lags behind the state that caused a rejection
   if (refused) {
     const auto newest = co_await log_->barrier();
     if (newest) needed = std::max(needed, *newest);
@@ -167,7 +167,7 @@ Task<Result<ItemPtr>> MvccStore::find_version(std::string key, Revision revision
   if (i < history_.size() && history_[i].revision() == revision) co_return history_[i].item;
   const Slot* slot = index_.find(key);
   if (slot != nullptr && slot->item->modified == revision) co_return slot->item;
-  // It came with a whole state, or very much has happened since.
+  // The version is not in the window: it arrived in a snapshot or was already trimmed.
   Range alone = Range::key(key);
   const auto records = co_await log_->history(std::move(alone), revision - 1, revision, 1);
   if (records && !records->empty()) co_return records->front().item;

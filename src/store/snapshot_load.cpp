@@ -81,7 +81,7 @@ class Reader {
     if (!read(bytes, kSnapshotBlockHead)) return cut();
     const BlockHead block = decode_block_head(bytes);
     if (block.length > kSnapshotBlock) return corrupt_error("oversized block");
-    // In pieces: a length that lies about a short file must not cost its memory.
+    // Read in chunks, so that a corrupt length cannot cause a huge allocation.
     body_.clear();
     while (body_.size() < block.length) {
       std::string piece;

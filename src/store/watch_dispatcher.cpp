@@ -5,7 +5,7 @@
 namespace skiff::store {
 namespace {
 
-// Changes that one look at the history may cost the loop.
+// Maximum history changes processed in one step.
 constexpr std::size_t kCatchUpStep = 4096;
 
 bool has(const Attributes& attributes, const std::pair<std::string, std::string>& wanted) {
@@ -193,7 +193,7 @@ void WatchDispatcher::fail(Watcher& watcher, Error error) {
   failed_.push_back(&watcher);  // its group is being walked: it leaves in settle()
 }
 
-// What it was not given yet it never will be: nobody may be told that it got further.
+// Undelivered events are dropped, so the reported progress must not advance past them.
 void WatchDispatcher::finish(Watcher& watcher, Error error) {
   watcher.cursor = progress(watcher);
   watcher.over = std::move(error);

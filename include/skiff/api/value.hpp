@@ -107,7 +107,7 @@ class Value {
   bool is_object() const noexcept { return type() == Type::object; }
 
   // Reading: the fallback is returned for a value of another type. as_double() also converts
-  // integers.
+  // integers. as_string_or() also returns the fallback for "", which Go clients write for "unset".
   bool as_bool(bool fallback = false) const noexcept;
   std::int64_t as_int(std::int64_t fallback = 0) const noexcept;
   double as_double(double fallback = 0) const noexcept;

@@ -73,8 +73,8 @@ struct Options {
   std::map<std::string, std::string> reserved;
   std::int64_t log_max_bytes = 10 << 20;  // size at which a container log is rotated
   std::int64_t log_max_files = 5;
-  // Image garbage collection: above `high` percent disk usage, unused images are removed until
-  // usage falls to `low`.
+  // Image garbage collection: above image_gc_high percent disk usage, unused images are removed
+  // until usage falls to image_gc_low.
   std::int64_t image_gc_high = 85;
   std::int64_t image_gc_low = 80;
   // Hard eviction thresholds, as KubeletConfiguration's evictionHard; "" disables them.

@@ -103,8 +103,7 @@ struct RegistrySettings {
 // A registry mirror.
 struct Mirror {
   std::string url;  // "https://HOST/PATH"
-  // Repository name rewrites for this mirror: an ECMAScript regular expression and its replacement
-  // ("$1").
+  // Repository name rewrites for this mirror: an RE2 regular expression and its replacement ("$1").
   std::vector<std::pair<std::string, std::string>> rewrites;
   std::string repository(const std::string& original) const;
 };

@@ -14,7 +14,7 @@ namespace {
 constexpr std::string_view kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
 constexpr std::size_t kMaxAnnotations = 256U << 10U;  // bytes, as validation has it
 
-// Identity and bookkeeping belong to nobody.
+// Identity and system metadata fields have no manager.
 const FieldSet& unowned_fields() {
   static constexpr std::array<std::string_view, 11> kNames{"apiVersion",
                                                            "kind",
@@ -37,7 +37,7 @@ const FieldSet& unowned_fields() {
   return set;
 }
 
-// What a write changes, as seen in each version that managers wrote in.
+// The fields that a write changes, in each API version that managers use.
 class Changes {
  public:
   Changes(const FieldWrite& write, const Value& live, const Value& now)
@@ -62,7 +62,7 @@ class Changes {
     return &*s.difference;
   }
 
-  // What is new or different, for good: the last question about that version.
+  // Moves out the added and modified fields. Must be the last call for that version.
   FieldSet take(std::string_view api_version) {
     in(api_version);
     const auto seen = std::find_if(seen_.begin(), seen_.end(), [&](const VersionedObject& s) {
@@ -92,7 +92,7 @@ Manager writer(const FieldWrite& write, bool applies) {
   return out;
 }
 
-// An update: whatever changed is the writer's now and nobody else's.
+// An update makes the writer the sole owner of the fields it changed.
 void take_ownership(Manager who, std::string_view now, Changes& changes, Managers& managers) {
   std::size_t kept = 0;
   for (std::size_t i = 0; i < managers.size(); ++i) {
@@ -118,12 +118,12 @@ void take_ownership(Manager who, std::string_view now, Changes& changes, Manager
   cap_updaters(managers);
 }
 
-// Upstream reads `[]` and `[{}]` as: begin anew.
+// Upstream treats `[]` and `[{}]` as a request to reset managedFields.
 bool is_reset(const Value& given) {
   return given.is_array() && (given.empty() || (given.size() == 1 && given.items()[0].empty()));
 }
 
-// Whom a client that edits the list names; nothing when he does not, or not well.
+// Parses client-supplied managedFields. Returns nullopt if they are absent or invalid.
 std::optional<Managers> managers_given(const FieldWrite& write, const Value& given) {
   if (!write.subresource.empty() || given.is_null()) return std::nullopt;
   if (is_reset(given)) return Managers();
@@ -154,7 +154,7 @@ std::optional<std::string> track_fields(const FieldWrite& write, const Value* li
 
 namespace {
 
-// One apply, from a checked configuration to the managers that come out of it.
+// Performs one server-side apply of a validated configuration.
 class Applier {
  public:
   Applier(const FieldWrite& write, const Value& live, const Value& config, Managers managers)
@@ -164,8 +164,8 @@ class Applier {
     }
   }
 
-  // Whom it conflicts with, each with the fields in dispute. None: it went through, and document()
-  // and managers() are the outcome.
+  // Returns the conflicting managers and their fields. If there are none, document() and managers()
+  // hold the result.
   Managers run(bool force) {
     const Shape shape = Shape::of(*write_.type);
     document_ = live_;
@@ -187,7 +187,7 @@ class Applier {
     if (!conflicts.empty() && !force) return conflicts;
     for (const Manager& c : conflicts) find_manager(managers_, c)->fields.subtract(c.fields);
     std::erase_if(managers_, [](const Manager& m) { return m.fields.empty(); });
-    // As upstream has it, an apply that changes nothing leaves the time alone.
+    // As upstream, a no-op apply does not update the timestamp.
     Manager* mine = find_manager(managers_, who);
     if (mine && document_ != live_) mine->time = write_.now;
     return {};
@@ -197,8 +197,8 @@ class Applier {
   Managers& managers() { return managers_; }
 
  private:
-  // Takes what is gone from everybody, drops managers of versions that are gone, and returns what
-  // others own of what changed.
+  // Removes deleted fields from all managers, drops managers of removed versions, and returns the
+  // conflicts: changed fields that other managers own.
   Managers settle(const Manager& who) {
     Changes changes(write_, live_, document_);
     Managers conflicts;
@@ -223,7 +223,7 @@ class Applier {
     return write_.versions ? write_.versions->type(api_version) : nullptr;
   }
 
-  // Takes out of the document what this manager applied last time and nobody has now.
+  // Removes the fields that this manager applied last time and that are now unowned.
   void prune(const Manager& last) {
     const Manager& who = *find_manager(managers_, last);
     if (last.api_version == who.api_version && who.fields.contains(last.fields)) return;
@@ -242,7 +242,7 @@ class Applier {
       version = v;
     }
     pruned = in_version(pruned, version, last.api_version);
-    // What went with its container though this manager never had it, comes back with it.
+    // Restore fields that were removed with their parent although this manager never owned them.
     FieldSet gone = missing(merged, pruned, {}, shape);
     gone.intersect(was);
     pruned = merged;
@@ -260,7 +260,7 @@ class Applier {
     return out;
   }
 
-  // What `merged` has and neither `pruned` nor `owned`.
+  // Returns the fields of `merged` that are in neither `pruned` nor `owned`.
   static FieldSet missing(const Value& merged, const Value& pruned, FieldSet owned,
                           const Shape& shape) {
     FieldSet out = fields_of(merged, shape);
@@ -339,8 +339,8 @@ Result<void> check_configuration(const FieldWrite& write, const Value& config) {
   return Error{Code::internal, std::move(message)};
 }
 
-// What kubectl applied from the client's side, as far as the live object still says the same: it
-// may take this over from the manager that it wrote under.
+// Returns the fields set by client-side apply that still match the live object. kubectl may take
+// them over without a conflict.
 FieldSet applied_by_client(const FieldWrite& write, const Value& live) {
   const Result<Value> last = parse_json(live["metadata"]["annotations"][kLastApplied].as_string());
   if (!last || (*last)["apiVersion"].as_string() != write.api_version) return {};
@@ -365,7 +365,7 @@ void sort_members(Value& v) {
   }
 }
 
-// Keeps the annotation true for a kubectl that applies from the client's side again.
+// Updates the last-applied annotation, so that client-side apply keeps working.
 void refresh_last_applied(const Value& config, Value& doc) {
   Value* metadata = doc.find("metadata");
   Value* annotations = metadata ? metadata->find("annotations") : nullptr;
@@ -381,7 +381,7 @@ void refresh_last_applied(const Value& config, Value& doc) {
   if (size > kMaxAnnotations) annotations->erase(kLastApplied);
 }
 
-// Who owns what when the bookkeeping begins with an apply.
+// Returns the initial managers for the first apply to an object without managedFields.
 Managers managers_of_untracked(const FieldWrite& write, const Value& live) {
   Managers managers;
   const Value nothing = Value::object();

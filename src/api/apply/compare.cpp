@@ -13,7 +13,7 @@ const Value kZeroQuantity = "0";
 const Value kZero = 0;
 const Value kFalse = false;
 
-// What Go holds, and shows, for a field that a document leaves out; null: nothing.
+// Returns the zero value that Go serializes for an omitted field, or null if there is none.
 const Value* implied(const Field& f) {
   if (f.has_pointer) return f.always ? &kNull : nullptr;
   if (f.kind == Kind::object) return &kEmptyObject;
@@ -87,7 +87,7 @@ struct Mark {
 
 Mark differ(const Value* before, const Value* after, const Shape& shape);
 
-// Puts the mark of the place at `step` into what is said of its parent.
+// Merges the result for the child at `step` into its parent's difference.
 void note(Difference& out, Name step, Mark mark) {
   const bool removed = mark.removed || !mark.below.removed.empty();
   if (removed) out.removed.append(step, mark.removed, std::move(mark.below.removed));
@@ -131,7 +131,7 @@ void differ_in_members(const Value* before, const Value* after, const Shape& sha
   }
 }
 
-// Live documents may hold several items of one identity. They count as one thing together.
+// Live objects may contain items with duplicate keys, which are treated as one.
 Mark differ_in_item(std::span<const Item> before, std::span<const Item> after, const Shape& shape) {
   const Value* was = before.empty() ? nullptr : before.front().value;
   const Value* is = after.empty() ? nullptr : after.front().value;

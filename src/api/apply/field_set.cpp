@@ -72,7 +72,7 @@ Error malformed(std::string_view what, std::string_view step) {
   return Error{Code::bad_request, std::string(what) + ": " + std::string(step)};
 }
 
-// Keeps the nodes that `keep`, which may change them, says yes to.
+// Keeps the nodes for which `keep` returns true. `keep` may modify them.
 template <class Keep>
 void filter(std::vector<Node>& nodes, Keep keep) {
   std::size_t kept = 0;
@@ -92,7 +92,7 @@ void append_text(std::string& out, std::string_view text) {
   out += '"';
 }
 
-// Spells a step as we do: compact JSON with sorted keys. "" for a sort of step we do not know.
+// Canonicalizes a path element as compact JSON with sorted keys. Returns "" for unknown kinds.
 Result<Name> canonical_step(std::string_view step) {
   if (step[0] == 'f') return Name(step);
   if (std::string_view("kvi").find(step[0]) == std::string_view::npos) return Name();

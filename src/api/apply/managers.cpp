@@ -105,7 +105,7 @@ void cap_updaters(Managers& managers) {
   std::sort(updaters.begin(), updaters.end(),
             [&](std::size_t a, std::size_t b) { return age(a) < age(b); });
   std::size_t left = updaters.size();
-  // The oldest of each version takes in the next ones until there are few enough.
+  // Merge entries into the oldest one of their API version until the limit is met.
   std::vector<Manager*> oldest;
   std::vector<bool> gone(managers.size());
   for (const std::size_t i : updaters) {

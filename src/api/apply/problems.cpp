@@ -7,7 +7,7 @@
 namespace skiff::api {
 namespace {
 
-// Where the check is: stack frames, made into text only when something is wrong.
+// The current field path, formatted only on error.
 struct PathFrame {
   const PathFrame* up;
   std::string_view step;

@@ -96,7 +96,7 @@ bool Shape::allows(std::string_view name) const {
   if (!schema) return false;
   const Value& others = (*schema)["additionalProperties"];
   if (keeps_unknown(*schema) || others.is_object() || others.as_bool()) return true;
-  // An object of which nothing is said is free in its form.
+  // An object without declared properties is free-form.
   return others.is_null() && (*schema)["properties"].empty();
 }
 

@@ -17,7 +17,7 @@ void collect_items(const Value& v, const Shape& shape, FieldSet& below) {
   for (std::size_t i = 0; i < items.size();) {
     std::size_t next = i + 1;
     while (next < items.size() && items[next].step == items[i].step) ++next;
-    // Several items of one identity are owned together, not in parts.
+    // Items with duplicate keys are owned atomically.
     FieldSet parts;
     if (next == i + 1) collect(*items[i].value, shape.item(), parts);
     below.append(std::move(items[i].step), true, std::move(parts));
@@ -25,7 +25,7 @@ void collect_items(const Value& v, const Shape& shape, FieldSet& below) {
   }
 }
 
-// Gathers what is in `v`; true when `v` is a leaf itself.
+// Collects the fields of `v`. Returns true if `v` is a leaf.
 bool collect(const Value& v, const Shape& shape, FieldSet& below) {
   if (v.is_null() || !shape.has_parts()) return true;
   if (shape.kind == Kind::list) {
@@ -98,7 +98,7 @@ class ListMerger {
       if (l < live_.size() && twin == ItemIndex::npos) {
         out_.push_back(*live_[l++].value);
       } else if (l < live_.size() && c < config_.size() && twin != c && is_later(twin)) {
-        ++l;  // its turn comes with the configuration's
+        ++l;  // merged later, in the configuration's order
       } else if (c < config_.size()) {
         if (l < live_.size() && (twin == c || taken_[twin])) ++l;
         take(c++);
@@ -110,7 +110,7 @@ class ListMerger {
   }
 
  private:
-  // Of the items that both lists have, another one is due first.
+  // Returns true if another item common to both lists must come first.
   bool is_later(std::size_t twin) const {
     return next_shared_ < shared_.size() && shared_[next_shared_] != twin;
   }

@@ -9,7 +9,7 @@ namespace {
 
 using Kind = Type::Kind;
 
-constexpr std::uint64_t kList = 10;  // what making one costs
+constexpr std::uint64_t kList = 10;  // construction cost
 constexpr std::uint64_t kMap = 30;
 constexpr std::uint64_t kStructure = 40;
 
@@ -88,8 +88,8 @@ class Checker {
     return bad(n, "unknown expression type");
   }
 
-  // What the schema says of a place. The first step names a variable, and all begin at `self`:
-  // upstream's estimate takes what is computed for a place of its own there, and so must this one.
+  // Returns the schema's size bounds at `path`. The first step names a variable, but the lookup
+  // always starts at `self`, even for computed values, to match upstream's estimate.
   std::optional<Range> size_at(const std::vector<std::string>& path) const {
     if (path.empty() || !root_) return std::nullopt;
     const Type* here = root_.get();
@@ -148,7 +148,7 @@ class Checker {
     return out;
   }
 
-  // What a value of type `from` has under the name; an optional one passes it on.
+  // Returns the type of a field of `from`. Selecting from an optional yields an optional.
   Result<TypePtr> field(const Node& n, const TypePtr& from) const {
     switch (from->kind) {
       case Kind::dyn:
@@ -197,7 +197,7 @@ class Checker {
     return out;
   }
 
-  // Of functions whose arguments fit several signatures with different results nothing is known.
+  // The result type is unknown if several overloads with different results match.
   Result<TypePtr> result_of(const Node& n, std::string_view function, bool method,
                             const std::vector<Part>& arguments) const {
     TypePtr result;
@@ -421,7 +421,7 @@ class Checker {
     const TypePtr keys = is_list              ? plain_type(Kind::integer)
                          : type.inner.empty() ? any
                                               : type.inner.front();
-    // Their size is that of their place; what was made here tells it only where no schema does.
+    // Element sizes come from the schema; a computed size is only the fallback.
     Part value = make_type(values, {});
     value.path = below(range.path, is_list ? "@items" : "@values");
     value.size = size_at(value.path);
@@ -436,7 +436,7 @@ class Checker {
     }
   }
 
-  // A macro stands for a loop: what it begins with, what each turn does, what it ends with.
+  // A macro expands to a loop with an initializer, a step and a result.
   Part comprehension(const Node& n, const Part& range, const std::vector<Part>& bodies) {
     const Range turns = range.measure();
     const Range body = bodies.back().cost;

@@ -84,7 +84,7 @@ const Value* unordered(const Data& list) {
   return type == "set" || type == "map" ? schema : nullptr;
 }
 
-// What tells the elements of such a list apart.
+// Returns the key that identifies a list element.
 std::string identity(const Value& schema, const Data& item) {
   const Value whole = to_json_value(item);
   std::string out;

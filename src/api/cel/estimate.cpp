@@ -16,12 +16,12 @@ Range traversal(const Range& size) { return size.times(kTraversal); }
 
 enum class Cost : std::uint8_t {
   nominal,         // 1
-  access,          // a question to the authorizer
+  access,          // an authorizer check
   text,            // once through the first argument
-  text_kept,       // and the result is as long
+  text_kept,       // the result has the same length
   text_twice,      // through it and through the result
   elements,        // once through a list, with the strings in it
-  comparison,      // as far as the shorter one goes
+  comparison,      // linear in the shorter operand
   pattern,         // a regular expression over a text
   part,            // a text in another one
   argument_text,   // once through the second argument
@@ -33,7 +33,7 @@ enum class Cost : std::uint8_t {
   format,
   list_part,     // a list is made of some elements of the first argument
   list_deep,     // of those in the lists inside it
-  list_numbers,  // of as many numbers as the argument says
+  list_numbers,  // the argument gives the length
   list_pairs,    // after each element was compared with each other
   addresses,     // two IP addresses or prefixes, of which one may have to be read
 };
@@ -163,7 +163,7 @@ Call new_list(const Range& size, double each) {
   return {size.times(each) + Range::exactly(kCall), size};
 }
 
-// Numbers written into the expression; others are as bad as they can be.
+// Returns a literal argument's value, or the worst case `otherwise`.
 std::uint64_t number_or(std::span<const Part> a, std::size_t index, std::uint64_t otherwise) {
   if (index >= a.size() || !a[index].number) return otherwise;
   return static_cast<std::uint64_t>(std::max<std::int64_t>(*a[index].number, 0));

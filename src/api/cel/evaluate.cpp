@@ -286,7 +286,7 @@ class Evaluator {
     return make_map(std::move(out));
   }
 
-  // One side that decides makes up for the other's failure.
+  // An operand that determines the result suppresses an error in the other.
   Result<Data> logic(const Node& n, bool decisive) {
     const auto left = run(*n.children[0]);
     if (!left && left.error().code == Code::too_large) return left;
@@ -338,7 +338,7 @@ class Evaluator {
     const bool exists = n.text == "exists";
     std::size_t count = 0;
     bool decided = false;
-    std::optional<Error> failure;  // forgiven when another element decides
+    std::optional<Error> failure;  // ignored if another element determines the result
     SKIFF_CHECK(for_each(n, range, [&](const Entry&) -> Result<bool> {
       const auto value = evaluate_bool(body);
       if (!value) {

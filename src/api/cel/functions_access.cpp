@@ -7,7 +7,7 @@ namespace {
 
 using Arguments = std::span<const Data>;
 
-// The question so far, with one more word in it.
+// Returns the authorizer check with one more attribute set.
 template <const char* part>
 Result<Data> with(Scope&, Arguments a) {
   const Opaque* requested = opaque_of(a[0], Opaque::Kind::authorizer);
@@ -41,7 +41,7 @@ Result<Data> check_access(Scope& scope, Arguments a) {
   const Opaque* requested = opaque_of(a[0], Opaque::Kind::authorizer);
   const auto* verb = a[1].get<std::string>();
   if (!requested || !verb || !scope.bindings.authorizer) return no_overload();
-  // Upstream counts a question to the authorizer as much as 350,000 steps.
+  // Upstream charges a cost of 350,000 per authorizer check.
   constexpr std::size_t kQuestion = 350'000;
   if (!scope.charge_cost(kQuestion)) return cost_limit_error();
   const auto part = [&](const char* name) {

@@ -51,7 +51,7 @@ Result<Data> sum(Scope& scope, Arguments a) {
   return total ? *total : Data(std::int64_t{0});
 }
 
-// Of a list, or of several arguments.
+// Accepts a list or multiple arguments.
 template <bool greatest>
 Result<Data> min_or_max(Scope& scope, Arguments a) {
   std::vector<Data> items =
@@ -120,7 +120,7 @@ Result<Data> end_of(Scope&, Arguments a) {
   return make_optional(std::move(last ? items.back() : items.front()));
 }
 
-// What is there of a list of optional values.
+// Returns the present values of a list of optionals.
 Result<Data> unwrap(Scope& scope, Arguments a) {
   if (!is_list(a[0])) return no_overload();
   std::vector<Data> out;

@@ -123,7 +123,7 @@ int compare_versions(const Version& a, const Version& b) {
   return compare_stages(a.stage, b.stage);
 }
 
-// "v1.02" is 1.2.0 to whoever asks for it to be read so.
+// Normalizes a version: "v1.02" becomes 1.2.0.
 std::string normalized(std::string_view text) {
   if (text.starts_with('v')) text.remove_prefix(1);
   const std::size_t end = std::min(text.find_first_of("-+"), text.size());
@@ -201,7 +201,7 @@ std::optional<Address> parse_address(const std::string& text) {
     out.size = 4;
   } else if (inet_pton(AF_INET6, text.c_str(), out.bytes) == 1) {
     out.size = 16;
-    // Addresses of one family in the clothes of the other are refused.
+    // Reject IPv4-mapped IPv6 addresses.
     static constexpr unsigned char kMapped[12] = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
     if (std::memcmp(out.bytes, kMapped, sizeof kMapped) == 0) return std::nullopt;
   } else {

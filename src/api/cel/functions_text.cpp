@@ -375,7 +375,7 @@ Result<Data> format_named(Scope&, Arguments a) {
   return Data(Optional{});
 }
 
-// Nothing when the text is well formed, else what is wrong with it.
+// Returns the validation errors, or an empty optional if the string is valid.
 Result<Data> validate(Scope&, Arguments a) {
   const Opaque* format = opaque_of(a[0], Opaque::Kind::format);
   const Text s = a[1].get<std::string>();
@@ -383,7 +383,7 @@ Result<Data> validate(Scope&, Arguments a) {
   for (const NamedFormat& f : kFormats) {
     if (f.name != format->text) continue;
     std::string text = *s;
-    // Generated names go on after a dash.
+    // A generateName prefix may end with a dash.
     if (f.name.ends_with("Prefix") && text.ends_with('-')) text.back() = 'a';
     const ErrorMessages wrong = f.check(text);
     if (wrong.empty()) return Data(Optional{});
@@ -393,7 +393,7 @@ Result<Data> validate(Scope&, Arguments a) {
   return no_overload();
 }
 
-// As a literal of the language would say it.
+// Formats a string as a CEL literal.
 Result<Data> quote(Scope& scope, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();

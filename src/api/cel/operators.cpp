@@ -271,8 +271,7 @@ std::optional<std::chrono::seconds> offset_in(const std::string& zone, WallTime 
   return minus ? -offset : offset;
 }
 
-// Of a timestamp a part of its date or time in UTC or in a time zone; of a duration its whole
-// length in that unit.
+// Returns a timestamp's component (in UTC or a time zone), or a duration's total in that unit.
 template <TimeField part>
 Result<Data> time_part(Scope&, Arguments a) {
   using namespace std::chrono;

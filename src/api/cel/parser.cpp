@@ -52,7 +52,7 @@ class Parser {
  private:
   using Type = Node::Type;
 
-  // Counts the levels of recursion, which the text decides.
+  // Tracks the recursion depth, which the input controls.
   class Level {
    public:
     explicit Level(int& depth) : depth_(depth) { ++depth_; }
@@ -202,7 +202,7 @@ class Parser {
     }
   }
 
-  // The words of a.b.c, when `node` is nothing else: functions such as math.greatest(x) have them.
+  // Returns "a.b.c" if `node` is a plain qualified name, as in math.greatest(x).
   static std::string path_of(const Node& node) {
     if (node.type == Type::name) return node.text;
     if (node.type != Type::select || node.optional) return {};
@@ -260,7 +260,7 @@ class Parser {
     return NodePtr(std::move(node));
   }
 
-  // Null when this is no macro. Stands behind the opening parenthesis.
+  // Returns null if this is not a macro. Called after the opening parenthesis.
   Result<NodePtr> macro_call(const NodePtr& range, const std::string& name, std::size_t at) {
     std::vector<std::string> names;
     std::size_t ahead = at_;

@@ -165,7 +165,7 @@ constexpr Row kSignaturesTable[] = {
     {"getQuery", "url.() map(string, list(string))"},
     {"format.named", "(string) optional(format)"},
     {"validate", "format.(string) optional(list(string))"},
-    // Whom the authorizer answers about
+    // Authorizer library
     {"path", "authorizer.(string) pathcheck"},
     {"group", "authorizer.(string) groupcheck"},
     {"serviceAccount", "authorizer.(string, string) authorizer"},
@@ -185,7 +185,7 @@ constexpr Row kSignaturesTable[] = {
 struct Named {
   std::string_view word;
   Kind kind;
-  std::string_view name = "";  // of a library's thing
+  std::string_view name = "";  // name of an opaque type
 };
 
 constexpr Named kWords[] = {
@@ -217,7 +217,7 @@ constexpr Named kWords[] = {
     {"decision", Kind::object, "kubernetes.authorization.Decision"},
 };
 
-// Reads the rows above: they are ours, so that anything unexpected is a broken table.
+// Parses the table above. Any syntax error is a programming error.
 class Reader {
  public:
   Reader(std::string_view text, std::string_view each) : rest_(text), each_(each) {}

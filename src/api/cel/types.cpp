@@ -12,7 +12,7 @@ namespace {
 
 using Kind = Type::Kind;
 
-// What a request can hold decides how large things without a limit may be.
+// The request size limit bounds values that have no explicit maximum.
 constexpr std::uint64_t kRequest = 3 * 1024 * 1024;
 constexpr std::uint64_t kTime = 32;  // the longest durations and dates with time, quoted
 constexpr std::uint64_t kDate = 12;
@@ -67,7 +67,7 @@ TypePtr map_type(const Value& schema) {
   return out;
 }
 
-// Kind, apiVersion and the name are there whatever the schema says.
+// kind, apiVersion and the name are accessible regardless of the schema.
 void add_header(Type& object) {
   const TypePtr text = measured(Kind::string, kRequest - 2, 2);
   object.fields.emplace("kind", text);
@@ -156,7 +156,7 @@ Kind kind_of(api::Kind kind) {
 
 TypePtr element_type(const Field& f, api::Kind kind);
 
-// Made once. Where a type contains itself (JSON schemas do), the inner one is anything.
+// Cached. In recursive types, such as JSON schemas, the inner reference is dyn.
 TypePtr struct_type(const api::Type& type) {
   static thread_local std::unordered_map<const api::Type*, TypePtr> known;
   if (const auto at = known.find(&type); at != known.end()) return at->second;

@@ -17,7 +17,7 @@ namespace {
 constexpr std::size_t kTypicalFields = 64;  // larger structs (custom resources) need an allocation
 constexpr std::size_t kMaxUnknown = 100;    // reported, as upstream
 
-// Where the decoder is: a chain of stack frames, made into text only when something is wrong.
+// The current field path, formatted only on error.
 struct PathFrame {
   const PathFrame* up = nullptr;
   std::string_view name;     // field or map key
@@ -88,7 +88,7 @@ bool by_name(const Member& a, const Member& b) {
   return static_cast<std::string_view>(a.name) < static_cast<std::string_view>(b.name);
 }
 
-// Nothing in it: what Go leaves out of a field marked omitempty.
+// Returns true for values that Go's omitempty drops.
 bool is_empty(Kind kind, const Value& v) {
   switch (kind) {
     case Kind::string:
@@ -110,7 +110,7 @@ bool is_empty(Kind kind, const Value& v) {
 
 Value zero(Kind kind, const Type* type);
 
-// What Go encodes for an absent field; null: nothing.
+// Returns Go's encoding of an unset field, or null if Go omits it.
 Value absent(const Field& f) {
   if (f.has_pointer) return {};
   if (f.kind == Kind::object || f.kind == Kind::quantity || f.kind == Kind::int_or_string ||
@@ -144,8 +144,7 @@ Value zero(Kind kind, const Type* type) {
   }
 }
 
-// What upstream's converter says of a value that does not fit. Source: apimachinery's
-// runtime/converter.go, which knows Go's kinds alone.
+// Formats a type mismatch like apimachinery's runtime/converter.go, in terms of Go kinds.
 std::string cannot_convert(const Value& v, Kind wanted, const std::string& go) {
   const std::string_view given = v.is_object() ? "map" : v.is_array() ? "slice" : go_type(v);
   if (wanted == Kind::map) return "cannot restore map from " + std::string(given);
@@ -297,7 +296,7 @@ class Decoder {
     return value(kind, nullptr, type, v, place);
   }
 
-  // Objects of a type where other things may stand too (JSONSchemaPropsOrArray and the like).
+  // Decodes union types, such as JSONSchemaPropsOrArray.
   Result<void> any(const Type* type, Value& v, const PathFrame* place) {
     if (!type) return {};
     if (v.is_object()) return object(*type, v, place);

@@ -78,7 +78,7 @@ class Builder {
  private:
   struct Frame {
     bool is_object;
-    std::size_t start;   // of its children in members_ or values_
+    std::size_t start;   // index of its first child in members_ or values_
     std::size_t target;  // object: the member whose value is being read
   };
 
@@ -250,7 +250,7 @@ std::string unexpected_in(std::string_view rest, std::string_view context) {
   return unexpected(rest.empty() ? " " : rest, context);
 }
 
-// What is wrong where a value should be: RapidJSON has one error for all of it.
+// Describes an invalid value. RapidJSON uses one error code for all cases.
 std::string invalid_value(std::string_view before, std::string_view rest) {
   const std::string_view begun = before.substr(before.find_last_not_of("aeflnrstu") + 1);
   for (const std::string_view word : {"true", "false", "null"}) {
@@ -262,7 +262,7 @@ std::string invalid_value(std::string_view before, std::string_view rest) {
   return unexpected(rest, "looking for beginning of value");
 }
 
-// Go's words for an error of the token at `at`; `here` is the character that was not expected.
+// Returns Go's error message for the token at `at`; `here` is the unexpected character.
 std::string explain(rapidjson::ParseErrorCode code, std::string_view text, std::size_t at,
                     std::size_t here) {
   const std::string_view rest = text.substr(here);
@@ -280,7 +280,7 @@ std::string explain(rapidjson::ParseErrorCode code, std::string_view text, std::
     case rapidjson::kParseErrorStringMissQuotationMark:
       return unexpected(rest, "in string literal");
     case rapidjson::kParseErrorStringEscapeInvalid:
-      // Also said of a control character, which should have been escaped.
+      // RapidJSON also reports this error for an unescaped control character.
       if (at == here) return unexpected(rest, "in string literal");
       return unexpected_in(rest, "in string escape code");
     case rapidjson::kParseErrorStringUnicodeEscapeInvalidHex:

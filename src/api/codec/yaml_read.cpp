@@ -17,8 +17,8 @@
 namespace skiff::api {
 namespace {
 
-// What anchors and aliases of one stream may copy, in values and 32-byte pieces of strings: ample
-// for people, and a bomb goes out at some 25 MB.
+// Limit on alias expansion per stream, in values and 32-byte string chunks. It stops a billion
+// laughs attack at about 25 MB.
 constexpr std::size_t kMaxCopied = 250'000;
 // libyaml visits every open flow collection for each token, so events are charged for their depth.
 constexpr std::size_t kFreeNesting = 24;
@@ -101,7 +101,7 @@ class Reader {
 Reader::Reader(std::string_view text, ParseLimits limits, std::vector<std::string>* duplicates)
     : limits_(limits), duplicates_(duplicates) {
   SKIFF_ENSURE(yaml_parser_initialize(&parser_) == 1, "no memory for a YAML parser");
-  if (text.empty()) text = "";  // libyaml wants a pointer even to nothing
+  if (text.empty()) text = "";  // libyaml requires a non-null pointer
   yaml_parser_set_input_string(&parser_, reinterpret_cast<const unsigned char*>(text.data()),
                                text.size());
 }
@@ -352,7 +352,7 @@ Result<void> Reader::take_merge(const yaml_event_t& event, Value v) {
   return {};
 }
 
-// What the mapping says itself wins over what it merges in (YAML merge key type, 2005).
+// Explicit keys override merged keys (YAML merge key type, 2005).
 void Reader::merge_in(Frame& frame) {
   if (frame.merges.empty()) return;
   MemberIndex members(frame.container);

@@ -13,8 +13,7 @@ constexpr std::uint16_t kAllVerbs =
 constexpr std::uint16_t kPartVerbs = kGet | kUpdate | kPatch;
 constexpr std::string_view kSchema = "openAPIV3Schema";
 
-// Everything that the resources of one definition point into. Deques, since what stands in them
-// must not move.
+// Owns the data that a CRD's resources point to. Deques keep the addresses stable.
 struct Definition {
   Value document;  // without descriptions
   ObjectPtr source;
@@ -34,7 +33,7 @@ struct Definition {
   }
 };
 
-// What decoding and checking objects needs of a schema, in exactly the memory that takes.
+// Returns a compact copy of the schema with only the parts needed for decoding and validation.
 Value without_descriptions(const Value& schema) {
   if (!schema.is_object()) return schema;
   std::vector<Member> out;
@@ -57,7 +56,7 @@ Value without_descriptions(const Value& schema) {
   return Value::object(std::move(out));
 }
 
-// What the tables point into, and nothing else: annotations may hold the whole definition again.
+// Keeps only the parts that the tables reference. Annotations may contain a full copy of the CRD.
 Value trim_definition(const Value& definition) {
   Value out = Value::object();
   Value& metadata = out.set("metadata", Value::object());

@@ -10,8 +10,7 @@
 namespace skiff::api::custom {
 namespace {
 
-// Compiled patterns of this thread. Schemas have few and use them again and again; definitions that
-// come and go do not fill the memory.
+// Per-thread cache of compiled patterns, bounded so that CRD churn cannot exhaust memory.
 constexpr std::size_t kMaxPatterns = 4096;
 
 const re2::RE2& compiled_regex(const std::string& pattern) {

@@ -13,8 +13,8 @@ namespace {
 using cel::Type;
 using cel::TypePtr;
 
-constexpr std::uint64_t kRuleLimit = 10'000'000;     // of one rule, wherever it applies
-constexpr std::uint64_t kSchemaLimit = 100'000'000;  // of all together
+constexpr std::uint64_t kRuleLimit = 10'000'000;     // total cost of one rule
+constexpr std::uint64_t kSchemaLimit = 100'000'000;  // total cost of all rules
 constexpr std::uint64_t kRequest = 3 * 1024 * 1024;
 
 std::uint64_t product(std::uint64_t a, std::uint64_t b) {
@@ -38,8 +38,8 @@ class Walk {
  public:
   explicit Walk(FieldErrors& errors) : errors_(errors) {}
 
-  // Where in the schema: how often values of it can be there (empty: no limit says so), and the
-  // first place above whose old and new values cannot be matched.
+  // A schema position: its maximum cardinality (nullopt: unbounded) and the first ancestor whose
+  // old and new values cannot be correlated.
   struct WalkFrame {
     std::optional<std::uint64_t> times = 1;
     Path unmatched;
@@ -105,7 +105,7 @@ class Walk {
 
   void rules(const Path& path, const Value& schema, const WalkFrame& place) {
     const TypePtr self = cel::type_of_schema(schema, place.root);
-    if (!self) return;  // nothing is known of such values, so nothing can be said of their rules
+    if (!self) return;  // rules on untyped values cannot be checked
     std::size_t index = 0;
     for (const Value& rule : schema["x-kubernetes-validations"].items()) {
       const Path here = at(child(path, "x-kubernetes-validations"), index++);

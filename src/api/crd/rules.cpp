@@ -37,7 +37,7 @@ class RuleWalk {
  public:
   explicit RuleWalk(FieldErrors& errors) : errors_(errors) {}
 
-  // `unchanged`: so is a list around it whose elements cannot be told apart.
+  // `unchanged`: an enclosing list with uncorrelatable elements is unchanged.
   void walk(const Value& schema, const Value& value, const Value* old, const std::string& path,
             bool unchanged) {
     if (value.is_null()) return;
@@ -79,7 +79,7 @@ class RuleWalk {
       errors_.invalid(shown(at.path), type_of(at.schema), std::move(reason));
     };
     if (!program) return broken("rule compile error: " + program.error().message);
-    // A rule about a change says nothing of what is new, unless it asks for an optional old value.
+    // Transition rules skip new values unless optionalOldSelf is set.
     const bool transition = program->uses("oldSelf"), optional = rule["optionalOldSelf"].as_bool();
     if (transition && !at.old && !optional) return;
     cel::Bindings bindings;
@@ -91,7 +91,7 @@ class RuleWalk {
     if (!verdict) return broken(evaluation_error(rule, verdict.error()));
     if (verdict->as_bool()) return;
     Cause cause = cause_of(rule, at, message_of(rule, bindings));
-    // Ratcheting (KEP-4008): what was stored before the rule came may stay as it is.
+    // Ratcheting (KEP-4008): an unchanged value may violate a newer rule.
     if (!transition && (at.unchanged || is_unchanged(at.schema, at.value, at.old))) {
       return errors_.warn(cause.field + ": " + cause.message);
     }

@@ -32,7 +32,7 @@ class Checker {
  public:
   explicit Checker(FieldErrors& errors) : errors_(errors) {}
 
-  // A schema that says what a field is.
+  // Checks a schema that defines a field's structure.
   void structural(const Path& path, const Value& schema, Level level, int depth) {
     if (depth > kMaxDepth) return errors_.forbidden(path, "must not be nested more than 64 deep");
     type(path, schema, level);
@@ -97,7 +97,7 @@ class Checker {
     }
   }
 
-  // What JSON schema knows and Kubernetes does not take.
+  // Rejects JSON Schema features that Kubernetes does not support.
   void features(const Path& path, const Value& schema) {
     for (const std::string_view name :
          {"id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"}) {
@@ -220,7 +220,8 @@ class Checker {
     }
   }
 
-  // kind, apiVersion and metadata are the same for every resource; little may be said of them.
+  // kind, apiVersion and metadata are the same for every resource; a schema can barely constrain
+  // them.
   void header(const Path& path, const Value& schema, Level level) {
     const Value& properties = schema["properties"];
     const Path here = child(path, "properties");
@@ -270,7 +271,7 @@ class Checker {
            choices[1]["type"].as_string() == "string";
   }
 
-  // Schemas in allOf, anyOf, oneOf and not are rules about what `structure` has said.
+  // Schemas in allOf, anyOf, oneOf and not may only constrain fields that `structure` defines.
   void alternatives(const Path& path, const Value& schema, const Value& structure,
                     const Path& structure_path, int depth) {
     if (depth > kMaxDepth) return errors_.forbidden(path, "must not be nested more than 64 deep");
@@ -337,7 +338,7 @@ class Checker {
     Value holder = Value::object({{"properties", Value::object({{"v", schema}})}});
     std::vector<std::string> unknown;
     (void)custom::decode(holder, pruned, &unknown);
-    // What metadata holds is known to the server, whatever the schema says of it.
+    // The server defines the metadata fields, regardless of the schema.
     std::erase_if(unknown,
                   [](const std::string& u) { return u.find(".metadata.") != std::string::npos; });
     if (path.find("properties[metadata]") != Path::npos) unknown.clear();
@@ -355,7 +356,7 @@ class Checker {
 void validate_custom_schema(const std::string& path, const Value& schema, FieldErrors& errors) {
   const std::size_t before = errors.causes().size();
   Checker(errors).structural(path, schema, Level::root, 0);
-  // What rules may look at is only known of a schema that has no faults.
+  // Rules can be type-checked only against a valid schema.
   if (!errors.full() && errors.causes().size() == before)
     custom::check_rule_types(path, schema, errors);
 }

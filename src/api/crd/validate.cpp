@@ -7,8 +7,8 @@
 namespace skiff::api::custom {
 namespace {
 
-// One thing that is wrong. Kept apart from FieldErrors, since what is wrong with one alternative of
-// anyOf or oneOf may turn out not to matter.
+// A validation error. It is separate from FieldErrors because errors in an anyOf or oneOf branch
+// may be discarded.
 struct SchemaViolation {
   enum class Type : std::uint8_t { required, enumeration, too_long, too_many, type, other };
   Type type = Type::other;
@@ -22,7 +22,7 @@ struct SchemaViolation {
 
 struct ValidationResult {
   std::vector<SchemaViolation> problems;
-  int checks = 0;  // how much was looked at: the alternative that came closest explains a failure
+  int checks = 0;  // checks performed; selects the closest alternative to report
 
   bool good() const { return problems.empty(); }
   bool full() const { return problems.size() >= FieldErrors::kMaxEntries; }
@@ -172,7 +172,7 @@ class Validator {
     ++out.checks;
   }
 
-  // How many of the schemas fit; `best` is what is wrong with the one that came closest.
+  // Counts the matching schemas. `best` receives the errors of the closest match.
   std::size_t count(std::span<const Value> schemas, const Value& value, const Value* old,
                     const std::string& path, bool one_will_do, ValidationResult& best) {
     std::size_t fitting = 0;

@@ -50,7 +50,7 @@ void default_replication_controller(const Type& type, Value& rc) {
   if (Value* meta = rc.find("metadata"); meta) default_field(meta_type, *meta, "labels", labels);
 }
 
-// Adds to `list` of the item what `from` has and it has not.
+// Copies the entries of item[from] that are missing in item[list].
 void fill_amounts(const Type& type, Value& item, const char* list, const char* from) {
   if (item[from].empty()) return;
   Value merged = item[list];

@@ -1,3 +1,4 @@
+// Semantic equality of objects, ignoring differences in encoding.
 #include "skiff/api/equivalence.hpp"
 
 #include <map>

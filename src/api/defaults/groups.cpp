@@ -10,7 +10,7 @@ namespace {
 
 constexpr std::string_view kRollingUpdate = "RollingUpdate";
 
-// The fields of the nested `rollingUpdate`, made when the strategy is to roll.
+// Defaults `rollingUpdate` if the strategy is RollingUpdate.
 void default_rolling(const Type& type, Value& strategy, Value max_unavailable, Value max_surge) {
   if (strategy["type"].as_string() != kRollingUpdate) return;
   default_field(type, strategy, "rollingUpdate", Value::object());
@@ -50,7 +50,7 @@ void default_stateful_set_spec(const Type& type, Value& spec) {
   }
 }
 
-// Of a Job itself; the templates of a CronJob stay as they are written.
+// Applies only to Jobs, not to a CronJob's job template.
 void default_job(const Type& type, Value& job) {
   Value* spec = job.find("spec");
   if (!spec) return;

@@ -35,7 +35,7 @@ void default_image_volume(const Type& type, Value& v) {
   default_field(type, v, "pullPolicy", pull_policy(v["reference"].as_string()));
 }
 
-// The account goes by two names, and each stands for the other.
+// serviceAccount and serviceAccountName are aliases.
 void default_pod_spec(const Type& type, Value& spec) {
   default_field(type, spec, "serviceAccountName", spec["serviceAccount"]);
   if (spec["serviceAccountName"].is_string())

@@ -1,3 +1,4 @@
+// Helpers for status conditions.
 #include "skiff/api/helpers/conditions.hpp"
 
 #include "skiff/api/views/meta.hpp"

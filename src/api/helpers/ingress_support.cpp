@@ -1,3 +1,4 @@
+// Determines which Ingress and Gateway API settings the built-in proxy supports.
 #include "skiff/api/ingress_support.hpp"
 
 #include "skiff/base/text.hpp"

@@ -1,3 +1,4 @@
+// Pod phase and QoS class helpers.
 #include "skiff/api/helpers/pod.hpp"
 
 #include "skiff/api/pod_resources.hpp"

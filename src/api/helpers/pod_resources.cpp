@@ -128,7 +128,7 @@ ResourceList pod_limits(const Value& pod, const ResourceOptions& options) {
   ResourceList total =
       ContainerSum(ContainerSum::Of::limits, view.status(), options).total(view.spec());
   apply_pod_level(total, view.spec().resources().limits().json());
-  // What is not limited does not become so by its overhead.
+  // Overhead is added only to resources that have a limit.
   for (const auto& [name, quantity] : amounts_of(view.spec().overhead().json())) {
     const auto at = total.find(name);
     if (at != total.end() && !at->second.zero()) at->second += quantity;

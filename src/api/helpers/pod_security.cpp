@@ -31,7 +31,7 @@ std::string containers_named(const Names& names) {
   return plural("container", names.size()) + ' ' + quoted(names);
 }
 
-// Who set something that is not allowed, and to what.
+// The pod and containers that set forbidden values, and those values.
 struct Violators {
   bool pod = false;
   Names containers;
@@ -414,7 +414,7 @@ void seccomp_required(ObjectMeta metadata, PodSpec spec, Found& found) {
 
 using Check = void (*)(ObjectMeta metadata, PodSpec spec, Found& found);
 
-// Pods of another system have nothing of this; the standards say so since 1.25.
+// Windows pods are exempt from these checks since v1.25.
 template <Check check>
 void on_linux(ObjectMeta metadata, PodSpec spec, Found& found) {
   if (!on_windows(spec)) check(metadata, spec, found);

@@ -15,14 +15,14 @@ constexpr std::string_view kRequests = "requests.";
 constexpr std::string_view kLimits = "limits.";
 constexpr std::string_view kOfClass = ".storageclass.storage.k8s.io/";
 constexpr std::string_view kDevices = ".deviceclass.resource.k8s.io/devices";
-// The most devices one request can be given, which is what "All" counts for.
+// The maximum devices per request. Allocation mode "All" is charged this amount.
 constexpr std::int64_t kMaxDevices = 32;
 
 const Quantity kOne = Quantity::of(1);
 
 bool is_pods(const GroupResource& kind) { return kind.group.empty() && kind.resource == "pods"; }
 
-// Kinds that were counted under their own name before count/ came.
+// Resources with a legacy quota name that predates the count/ prefix.
 bool has_plain_name(std::string_view plural) {
   for (const std::string_view name : {"configmaps", "persistentvolumeclaims", "pods", "secrets",
                                       "replicationcontrollers", "resourcequotas", "services"}) {
@@ -76,7 +76,7 @@ void add_claim(corev1::PersistentVolumeClaim claim, ResourceList& out) {
   const std::string of_class = chosen + std::string(kOfClass);
   if (!chosen.empty()) out[of_class + "persistentvolumeclaims"] = kOne;
   ResourceList storage = amounts_of(claim.spec().resources().requests().json());
-  // What an expansion that failed half way has already taken.
+  // Include storage allocated by a partially failed expansion.
   raise(storage, amounts_of(claim.status().allocated_resources().json()));
   const auto at = storage.find("storage");
   if (at == storage.end()) return;
@@ -242,7 +242,7 @@ bool QuotaTally::change(const GroupResource& kind, const Value* before, const Va
   ResourceList less;
   ResourceList more;
   if (before != nullptr) {
-    // What was taken for a pod that leaves may have been given back since.
+    // A terminating pod's usage may already have been released.
     const auto at = is_pods(kind) ? leaving_.find(object_meta(*before).uid()) : leaving_.end();
     if (at == leaving_.end()) {
       less = share(kind, *before);
@@ -281,7 +281,7 @@ bool QuotaTally::forget_stuck(WallTime now) {
   bool changed = false;
   for (auto& [uid, pod] : leaving_) {
     if (pod.stuck_from >= now) continue;
-    // The object itself is still there and goes on counting as one.
+    // The object still exists, so it still counts toward object quotas.
     ResourceList rest = pod.taken;
     std::erase_if(rest, [](const auto& entry) { return !entry.first.starts_with(kCount); });
     changed = apply(pod.taken, rest) || changed;

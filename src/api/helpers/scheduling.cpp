@@ -1,3 +1,4 @@
+// Node selectors, node affinity, taints and tolerations.
 #include "skiff/api/helpers/scheduling.hpp"
 
 #include <algorithm>

@@ -9,8 +9,8 @@ namespace strategic {
 namespace {
 
 struct DiffOptions {
-  bool changes = true;    // what `modified` adds or changes
-  bool deletions = true;  // what it lacks
+  bool changes = true;    // include additions and changes
+  bool deletions = true;  // include deletions
   bool retain_keys = false;
 };
 
@@ -214,7 +214,7 @@ Value merge_diff(const Value& original, const Value& modified, bool changes, boo
   return patch;
 }
 
-// Lays one patch over another: unlike applying it, nulls stay.
+// Merges one patch into another, preserving nulls.
 void overlay(Value& below, const Value& above) {
   for (const Member& m : above.members()) {
     Value& slot = below.member(m.name);

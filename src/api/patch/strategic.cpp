@@ -49,8 +49,8 @@ class Merger {
   bool on_server_;
 };
 
-// Takes from `v` what a document may not contain: nulls and directives. Where there was nothing to
-// merge with, what carries a $patch goes as a whole (`drop`); false when that is `v` itself.
+// Removes nulls and directives from `v`. With `drop` (there was no merge target), also removes
+// objects that contain $patch. Returns false if `v` itself must be removed.
 bool strip(Value& v, bool drop) {
   if (v.is_array()) {
     std::erase_if(v.mutable_items(),
@@ -118,8 +118,8 @@ Result<Value> arrange(std::vector<Value> merged, const Order& wanted, const Orde
   return Value::array(std::move(out));
 }
 
-// Which order counts as that of the live list: without what the patch deletes, and with what it
-// adds in the places that became free. (Upstream's lists share memory; clients see the effect.)
+// Returns the effective order of the live list: added elements take the positions of deleted ones.
+// This reproduces a client-visible effect of slice aliasing upstream.
 Order order_before(const Value* live, const Value* added, std::string_view merge_key) {
   std::vector<std::string> names;
   if (live == nullptr) return Order(std::move(names), merge_key);
@@ -217,7 +217,7 @@ Result<void> Merger::retain_keys(Value& original, Value& patch) const {
   return {};
 }
 
-// Lists that come with their order are merged here, and leave the patch.
+// Merges lists that have $setElementOrder, and removes them from the patch.
 Result<void> Merger::ordered_lists(Value& original, Value& patch, const Type* type) {
   std::vector<Member> orders;
   for (Member& m : patch.mutable_members()) {
@@ -270,7 +270,7 @@ Result<void> Merger::ordered_list(Value& original, Value& patch, const Type* typ
   return {};
 }
 
-// What the original has nothing to merge with is taken over.
+// Copies a patch member that has no counterpart in the original.
 void Merger::take(MemberIndex& original, std::string_view name, Value patch) const {
   if (on_server_ && !strip(patch, true)) {
     original.erase(name);

@@ -42,7 +42,7 @@ void check_rule(FieldErrors& errors, const Path& path, const Value& rule) {
 
 using ResultKind = cel::Type::Kind;
 
-// Objects have no type before there is a request, so only what can never fit is refused.
+// Object types are unknown until request time, so only definite type mismatches are rejected.
 void check_yield(FieldErrors& errors, const Path& path, const Value& expression,
                  const std::set<std::string>& variables, ResultKind wanted) {
   cel::Variables untyped;

@@ -34,7 +34,7 @@ const Value* condition_of(const Value& request, std::string_view type) {
   return condition.is_null() ? nullptr : &condition;
 }
 
-// A decision is final, and is made through the subresource that takes the right to approve.
+// Approval or denial is final and must use the approval subresource.
 void check_decisions(const Subject& s) {
   const Path path = "status.conditions";
   for (const std::string type : {"Approved", "Denied", "Failed"}) {

@@ -95,7 +95,7 @@ void check_event(const Subject& s) {
   const Path path = child(core ? "involvedObject" : "regarding", "namespace");
   // Events about things without a namespace live in `default`.
   bool fits = ns.empty() ? own.empty() || own == "default" : own == ns;
-  // The newer API leaves it to the writer where an event about a namespaced object goes.
+  // events.k8s.io allows any namespace for an Event about a namespaced object.
   if (!s.doc["eventTime"].is_null()) fits = fits || !ns.empty() || own == "kube-system";
   if (!fits) s.errors.invalid(path, about["namespace"], "does not match event.namespace");
   if (s.doc["eventTime"].is_null() || s.old) return;
@@ -222,7 +222,7 @@ void check_autoscaler(const Subject& s) {
   const Value& spec = s.doc["spec"];
   const Value& low = spec["minReplicas"];
   const Value& high = spec["maxReplicas"];
-  // Without pods only a metric that is not theirs can tell that some are needed again.
+  // Scaling up from zero requires a metric that does not depend on pods.
   const bool from_zero = std::ranges::any_of(spec["metrics"].items(), [](const Value& metric) {
     return metric["type"].as_string() == "Object" || metric["type"].as_string() == "External";
   });

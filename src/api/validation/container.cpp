@@ -174,7 +174,7 @@ void validate_security(FieldErrors& errors, const Path& path, const Value& conte
                      "CAP_SYS_ADMIN");
 }
 
-// What a container may have only if its pod has something else.
+// Validates container fields that depend on pod-level fields.
 void validate_against_pod(FieldErrors& errors, const Path& path, const Value& c,
                           const Value& spec) {
   if (c["securityContext"]["procMount"].as_string() == "Unmasked" &&

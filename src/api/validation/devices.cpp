@@ -8,7 +8,7 @@
 namespace skiff::api::devices {
 namespace {
 
-constexpr std::size_t kMaxRequests = 32;  // and constraints, settings, selectors, devices
+constexpr std::size_t kMaxRequests = 32;  // also limits constraints, configs, selectors and devices
 constexpr std::size_t kMaxAlternatives = 8;
 constexpr std::size_t kMaxTolerations = 16;
 constexpr std::size_t kMaxUsers = 256;
@@ -29,7 +29,7 @@ void check_selectors(FieldErrors& errors, const Path& path, const Value& selecto
       continue;
     }
     const Value& expression = selector["cel"]["expression"];
-    if (expression.as_string().empty()) continue;  // the schema asks for it
+    if (expression.as_string().empty()) continue;  // reported by schema validation
     if (expression.as_string().size() > kMaxExpressionLength) {
       errors.too_long(child(here, "expression"), kMaxExpressionLength);
       continue;
@@ -59,7 +59,7 @@ void check_toleration(FieldErrors& errors, const Path& path, const Value& tolera
   }
 }
 
-// What `exactly` and each of `firstAvailable` have in common.
+// Validates the fields shared by `exactly` and the `firstAvailable` entries.
 void check_request_spec(FieldErrors& errors, const Path& path, const Value& request) {
   const Value& device_class = request["deviceClassName"];
   if (!device_class.as_string().empty()) {
@@ -181,7 +181,7 @@ void check_claim_spec(FieldErrors& errors, const Path& path, const Value& spec) 
 }
 
 void check_resource_claim(const Subject& s) {
-  // It never changes: a second look would only tell its user what nobody can mend.
+  // The spec is immutable, so validating it on update could only report unfixable errors.
   if (!s.old) check_claim_spec(s.errors, "spec", s.doc["spec"]);
 }
 
@@ -275,7 +275,7 @@ void check_claim_status(const Subject& s) {
 
 void check_device_class(const Subject& s) {
   const Value& spec = s.doc["spec"];
-  // What was good when it was written stays so.
+  // Unchanged selectors are not validated again.
   if (!s.old || s.before()["spec"]["selectors"] != spec["selectors"]) {
     check_selectors(s.errors, "spec.selectors", spec["selectors"]);
   }
@@ -312,7 +312,7 @@ void check_container_claims(FieldErrors& errors, const Path& path, const Value& 
   for (const Value& claim : claims.items()) {
     const Path here = at(path, index++);
     const std::string name = name_of(claim);
-    if (name.empty()) continue;  // the schema asks for it
+    if (name.empty()) continue;  // reported by schema validation
     const std::string& request = claim["request"].as_string();
     if (!request.empty()) {
       check_text(errors, child(here, "request"), claim["request"], dns1123_label_errors);

@@ -12,7 +12,7 @@ struct FieldPath {
   bool env = false;
   bool volume = false;
 };
-// What may be read of a pod; the metadata maps also with a subscript, then in both places.
+// Downward API field paths. Subscripted metadata maps are valid in both variables and volumes.
 constexpr std::array<FieldPath, 11> kFieldPaths = {{{"metadata.annotations", false, true},
                                                     {"metadata.labels", false, true},
                                                     {"metadata.name", true, true},

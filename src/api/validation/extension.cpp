@@ -99,7 +99,7 @@ void validate_crd_versions(FieldErrors& errors, const Value& versions) {
       errors.invalid("spec.versions", name, "must contain unique version names");
     if (v["storage"].as_bool()) ++stored;
     const Value& schema = v["schema"]["openAPIV3Schema"];
-    // Versions that all have one schema are told of it once, where older definitions kept it.
+    // If all versions share one schema, report its errors once, at the legacy path.
     const Path at_schema =
         same ? Path("spec.validation.openAPIV3Schema") : child(here, "schema.openAPIV3Schema");
     if (!schema.is_object()) {
@@ -153,7 +153,7 @@ void check_crd(const Subject& s) {
   if (s.doc["metadata"]["name"].as_string() != wanted)
     s.errors.invalid("metadata.name", s.doc["metadata"]["name"],
                      "must be spec.names.plural+\".\"+spec.group");
-  // What was good when it was written stays so, also when rules are read more strictly today.
+  // Unchanged versions stay valid even if validation has become stricter.
   const bool same = s.old && s.before()["spec"]["versions"] == spec["versions"];
   if (!same) validate_crd_versions(s.errors, spec["versions"]);
   validate_crd_names(s.errors, spec["names"]);

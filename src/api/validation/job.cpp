@@ -220,7 +220,7 @@ void copy(Value& to, const Value& from, std::string_view field) {
     to.erase(field);
 }
 
-// While a job waits, where its pods may run and what they need can still be chosen.
+// The scheduling directives and resources of a suspended Job are mutable.
 Value with_choices_of(Value before, const Value& now) {
   Value& meta = before.member("metadata");
   copy(meta, now["metadata"], "labels");

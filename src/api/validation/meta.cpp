@@ -97,7 +97,7 @@ void validate_owners(FieldErrors& errors, const Value& owners) {
   }
 }
 
-// `built_in`: upstream asks more of the finalizers of its own kinds.
+// `built_in`: upstream validates finalizers of built-in kinds more strictly.
 void validate_finalizers(const Value& meta, const Value* old, bool built_in, FieldErrors& errors) {
   const Value& finalizers = meta["finalizers"];
   if (finalizers.empty()) return;

@@ -49,7 +49,7 @@ void check_csi_source(FieldErrors& errors, const Path& path, const Value& source
     if (!m.name.ends_with("SecretRef") || m.name == "nodeStageSecretRef") continue;
     const Path here = child(path, m.name);
     check_required_text(errors, child(here, "name"), m.value["name"], dns1123_subdomain_errors);
-    if (source.has("volumeHandle"))  // of a PersistentVolume, which is in no namespace
+    if (source.has("volumeHandle"))  // a PersistentVolume, which is cluster-scoped
       check_required_text(errors, child(here, "namespace"), m.value["namespace"],
                           dns1123_label_errors);
   }

@@ -240,7 +240,7 @@ void check_pod_update(const Subject& s) {
   if (!only_adds_tolerations(now["tolerations"], before["tolerations"]))
     s.errors.forbidden("spec.tolerations",
                        "existing toleration can not be modified except its tolerationSeconds");
-  // Put back what may change; the rest must be as it was.
+  // Reset the mutable fields; the result must equal the old spec.
   Value munged = now;
   for (const char* list : {"containers", "initContainers"}) copy_images(munged, before, list);
   copy_field(munged, before, "activeDeadlineSeconds");
@@ -288,7 +288,7 @@ bool same_containers(FieldErrors& errors, const Value& now, const Value& before,
   return same;
 }
 
-// Reports what is taken away, then puts cpu and memory back as they were.
+// Reports removed resources, then resets cpu and memory to their old values.
 void check_resized(FieldErrors& errors, const Path& path, Value& holder, const Value& before) {
   for (const char* kind : {"requests", "limits"}) {
     const Value& old = before["resources"][kind];

@@ -15,7 +15,7 @@ constexpr std::size_t kMaxEntries = 32;         // attributes and capacities of 
 constexpr std::size_t kMaxValueLength = 64;
 constexpr std::size_t kMaxTaints = 16;
 constexpr std::size_t kMaxCounterSets = 8;
-constexpr std::size_t kMaxCounters = 32;  // of a set
+constexpr std::size_t kMaxCounters = 32;  // per counter set
 constexpr std::size_t kMaxConsumed = 2;   // sets that a device counts on
 constexpr std::size_t kMaxValidValues = 10;
 
@@ -154,7 +154,7 @@ void check_taints(FieldErrors& errors, const Path& path, const Value& taints) {
   }
 }
 
-// Of a slice, or of a device in it: which fields say where it can be used.
+// Returns the node selection fields that are set on a slice or device.
 std::vector<std::string> check_reach(FieldErrors& errors, const Path& path, const Value& holder) {
   std::vector<std::string> out;
   const Value& node = holder["nodeName"];

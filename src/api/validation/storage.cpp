@@ -37,7 +37,8 @@ void check_claim_update(const Subject& s) {
   bool bound = s.before()["status"]["phase"].as_string() == "Bound";
   if (bound) put_back(munged, before, "volumeAttributesClassName");
   if (bound && now && was) {
-    // After an expansion that failed one may ask for less, as long as it is still more (KEP-1790).
+    // After a failed expansion, the request may be lowered while it exceeds the capacity
+    // (KEP-1790).
     auto has = Quantity::parse(s.before()["status"]["capacity"]["storage"].as_string());
     if (*now < *was && (!has || *now <= *has))
       s.errors.forbidden("spec.resources.requests.storage",

@@ -16,7 +16,7 @@ namespace {
 constexpr std::string_view kObjectMeta = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 constexpr std::string_view kLabelSelector = "io.k8s.apimachinery.pkg.apis.meta.v1.LabelSelector";
 
-// Where the walk is; made into text only for an error.
+// The current field path, formatted only on error.
 struct PathFrame {
   const PathFrame* up = nullptr;
   std::string_view name;
@@ -49,7 +49,7 @@ class Walk {
 
   void object(const Type& type, const Value& v, const Value* old, const PathFrame* up) {
     if (up && type.name == kLabelSelector) return validate_label_selector(errors_, up->text(), v);
-    if (type.name == kObjectMeta) return;  // has rules of its own
+    if (type.name == kObjectMeta) return;  // validated separately
     if (const PartRule* rule = rule_of(type)) rule->check(errors_, up->text(), v);
     for (const Field& f : type.fields) {
       const Value* now = v.find(f.name);
@@ -169,7 +169,7 @@ bool writes_status(std::string_view subresource) {
   return subresource == "status" || subresource == "approval";
 }
 
-// The object itself is looked at without what another route writes.
+// Validates the object, except for fields written through a subresource.
 void walk_object(const Subject& s) {
   Walk walk(s.errors);
   bool own_status = s.resource.subresource("status") != nullptr;

@@ -181,7 +181,7 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
 }
 
 Task<Result<registry::UserPtr>> Access::State::authenticate(std::string token) {
-  constexpr Duration kKeep = 10s;  // as long as tokens of service accounts
+  constexpr Duration kKeep = 10s;  // same as for ServiceAccount tokens
   const Error nobody{Code::unauthorized, "Unauthorized"};
   if (const auto* known = known_tokens.find(token, env.clock->now())) co_return *known;
   const auto parsed = ParsedToken::parse(token);

@@ -23,7 +23,7 @@ Value list_of(const std::vector<std::string>& items) {
   return out;
 }
 
-// Posts `document` to where the kubeconfig leads; a second time when nobody answered the first.
+// Posts `document` to the webhook, and retries once if there is no response.
 Task<Result<Value>> post(KubeconfigWebhook* client, Value document, Duration timeout) {
   Error reason;
   const std::string body = api::to_json(document);
@@ -106,7 +106,7 @@ Task<Result<registry::User>> TokenWebhook::authenticate(std::string token) {
 AccessWebhook::AccessWebhook(Env env, client::ClusterAccess access, AccessWebhookOptions options)
     : env_(env), client_(env, std::move(access)), options_(std::move(options)) {}
 
-// False anywhere: it is not asked. What cannot be evaluated counts as the webhook failing.
+// A false match condition skips the webhook. An evaluation error counts as a webhook failure.
 std::optional<Decision> AccessWebhook::precheck(const Value& spec) const {
   api::cel::Bindings bindings;
   bindings.documents.emplace("request", &spec);
@@ -122,7 +122,7 @@ std::optional<Decision> AccessWebhook::precheck(const Value& spec) const {
 
 Task<Result<Value>> AccessWebhook::call_webhook(Value spec) {
   if (options_.version == "v1beta1" && spec.has("groups")) {
-    spec.set("group", spec["groups"]);  // what the field was called then
+    spec.set("group", spec["groups"]);  // the field's name in v1beta1
     spec.erase("groups");
   }
   Value review = Value::object({{"kind", "SubjectAccessReview"}, {"metadata", Value::object()}});

@@ -30,7 +30,7 @@ bool may_use_signer(AccessChecks& checks, const User& user, std::string_view ver
   return checks.allows(user, a);
 }
 
-// PUT and PATCH were allowed as such; where they make an object, that needs its own permission.
+// A PUT or PATCH that creates an object also requires the create permission.
 Result<void> admit_creation(AccessChecks& checks, const AdmissionRequest& request) {
   const registry::Target& target = *request.target;
   const bool by_name = !target.name.empty() && target.subresource.empty();
@@ -66,7 +66,7 @@ Result<void> restrict_subject(const AdmissionRequest& request) {
   return {};
 }
 
-// What the garbage collector does to a role grants nothing.
+// Updates to a role's garbage collection fields grant no permissions.
 bool only_for_collection(const AdmissionRequest& request) {
   const auto rest = [](Value doc) {
     for (const char* field : {"ownerReferences", "finalizers"}) doc.member("metadata").erase(field);

@@ -19,7 +19,7 @@ Value resource_of(const api::Resource& r) {
   return Value::object({{"group", r.group}, {"version", r.version}, {"resource", r.plural}});
 }
 
-// The kind of the document that is sent: the resource's, or what its subresource speaks.
+// Returns the kind of the reviewed object: that of the resource or of its subresource.
 Value document_kind(const api::Resource& r, const std::string& subresource) {
   const api::Subresource* sub = r.subresource(subresource);
   if (sub && !sub->version.empty()) return kind_of(sub->group, sub->version, sub->kind);

@@ -22,7 +22,7 @@ Error refused(const AdmissionRequest& r, const std::string& reason) {
   return rejection(r, Code::forbidden, reason);
 }
 
-// Labels below kubernetes.io and k8s.io steer where pods go: those a node may give itself.
+// Labels under kubernetes.io and k8s.io affect scheduling, so a node may set only these on itself.
 bool may_label(std::string_view name) {
   static constexpr std::string_view kNames[] = {"kubernetes.io/hostname",
                                                 "kubernetes.io/os",
@@ -69,7 +69,7 @@ Result<void> admit_node(const std::string& node, const AdmissionRequest& r, bool
                    corev1::Node(*r.object).spec().taints().json()) {
     return refused(r, "a node may not change its taints");
   }
-  // The garbage collector deletes what has an owner that is gone: taints would go with the node.
+  // A dangling owner reference would let a node have itself deleted and so shed its taints.
   const auto owners = api::object_meta(r.old).owner_references();
   const auto wanted = api::object_meta(*r.object).owner_references();
   if (owners.json() != wanted.json() && !(owners.empty() && wanted.empty())) {
@@ -78,7 +78,7 @@ Result<void> admit_node(const std::string& node, const AdmissionRequest& r, bool
   return admit_labels(r, of_server);
 }
 
-// Nodes make pods only to show those that they run without being asked (static pods).
+// Nodes may create only mirror pods.
 Result<void> admit_new_pod(const std::string& node, const AdmissionRequest& r) {
   const Value& pod = *r.object;
   if (!api::object_meta(pod).annotations().contains("kubernetes.io/config.mirror")) {
@@ -120,7 +120,7 @@ Result<void> admit_pod(const std::string& node, const AdmissionRequest& r) {
   return {};
 }
 
-// Of volumes a node takes its finalizer away; of claims it says how large they have become.
+// A node may only remove its finalizer from a PV and report the resized capacity of a PVC.
 Result<void> admit_storage(const AdmissionRequest& r) {
   if (!r.object || !r.old) return {};
   const auto rest = [&](Value doc) {

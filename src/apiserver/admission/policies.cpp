@@ -45,7 +45,7 @@ Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_
       return Error{Code::invalid, "type mismatch: a JSON patch must be a list"};
     for (const Value& operation : change.items()) {
       const Result<void> done = api::json_patch(next, Value::array({operation}));
-      // A test that fails says that the patch is not for this object.
+      // A failed test operation means that the patch does not apply to this object.
       if (!done && operation["op"].as_string() == "test") return shown.object;
       if (!done) return annotate(done.error(), "JSON Patch");
     }
@@ -63,7 +63,7 @@ Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_
   }
   write.api_version = metav1::PartialObjectMetadata(next).api_version();
   write.manager = "policy";
-  write.now = "1970-01-01T00:00:00Z";  // who owns the fields was settled before admission
+  write.now = "1970-01-01T00:00:00Z";  // managedFields was computed before admission
   SKIFF_TRY(api::Applied applied, api::apply_configuration(write, &next, "", change, true));
   return std::move(applied.document);
 }
@@ -286,7 +286,7 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, Reinvocatio
   co_return Result<void>();
 }
 
-// What all validating policies have to say of one write.
+// The combined decisions of all validating policies for one request.
 struct Policies::PolicyDecisions {
   const AdmissionRequest& request;
   Result<void> verdict;  // the first denial

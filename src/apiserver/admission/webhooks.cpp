@@ -62,7 +62,7 @@ Error failed(const Webhook& hook, const std::string& reason) {
           "Internal error occurred: failed calling webhook \"" + hook.name + "\": " + reason};
 }
 
-// The answer's part that counts, once it is an answer to this question.
+// Returns the review's response, after checking that it matches the request.
 Result<Value> response_in(const Value& review, const Webhook& hook, const std::string& uid,
                           bool mutating) {
   const auto wrong = [](const std::string& reason) {
@@ -70,7 +70,7 @@ Result<Value> response_in(const Value& review, const Webhook& hook, const std::s
   };
   const Value& response = review["response"];
   if (!response.is_object()) return wrong("webhook response was absent");
-  if (hook.review_version != "v1") return response;  // nothing more was asked of v1beta1
+  if (hook.review_version != "v1") return response;  // v1beta1 requires no further checks
   if (response["uid"].as_string() != uid) {
     return wrong(
         fmt::format(R"(expected response.uid="{}", got "{}")", uid, response["uid"].as_string()));

@@ -86,7 +86,7 @@ Task<void> sync_front_proxy_trust(Env env, registry::Registry* registry, FrontPr
   while (watch) {
     const auto done = co_await publish(registry, &trust, env.clock->wall());
     if (!done) {
-      // Another server was faster, or nobody decides just now.
+      // Another server wrote first, or there is no leader.
       log::debug("apiserver", "failed to publish the front proxy CA; retrying",
                  {{"error", done.error()}});
       co_await env.clock->sleep_for(retry);

@@ -10,10 +10,9 @@ namespace skiff::apiserver {
 namespace {
 
 constexpr Duration kDiscoveryTimeout = 5s;
-constexpr Duration kResponseHeaderTimeout =
-    1h;  // for the first word of an answer: some wait for events
+constexpr Duration kResponseHeaderTimeout = 1h;  // time to first response byte; allows long polling
 
-// A user's extra keys as parts of header names: what may not stand there is percent-encoded.
+// Percent-encodes a user's extra key for use in a header name.
 std::string header_key(std::string_view key) { return http::percent_encode(key, "!#$&'*+^`|"); }
 
 void set_identity_headers(const User& user, http::Headers& headers) {
@@ -58,7 +57,8 @@ Task<void> AggregatorProxy::serve(std::unique_ptr<Context> c, http::Exchange* ex
   }
   const Result<void> done = co_await delegate(&c, exchange, std::move(service));
   if (done || exchange->answered()) co_return;
-  // As upstream says it: no Status, so that clients say "currently unable to handle the request".
+  // As upstream, send plain text instead of a Status, so that clients print "currently unable to
+  // handle the request".
   http::Response rejection = http::Response::text(503, done.error().message + "\n");
   if (c) finish_response(*c, rejection);
   exchange->respond(std::move(rejection));
@@ -72,7 +72,7 @@ Task<Result<void>> AggregatorProxy::delegate(std::unique_ptr<Context>* context,
   if (!service->available || !base) co_return Error{Code::unavailable, "service unavailable"};
   http::ClientRequest request;
   request.method = c.request.method;
-  // Written anew from what was authorized: the other server must not read it differently.
+  // Rebuild the URL from the authorized path, so that the backend cannot parse it differently.
   request.url = *base + http::percent_encode(c.request.path, "/:@!$&'()*+,;=");
   if (!c.request.query.empty()) request.url += "?" + c.request.query.to_string();
   request.headers = forwarded_request_headers(c.request);

@@ -23,7 +23,7 @@ Value user_info(const registry::User& user) {
   return out;
 }
 
-// Those who passed the request on, as they say, and who brought it.
+// Returns the unverified forwarding addresses from the headers, and the peer address.
 Value source_addresses(const http::Request& request) {
   Value out = Value::array();
   std::string_view rest = request.headers.get("X-Forwarded-For");
@@ -60,7 +60,7 @@ void strip_managed_fields(Value& document) {
   }
 }
 
-// A body as a document, whatever its form; null when it is none.
+// Decodes a body of any supported media type. Returns null on failure.
 Value document_of(std::string_view type, std::string_view body) {
   if (body.empty()) return {};
   Result<Value> parsed = Error{};
@@ -111,7 +111,7 @@ void AuditEntry::received() { emit(AuditStage::request_received); }
 void AuditEntry::emit(AuditStage stage) {
   if (verdict_.omits(stage)) return;
   for (const auto& [key, value] : annotations_) {
-    // A patch tells of the object's contents, which a level of metadata keeps out of the log.
+    // A patch reveals object contents, which the Metadata level must not log.
     if (key.starts_with("patch.webhook.") && verdict_.level < AuditLevel::request) continue;
     event_.member("annotations").set(key, value);
   }
@@ -120,7 +120,7 @@ void AuditEntry::emit(AuditStage stage) {
   audit_.keep(event_);
 }
 
-// Of a refusal its Status; of anything else the code.
+// Records the Status of an error response, or just the code otherwise.
 void AuditEntry::capture_status(const http::Response& response) {
   Value status = Value::object({{"metadata", Value::object()}});
   if (response.status >= 400) {

@@ -65,7 +65,7 @@ UserPtr Authenticator::from_certificate(const http::ClientCertificate& certifica
   return user;
 }
 
-// A token dies with its account and with what it is bound to.
+// A token is valid only while its ServiceAccount and bound object exist.
 Result<void> Authenticator::still_exists(const ServiceAccountTokens::Verified& v) const {
   const auto uid_of = [&](std::string_view plural, const std::string& ns,
                           const std::string& name) -> std::string {
@@ -86,7 +86,7 @@ Result<void> Authenticator::still_exists(const ServiceAccountTokens::Verified& v
   return {};
 }
 
-// Nothing is remembered: whoever deletes the Secret ends the token at once.
+// Not cached, so deleting the Secret revokes the token immediately.
 Result<UserPtr> Authenticator::from_bootstrap_token(std::string_view token) const {
   const std::string id(token.substr(0, kTokenId));
   const auto item = registry_.get(

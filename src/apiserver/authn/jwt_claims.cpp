@@ -101,7 +101,7 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
   return out;
 }
 
-// An address that nobody has verified is anybody's.
+// Anyone can claim an unverified email address.
 static Result<void> check_email(const Value& document) {
   const std::string& text = document["claimMappings"]["username"]["expression"].as_string();
   const bool uses = text.find("claims.email") != std::string::npos;

@@ -104,8 +104,7 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
   return out;
 }
 
-// The token's own word for its algorithm counts only among those that were allowed, and only with
-// keys that are made for it.
+// The token's alg header must name an allowed algorithm that matches the key type.
 bool JwtIssuer::signed_by_known_key(const ParsedToken& token) const {
   const std::string& algorithm = token.header["alg"].as_string();
   const std::string& id = token.header["kid"].as_string();
@@ -140,7 +139,7 @@ Result<void> JwtIssuer::check_claims(const Value& claims) const {
 
 Task<Result<registry::User>> JwtIssuer::authenticate(std::string text) {
   SKIFF_CO_TRY(const ParsedToken token, ParsedToken::parse(text));
-  SKIFF_CO_CHECK(check_claims(token.claims));  // cheap, and no reason to ask for new keys
+  SKIFF_CO_CHECK(check_claims(token.claims));  // cheap, and avoids a needless key refresh
   if (!signed_by_known_key(token)) {
     co_await refresh();
     if (!signed_by_known_key(token)) {
@@ -150,7 +149,7 @@ Task<Result<registry::User>> JwtIssuer::authenticate(std::string text) {
   co_return rules_.user_of(token.claims);
 }
 
-// Whoever comes while the keys are being fetched waits for the same answer.
+// Concurrent callers share one key fetch.
 Task<void> JwtIssuer::refresh() {
   if (asking_) co_return co_await fetched_.wait();
   const TimePoint now = env_.clock->now();

@@ -8,10 +8,10 @@ namespace {
 using api::Value;
 
 constexpr std::string_view kSubject = "system:serviceaccount:";
-// Tokens of a clock a little ahead of ours still count.
+// Allowed clock skew in seconds.
 constexpr std::int64_t kLeeway = 10;
-// Tokens asked for by kubelets (3607 s) outlive their kubelet's renewal by a year, so that old
-// clients that never read the file again go on; that is upstream's extended expiration.
+// Upstream's extended expiration: tokens that kubelets request (3607 s) are valid for a year, so
+// that clients that never reload them keep working.
 constexpr std::int64_t kBoundSeconds = 3607;
 constexpr std::int64_t kExtendedSeconds = 365 * 24 * 3600;
 

@@ -28,7 +28,7 @@ std::string key_of(std::string_view group, std::string_view plural, const std::s
 
 bool reads(const Attributes& a) { return a.verb == "get" || a.verb == "list" || a.verb == "watch"; }
 
-// Every node answers for every Ingress and Gateway, and needs the certificates that these name.
+// Every node serves every Ingress and Gateway, so it needs their TLS Secrets.
 bool shown_to_clients(store::Store& store, const std::string& ns, const std::string& secret) {
   if (secret.empty()) return false;
   const auto any = [&store](const std::string& prefix, const auto& names_it) {
@@ -122,14 +122,14 @@ std::string NodeAuthorizer::field(std::string_view group, std::string_view plura
   return item ? registry::scan::text(registry::scan::find((*item)->value, path)) : std::string();
 }
 
-// One that does not exist is nobody's: the answer is that there is none.
+// Access to a nonexistent pod is allowed, so that the response is NotFound.
 bool NodeAuthorizer::own_pod(const std::string& node, const Attributes& a) const {
   if (a.name.empty()) return a.node_name == node || a.verb == "create" || has_policies();
   const std::string there = field("", "pods", a.ns, a.name, {"spec", "nodeName"});
   return there == node || !store_.get(key_of("", "pods", a.ns, a.name));
 }
 
-// Network policies speak of the labels and addresses of pods anywhere: then nodes read all of them.
+// NetworkPolicies select pods on any node, so nodes may read all pods if a policy exists.
 bool NodeAuthorizer::has_policies() const {
   const auto page = store_.range(store::Range::prefix("/networking.k8s.io/networkpolicies/"), 1);
   return page && !page->items.empty();

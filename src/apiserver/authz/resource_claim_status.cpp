@@ -43,14 +43,14 @@ std::string node_of(resourcev1::AllocationResult allocation) {
   return one ? nodes[kFirst] : "";
 }
 
-// Its token was made for a pod on that node.
+// Returns true if the user's token is bound to a pod on `node`.
 bool runs_on(const User& user, const std::string& node) {
   return !node.empty() && std::ranges::any_of(user.extra, [&](const auto& extra) {
     return extra.first == kNodeOfToken && extra.second == std::vector<std::string>{node};
   });
 }
 
-// Drivers of which a device's entry came, went or changed.
+// Returns the drivers whose device statuses were added, removed or changed.
 std::set<std::string> changed_drivers(DeviceStatuses now, DeviceStatuses before) {
   std::set<std::string> out;
   for (const auto& [list, other] : {std::pair(&now, &before), std::pair(&before, &now)}) {

@@ -26,8 +26,8 @@ bool is_public_path(std::string_view path) {
          std::end(kPublicPaths);
 }
 
-// A browser cannot give a WebSocket an Authorization header, and names its token as a protocol.
-// That becomes the header here, and so is passed on to nobody.
+// Browsers cannot set Authorization on a WebSocket, and send the token as a subprotocol. Move it to
+// the header, so that it is not forwarded.
 void take_token_from_protocols(http::Headers& headers) {
   constexpr std::string_view kHeader = "Sec-WebSocket-Protocol";
   constexpr std::string_view kTokenProtocol = "base64url.bearer.authorization.k8s.io.";
@@ -59,7 +59,7 @@ Result<void> AuthenticationFilter::authenticate(Context& c) {
   return {};
 }
 
-// The cluster's own credentials count first: nobody outside is told of them.
+// Try local authenticators first, so that cluster credentials are not sent to external ones.
 Task<Result<void>> AuthenticationFilter::authenticate_remote(Context* c) {
   const Result<void> known = authenticate(*c);
   std::string token = bearer_token(c->request);

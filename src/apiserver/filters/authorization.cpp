@@ -15,7 +15,7 @@ Attributes attributes_of(const Context& c) {
   a.ns = c.info.ns;
   a.name = c.info.name;
   a.path = c.info.path;
-  // A WebSocket begins with a GET, but who may only read must not get into a pod (KEP-4006).
+  // A WebSocket starts with a GET, but read permission must not grant access to a pod (KEP-4006).
   const bool enters =
       a.subresource == "exec" || a.subresource == "attach" || a.subresource == "portforward";
   if (enters && a.group.empty() && a.resource == "pods") a.verb = "create";

@@ -37,7 +37,7 @@ Result<Attributes> account_of(std::string_view user) {
                     .name = std::string(rest.substr(colon + 1))};
 }
 
-// Every name, group, uid and extra value is a grant of its own.
+// Each name, group, UID and extra value is authorized separately.
 Result<std::vector<Attributes>> grants_for(const User& user) {
   std::vector<Attributes> out;
   if (user.name.starts_with(kAccount)) {

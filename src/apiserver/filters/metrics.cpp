@@ -3,7 +3,7 @@
 namespace skiff::apiserver {
 namespace {
 
-// As upstream's metrics name them, so that its dashboards and alerts find them.
+// Uses upstream's verb labels, so that existing dashboards and alerts work.
 std::string measured_verb(const std::string& verb) {
   if (verb == "create") return "POST";
   if (verb == "update") return "PUT";
@@ -24,7 +24,7 @@ RequestMetrics::RequestMetrics(Env env) : env_(env) {
 void RequestMetrics::record(const Context& c, int status, TimePoint begin) {
   if (!env_.metrics) return;
   const Duration took = env_.clock->now() - begin;
-  // Methods that nobody knows are as many as their senders think of.
+  // Clients can invent methods, so unknown ones share a label to bound cardinality.
   static const std::string kOther = "other";
   const std::string& verb = c.request.method == http::Method::other ? kOther : c.info.verb;
   Series& m = by_verb_[verb];

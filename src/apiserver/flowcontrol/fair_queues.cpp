@@ -46,7 +46,7 @@ bool FairQueues::push(Waiting* one, bool force) {
   return true;
 }
 
-// Whoever would be finished first.
+// Returns the queue with the earliest virtual finish time.
 std::size_t FairQueues::next_queue() const {
   std::size_t best = queues_.size();
   std::int64_t best_end = 0;

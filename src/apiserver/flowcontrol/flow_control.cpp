@@ -126,7 +126,7 @@ void FlowControl::apply(const store::Item& item, bool erased) {
   if (parsed) documents_.emplace(item.key, std::move(*parsed));
 }
 
-// Levels that stay keep their seats and those that wait in them.
+// Existing priority levels keep their seats and queued requests.
 void FlowControl::rebuild() {
   stale_ = false;
   std::map<std::string, std::shared_ptr<PriorityLevel>, std::less<>> levels;
@@ -168,7 +168,7 @@ void FlowControl::rebuild() {
   for (const auto& [name, level] : levels) {
     if (levels_.contains(name)) continue;
     level->there = false;
-    while (!level->waiting->empty()) admit(*level);  // nobody would call them any more
+    while (!level->waiting->empty()) admit(*level);  // they would never be dispatched otherwise
   }
   std::sort(schemas.begin(), schemas.end(), [](const FlowSchema& a, const FlowSchema& b) {
     return a.precedence == b.precedence ? a.name < b.name : a.precedence < b.precedence;
@@ -285,7 +285,7 @@ void FlowControl::leave(const Schema& schema, int seats) {
   if (waiting_ != 0) dispatch();
 }
 
-// Of the levels that could begin something, the one that had the fewest turns for its shares.
+// Returns the dispatchable priority level with the fewest dispatches relative to its shares.
 PriorityLevel* FlowControl::next_level() {
   PriorityLevel* best = nullptr;
   for (const auto& [name, level] : levels_) {

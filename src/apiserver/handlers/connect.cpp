@@ -50,7 +50,7 @@ Value options_document(const Context& c) {
   return out;
 }
 
-// What the node answered instead of an upgrade goes to the client as it is.
+// Forwards the node's non-upgrade response to the client unchanged.
 Task<Result<void>> forward_error(Context* c, http::ResponseStream* reply,
                                  http::Exchange* exchange) {
   SKIFF_CO_TRY(std::string text, co_await reply->read_all(kMaxErrorBytes));

@@ -58,7 +58,7 @@ struct Version {
   std::string name;
   int priority = 0;
   std::vector<const api::Resource*> resources;
-  Value elsewhere;  // APIVersionDiscovery of another server; null: the resources are ours
+  Value elsewhere;  // an aggregated server's APIVersionDiscovery; null if local
 };
 
 struct Group {
@@ -306,7 +306,7 @@ void Discovery::refresh() {
       add(documents_, base, legacy_group(g, true));
     }
     for (const Version& v : g.versions) {
-      if (!v.elsewhere.is_null()) continue;  // its own server is asked
+      if (!v.elsewhere.is_null()) continue;  // served by an aggregated API server
       add(documents_, base + "/" + v.name, legacy_list(g.name, v.name, v.resources));
     }
   }

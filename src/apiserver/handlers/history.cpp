@@ -70,7 +70,7 @@ Result<registry::Target> history_target(registry::Catalog& catalog, std::string_
   return target;
 }
 
-// As much of an object as tells which one it is, and whether more than its status changed.
+// Returns enough of an object to identify it and to detect status-only changes.
 std::string head_of(const registry::ItemPtr& item) {
   const registry::ObjectPtr object = registry::object_of(item);
   const Value& metadata = (*object)["metadata"];
@@ -151,7 +151,7 @@ Task<Result<http::Response>> HistoryHandler::serve(Context* c) {
   std::string out = "{\"revision\":" + std::to_string(found.revision) +
                     ",\"compacted\":" + std::to_string(found.compacted) + ",\"changes\":[";
   const bool heads = q.get("objects") == "heads";
-  std::set<std::string_view> seen;  // whose change before is in the answer already
+  std::set<std::string_view> seen;  // objects whose previous change is in the response
   for (const Change& change : found.changes) {
     if (out.back() != '[') out += ',';
     append_change(out, change, change.previous && !seen.contains(change.item->key), heads);

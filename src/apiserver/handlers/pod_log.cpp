@@ -37,7 +37,7 @@ Result<void> check_parameters(const http::Query& q) {
   return problems.to_error("", "PodLogOptions", "");
 }
 
-// Each piece as it is, or as text in base64; an empty message first says that the server is there.
+// Log chunks are sent raw or as base64. An initial empty message signals readiness.
 constexpr http::Subprotocol kForms[] = {
     {"", false, false}, {"binary.k8s.io", false, false}, {"base64.binary.k8s.io", true, false}};
 

@@ -13,9 +13,9 @@ using registry::ObjectPtr;
 
 // Readings older than this are not "now".
 constexpr Duration kCacheTtl = 5s;
-// Between the first two readings. Shorter ones would tell little.
+// Interval between the first two samples. A shorter one would be too noisy.
 constexpr Duration kInitialWindow = 1s;
-// Nobody has asked for so long: an average over all that time would say little about now.
+// Older samples are dropped, because a rate over such a long window would not be current.
 constexpr Duration kSampleExpiry = 2min;
 constexpr std::size_t kMaxSummary = 16 << 20;
 
@@ -106,7 +106,7 @@ bool Usage::is_fresh(const Node& node) const {
 
 Task<void> Usage::read(std::string name) {
   const auto url = kubelet_url_(name);
-  if (!url) co_return;  // it is gone, or has just come and has no address yet
+  if (!url) co_return;  // the node is deleted or has no address yet
   http::ClientRequest request;
   request.url = *url + "/stats/summary?only_cpu_and_memory=true";
   request.timeout = 5s;

@@ -101,7 +101,7 @@ Result<api::PatchType> patch_type(const http::Request& request) {
                "application/strategic-merge-patch+json, application/apply-patch+yaml"};
 }
 
-// What only server-side apply has to say (meta/v1 PatchOptions).
+// Reads the options specific to server-side apply (meta/v1 PatchOptions).
 Result<bool> read_force(const http::Query& query, bool applies) {
   api::FieldErrors problems;
   if (applies && query.get("fieldManager").empty()) {
@@ -227,7 +227,7 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
   }
   if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
   SKIFF_CO_TRY(const ResponseFormat negotiated, response_format(*c, env_.clock->wall()));
-  (void)negotiated;  // an answer that cannot be shown is refused before anything is written
+  (void)negotiated;  // reject an unsupported Accept header before writing
   registry::WriteContext context;
   Value document;
   api::PatchType type = api::PatchType::merge;

@@ -43,7 +43,7 @@ std::string selector_text(auto selector) {
   return out;
 }
 
-// What spec.resourceAttributes or spec.nonResourceAttributes ask about.
+// Converts spec.resourceAttributes or spec.nonResourceAttributes to authorizer attributes.
 Result<Attributes> asked(authorizationv1::SubjectAccessReviewSpec spec, std::string_view kind) {
   const auto r = spec.resource_attributes();
   const auto n = spec.non_resource_attributes();
@@ -66,7 +66,7 @@ Result<Attributes> asked(authorizationv1::SubjectAccessReviewSpec spec, std::str
   a.group = r.group();
   a.resource = r.resource();
   a.subresource = r.subresource();
-  // As roles write it: "pods/exec".
+  // Accept the RBAC notation "pods/exec".
   if (const auto slash = a.resource.find('/');
       slash != std::string::npos && a.subresource.empty()) {
     a.subresource = a.resource.substr(slash + 1);

@@ -54,7 +54,7 @@ Task<Result<void>> SkiffApiHandler::stream_snapshot(Context* c, http::Exchange* 
   if (!backups_) co_return Error{Code::unavailable, "this server does not support snapshots"};
   SKIFF_CO_TRY(const store::SnapshotInfo info, co_await backups_->take(true));
   std::ifstream file(info.path, std::ios::binary);
-  // Open files live on without a name: nothing is left behind, whatever happens to the client.
+  // Unlink the open file, so that nothing is left behind if the client disconnects.
   const bool open = static_cast<bool>(file);
   std::remove(info.path.c_str());
   if (!open) co_return Error{Code::internal, "failed to read the saved snapshot"};

@@ -38,7 +38,7 @@ Task<Result<void>> stream_state(registry::Registry* registry, Context* c,
                                              std::to_string(store.revision())};
     }
   }
-  // The first page is read before anything is said, so that what is gone can be a plain refusal.
+  // Read the first page before sending headers, so that an expired revision gets an error status.
   store::Range range;
   auto page = co_await store.range_at(range, kChunk, at);
   if (!page) co_return page.error();

@@ -13,7 +13,7 @@ constexpr Duration kMaxWatch = std::chrono::hours(24);
 // A watch gathers events where there are fewer than one each millisecond.
 constexpr Duration kInitialDelay = std::chrono::milliseconds(1);
 constexpr Duration kEach = std::chrono::milliseconds(1);
-constexpr std::size_t kMany = 8;  // of fewer no rate can be told
+constexpr std::size_t kMany = 8;  // minimum sample for a rate estimate
 constexpr Duration kBusy = std::chrono::seconds(1);
 
 std::string_view opening(WatchEvent::Type type) {
@@ -122,9 +122,8 @@ class WatchSession {
     }
   }
 
-  // Step by step, and not where much happens: there a client would get more than it can take in one
-  // go, and whoever writes would no longer be held up by all that has to be sent. Not all watches
-  // at the same time: between three and five quarters of the pause.
+  // Batches events with a gradually growing delay. Busy watches are exempt, because large batches
+  // would overwhelm the client and remove backpressure from writers. The delay has 25% jitter.
   Task<void> gather(std::size_t just_sent) {
     const TimePoint now = clock_.now();
     const Duration limit = pace_.sent(now, slice_);
@@ -143,7 +142,7 @@ class WatchSession {
       const TimePoint next = std::min(end_, clock_.now() + bookmark_interval_);
       co_await clock_.sleep_until(next);
       const bool over = clock_.now() >= end_;
-      // While events flow nobody needs a bookmark.
+      // Bookmarks are unnecessary while events are being sent.
       if (!writing_) {
         if (const registry::ItemPtr mark = watcher_->bookmark()) {
           http::Buffers part;
@@ -202,7 +201,7 @@ Result<WatchRequest> parse_options(const Context& c, Duration usual, Random& ran
   w.options.bookmarks = http::is_on(q, "allowWatchBookmarks");
   if (q.has("sendInitialEvents"))
     w.options.send_initial_events = http::is_on(q, "sendInitialEvents");
-  // Spread out, so that watches begun together do not all come back together.
+  // Add jitter, so that watches started together do not reconnect together.
   const auto spread = static_cast<std::uint64_t>(std::max<Duration>(usual, 1ns).count());
   w.timeout = usual + Duration(static_cast<std::int64_t>(random.below(spread)));
   if (const std::string* text = q.find("timeoutSeconds")) {
@@ -247,7 +246,7 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
   head.compressible = false;
   finish_response(*c, head);
   if (!watcher) {
-    // Told in the stream, where clients look for it.
+    // Clients expect this error as a watch event.
     head.body = error_event(p.form, watcher.error());
     SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
     co_return std::shared_ptr<WatchSession>();

@@ -43,7 +43,8 @@ void for_each_child(Value& schema, const std::function<void(Value&)>& f) {
   }
 }
 
-// What OpenAPI v2 cannot say is left out, and where kubectl would refuse what is allowed, all is.
+// Removes constructs that OpenAPI v2 cannot express, and constraints that would make kubectl reject
+// valid objects.
 void reduce_to_v2(Value& schema) {
   for (const std::string_view name : {"allOf", "anyOf", "oneOf", "not"}) schema.erase(name);
   const bool nullable = schema["nullable"].as_bool();
@@ -84,7 +85,7 @@ Value kind_mark(const api::Resource& r, std::string_view kind) {
 Value object_schema(Dialect dialect, const api::Resource& r) {
   Value out = api::described_schema(r);
   if (dialect == Dialect::v2 && out[kPreserveUnknown].as_bool()) {
-    out = Value::object({{"type", "object"}});  // anything said here would forbid the rest
+    out = Value::object({{"type", "object"}});  // listing any property would forbid all others
   } else {
     if (dialect == Dialect::v2) reduce_to_v2(out);
     add_embedded_headers(dialect, out);

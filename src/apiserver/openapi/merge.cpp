@@ -63,7 +63,7 @@ void merge(Value& document, Value other) {
     if (needed.insert(name).second) todo.push_back(std::move(name));
   };
   for_each_reference(added, need);
-  // What is not reached by a path may still describe a kind.
+  // A definition that no path references may still describe a kind.
   for (const api::Member& m : theirs.members()) {
     if (m.value.has("x-kubernetes-group-version-kind") && !ours.has(m.name)) {
       if (needed.insert(m.name).second) todo.emplace_back(m.name);

@@ -14,8 +14,8 @@ namespace {
 using api::Value;
 using openapi::Dialect;
 
-// Clients ask for "...spec.v2@v1.0+protobuf"; the answer has a dot there, since Go's clients cannot
-// read the @ in it.
+// Clients request "...spec.v2@v1.0+protobuf". The response uses a dot, because Go clients cannot
+// parse the @.
 constexpr std::string_view kProtobufV2 = "application/com.github.proto-openapi.spec.v2";
 constexpr std::string_view kProtobufResponse =
     "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
@@ -35,7 +35,7 @@ Value bearer_token() {
                         {"in", "header"}});
 }
 
-// The type to answer with; "" when the client takes none that there is.
+// Returns the negotiated content type, or "" if none is acceptable.
 std::string_view response_type(const http::Request& request) {
   const std::string_view accept = request.headers.get("Accept");
   if (accept.empty()) return "application/json";

@@ -86,7 +86,7 @@ constexpr Parameter kPortParameters[] = {{"ports", "integer", "Ports to forward.
 constexpr Parameter kProxyParameters[] = {
     {"path", "string", "URL path to request from the target."}};
 
-// What a path understands, whatever the method.
+// Returns the parameters common to all methods of a path.
 std::span<const Parameter> path_parameters(std::string_view sub) {
   if (sub == "log") return kLogParameters;
   if (sub == "exec") return kExecParameters;
@@ -130,7 +130,7 @@ Value media(Dialect dialect, std::string_view type) {
   return Value::object({{"schema", reference(dialect, type)}});
 }
 
-// `schema`: of what is answered.
+// `schema` describes the response body.
 void add_responses(Dialect dialect, Value& operation, std::string_view action,
                    const Value& schema) {
   const bool makes = action == "post";
@@ -159,7 +159,7 @@ void add_responses(Dialect dialect, Value& operation, std::string_view action,
   operation.set("responses", std::move(responses));
 }
 
-// What an operation answers with; `type` is what its path speaks.
+// Returns an operation's response schema. `type` is the object type of its path.
 Value response_schema(Dialect dialect, const api::Resource& r, const Operation& op,
                       const api::Subresource* sub, const api::Type* type) {
   constexpr std::string_view kStatus = "io.k8s.apimachinery.pkg.apis.meta.v1.Status";

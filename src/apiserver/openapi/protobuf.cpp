@@ -23,7 +23,7 @@ enum class Form : std::uint8_t {
 
 struct Message;
 
-// A member of a JSON object and where it goes. Lists are repeated fields.
+// Maps a JSON member to a protobuf field. Lists are repeated fields.
 struct Row {
   std::string_view name;
   std::uint32_t number;

@@ -161,8 +161,8 @@ Value type_schema(Dialect dialect, const Type& type) {
   Value required = Value::array();
   for (const Field& f : type.fields) {
     properties.set(f.name, field_schema(dialect, f));
-    // As upstream has it: what its own types always write. What validation asks for beyond that is
-    // often set by default, and clients that check documents themselves would miss it.
+    // As upstream, required fields are those that the Go types always serialize. Other fields that
+    // validation requires are often defaulted, so client-side validation must not demand them.
     if (f.always && f.default_json.empty()) required.push_back(f.name);
   }
   Value out = typed("object");

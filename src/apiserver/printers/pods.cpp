@@ -18,7 +18,7 @@ const Value& spec_of(const Value& pod, std::string_view list, std::string_view n
   return none;
 }
 
-// Why a container ended: its reason, or what the kernel said.
+// Returns the termination reason, or else the signal or exit code.
 std::string ended(const Value& terminated) {
   const std::string& reason = terminated["reason"].as_string();
   if (!reason.empty()) return reason;

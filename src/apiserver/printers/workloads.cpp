@@ -85,7 +85,7 @@ std::string target(const Value& metric, const Value& statuses) {
          (suffix ? " (avg)" : "");
 }
 
-// Served as autoscaling/v1, the cells say as much as that version knows.
+// For autoscaling/v1, only that version's fields are shown.
 std::string targets(const Value& o) {
   const Value& spec = o["spec"];
   if (spec.has("targetCPUUtilizationPercentage")) {

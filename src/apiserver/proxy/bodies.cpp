@@ -12,8 +12,8 @@ Error unreachable(const Error& reason) {
   return {Code::unavailable, "error trying to reach service: " + reason.message};
 }
 
-// Ends early only when the client has gone or talks nonsense, which it leaves in `problem`. It is
-// the answer that ends a request: a server may give one before it has read everything.
+// Returns early only on a client disconnect or malformed body, and sets `problem`. Otherwise the
+// response ends the request, possibly before the whole body is read.
 Task<void> send_body(http::BodyReader* from, http::RequestStream* to, Signal* never,
                      Result<void>* problem) {
   Result<void> sent;

@@ -37,7 +37,7 @@ http::Response forwarded_response_headers(const http::ResponseStream& response) 
   out.patient = true;
   for (const http::Headers::Field& f : http::end_to_end_headers(response.headers())) {
     const std::string name = lower(f.name);
-    // Whom a browser may ask across sites is the API server's to say.
+    // The API server controls the CORS headers.
     const bool ours =
         is_one_of(name, {"date", "audit-id", "access-control-allow-credentials",
                          "access-control-allow-headers", "access-control-allow-methods",

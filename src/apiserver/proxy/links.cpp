@@ -59,7 +59,7 @@ class Page {
       if (!rest_.empty() && rest_.front() != '>') attribute();
     }
     copy(1);
-    // What looks like tags in there is none.
+    // Script and style content is not markup.
     if (name == "script" || name == "style") copy(lower(rest_).find("</" + name));
   }
 

@@ -14,7 +14,7 @@ using api::Value;
 
 namespace {
 
-// For the first word of an answer: some wait for events.
+// Time to the first response byte. It is long to allow long polling.
 constexpr Duration kTimeout = 1h;
 
 // "NAME", "NAME:PORT" or "SCHEME:NAME:PORT".
@@ -57,7 +57,7 @@ std::string url_of(const KubeletClient& kubelets, const ProxyTarget& to, const s
   return tunnel.empty() ? to.url(address) : to.scheme + "://" + tunnel;
 }
 
-// Nobody gets at what only this machine itself should reach.
+// Rejects proxy targets that should be reachable only from this host.
 Result<void> check_address(const std::string& text) {
   boost::system::error_code bad;
   const auto address = asio::ip::make_address(text, bad);
@@ -99,7 +99,7 @@ Result<std::string> ProxyHandler::pod_url(const Context& c) const {
   return url_of(kubelets_, to, address, (*pod)["spec"]["nodeName"].as_string());
 }
 
-// Endpoints can be written by anybody: only addresses that pods of the namespace have are gone to.
+// Users can write Endpoints, so proxy only to addresses of pods in the same namespace.
 bool ProxyHandler::is_pods_address(const std::string& ns, const Value& address) const {
   const Value& target = address["targetRef"];
   if (target["namespace"].as_string() != ns) return false;

@@ -74,7 +74,7 @@ std::optional<Form> form_of(const MediaRange& range, bool protobuf) {
 
 bool wants_pretty(const http::Request& request) {
   if (!request.query.get("pretty").empty()) return http::is_on(request.query, "pretty");
-  // People read what these fetch.
+  // These user agents indicate a human reader.
   const std::string_view agent = request.headers.get("User-Agent");
   return agent.starts_with("curl") || agent.starts_with("Wget") || agent.starts_with("Mozilla/5.0");
 }
@@ -128,7 +128,7 @@ Result<Form> negotiate(const http::Request& request, bool transforms, bool proto
 Result<Encoding> body_encoding(const http::Request& request) {
   std::string_view header = request.headers.get("Content-Type");
   const std::string_view given = next_part(header, ';');
-  if (const auto encoding = encoding_of(given)) return *encoding;  // as nearly everybody writes it
+  if (const auto encoding = encoding_of(given)) return *encoding;  // fast path
   const std::string type = lower(given);
   if (const auto encoding = encoding_of(type)) return *encoding;
   // curl's default for -d.

@@ -103,7 +103,7 @@ using Path = std::array<std::uint8_t, 2>;
 Result<void> read_fields(const Type& type, std::string_view bytes, Path path, int level,
                          Value& into);
 
-// A schema, or what may stand in its place.
+// Reads a union of a JSON schema and its alternative type.
 Result<Value> read_union(const Field& f, std::string_view bytes, int level) {
   const Union form = union_of(f);
   const std::uint32_t schema = form == Union::or_bool ? 2 : 1;

@@ -119,7 +119,7 @@ http::Buffers shared(const ItemPtr& item) {
   return out;
 }
 
-// Answers end their line, so that a shell's prompt does not stand behind them.
+// Appends a newline, for output in terminals.
 http::Buffers line(http::Buffers body) {
   body.push_back(http::Buffer::literal("\n"));
   return body;

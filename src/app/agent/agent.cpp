@@ -64,7 +64,7 @@ class Agent {
     co_await signals->async_wait(asio::use_awaitable);
   }
 
-  // As a server does: certificate, routes and statuses speak of the address.
+  // Watches for a node IP change, which invalidates the certificate, routes and statuses.
   Task<void> watch_address(int* exit_code) {
     co_await address_lost(&clock_, options_.node_ip, "skiff0", false);
     log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
@@ -73,7 +73,7 @@ class Agent {
 
   Task<Result<void>> start() {
     SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
-    // One that lives on is refused below, by whoever can say what it is in the way of.
+    // If the previous process keeps running, a later step fails with a specific error.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
     choose_node_ip();
     servers_ = std::make_unique<ServerList>(env_, clock_, options_.servers,
@@ -159,7 +159,7 @@ class Agent {
     }
   }
 
-  // The cluster's ranges are what its servers were started with.
+  // Adopts the servers' network settings.
   Result<void> apply_settings() {
     const api::Value& s = identity_.settings;
     options_.cluster_cidr = s["cluster-cidr"].as_string();
@@ -236,7 +236,7 @@ class Agent {
   }
 
   ServerOptions options_;
-  bool chose_address_ = false;  // nobody said which one this node has
+  bool chose_address_ = false;  // the node IP was autodetected
   RealClock machine_clock_;
   OffsetClock clock_{machine_clock_};
   SystemRandom random_;

@@ -16,13 +16,13 @@ using api::Value;
 const client::Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
 constexpr const char* kNodeClient = "kubernetes.io/kube-apiserver-client-kubelet";
 constexpr const char* kNodeServer = "kubernetes.io/kubelet-serving";
-constexpr Duration kTimeout = 20s;  // then the log says what is waited for
+constexpr Duration kTimeout = 20s;  // the wait is logged after this time
 
 std::string pki_dir(const ServerOptions& options) { return options.data_dir + "/pki"; }
 std::string settings_file(const ServerOptions& options) { return options.data_dir + "/agent.json"; }
 std::string user_name(const ServerOptions& options) { return "system:node:" + options.node_name; }
 
-// What is to be signed, by whom.
+// The contents and signer of a CSR.
 struct CsrSpec {
   const char* signer;
   const char* purpose;
@@ -41,7 +41,7 @@ Value request_for(const CsrSpec& csr_spec, const std::string& csr_pem) {
   return doc;
 }
 
-// The certificate once it is there; empty when nobody has decided yet.
+// Returns the issued certificate, or "" while the CSR is pending.
 Result<std::string> certificate_in(const api::Object& request) {
   const Value& status = request["status"];
   for (const Value& c : status["conditions"].items()) {
@@ -108,8 +108,8 @@ bool serves(const pki::KeyPair& pair, const ServerOptions& options) {
   return certificate && certificate->ip_addresses() == addresses_of(options);
 }
 
-// For a node that was away for longer than its certificate is good: the key that it speaks of still
-// tells who this is, and gets a certificate for an hour, which asks for the next ones.
+// For a node whose certificate expired while it was offline. Its private key still proves its
+// identity and obtains a one-hour certificate, which is used for normal renewal.
 Task<Result<pki::KeyPair>> renew_expired(Env env, std::string server, NodeIdentity old) {
   SKIFF_CO_TRY(const auto key, pki::PrivateKey::from_pem(old.client.key_pem));
   SKIFF_CO_TRY(const auto certificate, pki::Certificate::from_pem(old.client.certificate_pem));
@@ -178,7 +178,7 @@ Result<NodeIdentity> load_node_identity(const ServerOptions& options) {
                                      certificate.subject().common_name.substr(12) +
                                      "; use that name as --node-name, or use another --data-dir"};
   }
-  // One that is missing is asked for anew.
+  // A missing certificate is requested again.
   if (auto serving = pki::load_key_pair(directory, "kubelet")) out.serving = std::move(*serving);
   return out;
 }

@@ -12,7 +12,7 @@
 namespace skiff::app {
 namespace {
 
-constexpr Duration kCheck = 10s;  // whether the server in use still answers
+constexpr Duration kCheck = 10s;  // health check interval for the current server
 constexpr Duration kRetry = 2s;   // while none does
 constexpr Duration kResponseTimeout = 3s;
 constexpr Duration kDiscoveryPeriod = 5min;
@@ -105,9 +105,9 @@ Task<Result<void>> ServerList::fetch_time(http::Client* http, std::string url) {
   co_return Result<void>();
 }
 
-// With a wrong clock no certificate is good: the time is asked for without trust then, and believed
-// when the server's certificate is good at that time. So whoever has a server's old key, and
-// nobody else, could set this clock back.
+// A wrong clock makes every certificate invalid. In that case, fetch the time without verification
+// and accept it if the server's certificate is valid at that time. Only the holder of an old server
+// key could use this to set the clock back.
 Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::string cluster_id) {
   const Result<void> requested = co_await fetch_time(http, url);
   if (requested || requested.error().code != Code::unauthorized) co_return requested;

@@ -32,7 +32,7 @@ struct FreeEntry {
   void operator()(archive_entry* e) const noexcept { archive_entry_free(e); }
 };
 
-// What is added goes through the seal into the file.
+// Encrypts the archive while writing it to the file.
 class Writer {
  public:
   Writer(Random& random, const std::string& passphrase, const std::string& path)
@@ -98,7 +98,8 @@ Result<void> add_keys(Writer& writer, const ClusterKeys& keys, WallTime time) {
   std::vector<std::string> names;
   for (const auto& entry : fs::directory_iterator(keys.directory, ec)) {
     const std::string name = entry.path().filename();
-    const bool half = name.ends_with(".new") || name.starts_with('.');  // of a write that was cut
+    // Left by an interrupted write.
+    const bool half = name.ends_with(".new") || name.starts_with('.');
     if (entry.is_regular_file() && !half && name != kEncryptionKeys) names.push_back(name);
   }
   if (ec) return errno_error(ec.value(), "failed to read the cluster's keys in " + keys.directory);
@@ -131,7 +132,7 @@ Result<void> add_snapshot(Writer& writer, const SnapshotInfo& info) {
   return {};
 }
 
-// Hands libarchive what comes out of the seal.
+// Supplies decrypted data to libarchive.
 class Source {
  public:
   Source(const std::string& path, const std::string& passphrase)
@@ -212,7 +213,7 @@ class Reader {
       if (code != ARCHIVE_OK) return problem();
       SKIFF_CHECK(take(entry));
     }
-    // The archive has its own end; what counts is that of the seal.
+    // Read past the end of the archive to authenticate the final encrypted chunk.
     for (;;) {
       SKIFF_TRY(const std::string_view rest, source_.next());
       if (rest.empty()) break;

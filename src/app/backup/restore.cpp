@@ -24,10 +24,11 @@ namespace fs = std::filesystem;
 using store::Revision;
 using store::SnapshotInfo;
 
-// How far a server may have gone on after a snapshot, when nobody can tell any more.
+// Assumed upper bound on the revisions written after a snapshot, if the real number is unknown.
 constexpr Revision kRevisionBump = 1'000'000'000;
 
-// Where everything is made ready. Nothing of it stays, nor a data directory that was made for it.
+// The staging directory. Cleanup removes it, and the data directory if that was created only for
+// it.
 class Stage {
  public:
   explicit Stage(const std::string& data_dir)
@@ -45,7 +46,7 @@ class Stage {
     made_ = fs::create_directories(data_dir_, ec);
     if (ec) return errno_error(ec.value(), data_dir_);
     fs::permissions(data_dir_, fs::perms::owner_all, ec);
-    fs::remove_all(path_, ec);  // of one that was killed
+    fs::remove_all(path_, ec);  // left by a killed restore
     fs::create_directory(path_, ec);
     if (ec) return errno_error(ec.value(), path_);
     fs::permissions(path_, fs::perms::owner_all, ec);
@@ -63,7 +64,7 @@ class Stage {
 struct Found {
   SnapshotInfo info;
   std::string snapshot;  // the file with its records
-  std::string pki;       // the cluster's keys that came with it; "": none did
+  std::string pki;       // cluster keys from the snapshot; "" if it has none
   api::Value settings;
 };
 
@@ -78,14 +79,14 @@ Result<ServerOptions> options_of(const RestoreRequest& r, const std::string& dat
   return parse_server_options(flags);
 }
 
-// Whether there are keys to be opened; where there are none, they would be made.
+// Checks whether keys exist, because loading missing keys would generate new ones.
 bool has_keys(const RestoreRequest& r, const std::string& pki) {
   std::error_code ec;
   return !r.encryption_keys.empty() || !r.encryption_keys_command.empty() ||
          fs::exists(pki + "/encryption.keys", ec);
 }
 
-// Where the database that is replaced had come to; also whether a server holds it.
+// Returns the existing database's last revision, and checks that no server is using it.
 Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   const std::string path = r.data_dir + "/state.db";
   std::error_code ec;
@@ -230,7 +231,7 @@ Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r, const Found
   const bool given = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
   const std::string pki = found.pki.empty() ? r.data_dir + "/pki" : found.pki;
   if (!has_keys(r, pki)) {
-    // The server encrypts at its first start what is to be.
+    // The server encrypts the configured resources on its first start.
     if (found.pki.empty()) return out;
     return bad_request(
         "the snapshot does not include the encryption keys; set --encryption-keys-command as on "
@@ -242,7 +243,7 @@ Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r, const Found
     SKIFF_TRY(const std::string text, files::read(came));
     SKIFF_TRY(pki::EncryptionKeys keys, pki::EncryptionKeys::parse(text));
     out.opens = std::make_shared<KeyEncryptor>(*env.random, std::vector<std::string>(), keys);
-    if (given) fs::remove(came, ec);  // they lie elsewhere from now on
+    if (given) fs::remove(came, ec);  // the keys are now stored elsewhere
   }
   SKIFF_TRY(const ServerOptions options, options_of(r, found.pki.empty() ? r.data_dir : stage));
   SKIFF_TRY(const auto encryption, Encryption::open(env, options));
@@ -251,7 +252,7 @@ Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r, const Found
   return out;
 }
 
-// Of the flags that say what a cluster's addresses are, those that are not the defaults.
+// Returns the cluster's non-default network flags.
 std::string flags_of(const api::Value& settings) {
   const api::Value usual = cluster_settings(ServerOptions());
   std::string out;
@@ -263,7 +264,7 @@ std::string flags_of(const api::Value& settings) {
   return out;
 }
 
-// The last step: what was there goes aside, what was made ready takes its place.
+// The last step: renames the existing files and moves the staged ones into place.
 Result<std::string> install_files(const Found& found, const RestoreRequest& r,
                                   const std::string& fresh, WallTime now) {
   std::error_code ec;
@@ -277,7 +278,7 @@ Result<std::string> install_files(const Found& found, const RestoreRequest& r,
     fs::rename(found.pki, pki, ec);
     if (ec) return errno_error(ec.value(), "failed to move " + pki + " into place");
   }
-  // The server looks at its first start whether all that is to be encrypted on disk is.
+  // Without this file, the server rechecks encryption at rest on its next start.
   fs::remove(pki + "/encryption.json", ec);
   if (fs::exists(database, ec)) {
     SKIFF_TRY(const std::string old, set_aside(database, now));

@@ -13,7 +13,7 @@ using store::Record;
 Task<Result<void>> fill(store::Log* log, std::vector<Record> records, store::Revision at) {
   std::function<void(Record)> nothing = [](const Record&) {};
   SKIFF_CO_TRY([[maybe_unused]] const store::Recovered empty, co_await log->replay(nothing));
-  for (Record& r : records) r.previous = 0;  // what it superseded did not come along
+  for (Record& r : records) r.previous = 0;  // snapshots contain no previous versions
   store::Recovered recovered;
   recovered.revision = recovered.compacted = recovered.resumable = at;
   SKIFF_CO_CHECK(co_await log->replace(recovered, std::move(records)));
@@ -36,7 +36,7 @@ Result<std::string> set_aside(const std::string& database, WallTime now) {
   std::string suffix = ".replaced-" + format_time(now);
   std::erase(suffix, ':');
   std::error_code ec;
-  // The database goes last: as long as it stands, everything that belongs to it is found again.
+  // Move the database last, so that a retry still finds its auxiliary files.
   for (const char* part : {"-mark", "-shm", "-wal", ""}) {
     const std::string from = database + part;
     if (!fs::exists(from, ec)) continue;

@@ -21,7 +21,7 @@ Result<void> make_directory(const std::string& path, bool first) {
   if (ec) return errno_error(ec.value(), "failed to create the snapshot directory " + path);
   fs::permissions(path, fs::perms::owner_all, ec);
   if (!first) return {};
-  // What a process that was killed left behind.
+  // Remove temporary files left by a killed process.
   for (const auto& entry : fs::directory_iterator(path, ec)) {
     if (entry.path().filename().string().starts_with(kAside)) fs::remove(entry.path(), ec);
   }
@@ -206,13 +206,13 @@ Task<Duration> SnapshotScheduler::initial_delay() {
     return list_snapshots(directory);
   };
   std::vector<std::string> files = co_await env_.blocking->run(look);
-  // After a change of the flags the first of the new kind comes at once.
+  // After a configuration change, take the first snapshot immediately.
   std::erase_if(files, [this](const std::string& file) {
     return SnapshotName::parse(file)->owner != options_.owner;
   });
   if (files.empty()) co_return Duration::zero();
   last_time_ = SnapshotName::parse(files.back())->time;
-  // A clock that was wrong must not put it off for ever.
+  // A wrong clock must not postpone the snapshot indefinitely.
   const Duration age = env_.clock->wall() - last_time_;
   co_return std::clamp(options_.every - age, Duration::zero(), options_.every);
 }

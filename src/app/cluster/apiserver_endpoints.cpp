@@ -10,7 +10,7 @@ namespace {
 
 constexpr Duration kSettleDelay =
     1s;  // several servers may change at once, and a stumble is no fall
-constexpr Duration kEndpointsSyncPeriod = 10s;  // health changes without a word
+constexpr Duration kEndpointsSyncPeriod = 10s;  // health changes produce no event
 
 std::string host_of(const std::string& address) {
   const auto url = http::Url::parse(address);
@@ -97,7 +97,7 @@ Task<Result<void>> write_endpoints(registry::Registry* registry,
   co_return Result<void>();
 }
 
-// Only the leader knows who answers.
+// Only the leader knows which servers are reachable.
 Task<void> RaftMembership::reconcile_endpoints() {
   store::Store& store = registry_->store();
   std::vector<std::string> written;
@@ -117,7 +117,7 @@ Task<void> RaftMembership::reconcile_endpoints() {
       const Result<void> ok = co_await write_endpoints(registry_, wanted);
       if (ok) written = wanted;
     }
-    // Alone, nothing changes without a word.
+    // A single server needs no polling, because every change is signaled.
     if (others == 0) {
       co_await log_->status_changed();
       co_await env_.clock->sleep_for(kSettleDelay);

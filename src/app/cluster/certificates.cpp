@@ -22,7 +22,7 @@ bool covers(const std::vector<std::string>& have, const std::vector<std::string>
                      [&](const std::string& name) { return set.contains(name); });
 }
 
-// The certificate on disk when it still says all of `wanted`, comes from `ca` and is not due for
+// Reuses the certificate on disk if it covers `wanted`, was issued by `ca` and is not due for
 // renewal.
 Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
                               const std::string& directory, const std::string& name,
@@ -186,7 +186,7 @@ Task<void> rotate_identity(Env env, ServerOptions options, std::string service_i
 std::string make_kubeconfig(const std::string& ca_pem, const std::string& user,
                             const pki::KeyPair& pair, const std::string& server) {
   const auto data = [](const std::string& pem) { return base64_encode(pem); };
-  // Every server's certificate says "kubernetes", whatever address it is reached by.
+  // Every server's certificate includes the name "kubernetes", regardless of its address.
   return "apiVersion: v1\nkind: Config\nclusters:\n- name: skiff\n  cluster:\n    server: " +
          server +
          "\n    tls-server-name: kubernetes\n    certificate-authority-data: " + data(ca_pem) +

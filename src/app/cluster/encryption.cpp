@@ -141,7 +141,7 @@ Result<Encryption::Progress> Encryption::read_progress(const std::string& path) 
   if (!text && text.error().code == Code::not_found) return Progress();
   if (!text) return text.error();
   const auto document = api::parse_json(*text);
-  // Only says what need not be done again.
+  // The progress file only avoids repeated work, so it is safe to start over.
   if (!document) return Progress();
   Progress p;
   p.encrypted_with = (*document)["sealedWith"].as_string();

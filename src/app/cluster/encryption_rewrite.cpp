@@ -78,7 +78,7 @@ Task<bool> Encryption::rewrite_page(std::string prefix, std::string* from) {
 }
 
 Task<void> Encryption::rewrite() {
-  // What was covered before and is no longer must be written in the clear.
+  // Resources that are no longer encrypted must be rewritten as plaintext.
   std::vector<std::string> kinds;
   for (std::size_t at = 0; at < progress_.kinds.size();) {
     const std::size_t end = std::min(progress_.kinds.find(',', at), progress_.kinds.size());

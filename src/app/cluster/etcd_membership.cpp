@@ -11,7 +11,7 @@
 namespace skiff::app {
 namespace {
 
-constexpr Duration kLivenessCheckPeriod = 5s;  // at who lives, while this server leads
+constexpr Duration kLivenessCheckPeriod = 5s;  // applies to the leader
 constexpr Duration kLeadCheck = 2s;            // whether it does
 
 std::string start_of(const std::string& cluster) { return cluster.substr(0, 12) + "..."; }

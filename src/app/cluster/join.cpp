@@ -15,7 +15,7 @@ namespace {
 constexpr std::string_view kPrefix = "skiff10::";
 constexpr std::size_t kIdLength = 6;
 constexpr std::size_t kSecretLength = 16;
-// Every server's certificate says it, whatever name or address it was reached by.
+// This name is in every server's certificate, regardless of its address.
 constexpr const char* kCommonName = "kubernetes";
 
 bool plain(std::string_view text, std::size_t length, std::string_view alphabet) {
@@ -65,7 +65,7 @@ Task<Result<api::Value>> send_request(http::Client* client, http::ClientRequest 
   co_return std::move(*document);
 }
 
-// Servers come in one after another: of those that are started together, all but one wait.
+// Servers join one at a time, so concurrent joins wait and retry.
 Task<Result<api::Value>> try_servers(Env env, http::Client* client, http::ClientRequest request) {
   constexpr Duration kPause = 500ms;
   constexpr Duration kTimeout = 60s;
@@ -85,7 +85,7 @@ Task<Result<api::Value>> try_servers(Env env, http::Client* client, http::Client
 Task<Result<std::string>> fetch_ca(Env env, ServerOptions options, JoinToken token) {
   SKIFF_CO_TRY(const api::Value response,
                co_await request_ca(env, options.server, token.cluster_id));
-  // A wrong clock shows as a certificate that is not valid yet, or no longer: said here plainly.
+  // Report clock skew explicitly instead of as a certificate validity error.
   const auto theirs = parse_time(response["time"].as_string());
   if (theirs) SKIFF_CO_CHECK(check_clocks(env.clock->wall(), *theirs));
   co_return response["ca"].as_string();

@@ -19,7 +19,7 @@ http::TlsClientOptions peer_tls(const Identity& identity) {
   http::TlsClientOptions tls;
   tls.ca_pem = identity.ca_pem;
   tls.identity = {identity.peer.certificate_pem, identity.peer.key_pem};
-  tls.server_name = "kubernetes";  // every server's certificate says it, whatever its address
+  tls.server_name = "kubernetes";  // in every server's certificate
   return tls;
 }
 
@@ -135,7 +135,7 @@ Task<Result<void>> RaftMembership::prepare() {
     co_return Error{Code::bad_request,
                     "--token is required to join; run skiff token create on an existing server"};
   }
-  // Noted before it is asked for: should the answer get lost, it is asked for again by the same id.
+  // Persist the ID before joining, so that a retry after a lost response uses the same ID.
   SKIFF_CO_CHECK(me_.write(options_.data_dir));
   const Result<void> joined = co_await join_cluster(env_, options_, std::to_string(me_.id));
   if (!joined) co_return joined.error();
@@ -256,7 +256,7 @@ std::optional<raft::PeerStatus> RaftMembership::find(raft::Id id) const {
   return std::nullopt;
 }
 
-// The first server of a cluster has nobody who wrote its record.
+// The first server does not join, so it must write its own member record.
 Task<void> RaftMembership::register_member() {
   store::Store& store = registry_->store();
   const ServerRecord me{me_.name, std::to_string(me_.id), options_.own_url(), kubernetes_version()};
@@ -354,7 +354,7 @@ Task<Result<void>> RaftMembership::remove(std::string name) {
   std::vector<store::Op> ops;
   ops.push_back(std::move(op));
   const auto verdicts = co_await store.commit(std::move(ops));
-  // A server that takes itself out may not be heard any more; what is left over is only a name.
+  // A server that removed itself may be unable to write. The leftover record is harmless.
   if (!verdicts.front() && verdicts.front().error().code != Code::unavailable) {
     co_return verdicts.front().error();
   }

@@ -32,7 +32,7 @@ std::string format_bytes(std::uint64_t bytes) {
   return n < 1e9 ? fmt::format("{:.1f} MB", n / 1e6) : fmt::format("{:.1f} GB", n / 1e9);
 }
 
-// What the server of this data directory says of itself; empty when none runs.
+// Fetches the metrics of this data directory's server; empty if it is not running.
 Task<void> read_metrics(Env env, std::string data_dir, std::string* out) {
   auto access = co_await client::load_kubeconfig(env, data_dir + "/kubeconfig", "");
   if (!access) co_return;
@@ -54,7 +54,7 @@ void print_writes(const std::string& data_dir) {
   }
   constexpr std::size_t kShown = 8;
   const store::WriteSummary writes = store::summarize_writes(text, RealClock().wall());
-  // Starting writes much at once: what a minute of that would make a day says nothing.
+  // Startup writes a burst of data, so an early daily estimate would be misleading.
   constexpr std::uint64_t kHoursOfADay = 24;
   const bool an_hour_old = writes.per_day > 0 && writes.per_day <= kHoursOfADay * writes.bytes;
   std::printf("\nThe server has written %s to its database since it started",

@@ -15,7 +15,7 @@
 namespace skiff::app {
 namespace {
 
-constexpr Duration kDrain = 1500ms;  // how long SIGTERM leaves for load balancers to look away
+constexpr Duration kDrain = 1500ms;  // time after SIGTERM for endpoint removal
 
 std::string host_name() {
   utsname names{};

@@ -35,7 +35,7 @@ struct ForkArguments {
   bool help = false;
 };
 
-// What /skiff/v1/state tells.
+// The response of /skiff/v1/state.
 struct State {
   store::Revision revision = 0;
   std::string service_cidr;
@@ -66,7 +66,7 @@ Result<void> take_line(const std::string& line, State* state) {
   for (std::size_t i = 0; i + 1 < attributes.size(); i += 2) {
     item->attributes.emplace_back(attributes[i].as_string(), attributes[i + 1].as_string());
   }
-  // The bytes as they were, not as they would be written anew: they are the line's last member.
+  // Use the original bytes instead of re-encoding. They are the line's last member.
   const std::size_t at = line.find(",\"value\":");
   item->value = line.substr(at + 9, line.size() - at - 10);
   store::Record record;
@@ -122,7 +122,7 @@ Task<Result<void>> build(Env env, ForkArguments requested, ServerOptions options
 }
 
 int run_fork(const ForkArguments& requested, const std::string& directory) {
-  // Nobody watches the copy's nodes, so nobody would take the taint off that new ones get.
+  // A fork runs no node lifecycle controller, which would remove the taint from new nodes.
   const std::vector<std::string> flags{"--data-dir=" + directory,
                                        "--bind-address=127.0.0.1",
                                        "--https-port=" + std::to_string(requested.https_port),

@@ -46,7 +46,7 @@ Value as_settings(const std::vector<std::string>& flags) {
   return out;
 }
 
-// What an earlier installation was told stays, unless it is said anew.
+// Keeps the settings of a previous installation unless `flags` overrides them.
 Result<void> write_config(const std::vector<std::string>& flags) {
   std::error_code ec;
   const bool there = fs::exists(kConfig, ec);
@@ -66,7 +66,7 @@ Result<void> write_config(const std::vector<std::string>& flags) {
   return {};
 }
 
-// Puts this program in its place; what was there is kept. Whether there was anything.
+// Installs this binary and keeps the previous one. Returns true for an upgrade.
 Result<bool> install_binary() {
   std::error_code ec;
   const fs::path own = fs::read_symlink("/proc/self/exe", ec);
@@ -153,7 +153,7 @@ Task<Result<void>> install(Env env, Installation requested) {
   SKIFF_CO_TRY(const bool upgrade, install_binary());
   const std::string command = std::string(kProgram) + (requested.agent ? " agent" : " server");
   SKIFF_CO_CHECK(service->install(command + " --config " + kConfig));
-  // One of several servers must not forget what it has told the others: its state only goes on.
+  // A Raft member must keep the state it has acknowledged, so its data is never rolled back.
   std::error_code ec;
   const bool alone = !requested.agent && !fs::exists(options.data_dir + "/server.json", ec);
   StateBackup state(options.data_dir);

@@ -148,7 +148,7 @@ int unknown(const std::string& name) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  // First of all, and with nothing touched: what a shim touches stays in memory as long as its pod.
+  // Dispatch the shim first: every page it touches stays resident for the pod's lifetime.
   if (argc > 1 && std::strcmp(argv[1], "shim") == 0) {
     return skiff::runtime::shim_main(argc - 1, argv + 1);
   }

@@ -57,7 +57,7 @@ Value document_of(const scheduler::Explanation& e, const api::NamespacedName& po
   return out;
 }
 
-// What the page asks that no API server answers.
+// Serves the dashboard requests that the API server does not handle.
 class DashboardBackend {
  public:
   DashboardBackend(Env env, client::HttpClient* client, std::string scheduler_config)
@@ -99,7 +99,7 @@ class DashboardBackend {
   std::string scheduler_config_;
 };
 
-// Whatever this desktop opens links with; nothing where there is no desktop.
+// Opens the link in the default browser. Does nothing without a graphical session.
 void start_browser(std::string link) {
   if (std::getenv("DISPLAY") == nullptr && std::getenv("WAYLAND_DISPLAY") == nullptr) return;
   char program[] = "xdg-open";

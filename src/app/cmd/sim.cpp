@@ -187,7 +187,7 @@ int sim_main(std::vector<std::string> args) {
         flags.help().c_str());
     return help ? 0 : 1;
   }
-  log::set_level(log::Level::error);  // what happens is in the report
+  log::set_level(log::Level::error);  // the report contains the events
   auto scenario = read_scenario(rest->front());
   if (!scenario) return fail_sim(scenario.error());
   if (seed >= 0) scenario->seed = static_cast<std::uint64_t>(seed);

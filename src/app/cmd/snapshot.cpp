@@ -153,7 +153,7 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments requested) {
 // Returns the path for the unencrypted temporary snapshot. It is in the data directory, because the
 // destination may be an untrusted disk. Removes leftovers of an interrupted command.
 std::string temp_state_path(const std::string& data_dir) {
-  constexpr std::string_view kBegin = "saving-";  // and the process that does it
+  constexpr std::string_view kBegin = "saving-";  // followed by the process ID
   std::error_code ec;
   for (const auto& entry : fs::directory_iterator(data_dir, ec)) {
     const std::string name = entry.path().filename();

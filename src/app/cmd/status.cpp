@@ -36,7 +36,7 @@ Task<Result<std::shared_ptr<client::HttpClient>>> connect(Env env, StatusArgumen
   std::string path = kubeconfig_for(requested.data_dir, requested.kubeconfig);
   auto access = co_await client::load_kubeconfig(env, std::move(path), "");
   if (!access) co_return annotate(access.error(), kNoCluster);
-  // Every server's certificate says it, whatever address it is asked at.
+  // This name is in every server's certificate, regardless of its address.
   access->tls.server_name = "kubernetes";
   if (!requested.server.empty()) access->server = requested.server;
   co_return std::make_shared<client::HttpClient>(env, std::move(*access));
@@ -100,7 +100,7 @@ void print_table(const api::Value& status) {
   }
 }
 
-// What the servers' manifests directories hold; nothing where there are none.
+// Prints the status of auto-deployed manifests, if any.
 Task<void> print_manifests(client::HttpClient* client) {
   const client::Ref addons{"k3s.cattle.io", "v1", "addons"};
   const client::ListOptions all;
@@ -118,11 +118,11 @@ Task<void> print_manifests(client::HttpClient* client) {
   }
 }
 
-// Nodes, pods, and what to do about those that do not do well; about the server too.
+// Prints node, pod and server health, with a remedy for each problem.
 Task<void> print_health(client::HttpClient* client, const api::Value* server) {
   const auto nodes = co_await send_request(client, http::Method::get, "/api/v1/nodes");
   const auto pods = co_await send_request(client, http::Method::get, "/api/v1/pods");
-  if (!nodes || !pods) co_return;  // the table says that there is no quorum
+  if (!nodes || !pods) co_return;  // the server table already reports lost quorum
   const Health health = cluster_health(*server, *nodes, *pods);
   std::printf("%s; %s. %s\n", health.nodes.c_str(), health.pods.c_str(),
               health.warnings.empty() ? "Nothing needs attention." : "Warnings:");
@@ -178,7 +178,7 @@ struct Peer {
   std::shared_ptr<client::HttpClient> client;
 };
 
-// Every server of the cluster: what encrypts is each server's own.
+// Returns all servers, because each has its own encryption state.
 Task<Result<std::vector<Peer>>> all_servers(Env env, StatusArguments requested) {
   SKIFF_CO_TRY(const auto client, co_await connect(env, requested));
   SKIFF_CO_TRY(const api::Value status,
@@ -238,8 +238,8 @@ Task<Result<void>> encryption(Env env, StatusArguments requested) {
   const std::string verb = requested.words[0];
   if (verb == "status") co_return co_await broadcast(&servers, root, "", true);
   if (verb == "reload") co_return co_await broadcast(&servers, root + "/reload", "", true);
-  // First all servers can read what it encrypts, then they use it: a server that is away keeps the
-  // change from beginning.
+  // Distribute the key to all servers before any uses it. An unreachable server prevents the
+  // rotation.
   const pki::EncryptionKeys key = pki::EncryptionKeys::generate(*env.random);
   api::Value body = api::Value::object({{"key", key.to_text()}, {"seal", false}});
   std::string text = api::to_json(body);

@@ -20,7 +20,7 @@ struct SupportArguments {
   std::string output;
 };
 
-// Texts as they are; documents without what is nobody's business. No Secrets, no ConfigMaps.
+// Text is included verbatim and objects are redacted. Secrets and ConfigMaps are excluded.
 constexpr const char* kTexts[] = {"/version", "/readyz?verbose", "/livez?verbose", "/metrics"};
 constexpr const char* kDocuments[] = {"/skiff/v1/status",
                                       "/api/v1/nodes",
@@ -120,7 +120,7 @@ Task<Result<void>> collect(Env env, SupportArguments requested) {
   Bundle bundle(requested.output);
   bundle.add("machine.txt", machine());
   bundle.add("journal.txt", journal());
-  // A server that does not answer is a good reason to make this.
+  // The bundle is most useful when the server is down, so continue without it.
   const auto client = co_await connect_remote(env, requested.data_dir, requested.kubeconfig);
   if (client) {
     for (const char* path : kTexts) {

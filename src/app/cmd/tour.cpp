@@ -158,7 +158,7 @@ class Tour {
     return pods()["items"][std::size_t{0}]["metadata"]["name"].as_string();
   }
 
-  // Until there are three pods again, and nothing of what is lost.
+  // Waits until three pods are running again and the lost ones are deleted.
   void settle() {
     constexpr int kTries = 600;
     constexpr useconds_t kPause = 100'000;

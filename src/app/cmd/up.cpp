@@ -50,7 +50,7 @@ std::string self_executable() {
   return fs::read_symlink("/proc/self/exe", ec);
 }
 
-// In the background, for good: a session of its own, nothing of this terminal.
+// Starts the supervisor as a daemon in its own session, detached from the terminal.
 Result<pid_t> start_supervisor(const LocalCluster& cluster) {
   const std::string program = self_executable();
   std::string words[] = {program, "keep", cluster.directory(), program};
@@ -75,7 +75,7 @@ Result<pid_t> start_supervisor(const LocalCluster& cluster) {
   return pid;
 }
 
-// The last thing that was said in the log by a part that could not go on.
+// Returns the last fatal error in the log.
 std::string last_fatal_log(const LocalCluster& cluster) {
   std::ifstream in(cluster.file("log"));
   std::string found;
@@ -188,7 +188,7 @@ Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& own) {
   return {};
 }
 
-// What a cluster cannot do here, in one line; "" for nothing worth a word.
+// Returns a one-line summary of the features unavailable on this host, or "".
 std::string unavailable_features() {
   if (::geteuid() == 0) return "";
   std::string out = "Rootless mode: CPU and memory limits are not enforced";
@@ -207,7 +207,7 @@ bool has_kubectl() {
   return false;
 }
 
-// Who speaks to the cluster now, and what one does next.
+// Prints how to access the cluster and suggests next steps.
 void print_next_steps(const LocalCluster& cluster, const LocalClusterSettings& settings) {
   const std::string name = cluster.name() == "default" ? "" : " " + cluster.name();
   std::printf("%s now uses this cluster (context %s in %s).\n",

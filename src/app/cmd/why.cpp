@@ -86,7 +86,7 @@ std::string verdict_of(const Explanation& e, const api::NamespacedName& pod) {
 
 Task<Result<Explanation>> explain_pod(Env env, client::HttpClient* client,
                                       scheduler::Options options, api::NamespacedName pod) {
-  // An unknown pod is said so at once, before everything else is read.
+  // Report an unknown pod before loading the cluster state.
   const auto known = co_await client->get(client::resources::kPods.at(pod));
   if (!known) co_return known.error();
   client::InformerFactory informers(env, *client);

@@ -44,7 +44,7 @@ Finding evaluate(bool good, std::string detail) {
   return {good ? CheckStatus::pass : CheckStatus::fail, std::move(detail)};
 }
 
-// Whether nobody but its owner, root or whoever runs skiff, can touch the file.
+// Checks that only the owner, which must be root or skiff's user, has access to the file.
 Finding check_file(const std::string& path, mode_t limit) {
   struct stat info {};
   if (::stat(path.c_str(), &info) != 0) return {CheckStatus::none, path + " does not exist"};
@@ -66,7 +66,7 @@ Task<Finding> audit_file(const Probe* p) {
       on, on ? "audit logging is enabled" : "audit logging is disabled by --audit-log-path none");
 }
 
-// The status of a GET without any credentials; 0 when nobody answers.
+// Returns the status of an anonymous GET, or 0 if there is no response.
 Task<int> request_anonymously(Env env, std::string url) {
   http::ClientOptions options;
   options.tls.insecure_skip_verify = true;

@@ -1,3 +1,4 @@
+// CIS Kubernetes Benchmark checks.
 #pragma once
 
 #include <string>

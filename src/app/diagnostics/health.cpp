@@ -80,7 +80,7 @@ void check_server(const Value& server, Health& out) {
          "the server retries automatically; skiff snapshot ls lists existing snapshots"});
   }
   constexpr std::int64_t kNoticed = 250;
-  // A request that comes in the middle of a turn of the server's loop waits for its end.
+  // A long event loop iteration delays all requests.
   const std::int64_t turn = server["longestTurnMs"].as_int();
   if (turn < kNoticed) return;
   out.warnings.push_back({"server " + server["answeredBy"].as_string() +

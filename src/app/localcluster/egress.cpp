@@ -16,7 +16,7 @@ using asio::ip::udp;
 constexpr std::uint16_t kDnsPort = 53;
 constexpr std::size_t kMaxQueries = 1000;  // on their way at a time; more are lost, as in a flood
 
-// This machine's own: unlike its clusters it can ask a resolver on its loopback.
+// Returns the host's resolvers, including loopback ones that clusters cannot reach directly.
 std::vector<asio::ip::address> resolvers() {
   std::string text;
   if (sys::real_system().read_file("/etc/resolv.conf", text) < 0) return {};
@@ -90,7 +90,7 @@ Task<void> EgressProxy::forward_outbound(TcpSocket inside, tcp::endpoint to) {
     relay(tasks_, std::move(inside), std::move(outside));
     co_return;
   }
-  // It was accepted before we knew: a reset says that nobody is there.
+  // The connection is already accepted, so report the failure with a TCP reset.
   inside.set_option(asio::socket_base::linger(true, 0), ec);
 }
 

@@ -186,7 +186,7 @@ std::vector<pid_t> process_tree(pid_t pid) {
   return out;
 }
 
-// The node's skiff says its name on its command line; its parent is the machine it runs in.
+// Finds the node's process by its --node-name argument. Its parent is the node's init process.
 Result<void> power_off(const LocalCluster& cluster, const std::string& node) {
   const std::string wanted = std::string("--node-name") + '\0' + node + '\0';
   for (const pid_t pid : process_tree(cluster.supervisor())) {

@@ -118,7 +118,7 @@ pid_t start_command(std::vector<std::string> command) {
   return -1;
 }
 
-// Waits for `pid`, and buries whoever else ends here: process 1 inherits all orphans.
+// Waits for `pid` and reaps other processes, because PID 1 inherits all orphans.
 int wait_for_command(pid_t pid) {
   for (;;) {
     int status = 0;
@@ -136,7 +136,7 @@ int run_machine(const MachineStart& start) {
     return 1;
   }
   const RealClock clock;
-  constexpr Duration kLived = 5s;  // whoever ends sooner would only end again
+  constexpr Duration kLived = 5s;  // a process that exits sooner is not restarted
   for (;;) {
     const TimePoint began = clock.now();
     const pid_t pid = start_command(start.command);

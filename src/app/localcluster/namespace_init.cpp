@@ -126,7 +126,7 @@ Result<void> send_outbound_to(std::uint16_t port) {
 Result<void> make_bridge() {
   if (int r = sys::real_system().loopback_up(); r < 0)
     return errno_error(-r, "failed to bring up the loopback interface");
-  // What machines say to each other is no traffic of ours, even where br_netfilter shows it to us.
+  // Exempt bridged node-to-node traffic from our rules, even if br_netfilter is loaded.
   const auto apart = netlink::write_sysctl("net/bridge/bridge-nf-call-iptables", "0");
   if (!apart && apart.error().code != Code::not_found) return apart;
   SKIFF_TRY(auto route, netlink::Route::open());
@@ -283,7 +283,7 @@ class NamespaceInit {
   std::map<pid_t, std::string> machines_;
 };
 
-// Waits to be given users, so that what follows is done as root.
+// Waits for the ID mappings, so that the following steps run as root.
 bool wait_for_start(int go) {
   char byte = 0;
   return ::read(go, &byte, 1) == 1;

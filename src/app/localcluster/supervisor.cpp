@@ -34,7 +34,7 @@ Result<std::unique_ptr<sys::Cgroups>> make_groups(const LocalCluster& cluster) {
   sys::System& system = sys::real_system();
   const auto seen = sys::detect_cgroup_layout(system);
   if (!seen && seen.error().code == Code::unavailable) {
-    // `ip netns exec` hides them. What we mount is for us and our cluster, and ends with us.
+    // `ip netns exec` hides these mounts, so recreate them in a private mount namespace.
     if (int r = system.unshare(CLONE_NEWNS); r < 0)
       return errno_error(-r, "failed to create a namespace");
     system.mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr);
@@ -145,7 +145,7 @@ class Supervisor {
     co_return token.to_string();
   }
 
-  // The API, once it answers.
+  // Waits until the API server responds.
   Task<void> connect() {
     constexpr Duration kPause = 20ms;
     for (;; co_await clock_.sleep_for(kPause)) {

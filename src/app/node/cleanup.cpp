@@ -40,7 +40,7 @@ Task<Result<void>> kill_pods(Env env, std::string data_dir) {
   co_return outcome;
 }
 
-// Deepest first, so that each is free when its turn comes.
+// Unmounts the deepest paths first, so that no parent is busy.
 Result<void> unmount_below(const std::vector<std::string>& roots) {
   std::ifstream in("/proc/self/mountinfo");
   std::vector<std::string> found;
@@ -90,15 +90,15 @@ Result<void> remove_tables() {
       {nft::Family::bridge, "skiff-guard"}};
   for (const auto& [family, name] : tables) {
     nft::Batch batch(family, name);
-    batch.add_table();  // so that there is one to delete
+    batch.add_table();  // makes the deletion succeed if it is missing
     batch.delete_table();
     SKIFF_CHECK(nft::commit(*socket, std::move(batch)));
   }
   return {};
 }
 
-// The groups that pods were in, in every hierarchy; empty by now. Where they are depends on who
-// started the server.
+// Removes the empty pod cgroups from every hierarchy. Their location depends on how the server was
+// started.
 void remove_cgroups(const std::string& state) {
   const std::string name = runtime::cgroup_name(state);
   std::error_code ec;
@@ -125,8 +125,7 @@ void remove_alias(const std::string& data_dir) {
 
 }  // namespace
 
-// Sockets need short paths, and what is below must vanish with the machine's next boot. Two
-// servers with different data directories must not meet there.
+// The path must be short enough for sockets, cleared on reboot and unique per data directory.
 std::string runtime_state_dir(const std::string& data_dir) {
   const std::string base = ::geteuid() == 0 ? "/run/skiff" : data_dir + "/run";
   if (data_dir == default_data_dir()) return base;

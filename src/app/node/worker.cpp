@@ -51,7 +51,7 @@ std::string kubelet_alias(const std::string& root, bool only_one) {
   return std::filesystem::equivalent(root, kKnown, ec) ? kKnown : "";
 }
 
-// What the user wants of this node, the flags last.
+// Applies the KubeletConfiguration file, then the flags.
 Result<void> configure(const ServerOptions& options, kubelet::Options& o) {
   if (!options.kubelet_config.empty()) {
     const auto text = files::read(options.kubelet_config);
@@ -366,7 +366,7 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   o.bind_address = options_.bind_address;
   o.tls = kubelet_tls(identity);
   o.as_client = tls_identity(identity.node_api_user);
-  // Whoever holds the node's own certificate is on this machine: skiff image.
+  // Allow the node's own certificate, which `skiff image` uses locally.
   if (options_.agent) o.api_clients.push_back("system:node:" + options_.node_name);
   std::error_code ec;
   std::filesystem::create_directories(o.root_dir, ec);

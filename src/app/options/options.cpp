@@ -63,7 +63,7 @@ void add_ingress_flags(kubectl::Flags& f, ServerOptions& o) {
         "ingress access log file; none to disable (default DATA_DIR/logs/ingress.log)");
 }
 
-// Of servers and agents, as both run pods.
+// Flags shared by servers and agents.
 void add_registry_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Images and registries");
   f.add("default-registry", &o.default_registry, "HOST",
@@ -183,7 +183,7 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
   add_registry_flags(f, o);
 }
 
-// Of servers and agents.
+// Flags shared by servers and agents.
 void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Node");
   f.add("kubelet-config", &o.kubelet_config, "FILE",
@@ -294,7 +294,7 @@ Result<void> check_store(ServerOptions& o) {
   return {};
 }
 
-// What the flags say of addresses, each range and each address checked for itself.
+// Validates each address and CIDR flag individually.
 Result<void> check_addresses(ServerOptions& o) {
   const std::string given = o.node_ip;
   if (const std::size_t comma = given.find(','); comma != std::string::npos) {

@@ -9,7 +9,7 @@
 namespace skiff::app {
 namespace {
 
-constexpr std::size_t kColumns = 3;  // and the groups
+constexpr std::size_t kColumns = 3;  // excluding the optional groups
 
 // One value, off the front of `line` with the comma behind it.
 Result<std::string> take_value(std::string_view& line) {

@@ -85,8 +85,8 @@ bool host_shutting_down() {
   return reported && std::string_view(state).starts_with("stopping");
 }
 
-// A task that was waiting for another thread goes on for a moment after it was cancelled, and may
-// begin others, which nobody has cancelled.
+// Cancels repeatedly: a task that waits for another thread outlives its cancellation briefly and
+// may start new tasks.
 Task<void> stop_all(TaskGroup* group, Clock* clock) {
   constexpr Duration kPollPeriod = 20ms;
   for (group->cancel(); group->size() > 0; group->cancel()) co_await clock->sleep_for(kPollPeriod);

@@ -11,7 +11,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// Ours are fixed words: there is nothing to quote.
+// Commands are constant strings, so they need no quoting.
 bool succeeds(const std::string& command) {
   const int status = std::system((command + " >/dev/null 2>&1").c_str());  // NOLINT
   return WIFEXITED(status) && WEXITSTATUS(status) == 0;

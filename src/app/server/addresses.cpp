@@ -79,7 +79,7 @@ std::string any_address(const std::string& but_not_on, bool v6) {
 // Whether the machine has it, on another link than `but_not_on`.
 bool has_address(const std::string& address, const std::string& but_not_on) {
   ifaddrs* list = nullptr;
-  if (::getifaddrs(&list) != 0) return true;  // nobody knows: leave things as they are
+  if (::getifaddrs(&list) != 0) return true;  // unknown: assume no change
   bool found = false;
   for (const ifaddrs* a = list; a != nullptr && !found; a = a->ifa_next) {
     if (a->ifa_addr == nullptr || of_pods(a->ifa_name, but_not_on)) continue;
@@ -94,7 +94,7 @@ bool has_address(const std::string& address, const std::string& but_not_on) {
 }  // namespace
 
 std::string own_address(const std::string& but_not_on, bool v6) {
-  // Addresses for documentation, which are nobody's (RFC 5737, RFC 3849).
+  // These addresses are reserved for documentation (RFC 5737, RFC 3849).
   const std::string routed = source_for(*IpAddress::parse(v6 ? "2001:db8::1" : "192.0.2.1"));
   const auto found = IpAddress::parse(routed);
   return !found || link_local(*found) ? any_address(but_not_on, v6) : routed;
@@ -132,7 +132,7 @@ Task<void> address_lost(Clock* clock, std::string current, std::string but_not_o
     std::string now = current;
     if (!has_address(current, but_not_on)) now = own_address(but_not_on, v6);
     if (now.empty() && (!alone || has_address(current, ""))) now = current;
-    // Twice the same: links come and go while a machine changes its network.
+    // Require the same result twice, because interfaces flap during reconfiguration.
     if (now != current && now == before) co_return;
     before = now;
   }

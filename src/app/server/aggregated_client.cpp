@@ -7,7 +7,7 @@
 namespace skiff::app {
 namespace {
 
-// As in a URL, but unescaped.
+// Returns the unescaped URL path.
 std::string plain_path(const client::Ref& ref) {
   std::string path = "/apis/" + ref.group + "/" + ref.version;
   if (!ref.ns.empty()) path += "/namespaces/" + ref.ns;
@@ -32,9 +32,9 @@ api::Value body_of(const client::DeleteOptions& options) {
   return out;
 }
 
-// Of another server. A request brings what has changed, and ends; the next one goes on from there.
-// So nothing runs between two calls of next(), and whoever follows kinds that seldom change has one
-// connection open for each.
+// Watches an aggregated API server by long polling: each request returns the changes, and the next
+// resumes from there. Nothing runs between calls of next(), and each idle watch holds one
+// connection.
 class RemoteWatch final : public client::WatchStream {
  public:
   RemoteWatch(const LoopbackClient& api, std::string path, std::string revision)

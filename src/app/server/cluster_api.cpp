@@ -106,9 +106,8 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
                                 {"encryptionKeys", encryption_.own_keys()}});
 }
 
-// A node that was switched off for a year. The request is signed with the key that the expired
-// certificate speaks of, so it comes from who had that certificate; and the cluster still has its
-// Node: removing that locks the machine out.
+// Renews an expired node certificate. The request must be signed with that certificate's key, and
+// the Node must still exist, so deleting the Node revokes access.
 Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* request) {
   constexpr std::string_view kNode = "system:node:";
   SKIFF_CO_TRY(const api::Value body, api::parse_json(request->body));

@@ -20,7 +20,7 @@ client::Ref ref_of(const api::Resource& resource) {
 }  // namespace
 
 struct Cluster::State {
-  // Controllers, scheduler and nodes; made anew by a restart.
+  // The components that a restart recreates.
   struct Components {
     Components(const Env& env, client::Client& api, const ClusterOptions& options)
         : api(api), options(options), informers(env, client_of("")) {}
@@ -103,7 +103,7 @@ struct Cluster::State {
     parts->scheduler->start(component_tasks);
   }
 
-  // Nodes are other machines: they go on when the control plane is started anew.
+  // Nodes simulate separate hosts, so they keep running when the control plane restarts.
   void start_nodes() {
     node_informers = std::make_unique<client::InformerFactory>(env, *client);
     nodes = std::make_unique<simulated::Nodes>(env, *client, *node_informers,

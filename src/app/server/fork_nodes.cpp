@@ -19,7 +19,7 @@ Task<void> handle(Env env, client::Client* client, client::ObjectPtr pod) {
     client::DeleteOptions now;
     now.grace_period_seconds = 0;
     now.uid = doc["metadata"]["uid"].as_string();
-    (void)co_await client->remove(ref, now);  // gone already is as good
+    (void)co_await client->remove(ref, now);  // NotFound is fine
     co_return;
   }
   const std::string& phase = doc["status"]["phase"].as_string();
@@ -70,7 +70,7 @@ Value running_status(const Value& pod, WallTime wall) {
 
 Task<void> simulate_kubelets(Env env, client::Client* client) {
   for (;;) {
-    // Whatever ended it (a watch that fell behind): from the beginning.
+    // Start over after any error, such as an expired watch.
     (void)co_await follow(env, client);
     co_await env.clock->sleep_for(kRetry);
   }

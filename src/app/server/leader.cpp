@@ -128,7 +128,7 @@ Names api_servers_own() {
           "flowcontrol"};
 }
 
-// What is left to do where a kube-controller-manager does the rest.
+// The controllers that still run alongside an external kube-controller-manager.
 Names no_controller_managers() {
   Names out = api_servers_own();
   out.insert({"cluster-dns", "gateway", "ingress", "local-path", "runtimeclass",
@@ -149,12 +149,12 @@ controllers::Options Leader::controller_options() const {
   o.read_api = [this](std::string path, controllers::ApiQuery query) {
     return autoscaler_api_.get(std::move(path), std::move(query));
   };
-  // A copy's nodes answer to nobody; that must not cost it its pods.
+  // A fork's nodes send no heartbeats, which must not cause evictions.
   if (fork_) o.disabled = {"nodelifecycle", "taint-eviction"};
   if (!run_controllers_) o.disabled = all_except(no_controller_managers());
   if (api_only_) {
     Names own = api_servers_own();
-    own.insert("serviceaccount");  // no pod can be made without its account
+    own.insert("serviceaccount");  // pods require their ServiceAccount
     o.disabled = all_except(own);
   }
   if (!serves_ingresses_) o.disabled.insert({"ingress", "gateway"});
@@ -203,7 +203,7 @@ Task<void> Leader::follow() {
     co_await await_leadership_loss();
     log::info("app", "leadership lost; stopping controllers");
     co_await resign();
-    // Joining a group makes the task deaf to cancellation, for good: what comes next must hear it.
+    // Joining a TaskGroup disables cancellation for this task, so enable it again.
     co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
   }
 }

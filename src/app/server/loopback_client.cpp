@@ -7,7 +7,7 @@ namespace {
 
 constexpr std::size_t kMaxResponse = 64 << 20;
 
-// Keeps what would have been sent.
+// Buffers the response in memory.
 class BufferedExchange : public http::Exchange {
  public:
   void respond(http::Response response) override {
@@ -47,7 +47,7 @@ class BufferedExchange : public http::Exchange {
   bool broken_ = false;
 };
 
-// Has heard enough as soon as there is a whole line.
+// Ends the response once it contains a complete line.
 class FirstLines final : public BufferedExchange {
  public:
   Task<Result<void>> start(http::Response response) override {
@@ -66,7 +66,7 @@ class FirstLines final : public BufferedExchange {
   }
 
  private:
-  // An error ends the answer.
+  // Returning an error ends the response.
   Result<void> enough() const {
     const bool whole = response_.status == 200 && http::join(response_.body).ends_with('\n');
     return whole ? Result<void>(Error{Code::canceled, "canceled by the receiver"}) : Result<void>();

@@ -54,7 +54,7 @@ ManifestFile read_one(const fs::path& path) {
   return file;
 }
 
-// Definitions first: what else the file holds may be of their kinds, or lie in its namespaces.
+// Namespaces and CRDs are applied first, because other objects may depend on them.
 int rank(const Value& document) {
   const std::string& kind = document["kind"].as_string();
   if (kind == "Namespace") return 0;
@@ -76,7 +76,7 @@ Result<void> add(Value document, std::size_t number, std::vector<Value>& out) {
   if (missing != nullptr) {
     return Error{Code::bad_request, "document " + std::to_string(number) + " has no " + missing};
   }
-  // A file says what is wanted, not which copy of it was looked at when it was written.
+  // Drop server-populated fields, in case the manifest was exported from a cluster.
   document.erase("status");
   for (const char* live :
        {"managedFields", "resourceVersion", "uid", "creationTimestamp", "generation", "selfLink"}) {
@@ -190,7 +190,7 @@ std::vector<std::string> removed_manifests(const ManifestRecord& record,
   const auto& directories = present.directories;
   std::vector<std::string> out;
   for (const auto& [name, path] : record.applied) {
-    // A disk that is not mounted, or a directory that is not named any more, says nothing.
+    // An unmounted or no longer configured directory does not mean that its files were deleted.
     const bool looked = std::any_of(
         directories.begin(), directories.end(),
         [&p = path](const std::string& directory) { return p.starts_with(directory + "/"); });

@@ -18,7 +18,7 @@ const client::Ref kAddons{"k3s.cattle.io", "v1", "addons", kNamespace};
 constexpr Duration kSettleDelay = 50ms;  // editors write in several steps
 constexpr Duration kInitialRetry = 200ms;
 constexpr Duration kLastRetry = 30s;
-constexpr Duration kPollPeriod = 60s;  // where nothing tells of changes
+constexpr Duration kPollPeriod = 60s;  // fallback without inotify
 
 constexpr const char* kDefinition = R"(
 apiVersion: apiextensions.k8s.io/v1
@@ -100,7 +100,7 @@ Task<void> ManifestController::run() {
     auto read = [directories = options_.directories] { return read_manifests(directories); };
     ManifestFiles seen = co_await env_.blocking->run(std::move(read));
     const bool noticed = notices.watch(seen.directories);
-    // What came into a new directory before it was watched is seen by looking again.
+    // Rescan to find files that were created in a new directory before it was watched.
     if (seen.directories != watched) {
       watched = seen.directories;
       continue;
@@ -135,7 +135,7 @@ Task<bool> ManifestController::look(ManifestFiles seen) {
     log::debug("app", "manifests cannot be applied yet", {{"error", ready.error()}});
     co_return false;
   }
-  // Noted before it is done: should this process end in between, the file is still known.
+  // Record the files before applying them, so that they are known after a crash.
   ManifestRecord record = before;
   for (const ManifestFile& file : seen.files) record.applied[file.name] = file.path;
   if (!(record == before)) co_await keep(&record);
@@ -166,7 +166,7 @@ Task<bool> ManifestController::look(ManifestFiles seen) {
   co_return settled;
 }
 
-// Made when the first file is there: most clusters have none.
+// The Addon CRD is created on demand, because most clusters have no manifests.
 Task<Result<void>> ManifestController::define_addons() {
   if (defined_) co_return Result<void>();
   if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
@@ -174,7 +174,7 @@ Task<Result<void>> ManifestController::define_addons() {
     const client::Ref at = client::resources::kCustomResourceDefinitions;
     const auto created = co_await client_.create(at, std::move(definition));
     if (!created && created.error().code != Code::already_exists) co_return created.error();
-    // Whoever accepts its names is a controller, perhaps on another server.
+    // The CRD is established by a controller, possibly on another server.
     if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
       co_return Error{Code::unavailable, "the Addon CRD is not established yet"};
     }
@@ -225,7 +225,7 @@ std::set<std::string> ManifestController::wanted_by_others(const std::string& ad
 }
 
 Task<bool> ManifestController::apply(const ManifestFile* file) {
-  // Everything is applied once by each process; from then on, what changes.
+  // Apply every file once after startup, and then only when it changes.
   const std::string state = file->name + " " + file->checksum + file->problem;
   if (settled_.contains(state) && addons_.contains(file->name)) co_return true;
   Outcome outcome;
@@ -242,7 +242,7 @@ Task<bool> ManifestController::apply(const ManifestFile* file) {
       outcome.may_recover = true;
     }
   } else {
-    // Half a file would have half of its objects removed: all stay until it can be read.
+    // Keep all objects of an unreadable file, so that a partial write deletes nothing.
     outcome.objects = objects_of(file->name);
     outcome.reason = file->problem.empty() ? "ParseManifestFailed" : "ReadManifestFailed";
     outcome.message = documents.error().message;
@@ -272,7 +272,7 @@ Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<
   }
   if (failed != 0) {
     out.reason = "ApplyManifestFailed";
-    out.may_recover = true;  // by what another file or a person does
+    out.may_recover = true;  // another manifest or a user may fix it
     if (failed > 1) out.message += " (and " + std::to_string(failed - 1) + " more)";
     co_return out;
   }
@@ -313,7 +313,7 @@ Task<Result<void>> ManifestController::apply_object(Value document,
 Task<Result<void>> ManifestController::prune(std::vector<ManifestObject> objects,
                                              const std::set<std::string>* kept) {
   Result<void> out;
-  // The last first: namespaces and kinds after what was made in them.
+  // Delete in reverse order, so that namespaces and CRDs outlive their objects.
   for (auto object = objects.rbegin(); object != objects.rend(); ++object) {
     if (kept->contains(object->identity())) continue;
     ManifestObject one = *object;

@@ -74,7 +74,7 @@ class Server {
     } else {
       log::info("app", "skiff is ready",
                 {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
-      turns_.emplace(metrics_);  // those of the start are long, and nobody waits for them
+      turns_.emplace(metrics_);  // excludes the slow iterations during startup
       core_.spawn("signals", wait_for_signal());
       core_.spawn("reload", reload_on_signal());
       while (!over_) co_await ended_.wait();
@@ -107,7 +107,7 @@ class Server {
       SKIFF_CO_CHECK(store::reject_obsolete_database(options_.data_dir + "/state.db"));
     }
     SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
-    // One that lives on is refused below, by whoever can say what it is in the way of.
+    // If the previous process keeps running, a later step fails with a specific error.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
     membership_ = make_membership(env_, options_);
     SKIFF_CO_CHECK(co_await membership_->prepare());
@@ -167,7 +167,7 @@ class Server {
     return {};
   }
 
-  // Servers of a cluster must hear each other before a store over their log can answer.
+  // Peers must be connected before the replicated store can open.
   Task<Result<void>> open() {
     SKIFF_CO_TRY(http::Handler * peers, membership_->connect(identity_));
     if (peers) {
@@ -193,8 +193,8 @@ class Server {
                                           ": expected FIRST-LAST, such as 30000-32767"};
     }
     o.shared = membership_->shared();
-    // Of several servers, the leader lists those that answer.
-    // default/kubernetes has the family of the first range, and so must its endpoint.
+    // With high availability, the leader lists the reachable servers. default/kubernetes has the
+    // family of the first range, and so must its endpoint.
     const bool v6 = ranges_.service.list.front().address.v6;
     for (const std::string& text : {options_.node_ip, options_.second_node_ip}) {
       const auto address = IpAddress::parse(text);
@@ -327,7 +327,7 @@ class Server {
     return {};
   }
 
-  // Connections that stand keep what they have; new ones see the new certificates.
+  // Only new connections use the new certificates.
   void adopt(const Identity& fresh) {
     identity_ = fresh;
     const auto notified = [](const char* who, const Result<void>& ok) {
@@ -382,7 +382,7 @@ class Server {
     return out;
   }
 
-  // The reverse of start(): nobody is left without what it stands on.
+  // Stops components in reverse start order, so that each stops before its dependencies.
   Task<void> stop() {
     if (api_) api_->set_ready(false);
     stopping_ = "the kubelet";
@@ -400,7 +400,7 @@ class Server {
     leader_.reset();
     stopping_ = "leadership transfer";
     if (membership_)
-      co_await membership_->transfer_leadership();  // while the others can still be heard
+      co_await membership_->transfer_leadership();  // while peers are still connected
     stopping_ = "open connections";
     if (tunnels_) co_await tunnels_->stop();
     if (listening_) co_await https_->stop(2s);
@@ -430,12 +430,12 @@ class Server {
   std::optional<LoopLatency> turns_;
   BlockingPool blocking_;
   Env env_;
-  TaskGroup core_;   // the registry's tasks, and what looks after store and certificates
+  TaskGroup core_;   // registry, store and certificate maintenance
   TaskGroup parts_;  // everything that stands on the API
   Signal ended_;
   bool over_ = false;
   bool listening_ = false;
-  bool chose_address_ = false;  // nobody said which one this node has
+  bool chose_address_ = false;  // the node IP was autodetected
   bool address_lost_ = false;
   const char* stopping_ = "nothing";  // the part that stop() waits for
   WorkerCidrs ranges_;

@@ -33,7 +33,7 @@ std::string escaped(std::string_view text) {
 
 struct Line {
   const char* name;
-  const char* colour;  // of the page's style
+  const char* colour;  // defined by the report's CSS
   std::function<double(const SimSample&)> value;
 };
 

@@ -17,7 +17,7 @@ constexpr Duration kInitialDelay = 500ms;
 constexpr Duration kMaxDelay = 30s;
 constexpr std::size_t kMaxTargetLength = 64;
 
-// Up to the end of the line, and not one byte of what follows.
+// Reads one line without consuming any following bytes.
 Task<Result<std::string>> read_line(http::ByteStream* stream) {
   std::string line;
   while (line.size() <= kMaxTargetLength) {
@@ -100,7 +100,7 @@ Task<void> TunnelClient::lead(std::unique_ptr<http::ByteStream> server, std::str
     co_return;
   }
   const auto there = co_await TcpStream::connect(env_, to->host, to->port, kConnectTimeout);
-  // Closing tells the server enough: for it this is a connection that was refused.
+  // On failure, closing the tunnel signals a refused connection to the server.
   if (there) co_await http::join(env_.clock, server.get(), there->get());
 }
 

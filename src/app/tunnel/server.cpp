@@ -60,7 +60,7 @@ struct TunnelServer::Connection {
 struct TunnelServer::IdleConnection {
   explicit IdleConnection(Executor executor) : taken(std::move(executor)) {}
   Signal taken;
-  std::unique_ptr<Connection> other;  // what it is to be joined with
+  std::unique_ptr<Connection> other;  // the connection to relay to
 };
 
 // A tunneled node. It outlives its connections, which may all end before their replacements arrive.
@@ -87,7 +87,7 @@ std::string TunnelServer::node_of(const http::Request& request) const {
   return member && name.starts_with(kUserPrefix) ? name.substr(kUserPrefix.size()) : "";
 }
 
-// An address that the node calls its own but does not come from may well be another machine's here.
+// A node address that differs from its source address may belong to another host on our network.
 Task<bool> TunnelServer::reachable(std::string name, std::string peer) {
   const auto item = registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""});
   if (!item) co_return false;
@@ -155,7 +155,7 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
     IdleConnection* spare;
     ~UnregisterGuard() { site->spares.remove(spare); }
   } const leaver{site.get(), &spare};
-  // The node says nothing before it is asked: whatever can be read is its leaving.
+  // The node sends nothing unsolicited, so a completed read means that it disconnected.
   auto gone = [](http::ByteStream* bytes) -> Task<void> { co_await bytes->read(); };
   auto taken = [](IdleConnection* s, Site* at) -> Task<void> {
     while (!s->other && !at->removed) co_await s->taken.wait();
@@ -187,7 +187,7 @@ std::string TunnelServer::way(const std::string& node, const std::string& target
   if (ec) {
     log::warn("app", "failed to open a tunnel listener", {{"node", node}, {"error", ec.message()}});
     listeners_.erase(entry);
-    return kLocal + "0";  // where nobody answers
+    return kLocal + "0";  // port 0 refuses connections
   }
   listener->node = node;
   listener->target = target;

@@ -137,13 +137,13 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   const ObjectPtr job = jobs_.get(chart->ns(), install_job_name(chart->root()));
   if (job && !job->deleting() && job->annotations()[kHelmHash].as_string() != plan.hash) {
     client::DeleteOptions options;
-    options.propagation_policy = "Foreground";  // its pod ends before it goes
+    options.propagation_policy = "Foreground";  // wait for its pod to terminate
     options.uid = job->uid();
     const Ref at = resources::kJobs.at(job->key());
     const auto removed = co_await context_.client->remove(at, options);
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
     outcome.removed(jobs_, *job);
-    co_return outcome;  // the new one is made when this one is gone
+    co_return outcome;  // recreated after the deletion
   }
   if (job && job->deleting()) co_return outcome;
   if (!job) {
@@ -225,7 +225,7 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   if (job) co_return outcome;
   HelmInstall plan = plan_uninstall(*chart, settings_);
   const Result<void> created = co_await make(std::move(plan), &outcome);
-  // With its namespace everything of the release goes that is in it.
+  // Deleting the namespace also deletes the release's objects in it.
   if (!created && namespace_terminating(created.error()))
     co_return co_await set_finalizer(chart, false);
   if (!created) co_return created.error();

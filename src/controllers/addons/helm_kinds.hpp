@@ -1,3 +1,4 @@
+// The Helm controller's CRDs.
 #pragma once
 
 #include <vector>

@@ -48,7 +48,7 @@ std::string escape_commas(const std::string& value) {
   return out;
 }
 
-// What looks like a number, a truth or nothing is one to helm; all else is text.
+// Helm parses numbers, booleans and null as typed values, and everything else as strings.
 bool is_typed(const Value& value) {
   if (value.is_int()) return true;
   const std::string word = lower(value.as_string());
@@ -114,7 +114,7 @@ Value environment(const Value& chart, const Value& config, const HelmSettings& s
   return env;
 }
 
-// A pod as its template says it, before the chart's own wishes.
+// The Job's default pod template, before the HelmChart's overrides.
 Value pod_template(const Value& chart, const HelmSettings& settings) {
   static const Value base = *api::parse_yaml(R"(
 metadata: {annotations: {}}
@@ -262,7 +262,7 @@ class Values {
   Value others_ = Value::array();
 };
 
-// What uninstalls has no owner: the chart may be waiting for all that it owns to go.
+// Uninstall objects have no owner, because the chart's deletion may be waiting for its dependents.
 void set_owner(Value& object, const api::Object& chart) {
   if (chart.deleting()) return;
   object.member("metadata").set("ownerReferences", Value::array({controller_reference(chart)}));

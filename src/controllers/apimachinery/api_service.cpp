@@ -93,7 +93,7 @@ class ApiServiceRegistration final : public LoopController {
   Informer& definitions_;
 };
 
-// One that answers is asked again after a while: nobody tells when a network breaks.
+// Available services are rechecked periodically, because network failures produce no event.
 constexpr Duration kAvailabilityCheckPeriod = 30s;
 constexpr Duration kInitialRetry = 250ms;
 constexpr Duration kTimeout = 5s;
@@ -119,7 +119,7 @@ class ApiServiceAvailability final : public LoopController {
       if (const std::string behind = backing_service(current->root()); !behind.empty()) {
         behind_[behind].insert(current->name());
       }
-      // Its own verdict is no news.
+      // Ignore this controller's own status updates.
       const bool same = previous && (*previous)["spec"] == (*current)["spec"] &&
                         !api::find_condition((*current)["status"], "Available").is_null();
       if (!same) queue.add(current->key());
@@ -158,7 +158,7 @@ class ApiServiceAvailability final : public LoopController {
   Informer& services_;
   Informer& slices_;
   std::map<std::string, std::set<std::string>> behind_;  // Service -> its APIServices
-  std::map<std::string, Duration> retries_;              // of those that do not answer
+  std::map<std::string, Duration> retries_;              // backoff per unavailable service
 };
 
 Task<Result<Outcome>> ApiServiceAvailability::reconcile(NamespacedName key) {

@@ -31,7 +31,7 @@ class CrdController final : public LoopController {
   void watch(WorkQueue& queue) override {
     definitions_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (current) return queue.add(current->key());
-      // Its names are free: whoever waits for one of them is looked at again.
+      // Its names are free now, so requeue CRDs that had a name conflict.
       for (const auto& [key, other] : definitions_.all()) {
         const bool waits = has_condition(other->root(), "NamesAccepted", "False");
         if (waits && (*other)["spec"]["group"] == (*previous)["spec"]["group"]) queue.add(key);

@@ -6,14 +6,14 @@ namespace skiff::controllers {
 namespace {
 
 constexpr const char* kApi = "flowcontrol.apiserver.k8s.io/v1";
-// Says whether a default follows its versions, or is a user's.
+// Controls whether a default object is updated automatically or managed by the user.
 constexpr const char* kAutoUpdate = "apf.kubernetes.io/autoupdate-spec";
 
 struct Level {
   std::string_view name;
   int shares;
   int lendable_percent;
-  int queues;  // 0: what finds no seat is refused
+  int queues;  // 0: reject requests that get no seat
   int hand_size;
   bool mandatory = false;
 };
@@ -137,7 +137,7 @@ Value schema(const Schema& s) {
   return frame("FlowSchema", s.name, std::move(spec));
 }
 
-// What a user wrote into an object that had no such annotation makes it his.
+// Without the annotation, an object that a user has modified is not updated automatically.
 bool follows(const Value& present) {
   const std::string& says = present["metadata"]["annotations"][kAutoUpdate].as_string();
   if (says == "true" || says == "false") return says == "true";

@@ -66,7 +66,7 @@ bool has_wildcard(const std::vector<std::string>& names) {
                      [](const std::string& n) { return n.find('*') != std::string::npos; });
 }
 
-// Only what is named outright: a star could mean anything.
+// Only explicitly named resources are checked, not wildcards.
 std::vector<NamedType> types_of(const Value& policy, const FindType& find) {
   std::vector<NamedType> out;
   for (const Value& rule : policy["spec"]["matchConstraints"]["resourceRules"].items()) {
@@ -99,7 +99,7 @@ Result<TypePtr> type_of_expression(const std::string& text, const Variables& var
   return std::move(checked.type);
 }
 
-// What the policy's expressions see when it is about `type`.
+// Returns the CEL variables of a policy that matches `type`.
 Variables variables_for(const Value& policy, const TypePtr& type, const FindType& find) {
   static const TypePtr request = request_type();
   static const TypePtr ns = api::cel::type_of(*api::find_kind("", "v1", "Namespace")->type);

@@ -52,7 +52,7 @@ class ResourceQuotaController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  // Has the informer tell the totals of what changes.
+  // Updates the usage totals from the informer's events.
   void follow(Informer& source);
   void changed(const GroupResource& kind, const ObjectPtr& previous, const ObjectPtr& current);
   void crd_changed(const ObjectPtr& previous, const ObjectPtr& current);
@@ -132,7 +132,7 @@ Task<void> ResourceQuotaController::run(Informer* source, Signal* closed) {
   try {
     co_await closed->wait();
   } catch (const boost::system::system_error&) {
-    // Cancelled: the whole controller stops, but not before what it follows.
+    // Cancelled: stop the informers before returning.
   }
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   following.cancel();
@@ -180,7 +180,7 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   if (quota && (at == tallies_.end() || !(at->second.spec() == (*quota)["spec"]))) {
     std::set<GroupResource> kinds = QuotaTally((*quota)["spec"]).kinds();
     co_await open_sources(std::move(kinds));
-    // Counted in one turn with what the caches show; changes follow from here.
+    // Count from the caches without yielding; events keep the totals current afterwards.
     quota = quotas_.get(key);
     if (quota) {
       at = tallies_.insert_or_assign(key, count(key.ns, (*quota)["spec"])).first;

@@ -52,7 +52,7 @@ class MigrationController final : public LoopController {
   Task<Result<void>> rewrite_all(Ref all);
 
   Informer& definitions_;
-  client::InformerFactory informers_;  // of its own: the kind comes later, or never
+  client::InformerFactory informers_;  // separate: the CRD may not be installed
   Informer& migrations_;
   bool begun_ = false;
 };
@@ -88,8 +88,7 @@ Task<Result<Outcome>> MigrationController::reconcile(NamespacedName key) {
 }
 
 Task<Result<void>> MigrationController::migrate(std::string group, std::string plural) {
-  // These have only ever had one stored version, and a new key rewrites what is encrypted by
-  // itself.
+  // Built-in resources have only one storage version, and key rotation re-encrypts them itself.
   if (api::storage_resource(group, plural) != nullptr) co_return Result<void>();
   const Ref at = resources::kCustomResourceDefinitions.at("", plural + "." + group);
   const auto definition = co_await context_.client->get(at);

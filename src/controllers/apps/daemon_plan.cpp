@@ -94,12 +94,12 @@ void DaemonPlanner::group_by_node() {
     if (places_.back().verdict == NodeFit::Verdict::run) ++desired_;
   }
   for (const ObjectPtr& pod : view_.pods) {
-    if (api::is_pod_terminal(pod->root()) && pod->deleting()) continue;  // as good as gone
+    if (api::is_pod_terminal(pod->root()) && pod->deleting()) continue;  // treat as deleted
     const auto place = at.find(daemon_node(pod->root()));
     if (place != at.end()) {
       places_[place->second].pods.push_back(pod);
     } else if ((*pod)["spec"]["nodeName"].as_string().empty() && !pod->deleting()) {
-      plan_.removed.push_back(pod);  // waits for a node that is gone
+      plan_.removed.push_back(pod);  // pending on a deleted node
     }
   }
   for (NodePods& place : places_) std::ranges::sort(place.pods, older);

@@ -30,7 +30,7 @@ class DaemonSetController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  // Of one set on one node, as long as pods of it fail there.
+  // Backoff for failed pods of one DaemonSet on one node.
   struct Failures {
     TimePoint last;
     Duration wait;
@@ -65,7 +65,7 @@ void DaemonSetController::watch(WorkQueue& queue) {
   });
 }
 
-// Nodes report every few seconds; only a change of what decides where pods go matters.
+// Ignore heartbeats; only changes that affect pod placement matter.
 void DaemonSetController::node_changed(const ObjectPtr& previous, const ObjectPtr& current,
                                        WorkQueue& queue) const {
   if (previous && current && previous->labels() == current->labels() &&
@@ -83,7 +83,7 @@ void DaemonSetController::node_changed(const ObjectPtr& previous, const ObjectPt
 Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
   const ObjectPtr set = sets_.get(key);
   Outcome outcome;
-  // Of a set that is being deleted the history may be gone already: nothing can be said of it.
+  // Skip a terminating DaemonSet, whose revisions may already be deleted.
   if (!set || set->deleting()) co_return outcome;
   SKIFF_CO_TRY(const api::LabelSelector selector,
                api::LabelSelector::from((*set)["spec"]["selector"]));
@@ -147,7 +147,7 @@ void DaemonSetController::record_failures(const ObjectPtr& set, const DaemonPlan
   if (plan.failed.empty()) return;
   const TimePoint moment = context_.env.clock->now();
   auto& nodes = failures_[set->key()];
-  // Whoever has not failed for long starts anew.
+  // Reset the backoff of nodes without recent failures.
   std::erase_if(nodes, [&](const auto& f) { return moment > f.second.last + 2 * kMaxWait; });
   for (const ObjectPtr& pod : plan.failed) {
     const std::string node = daemon_node(pod->root());

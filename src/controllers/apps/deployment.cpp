@@ -6,7 +6,7 @@
 namespace skiff::controllers {
 namespace {
 
-// One reconcile's state: what the cache shows, kept up to date with what is written on the way.
+// The state of one sync: cached objects, updated with the sync's own writes.
 struct SyncContext {
   ObjectPtr object;  // the Deployment as last read or written
   Rollout rollout;
@@ -60,7 +60,7 @@ void DeploymentController::watch(WorkQueue& queue) {
   });
 }
 
-// Recreate waits for the last old pod to be gone; nobody else needs to know of pods.
+// Only the Recreate strategy needs pod events: it waits until all old pods are deleted.
 void DeploymentController::pod_changed(const ObjectPtr& previous, const ObjectPtr& current,
                                        WorkQueue& queue) const {
   if (current && !api::is_pod_terminal(current->root())) return;
@@ -153,7 +153,7 @@ bool DeploymentController::old_pods_running(const Rollout& r) const {
   return false;
 }
 
-// A pause stops the progress deadline, and says so.
+// Pausing suspends the progress deadline and sets a condition.
 Task<Result<void>> DeploymentController::record_pause(SyncContext* work) {
   Rollout& r = work->rollout;
   if (!r.has_deadline()) co_return Result<void>{};

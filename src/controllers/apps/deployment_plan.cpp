@@ -11,7 +11,7 @@ namespace {
 constexpr std::int64_t kForever = std::numeric_limits<std::int32_t>::max();
 constexpr std::size_t kHistoryChars = 2000;
 
-// The template's metadata without the hash label, and without what is as good as absent.
+// Returns the template's metadata without the hash label and empty fields.
 Value plain_metadata(const Value& pod_template) {
   Value meta = pod_template["metadata"];
   if (Value* labels = meta.find("labels")) labels->erase(kHashLabel);
@@ -113,7 +113,7 @@ std::int64_t Rollout::max_surge() const {
 std::int64_t Rollout::max_unavailable() const {
   if (!rolling() || wanted() == 0) return 0;
   std::int64_t n = resolved(*this, "maxUnavailable", false);
-  // Rounding may have made both zero, and then nothing could ever move.
+  // If both round to zero, the rollout could never progress.
   if (n == 0 && max_surge() == 0) n = 1;
   return std::min(n, wanted());
 }
@@ -169,7 +169,7 @@ std::vector<Scale> plan_proportional(const Rollout& r) {
     scale.to += share;
     added += share;
   }
-  // What rounding left over goes to the largest.
+  // Add the rounding remainder to the largest ReplicaSet.
   if (!out.empty() && to_add != 0) {
     out.front().to = std::max<std::int64_t>(0, out.front().to + to_add - added);
   }
@@ -184,8 +184,7 @@ std::vector<Scale> plan_rolling(const Rollout& r) {
     const std::int64_t size = new_set_size(r, fresh.replicas);
     if (size != fresh.replicas) return {{*r.newest, size}};
   }
-  // Old sets give up what is above the minimum that must be available: pods that are not even
-  // healthy first, then available ones.
+  // Scale old ReplicaSets down to minimum availability, removing unhealthy pods first.
   const std::int64_t minimum = r.wanted() - r.max_unavailable();
   std::int64_t available = 0;
   for (const ReplicaSetInfo& set : r.sets) available += set.available;

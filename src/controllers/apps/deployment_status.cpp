@@ -74,8 +74,7 @@ void evaluate_progress(const Rollout& r, Value& status, WallTime now) {
   }
 }
 
-// A set that cannot make or delete pods makes its Deployment say so; the new set's word counts
-// most.
+// Returns the ReplicaFailure condition to propagate, preferring the newest ReplicaSet's.
 const Value& replica_failure(const Rollout& r) {
   if (r.newest) {
     const Value& c = api::find_condition((*r.sets[*r.newest].object)["status"], "ReplicaFailure");

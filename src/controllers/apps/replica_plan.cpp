@@ -31,7 +31,7 @@ int phase_rank(const std::string& phase) {
   return 2;
 }
 
-// Small goes first.
+// Lower ranks are deleted first.
 struct Rank {
   bool assigned;
   int phase;

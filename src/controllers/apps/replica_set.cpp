@@ -36,7 +36,7 @@ class ReplicaSetController final : public LoopController {
 
   void watch(WorkQueue& queue) override {
     owners_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      // Its own status would wake it at once, to find that some more of its pods have changed.
+      // Ignore status-only updates, which would cause an immediate resync.
       const bool same = previous && current && previous->uid() == current->uid() &&
                         previous->generation() == current->generation();
       const auto pods =
@@ -101,7 +101,7 @@ Task<Result<void>> ReplicaSetController::manage_replicas(ObjectPtr owner,
   const std::int64_t missing = desired - static_cast<std::int64_t>(active.size());
   const std::int64_t limit =
       missing > 0 ? burst_size(owner->root(), kReplicaSetBurst) : kReplicaSetBurst;
-  // A large set does several bursts for one look at all of its pods; the next look follows at once.
+  // A large ReplicaSet runs several bursts per scan of its pods. The next sync follows immediately.
   const std::int64_t count = std::min(std::abs(missing), std::max(limit, std::ssize(active) / 2));
   std::vector<ObjectPtr> victims;
   if (missing < 0) {

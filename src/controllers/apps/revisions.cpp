@@ -7,7 +7,7 @@ namespace skiff::controllers {
 namespace {
 
 constexpr int kNameAttempts = 10;
-constexpr std::size_t kMaxPrefixLength = 223;  // of a revision's name, as upstream cuts it
+constexpr std::size_t kMaxPrefixLength = 223;  // revision name prefix limit, as upstream
 
 std::int64_t number_of(const api::Object& revision) { return revision["revision"].as_int(); }
 
@@ -26,8 +26,8 @@ Value sorted_members(const Value& value) {
   return Value::object(std::move(members));
 }
 
-// Whether `revision` says the same as `data` once the API's defaults of today are filled in: a new
-// version that knows more defaults must not restart every pod.
+// Compares `revision` with `data` after defaulting, so that new defaults in an upgrade do not
+// restart every pod.
 bool same_with_defaults(const api::Object& owner, const api::Object& revision, const Value& data) {
   const auto gv = api::GroupVersion::parse(owner.api_version());
   const api::Resource* resource =

@@ -45,8 +45,8 @@ bool running_and_ready(const Value& pod) {
   return pod["status"]["phase"].as_string() == "Running" && api::is_ready(pod);
 }
 
-// Who owns a claim follows from the retention policy: the set when claims go with it, a pod beyond
-// the last replica when claims go with a scale-down, else nobody.
+// The retention policy determines a PVC's owner: the StatefulSet for whenDeleted=Delete, a
+// scaled-down pod for whenScaled=Delete, otherwise none.
 class ClaimOwners {
  public:
   explicit ClaimOwners(const api::Object& set) : set_(set) {
@@ -109,7 +109,7 @@ class ClaimOwners {
   bool when_deleted_ = false;
 };
 
-// One look at a set. `kStop`: whatever comes later waits for what was found or done.
+// Plans one sync of a StatefulSet. A step that returns Next::stop defers the later steps.
 class StatefulPlanner {
  public:
   StatefulPlanner(const StatefulView& view, WallTime now)
@@ -216,7 +216,7 @@ StatefulPlanner::Next StatefulPlanner::keep(ObjectPtr& pod, std::int64_t ordinal
   return Next::go_on;
 }
 
-// Not while a claim of its name is on its way out: the pod waits for that to be gone.
+// Waits while one of the pod's PVCs is terminating.
 void StatefulPlanner::make(std::int64_t ordinal) {
   for (const Value& claim_template : spec_["volumeClaimTemplates"].items()) {
     const ObjectPtr claim = view_.claim(claim_name(set_, claim_template, ordinal));

@@ -6,7 +6,7 @@
 namespace skiff::controllers {
 namespace {
 
-// A write with what its event says: "Create Pod web-0 in StatefulSet web successful".
+// A write and its Event text: "Create Pod web-0 in StatefulSet web successful".
 struct Step {
   Write write;
   const Informer* cache;
@@ -91,7 +91,7 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   SKIFF_CO_TRY(const api::LabelSelector selector,
                api::LabelSelector::from((*set)["spec"]["selector"]));
   std::vector<ObjectPtr> candidates = pods_.candidates(*set);
-  // Without its name a pod cannot be a member, whatever its labels say.
+  // A member must have a matching name as well as matching labels.
   std::erase_if(candidates,
                 [&](const ObjectPtr& pod) { return !ordinal_of(set->name(), pod->name()); });
   SKIFF_CO_TRY(std::vector<ObjectPtr> pods,

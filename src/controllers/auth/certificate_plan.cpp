@@ -45,7 +45,7 @@ Result<void> check_usages(const Usages& usages, const std::string& purpose) {
                  "\" and optionally \"key encipherment\"");
 }
 
-// For people: "client auth", and what goes with it where it is wanted.
+// User certificates require "client auth" and may have the related key usages.
 Result<void> check_client_usages(const Usages& usages) {
   Usages rest = usages;
   rest.erase("digital signature");

@@ -13,7 +13,7 @@ Result<pki::SigningRequest> wanted_by(const api::Object& request) {
   return pki::SigningRequest::from_pem(pem);
 }
 
-// Looks at requests in one state, and writes one subresource of them.
+// Base for controllers that process CSRs in one state and update one subresource.
 class CsrController : public LoopController {
  public:
   explicit CsrController(Context context)

@@ -25,7 +25,7 @@ class RoleAggregationController final : public LoopController {
         queue.add(current->key());
       }
       if (!current) combined_.erase(changed.name());
-      // Few roles combine others; those whose selectors match, before or after, look again.
+      // Requeue the aggregated roles whose selectors match the old or new object.
       for (const std::string& name : combined_) {
         const ObjectPtr role = roles_.get("", name);
         if (!role || name == changed.name()) continue;

@@ -74,8 +74,8 @@ class TokenController final : public LoopController {
   }
 
  private:
-  // Null when there is none. Both may have been made at once, and the cache of accounts not know
-  // yet: a Secret is deleted only when the API itself says so.
+  // Returns null if the ServiceAccount does not exist. A cache miss is confirmed with a live read,
+  // because it causes the Secret to be deleted.
   Task<Result<ObjectPtr>> account_of(ObjectPtr secret) {
     const std::string& name = secret->annotations()[kAccount].as_string();
     ObjectPtr known = accounts_.get(secret->ns(), name);

@@ -28,7 +28,7 @@ class TokenCleaner final : public LoopController {
     const ObjectPtr token = tokens_.get(key);
     if (!token || token->deleting()) co_return outcome;
     const std::string& data = (*token)["data"]["expiration"].as_string();
-    if (data.empty()) co_return outcome;  // good for ever
+    if (data.empty()) co_return outcome;  // no expiration
     const auto text = base64_decode(data);
     const auto end = text ? parse_time(*text) : text.error();
     // An unparsable expiration counts as expired, as in authentication.

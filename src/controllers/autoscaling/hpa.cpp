@@ -11,10 +11,10 @@ const Ref kAutoscalers{"autoscaling", "v2", "horizontalpodautoscalers", "", "", 
 constexpr std::chrono::hours kMaxPolicy{1};  // validation allows no longer window
 constexpr int kWriteAttempts = 5;
 
-// Who scales which pods: two autoscalers that pull at the same ones would fight for ever.
+// Tracks the pods that each HPA selects, because overlapping HPAs would never converge.
 class Claims {
  public:
-  // The autoscalers that have `pods`, `who` among them; it no longer has any others.
+  // Replaces the pods of `who`, and returns all HPAs that select any of them, including `who`.
   std::set<NamespacedName> claim(const NamespacedName& who, const std::vector<ObjectPtr>& pods) {
     release(who);
     std::set<NamespacedName> all;
@@ -73,7 +73,7 @@ class HpaController final : public LoopController {
     std::int64_t replicas = 0;
     std::string reason;
   };
-  // What it sees and what it will say about it.
+  // The inputs and the new status of one sync.
   struct SyncState {
     ObjectPtr autoscaler;
     ScaleTarget target;
@@ -83,7 +83,7 @@ class HpaController final : public LoopController {
               std::string_view message) const {
     set_condition(look.status, make_condition(type, is ? "True" : "False", reason, message, now()));
   }
-  // An event and the condition ScalingActive that say the same.
+  // Records a failure as an Event and in the ScalingActive condition.
   void give_up(SyncState& look, std::string_view reason, const std::string& event_reason,
                const std::string& message) const {
     event(*look.autoscaler, "Warning", event_reason, message);
@@ -154,7 +154,7 @@ Result<void> HpaController::check_selector(SyncState& look) {
   return Error{Code::conflict, message};
 }
 
-// The most that any metric asks for. When one cannot be read, there will not be fewer replicas.
+// Returns the highest recommendation of all metrics. Never scales down if a metric is unavailable.
 Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState* look) {
   SKIFF_CO_CHECK(check_selector(*look));
   const Value& metrics = (*look->autoscaler)["spec"]["metrics"];
@@ -226,7 +226,7 @@ Task<HpaController::Decision> HpaController::decide(SyncState* look) {
     co_return Decision{minimum, "Current number of replicas below Spec.MinReplicas"};
   }
   ScaleHistory& before = histories_[look->autoscaler->key()];
-  // Who has just started to look must not think that nobody has ever needed what there is.
+  // Seed the stabilization window with the current count to prevent an immediate scale-down.
   if (before.proposals.empty()) before.proposals.push_back({now(), current});
   auto requested = co_await compute_replicas(look);
   if (!requested) co_return Decision{current, ""};
@@ -238,7 +238,7 @@ Task<HpaController::Decision> HpaController::decide(SyncState* look) {
   co_return Decision{limited.replicas, std::move(requested->reason)};
 }
 
-// Only of those that may scale to zero: who did it?
+// For HPAs that may scale to zero, records whether the HPA did so itself.
 void HpaController::record_zero(SyncState& look, std::int64_t replicas) const {
   const Value& spec = (*look.autoscaler)["spec"];
   const bool known = !api::find_condition(look.status, "ScaledToZero").is_null();

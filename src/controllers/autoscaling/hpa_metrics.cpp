@@ -9,7 +9,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr Duration kTypicalWindow = 1min;  // of adapters that do not say
+constexpr Duration kTypicalWindow = 1min;  // used if the adapter reports none
 
 std::optional<std::int64_t> parse_milli(const Value& text) {
   const auto q = api::Quantity::parse(text.as_string());
@@ -22,7 +22,8 @@ std::string selector_text(const Value& selector) {
   return parsed ? parsed->to_string() : "";
 }
 
-// Nothing unless every container that is asked for has a number: half a pod would look idle.
+// Returns nullopt unless all requested containers have metrics: a partial sum would understate
+// usage.
 std::optional<std::int64_t> usage_of(const Value& pod, const std::string& resource,
                                      const std::string& container) {
   std::optional<std::int64_t> sum;

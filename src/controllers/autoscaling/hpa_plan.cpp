@@ -20,7 +20,7 @@ constexpr std::int64_t kFirstPods = 4;
 struct Groups {
   std::int64_t ready = 0;
   std::set<std::string> unready;
-  std::set<std::string> missing;  // they run, and nobody knows what they use
+  std::set<std::string> missing;  // running pods without metrics
 };
 
 bool is_unready_sample(const Value& pod, const Sample& sample, WallTime now) {
@@ -112,8 +112,7 @@ Ratio ratio_of(const Samples& samples, const std::map<std::string, std::int64_t>
   return out;
 }
 
-// Pods nobody knows about count against the change: as idle when there shall be more, as busy when
-// there shall be fewer.
+// Pods without metrics dampen the change: they count as idle on scale-up and as busy on scale-down.
 void assume(Samples& samples, const Groups& groups,
             const std::map<std::string, std::int64_t>& requests, const PodTarget& target,
             double ratio) {
@@ -146,7 +145,7 @@ std::int64_t sum_since(const std::vector<ScaleHistory::Entry>& entries, WallTime
   return sum;
 }
 
-// What a direction's policies are when spec.behavior does not say.
+// Returns the default scaling rules for one direction of spec.behavior.
 Value default_rules(bool up) {
   const auto policy = [](std::string_view type, std::int64_t value) {
     return Value::object({{"type", type}, {"value", value}, {"periodSeconds", 15}});
@@ -191,7 +190,7 @@ std::int64_t rate_limit(const Value& rules, bool up, std::int64_t current,
   return up ? std::max(bound, current) : std::min(bound, current);
 }
 
-// The proposals of a while ago that ask for less of a change count as well.
+// Applies the stabilization window: recent, more conservative recommendations take precedence.
 std::int64_t stabilize(const Value& up, const Value& down, std::int64_t current,
                        std::int64_t desired, const ScaleHistory& history, WallTime now) {
   std::int64_t minimum = desired;
@@ -296,7 +295,8 @@ Limited limit_scaling(const Value& spec, std::int64_t current, std::int64_t desi
   const std::int64_t limit = spec["maxReplicas"].as_int();
   out.replicas = stable;
   if (spec["behavior"].is_null()) {
-    // Without rules of its own: at most twice as many at a time, and down at once.
+    // Without spec.behavior, scaling up at most doubles the count, and scaling down has no rate
+    // limit.
     out.replicas = std::min(stable, std::max(2 * current, kFirstPods));
   } else if (stable > current) {
     out.replicas = std::min(stable, rate_limit(up, true, current, history, now));

@@ -6,7 +6,7 @@
 namespace skiff::controllers {
 namespace {
 
-// What every source of metrics needs to know.
+// Parameters common to all metric sources.
 struct MetricQuery {
   const MetricsClient* metrics;
   const Kinds* kinds;
@@ -19,7 +19,7 @@ struct MetricQuery {
 
 Value milli(std::int64_t thousandths) { return api::Quantity::milli(thousandths).to_string(); }
 
-// Memory is told in binary units, as everywhere.
+// Memory is reported in binary units.
 Value amount(const std::string& resource, std::int64_t thousandths) {
   if (resource != "memory") return milli(thousandths);
   return api::Quantity::of(thousandths / 1000, api::Quantity::Format::binary_si).to_string();
@@ -27,7 +27,7 @@ Value amount(const std::string& resource, std::int64_t thousandths) {
 
 std::int64_t milli_of(const Value& quantity) {
   const auto q = api::Quantity::parse(quantity.as_string());
-  // A target of nothing cannot be: validation refuses it, and nobody may divide by it.
+  // Validation rejects a zero target; this guards against division by zero.
   return std::max<std::int64_t>(1, q ? q->milli_value() : 1);
 }
 

@@ -71,7 +71,7 @@ Task<Result<void>> CronJobController::remove_jobs(ObjectPtr cron, std::vector<Ob
   co_return Result<void>{};
 }
 
-// The Job of this run, also when it had been made before.
+// Creates the Job for this run, or returns it if it already exists.
 Task<Result<ObjectPtr>> CronJobController::start_job(ObjectPtr cron, Value job, Outcome* outcome) {
   Ref in = resources::kJobs.in(cron->ns());
   Ref at = in.at(cron->ns(), job["metadata"]["name"].as_string());

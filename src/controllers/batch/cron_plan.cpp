@@ -111,8 +111,8 @@ void CronPlanner::sync_jobs() {
   std::set<std::string> listed;
   for (const Value& job : plan_.status["active"].items()) listed.insert(job["uid"].as_string());
   for (const ObjectPtr& job : jobs_) {
-    // One that was made by hand (`kubectl create job --from`) is no run. A run that the status does
-    // not know was made just before the controller stopped.
+    // Manual Jobs (`kubectl create job --from`) are not scheduled runs. A run that is missing from
+    // the status was created just before the controller stopped.
     const std::optional<WallTime> run = scheduled_at(*job);
     if (run) last_ = std::max(last_.value_or(*run), *run);
     const bool known = listed.erase(job->uid()) > 0;

@@ -13,8 +13,8 @@ bool managed_externally(const api::Object& job) {
   return job["spec"]["managedBy"].as_string_or(kControllerName) != kControllerName;
 }
 
-// Pods keep their finalizer until their Job has counted them. When there is no such Job any more,
-// nobody will: this takes the finalizer off, or they could never be deleted. Its keys are pods.
+// Removes the tracking finalizer from pods whose Job no longer exists, so that they can be deleted.
+// Its keys are pods.
 class OrphanPodController final : public LoopController {
  public:
   explicit OrphanPodController(Context context)
@@ -144,7 +144,7 @@ Task<Result<Outcome>> JobController::expire(ObjectPtr job) {
   client::DeleteOptions options;
   options.propagation_policy = "Foreground";
   options.uid = job->uid();
-  // Whoever has just given it a longer time wins.
+  // The precondition protects a Job whose TTL was just extended.
   options.resource_version = job->resource_version();
   Ref at = resources::kJobs.at(job->key());
   const auto removed = co_await context_.client->remove(at, options);
@@ -167,7 +167,7 @@ Task<Result<void>> JobController::apply_plan(ObjectPtr job, JobPlan plan, Outcom
   const auto planned = static_cast<std::int64_t>(plan.created.size());
   const auto created = co_await control_.create(job, std::move(plan.created), outcome);
   if (!created) {
-    // How many there are is told next time, when the cache shows them.
+    // The next sync reports these pods, once they are in the cache.
     set_count(plan.status, "active", plan.status["active"].as_int() - planned);
   }
   const Value status = plan.status;
@@ -199,7 +199,7 @@ Task<Result<void>> JobController::release(std::vector<ObjectPtr> pods, Outcome* 
   co_return Result<void>{};
 }
 
-// Events for what the new status says and the old one did not.
+// Records Events for status transitions.
 void JobController::report(const api::Object& job, const Value& status) const {
   const auto turned = [&](const char* type, const char* to) {
     const Value& before = api::find_condition(job["status"], type);

@@ -55,7 +55,7 @@ class JobPlanner {
   JobPlan run();
 
  private:
-  // Why the job ends; its pods are stopped and counted before it says so.
+  // The Job's outcome. It is reported after the pods are stopped and counted.
   struct End {
     bool success;
     std::string reason;
@@ -245,7 +245,7 @@ void JobPlanner::find_waiting() {
   }
 }
 
-// Whether the job has to end now. What an earlier plan decided stands.
+// Decides whether the Job must finish. An earlier decision is final.
 std::optional<JobPlanner::End> JobPlanner::evaluate() {
   if (auto end = existing_outcome()) return end;
   for (const ObjectPtr& pod : pods_) {
@@ -285,7 +285,7 @@ std::optional<JobPlanner::End> JobPlanner::evaluate_limits() {
   return std::nullopt;
 }
 
-// Of containers that are started again in their pods: these failures are seen nowhere else.
+// Counts in-place container restarts, which do not appear as failed pods.
 std::int64_t JobPlanner::restarts() const {
   if (spec_["template"]["spec"]["restartPolicy"].as_string() != "OnFailure") return 0;
   std::int64_t sum = 0;
@@ -313,7 +313,7 @@ std::optional<JobPlanner::End> JobPlanner::evaluate_indexes() const {
   return End{true, "SuccessPolicy", std::move(*met)};
 }
 
-// As many pods as may run; in one plan it either takes some away or makes some.
+// Adjusts the number of active pods. One plan either creates or deletes pods.
 void JobPlanner::manage_replicas() {
   const std::int64_t desired = suspended() ? 0 : desired_active();
   std::vector<ObjectPtr> surplus = misplaced();
@@ -369,8 +369,7 @@ void JobPlanner::make(std::int64_t count) {
   plan_.created.assign(static_cast<std::size_t>(count), new_pod());
 }
 
-// The pods themselves tell how many failed since the last success, so a new controller waits as
-// long as the old one would have.
+// The backoff is derived from the pods' failures since the last success, so it survives a restart.
 Duration JobPlanner::remaining_backoff() const {
   WallTime success{};
   WallTime last{};

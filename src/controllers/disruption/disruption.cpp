@@ -31,7 +31,7 @@ class DisruptionController final : public LoopController {
     pods_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       pod_changed(previous, current, queue);
     });
-    // A budget in percent is of what the pods' owners want, not of what there is.
+    // Percentages refer to the owners' desired replicas, not to the existing pods.
     for (Informer* owners :
          {&replica_sets_, &deployments_, &replication_controllers_, &stateful_sets_}) {
       owners->add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
@@ -96,7 +96,7 @@ std::optional<std::int64_t> DisruptionController::wanted_by(const std::string& n
   return (*found)["spec"]["replicas"].as_int(1);
 }
 
-// The references to those who decide how many of `pods` there are, by UID.
+// Returns the owners that determine the replica count of `pods`, by UID.
 std::map<std::string, Value> DisruptionController::owners_of(
     const api::Object& budget, std::span<const ObjectPtr> pods) const {
   std::map<std::string, Value> owners;
@@ -124,7 +124,7 @@ std::map<std::string, Value> DisruptionController::owners_of(
   return owners;
 }
 
-// What the owners want together. An operator's kind says it through its scale subresource.
+// Sums the owners' desired replicas. Custom resources are read through their scale subresource.
 Task<Result<std::int64_t>> DisruptionController::expected_scale(
     std::string ns, std::map<std::string, Value> owners) const {
   std::int64_t sum = 0;
@@ -161,7 +161,7 @@ Task<Result<Outcome>> DisruptionController::reconcile(NamespacedName key) {
     scale = co_await expected_scale(key.ns, std::move(owners));
   }
   if (!scale) event(*budget, "Warning", "CalculateExpectedPodCountFailed", scale.error().message);
-  // While nobody knows how many pods there should be, none may be evicted.
+  // Allow no evictions while the expected pod count is unknown.
   BudgetPlan plan = plan_budget(budget->root(), selected, scale ? *scale : 0, now());
   outcome.requeue_after = scale ? plan.requeue_after : kScaleRetryDelay;
   if (plan.status == (*budget)["status"]) co_return outcome;

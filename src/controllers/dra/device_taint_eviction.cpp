@@ -115,7 +115,7 @@ class DeviceTaintEviction final : public LoopController {
     }
   }
 
-  // Of the newest generation of its pool.
+  // Returns a device's taints from the latest generation of its pool.
   std::vector<Value> taints_of(const std::string& driver, const std::string& pool,
                                const std::string& name) const {
     const auto slices = slices_.by_index(kByPool, pool_key(driver, pool));
@@ -140,7 +140,7 @@ class DeviceTaintEviction final : public LoopController {
                       const std::string& device) { return taints_of(driver, pool, device); });
   }
 
-  // The earliest that any of its claims asks for.
+  // Returns the earliest eviction time of the pod's claims.
   std::optional<WallTime> eviction_of_pod(const api::Object& pod) const {
     std::optional<WallTime> first;
     if (pod["spec"]["nodeName"].as_string().empty()) return first;

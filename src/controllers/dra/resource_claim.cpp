@@ -140,7 +140,7 @@ PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_cla
     const std::string& pattern_name = entry["resourceClaimTemplateName"].as_string();
     if (pattern_name.empty()) continue;  // its user makes it
     const std::string& entry_name = entry["name"].as_string();
-    // Made already, but the pod's status was not told.
+    // The claim may already exist without being recorded in the pod's status.
     const auto created = std::ranges::find_if(owned, [&](const ObjectPtr& c) {
       return c->annotations()[kEntryAnnotation].as_string() == entry_name && !c->deleting();
     });
@@ -165,8 +165,8 @@ ResourceClaimPlan plan_claim(const api::Object& claim, const std::set<std::strin
   }
   const bool unused = left.empty();
   const bool is_allocated = claim["status"]["allocation"].is_object();
-  // What was allocated for its consumers goes with the last of them, so that the next one may run
-  // anywhere. What nobody has used yet stays.
+  // Deallocate when the last consumer is removed, so that the next can run on any node. An
+  // allocation that has not been used yet is kept.
   const bool released = left.size() < consumers.size() || claim.deleting();
   if (left.size() < consumers.size() || (unused && claim.deleting() && is_allocated)) {
     plan.status = claim["status"];
@@ -213,7 +213,7 @@ class PodClaimController final : public LoopController {
     pods_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
       if (current && has_claims(*current)) queue.add(current->key());
     });
-    // Also one that was deleted under its pod: it comes back.
+    // A claim that is deleted while its pod exists is recreated.
     claims_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       const api::Object& claim = current ? *current : *previous;
       for (const ObjectPtr& pod : pods_.by_index(kPodsByClaim, claim.key().to_string())) {
@@ -252,7 +252,7 @@ Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
       *pod, [&](const std::string& name) { return claims_.get(key.ns, name); },
       [&](const std::string& name) { return templates_.get(key.ns, name); },
       claims_.by_index(kClaimsByPod, pod->uid()));
-  // The template's appearance asks again.
+  // The pod is requeued when the template is created.
   for (const auto& [entry, pattern] : plan.no_template) {
     report_error(*pod, entry,
                  "resource claim template \"" + pattern +

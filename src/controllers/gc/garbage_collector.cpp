@@ -13,8 +13,8 @@ namespace {
 
 constexpr const char* kForeground = "foregroundDeletion";
 constexpr const char* kOrphan = "orphan";
-constexpr const char* kServer = "server";  // as a key's namespace: look what an APIService has
-constexpr Duration kRecheckPeriod = 1min;  // nobody tells when another server learns a kind
+constexpr const char* kServer = "server";  // key namespace for APIService discovery
+constexpr Duration kRecheckPeriod = 1min;  // aggregated discovery has no change events
 constexpr Duration kTimeout = 30s;         // for the first list of another server's kind
 constexpr std::size_t kWorkers = 16;
 
@@ -39,7 +39,7 @@ std::vector<Resource> collectable() {
   return out;
 }
 
-// What an APIResourceList has of kinds that can own or be owned.
+// Returns the resources in an APIResourceList that can be owners or dependents.
 std::vector<CustomResource> collectable_of(const std::string& group, const std::string& version,
                                            const Value& list) {
   std::vector<CustomResource> out;
@@ -57,7 +57,7 @@ std::vector<CustomResource> collectable_of(const std::string& group, const std::
   return out;
 }
 
-// Owners of an object, by what is to become of the reference.
+// An object's owners, classified by how their references are handled.
 struct Owners {
   std::vector<std::string> solid;
   std::vector<std::string> dangling;  // the owner is gone
@@ -150,7 +150,7 @@ class GarbageCollector final : public LoopController {
   Informer& definitions_;
   Informer& services_;
   ReadApi read_api_;
-  std::map<std::string, std::vector<CustomResource>> elsewhere_;  // APIService -> what it has
+  std::map<std::string, std::vector<CustomResource>> elsewhere_;  // resources by APIService
   TaskGroup* group_ = nullptr;
   std::vector<Resource> resources_;
   std::vector<std::unique_ptr<Sink>> sinks_;
@@ -159,8 +159,8 @@ class GarbageCollector final : public LoopController {
   WorkQueue* queue_ = nullptr;
 };
 
-// Whether the graph may care, told from the bytes: most objects have no owner and are never parsed
-// for the collector. Both names stand escaped where they are part of a string, and so do not match.
+// A fast check on the raw JSON, so that objects without owners are never parsed. Inside string
+// values the quotes are escaped, so they do not match.
 bool needs_processing(const api::Object& object) {
   const std::string_view json = object.json();
   return json.find("\"ownerReferences\"") != std::string_view::npos ||
@@ -241,7 +241,7 @@ Task<void> GarbageCollector::enforce_timeout(Sink* sink) {
   synced_.notify_all();
 }
 
-// One that does not answer keeps what it had: its objects still own what is here.
+// An unavailable server keeps its known resources, because its objects may own local ones.
 Task<Result<Outcome>> GarbageCollector::inspect_server(std::string name) {
   Outcome outcome;
   const ObjectPtr service = services_.get("", name);
@@ -324,7 +324,7 @@ std::optional<std::uint16_t> GarbageCollector::resource_of(const Value& referenc
   const auto version = api::GroupVersion::parse(reference["apiVersion"].as_string());
   if (!version) return std::nullopt;
   for (std::size_t i = 0; i < resources_.size(); ++i) {
-    // Nobody can ask any more whether such an owner exists; it may well.
+    // Such an owner may still exist, but can no longer be looked up.
     if (sinks_[i]->remote && sinks_[i]->gone) continue;
     if (resources_[i].kind == reference["kind"].as_string() &&
         resources_[i].ref.group == version->group) {
@@ -339,8 +339,8 @@ Task<Result<Owners>> GarbageCollector::classify(ObjectPtr object, bool namespace
   for (const Value& reference : object->metadata()["ownerReferences"].items()) {
     const std::string uid = reference["uid"].as_string();
     const std::optional<std::uint16_t> resource = resource_of(reference);
-    // Nothing is deleted for an owner of a kind nobody here knows, nor for a cluster-scoped object
-    // whose owner has a namespace that cannot be told.
+    // Keep the object if the owner's kind is unknown, or if a cluster-scoped object has a
+    // namespaced owner.
     if (!resource || (resources_[*resource].namespaced && !namespaced)) {
       owners.solid.push_back(uid);
       continue;
@@ -363,7 +363,7 @@ Task<Result<Owners>> GarbageCollector::classify(ObjectPtr object, bool namespace
   co_return owners;
 }
 
-// Foreground deletion: the owner goes when nothing that blocks it is left.
+// Foreground deletion: the owner is deleted once it has no blocking dependents.
 Task<Result<void>> GarbageCollector::wait_for_dependents(GraphNode node) {
   const std::vector<const GraphNode*> blocking = graph_.blocking(node.uid);
   if (blocking.empty()) {

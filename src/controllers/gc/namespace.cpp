@@ -10,8 +10,8 @@ namespace {
 
 constexpr std::string_view kFinalizer = "kubernetes";
 constexpr std::int64_t kPage = 500;
-// Content that is on its way out but held by finalizers or grace periods: pods tell us when they
-// are gone, for the rest we look again, ever less often.
+// Backoff for content held by finalizers or grace periods. Pods are watched; other resources are
+// polled.
 constexpr Duration kInitialRecheck = 500ms;
 constexpr Duration kMaxRecheck = 30s;
 
@@ -20,7 +20,7 @@ bool holds(const Value& ns) {
                              [](const Value& f) { return f.as_string() == kFinalizer; });
 }
 
-// Of an APIResourceList.
+// Filters an APIResourceList.
 std::vector<std::string> namespaced_and_deletable(const Value& list) {
   std::vector<std::string> out;
   for (const Value& r : list["resources"].items()) {
@@ -77,7 +77,7 @@ class NamespaceController final : public LoopController {
   Informer& definitions_;
   Informer& services_;
   ReadApi read_api_;
-  std::map<std::string, Duration> looks_;  // how long until the next look
+  std::map<std::string, Duration> looks_;  // recheck backoff
 };
 
 Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
@@ -103,7 +103,7 @@ Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
   co_return outcome;
 }
 
-// Pods go first and alone (KEP-5080): what they use must not vanish under them.
+// Pods are deleted first (KEP-5080), so that the resources they depend on outlive them.
 Task<Result<RemainingContent>> NamespaceController::empty(std::string ns) {
   RemainingContent remains;
   std::vector<ContentResource> contents = namespace_content();
@@ -128,7 +128,7 @@ Task<Result<RemainingContent>> NamespaceController::empty(std::string ns) {
   co_return remains;
 }
 
-// What other API servers keep in namespaces.
+// Adds the namespaced resources of aggregated API servers.
 Task<void> NamespaceController::add_aggregated(std::vector<ContentResource>* contents,
                                                RemainingContent* remains) {
   if (!read_api_) co_return;

@@ -68,7 +68,7 @@ void OwnerGraph::link(const GraphNode& node, const OwnerReference& owner, GcCand
   entry.dependents.insert(node.uid);
   const GraphNode* seen = find(owner.uid);
   const bool waits = seen != nullptr && seen->foreground;
-  // Nobody has seen this owner yet, or it is on its way out.
+  // The owner has not been observed yet, or is being deleted.
   if (!entry.verified || waits) out.push_back({node.uid});
 }
 
@@ -83,7 +83,7 @@ void OwnerGraph::unlink(const std::string& dependent, const std::string& owner, 
 GcCandidates OwnerGraph::put(GraphNode node) {
   if (!node.needed()) {
     if (find(node.uid) == nullptr) return {};
-    // Its dependents keep their owner: only its own node goes.
+    // Remove only this graph node; dependents keep their references to it.
     GcCandidates out;
     const GraphNode old = std::move(nodes_.extract(node.uid).mapped());
     --counts_[old.resource];

@@ -91,7 +91,7 @@ Task<Result<Outcome>> PodGcController::reconcile(NamespacedName key) {
   } else if (const ObjectPtr known = nodes_.get("", node)) {
     doomed = pod->deleting() && out_of_service(*known);
   } else {
-    // The cache may be behind: nothing is killed on its word alone.
+    // The cache may be stale, so confirm with a live read before deleting.
     SKIFF_CO_TRY(doomed, co_await node_gone(node));
     reason = "DeletionByPodGC";
     message = "PodGC: node no longer exists";

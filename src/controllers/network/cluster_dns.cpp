@@ -25,7 +25,7 @@ Value list_of(const std::vector<std::string>& texts) {
   return out;
 }
 
-// What it has of addresses. One family may become two while the cluster lives.
+// Returns the Service's address fields. A cluster can become dual-stack later.
 Value addresses_spec(const std::vector<std::string>& addresses) {
   Value spec = Value::object({{"clusterIP", addresses.front()}});
   if (addresses.size() == 1) return spec;

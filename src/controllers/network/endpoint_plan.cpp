@@ -9,7 +9,7 @@ std::string group_key(std::string_view address_type, const Value& ports) {
   return key;
 }
 
-// Who an endpoint is, whatever its state.
+// Identifies an endpoint independently of its conditions.
 std::string identity(const Value& endpoint) {
   std::string id;
   append_canonical_json(id, endpoint["addresses"]);
@@ -123,7 +123,7 @@ class EndpointPlanner {
     std::vector<Value> endpoints;
   };
 
-  // Leaves in each draft what is still wanted, in its new state; returns what no draft has.
+  // Updates the desired endpoints in each draft and drops the rest. Returns those in no draft.
   static std::vector<Value> keep_known(std::vector<Draft>& drafts, std::vector<Value> desired) {
     std::map<std::string, Value> by_identity;
     for (Value& endpoint : desired) {
@@ -189,9 +189,9 @@ class EndpointPlanner {
 
   const Value& frame_;
   std::map<std::string, std::vector<Draft>> drafts_;
-  std::map<std::string, int> families_;  // slices that stay or come, by address family
+  std::map<std::string, int> families_;  // kept and new slices, by address family
   std::vector<Added> added_;
-  std::vector<Draft> spare_;  // slices nobody needs any more
+  std::vector<Draft> spare_;  // slices that are no longer needed
   SliceChanges out_;
 };
 

@@ -7,7 +7,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr std::size_t kMaxAddresses = 1000;  // of an Endpoints object
+constexpr std::size_t kMaxAddresses = 1000;  // per Endpoints object
 
 // The port that a service's target is on this pod; 0 for none. A name is looked up among the ports
 // of containers and of sidecars, where the protocol agrees.
@@ -149,7 +149,7 @@ std::vector<EndpointGroup> service_groups(const Value& service, std::span<const 
 
 namespace {
 
-// As a slice has them: there a port without a name has an empty one.
+// Converts to EndpointSlice ports, where an unnamed port has an empty name.
 Value mirrored_ports(const Value& subset) {
   Value out = Value::array();
   for (Value port : subset["ports"].items()) {
@@ -217,7 +217,7 @@ Value endpoint_subsets(const Value& service, std::span<const ObjectPtr> pods, bo
   const bool anyway = service["spec"]["publishNotReadyAddresses"].as_bool();
   const std::string& family = service["spec"]["ipFamilies"][std::size_t{0}].as_string();
   std::map<std::string, Address> addresses;                              // by IP and pod
-  std::map<std::string, std::pair<Value, std::set<std::string>>> ports;  // who serves a port
+  std::map<std::string, std::pair<Value, std::set<std::string>>> ports;  // endpoints by port
   *truncated = false;
   for (const ObjectPtr& pod : pods) {
     if (!belongs_in_endpoints(pod->root(), anyway)) continue;

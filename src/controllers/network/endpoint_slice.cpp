@@ -46,7 +46,7 @@ Value slice_frame(const api::Object& owner, const char* manager, bool is_headles
                         {"metadata", std::move(meta)}});
 }
 
-// What both controllers do with a plan.
+// Applies a plan; shared by both EndpointSlice controllers.
 class SliceWriter : public LoopController {
  public:
   SliceWriter(Context context, const char* manager)

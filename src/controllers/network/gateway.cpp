@@ -63,11 +63,11 @@ class GatewayController final : public Controller, public client::Reconciler {
                            Outcome* outcome);
 
   Context context_;
-  client::InformerFactory informers_;  // of its own: these kinds may come later than the others
+  client::InformerFactory informers_;  // separate: the CRDs may be installed later
   Informer& nodes_;
   GatewayInformers known_;
   UnsupportedReporter unsupported_{context_.events};
-  std::map<NamespacedName, std::string> certificates_;  // what is wrong with them
+  std::map<NamespacedName, std::string> certificates_;  // certificate errors
 };
 
 Task<bool> GatewayController::is_served(Ref ref) const {
@@ -155,7 +155,7 @@ Value GatewayController::addresses() const {
   Value out = Value::array();
   const Value status = balancer_status(every, nodes, {});
   for (const Value& i : status["ingress"].items()) {
-    if (out.size() == 16) break;  // what the kind allows
+    if (out.size() == 16) break;  // the CRD's limit
     out.push_back(Value::object({{"type", "IPAddress"}, {"value", i["ip"]}}));
   }
   return out;

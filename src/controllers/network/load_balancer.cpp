@@ -56,7 +56,7 @@ class LoadBalancerController final : public LoopController {
     const Value& spec = (*service)["spec"];
     const Value& before = (*service)["status"]["loadBalancer"];
     const bool ours = wants_balancer(service->root());
-    // What another class' balancer says is its own; without one, nobody else takes it back.
+    // Leave the status of another load balancer class alone, but clear it if the type changed.
     if (!ours && (spec["type"].as_string() == "LoadBalancer" || before["ingress"].empty())) {
       co_return outcome;
     }
@@ -78,7 +78,7 @@ class LoadBalancerController final : public LoopController {
     }
   }
 
-  // Who has a port of this service already; "" when all are free.
+  // Returns the current owner of one of this Service's ports, or "" if all are free.
   std::string port_owner(const api::Object& service) const {
     for (const std::string& port : balancer_ports(service.root())) {
       if (reserved_.contains(port)) return port + " is reserved by the nodes";

@@ -27,7 +27,7 @@ class ServiceCidrController final : public LoopController {
   std::string_view name() const override { return "service-cidr"; }
 
   void watch(WorkQueue& queue) override {
-    // Another range, or an address less, may be what a deletion waits for.
+    // A new ServiceCIDR or a released address may unblock a deletion.
     const auto inspect_leaving = [this, &queue] {
       for (const auto& [key, range] : ranges_.all()) {
         if (range->deleting()) queue.add(key);

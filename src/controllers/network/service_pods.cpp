@@ -15,7 +15,7 @@ std::vector<std::string> label_keys(const std::string& ns, const Value& labels) 
   return out;
 }
 
-// What of a pod shows in endpoints, its labels aside.
+// Compares the pod fields that affect endpoints, except labels.
 bool endpoints_unchanged(const Value& a, const Value& b) {
   return a["status"]["podIPs"] == b["status"]["podIPs"] &&
          a["status"]["podIP"] == b["status"]["podIP"] && api::is_ready(a) == api::is_ready(b) &&
@@ -67,7 +67,7 @@ void ServicePods::pod_changed(const ObjectPtr& previous, const ObjectPtr& curren
 }
 
 void ServicePods::enqueue_services_of(const api::Object& pod) {
-  // Traffic goes to a dead pod for as long as this waits.
+  // Cap the delay, because traffic may reach a dead pod until it ends.
   constexpr Duration kMax = 1s;
   for (const std::string& label : label_keys(pod.ns(), pod.labels())) {
     const Duration wait = std::min(kMax, batch_period(pods_->count_by_index(kByLabel, label)));

@@ -1,3 +1,4 @@
+// Reports unsupported Ingress and Gateway API settings.
 #pragma once
 
 #include <map>

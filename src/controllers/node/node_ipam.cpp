@@ -9,9 +9,9 @@
 namespace skiff::controllers {
 namespace {
 
-// Who gets what depends on what all others have: one key, so that one plan is made at a time.
+// Each allocation depends on all others, so a single key serializes them.
 const NamespacedName kAllNodes{"", "all nodes"};
-// Pods of a node that is gone are removed meanwhile, and its range comes free.
+// A deleted node's CIDR becomes free once its pods are removed.
 constexpr Duration kRecheckPeriod = 15s;
 
 constexpr const char* kPodsByCidr = "nodeipam: family and number of the range";
@@ -20,8 +20,8 @@ bool same_cidrs(const api::Object& a, const api::Object& b) {
   return a.uid() == b.uid() && a["spec"]["podCIDRs"] == b["spec"]["podCIDRs"];
 }
 
-// A Node that no kubelet has spoken for yet is a name without a machine: it keeps no range from
-// others, and whoever made it may still replace it as it was.
+// A Node gets no CIDR until a kubelet has reported for it, so that it uses up no range and its
+// creator can still replace it unchanged.
 bool has_machine(const api::Object& node) {
   return !node["status"]["nodeInfo"]["kubeletVersion"].as_string().empty();
 }
@@ -217,7 +217,7 @@ Task<Result<Outcome>> NodeIpamController::reconcile(NamespacedName) {
                 {{"node", node->name()}, {"podCIDR", ranges.front().to_string()}});
       continue;
     }
-    // It may have been removed, or given another meanwhile: what the cache shows counts.
+    // The node may have been deleted or assigned another CIDR, so use the cached state.
     const ObjectPtr known = nodes_.get("", node->name());
     forget(node->name());
     if (known) {

@@ -19,7 +19,7 @@ std::string zone_of(const api::Object& node) {
          labels["topology.kubernetes.io/zone"].as_string();
 }
 
-// Anything new that a kubelet says about its node. It never says Unknown: that was us.
+// Detects a status update from the kubelet. Only this controller sets Unknown.
 bool last_heartbeat(const ObjectPtr& previous, const api::Object& current) {
   if (!previous) return true;
   return node_readiness(current.root()) != "Unknown" &&
@@ -45,7 +45,7 @@ class NodeLifecycleController final : public LoopController {
   struct Health {
     TimePoint seen{};
     bool pods_marked = false;  // for the present spell of not being ready
-    // As it is counted in zones_.
+    // The state currently counted in zones_.
     std::string zone;
     bool ready = false;
   };
@@ -117,8 +117,8 @@ void NodeLifecycleController::node_changed(const ObjectPtr& previous, const Obje
   count(health->second, current.get());
 }
 
-// Whether a zone may be evicted from depends on all of its nodes: they are counted as they change,
-// and whoever waits is told when that makes a difference.
+// Eviction depends on the health of the whole zone. Counts are updated incrementally, and waiting
+// nodes are requeued when the zone's state changes.
 void NodeLifecycleController::count(Health& health, const api::Object* node) {
   const bool ready = node != nullptr && node_readiness(node->root()) == "True";
   const std::string name = node != nullptr ? zone_of(*node) : "";
@@ -141,7 +141,7 @@ void NodeLifecycleController::count(Health& health, const api::Object* node) {
   }
 }
 
-// Where nothing at all is ready it is more likely us who are cut off.
+// If no node is ready, the control plane itself is probably partitioned.
 bool NodeLifecycleController::full_disruption() const {
   return std::ranges::none_of(zones_, [](const auto& zone) { return zone.second.ready > 0; });
 }

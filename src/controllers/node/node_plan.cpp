@@ -21,7 +21,7 @@ constexpr ConditionTaint kConditionTaints[] = {
     {"NetworkUnavailable", "True", "node.kubernetes.io/network-unavailable"},
 };
 
-// What a kubelet reports, and what is therefore unknown when it does not.
+// The conditions that become Unknown when a kubelet stops reporting.
 constexpr const char* kReported[] = {"Ready", "MemoryPressure", "DiskPressure", "PIDPressure"};
 
 bool has_taint(const Value& taints, std::string_view key, std::string_view effect) {

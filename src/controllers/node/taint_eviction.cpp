@@ -45,7 +45,7 @@ class TaintEvictionController final : public LoopController {
                         (*previous)["spec"]["nodeName"] == (*current)["spec"]["nodeName"] &&
                         (*previous)["spec"]["tolerations"] == (*current)["spec"]["tolerations"];
       const std::string& node = (*current)["spec"]["nodeName"].as_string();
-      // Which node it is need not be known yet: the node's own appearance asks again.
+      // If the node is not cached yet, its add event requeues the pod.
       const ObjectPtr known = same || node.empty() ? nullptr : nodes_.get("", node);
       if (known && !executing(*known).empty()) queue.add(current->key());
     });

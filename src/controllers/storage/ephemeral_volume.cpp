@@ -16,7 +16,7 @@ class EphemeralVolumeController final : public LoopController {
     pods_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (!previous && has_any(*current)) queue.add(current->key());
     });
-    // One that was deleted under its pod comes back, as long as the pod needs it.
+    // Recreate a deleted PVC while its pod still needs it.
     claims_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (current) return;
       const Value* owner = api::controller_of(previous->root());

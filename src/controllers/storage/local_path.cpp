@@ -110,7 +110,7 @@ class LocalPathProvisioner final : public LoopController {
     co_return outcome;
   }
 
-  // The node that has the directory removes it; one that is gone never will.
+  // The volume's node normally removes the finalizer. This handles deleted nodes.
   Task<Result<Outcome>> remove_finalizer(ObjectPtr volume) {
     Outcome outcome;
     const std::string& node = volume->labels()[kLocalNode].as_string();

@@ -128,7 +128,7 @@ Task<Result<void>> PvcBinder::find_volume(ObjectPtr claim, Outcome* outcome) {
           "no persistent volumes available for this claim and no storage class is set");
     co_return Result<void>();
   }
-  // This is how a provisioner hears of the claim, ours too.
+  // This annotation triggers provisioners, including the built-in one.
   if (claim->annotations()[kProvisioner].as_string() != provisioner) {
     Value next = claim->root();
     Value& notes = next.member("metadata").member("annotations");
@@ -155,7 +155,7 @@ Task<Result<void>> PvcBinder::reschedule(ObjectPtr claim, Outcome* outcome) {
   co_return Result<void>();
 }
 
-// Both say so, the volume first: a claim that two volumes are promised to would be worse than none.
+// Binds the PV first and then the PVC, so that a PVC never gets two volumes.
 Task<Result<void>> PvcBinder::bind(ObjectPtr claim, ObjectPtr volume, Outcome* outcome) {
   if ((*volume)["spec"]["claimRef"]["uid"].as_string() != claim->uid()) {
     Ref at = resources::kPersistentVolumes.at(volume->key());
@@ -189,7 +189,7 @@ Task<Result<void>> PvcBinder::mark_lost(ObjectPtr claim, Outcome* outcome) {
   co_return Result<void>();
 }
 
-// What a volume says of itself.
+// Maintains the status of PersistentVolumes.
 class PersistentVolumeController final : public LoopController {
  public:
   explicit PersistentVolumeController(Context context)
@@ -232,7 +232,7 @@ class PersistentVolumeController final : public LoopController {
     if (ref["uid"].as_string().empty()) return "Available";
     const ObjectPtr claim = claims_.get(ref["namespace"].as_string(), ref["name"].as_string());
     if (!claim) {
-      // One that was just made may be older than this cache.
+      // The PVC cache may not have caught up with a newly created volume.
       const bool never_bound = volume["status"]["phase"].as_string() == "Pending" &&
                                !claims_.reached(revision_of_claim(ref));
       return never_bound ? "Pending" : "Released";

@@ -62,9 +62,9 @@ Value bound_claim(const api::Object& claim, const std::string& volume) {
 
 Value bound_status(const api::Object& claim, const api::Object& volume) {
   Value status = claim["status"];
-  // One that grows is as large as before until its file system fills it: the node says when.
+  // During expansion, keep the old capacity until the node has resized the file system.
   const bool grows = status["phase"].as_string() == "Bound" && volume["spec"]["csi"].is_object();
-  // From then on it is the driver's to say.
+  // After binding, the driver maintains this field.
   const Value& attributes = volume["spec"]["volumeAttributesClassName"];
   if (status["phase"].as_string() != "Bound" && attributes.is_string()) {
     status.set("currentVolumeAttributesClassName", attributes);

@@ -10,8 +10,7 @@
 namespace skiff::http {
 namespace {
 
-// Says that the body is still to come, and how long it is: a field that nobody can send, for its
-// name.
+// Internal header with the length of a streamed body. Its name is invalid on the wire.
 constexpr std::string_view kBodyFollows = ":body-follows";
 
 // May be sent again when a kept connection turns out to be dead (RFC 9110 section 9.2.2).
@@ -157,8 +156,8 @@ Task<Result<std::unique_ptr<Stream>>> connect(std::shared_ptr<Pool> pool, Url ur
                       std::move(connecting));
 }
 
-// Sends and reads up to the end of the answer's header. `again`: the connection was a kept one that
-// had died, and the request may be repeated.
+// Sends the request and reads the response header. Sets `again` if a reused connection was dead and
+// the request can be retried.
 Task<Result<std::unique_ptr<ResponseReader>>> try_once(std::shared_ptr<Pool> pool, Url url,
                                                        ClientRequest request, bool fresh,
                                                        bool* again) {
@@ -186,7 +185,7 @@ Task<Result<std::unique_ptr<ResponseReader>>> try_once(std::shared_ptr<Pool> poo
   }
   Outgoing out = outgoing(pool->options, url, std::move(request));
   co_await response->send(std::move(out));
-  // A server that refuses a request early closes while the body is being sent: its answer counts.
+  // A server may reject a request and close before reading the body, so still read its response.
   const Result<void> read = co_await response->read_header();
   if (read) co_return response;
   *again = kept && idempotent(method) && !response->heard();

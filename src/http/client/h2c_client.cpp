@@ -16,10 +16,10 @@ namespace {
 
 constexpr std::int32_t kAllWindows = 4 << 20;
 constexpr std::size_t kBatch = 128 * 1024;
-// A machine that vanishes says nothing, and new requests would follow the old ones there.
+// Detects a failed host, so that new requests are not sent on a dead connection.
 constexpr unsigned kUnacknowledgedMs = 10'000;
 
-// What a request and its connection share.
+// State shared by a request and its connection.
 struct Transfer {
   explicit Transfer(const Executor& executor) : changed(executor) {}
   Signal changed;
@@ -33,7 +33,7 @@ struct Transfer {
   bool finished = false;  // `unsent` is the last of it
   bool answered = false;
   bool header_only = false;
-  bool complete = false;  // the answer is
+  bool complete = false;  // the whole response has arrived
   bool closed = false;
 };
 
@@ -49,7 +49,7 @@ class Link {
            transfers_.size() < nghttp2_session_get_remote_settings(
                                    session_, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
   }
-  // The number of its stream. `transfer` stays until forget().
+  // Returns the stream ID. `transfer` must stay alive until forget().
   std::int32_t submit(OutgoingFields fields, Transfer& transfer);
   void resume(std::int32_t stream) {
     nghttp2_session_resume_data(session_, stream);
@@ -84,7 +84,7 @@ class Link {
   std::map<std::int32_t, Transfer*> transfers_;
 };
 
-// They only take note: whoever waits runs in a later turn.
+// The callbacks only record state. Waiters resume in a later loop iteration.
 struct Link::Callbacks {
   static Transfer* touch(void* link, std::int32_t stream) {
     const auto& all = static_cast<Link*>(link)->transfers_;

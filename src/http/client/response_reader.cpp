@@ -53,7 +53,7 @@ class ClientBytes final : public ByteStream {
 
   std::shared_ptr<Pool> pool_;
   std::unique_ptr<Stream> stream_;
-  std::string ahead_;  // came together with the answer's header
+  std::string ahead_;  // bytes read with the response header
 };
 
 }  // namespace
@@ -122,7 +122,7 @@ ParseStatus ResponseReader::feed_once(std::string_view bytes) {
 
 ParseStatus ResponseReader::feed(std::string_view bytes) {
   ParseStatus status = feed_once(bytes);
-  // Interim answers (100 Continue and the like) come before the one that counts.
+  // Skip interim responses, such as 100 Continue.
   while (status == ParseStatus::complete && parser_->status() < 200) {
     if (parser_->status() == 101) break;
     parser_ = std::make_unique<ResponseParser>(pool_->options.max_header_bytes, no_body_);
@@ -145,7 +145,7 @@ void ResponseReader::completed() {
   stream_.reset();
 }
 
-// Reads once more and parses what came.
+// Reads once and parses the received bytes.
 Task<Result<void>> ResponseReader::advance() {
   const IoResult read = co_await stream_->read_some(pool_->scratch.input);
   ParseStatus status = ParseStatus::failed;

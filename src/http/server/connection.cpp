@@ -101,7 +101,7 @@ Task<void> Connection::run(Version plain) {
 Task<bool> Connection::open(Version* version) {
   auto described = std::make_shared<ConnectionInfo>(addresses_of(stream.native()));
   if (core.tls) {
-    const auto tls = core.tls;  // the one of now, should it be replaced meanwhile
+    const auto tls = core.tls;  // keep it alive across a reload
     stream.set_tls(tls->server_session(core.env.clock->wall()));
     arm(core.options.limits.handshake);
     const Result<void> shaken = co_await stream.handshake();

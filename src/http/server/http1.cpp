@@ -6,7 +6,8 @@ namespace skiff::http {
 namespace {
 
 constexpr std::string_view kContinue = "HTTP/1.1 100 Continue\r\n\r\n";
-// What a client may send ahead while an answer streams; then its leaving is noticed by writing.
+// Bytes that a client may pipeline during a streamed response. Beyond that, a disconnect is
+// detected only on write.
 constexpr std::size_t kPipelined = 16 * 1024;
 
 }  // namespace
@@ -22,7 +23,7 @@ void Http1::expire() {
 void Http1::stop() {
   const bool endless = form_ == Form::streamed || form_ == Form::upgraded;
   const bool between = phase_ != Phase::reading && phase_ != Phase::handling;
-  // Who has tasks of its own on an upgraded connection learns from its stream that they must end.
+  // Closing an upgraded stream tells the handler's own tasks to stop.
   if (form_ == Form::upgraded) stream_.close();
   if (endless || between) cancel();
 }
@@ -190,7 +191,7 @@ Task<bool> Http1::finish() {
   co_return co_await finish_buffered();
 }
 
-// The server stops, or the client has left: what the kernel takes at once is what the client gets.
+// On shutdown or disconnect, sends only what can be written without blocking.
 void Http1::finish_canceled() {
   if (gone_ || aborted_ || writing_) {
     stream_.close();

@@ -108,7 +108,7 @@ Task<Result<void>> Http1::start(Response response) {
   } else if (response.length) {
     left_ = *response.length - std::min(size, *response.length);
   }
-  // Who reads the request's body sees by that when the client leaves.
+  // A handler that streams the request body detects a disconnect by reading.
   if (!body_follows_) {
     parser_.reset();
     connection_.tasks.spawn("http monitor", monitor(exchange_));
@@ -178,7 +178,7 @@ void Http1::body_received() {
 Task<Result<ByteStream*>> Http1::upgrade(Headers headers) {
   SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
   form_ = Form::upgraded;
-  patient_ = true;  // a person may look at a page of output for a while
+  patient_ = true;  // an interactive client may pause reading
   keep_alive_ = false;
   Framing framing;
   framing.length_known = false;

@@ -10,12 +10,12 @@ namespace skiff::http {
 namespace {
 
 constexpr std::size_t kBatch = 128 * 1024;     // bytes of frames handed to the socket at once
-constexpr std::uint32_t kWindow = 256 * 1024;  // of a request's body that may be on its way
+constexpr std::uint32_t kWindow = 256 * 1024;  // flow control window for a request body
 constexpr std::int32_t kAllWindows = 1 << 20;  // the same for the connection
 constexpr std::size_t kFrame = 16 * 1024;      // the longest frame a client sends
 
-// Clients that open requests only to reset them (CVE-2023-44487) lose their connection: so many
-// resets at once, and so many a second for ever.
+// Burst and sustained limits on stream resets (Rapid Reset, CVE-2023-44487). Exceeding them closes
+// the connection.
 constexpr std::uint64_t kResets = 1000;
 constexpr std::uint64_t kResetsPerSecond = 100;
 // The same for frames that bring nothing: pings, settings, empty data.
@@ -50,8 +50,7 @@ nghttp2_mem counting_allocator(std::size_t* total) {
 
 }  // namespace
 
-// Called in the middle of nghttp2's work: they take note, and act only where that cannot lead back
-// into nghttp2.
+// Called from within nghttp2, so they record state and must not reenter it.
 struct Http2::Callbacks {
   static Http2& http2(void* self) { return *static_cast<Http2*>(self); }
   static Http2Exchange* exchange(nghttp2_session* session, std::int32_t stream) {
@@ -162,7 +161,7 @@ Http2::Http2(Connection& connection)
       {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, static_cast<std::uint32_t>(limits.streams)},
       {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kWindow},
       {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<std::uint32_t>(limits.header_bytes)},
-      // Whose answer goes first is decided here: in turns.
+      // Responses are scheduled round-robin.
       {NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1},
   };
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings, std::size(settings));
@@ -261,7 +260,7 @@ IoStatus Http2::send_some() {
 
 void Http2::send() {
   update_charge();
-  if (talking_ || writing_ || lost_) return;  // who is at it goes on until nothing is left
+  if (talking_ || writing_ || lost_) return;  // the active caller drains the output
   const IoStatus status = send_some();
   if (status == IoStatus::would_block) {
     writing_ = true;

@@ -7,8 +7,8 @@
 namespace skiff::http {
 namespace {
 
-// How long a client may go on with a request that has been answered. Many read the answer only when
-// they have said all, and take a reset for a failure.
+// How long a client may keep sending after the response. Many clients read only after sending
+// everything, and treat a reset as a failure.
 constexpr Duration kStreamLinger = 2s;
 
 ssize_t on_read_body(nghttp2_session* /*session*/, std::int32_t /*stream*/, std::uint8_t* into,
@@ -115,7 +115,7 @@ Task<Result<std::string>> Http2Exchange::read_body() {
   co_return part;
 }
 
-// What has not been read of the request is of no interest any more.
+// Discards the unread part of the request body.
 void Http2Exchange::discard_body() {
   if (!std::exchange(streams_, false) || closed_) return;
   nghttp2_session_consume_stream(http2_.session(), stream_, unread_.size());
@@ -340,7 +340,7 @@ void Http2Exchange::closed() {
     return http2_.exchange_ended();
   }
   if (streams_ || watched_) http2_.progress().notify_all();
-  // A plain answer is not cancelled: what it does to the cluster is done whole.
+  // Non-streaming requests are not cancelled, so that their writes run to completion.
   if (form_ != Form::streamed) return;
   if (waiting_) return http2_.progress().notify_all();  // its write fails first
   cancel();

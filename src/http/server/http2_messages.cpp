@@ -6,11 +6,11 @@
 namespace skiff::http {
 namespace {
 
-// What a field costs beside its text, by SETTINGS_MAX_HEADER_LIST_SIZE (RFC 9113 section 6.5.2).
+// Per-field overhead for SETTINGS_MAX_HEADER_LIST_SIZE (RFC 9113 section 6.5.2).
 constexpr std::size_t kFieldCost = 32;
 
-// Not the handler's to say: fields that speak of one connection have no place in HTTP/2 (RFC 9113
-// section 8.2.2), and two the server adds itself.
+// Headers that handlers may not set: connection-specific ones (RFC 9113 section 8.2.2), and two
+// that the server adds.
 bool omitted(std::string_view name) noexcept {
   static constexpr std::string_view kNames[] = {
       "Connection",     "Keep-Alive", "Proxy-Connection", "Transfer-Encoding", "Upgrade",
@@ -45,7 +45,7 @@ void IncomingRequest::add_field(std::string_view name, std::string_view value) {
 }
 
 void IncomingRequest::add_header(std::string_view name, std::string_view value) {
-  // ":authority" came first, and it is the one that counts.
+  // ":authority" takes precedence over Host.
   if (name == "host" && request_.headers.has("Host")) return;
   // Clients may cut cookies into pieces that compress better (RFC 9113 section 8.2.3).
   const bool more_cookies = name == "cookie" && request_.headers.has(name);
@@ -78,7 +78,7 @@ bool IncomingRequest::expects_continue() const noexcept {
 
 void OutgoingFields::add(std::string_view name, std::string_view value) {
   text_ += lower(name);
-  // A line break would let a value start a field of its own behind a proxy that speaks HTTP/1.1.
+  // A line break in a value would allow header injection behind an HTTP/1.1 proxy.
   for (const char c : value) text_ += c == '\r' || c == '\n' || c == '\0' ? ' ' : c;
   sizes_.push_back({name.size(), value.size()});
 }

@@ -21,9 +21,8 @@ constexpr Duration kAcceptDelay = 100ms;
 // Between batches of accepts while the budget is nearly full, so that clients have time to
 // authenticate before newer connections displace them.
 constexpr Duration kAcceptThrottle = 20ms;
-constexpr int kAcceptsPerIteration = 64;  // then others have theirs
-constexpr std::size_t kTrimThreshold =
-    1000;  // connections whose leaving frees memory worth giving back
+constexpr int kAcceptsPerIteration = 64;      // then others have theirs
+constexpr std::size_t kTrimThreshold = 1000;  // closed connections that justify trimming the heap
 
 }  // namespace
 
@@ -102,7 +101,7 @@ Task<void> Server::Impl::accept_all() {
 }
 
 Task<void> Server::Impl::reap() {
-  // Joining makes this task deaf to cancellation: it looks for the end itself.
+  // Joining disables cancellation, so this task checks for shutdown itself.
   while (!stopping || !connections.empty()) {
     if (ended.empty()) {
       co_await connection_closed.wait();
@@ -117,8 +116,8 @@ Task<void> Server::Impl::reap() {
   }
 }
 
-// malloc keeps what lies between other things until it is asked: after a crowd has left, that is
-// most of what it had.
+// malloc retains fragmented free memory until it is trimmed, which matters after many connections
+// close.
 void Server::Impl::give_back() {
   if (crowd < kTrimThreshold || connections.size() > crowd / 4) return;
   crowd = connections.size();

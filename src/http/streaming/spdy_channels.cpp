@@ -75,7 +75,7 @@ class SpdyChannels final : public Channels {
     co_return sent;
   }
 
-  // What the caller of next() should know of, if anything.
+  // Handles a frame and returns the event for next(), if any.
   Task<Result<std::optional<Event>>> take(Frame frame) {
     std::optional<Event> event;
     if (frame.type == FrameType::go_away) co_return over();
@@ -112,7 +112,7 @@ class SpdyChannels final : public Channels {
   spdy::Decoder decoder_;
   Encoder encoder_;
   std::string input_;
-  std::size_t parsed_ = 0;  // of input_
+  std::size_t parsed_ = 0;  // offset into input_
   std::uint32_t last_stream_ = 0;
   std::optional<std::uint32_t> ended_;
 };

@@ -56,7 +56,7 @@ constexpr std::string_view kWords =
     "proxy-authorization range referer retry-after server te trailer transfer-encoding upgrade "
     "user-agent vary via warning www-authenticate method get status 200_OK version HTTP/1.1 url "
     "public set-cookie keep-alive origin";
-// And its end, as it is.
+// The rest of the dictionary, verbatim.
 constexpr std::string_view kRest =
     "100101201202205206300302303304305306307402405406407408409410411412413414415416417502504505"
     "203 Non-Authoritative Information204 No Content301 Moved Permanently400 Bad Request"
@@ -110,7 +110,7 @@ Result<std::string> Inflater::inflate(std::string_view block, std::size_t limit)
       }
       continue;
     }
-    // Z_BUF_ERROR: all is read and there is nothing more to say.
+    // Z_BUF_ERROR: all input is consumed and no output is pending.
     if (state != Z_OK && state != Z_BUF_ERROR) return broken("its headers cannot be decompressed");
     if (z.avail_in == 0 && z.avail_out > 0) return out;
     if (state == Z_BUF_ERROR) return broken("its headers cannot be decompressed");

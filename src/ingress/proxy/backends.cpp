@@ -17,7 +17,7 @@ void Backends::update(const api::Value& pools) {
       pools_.erase(pool.name);
       continue;
     }
-    // What is known of an endpoint stays as long as the pool has it.
+    // Keep the state of endpoints that remain in the pool.
     std::vector<EndpointPtr>& known = pools_[pool.name];
     std::vector<EndpointPtr> now;
     for (const api::Value& item : pool.value.items()) {

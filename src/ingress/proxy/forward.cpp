@@ -13,8 +13,8 @@ namespace {
 
 constexpr std::size_t kMaxTried = 4;  // endpoints for one request
 constexpr Duration kConnect = 3s;     // beyond: another endpoint
-constexpr Duration kTimeout = 120s;   // for the first word of an answer
-// Shorter answers are sent in one piece, shorter requests held until they are whole.
+constexpr Duration kTimeout = 120s;   // time to first response byte
+// Requests and responses below this size are buffered instead of streamed.
 constexpr std::size_t kWhole = 64 * 1024;
 constexpr Duration kEndpointCheckPeriod =
     3s;  // whether the endpoint that lets one wait is still there
@@ -36,7 +36,7 @@ Duration timeout_of(const Route& route) {
   return route.timeout == 0 ? kTimeout : Duration(std::chrono::milliseconds(route.timeout));
 }
 
-// It has no other way than HTTP/2, whatever the Service says. gRPC-Web has.
+// gRPC requires HTTP/2 regardless of the Service's settings; gRPC-Web does not.
 bool is_grpc(const http::Request& request) {
   const std::string_view type = request.headers.get("Content-Type");
   return type == "application/grpc" || type.starts_with("application/grpc+");
@@ -62,7 +62,7 @@ struct Forwarder::RequestState {
   http::BodyReader* body = nullptr;  // the rest of the request; null: all of it is here
   bool answered = false;
   bool h2c = false;              // towards the endpoint
-  bool allows_trailers = false;  // fields may follow the answer's body
+  bool allows_trailers = false;  // trailers may follow the response body
 };
 
 Forwarder::Forwarder(Env env, TaskGroup& group)
@@ -169,7 +169,7 @@ Task<void> Forwarder::forward(RequestState* work) {
                        : "No endpoint of the service accepts connections.");
 }
 
-// Copies for whoever is to see what real clients ask. Large requests are not copied.
+// Sends a copy of the request to each mirror. Large requests are not mirrored.
 void Forwarder::mirror(const RequestState& work) {
   constexpr std::size_t kMaxCopies = 200;
   for (const Mirror& m : work.route->mirrors) {
@@ -221,7 +221,7 @@ Task<void> Forwarder::send_request(RequestState* work, EndpointPtr endpoint) {
   http::ClientRequest request = request_for(*work, *endpoint);
   request.body = work->request.body;
   request.sent = &sent;
-  // What only reads may be asked twice (RFC 9110 section 9.2.1), should the first one have died.
+  // Safe methods (RFC 9110 section 9.2.1) may be retried if the first backend fails.
   const http::Method method = request.method;
   const bool safe = method == http::Method::get || method == http::Method::head ||
                     method == http::Method::options;
@@ -250,8 +250,8 @@ Task<void> Forwarder::send_request(RequestState* work, EndpointPtr endpoint) {
   give_up(work, response.error());
 }
 
-// Returns at `limit`, or when nobody takes connections there any more. A machine that vanishes says
-// nothing, and a connection to it that stood would be silent for minutes.
+// Returns at `limit`, or when the endpoint stops accepting connections. An established connection
+// to a failed host would otherwise hang for minutes.
 Task<void> Forwarder::watch(EndpointPtr endpoint, TimePoint limit) const {
   const std::string& authority = endpoint->authority;
   const std::size_t colon = authority.rfind(':');
@@ -277,7 +277,7 @@ void Forwarder::give_up(RequestState* work, const Error& error) {
   }
 }
 
-// A large request, or one over HTTP/2: it goes on as it comes, while the answer may begin.
+// Streams a large or HTTP/2 request. The response may start before the request ends.
 Task<void> Forwarder::pass_through(RequestState* work, EndpointPtr endpoint) {
   const Busy busy(*endpoint);
   work->visit.endpoint = endpoint->authority;
@@ -304,8 +304,8 @@ Task<void> Forwarder::pass_through(RequestState* work, EndpointPtr endpoint) {
   if (!work->exchange->answered()) reject(work, 400, "The request was canceled.");
 }
 
-// Ends only when the client breaks off or no answer comes: otherwise the answer says when all is
-// over.
+// Returns only if the client aborts or no response arrives. Otherwise, the end of the response ends
+// the exchange.
 Task<void> Forwarder::upload(RequestState* work, http::RequestStream* to) {
   for (;;) {
     Result<std::string> part = std::exchange(work->request.body, std::string());
@@ -317,7 +317,7 @@ Task<void> Forwarder::upload(RequestState* work, http::RequestStream* to) {
     const bool last = part->empty();
     Task<Result<void>> sending = last ? to->finish() : to->write(std::move(*part));
     const Result<void> taken = co_await std::move(sending);
-    if (last || !taken) break;  // who takes no more has an answer
+    if (last || !taken) break;  // a backend may respond before reading everything
   }
   co_await enforce_timeout(work);
 }
@@ -362,7 +362,7 @@ Task<void> Forwarder::relay(RequestState* work, http::ResponseStream* reply) {
   response.length = length_of(reply->headers());
   const bool bodiless = response.status == 204 || response.status == 304 ||
                         work->request.method == http::Method::head;
-  // gRPC tells an error by a header that ends the stream, and all else by trailers.
+  // gRPC reports its status in trailers, or in a header that ends the stream.
   const bool whole =
       work->h2c ? !work->allows_trailers : response.length && *response.length <= kWhole;
   if (bodiless || whole) {
@@ -389,7 +389,7 @@ Task<void> Forwarder::relay(RequestState* work, http::ResponseStream* reply) {
   }
 }
 
-// WebSocket and whatever else begins with an upgrade: bytes both ways from here on.
+// Relays an upgraded connection, such as a WebSocket, in both directions.
 Task<void> Forwarder::proxy_upgrade(RequestState* work, http::ResponseStream* response) {
   http::Headers headers = response_headers(response->headers(), *work->route, *work->share);
   headers.add("Upgrade", std::string(response->headers().get("Upgrade")));

@@ -107,7 +107,7 @@ std::string redirect_url(const http::Request& request, const Route& route) {
   const std::string scheme =
       !to.scheme.empty() ? to.scheme : std::string(over_tls(request) ? "https" : "http");
   std::uint16_t port = to.port;
-  // A new scheme goes to its own port, the same one stays where it is.
+  // A new scheme implies its default port; otherwise keep the current port.
   if (port == 0 && to.scheme.empty()) port = request.connection->local_port;
   std::string url = scheme + "://";
   url += to.host.empty() ? host_name(request.headers.get("Host")) : to.host;

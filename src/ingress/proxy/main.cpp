@@ -16,7 +16,7 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr Duration kGrace = 10s;  // for requests that are being answered when the end comes
+constexpr Duration kGrace = 10s;  // for in-flight requests at shutdown
 // For all listeners together. Every client of the proxy is anonymous.
 constexpr std::size_t kMemoryBudgetBytes = 64 * 1024 * 1024;
 

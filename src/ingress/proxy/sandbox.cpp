@@ -17,7 +17,7 @@
 namespace skiff::ingress {
 namespace {
 
-// Nobody else's: above what distributions and systemd hand out, below "nobody".
+// An unused UID: above the ranges of distributions and systemd, below "nobody".
 constexpr unsigned kUser = 60'980;
 
 // Sockets that are there, memory, time, waiting.
@@ -54,7 +54,7 @@ sys::SeccompProfile profile() {
   out.rules.push_back(allow({"socket"}, {equals(0, AF_INET6)}));
   // Memory is never code.
   out.rules.push_back(allow({"mmap", "mprotect"}, {without(2, PROT_EXEC)}));
-  // Libraries that look for their settings shall find none, and go on.
+  // Libraries that open configuration files get an error instead of being killed.
   sys::SeccompRule missing = allow({"open", "openat", "openat2", "stat", "newfstatat", "statx",
                                     "access", "faccessat", "faccessat2", "readlink", "readlinkat"});
   missing.action = "SCMP_ACT_ERRNO";

@@ -13,7 +13,7 @@ using api::Value;
 
 constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
 
-// The object with what was applied noted on it: what a later apply compares with.
+// Adds the last-applied-configuration annotation, which the next apply compares with.
 Value annotated(const Value& object) {
   Value plain = object;
   Value& metadata = plain.member("metadata");
@@ -23,7 +23,7 @@ Value annotated(const Value& object) {
   return noted;
 }
 
-// The change that makes `live` what is wanted, and leaves alone what others set.
+// Computes the three-way patch for `live`, preserving fields set by others.
 Result<Value> changes(const api::Resource& r, const Value& wanted, const api::Object& live) {
   const std::string& before = live.annotations()[kLastApplied].as_string();
   Value original = Value::object();
@@ -38,7 +38,7 @@ Result<Value> changes(const api::Resource& r, const Value& wanted, const api::Ob
 Task<Result<Applied>> server_side_apply(Session* s, client::Ref ref, Value object) {
   client::WriteOptions options = write_options(*s);
   if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl";
-  // The client has no word for force: the request is made here.
+  // The client API has no force option, so build the request here.
   http::Query query;
   query.add("fieldManager", options.field_manager);
   query.add("force", s->request.options.on("force-conflicts") ? "true" : "false");

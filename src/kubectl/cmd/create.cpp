@@ -90,7 +90,7 @@ Value run_pod(const std::string& name, const Request& r, const std::string& imag
   return pod;
 }
 
-// A short command is over before anybody can attach: what it said, and its exit code.
+// Fetches the output and exit code of a command that exited before attach.
 Task<Result<int>> after_the_end(Session* s, client::Ref ref, Error rejection) {
   for (const TimePoint limit = s->env.clock->now() + 5s; s->env.clock->now() < limit;) {
     SKIFF_CO_TRY(const auto pod, co_await s->client.get(ref));
@@ -201,7 +201,7 @@ Result<Value> service_for(const Value& object, const Request& r) {
 
 }  // namespace
 
-// kubectl words what the server refuses differently for what it made from flags.
+// kubectl formats server errors differently for objects generated from flags.
 Error refused(const Error& e, const std::vector<std::string>& words) {
   if (words.empty() || words[0] == "namespace" || words[0] == "ns" || words[0].ends_with("role")) {
     return e;

@@ -18,7 +18,7 @@ namespace {
 namespace fs = std::filesystem;
 using api::Value;
 
-// A directory that goes when the command ends.
+// A temporary directory that is removed when the command ends.
 class TempFile {
  public:
   explicit TempFile(const std::string& name) {

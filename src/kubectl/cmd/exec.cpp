@@ -24,7 +24,7 @@ constexpr int kStderr = 2;
 constexpr int kStatus = 3;
 constexpr int kResize = 4;
 
-// The terminal as the program over there wants it: every key goes through.
+// Puts the terminal in raw mode, so that every key reaches the remote process.
 class RawTerminal {
  public:
   explicit RawTerminal(bool wanted) {
@@ -66,7 +66,7 @@ Task<void> send_input(ChannelClient* channels, Input* input) {
   (void)co_await channels->finish(kStdin);
 }
 
-// What the last message says: how the command ended.
+// Extracts the exit code from the final Status message.
 Result<int> exit_code_of(const std::string& text, bool quiet) {
   const auto status = api::parse_json(text);
   if (!status || (*status)["status"].as_string() == "Success") return 0;

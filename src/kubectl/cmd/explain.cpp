@@ -45,7 +45,7 @@ class Explainer {
     return nullptr;
   }
 
-  // What a $ref, an allOf of one, a list or a map comes down to.
+  // Resolves a $ref, a single-element allOf, a list or a map to the underlying schema.
   const Value& resolve(const Value& schema) const {
     if (const Value* ref = schema.find("$ref")) {
       const std::string& path = ref->as_string();

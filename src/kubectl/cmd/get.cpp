@@ -195,7 +195,7 @@ void print_event(Session* s, const api::Resource& resource, const Value& event,
   std::fflush(stdout);
 }
 
-// What happens from `revision` on, one line an event.
+// Watches from `revision` and prints one line per event.
 Task<Result<int>> watch_changes(Session* s, Named named, std::string revision,
                                 std::vector<std::size_t> widths) {
   http::Query query;

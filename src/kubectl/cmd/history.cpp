@@ -74,13 +74,13 @@ std::string short_time(const std::string& time) {
   return time.substr(0, 10) + " " + time.substr(11, 8);
 }
 
-// What a change did, without the noise unless it is asked for; "" when nothing is left.
+// Formats a change, without status and system metadata unless `all`. Returns "" if nothing remains.
 std::string changes_text(const Change& c, bool all) {
   const bool secret = c.resource->is("", "secrets");
   const Value after = all ? c.object : strip_volatile(c.object);
   if (c.verb == "deleted" || c.verb == "kept") return " ";
   if (c.verb == "created") {
-    // A new object is told by what it was made with, as removed from nothing.
+    // Show a new object as a diff against an empty one.
     Value fresh = Value::object();
     for (const api::Member& m : after.members()) {
       if (m.name != "kind" && m.name != "apiVersion" && m.name != "metadata") {
@@ -194,7 +194,7 @@ Task<Result<History>> fetch_history(Session* s, Named named, std::int64_t limit)
   History out;
   out.revision = doc["revision"].as_int();
   out.compacted = doc["compacted"].as_int();
-  std::map<std::string, Value> last;  // by object: what the change before left
+  std::map<std::string, Value> last;  // each object's state after its previous change
   for (const Value& v : doc["changes"].items()) {
     Change c;
     c.revision = v["revision"].as_int();
@@ -231,7 +231,7 @@ Task<Result<int>> run_history(Session* s) {
   if (!r.words.empty()) {
     SKIFF_CO_TRY(named, parse_one(r.words, true));
   }
-  // What is noise is only known here: more is asked for than will be shown.
+  // Changes are filtered on the client, so request more than the limit.
   const std::int64_t requested = documents ? r.limit : r.limit * 10;
   SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, requested));
   if (h.changes.empty()) co_return nothing_found(*s, named, h.compacted);

@@ -122,7 +122,7 @@ Task<Result<std::vector<Source>>> find_sources(Session* s) {
     SKIFF_CO_TRY(const auto list,
                  co_await s->client.list(client::resources::kPods.in(s->ns), options));
     pods = list.items;
-    if (s->request.tail < 0) s->request.tail = 10;  // as kubectl has it
+    if (s->request.tail < 0) s->request.tail = 10;  // kubectl's default
   } else {
     SKIFF_CO_TRY(const std::string pod, co_await find_pod(s, words[0]));
     if (!all) {

@@ -8,7 +8,7 @@ namespace {
 
 using api::Value;
 
-// "pod web app=x tier-" is what, and then what is to change: KEY=VALUE and KEY-.
+// Splits "pod web app=x tier-" into the target and the KEY=VALUE and KEY- changes.
 struct Changes {
   std::vector<std::string> words;
   std::vector<std::pair<std::string, std::string>> set;

@@ -20,7 +20,7 @@ std::string compacted_error(std::int64_t revision, std::int64_t compacted) {
          " (raise --history and --history-bytes on the server to retain more)";
 }
 
-// The store's own word on what it retains; 0 when it does not say.
+// Returns the oldest revision that the store retains, or 0 if unknown.
 Task<std::int64_t> oldest_retained(Session* s) {
   const auto response = co_await s->get("/skiff/v1/store", "application/json");
   if (!response || response->status != 200) co_return 0;
@@ -41,7 +41,7 @@ std::string exactly(std::int64_t revision) {
   return "?resourceVersion=" + std::to_string(revision) + "&resourceVersionMatch=Exact";
 }
 
-// Whether the cluster's own components did it: what they change follows from what users change.
+// Returns true for changes by system components, which derive from user changes.
 bool by_component(const Change& c) {
   static constexpr std::string_view kComponents[] = {
       "system:kube-", "system:node:", "system:apiserver", "system:serviceaccount:kube-system:"};
@@ -90,8 +90,7 @@ Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref
   co_return done.error();
 }
 
-// Writes over, or takes away, the object that was looked at. While only noise (a controller's
-// status) comes between, it is the same object still.
+// Replaces or deletes the inspected object. Concurrent status-only changes are not conflicts.
 Task<Result<void>> write_over(Session* s, const RestoreStep* step, client::Ref ref,
                               client::WriteOptions options) {
   const bool removes = step->type == RestoreStep::Type::remove;
@@ -219,7 +218,7 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
   co_return Result<void>();
 }
 
-// Everything an undo of a namespace looks at, at one revision (0: now).
+// Reads all objects that a namespace undo covers, at `revision` (0: latest).
 Task<Result<std::vector<Dated>>> read_namespace(Session* s, std::int64_t revision) {
   std::vector<Dated> out;
   for (const api::Resource& r : api::resources()) {
@@ -240,7 +239,7 @@ Task<Result<std::vector<Dated>>> read_namespace(Session* s, std::int64_t revisio
   co_return out;
 }
 
-// The namespace itself, should it be gone.
+// Recreates the namespace if it was deleted.
 Task<Result<bool>> restore_namespace(Session* s, std::int64_t revision, UndoReport* report) {
   const api::Resource& r = *api::find_resource("", "v1", "namespaces");
   const std::string path = client::path_of(s->ref_of(r, s->ns));

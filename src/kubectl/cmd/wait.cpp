@@ -80,7 +80,7 @@ Task<Result<void>> wait_for_one(Session* s, const api::Resource* r, client::Ref 
     if (!now && !missing) co_return now.error();
     const bool met =
         wanted.type == Condition::Type::deleted ? missing : now && holds(wanted, (*now)->root());
-    if (met && missing && first) co_return Result<void>();  // it was gone before
+    if (met && missing && first) co_return Result<void>();  // already deleted
     if (met) break;
     if (missing && wanted.type != Condition::Type::created) co_return now.error();
     if (s->env.clock->now() >= end) {

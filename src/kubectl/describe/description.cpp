@@ -14,7 +14,7 @@ using api::Value;
 
 constexpr std::size_t kGap = 2;  // between columns
 
-// Characters, not bytes: what continues one in UTF-8 takes no place of its own.
+// Counts UTF-8 characters, not bytes.
 std::size_t width_of(std::string_view text) {
   return static_cast<std::size_t>(std::count_if(text.begin(), text.end(), [](char c) {
     return (static_cast<unsigned char>(c) & 0xC0) != 0x80;

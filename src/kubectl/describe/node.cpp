@@ -17,7 +17,7 @@ Quantity amount(const api::ResourceList& amounts, std::string_view resource) {
   return found == amounts.end() ? Quantity() : found->second;
 }
 
-// "250m (12%)" of what the node has for pods.
+// Formats a share of allocatable: "250m (12%)".
 std::string share(const Quantity& part, const Quantity& whole) {
   const double limit = whole.as_double();
   const auto percent = limit > 0 ? static_cast<std::int64_t>(part.as_double() / limit * 100) : 0;

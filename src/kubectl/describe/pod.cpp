@@ -101,7 +101,7 @@ std::string probe_text(const Value& probe) {
                      probe["failureThreshold"].as_int());
 }
 
-// What a variable refers to in the pod that it is in: "metadata.name", "status.podIP".
+// Resolves a downward API field path, such as "metadata.name" or "status.podIP".
 std::string field_of(const Value& pod, const std::string& path) {
   const Value* at = &pod;
   for (std::string_view rest = path; !rest.empty();) {

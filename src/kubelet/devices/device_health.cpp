@@ -9,7 +9,7 @@ namespace {
 using grpc::Fields;
 
 constexpr Duration kRetryDelay = 5s;      // a driver that stopped telling
-constexpr Duration kHealthTimeout = 30s;  // what it said counts so long, unless it says otherwise
+constexpr Duration kHealthTimeout = 30s;  // default lifetime of a health report
 constexpr std::size_t kMax = 1024;        // message, bytes
 
 std::string shorten(std::string message) {

@@ -21,7 +21,7 @@ using grpc::Message;
 constexpr const char* kVersion = "v1beta1";
 constexpr Duration kDevicePluginTimeout = 30s;
 
-// What it asks for of resources that are no machine's by itself: "example.com/gpu" -> 2.
+// Returns the container's extended resources: "example.com/gpu" -> 2.
 std::map<std::string, std::int64_t> extended_resources(const Value& container) {
   std::map<std::string, std::int64_t> out;
   for (const auto& [key, value] : container["resources"]["limits"].members()) {

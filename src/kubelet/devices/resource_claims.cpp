@@ -16,12 +16,12 @@ using grpc::Message;
 
 const client::Ref kClaims{"resource.k8s.io", "v1", "resourceclaims"};
 const client::Ref kSlices{"resource.k8s.io", "v1", "resourceslices"};
-constexpr Duration kDraDriverTimeout = 45s;   // with a driver's answer
+constexpr Duration kDraDriverTimeout = 45s;   // per driver call
 constexpr Duration kDriverGracePeriod = 30s;  // that a driver may take to start again
 constexpr Duration kPollPeriod = 5s;          // at drivers
 constexpr Duration kMaxBackOff = 5min;
 
-// What drivers may offer when they register, and what gRPC calls it.
+// The supported registration versions and their gRPC service names.
 constexpr std::pair<std::string_view, std::string_view> kServices[] = {
     {"v1.DRAPlugin", "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin"},
     {"v1beta1.DRAPlugin", "k8s.io.kubelet.pkg.apis.dra.v1beta1.DRAPlugin"},
@@ -38,7 +38,7 @@ std::vector<Value> entries_of(const api::Object& pod) {
   return out;
 }
 
-// "" while it has not been made. Empty: none is needed.
+// Returns "" if the claim is not created yet, and nullopt if none is needed.
 std::optional<std::string> claim_name(const api::Object& pod, const Value& entry) {
   if (entry["resourceClaimName"].is_string()) return entry["resourceClaimName"].as_string();
   for (const Value& status : pod["status"]["resourceClaimStatuses"].items()) {
@@ -170,7 +170,7 @@ Task<Result<ObjectPtr>> DraManager::read_claim(ObjectPtr pod, Value entry) const
                                            (*claim)->uid() + ")"};
   }
   for (const std::string& driver : drivers_of(**claim)) {
-    // Also for what is prepared: without its driver something is wrong with the node.
+    // Require the driver even for prepared claims, because its absence indicates a node problem.
     const auto endpoint = endpoint_of(driver);
     if (!endpoint) co_return endpoint.error();
   }
@@ -207,7 +207,7 @@ Task<Result<void>> DraManager::prepare(ObjectPtr pod) {
       wanted[driver].push_back(object->uid());
     }
   }
-  // Before drivers are asked: what they have begun must be taken back, whatever happens.
+  // Checkpoint before calling drivers, so that partial work can be undone after a crash.
   write_checkpoint();
   for (auto& [driver, claims] : wanted) {
     SKIFF_CO_CHECK(co_await call(driver, "NodePrepareResources", claims));
@@ -282,7 +282,7 @@ std::optional<std::vector<std::pair<std::string, const DraManager::Device*>>> Dr
 Task<Result<DeviceEdits>> DraManager::edits(ObjectPtr pod, std::string container) {
   DeviceEdits out;
   const auto requests = requests_of(*pod, *find_container(pod->root(), container));
-  std::vector<std::string> names;  // of CDI devices, each once
+  std::vector<std::string> names;  // unique CDI device names
   for (const auto& [name, request] : requests) {
     const auto devices = given(*pod, name, request);
     if (!devices) co_return Error{Code::unavailable, "ResourceClaim " + name + " is not prepared"};

@@ -10,7 +10,7 @@ namespace skiff::kubelet {
 namespace {
 
 constexpr Duration kInterval = 10s;
-constexpr Duration kTransition = 5min;  // a condition stays for so long after the last shortage
+constexpr Duration kTransition = 5min;  // how long a pressure condition outlasts the pressure
 constexpr Duration kTimeout = 30s;      // for an evicted pod to be gone
 constexpr Duration kImageAge = 2min;    // an image that was needed just now may be needed again
 constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
@@ -77,7 +77,7 @@ Task<void> EvictionManager::look() {
   all.insert(all.end(), soft.begin(), soft.end());
   co_await record_conditions(all);
   const std::vector<ThresholdBreach> due = overdue(soft);
-  // One pod at a time, and what it held given back before the next is chosen.
+  // Evict one pod and wait until its resources are reclaimed before choosing the next.
   if (!hard.empty()) {
     co_await evict_one(hard.front(), Duration(0));
   } else if (!due.empty()) {
@@ -147,7 +147,7 @@ Task<void> EvictionManager::record_conditions(const std::vector<ThresholdBreach>
   co_await node_.report();
 }
 
-// What a pod has on the disk beside its containers' own layers.
+// Measures a pod's disk usage outside its containers' writable layers.
 Task<DirUsage> EvictionManager::dir_usage_of(ObjectPtr pod) {
   auto measure = [volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod)] {
     const DirUsage a = dir_usage(volumes);
@@ -216,7 +216,7 @@ Task<void> EvictionManager::collect_images(DiskUsage disk) {
   const TimePoint now = env_.clock->now();
   std::multimap<TimePoint, runtime::Image> unused;  // oldest use first
   for (const runtime::Image& image : *images) {
-    // One that came from an archive could not be fetched again.
+    // Keep imported images, which cannot be pulled again.
     if (image.pinned || image.digests.empty()) continue;
     const auto [last, fresh] = used_.try_emplace(image.id, now);
     if (now - last->second >= kImageAge) unused.emplace(last->second, image);

@@ -92,7 +92,7 @@ std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresh
     const Reading now = signal->read(signals);
     const auto least =
         t.least + static_cast<std::uint64_t>(t.share * static_cast<double>(now.capacity));
-    // Some file systems do not count; what has no capacity cannot run out.
+    // Skip file systems that report no capacity.
     if (now.capacity == 0 || now.available >= least) continue;
     out.push_back({signal->condition, signal->resource, t.text, now.available, t.signal});
   }

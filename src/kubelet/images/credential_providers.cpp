@@ -22,7 +22,7 @@ std::string key_of(std::initializer_list<std::string_view> parts) {
 
 std::string registry_of(const std::string& image) { return image.substr(0, image.find('/')); }
 
-// What the answer is good for: "" when it does not say so.
+// Returns the cache scope of the response, or "" if it specifies none.
 std::string scope_of(const Value& response, const std::string& image) {
   const std::string& type = response["cacheKeyType"].as_string();
   if (type == "Image") return image;
@@ -35,7 +35,7 @@ Result<Value> read_response(const CredentialProvider& provider, const sys::Progr
     return Error{Code::unavailable,
                  "exited with status " + std::to_string(end.status) + ": " + end.errors};
   }
-  // What cannot be read may hold credentials all the same: it is not repeated.
+  // Unparsable output may contain credentials, so keep it out of the error.
   auto response = api::parse_json(end.output);
   if (!response || (*response)["kind"].as_string() != "CredentialProviderResponse") {
     return Error{Code::invalid, "printed no CredentialProviderResponse"};
@@ -99,7 +99,7 @@ Task<Result<std::optional<CredentialProviders::Account>>> CredentialProviders::a
                co_await request_token(&client_, pod, provider->token_audience, kTokenSeconds));
   out.token = (*response)["status"]["token"].as_string();
   out.key = key_of({pod->ns(), name, account->uid(), api::to_json(out.annotations)});
-  // Answers that are themselves worth no more than the token are good for this pod alone.
+  // Credentials cached per token apply only to this pod.
   if (provider->cached_by_token) out.key += pod->uid();
   co_return out;
 }

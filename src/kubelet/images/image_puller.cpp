@@ -165,7 +165,7 @@ Task<PullOutcome> ImagePuller::pull(ObjectPtr pod, PullRequest want) {
                 "Failed to pull image \"" + want.image + "\": " + image.error().message,
                 want.field_path);
   events_.event(*pod, "Warning", "Failed", "Error: ErrImagePull", want.field_path);
-  // The second look, a moment later, turns this into ImagePullBackOff, as users know it.
+  // The next sync changes this to ImagePullBackOff, as upstream.
   out.problem = {"ErrImagePull", image.error().message, env_.clock->now() + 1s};
   co_return out;
 }

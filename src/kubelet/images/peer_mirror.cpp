@@ -78,7 +78,7 @@ Result<void> PeerImageMirror::set_identity(http::TlsIdentity identity) {
 std::vector<std::string> PeerImageMirror::candidates(const std::string& image) const {
   std::vector<ObjectPtr> nodes;
   for (const auto& [key, node] : nodes_.all()) nodes.push_back(node);
-  // Not everybody shall ask the same one first.
+  // Start at a random peer to spread the load.
   if (!nodes.empty()) {
     const auto first = static_cast<std::ptrdiff_t>(env_.random->below(nodes.size()));
     std::rotate(nodes.begin(), nodes.begin() + first, nodes.end());

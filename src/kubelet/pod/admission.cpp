@@ -26,7 +26,7 @@ std::optional<Rejection> check_sysctl(const Value& pod, const std::string& given
   return std::nullopt;
 }
 
-// A profile that is asked for and not there would be a promise broken in silence.
+// Reject the pod instead of silently running it without the requested profile.
 std::optional<Rejection> check_apparmor(const Value& pod) {
   const auto spec = corev1::Pod(pod).spec();
   const auto of_pod = spec.security_context().app_armor_profile().type();

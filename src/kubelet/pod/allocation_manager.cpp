@@ -110,7 +110,7 @@ void AllocationManager::wake() {
     if (a.second.priority != b.second.priority) return a.second.priority > b.second.priority;
     return a.second.since < b.second.since;
   });
-  // One that gets what it waits for may give back something else: those behind it see that anyway.
+  // A granted resize may free other resources, which later waiters see in the same pass.
   waking_ = true;
   for (const auto& [uid, place] : order) callback_(uid);
   waking_ = false;

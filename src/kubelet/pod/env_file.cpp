@@ -34,7 +34,7 @@ Result<std::optional<std::string>> env_file_value(std::string_view text, std::st
       return bad(number, "whitespace before '=' is not allowed");
     }
     const std::string_view rest = line.substr(equals + 1);
-    // As a shell reads it: nothing, and then something else.
+    // As in a shell, whitespace after the equals sign means an empty value.
     if (rest.empty() || kBlank.find(rest.front()) != std::string_view::npos) {
       if (variable == name) return std::optional<std::string>();
       continue;

@@ -291,7 +291,7 @@ Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
   if (spec == nullptr) co_return invalid("container " + container + " not found");
   Environment env;
   Budget expanded(kMaxExpandedBytes);
-  // What the services give may be used in $(NAME) and overridden by the container's own.
+  // Service variables can be referenced as $(NAME) and overridden by the container.
   add_services(env, root, sources);
   for (const Value& source : (*spec)["envFrom"].items()) {
     SKIFF_CO_CHECK(co_await add_from(&env, &source, pod->ns(), objects));

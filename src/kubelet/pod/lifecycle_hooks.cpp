@@ -47,7 +47,7 @@ Task<Result<void>> PodWorker::run_hook(ObjectPtr pod, std::string name, std::str
   if (limit > Duration(0)) request.timeout = limit;
   const Result<http::ClientResponse> response = co_await ctx_.probes.request(std::move(request));
   if (!response && response.error().code != Code::too_large) co_return response.error();
-  co_return Result<void>();  // as upstream: any answer will do
+  co_return Result<void>();  // as upstream: any response is a success
 }
 
 Task<void> PodWorker::run_post_start(ObjectPtr pod, std::string name, std::string id) {

@@ -26,7 +26,7 @@ bool exited_successfully(const ContainerStatus* s) {
   return s != nullptr && s->state == ContainerState::exited && s->exit_code == 0;
 }
 
-// Some main container was made already: the init containers had done their part before.
+// If any regular container exists, the init containers have already completed.
 bool any_main_exists(const Value& pod, const Observed& observed) {
   for (const Value& c : pod["spec"]["containers"].items()) {
     const std::string& name = c["name"].as_string();
@@ -202,7 +202,7 @@ Actions plan(const Value& pod, const Observed& observed) {
     actions.create_sandbox = true;
     return actions;
   }
-  // Whoever looks into a pod that does not come up must not have to wait for it.
+  // Ephemeral containers start without waiting, so that a stuck pod can be debugged.
   for (const Value& c : pod["spec"]["ephemeralContainers"].items()) {
     const ContainerStatus* s = latest(observed, c["name"].as_string());
     if (s == nullptr || s->state == ContainerState::created) {

@@ -23,7 +23,7 @@ Value resources_by_name(const Value& pod) {
   return out;
 }
 
-// What the API remembers that the pod was given, for a kubelet that starts anew.
+// Recovers the allocated resources from the pod's status after a kubelet restart.
 Value reported_resources(const Value& pod) {
   Value out = resources_by_name(pod);
   for (const char* list : {"containerStatuses", "initContainerStatuses"}) {
@@ -111,7 +111,7 @@ void PodWorker::allocate() {
   resize_.pending_reason.clear();
   resize_.pending_message.clear();
   if (requested != given_ && !admitted_) {
-    // Whether it fits is asked when the pod is let in.
+    // Pod admission checks whether it fits.
     pod_ = with_resources(wanted_, given_);
     return;
   }
@@ -148,11 +148,11 @@ void PodWorker::try_resize() {
   request_sync();
 }
 
-// A limit below what is in use would have the kernel kill at once.
+// A limit below current usage would cause an immediate OOM kill.
 Task<Result<void>> PodWorker::check_memory_in_use(std::vector<std::string> names) {
   const std::string sandbox = sandbox_id_;
   const auto usages = co_await ctx_.runtime.container_stats(sandbox);
-  if (!usages) co_return Result<void>();  // the kernel will say
+  if (!usages) co_return Result<void>();  // leave the check to the kernel
   for (const std::string& name : names) {
     const Value* container = find_container(pod_->root(), name);
     const auto status = instance(name, false);

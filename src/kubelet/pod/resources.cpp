@@ -51,8 +51,8 @@ void add_huge_pages(const api::ResourceList& limits, runtime::Resources& to) {
   }
 }
 
-// What protects a container when memory runs out. A sidecar does not go before all whom it serves,
-// and what the pod asks for beyond its containers is shared among them.
+// The memory request that determines the OOM score. A sidecar is not killed before all the
+// containers it serves, and pod-level requests beyond the containers' sum are shared among them.
 std::int64_t protecting_request(const Value& pod, const Value& container) {
   const Value& spec = pod["spec"];
   const auto requested = [](const Value& by) {

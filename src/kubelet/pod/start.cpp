@@ -35,7 +35,7 @@ std::string whole_seconds(Duration d) {
                  : std::to_string(s) + "s";
 }
 
-// What the pod's annotations say of its traffic.
+// Parses the pod's bandwidth annotations.
 Result<network::Bandwidth> bandwidth_of(const Value& pod) {
   const Value& annotations = pod["metadata"]["annotations"];
   network::Bandwidth out;
@@ -86,7 +86,7 @@ Task<void> PodWorker::restore_network(std::string netns_path) {
   set_address(*address);
 }
 
-// What NetworkPolicies say of the pod is in force once this returns.
+// NetworkPolicies are enforced for the pod once this returns.
 Task<Result<void>> PodWorker::guard(network::PodAddress address) {
   if (ctx_.options.policies == nullptr) co_return Result<void>();
   const ObjectPtr pod = pod_;
@@ -99,7 +99,7 @@ void PodWorker::set_address(const network::PodAddress& address) {
   second_pod_ip_ = address.second ? address.second->to_string() : "";
 }
 
-// What the pod's RuntimeClass names on this node; "" is our own runtime.
+// Returns the handler of the pod's RuntimeClass; "" is the built-in runtime.
 Task<Result<std::string>> PodWorker::runtime_handler() {
   const std::string& name = (*pod_)["spec"]["runtimeClassName"].as_string();
   if (name.empty()) co_return std::string();
@@ -126,7 +126,7 @@ Task<Result<runtime::SandboxConfig>> PodWorker::describe_sandbox() {
   co_return config;
 }
 
-// Of the pod's claims.
+// Prepares the pod's ResourceClaims.
 Task<Result<void>> PodWorker::prepare_devices() {
   if (ctx_.claims == nullptr) co_return Result<void>();
   const ObjectPtr pod = pod_;
@@ -251,7 +251,7 @@ std::optional<TimePoint> PodWorker::restart_delay(const Value& container) {
   const auto last = instance(name, false);
   if (!last || last->state != runtime::ContainerState::exited) return std::nullopt;
   BackOff& back_off = back_off_[name];
-  // What failed before says nothing about another image.
+  // A new image resets the backoff.
   if (last->config.image != container["image"].as_string()) back_off = {};
   const TimePoint now = env_.clock->now();
   if (back_off.for_id != last->id) {
@@ -287,7 +287,7 @@ Task<void> PodWorker::wait_stopping() {
   while (!stopping()) co_await changed_.wait();
 }
 
-// The image, or why there is none; empty when the pod is to end meanwhile.
+// Returns the pull result, or nullopt if the pod starts terminating.
 Task<std::optional<PullOutcome>> PodWorker::pull(std::string name) {
   if (co_await ctx_.puller.would_pull(pod_, name)) publish();  // it may take a while
   Task<PullOutcome> pulling = ctx_.puller.ensure(pod_, name);
@@ -345,7 +345,7 @@ Task<PodWorker::StartAttempt> PodWorker::start_container(std::string name) {
   const Result<void> launched = co_await launch(name, std::move(image));
   result.started = launched.has_value();
   if (!launched) result.retry_at = env_.clock->now() + 10s;
-  // What ended at once is dealt with like any other container that ended.
+  // A container that exits immediately is handled like any other exited container.
   const auto now = instance(name, false);
   const bool created = now && (!before || before->id != now->id);
   if (!launched && created && now->state == runtime::ContainerState::exited) {

@@ -47,7 +47,7 @@ Result<Value> static_pod(std::string_view text, const std::string& node) {
   annotations.set(kSource, "file");
   Value& spec = pod.member("spec");
   spec.set("nodeName", node);
-  // It belongs here, whatever is wrong with the node.
+  // Static pods tolerate all NoExecute taints.
   spec.member("tolerations")
       .push_back(Value::object({{"operator", "Exists"}, {"effect", "NoExecute"}}));
   pod.erase("status");
@@ -94,7 +94,7 @@ Task<void> StaticPods::reconcile() {
     if (same || pod->deleting()) continue;
     const client::Ref ref = kPods.at(pod->key());
     co_await client_.remove(ref);
-    if (it != wanted.end()) wanted.erase(it);  // made anew once this one is gone
+    if (it != wanted.end()) wanted.erase(it);  // recreated after this one is deleted
   }
   if (wanted.empty()) co_return;
   const auto node = co_await client_.get(kNodes.at("", options_.node_name));
@@ -124,7 +124,7 @@ Task<void> StaticPods::run() {
   pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
     if (old && !now && old->annotations()[kSource].as_string() == "file") changed_.notify_all();
   });
-  // Out of watches: look now and then.
+  // Poll if no inotify watch is available.
   const std::optional<Duration> limit =
       watched ? std::nullopt : std::optional<Duration>(kStaticPodRetryDelay);
   for (;;) {

@@ -42,7 +42,7 @@ Value container_state(const Value& pod, const Value& container, const ContainerS
     return Value::object({{"running", std::move(r)}});
   }
   if (s != nullptr && s->state == ContainerState::exited) {
-    // About to run again: what it waits for is the state, how it ended goes to lastState.
+    // Before a restart, the state is waiting and the termination moves to lastState.
     if (!in.ended && reason != in.waiting.end() && !is_ephemeral(pod, name) &&
         should_restart(pod, container, *s)) {
       return waiting_state(reason->second.reason, reason->second.message);
@@ -107,7 +107,7 @@ Value container_status(const Value& pod, const Value& container, const StatusInp
   if (!is_ephemeral(pod, name)) {
     out.set("started", running && (health == in.observed.health.end() || health->second.started));
   } else {
-    out.set("ready", false);  // nobody asks it
+    out.set("ready", false);  // never probed
   }
   if (running) {
     Value linux_user = Value::object({{"uid", s->user}, {"gid", s->group}});
@@ -131,7 +131,7 @@ Value container_status(const Value& pod, const Value& container, const StatusInp
 bool any_will_restart(const Value& pod, const StatusInput& in) {
   for (const Value& c : pod["spec"]["containers"].items()) {
     const auto it = in.observed.containers.find(c["name"].as_string());
-    // One that is known from a former run only is about to begin anew.
+    // A container known only from a previous run is about to restart.
     if (it == in.observed.containers.end() || should_restart(pod, c, it->second)) return true;
   }
   return false;
@@ -176,7 +176,7 @@ class Conditions {
     const bool same =
         before["status"].as_string() == status && before["lastTransitionTime"].is_string();
     c.set("lastTransitionTime", same ? before["lastTransitionTime"] : Value(now_));
-    // A patch merges conditions by type: what no longer holds has to be taken away by name.
+    // Conditions are merged by type, so stale fields must be cleared explicitly.
     if (!reason.empty()) {
       c.set("reason", reason);
     } else if (!before.is_null() && before.has("reason")) {

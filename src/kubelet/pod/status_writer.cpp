@@ -113,7 +113,7 @@ Task<void> StatusWriter::run() {
     while (pending_.empty()) co_await changed_.wait();
     co_await yield();  // workers that are ready in this turn join the batch
     const std::map<std::string, Pending> taken = std::exchange(pending_, {});
-    // Entries that forget() takes away meanwhile stay away.
+    // Entries that forget() removes during the write must not be added back.
     for (const auto& [uid, p] : taken) last_.try_emplace(uid);
     std::vector<client::Write> writes;
     writes.reserve(taken.size());

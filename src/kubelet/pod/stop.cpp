@@ -52,7 +52,7 @@ Duration PodWorker::grace_period() const {
 }
 
 Task<void> PodWorker::stop_container(std::string name, std::string id, Duration grace, bool hook) {
-  const ObjectPtr pod = pod_;  // a newer state may take its place meanwhile
+  const ObjectPtr pod = pod_;  // pod_ may be replaced while suspended
   const Value* container = find_container(pod->root(), name);
   const Value* pre_stop = container != nullptr ? &(*container)["lifecycle"]["preStop"] : nullptr;
   const TimePoint began = env_.clock->now();
@@ -63,7 +63,7 @@ Task<void> PodWorker::stop_container(std::string name, std::string id, Duration 
                         "PreStopHook failed: " + done.error().message);
     }
   }
-  // Whatever the hook used up, the process gets two seconds to end by itself.
+  // The process gets at least two seconds to exit, however long the hook took.
   const Duration left = grace > Duration(0)
                             ? std::max<Duration>(grace - (env_.clock->now() - began), Duration(2s))
                             : Duration(0);
@@ -90,7 +90,7 @@ Task<void> PodWorker::kill(std::vector<Kill> kills) {
   }
 }
 
-// A restart rule said so (KEP-5532): the pod keeps its sandbox and its volumes.
+// Restarts all containers for a restart rule (KEP-5532): the pod keeps its sandbox and its volumes.
 Task<void> PodWorker::restart_all() {
   co_await stop_all();
   co_await read_termination_messages();
@@ -138,7 +138,7 @@ Task<void> PodWorker::stop_all() {
   };
   auto ready = count_ready();
   while (*left > 0) {
-    // A pod that drains says by its readiness probe when it serves no more.
+    // Keep reporting readiness while the pod terminates.
     const auto was_ready = std::exchange(ready, count_ready());
     if (ready != was_ready && failed_reason_.empty() && !terminal_in_api() && runs()) publish();
     if (grace_period() < notified) {
@@ -161,8 +161,7 @@ Task<void> PodWorker::stop_all() {
   }
 }
 
-// Drivers take the devices of its claims back: others may have them as soon as the pod says that it
-// has ended.
+// Unprepares the pod's claims. Their devices can be reallocated as soon as the pod is terminal.
 Task<bool> PodWorker::release_devices() {
   if (ctx_.claims == nullptr) co_return true;
   const std::string uid = pod_->uid();
@@ -208,12 +207,12 @@ Task<void> PodWorker::terminate() {
   ctx_.allocations.release(pod_->uid());
   co_await read_termination_messages();
   std::optional<Value> last;
-  // A pod that ended before keeps what was said of it then, also if finalizers hold it: whoever
-  // looks at it again has no instances to tell from.
+  // An already terminal pod keeps its status, even while finalizers hold it: there are no
+  // containers left to compute it from.
   if (!gone_ && !(terminal_in_api() && instances_.empty())) {
     last = final_status_.is_null() ? status(true) : final_status_;
   }
-  // What a storage driver has mounted is waited for: others may not have the volume before.
+  // Wait until CSI volumes are unmounted, so that no other pod gets them earlier.
   for (int attempt = 0; !co_await clean_up(); ++attempt) {
     const bool devices = ctx_.claims != nullptr && ctx_.claims->holds(pod_->uid());
     if (attempt >= 60 && !devices && !ctx_.volumes.holds(pod_->uid())) break;
@@ -259,7 +258,7 @@ Task<void> PodWorker::read_termination_messages() {
     };
     const std::string id = status->id;
     std::string text = co_await env_.blocking->run(std::move(read));
-    // The file goes with the pod's directory; what was reported once stays so.
+    // The file is deleted with the pod's directory, so keep the message already reported.
     if (text.empty()) text = reported_message(pod_->root(), id);
     messages_[id] = std::move(text);
   }

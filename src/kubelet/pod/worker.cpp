@@ -90,7 +90,7 @@ Observed PodWorker::observe() const {
   return out;
 }
 
-// The API says that the pod has ended: it must not be run again, whatever is here of it.
+// A pod that is terminal in the API must not run again, regardless of local state.
 bool PodWorker::terminal_in_api() const {
   const std::string& phase = (*pod_)["status"]["phase"].as_string();
   return api::is_terminal_phase(phase);
@@ -103,7 +103,7 @@ Task<void> PodWorker::run() {
   } catch (...) {
     canceled = std::current_exception();
   }
-  // From here on the coroutine must get to its end: its tasks use what dies with it.
+  // Disable cancellation: the tasks must be joined before their state is destroyed.
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   tasks_.cancel();
   co_await tasks_.join();
@@ -169,7 +169,7 @@ bool PodWorker::runs() const {
 
 bool PodWorker::admit(const ObjectPtr& node) {
   if (admitted_) return true;
-  // What an earlier kubelet let in stays in, even if the node has become smaller since.
+  // A pod admitted by a previous kubelet stays admitted, even if allocatable has shrunk.
   const bool runs = !sandbox_id_.empty();
   std::optional<Rejection> no = runs ? std::nullopt : check_admission(pod_->root());
   if (!no && node) no = check_node_affinity(pod_->root(), *node);
@@ -271,7 +271,7 @@ Task<TimePoint> PodWorker::finish() {
   }
   const bool devices = co_await release_devices();
   if (!devices) co_return env_.clock->now() + 2s;
-  ctx_.allocations.release(pod_->uid());  // before the scheduler hears of the end and sends others
+  ctx_.allocations.release(pod_->uid());  // before the scheduler reuses the capacity
   if (!gone_) ctx_.statuses.set(pod_, final_status_);
   if (!cleaned_) cleaned_ = co_await clean_up();
   co_return cleaned_ ? TimePoint::max() : env_.clock->now() + 10s;

@@ -12,7 +12,7 @@ const char* name_of(bool startup, bool liveness) {
   return liveness ? "Liveness" : "Readiness";
 }
 
-// What the API shows of this very instance of a container; null when it shows another or none.
+// Returns the API status of this container ID, or null if there is none.
 const Value* reported_status(const Value& pod, const std::string& container_id) {
   for (const char* list : {"containerStatuses", "initContainerStatuses"}) {
     for (const Value& status : pod["status"][list].items()) {
@@ -24,7 +24,7 @@ const Value* reported_status(const Value& pod, const std::string& container_id) 
 
 constexpr int kMaxRedirects = 10;
 
-// Where a probe goes on. Nowhere when it is sent to another host: that says nothing about the pod.
+// Returns the redirect target. Redirects to other hosts are not followed.
 std::optional<std::string> redirect_of(const std::string& url,
                                        const http::ClientResponse& response) {
   std::string next(response.headers.get("Location"));
@@ -60,8 +60,8 @@ void Prober::watch(TaskGroup& group, ObjectPtr pod, const std::string& container
   if (spec == nullptr) return;
   slot->health.started = !spec->has("startupProbe");
   slot->health.ready = slot->health.started && !spec->has("readinessProbe");
-  // A kubelet that starts anew must not take running pods out of service: what was found out about
-  // this very instance holds until a probe says otherwise.
+  // A kubelet restart must not make running pods unready, so this container's reported state
+  // applies until a probe changes it.
   if (const Value* known = reported_status(pod->root(), container_id)) {
     slot->health.started = slot->health.started || (*known)["started"].as_bool();
     slot->health.ready = slot->health.ready || (*known)["ready"].as_bool();
@@ -102,8 +102,8 @@ Task<void> Prober::run(WatchedPtr w, Kind kind) {
   co_await env_.clock->sleep_for(std::chrono::seconds(probe["initialDelaySeconds"].as_int()));
   while (kind != Kind::startup && !w->health.started && !w->over) co_await w->started->wait();
 
-  // A fresh container is asked again soon, until the period is reached, so that it is Ready when it
-  // is ready. These early failures are not counted.
+  // Probe a new container at short, growing intervals to detect readiness early. These early
+  // failures are not counted.
   Duration early = kind == Kind::liveness ? period : Duration(20ms);
   int good = 0;
   int bad = 0;
@@ -149,8 +149,7 @@ void Prober::evaluate(const WatchedPtr& w, Kind kind, bool good, int count) {
   }
   const bool differs = before.ready != w->health.ready || before.started != w->health.started ||
                        before.kill_reason != w->health.kill_reason;
-  // A container that stays unhealthy is reported again, should the first kill not have come
-  // through.
+  // Report a container that stays unhealthy again, in case the first kill failed.
   if (differs || (!good && kind != Kind::readiness && count > 0)) changed_();
 }
 
@@ -172,7 +171,7 @@ Task<Result<void>> Prober::probe_http(WatchedPtr w, const Value* probe, Duration
     request.timeout = std::max<Duration>(end - env_.clock->now(), 1ms);
     const Result<http::ClientResponse> response = co_await http_.request(request);
     if (!response) {
-      if (response.error().code == Code::too_large) co_return Result<void>();  // it does answer
+      if (response.error().code == Code::too_large) co_return Result<void>();  // it responded
       co_return unavailable("Get \"" + request.url + "\": " + response.error().message);
     }
     if (response->status < 200 || response->status >= 400) {

@@ -13,7 +13,7 @@ using api::Value;
 constexpr std::size_t kMaxDecisions = 1024;
 // Each review may hold a connection to the API server, and any client can cause one.
 constexpr std::size_t kMaxPendingReviews = 256;
-// As upstream's defaults for webhooks have it.
+// Upstream's default webhook cache TTLs.
 constexpr Duration kAuthorizedTtl = 2min, kUnauthorizedTtl = 30s;
 
 const client::Ref kTokenReviews{"authentication.k8s.io", "v1", "tokenreviews"};
@@ -90,7 +90,7 @@ Task<Result<void>> KubeletAuth::check(const http::Request* request) {
   if (certificate) {
     const auto& groups = certificate->organizations;
     const auto& names = options_.api_clients;
-    // Whoever knows a layer's digests was let in by its registry.
+    // Knowing a layer's digests implies that the registry granted access to it.
     const bool layer =
         request->method == http::Method::get && below(request->path, "/images/layers");
     if ((layer && std::ranges::find(groups, "system:nodes") != groups.end()) ||
@@ -180,7 +180,7 @@ Task<Result<bool>> KubeletAuth::may(RequestAttributes who, std::string verb,
 }
 
 void KubeletAuth::remember(std::string key, const Result<void>& allowed) {
-  // That the API could not be asked says nothing about the client.
+  // An unreachable API server does not mean that the client is unauthorized.
   const Code code = allowed ? Code::unauthorized : allowed.error().code;
   if (code != Code::unauthorized && code != Code::forbidden) return;
   const TimePoint now = env_.clock->now();

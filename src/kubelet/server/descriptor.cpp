@@ -20,7 +20,7 @@ std::optional<std::string> Descriptor::read_now() {
     if (n > 0) return std::string(buffer, static_cast<std::size_t>(n));
     if (n < 0 && errno == EINTR) continue;
     if (n < 0 && errno == EAGAIN) return std::nullopt;
-    return std::string();  // EIO too: nobody holds the other side of a terminal any more
+    return std::string();  // includes EIO: the terminal's other end is closed
   }
 }
 

@@ -37,7 +37,7 @@ std::optional<Line> parse(std::string_view raw) {
   return line;
 }
 
-// Turns raw log bytes into what the reader asked for.
+// Formats raw log bytes according to the request's options.
 class Formatter {
  public:
   explicit Formatter(LogOptions options) : options_(std::move(options)) {}
@@ -193,7 +193,7 @@ Task<Result<void>> read_log(Env env, std::string path, LogOptions options,
                               : 0;
     options.tail_lines.reset();
     for (;;) {
-      const bool alive = running();  // before the read: what is written until the end is read then
+      const bool alive = running();  // checked first, so that the final output is read
       const ssize_t n = fd.get() < 0 ? 0 : ::pread(fd.get(), buffer.data(), buffer.size(), offset);
       if (n < 0) co_return errno_error(errno, "read " + files[i]);
       if (n > 0) {
@@ -212,7 +212,7 @@ Task<Result<void>> read_log(Env env, std::string path, LogOptions options,
         offset = 0;
         if (fd.get() >= 0) continue;
       }
-      // The end of a container makes no noise in its log: look up now and then.
+      // A container exit causes no log event, so poll as well.
       co_await race(watch.wait(), env.clock->sleep_for(1s));
     }
     ++i;

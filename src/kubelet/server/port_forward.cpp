@@ -9,7 +9,7 @@ using http::Channels;
 
 namespace {
 
-constexpr std::size_t kMaxConnections = 1000;  // of one client, whose second stream is missing
+constexpr std::size_t kMaxConnections = 1000;  // incomplete stream pairs per client
 
 Result<std::uint16_t> parse_port(std::string_view text) {
   const std::uint16_t port = parse_integer<std::uint16_t>(text).value_or(0);
@@ -19,13 +19,13 @@ Result<std::uint16_t> parse_port(std::string_view text) {
   return port;
 }
 
-// What the client says goes to the pod, until the client ends it.
+// Copies client input to the pod until EOF.
 Task<void> forward_input(Channel<std::string>* from, Descriptor* to) {
   while (auto bytes = co_await from->pop()) {
     const bool taken = co_await to->write(std::move(*bytes));
     if (!taken) break;
   }
-  from->close();  // what else comes is of no use
+  from->close();  // discard further input
   to->finish();
 }
 
@@ -101,7 +101,7 @@ Task<void> PortForward::open(const Channels::Event* event) {
     co_return co_await check_admission(event->channel, "invalid stream type \"" + type + "\"");
   }
   std::string request(headers.get("requestID"));
-  // Clients of old open the stream for errors first and say nothing of a request.
+  // Old clients send no request ID and open the error stream first.
   if (request.empty()) {
     request = "#" + std::to_string(type == "error" ? event->channel : event->channel - 2);
   }
@@ -139,7 +139,7 @@ Task<void> PortForward::forward(ConnectionPtr connection) {
     };
     auto ask = [](Channel<std::string>* from, Descriptor* to, Signal* never) -> Task<void> {
       co_await forward_input(from, to);
-      co_await never->wait();  // a client that has said all still hears the answer
+      co_await never->wait();  // a half-closed client still gets the response
     };
     Signal never(env_.executor);
     auto answering = response(&socket, link_.get(), data);

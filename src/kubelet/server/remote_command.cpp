@@ -9,8 +9,8 @@ using http::Channels;
 
 namespace {
 
-// How long a process's output may still be on its way when it has ended: a terminal passes it on in
-// its own time, and children that it left may hold the pipe for ever.
+// How long to wait for output after exit. Terminals deliver it late, and child processes may keep
+// the pipe open indefinitely.
 constexpr Duration kLastWords = 100ms;
 constexpr std::size_t kMaxSize = 1024;
 
@@ -108,7 +108,7 @@ Task<void> RemoteCommand::listen() {
         input_->close();
         if (mode_ == Mode::attach) tasks_.spawn("remote end", finish(exit_status(0)));
       }
-      // Not reading on while the process does not read makes the client wait.
+      // Waiting for the write applies backpressure to the client.
       if (event->type == Channels::Event::Type::data && input_->is_open()) {
         const bool taken = co_await input_->write(std::move(event->bytes));
         if (!taken) input_->close();
@@ -139,7 +139,7 @@ Task<void> RemoteCommand::pass_on(Output* output) {
       co_await output->descriptor.readable();
     }
   }
-  // A process that goes on writing learns that nobody reads.
+  // A process that keeps writing gets EPIPE.
   output->descriptor.close();
   --speaking_;
   spoken_.notify_all();

@@ -17,7 +17,7 @@ constexpr Duration kStreamCreationTimeout = 30s;  // for a client to open those 
 constexpr std::string_view kSpdy = "SPDY/3.1";
 constexpr std::string_view kVersionHeader = "X-Stream-Protocol-Version";
 
-// By what clients offer, the forms of messages that a server knows.
+// The supported subprotocols and their message formats.
 constexpr Subprotocol kCommandProtocols[] = {
     {"", false, false},
     {"channel.k8s.io", false, false},
@@ -36,7 +36,7 @@ constexpr std::string_view kCommandVersions[] = {"v4.channel.k8s.io", "v3.channe
                                                  "v2.channel.k8s.io", "channel.k8s.io"};
 constexpr std::string_view kForwardVersions[] = {"portforward.k8s.io"};
 
-// Answers a request to speak SPDY; the connection, and what `chosen` of the client's wishes.
+// Accepts a SPDY upgrade. Returns the connection and sets `chosen` to the negotiated protocol.
 Task<Result<http::ByteStream*>> accept_spdy(http::Request request, http::Exchange* exchange,
                                             std::span<const std::string_view> known,
                                             std::string* chosen) {
@@ -65,7 +65,7 @@ Task<Result<http::ByteStream*>> accept_spdy(http::Request request, http::Exchang
   co_return bytes;
 }
 
-// What the client wants to see of a command.
+// The streams that the client requested.
 struct StreamOptions {
   bool in = false;
   bool out = false;

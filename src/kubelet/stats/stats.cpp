@@ -8,7 +8,7 @@ namespace {
 using runtime::ContainerUsage;
 using runtime::SandboxStatus;
 
-constexpr Duration kSampleTtl = 10min;  // what is no longer measured
+constexpr Duration kSampleTtl = 10min;  // expiry of unused samples
 
 std::int64_t number(std::uint64_t n) { return static_cast<std::int64_t>(n); }
 
@@ -62,7 +62,7 @@ std::uint64_t StatsProvider::rate_of(const std::string& key, WallTime at,
   Sample& last = samples_[key];
   const auto passed = std::chrono::duration_cast<std::chrono::milliseconds>(at - last.at).count();
   const bool comparable = last.at != WallTime{} && cpu_nanoseconds >= last.cpu_nanoseconds;
-  if (comparable && passed < 1000) return last.rate;  // too short to say anything new
+  if (comparable && passed < 1000) return last.rate;  // interval too short
   if (comparable) {
     last.rate =
         (cpu_nanoseconds - last.cpu_nanoseconds) * 1000 / static_cast<std::uint64_t>(passed);

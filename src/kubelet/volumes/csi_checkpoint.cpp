@@ -53,7 +53,7 @@ std::optional<CsiCheckpoint> read_record(const fs::path& directory, const std::s
   return r;
 }
 
-// As group of a file that it may read, write, and enter where it is a directory.
+// Sets the group and grants it read and write access, and search access for directories.
 Result<void> chown_entry(const std::string& path, std::int64_t group) {
   struct stat now {};
   if (::lstat(path.c_str(), &now) != 0) return errno_error(errno, "stat " + path);
@@ -139,7 +139,7 @@ Result<void> apply_fs_group(const std::string& path, std::int64_t group, bool al
     if (ec) return errno_error(ec.value(), "read " + path);
     SKIFF_CHECK(chown_entry(it->path(), group));
   }
-  return chown_entry(path, group);  // last: it says that all is done
+  return chown_entry(path, group);  // last, because it marks completion
 }
 
 }  // namespace skiff::kubelet

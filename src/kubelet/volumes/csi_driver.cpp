@@ -8,7 +8,7 @@ namespace {
 using grpc::Fields;
 using grpc::Message;
 
-constexpr Duration kCsiTimeout = 2min;  // as upstream waits for a driver
+constexpr Duration kCsiTimeout = 2min;  // as upstream
 
 // VolumeCapability.AccessMode.Mode
 enum AccessMode : std::uint8_t {

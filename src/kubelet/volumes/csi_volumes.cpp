@@ -129,7 +129,7 @@ Task<Result<std::string>> CsiVolumes::publish_claim(ObjectPtr pod, std::string n
   mount->stage_secret = csi["nodeStageSecretRef"];
   mount->publish_secret = csi["nodePublishSecretRef"];
   mount->expand_secret = csi["nodeExpandSecretRef"];
-  // From now on this pod hears of the claim's growth.
+  // Watch the PVC, so that the pod is notified of expansion.
   objects_.use(pod->uid(), kPersistentVolumeClaims.at(claim->ns(), claim->name()));
   SKIFF_CO_TRY(std::string target, co_await publish(mount));
   SKIFF_CO_CHECK(co_await expand_volume(mount, claim, volume));
@@ -161,7 +161,7 @@ Task<Result<std::string>> CsiVolumes::publish_inline(ObjectPtr pod, std::string 
   co_return co_await publish(mount);
 }
 
-// What the cluster's CSIDriver object says of the driver; without one, what upstream assumes.
+// Reads the CSIDriver object, or uses upstream's defaults if there is none.
 Task<Result<void>> CsiVolumes::read_csi_driver(MountPtr mount) {
   const client::Ref ref = kCsiDrivers.at("", mount->record.driver);
   const auto object = co_await client_.get(ref);
@@ -184,10 +184,11 @@ Task<Result<void>> CsiVolumes::read_csi_driver(MountPtr mount) {
   co_return Result<void>();
 }
 
-// The attach/detach controller asks for it, and the driver's own controller says when it is done.
+// Waits for the attachment, which the attach/detach controller requests and the driver's attacher
+// completes.
 Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
   const CsiCheckpoint& r = mount->record;
-  // Before it counts as attached: nobody may detach it under us.
+  // Report the volume as in use first, so that it is not detached concurrently.
   if (in_use_.emplace(r.uid, mount->key()).second && report_) co_await report_();
   const std::string name = "csi-" + pki::sha256_hex(r.handle + r.driver + options_.node_name);
   mount->record.attachment = name;
@@ -312,7 +313,7 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
   co_return co_await env_.blocking->run(std::move(own));
 }
 
-// The volume is larger than the claim says: the driver makes the file system fill it.
+// The PV is larger than the PVC's reported capacity, so have the driver expand the file system.
 Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ObjectPtr claim, ObjectPtr volume) {
   const Value& wanted = (*volume)["spec"]["capacity"]["storage"];
   const auto size = api::Quantity::parse(wanted.as_string());

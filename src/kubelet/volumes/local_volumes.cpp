@@ -51,7 +51,7 @@ Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
   client::Outcome outcome;
   const ObjectPtr volume = volumes_.get(key);
   if (!volume || !waits(*volume)) co_return outcome;
-  // By its name, which holds no slash, and never by the path that the volume's document says.
+  // Derive the path from the name, which has no slash. Never trust the path in the PV.
   const std::string path = directory_ + "/" + key.name;
   auto remove = [path]() -> Result<void> {
     std::error_code ec;

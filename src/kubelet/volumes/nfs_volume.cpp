@@ -38,7 +38,7 @@ Result<std::string> address_of(const std::string& host) {
   return std::string(text);
 }
 
-// nfs(5): what the helper would have found out stands among the options.
+// Without mount.nfs, the server address must be passed as an option (nfs(5)).
 Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
                              const std::string& at) {
   SKIFF_TRY(const std::string address, address_of(share.server));

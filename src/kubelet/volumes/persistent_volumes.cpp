@@ -20,7 +20,7 @@ using client::resources::kPersistentVolumes;
 constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
 constexpr const char* kLocalPath = "skiff.io/local-path";
 
-// The member that says what kind of volume a PersistentVolume is.
+// Returns the name of the PersistentVolume's source field.
 std::string_view type_of_source(const Value& spec) {
   for (const auto& [name, value] : spec.members()) {
     const bool other = name == "capacity" || name == "claimRef" || name == "nodeAffinity";
@@ -54,7 +54,7 @@ Result<void> mount_disk(const std::string& device, const Value& spec, const std:
   const std::string type(spec["local"]["fsType"].as_string_or("ext4"));
   if (type.find('/') != std::string::npos)
     return invalid("\"" + type + "\" is not a valid file system type");
-  // blkid answers alike for a disk that is empty and one that it cannot read.
+  // blkid does not distinguish an empty disk from an unreadable one.
   if (std::ifstream(device).get() == EOF) return invalid("failed to read " + device);
   constexpr int kNothingFound = 2;
   SKIFF_TRY(const auto probe, sys::run_program({.words = {"blkid", "-p", device}}));
@@ -74,7 +74,7 @@ Result<std::string> open_local(const Value& pod, const Value& spec, const std::s
     SKIFF_CHECK(mount_disk(path, spec, spare));
     path = spare;
   }
-  // Not under a database that runs, or has set its files up already: it minds their permissions.
+  // Skip running pods: databases, for example, depend on their file permissions.
   if (pod["status"]["phase"].as_string() == "Running") return path;
   const std::int64_t group = pod["spec"]["securityContext"]["fsGroup"].as_int(-1);
   if (group >= 0) SKIFF_CHECK(apply_fs_group(std::filesystem::canonical(path, ec), group, false));

@@ -38,7 +38,7 @@ std::int64_t fs_group_of(const Value& pod) {
   return pod["spec"]["securityContext"]["fsGroup"].as_int(-1);
 }
 
-// Which member of a volume says what it is.
+// Returns the name of the volume's source field.
 std::string type_of(const Value& volume) {
   for (const auto& [name, value] : volume.members()) {
     if (name != "name" && value.is_object()) return std::string(name);
@@ -61,7 +61,7 @@ Result<void> make_directory(const std::string& path, int mode, std::int64_t grou
   return {};
 }
 
-// As large as the pod's memory may be, unless the volume says less.
+// The size is the pod's memory limit, or sizeLimit if that is smaller.
 std::string tmpfs_options(const Value& pod, const Value& source) {
   std::int64_t size = pod_resources(pod).memory_limit_bytes;
   const auto limit = api::Quantity::parse(source["sizeLimit"].as_string_or("0"));
@@ -136,7 +136,7 @@ Result<void> check_host_path(const std::string& path, const std::string& type) {
 
 // The files of a pod are removed only after everything mounted below is gone.
 Result<void> remove_tree(const std::string& path) {
-  // Ours are volumes/TYPE/NAME; what storage drivers mount lies deeper, and is theirs to undo.
+  // Our mounts are at volumes/TYPE/NAME. CSI mounts are deeper, and their drivers unmount them.
   for (const std::string& point : mounts_at(path + "/volumes")) {
     const fs::path volumes = fs::path(point).parent_path().parent_path();
     if (volumes.filename() != "volumes") continue;
@@ -145,7 +145,7 @@ Result<void> remove_tree(const std::string& path) {
     }
   }
   std::error_code ec;
-  // What is still there is a volume's, and its files are not ours to remove.
+  // Never delete files in a volume that is still mounted.
   SKIFF_CHECK(check_nothing_mounted(path));
   fs::remove_all(path, ec);
   if (ec) return errno_error(ec.value(), "remove " + path);
@@ -200,7 +200,7 @@ bool is_from_api(const std::string& type) {
   return type == "configMap" || type == "secret" || type == "downwardAPI" || type == "projected";
 }
 
-// Only the pod's user and group read a token, where its spec says who they are.
+// If the spec sets a user or group, only they can read the token.
 VolumeFile token_file(const Value& pod, const std::string& token, int mode) {
   const Value& context = pod["spec"]["securityContext"];
   std::set<std::int64_t> users;
@@ -317,7 +317,7 @@ Task<Result<void>> VolumeManager::set_up_one(ObjectPtr pod, const Value* volume,
     claims_[pod->uid()][name] = std::move(where);
     co_return Result<void>();
   }
-  if (type == "image") co_return Result<void>();  // its content comes when a container needs it
+  if (type == "image") co_return Result<void>();  // pulled when a container needs it
   if (type == "nfs") {
     const std::string name = (*volume)["name"].as_string();
     co_return co_await set_up_nfs(pod, name, source, Value());
@@ -451,7 +451,7 @@ Error VolumeManager::not_ours(std::string_view type) {
                  " have no built-in support; install a CSI driver for them");
 }
 
-// A server that does not answer holds up who waits for it, and nobody else.
+// An unresponsive NFS server blocks only the pods that use it.
 Task<Result<void>> VolumeManager::set_up_nfs(ObjectPtr pod, std::string volume, Value source,
                                              Value options) {
   const std::string path = pod_directory(pod->uid()) + "/volumes/nfs/" + volume;
@@ -539,12 +539,12 @@ Result<std::vector<runtime::Mount>> VolumeManager::mounts(const Value& pod, cons
     mount.host_path = path_of(pod, *volume);
     if (mount.host_path.empty()) return not_set_up(*volume);
     SKIFF_TRY(mount.sub_path, sub_path_of(m, environment));
-    // What the API fills may not be written from inside (as upstream since 1.9.6).
+    // Volumes populated from the API are always read-only (as upstream since 1.9.6).
     const std::string type = type_of(*volume);
     mount.read_only = m["readOnly"].as_bool() || is_from_api(type) || type == "image" ||
                       (*volume)["persistentVolumeClaim"]["readOnly"].as_bool();
     mount.no_exec = type == "image";
-    // A claim may stand for any directory of the node: only those in the data directory are ours.
+    // A PVC can refer to any host directory; only those in the data directory are managed by skiff.
     const bool ours =
         is_from_api(type) || mount.host_path.starts_with(root_.substr(0, root_.rfind('/') + 1));
     mount.relabel = ours && type != "hostPath" && type != "image" && type != "nfs";

@@ -40,7 +40,7 @@ constexpr std::uint64_t exit_instruction = BPF_JMP | BPF_EXIT;
 
 // The instructions that decide when this rule matches and otherwise fall through.
 std::vector<std::uint64_t> rule_block(const DeviceRule& rule) {
-  std::vector<std::uint64_t> tests;  // built backwards: each knows how far the block still goes
+  std::vector<std::uint64_t> tests;  // built backwards, so that jump offsets are known
   std::vector<std::uint64_t> verdict = {move(result, rule.allow ? 1 : 0), exit_instruction};
   auto prepend = [&](std::vector<std::uint64_t> code) {
     tests.insert(tests.begin(), code.begin(), code.end());

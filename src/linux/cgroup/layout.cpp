@@ -105,7 +105,7 @@ CgroupLayout parse_cgroup_layout(std::string_view mountinfo, std::string_view se
     layout.hierarchies.push_back(std::move(h));
   }
   if (unified) {
-    // What v1 has is not v2's, whatever the file says.
+    // A controller mounted in cgroup v1 is unavailable in v2, even if it is listed there.
     std::erase_if(unified->controllers, [&](const std::string& c) { return layout.has(c); });
     if (!unified->controllers.empty() || !unified->own_path.empty()) {
       layout.hierarchies.push_back(std::move(*unified));

@@ -58,7 +58,7 @@ Result<void> CgroupsImpl::set_cpu(const std::string& dir, bool unified,
     SKIFF_CHECK(write(dir + "/cpu.shares", std::to_string(limits.cpu_shares)));
   }
   if (limits.cpu_quota_us) {
-    // 100 ms is what a new group has; writing it again costs as much as changing it.
+    // Skip writing the default period of 100 ms, because the write is expensive.
     if (period != "100000") SKIFF_CHECK(write(dir + "/cpu.cfs_period_us", period));
     SKIFF_CHECK(write(dir + "/cpu.cfs_quota_us", std::to_string(limits.cpu_quota_us)));
   }
@@ -114,8 +114,8 @@ std::map<std::int64_t, std::int64_t> huge_pages(System& system) {
   return out;
 }
 
-// Few machines have any, and service managers do not hand this controller on: version 2 is asked
-// for it only here, and may refuse.
+// Huge pages are rare and service managers do not delegate hugetlb, so on cgroup v2 it is enabled
+// on demand, which may fail.
 Result<void> CgroupsImpl::set_huge_pages(const std::string& group, const CgroupLimits& limits) {
   auto sizes = huge_pages(system_);
   std::erase_if(sizes, [](const auto& size) { return size.second == 0; });

@@ -35,8 +35,8 @@ Result<std::unique_ptr<RouteMonitor>> RouteMonitor::open(Executor executor) {
 Task<void> RouteMonitor::next() {
   auto& socket = state_->socket;
   co_await socket.async_wait(asio::posix::stream_descriptor::wait_read, asio::use_awaitable);
-  // What changed is looked up by whoever wants to know; that more came than the socket could hold
-  // (ENOBUFS) is a change like any other.
+  // Discard the messages, because callers reread the state. An overflow (ENOBUFS) also counts as a
+  // change.
   char byte = 0;
   while (::recv(socket.native_handle(), &byte, 1, MSG_DONTWAIT | MSG_TRUNC) > 0) {
   }

@@ -148,7 +148,7 @@ class KernelSocket final : public Socket {
   }
 
  private:
-  // Late answers of an exchange that failed half-way must not be taken for this one's.
+  // Discards late replies to a previous, failed request.
   void drain() {
     while (::recv(fd_.get(), buffer_.data(), buffer_.size(), MSG_DONTWAIT | MSG_TRUNC) > 0) {
     }

@@ -1,3 +1,4 @@
+// nftables interval sets.
 #include "skiff/linux/nft_intervals.hpp"
 
 #include <fmt/format.h>

@@ -61,7 +61,7 @@ Link parse_link(const Message& m) {
         link.master = read<int>(data);
         break;
       case IFLA_OPERSTATE:
-        // Not IFF_RUNNING: that is also said of links the kernel has not looked at yet.
+        // IFF_RUNNING is unsuitable: it is also set while the operational state is unknown.
         link.running = read<std::uint8_t>(data) == kOperUp;
         break;
       case IFLA_ADDRESS:
@@ -128,7 +128,7 @@ void write_route(Writer& w, std::uint16_t type, std::uint16_t flags, const Route
   head.rtm_protocol = route.protocol != 0 ? route.protocol : std::uint8_t{RTPROT_STATIC};
   head.rtm_scope = route.link_scope ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE;
   head.rtm_type = RTN_UNICAST;
-  if (route.tunnel) head.rtm_flags = RTNH_F_ONLINK;  // the gateway is on no network of ours
+  if (route.tunnel) head.rtm_flags = RTNH_F_ONLINK;  // the gateway is not in a local subnet
   w.header(head);
   if (route.destination) w.attribute(RTA_DST, route.destination->address.view());
   if (route.gateway) w.attribute(RTA_GATEWAY, route.gateway->view());
@@ -211,7 +211,7 @@ Result<void> Route::add_bridge(std::string_view name, const MacAddress& mac, std
   w.header(ifinfomsg{});
   w.attribute(IFLA_IFNAME, name);
   w.u32(IFLA_MTU, mtu);
-  // A set address: otherwise the bridge takes its lowest port's, and changes whenever that goes.
+  // Set a fixed MAC address. Otherwise the bridge uses its lowest port's, which can change.
   w.attribute(IFLA_ADDRESS, ByteView(mac));
   const auto info = w.begin_nest(IFLA_LINKINFO);
   w.attribute(IFLA_INFO_KIND, std::string_view("bridge"));
@@ -392,7 +392,7 @@ Result<std::vector<RouteEntry>> Route::routes() {
   for (const auto& m : reply.messages) {
     if (m.type != RTM_NEWROUTE || m.payload.size() < sizeof(rtmsg)) continue;
     const auto h = read<rtmsg>(m.payload);
-    // Those of multicast and others come along.
+    // The dump also contains multicast and other families.
     if (h.rtm_family != AF_INET && h.rtm_family != AF_INET6) continue;
     std::uint32_t table = 0;
     auto route = parse_route(h, ByteView(m.payload).subspan(sizeof h), table);

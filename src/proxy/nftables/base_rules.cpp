@@ -44,7 +44,7 @@ void write_sets(nft::Batch& batch, Part address) {
                  .size = kAffinityClients});
 }
 
-// What the front's map says; then on to the picker for a pool of that size.
+// Looks up the frontend's pool, then jumps to the picker for that pool size.
 Rule& pick(Rule& rule, FrontendKind front) {
   return rule.map(name_of(front), kKey, kPool).verdict_map(picker_map(front), kCount);
 }
@@ -95,7 +95,7 @@ void write_services(nft::Batch& batch, const Options& options, const IpHeader& i
     batch.add_rule("services", outside);
   }
   write_front(batch, ip, cluster, FrontendKind::service_ips, FrontendKind::local_ips);
-  // What comes from ::1 can never leave the machine, whatever its settings.
+  // Packets from ::1 cannot leave the host, regardless of sysctls.
   if (!options.localhost_node_ports || ip.v6) {
     Rule loopback;
     nft::match_range(loopback, ip.destination, loopback_of(ip.v6), Compare::eq, kScratch);
@@ -154,7 +154,7 @@ void write_rejections(nft::Batch& batch, const IpHeader& ip) {
   front("dropped", drop());
   node_port("refused-node-ports", go("refuse"));
   node_port("dropped-node-ports", drop());
-  // What is still addressed to a cluster IP here was not led anywhere: no such port.
+  // A packet that still targets a cluster IP here matched no Service port.
   Rule no_port;
   no_port.payload(Base::network, ip.destination, ip.size, kKey)
       .in_set("cluster-ips", kKey)

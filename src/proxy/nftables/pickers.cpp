@@ -16,7 +16,7 @@ Rule& dnat(Rule& rule, const IpHeader& ip) {
   return rule.dnat(ip.family, kTarget, ip.behind(kTarget));
 }
 
-// Rules can not hand values to each other: each looks its front up again.
+// Rules cannot share registers, so each repeats the frontend lookup.
 Rule look_up(const IpHeader& ip, FrontendKind front) {
   Rule rule;
   load_key(rule, ip, front).map(name_of(front), kKey, kPool);
@@ -47,8 +47,8 @@ void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, FrontendKind fro
       .in_set("sticky", kSticky)
       .change_set(Rule::SetOp::update, "affinity", kKey, kTarget, timeout);
   rules.push_back(dnat(again, ip));
-  // An update does not replace the value of an element that is there: it goes first. A full map
-  // ends this rule, and the next one serves the client without remembering it.
+  // An update does not replace an existing element's value, so delete it first. If the map is full,
+  // the next rule serves the client without affinity.
   Rule remember = draw(ip, front, shape.count);
   load_client(remember, ip)
       .change_set(Rule::SetOp::remove, "affinity", kKey, kTarget, 0)
@@ -91,8 +91,7 @@ RulesPtr Pickers::get(FrontendKind front, const PoolShape& shape) {
   if (shape.affinity_seconds != 0) add_affinity(rules, ip_, front, shape);
   Rule drawn = draw(ip_, front, shape.count);
   rules.push_back(dnat(drawn, ip_));
-  // The pool may have shrunk between one lookup and the next: what it has as long as it has any is
-  // number 0.
+  // The pool may shrink between lookups. Fall back to index 0, which every nonempty pool has.
   Rule first = look_up(ip_, front);
   first.load(kCount, word(0));
   map_to_endpoint(first);

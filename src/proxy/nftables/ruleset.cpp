@@ -174,8 +174,8 @@ Items items_of(const ServicePort& port, const Backends& backends, const Pool& cl
   w.add_pool(cluster);
   w.add_pool(local);
 
-  // Without endpoints anywhere clients are refused; with some, but none this policy may use, they
-  // wait: another node may have one soon, and a balancer in front should look elsewhere.
+  // Reject if there are no endpoints at all. Drop if the traffic policy excludes all of them, so
+  // that clients retry and an external load balancer picks another node.
   const std::string absent = backends.any ? "dropped" : "refused";
   if (backends.internal(port).empty()) {
     w.add_to_set(w.slot(absent, port.cluster_ip));
@@ -196,7 +196,7 @@ Items items_of(const HostPort& port, const Pool& pool, Pickers& pickers) {
   front.port = front.node_port = port.port;
   Writer w(front, pickers);
   w.add_pool(pool);
-  // The node itself may come from 127.0.0.1, which no pod can answer.
+  // Host traffic may come from 127.0.0.1, which pods cannot reply to.
   if (port.host_ip) {
     w.lead(FrontendKind::service_ips, w.slot("service-ips", *port.host_ip), pool, kMasqueradeNode);
   } else {

@@ -19,7 +19,7 @@ constexpr int kAttempts = 3;
 constexpr Duration kTimeout = 5s, kPause = 100ms;
 constexpr Duration kLinkTimeout = 3s, kLinkDelay = 2ms;
 
-// What only the pool's threads touch, one at a time.
+// Accessed only from the blocking pool, by one thread at a time.
 struct KernelState {
   std::unique_ptr<ServiceNamespace> space;
   std::string failure;  // why there is none
@@ -150,7 +150,7 @@ void UserspaceProxy::State::report_error(const FrontendKey& key, const std::stri
 void UserspaceProxy::State::install(OpenRequest& opening, Frontend frontend) {
   const FrontendKey& key = opening.key;
   if (!opening.socket) {
-    // One line says it for all where there is no namespace.
+    // A missing namespace is reported once, not per frontend.
     if (opening.outside || failure.empty()) report_error(key, opening.socket.error().message);
     return;
   }
@@ -195,7 +195,7 @@ Task<bool> UserspaceProxy::State::connect(TcpSocket* socket, Target target) {
 }
 
 Task<void> UserspaceProxy::State::lead(ListenerPtr listener, int fd) {
-  // Reads and writes do not ask which family it is.
+  // The address family does not matter for reads and writes.
   TcpSocket client(env.executor, asio::ip::tcp::v4(), fd);
   SocketAddress peer;
   auto size = static_cast<socklen_t>(peer.capacity());
@@ -219,7 +219,7 @@ Task<void> UserspaceProxy::State::lead(ListenerPtr listener, int fd) {
   client.set_option(asio::socket_base::linger(true, 0), ignored);  // broken off, not ended
 }
 
-// The addresses that are nobody's else are held in the services' namespace.
+// Assigns the virtual IPs in the Service network namespace.
 Task<void> UserspaceProxy::State::prepare(std::set<IpAddress> addresses,
                                           std::set<IpAddress> others) {
   auto look = [] { return own_addresses(); };

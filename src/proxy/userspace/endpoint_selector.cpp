@@ -19,7 +19,7 @@ std::optional<Target> EndpointSelector::choose(const Pool& pool, std::uint32_t a
   return last.target;
 }
 
-// Forgets whose time is over; looks again when there are twice as many.
+// Removes expired entries. Runs again when the table has doubled.
 void EndpointSelector::prune() {
   const TimePoint now = env_.clock->now();
   std::erase_if(last_, [&](const auto& entry) { return entry.second.until <= now; });

@@ -38,10 +38,10 @@ void match(std::vector<sock_filter>& out, const Prefix& range, std::uint32_t yes
   }
 }
 
-// Drops what comes from none of the ranges.
+// Drops packets whose source is outside `ranges`.
 void demand(std::vector<sock_filter>& out, const std::vector<Prefix>& ranges, bool v6) {
   std::vector<sock_filter> rest{BPF_STMT(BPF_RET | BPF_K, kDrop)};
-  // From the last one, so that each knows how far it is to what follows.
+  // Build backwards, so that jump offsets are known.
   for (auto range = ranges.rbegin(); range != ranges.rend(); ++range) {
     if (range->address.v6 != v6) continue;
     std::vector<sock_filter> one;

@@ -21,7 +21,7 @@ Result<void> prepare(int fd, const FrontendKey& key) {
   SKIFF_CHECK(set(fd, SOL_SOCKET, SO_REUSEPORT, 1));
   if (key.v6) SKIFF_CHECK(set(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1));
   if (key.protocol != Protocol::udp) return {};
-  // Answers leave from the address that was asked.
+  // Replies must use the request's destination address as their source.
   return key.v6 ? set(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1) : set(fd, IPPROTO_IP, IP_PKTINFO, 1);
 }
 

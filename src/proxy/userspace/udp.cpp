@@ -9,7 +9,7 @@
 namespace skiff::proxy {
 namespace {
 
-// As long as the kernel's connection tracking remembers flows.
+// Matches the kernel's conntrack timeouts.
 constexpr Duration kOnce = 30s, kOften = 2min;
 constexpr Duration kSweep = 5s;
 constexpr std::size_t kMaxFlows = 16'384;
@@ -158,7 +158,7 @@ Task<void> UdpProxy::answer(Key key, std::shared_ptr<Flow> flow) {
     const ssize_t n =
         ::recv(flow->socket.native_handle(), packet->data(), packet->size(), MSG_DONTWAIT);
     if (n < 0 && errno == EAGAIN) continue;
-    if (n < 0) break;  // nobody listens there: the next datagram goes elsewhere
+    if (n < 0) break;  // no listener: the next datagram picks another endpoint
     flow->used = env_.clock->now();
     flow->answered = true;
     Datagram datagram(packet->data(), static_cast<std::size_t>(n));

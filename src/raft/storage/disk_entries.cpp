@@ -49,7 +49,7 @@ class DiskEntries final : public Entries {
   Env env_;
   EntriesOptions options_;
   std::unique_ptr<Segments> segments_;  // used on the thread only
-  BlockingPool thread_{1};              // joined before the above goes
+  BlockingPool thread_{1};              // joined before the members above are destroyed
 };
 
 }  // namespace

@@ -11,7 +11,7 @@ using store::Record;
 namespace {
 
 constexpr Duration kRetry = std::chrono::seconds(1);
-constexpr std::size_t kWaitingLimit = 8;  // times what is written at once
+constexpr std::size_t kWaitingLimit = 8;  // in multiples of the batch size
 
 std::size_t cost(const Record& record) {
   return record.item->value.size() + record.item->key.size() + 128;
@@ -19,7 +19,7 @@ std::size_t cost(const Record& record) {
 
 }  // namespace
 
-// --- What waits.
+// --- Write buffer.
 
 void InnerBuffer::add(const Record& record) {
   SKIFF_ASSERT(empty() || records_.back().item->modified < record.item->modified,
@@ -66,8 +66,8 @@ std::vector<Record> without_superseded(std::vector<Record> all) {
   out.reserve(all.size());
   for (std::size_t i = 0; i < all.size(); ++i) {
     if (dropped[i]) continue;
-    // Entries make them durable: the inner log need not treat them in a way of its own, and so its
-    // newest revision says exactly what it has.
+    // Raft entries make volatile records durable. Storing them as normal records keeps the inner
+    // log's latest revision accurate.
     all[i].is_volatile = false;
     out.push_back(std::move(all[i]));
   }
@@ -170,7 +170,7 @@ Task<Result<void>> InnerLog::close(bool flush_first) {
   SKIFF_ASSERT(!busy_, "the inner log was closed while in use");
   Result<void> outcome;
   if (flush_first) outcome = co_await flush();
-  co_await tasks_.join();  // it may have told us before its own end
+  co_await tasks_.join();  // a task may signal before it exits
   const auto closed = co_await log_->close();
   if (outcome) outcome = closed;
   co_return outcome;

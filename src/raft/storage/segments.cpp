@@ -169,8 +169,8 @@ Result<std::string> Segments::read_file(const std::string& path) const {
   return out;
 }
 
-// False: the newest file was begun and never used. `previous_end`: what the file after this one
-// says of it; 0 for the newest.
+// Returns false if the newest file was created but never used. `previous_end` is this file's end
+// offset according to the next file, or 0 for the newest.
 Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t& previous_end,
                                     Entries::Loaded& loaded) {
   const std::string name = path(segment.seq);
@@ -183,7 +183,7 @@ Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t& 
     if (file.size() >= 16 && file.starts_with(kMagic) && get_fixed(file.data() + 8, 4) > kFormat) {
       return Error{Code::internal, name + " was written by a newer skiff: upgrade this server"};
     }
-    // A file that was taken into use when the machine stopped still is what it was before.
+    // After a crash, a newly recycled file may still have its old contents.
     const bool unused = file.find_first_not_of('\0') == file.npos ||
                         (file.size() >= kFileHeader && file.starts_with(kMagic) &&
                          get_fixed(file.data() + 16, 8) < segment.seq);
@@ -274,7 +274,7 @@ Result<void> Segments::put(std::string_view bytes, std::size_t at) {
   meter_.wrote(bytes.size());
   if (options_.durability == store::Durability::full) {
     if (::fdatasync(file_) != 0) {
-      // The kernel may have forgotten what it could not write: this file is not written again.
+      // The kernel may have dropped the failed pages, so never write to this file again.
       finished_ = true;
       return disk_error(errno, name);
     }
@@ -390,8 +390,7 @@ void Segments::drop_old() {
     struct stat info {};
     const bool fits = ::stat(old.c_str(), &info) == 0 &&
                       static_cast<std::size_t>(info.st_size) <= 2 * options_.segment_bytes;
-    // Which of the two happens is of no consequence, nor is it if neither does: the next start
-    // reads what there is.
+    // Failure is harmless: the next start reads whichever files remain.
     if (!fits || ::rename(old.c_str(), spare.c_str()) != 0) ::unlink(old.c_str());
     segments_.pop_front();
   }

@@ -13,7 +13,7 @@ namespace corev1 = api::corev1;
 
 constexpr const char* kLists[] = {"containers", "initContainers", "ephemeralContainers"};
 
-// Running pods may go on with what they have.
+// Updates that add no images are exempt.
 bool adds_images(const Value& pod, const Value* old) {
   if (!old) return true;
   std::set<std::string_view> known;

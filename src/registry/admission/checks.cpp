@@ -26,7 +26,7 @@ Error reject(const Call& call, const Value& doc, std::string_view reason) {
   return errors::forbidden(call.resource, api::object_meta(doc).name(), reason);
 }
 
-// External addresses let whoever makes a Service take others' traffic (CVE-2020-8554).
+// externalIPs let anyone who can create a Service intercept traffic (CVE-2020-8554).
 Result<void> external_ips(const Call& call, const Value& doc, const Value* old) {
   const auto known = api::view_or_null<corev1::Service>(old).spec().external_ips();
   for (const std::string& ip : corev1::Service(doc).spec().external_ips()) {
@@ -65,7 +65,7 @@ Error refuse_resize(const Call& call, const Value& pod, const std::string& reaso
   return error;
 }
 
-// What its node can never give is refused now, instead of staying Infeasible.
+// Rejects a resize that can never fit the node, instead of leaving it Infeasible.
 Result<void> pod_resize(const Call& call, const Value& pod, const Value& old) {
   const std::string& name = corev1::Pod(pod).spec().node_name();
   if (name.empty() || api::object_meta(pod).generation() == api::object_meta(old).generation())

@@ -16,7 +16,7 @@ using api::ResourceList;
 
 constexpr std::string_view kNote = "kubernetes.io/limit-ranger";
 
-// Adds what `defaults` has and `resources[kind]` lacks; names what was added.
+// Adds the missing defaults to `resources[kind]` and returns their names.
 std::vector<std::string> fill(Value& container, std::string_view kind,
                               api::MapView<Value> defaults) {
   std::vector<std::string> added;

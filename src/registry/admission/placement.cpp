@@ -28,7 +28,7 @@ Error forbid_pod(const Call& call, const Value& pod, std::string_view reason) {
   return errors::forbidden(call.resource, api::object_meta(pod).name(), reason);
 }
 
-// `a=b,c=d`; anything else a selector may say has no meaning here.
+// Parses `a=b,c=d`. Other selector operators are not supported here.
 Result<Labels> labels_of(const std::string& text) {
   SKIFF_TRY(const api::LabelSelector selector, api::LabelSelector::parse(text));
   Labels out;
@@ -52,7 +52,7 @@ std::string configured_selector(const Call& call, std::string_view name) {
   return at == all.end() ? "" : at->second;
 }
 
-// What a toleration leaves out means something: equal, every effect.
+// An omitted operator means Equal, and an omitted effect matches all effects.
 std::string_view operator_of(corev1::Toleration toleration) {
   return toleration.operator_().json().as_string_or("Equal");
 }

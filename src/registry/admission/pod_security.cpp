@@ -37,7 +37,7 @@ const Value* template_of(const api::Resource& resource, const Value& doc) {
              : nullptr;
 }
 
-// Of what may change in a running pod, only images and new containers matter to the standards.
+// Among mutable pod fields, only images and new containers affect Pod Security.
 bool changes_containers(const Value& pod, const Value& old) {
   const auto lists = api::container_lists(corev1::Pod(pod).spec());
   const auto old_lists = api::container_lists(corev1::Pod(old).spec());
@@ -138,7 +138,7 @@ bool is_privileged_policy(const Policies& policies) {
          policies.audit.level == Level::privileged;
 }
 
-// Who the configuration says is not asked.
+// Checks the exemptions in the admission configuration.
 bool is_exempt(const Call& call, const Value& pod) {
   const AdmissionSettings& settings = *call.core.options.admission;
   const auto has = [](const std::vector<std::string>& list, const std::string& name) {
@@ -167,7 +167,7 @@ Result<void> pod_security(const Call& call, const AdmissionRequest& request) {
   if (pod && request.old && !changes_containers(*request.object, *request.old)) return {};
   const ItemPtr ns = call.core.find("", "namespaces", "", request.target->ns);
   const Policies& defaults = call.core.options.admission->pod_security;
-  // Most namespaces ask for nothing: that shows without reading their labels.
+  // Fast path: most namespaces have no Pod Security labels, so avoid parsing them.
   if (!ns || (ns->value.find(kLabels) == std::string::npos && is_privileged_policy(defaults)))
     return {};
   const Value& subject = pod ? *request.object : *created;

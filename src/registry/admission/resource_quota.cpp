@@ -14,8 +14,8 @@ namespace corev1 = api::corev1;
 using api::Quantity;
 using api::ResourceList;
 
-// Changes that may wait for the next write that asks for them; beyond that, counting anew is
-// cheaper than holding on to what was.
+// Maximum changes queued until the next quota check. Beyond that, recounting is cheaper than
+// retaining old objects.
 constexpr std::size_t kMaxPending = 1000;
 
 Quantity of(const ResourceList& amounts, const std::string& name) {
@@ -93,7 +93,7 @@ void QuotaUsage::recount(Page& page, Account* only) {
   }
 }
 
-// Takes in what has become durable since the last time.
+// Applies the changes committed since the last call.
 void QuotaUsage::follow(Page& page) {
   if (!page.watch) return;
   const auto events = page.watch->poll();

@@ -5,7 +5,7 @@
 namespace skiff::registry {
 namespace {
 
-// Whoever changes an APIService of ours for good takes this label away.
+// Removing this label makes manual changes to a built-in APIService permanent.
 constexpr const char* kManaged = "kube-aggregator.kubernetes.io/automanaged";
 
 Value api_service(const api::GroupPriority& p) {

@@ -26,7 +26,7 @@ Value critical(std::string_view name, std::int64_t value, std::string_view descr
   return doc;
 }
 
-// A directory on the node of the first pod: what most claims want that name no class.
+// The default StorageClass: a directory on the node of the first consuming pod.
 Value local_path_class() {
   Value doc = named("storage.k8s.io/v1", "StorageClass", "local-path");
   doc.member("metadata")
@@ -118,7 +118,8 @@ void add_roles(const Core& core, std::vector<Write>& writes) {
   constexpr std::string_view kGroup = "rbac.authorization.k8s.io";
   for (Value& role : default_roles()) {
     const Value& metadata = role["metadata"];
-    // What nodes may do follows what their programs need; earlier versions bound it to all nodes.
+    // Node permissions follow the needs of node components. Earlier versions bound this role to all
+    // nodes.
     const bool of_nodes = metadata["name"].as_string() == "system:node";
     const api::Resource* resource = api::find_kind(kGroup, "v1", role["kind"].as_string());
     const ItemPtr there = core.find(kGroup, resource->plural, metadata["namespace"].as_string(),
@@ -140,7 +141,8 @@ std::vector<Write> missing(const Core& core) {
   add(core, writes, kubernetes_service(core));
   add(core, writes, service_cidr(core));
   if (is_reachable(core.options.advertise_address)) {
-    // Of several servers the first one writes where it is itself; whoever leads keeps the list.
+    // With high availability, the first server writes its own address and the leader maintains the
+    // list.
     const bool only_one = !core.options.shared;
     add(core, writes, kubernetes_endpoints(core), only_one);
     add(core, writes, kubernetes_slice(core), only_one);
@@ -185,7 +187,7 @@ Task<void> ensure_kubernetes_service(Core* core) {
     const auto events = co_await (*watch)->next();
     if (!events) co_return;  // the store was closed: one key cannot fall behind
     if (events->back().type != store::Event::Type::erase) continue;
-    // Whoever deleted it gives its address back once his write is over, a moment after the event.
+    // The delete releases the address shortly after the event, so wait for that write to finish.
     std::vector<std::string> keys{events->back().item->key};
     { const KeyLocks::Guard turn = co_await core->locks.lock(std::move(keys)); }
     if (auto ok = co_await write_bootstrap(core); !ok) {

@@ -23,7 +23,7 @@ struct Binding {
   std::string_view role;
   std::string_view subject_kind;  // "User", "Group" or "ServiceAccount" (of kube-system)
   std::string_view subject;
-  std::string_view ns = "";    // of a Role
+  std::string_view ns = "";    // set for a Role
   std::string_view name = "";  // where it is not the role's
 };
 
@@ -41,7 +41,7 @@ constexpr Binding kBindings[] = {
     {"system:public-info-viewer", "Group", "system:unauthenticated"},
     {"system:monitoring", "Group", "system:monitoring"},
     {"system:service-account-issuer-discovery", "Group", "system:serviceaccounts"},
-    {"system:node", "", ""},  // nobody: nodes have their own authorizer, which reads the role
+    {"system:node", "", ""},  // no subjects: the Node authorizer reads this role
     {"system:node-bootstrapper", "Group", "system:bootstrappers"},
     {"system:node-proxier", "User", "system:kube-proxy"},
     {"system:kube-scheduler", "User", "system:kube-scheduler"},

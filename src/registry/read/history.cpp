@@ -12,7 +12,7 @@ namespace {
 
 constexpr std::size_t kChunk = 500;
 
-// One kind's part of an answer.
+// The key range of one resource in a history request.
 struct Part {
   api::ResourcePtr resource;
   store::Range range;
@@ -29,7 +29,7 @@ std::vector<Part> parts_of(Core& core, const Target& target) {
   }
   for (const api::ResourcePtr& served : core.catalog.all()) {
     const api::Resource& r = *served;
-    // What is stored under another name is told under that one; volatile kinds are all noise.
+    // Skip volatile resources, and aliases, which are reported under their storage resource.
     if ((!r.namespaced && !target.ns.empty()) || r.is_volatile || keys::converts(r) ||
         !r.allows(api::kList))
       continue;
@@ -65,7 +65,7 @@ Task<Result<void>> gather(Core* core, Part part, HistoryOptions options, std::de
   }
 }
 
-// Every change's `previous`: the change before it in this answer, else what was there then.
+// Sets each change's `previous` from the preceding change in the response, or else from the store.
 Task<void> find_previous(Core* core, std::vector<Change>* changes) {
   std::map<std::string, ItemPtr, std::less<>> last;
   for (Change& c : *changes) {

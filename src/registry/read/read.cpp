@@ -16,7 +16,7 @@ namespace {
 
 constexpr std::int64_t kTokenSeconds = 300;
 
-// While a selector is at work, a page of the answer may need many pages of the store.
+// With a selector, one response page may need many store pages.
 constexpr std::size_t kScanChunk = 2000;
 
 constexpr std::string_view kStaleContinue =
@@ -108,7 +108,7 @@ Result<ReadPoint> find_point(const Core& core, const ListOptions& o) {
   return point;
 }
 
-// Fills `out` with what matches until `limit` (0: no limit); says whether keys may remain.
+// Adds up to `limit` matching objects to `out` (0: no limit). Returns true if keys may remain.
 Result<bool> gather(const Core& core, const Selection& selection, store::Range range,
                     std::size_t limit, Revision at, Listing& out, std::size_t& left) {
   const bool everything = selection.everything();
@@ -195,7 +195,7 @@ Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions o
 
 namespace {
 
-// A list on its way: what is read, and from where.
+// The state of a list request.
 struct Reading {
   Selection selection;
   ReadPoint point;
@@ -274,7 +274,7 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
 Task<Result<void>> catch_up(Core* core, std::string resource_version,
                             std::vector<std::string>* warnings) {
   if (!resource_version.empty()) {
-    // A number that is no number is refused by who reads.
+    // The read itself rejects a malformed resourceVersion.
     const auto requested = parse_revision(resource_version);
     if (!requested || *requested <= core->store.revision()) co_return Result<void>();
   }

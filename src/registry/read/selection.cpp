@@ -12,7 +12,7 @@ namespace {
 
 constexpr std::string_view kNodeName = "spec.nodeName";
 
-// One field a kind is selected by: its label, where it stands, and what absence means.
+// A field selector's label, its path in the object and its default value.
 struct Selectable {
   std::string_view group;
   std::string_view plural;

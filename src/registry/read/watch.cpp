@@ -152,7 +152,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   } else if (requested == 0) {
     known = newest;
   }
-  // A revision still to come is waited for: what happens before it is not told.
+  // Wait for a future revision, and skip the events before it.
   wanted.after = std::min(known, newest);
   auto events = core.store.watch(std::move(wanted));
   if (!events) {

@@ -55,7 +55,7 @@ void check_template(Call& call, const Value& doc, const Value* old, api::FieldEr
   if (!old) check_requests(call, doc, doc["spec"]["spec"], "spec.spec", errors);
 }
 
-// What drivers said of devices goes with the devices.
+// Removes the status entries of deallocated devices.
 void claim_status(Call&, Value& doc, const Value& old) {
   std::set<std::string> gone;
   for (const Value& r : old["status"]["allocation"]["devices"]["results"].items()) {
@@ -76,7 +76,7 @@ void claim_status(Call&, Value& doc, const Value& old) {
   }
 }
 
-// Taints count from when they came.
+// Sets timeAdded on device taints.
 Result<void> slice_create(Call& call, Value& doc) {
   Value* devices = doc.member("spec").find("devices");
   if (devices == nullptr || !devices->is_array()) return {};

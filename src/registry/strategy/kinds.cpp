@@ -23,7 +23,7 @@ void merge_string_data(Value& doc) {
   }
 }
 
-// podCIDR and podCIDRs[0] say the same; where they differ, the older field is believed.
+// Keeps podCIDR and podCIDRs[0] consistent. podCIDR takes precedence.
 void normalize_pod_cidrs(Value& doc) {
   if (!doc["spec"].has("podCIDR") && !doc["spec"].has("podCIDRs")) return;
   constexpr std::size_t kFirst = 0;
@@ -117,7 +117,7 @@ Result<void> secret_update(Call&, Value& doc, const Value& old) {
 }
 
 Result<void> csr_create(Call& call, Value& doc) {
-  // Who asked is not the asker's to say.
+  // The requester's identity comes from authentication, not from the request body.
   const User user = call.context.user ? *call.context.user : User();
   Value& spec = doc.member("spec");
   spec.set("username", user.name);
@@ -135,7 +135,7 @@ Result<void> csr_create(Call& call, Value& doc) {
   return {};
 }
 
-// What this server answers itself is there at once.
+// A local APIService is available immediately.
 Result<void> api_service_create(Call& call, Value& doc) {
   if (!doc["spec"]["service"].is_null()) return {};
   Value local = Value::object({{"type", "Available"}, {"status", "True"}});
@@ -210,7 +210,7 @@ Result<void> priority_class_admit(Call& call, Value& doc, const Value*) {
 
 namespace {
 
-// What is in use outlives its deletion until that ends: the protection controllers take this away.
+// Adds a finalizer that the protection controller removes once the object is no longer in use.
 void protect(Value& doc, std::string_view finalizer) {
   Value& finalizers = doc.member("metadata").member("finalizers");
   const auto given = finalizers.items();
@@ -219,8 +219,8 @@ void protect(Value& doc, std::string_view finalizer) {
   if (!has) finalizers.push_back(finalizer);
 }
 
-// dataSource is the older of two fields that say the same, and names claims and snapshots only
-// (KEP-1495). Provisioners read either.
+// Keeps dataSource and dataSourceRef consistent, because provisioners read either. dataSource
+// supports only PVCs and snapshots (KEP-1495).
 void normalize_data_source(Value& spec) {
   if (Value* newer = spec.find("dataSourceRef")) {
     if (!spec.has("dataSource") && !newer->has("namespace")) spec.set("dataSource", *newer);
@@ -237,7 +237,7 @@ void normalize_data_source(Value& spec) {
 
 }  // namespace
 
-// Of volumes, and of the classes of attributes that they have.
+// Handles PersistentVolumes and VolumeAttributesClasses.
 Result<void> pv_admit(Call& call, Value& doc, const Value* old) {
   const bool protects = call.core.has(Plugin::storage_object_in_use_protection);
   const bool volume = call.resource.is("", "persistentvolumes");

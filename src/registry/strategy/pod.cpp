@@ -57,7 +57,7 @@ Result<void> on_create(Call& call, Value& doc) {
                                   "gates"}});
     status.set("conditions", Value::array({std::move(gated)}));
   }
-  // The class depends on what the limit ranges added.
+  // The QoS class depends on LimitRange defaults.
   status.set("qosClass", api::qos_class(doc));
   doc.set("status", std::move(status));
   return {};
@@ -87,7 +87,7 @@ void on_status(Call&, Value& doc, const Value& old) {
     metadata.set("ownerReferences", owners);
   }
   Value& status = doc.member("status");
-  // podIP and the first of podIPs say the same; where they differ, the older field is believed.
+  // Keep podIP and podIPs[0] consistent. podIP takes precedence.
   const Value one = status["podIP"], first = status["podIPs"][std::size_t{0}]["ip"];
   if (one.is_null() && !first.is_null()) status.set("podIP", first);
   if (!one.is_null() && one != first)

@@ -42,7 +42,7 @@ Value family_list(const std::vector<IpFamily>& families) {
   return out;
 }
 
-// clusterIP and clusterIPs[0] say the same.
+// Keeps clusterIP and clusterIPs[0] consistent.
 void normalize_ips(Value& doc, const Value* old) {
   Value& spec = doc.member("spec");
   const std::string ip = spec["clusterIP"].as_string();
@@ -68,8 +68,8 @@ void normalize_ips(Value& doc, const Value* old) {
 
 constexpr const char* kPolicy = "spec.ipFamilyPolicy";
 
-// A Service that may have one family or two keeps what it has when the cluster comes to have more:
-// only a change of its own gives it another address.
+// An existing PreferDualStack Service keeps its families when the cluster becomes dual-stack, until
+// the Service itself changes.
 bool keeps_families(const Value& spec, const Value& was) {
   return spec["type"] == was["type"] && spec["clusterIPs"] == was["clusterIPs"] &&
          spec["ipFamilies"] == was["ipFamilies"] &&
@@ -81,7 +81,7 @@ void shorten(Value& spec, std::string_view list) {
   if (spec[list].size() > 1) spec.set(list, Value::array({spec[list][kFirst]}));
 }
 
-// A second address goes only when that is said.
+// The secondary cluster IP must be released explicitly.
 Result<void> check_release(const Call& call, Value& doc, const Value& was) {
   Value& spec = doc.member("spec");
   const Value& policy = spec["ipFamilyPolicy"];
@@ -137,7 +137,7 @@ Result<std::vector<IpFamily>> init_ip_families(Call& call, Value& doc, const Val
                   "not configured on this cluster");
   }
   if (families.empty()) families.push_back(available.front());
-  // Endpoints made by hand may have addresses that the cluster itself has not.
+  // Manually managed endpoints may use an IP family that the cluster lacks.
   const bool two = policy != "SingleStack" && (available.size() > 1 || selectorless);
   if (families.size() == 1 && two) {
     families.push_back(families[0] == IpFamily::v4 ? IpFamily::v6 : IpFamily::v4);
@@ -249,7 +249,7 @@ Result<void> allocate_node_ports(Call& call, Value& doc, std::set<int> held) {
   return {};
 }
 
-// What the caller left out and the server chose before stays.
+// Keeps previously allocated values that the update omits.
 void keep_allocated(Value& doc, const Value& old) {
   Value& spec = doc.member("spec");
   const Value& was = old["spec"];
@@ -278,7 +278,7 @@ void keep_allocated(Value& doc, const Value& old) {
   }
 }
 
-// A changed type takes along what only the old type had, unless the caller changed that too.
+// On a type change, clears the fields specific to the old type, unless the update changed them too.
 void drop_type_dependent(Value& doc, const Value& old) {
   Value& spec = doc.member("spec");
   const Value& was = old["spec"];

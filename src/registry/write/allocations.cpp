@@ -87,7 +87,7 @@ Task<void> drop_allocations(Core* core, std::vector<std::string> names) {
   for (const std::string& name : names) {
     ops.push_back(erase(std::string(kPrefix) + name, std::nullopt));
   }
-  // What cannot be given back now is found by the repair.
+  // The repair loop handles allocations that cannot be released now.
   if (!ops.empty()) co_await core->store.commit(std::move(ops));
 }
 
@@ -119,7 +119,7 @@ void read_ranges(Core& core) {
   std::vector<std::string> cidrs;
   for (const ItemPtr& item : core.all(kGroup, "servicecidrs", "")) {
     const ObjectPtr range = object_of(item);
-    if (range->deleting()) continue;  // nothing new comes from there
+    if (range->deleting()) continue;  // do not allocate from a terminating range
     for (const Value& cidr : (*range)["spec"]["cidrs"].items()) cidrs.push_back(cidr.as_string());
   }
   core.services.set_ranges(cidrs);

@@ -9,7 +9,7 @@ namespace {
 using api::Value;
 
 constexpr std::string_view kRevision = "resourceVersion";
-// What selectors and merges look at comes before what may be long.
+// Fields that selectors and merges read precede potentially large fields.
 constexpr std::array<std::string_view, 4> kRootOrder{"kind", "apiVersion", "metadata", "spec"};
 constexpr std::array<std::string_view, 8> kMetadataOrder{
     "name",    "generateName", "namespace",         "uid",

@@ -1,3 +1,4 @@
+// API warnings for unsupported Ingress and Gateway API settings.
 #pragma once
 
 #include "core.hpp"

@@ -64,7 +64,7 @@ std::vector<std::string_view> ignored_fields(const api::Resource& r, std::string
   return out;
 }
 
-// The parts of this process name no manager: they are who upstream's programs are.
+// In-process components default to the manager names of their upstream counterparts.
 std::string_view manager_of(const WriteContext& context) {
   if (!context.manager.empty()) return context.manager;
   if (!context.user) return "kube-apiserver";

@@ -27,7 +27,7 @@ std::string cannot_handle(const Target& target, const Value& doc, std::string_vi
          "\" cannot be handled as a " + std::string(kind) + ": " + std::string(reason);
 }
 
-// Strategic merge patches are shown themselves, the others by what they made.
+// The error quotes the patch for a strategic merge patch, and the result for other types.
 Error bad_patch(const Write& patch, const Value& doc, const std::string& reason) {
   api::FieldErrors causes;
   const bool strategic = patch.patch_type == api::PatchType::strategic;
@@ -130,7 +130,7 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old) {
   api::FieldErrors problems;
   const api::Resource& served = *call.target.resource;
   if (served.custom && keys::converts(served)) {
-    // Each version has a schema of its own, and the caller's counts.
+    // Use the schema of the request's API version.
     Value now = doc, before = old ? *old : Value();
     to_served(served, now);
     if (old) to_served(served, before);
@@ -241,7 +241,7 @@ Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan
   auto item = core.store.get(keys::of(*target.resource, target.ns, target.name));
   if (!item) return item;
   if (plan.replaces && plan.replaces->modified == (*item)->modified) *item = plan.replaces;
-  // As its definition has it today: a new default is no change by the caller.
+  // Apply the CRD's current defaults, so that they do not count as the caller's changes.
   return served_item(keys::stored(*target.resource), *item);
 }
 

@@ -22,7 +22,7 @@ Result<void> assign_name(Core& core, const Target& target, Value& metadata, Plan
   const std::string& name = metadata["name"].as_string();
   if (name.empty()) {
     const std::string base = metadata["generateName"].as_string().substr(0, kMaxNameBase);
-    if (base.empty()) return {};  // validation says what is missing
+    if (base.empty()) return {};  // validation reports the missing name
     metadata.set("name", base + core.env.random->name_suffix(kSuffixLength));
     plan.generated = true;
   } else if (!target.name.empty() && name != target.name) {
@@ -97,7 +97,7 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
     return bad_request("an empty namespace may not be set during creation");
   }
   if (!metadata["resourceVersion"].as_string().empty()) {
-    // A dry run may be asked about an object as it was read.
+    // A dry run may submit an object exactly as it was read.
     if (!context.dry_run) {
       return bad_request("resourceVersion should not be set on objects to be created");
     }
@@ -108,7 +108,7 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
     SKIFF_CHECK(admission::namespace_usable(core, served, target.ns, metadata["name"].as_string()));
   }
   api::apply_defaults(served, doc);
-  // An apply has said already who owns what.
+  // Server-side apply has already computed managedFields.
   if (!plan.managed_fields) track_fields(core, target, context, managed_fields, plan);
   if (keys::converts(served)) {
     to_stored(served, doc);

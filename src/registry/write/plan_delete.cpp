@@ -18,8 +18,8 @@ bool has_finalizer(const Value& metadata, std::string_view name) {
                      [&](const Value& f) { return f.as_string() == name; });
 }
 
-// The garbage collector's finalizers say what happens to dependents. The caller's word goes before
-// what the object carries, that before the kind's default.
+// Sets the finalizers for the propagation policy. Precedence: the request, existing finalizers,
+// then the resource's default.
 void set_collector_finalizers(const Strategy& strategy, const std::string& policy, Value& doc) {
   if (!strategy.collected) return;
   Value& metadata = doc.member("metadata");
@@ -121,7 +121,7 @@ void defer_deletion(Call& call, Value doc, Plan& plan) {
   plan.document = std::move(doc);
 }
 
-// A namespace empties first: its phase tells everyone, its finalizer is the controller's.
+// Marks a namespace as Terminating. The controller empties it and then removes the finalizer.
 bool begin_namespace(Call& call, const DeleteOptions& options, Value& doc, Plan& plan) {
   if (!strategy_of(call.resource).empties_first) return false;
   Value& metadata = doc.member("metadata");

@@ -10,8 +10,8 @@
 namespace skiff::registry {
 namespace {
 
-// While the controller has not seen a new budget. Not for a budget that refuses: clients would take
-// the answer for a busy server and ask again by themselves, where the caller wants to be told.
+// Retry-After for a PDB that the controller has not processed yet. It is not sent for a denied
+// eviction, because clients would retry automatically instead of reporting the error.
 constexpr int kRetrySeconds = 10;
 constexpr std::size_t kMaxDisruptedPods = 2000;
 constexpr std::string_view kWouldViolate =
@@ -78,7 +78,7 @@ std::string rejection(const std::string& name, const Value& status) {
   }
   const std::string reason = refused ? (*refused)["reason"].as_string() : "";
   const std::string cause = refused ? (*refused)["message"].as_string() : "";
-  // The counts of a budget whose last sync failed say nothing.
+  // The counts of a PDB whose last sync failed are unreliable.
   if (reason == "SyncFailed") {
     return budget + " does not allow evicting pods currently because it failed sync: " + cause;
   }
@@ -178,7 +178,7 @@ Result<void> finish_binding(Call& call, const Write&, Plan& plan) {
   return {};
 }
 
-// What a request about a Pod has in common.
+// Common setup for requests to pod subresources.
 Result<void> draft_request(Core& core, Write& write, const std::string& pod, Plan& plan) {
   SKIFF_TRY(plan.replaces, find_pod(core, write.target, pod));
   plan.operation = Operation::create;
@@ -237,7 +237,7 @@ Result<void> draft_eviction(Core& core, Write& write, Plan& plan) {
   if (!given.empty() && given != name) {
     return bad_request("name in URL does not match name in Eviction object");
   }
-  // `kubectl drain --dry-run=server` says it here, not in the URL.
+  // `kubectl drain --dry-run=server` sets dryRun in the body, not in the URL.
   plan.dry_run = plan.dry_run || !write.object["deleteOptions"]["dryRun"].empty();
   plan.finish = finish_eviction;
   return draft_request(core, write, name, plan);

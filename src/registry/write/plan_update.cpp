@@ -177,7 +177,7 @@ void check_ephemeral(const Value& doc, const Value& old, api::FieldErrors& probl
   }
 }
 
-// Takes only what the subresource is for from the document.
+// Copies only the subresource's fields from the document.
 Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
   const Strategy& strategy = strategy_of(call.resource);
   const ObjectPtr object = object_of(plan.replaces);
@@ -252,7 +252,7 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
     unchanged = decodes_to(served, as_read, doc);
     if (unchanged) doc = std::move(as_read);
   }
-  // An apply has said already who owns what.
+  // Server-side apply has already computed managedFields.
   if (!plan.managed_fields) track_fields(core, target, context, managed_fields, plan);
   if (unchanged) {
     doc = old->root();
@@ -334,7 +334,7 @@ Result<void> draft_update(Core& core, Write& write, const WriteContext& context,
 
 namespace {
 
-// Upstream says only that it was the request's fault; what went wrong is told as the cause.
+// Upstream returns only a generic error. The details are added as a cause.
 Result<void> patch_json(Value& doc, const Value& patch) {
   const Result<void> done = api::json_patch(doc, patch);
   if (done || done.error().code != Code::invalid) return done;
@@ -344,8 +344,7 @@ Result<void> patch_json(Value& doc, const Value& patch) {
                std::move(details)};
 }
 
-// Built-in kinds have a status from the start for whoever patches it by path, though an empty one
-// is not stored.
+// A JSON patch may assume that built-in objects have a status, although an empty one is not stored.
 Result<void> patch_with_status(const api::Resource& served, Value& doc, const Value& patch) {
   const bool lacks = !served.custom && served.subresource("status") && !doc.has("status");
   if (lacks) doc.set("status", Value::object());
@@ -363,7 +362,7 @@ bool names_managed_fields(api::PatchType type, const Value& patch) {
   });
 }
 
-// The object, or what the subresource shows of it, patched.
+// Patches the object, or its subresource representation.
 Result<void> patch_document(const Target& target, const api::Type& type, const Write& write,
                             Plan& plan) {
   const api::Resource& served = *target.resource;
@@ -425,7 +424,7 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
   const bool same = doc["metadata"]["resourceVersion"] == base->metadata()["resourceVersion"];
   SKIFF_CHECK(read_document(target, *type, doc, context, &write));
   SKIFF_CHECK(draft_replacement(core, target, context, managed_fields, plan));
-  // The version that came from the base pins nothing.
+  // A resourceVersion inherited from the stored object is not a precondition.
   plan.pinned = names_version || !same;
   return {};
 }

@@ -29,7 +29,7 @@ Written answer(const Target& target, const Plan& plan, const ItemPtr& item) {
   return out;
 }
 
-// What a dry run, or a write that changes nothing, answers.
+// Builds the response to a dry run or a no-op write.
 Written uncommitted(const Target& target, const Plan& plan) {
   if (plan.answer) {
     Written out;
@@ -86,7 +86,7 @@ void restore_document(Write& write, Plan& plan) {
   }
 }
 
-// Whether another attempt may do better, and if so with what.
+// Decides whether to retry, and adjusts the write for the next attempt.
 bool should_retry(Write& write, Plan& plan, const Error& error) {
   const bool exists = error.code == Code::already_exists && plan.operation == Operation::create;
   // An apply to an object that was created concurrently.
@@ -153,7 +153,7 @@ void committed(Core& core, const Target& target, const ItemPtr& item, const Plan
   }
 }
 
-// The document of a write that may have to be planned anew with other addresses; null otherwise.
+// Copies the object if the write may be retried with other addresses; otherwise returns null.
 Value copy_for_retry(const Core& core, const Write& write) {
   const api::Resource& resource = *write.target.resource;
   const bool takes = core.options.shared && resource.is("", "services");
@@ -176,14 +176,14 @@ bool needs_external_admission(const Core& core, const Write& write) {
                             core.admission->has_hooks(operation_of(write), write.target));
 }
 
-// What an update or a patch starts from, in the version the caller speaks.
+// Converts the existing object to the API version of the request.
 Task<Result<void>> convert_replaced(Core* core, const Write* write, Plan* plan) {
   const Target& target = write->target;
   if (!converts_by_webhook(*target.resource) || write->type == Write::Type::create) {
     co_return Result<void>();
   }
   const auto item = core->store.get(keys::of(*target.resource, target.ns, target.name));
-  if (!item) co_return Result<void>();  // the draft says so
+  if (!item) co_return Result<void>();  // the draft step reports the error
   std::vector<ItemPtr> items{served_item(*target.resource, *item)};
   SKIFF_CO_CHECK(co_await convert_items(core, target.resource, &items));
   plan->replaces = std::move(items.front());
@@ -202,8 +202,8 @@ Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
   co_return co_await core->admission->mutate(request);
 }
 
-// From the draft to what can be committed. Whoever is asked meanwhile may write to the same object
-// himself, so the locks are let go; that the object has changed shows at the commit.
+// Admits and validates the draft. Webhooks may write to the same object, so the locks are released
+// meanwhile; the commit detects concurrent changes.
 Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteContext* context,
                                           Plan* plan, KeyLocks::Guard* guard,
                                           std::vector<std::string> keys) {
@@ -232,7 +232,7 @@ Task<Result<void>> prepare_write(Core* core, Write* write, const WriteContext* c
   co_return co_await core->admission->permit(&request);
 }
 
-// With several servers: what only one of them may have is taken before the object is written.
+// With several servers, reserves unique allocations before the object is written.
 Task<Result<void>> take(Core* core, Plan* plan) {
   if (!core->options.shared || plan->reservations.taken().empty()) co_return Result<void>();
   std::string owner(keys::tail(plan->ops.front().key));
@@ -241,7 +241,7 @@ Task<Result<void>> take(Core* core, Plan* plan) {
 }
 
 Task<void> settle_allocations(Core* core, Plan* plan, Result<ItemPtr> verdict) {
-  // Not known whether it happened: what nobody uses is found later.
+  // If the outcome is unknown, the repair loop releases unused allocations later.
   const bool unknown = !verdict && verdict.error().code == Code::unavailable;
   if (!core->options.shared || unknown) co_return;
   std::vector<std::string> names =
@@ -312,8 +312,8 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
 
 namespace {
 
-// Creates lock nothing, but what follows under the same name comes after them. "" for other writes
-// and for names that are made up here.
+// Creates take no lock, but later writes to the same name must follow them. Returns "" for other
+// writes and for generated names.
 std::string key_of_new(const Write& write) {
   const std::string& name = write.object["metadata"]["name"].as_string();
   if (write.type != Write::Type::create || !write.target.subresource.empty() || name.empty()) {

@@ -159,7 +159,7 @@ Result<void> make_root(const ContainerStart& s) {
   return {};
 }
 
-// What the container has of the node's files.
+// Relabels the host files that the container uses.
 Result<void> relabel_files(const ContainerStart& s, const RootSource& root,
                            const std::string& of_layers) {
   if (root.label.empty()) return {};
@@ -169,7 +169,7 @@ Result<void> relabel_files(const ContainerStart& s, const RootSource& root,
   for (const Mount& mount : s.config.mounts) {
     if (mount.relabel) SKIFF_CHECK(sys::relabel(mount.host_path, root.label));
   }
-  // The overlay has a label of its own, but for mapped files the kernel asks what lies below it.
+  // The overlay has its own label, but mmap checks the label of the underlying file.
   for (const std::string& layer : root.lower_dirs) SKIFF_CHECK(sys::relabel(layer, of_layers));
   return sys::relabel(s.layout.layer(s.id), root.label);
 }
@@ -300,7 +300,7 @@ Result<void> remove_container_files(const Layout& layout, const SandboxConfig& s
                                     const std::string& sandbox_id, const std::string& id,
                                     sys::Cgroups& cgroups) {
   std::string dir = layout.container(sandbox_id, id);
-  // From here on it is no container: should we be interrupted, recover() goes on removing.
+  // Delete the record first, so that recover() finishes an interrupted removal.
   if (::unlink((dir + "/container.json").c_str()) != 0 && errno != ENOENT && errno != ENOTDIR) {
     return errno_error(errno, "failed to remove " + dir + "/container.json");
   }

@@ -124,7 +124,7 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   auto found = find_sandbox(sandbox_id);
   if (!found) co_return found.error();
   SandboxPtr sandbox = *found;
-  // Not beside the sandbox's end, which would leave this container behind.
+  // Serialize with sandbox shutdown, which would otherwise leak this container.
   auto guard = co_await sandbox->lock.acquire();
   if (sandbox->status.state != SandboxState::ready) {
     co_return Error{Code::conflict, "sandbox \"" + sandbox_id + "\" is not ready"};
@@ -199,7 +199,7 @@ Task<Result<void>> RuntimeImpl::do_start_container(std::string id) {
     }
     co_return annotate(response.error(), "failed to start container");
   }
-  // It may have ended already: that event came after this answer, but we wake up later.
+  // The exit event may have been processed before this coroutine resumed.
   if (c->status.state != ContainerState::created) co_return Result<void>();
   const Message& m = (*response)->message;
   c->status.state = ContainerState::running;
@@ -244,7 +244,7 @@ void RuntimeImpl::record_exit(const SandboxPtr& sandbox, const Message& m) {
   if (config.host_pid || config.share_process_namespace || !config.runtime_handler.empty() ||
       !it->second->status.config.hooks.empty() ||
       !it->second->status.config.process_target.empty()) {
-    // No namespace ended with it: what it left behind is ended here.
+    // The container had no PID namespace of its own, so kill its remaining processes.
     tasks_.spawn("kill leftovers", kill_remaining(sandbox, it->first));
   }
 }

@@ -40,7 +40,7 @@ Result<void> copy_file(const std::string& from, const std::string& to, const str
   return {};
 }
 
-// File capabilities and the like; overlayfs's own marks stay behind.
+// Copies extended attributes, such as file capabilities, except those of overlayfs.
 void copy_attributes(const std::string& from, const std::string& to) {
   char names[4096];
   ssize_t size = ::llistxattr(from.c_str(), names, sizeof names);

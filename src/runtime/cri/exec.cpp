@@ -71,7 +71,7 @@ Task<void> gather(std::shared_ptr<CapturedOutput> g) {
   }
 }
 
-// Kills a process nobody waits for any more: the waiting task was cancelled, or took too long.
+// Kills the process if the waiting task is cancelled or times out.
 class KillGuard {
  public:
   KillGuard(std::shared_ptr<ShimClient> shim, std::string exec_id,
@@ -227,7 +227,7 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
     code = co_await std::move(wait);
   }
   if (!code) co_return code.error();
-  // What it wrote is in the pipes by now, even if a child of its own keeps them open.
+  // All its output is in the pipes now, even if a child process keeps them open.
   for (const auto& g : {gathered_out, gathered_err}) {
     while (!g->ended && g->take()) {
     }

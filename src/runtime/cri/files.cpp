@@ -27,7 +27,7 @@ struct Handler {
   std::string_view name;
   std::string_view program;
 };
-// Whoever may make a RuntimeClass must not choose any program: only these are runtimes.
+// An allowlist, so that creating a RuntimeClass cannot run an arbitrary program.
 constexpr Handler kHandlers[] = {{"crun", "crun"},
                                  {"runc", "runc"},
                                  {"youki", "youki"},
@@ -38,7 +38,7 @@ constexpr Handler kHandlers[] = {{"crun", "crun"},
 }  // namespace
 
 std::string find_handler(const std::string& handler) {
-  // The last is where NVIDIA's operator puts its own.
+  // The last directory is used by NVIDIA's GPU operator.
   constexpr const char* directories[] = {
       "/usr/local/sbin/",          "/usr/local/bin/", "/usr/sbin/", "/usr/bin/", "/sbin/", "/bin/",
       "/usr/local/nvidia/toolkit/"};

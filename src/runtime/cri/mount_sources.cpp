@@ -30,7 +30,7 @@ int open_or_create(int root, const std::string& path, mode_t mode) {
   if (!above) return -ENOENT;
   int r = sys::real_system().make_directory_at(above.get(), name.c_str(), mode);
   if (r < 0 && r != -EEXIST) return r;
-  if (r == 0) {  // the umask has taken away what pods need that do not run as root
+  if (r == 0) {  // undo the umask for non-root pods
     const UniqueFd created(
         ::openat(above.get(), name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
     if (!created || ::fchmod(created.get(), mode) != 0) return -errno;
@@ -91,7 +91,8 @@ Result<std::vector<Mount>> resolve_mounts(const std::vector<Mount>& mounts,
       SKIFF_TRY(m.host_path, resolve_sub_path(m));
       canonical.push_back(m.host_path);
     } else if (::access(m.host_path.c_str(), F_OK) != 0) {
-      // As other CRI runtimes do; what needs to exist was checked by the kubelet.
+      // Create missing paths like other CRI runtimes. The kubelet has checked those that must
+      // exist.
       SKIFF_CHECK(make_directories(m.host_path));
     }
     if (m.propagation == Propagation::bidirectional) SKIFF_CHECK(check_shared(m.host_path));

@@ -19,7 +19,7 @@ using protocol::State;
 using protocol::Tag;
 using protocol::Type;
 
-constexpr int unknown_exit_code = 255;  // what CRI runtimes report for an end nobody saw
+constexpr int unknown_exit_code = 255;  // CRI convention for an unobserved exit
 
 struct FoundContainer {
   std::string id;
@@ -27,7 +27,7 @@ struct FoundContainer {
 };
 struct FoundSandbox {
   std::string id;
-  api::Value record;  // null: half-made
+  api::Value record;  // null if creation was interrupted
   bool stopped = false;
   std::vector<FoundContainer> containers;
   std::vector<std::string> incomplete;
@@ -140,7 +140,8 @@ void RuntimeImpl::record_entry(const Message& m) {
   auto it = containers_.find(std::string(m.text(Tag::container)));
   if (it == containers_.end()) return;
   ContainerStatus& s = it->second->status;
-  if (static_cast<State>(m.number(Tag::state)) == State::exited) return;  // its record says how
+  // Its record has the exit status.
+  if (static_cast<State>(m.number(Tag::state)) == State::exited) return;
   s.state = ContainerState::running;
   s.pid = static_cast<int>(m.number(Tag::pid));
   s.started_at = WallTime{std::chrono::microseconds(m.number(Tag::started_at) / 1000)};

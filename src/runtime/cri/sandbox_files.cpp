@@ -64,8 +64,8 @@ Result<void> write_pod_files(const SandboxStart& s, const std::string& dir) {
                     s.config.host_network ? host_file("/etc/hosts") : std::string(default_hosts));
 }
 
-// What engines set for pods of their own network: any port and ping without privilege. A pod's
-// own settings come later and win.
+// Like other runtimes, allow unprivileged ports and ping in the pod's network namespace. The pod's
+// own sysctls override these.
 void add_pod_network_sysctls(StepWriter& steps) {
   const sys::UserRange users = sys::user_range();
   const std::uint64_t last = users.everybody ? 2147483647 : users.count - 1;
@@ -114,7 +114,7 @@ std::string shim_plan(const SandboxStart& s) {
   return frame.finish();
 }
 
-// Starts the shim and waits until it is ready. What it says on standard error is the error.
+// Starts the shim and waits until it is ready. Its stderr becomes the error message.
 Result<void> launch_shim(const SandboxStart& s, const std::string& dir) {
   int pipe[2];
   if (::pipe2(pipe, O_CLOEXEC) < 0) return errno_error(errno, "pipe");

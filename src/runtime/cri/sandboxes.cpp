@@ -238,7 +238,7 @@ Task<Result<void>> RuntimeImpl::connect(SandboxPtr sandbox, std::string director
   co_return Result<void>();
 }
 
-// The connection is gone: by our own doing, or because the shim died.
+// Called when the connection is closed, either by us or because the shim died.
 void RuntimeImpl::shim_lost(const SandboxPtr& sandbox) {
   sandbox->status.shim_pid = 0;
   if (sandbox->stopping || events_.closed() || sandbox->status.state != SandboxState::ready) return;
@@ -259,7 +259,7 @@ Task<Result<void>> RuntimeImpl::stop_sandbox(std::string id) {
   co_return co_await whole("stop sandbox", do_stop_sandbox(*sandbox));
 }
 
-// Asks the shim to kill everything and end; when it does not answer, ends it.
+// Tells the shim to kill its containers and exit. Kills the shim if it does not respond.
 Task<Result<void>> RuntimeImpl::stop_shim(SandboxPtr sandbox) {
   auto shim = sandbox->shim;
   if (!shim || !shim->connected()) co_return Result<void>();
@@ -295,7 +295,7 @@ Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
   sandbox->status.shim_pid = 0;
   const bool was_ready = sandbox->status.state == SandboxState::ready;
   sandbox->status.state = SandboxState::not_ready;
-  // A shim that died could not say how they ended.
+  // A dead shim cannot report exit statuses.
   for (const auto& cid : containers) {
     auto it = containers_.find(cid);
     if (it == containers_.end() || it->second->status.state != ContainerState::running) continue;
@@ -321,7 +321,7 @@ Task<Result<void>> RuntimeImpl::do_remove_sandbox(std::string id) {
   });
   auto work = [layout = layout_, config, id, alone, cgroups = cgroups_.get()]() -> Result<void> {
     if (alone) SKIFF_CHECK(cgroups->remove(pod_cgroup(config)));
-    // Without its record it is half-made, should we be interrupted: recover() removes the rest.
+    // Delete the marker first, so that recover() finishes an interrupted removal.
     ::unlink((layout.sandbox(id) + "/ready").c_str());
     return remove_all(layout.sandbox(id));
   };

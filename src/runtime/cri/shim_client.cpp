@@ -49,7 +49,7 @@ Result<void> ShimClient::connect(const std::string& directory) {
 void ShimClient::post(std::string frame, std::vector<UniqueFd> descriptors) {
   if (!connected_) return;
   queued_ += frame.size();
-  if (queued_ > max_queued) return lose();  // a shim that does not read is as good as gone
+  if (queued_ > max_queued) return lose();  // treat a shim that stops reading as dead
   Outgoing out;
   out.bytes = std::move(frame);
   out.descriptors = std::move(descriptors);

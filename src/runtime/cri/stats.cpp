@@ -45,7 +45,7 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
     std::vector<ContainerUsage> out;
     for (auto& w : wanted) {
       auto stats = cgroups->stats(w.group);
-      if (!stats) continue;  // it ended meanwhile
+      if (!stats) continue;  // the container has exited
       w.usage.usage = to_usage(*stats, at);
       w.usage.writable_layer_bytes = disk_usage(w.layer);
       out.push_back(std::move(w.usage));

@@ -218,7 +218,7 @@ Result<void> ImageArchive::interpret_layout(const std::string& index,
   SKIFF_TRY(const auto top, parse_manifest(index));
   for (const auto& d : top.manifests) {
     std::vector<std::string> tags;
-    // ref.name is often a bare tag; a name worth having has more than that.
+    // ref.name is often a bare tag; use it only if it looks like an image name.
     if (!d.name.empty()) {
       tags.push_back(d.name);
     } else if (d.ref_name.find_first_of("/:") != std::string::npos) {

@@ -97,7 +97,7 @@ Result<std::string> ImageDisk::open() const {
       return errno_error(error.value(),
                          "failed to create the image store's directory " + root_ + name);
   }
-  // Layers hold set-user-ID programs of strangers: nobody else on this machine gets near them.
+  // Layers contain untrusted setuid programs, which other local users must not access.
   if (::chmod(root_.c_str(), 0711) != 0) return errno_error(errno, "chmod " + root_);
   if (::chmod((root_ + "/layers").c_str(), 0711) != 0) return errno_error(errno, "chmod layers");
   auto text = read_file(root_ + "/index.json");

@@ -203,7 +203,7 @@ Result<void> Extractor::add_directory(const std::string& path, const FileMeta& m
     }
   }
   directories_.emplace_back(path, meta);
-  // What was hidden below stays hidden although a directory stands here again.
+  // A directory that replaces a whiteout must still hide the lower layers.
   if (whiteout) return make_opaque(path);
   return {};
 }
@@ -279,7 +279,7 @@ Result<void> Extractor::add_whiteout(const std::string& path) {
   SKIFF_TRY(const auto at, place(path));
   struct stat s {};
   if (::fstatat(at.directory, at.name.c_str(), &s, AT_SYMLINK_NOFOLLOW) == 0) {
-    // The layer removes and adds the same name: what it adds stands, what was below does not.
+    // The layer both whites out and adds this name: keep the new entry and hide the lower layers.
     if (S_ISDIR(s.st_mode)) return make_opaque(path);
     return {};
   }

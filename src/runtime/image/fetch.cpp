@@ -15,14 +15,14 @@ namespace {
 
 constexpr int kAttempts = 4;
 constexpr std::size_t kWriteBytes = 1U << 20U;
-constexpr Duration kStallTimeout = 60s;  // without a byte: the other side has gone or is stuck
+constexpr Duration kStallTimeout = 60s;  // maximum time without data
 
 std::uint64_t size_of(const std::string& path) {
   struct stat s {};
   return ::stat(path.c_str(), &s) == 0 ? static_cast<std::uint64_t>(s.st_size) : 0;
 }
 
-// Appends (or, from the start, writes anew).
+// Appends to the file, or overwrites it if `anew` is set.
 Result<void> append(const std::string& path, const std::string& data, bool anew) {
   const int fd =
       ::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | (anew ? O_TRUNC : O_APPEND), 0600);
@@ -47,7 +47,7 @@ bool is_retryable(const Error& e) {
          e.code == Code::too_many_requests;
 }
 
-// The body of one answer into the part file.
+// Writes a response body to the partial download file.
 Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
                            std::unique_ptr<http::ResponseStream> stream, Descriptor layer,
                            std::string path, std::uint64_t have) {
@@ -78,7 +78,7 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
     auto written = co_await fetch->state->env.blocking->run(std::move(write));
     if (!written) co_return written.error();
     fetch->note(layer.digest, have);
-    // What came before the break is kept: the next attempt goes on from there.
+    // Keep the partial download, so that the next attempt can resume it.
     if (broken) co_return *broken;
   }
   co_return Result<void>{};
@@ -121,7 +121,7 @@ Task<Result<void>> from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer, La
   co_return done;
 }
 
-// Checks what came and unpacks it.
+// Verifies and unpacks the downloaded layer.
 Task<Result<NewLayer>> place(std::shared_ptr<Fetch> fetch, LayerName name, std::string path) {
   auto& state = *fetch->state;
   const PackedRule rule = state.packed_rule();

@@ -13,7 +13,7 @@
 namespace skiff::runtime {
 namespace {
 
-// The archive's own words for "this is what it is called", as full tags.
+// Returns the image names in the archive as fully qualified tags.
 Result<std::vector<std::string>> tags_of(const ArchivedImage& image, const std::string& name) {
   std::vector<std::string> tags;
   if (!name.empty()) {
@@ -135,7 +135,7 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
     const std::vector<std::string> taken = arrival.tags;
     auto image = co_await admit(std::move(arrival));
     if (!image) co_return image.error();
-    image->tags = taken;  // and not those that it had before
+    image->tags = taken;  // excludes previously existing tags
     log::info("runtime", "imported image",
               {{"id", image->id}, {"tags", image->tags.empty() ? "" : image->tags.front()}});
     images.push_back(std::move(*image));

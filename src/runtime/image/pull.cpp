@@ -171,7 +171,7 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
 Task<void> ImageStore::State::run_pull(std::string key, Keyring keyring) {
   const auto self = shared_from_this();
   const auto pull = pulls.at(key);
-  // However this ends, whoever waits hears of it.
+  // Notifies waiters on every exit path.
   struct CompletionGuard {
     State& state;
     const std::string& key;

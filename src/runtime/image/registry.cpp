@@ -124,7 +124,7 @@ Task<Result<Repository::Response>> Repository::send(std::string url, http::Heade
   co_return std::move(response);
 }
 
-// Loopback registries mostly speak plain HTTP; everyone else has to be told to.
+// Loopback registries may use plain HTTP. Others must be configured for it explicitly.
 Task<Result<void>> Repository::choose_scheme() {
   if (!settings_.endpoint.empty()) {
     base_ = settings_.endpoint;
@@ -164,8 +164,8 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
       accepted_ = accepted_ || had_authorization;
       co_return std::move(response);
     }
-    // The first challenge is for the first credentials; each further one says they were wrong,
-    // unless they were good before: then the token has run out.
+    // A repeated challenge means that the credentials were rejected, so try the next ones. If they
+    // were accepted before, the token has only expired.
     const bool expired = std::exchange(accepted_, false);
     if (had_authorization && !expired) ++next_auth_;
     const bool more = !had_authorization || expired || next_auth_ < auths_.size();
@@ -346,7 +346,7 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob(std::string
   auto response = co_await get("blobs/" + digest, "", offset);
   if (!response) co_return response.error();
   const int status = response->stream->status();
-  // 416: what is there is all there is; the digest will tell.
+  // 416: the download may already be complete, which the digest check verifies.
   if (status != 200 && status != 206 && status != 416) {
     co_return co_await rejection(std::move(*response), "blobs " + digest);
   }

@@ -100,7 +100,7 @@ Task<Result<Image>> ImageStore::State::admit(PendingImage arrival) {
                 manifest = std::move(arrival.manifest)]() -> Result<void> {
     SKIFF_CHECK(target.write_blob(hex, config));
     if (!manifest.empty()) SKIFF_CHECK(target.write_blob(sha256_hex(manifest), manifest));
-    // Before the index says so: the layers must be there after a power loss.
+    // Sync the layers before the index references them, in case of power loss.
     return target.sync();
   };
   auto written = co_await env.blocking->run(std::move(write));
@@ -183,7 +183,7 @@ Task<Result<Image>> ImageStore::State::builtin_image(std::string tag) {
     if (::stat(builtin.executable.c_str(), &s) != 0) {
       return errno_error(errno, "failed to read " + builtin.executable);
     }
-    // One identity per version of the binary; hashing all of it would cost more than it tells.
+    // Identify the binary by its file metadata, which is much cheaper than hashing it.
     const std::string identity = fmt::format("{} {} {} {} {}.{}", tag, s.st_dev, s.st_ino,
                                              s.st_size, s.st_mtim.tv_sec, s.st_mtim.tv_nsec);
     BuiltLayer created{sha256_hex(identity), "", static_cast<std::uint64_t>(s.st_size), {}};
@@ -234,7 +234,7 @@ Task<Result<void>> ImageStore::open() {
     ImageIndex index;
     std::vector<std::string> orphans;
   };
-  // Downloads that broke off are kept for a day: the pull will come again.
+  // Keep partial downloads for a day, so that a retry can resume them.
   const auto day_ago =
       std::chrono::time_point_cast<std::chrono::seconds>(state->env.clock->wall() - 24h);
   auto read = [disk = state->disk, day_ago]() -> Result<Found> {
@@ -329,7 +329,7 @@ Task<Result<void>> ImageStore::tag(std::string ref, std::string new_name) {
   const std::string tag = name->to_string(), registry = state->options.default_registry;
   if (const auto* builtin = state->builtin_tag(ref); builtin != nullptr) {
     State::Edit add_name = [tag, target = *builtin](ImageIndex& i) -> Result<void> {
-      i.tag("", tag);  // taken from whoever has it
+      i.tag("", tag);  // remove the tag from its current image
       i.builtin_names[tag] = target;
       return {};
     };

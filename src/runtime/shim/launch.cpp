@@ -21,7 +21,7 @@ using protocol::State;
 using protocol::Tag;
 using protocol::Type;
 
-constexpr int start_error_code = 128;  // what CRI runtimes report for a container that never ran
+constexpr int start_error_code = 128;  // CRI convention for a failed start
 
 struct Pipe {
   UniqueFd read;
@@ -227,7 +227,7 @@ void Shim::launch_failed(Container* c, Exec* e, const std::string& reason) {
   if (e) {
     if (e->client) e->client->fail(e->request, reason, 126);
     e->report.reset();
-    e->client = nullptr;  // its end is nobody's business
+    e->client = nullptr;  // do not report its exit
     if (e->pid == 0) std::erase_if(execs_, [e](const Exec& other) { return &other == e; });
     return;
   }
@@ -275,7 +275,7 @@ void Shim::finish(Container& c) {
   }
   c.input.reset();
   c.terminal.reset();
-  // First where skiff finds it after a crash, then to whoever listens, then to the platter.
+  // Write the exit record for crash recovery, notify clients, then sync it to disk.
   std::string file = c.directory + "/exit";
   bool written = write_record(c, "exit", true);
   publish(c);

@@ -1,5 +1,5 @@
 // A container's log file, rotated by size: FILE is renamed to FILE.YYYYMMDD-HHMMSS (as kubelets
-// name them) and started anew; the oldest are removed.
+// name them) and reopened; the oldest are removed.
 #pragma once
 
 #include <cstdint>

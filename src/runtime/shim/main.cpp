@@ -20,7 +20,6 @@
 namespace skiff::runtime {
 namespace {
 
-
 int report_error(const std::string& what) {
   std::string line = "skiff shim: " + what + "\n";
   (void)!::write(2, line.data(), line.size());
@@ -31,8 +30,8 @@ std::string with_errno(std::string_view what) {
   return std::string(what) + ": " + sys::error_text(errno);
 }
 
-// The first process of a shared PID namespace: it collects zombies, and holds nothing else. Its
-// root is empty, for a container with CAP_SYS_PTRACE may look at it.
+// PID 1 of a shared PID namespace, which only reaps zombies. Its root is empty, because a container
+// with CAP_SYS_PTRACE can inspect it.
 [[noreturn]] void run_pause(const std::string& directory, int alive) {
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   ::prctl(PR_SET_NAME, "pause");
@@ -92,12 +91,13 @@ UniqueFd listen_in(const std::string& directory, std::string& error) {
     error = with_errno("failed to listen in " + directory);
     return {};
   }
-  // What is made for containers has the modes that are named: mount points and devices are for all.
+  // Create mount points and devices with exactly the requested modes.
   ::umask(0);
   return fd;
 }
 
-// Runs as a shim in a child of the starting process. `ready` is told once the pause process runs.
+// Runs as a shim in a child of the starting process. `ready` is signaled once the pause process
+// runs.
 [[noreturn]] void run_shim(UniqueFd listener, const std::string& directory, bool share_pid,
                            UniqueFd ready) {
   ::setsid();
@@ -105,7 +105,7 @@ UniqueFd listen_in(const std::string& directory, std::string& error) {
   ::prctl(PR_SET_CHILD_SUBREAPER, 1);
   UniqueFd null(::open("/dev/null", O_RDWR | O_CLOEXEC));
   for (int fd = 0; fd < 2; ++fd) ::dup2(null.get(), fd);
-  // Only what kills for sure ends a shim: skiff asks it to end over the socket.
+  // Ignore termination signals. skiff stops the shim through its socket.
   for (int number : {SIGHUP, SIGINT, SIGTERM, SIGPIPE, SIGQUIT, SIGUSR1, SIGUSR2}) {
     ::signal(number, SIG_IGN);
   }

@@ -69,7 +69,7 @@ void Shim::drop_clients() {
     for (auto& e : execs_) {
       if (e.client != gone) continue;
       e.client = nullptr;
-      if (e.pid > 0) ::kill(e.pid, SIGKILL);  // nobody is there for its result
+      if (e.pid > 0) ::kill(e.pid, SIGKILL);  // no client waits for the result
     }
     if (shutdown_client_ == gone) shutdown_client_ = nullptr;
     loop_.forget(gone->fd());
@@ -153,7 +153,7 @@ void Shim::stop(Client& client, const Message& m) {
   if (!c || c->state == State::exited || c->pid <= 0) return client.ok(m.request);
   auto grace = static_cast<std::int64_t>(m.number(Tag::grace_ms)) * millisecond;
   std::int64_t at = monotonic_nanoseconds() + grace;
-  // The signal once; the deadline can only come nearer.
+  // Send the signal only once. Later requests can only shorten the deadline.
   if (c->kill_at == 0 && grace > 0) ::kill(c->pid, static_cast<int>(m.number(Tag::signal)));
   if (c->kill_at == 0 || at < c->kill_at) c->kill_at = at;
   client.ok(m.request);
@@ -213,7 +213,8 @@ void Shim::attach(Client& client, const Message& m, std::vector<UniqueFd> descri
   client.send(frame.finish(), std::move(response));
 }
 
-// The socket is made here because here is the pod's network; who asked waits for the connection.
+// The shim creates the socket because it is in the pod's network namespace. The client waits for
+// the connection.
 void Shim::dial(Client& client, const Message& m) {
   const bool v6 = m.number(Tag::flags) == 6;
   std::vector<UniqueFd> response;
@@ -261,7 +262,7 @@ bool Shim::finished_shutdown() {
     ::kill(pause_, SIGKILL);
     ::waitpid(std::exchange(pause_, 0), nullptr, 0);
   }
-  // Before the answer: from then on the directory is skiff's to remove.
+  // Unlink before responding, because skiff may then remove the directory.
   ::unlink((directory_ + "/shim.sock").c_str());
   if (shutdown_client_) {
     ::fcntl(shutdown_client_->fd(), F_SETFL, 0);  // the last words are waited for

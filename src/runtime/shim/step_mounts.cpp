@@ -137,7 +137,7 @@ int StepRunner::ensure(const std::string& path, bool directory, Links links, int
   if (r > 0) system_.close(r);
   std::string link;
   if (r == -EEXIST && links == Links::follow && system_.read_link(above, name.c_str(), link) == 0) {
-    // Dangling: make what it points to.
+    // Create the target of a dangling symlink.
     system_.close(above);
     int created =
         ensure(link.starts_with('/') ? link : parent + "/" + link, directory, links, depth + 1);

@@ -127,7 +127,7 @@ int StepRunner::apply_identity(Step step, StepFields& f) {
       return seccomp(f);
     case Step::stdio_owner: {
       auto uid = static_cast<uid_t>(f.number());
-      // So that /dev/stdout can be opened anew by a user who is not root.
+      // Allow a non-root user to reopen /dev/stdout.
       for (int fd = 0; fd < 3; ++fd) {
         struct stat st;
         if (::fstat(fd, &st) == 0 && S_ISFIFO(st.st_mode) && st.st_uid != uid) {
@@ -157,7 +157,7 @@ int StepRunner::join_namespace(const char* path, int type) {
 int StepRunner::join_root(std::uint64_t flags) {
   int r = system_.setns(root_, static_cast<int>(flags));  // all of them at once (Linux 5.8)
   if (r < 0 || (flags & CLONE_NEWUSER) == 0) return r;
-  // The host's root is nobody there: become theirs.
+  // The host's root is unmapped in the user namespace, so switch to the namespace's root.
   r = system_.set_groups(nullptr, 0);
   if (r >= 0) r = system_.set_gid(0);
   return r >= 0 ? system_.set_uid(0) : r;
@@ -255,7 +255,7 @@ int StepRunner::credentials(StepFields& f) {
   }
   int r = system_.prctl(PR_SET_KEEPCAPS, 1, 0);
   if (r >= 0) r = system_.set_groups(groups, count);
-  // Where a user made the namespace alone, nobody in it may change groups (user_namespaces(7)).
+  // setgroups is denied in a namespace mapped without privileges (user_namespaces(7)).
   if (r == -EPERM && groups_are_fixed()) r = 0;
   if (r >= 0) r = system_.set_gid(gid);
   if (r >= 0) r = system_.set_uid(uid);
@@ -286,7 +286,7 @@ int StepRunner::seccomp(StepFields& f) {
   return system_.load_seccomp(filter, flags);
 }
 
-// As shells and Go's exec.LookPath search, with their words for what is wrong.
+// Searches PATH like a shell or Go's exec.LookPath, with the same error messages.
 int StepRunner::find_program(const std::string& name, const char* search_path, std::string& out) {
   auto check = [](const std::string& path) {
     struct stat st;
@@ -348,7 +348,7 @@ int StepRunner::execute(StepFields& f) {
   if (report_ >= 0) (void)::send(report_, &about_to_exec, 1, MSG_NOSIGNAL);
   ::execve(program.c_str(), argv.data(), envp.data());
   int error = errno;
-  // What Go prints: lower case, as upstream's messages have it.
+  // Use lower case, as Go and upstream's messages do.
   std::string reason = sys::error_text(error);
   if (!reason.empty() && reason[0] >= 'A' && reason[0] <= 'Z') reason[0] += 'a' - 'A';
   error_ = "exec " + program + ": " + reason;

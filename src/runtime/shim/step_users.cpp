@@ -27,7 +27,7 @@ namespace {
 int StepRunner::make_users(StepFields& f) {
   const auto base = f.number();
   const auto size = f.number();
-  const auto others = f.number();  // CLONE_NEW* of what is to belong to these users
+  const auto others = f.number();  // CLONE_NEW* flags of namespaces owned by this user namespace
   const std::string pinned = f.text();
   if (!f.ok()) return -EBADMSG;
   const pid_t holder = system_.fork_into(CLONE_NEWUSER | others, -1, nullptr);
@@ -56,7 +56,7 @@ int StepRunner::make_users(StepFields& f) {
   return r;
 }
 
-// From here on whatever is made in the container's file system belongs to its root, not the host's.
+// After this step, new files are owned by the container's root instead of the host's.
 int StepRunner::use_users(StepFields& f) {
   const char* path = f.text();
   const auto base = f.number();
@@ -77,7 +77,7 @@ int StepRunner::join_users() {
   return r;
 }
 
-// Shows what `tree` holds as the pod's users see it: user 0 on disk is their root.
+// ID-maps `tree`, so that UID 0 on disk appears as the pod's root.
 int StepRunner::map_tree(int tree, unsigned recurse) {
   mount_attr attr{};
   attr.attr_set = MOUNT_ATTR_IDMAP;

@@ -46,7 +46,7 @@ constexpr ResourceName resource_names[] = {
     {"RLIMIT_STACK", RLIMIT_STACK},     {"RLIMIT_SIGPENDING", RLIMIT_SIGPENDING},
 };
 
-// What every container has in /dev (OCI runtime-spec, "Default Devices").
+// The devices of every container (OCI runtime-spec, "Default Devices").
 struct StandardDevice {
   const char* path;
   unsigned major, minor;
@@ -123,7 +123,8 @@ class Compiler {
   }
 
  private:
-  // From the next exec on. Said while /proc is the node's: an image could bring one of its own.
+  // Takes effect at the next exec. Set it through the host's /proc, because an image could fake
+  // one.
   void confine(const Value& process) {
     const std::string& profile = process["apparmorProfile"].as_string();
     if (!profile.empty()) {
@@ -176,7 +177,7 @@ class Compiler {
     return MS_REC | MS_SLAVE;
   }
 
-  // Sources are named in the host's file system: opened before it goes out of sight.
+  // Opens bind sources before pivot_root hides the host's file system.
   void open_binds() {
     std::uint64_t slot = 0;
     for (const auto& m : config_["mounts"].items()) {
@@ -204,8 +205,8 @@ class Compiler {
     if (context_.borrow_devices) open_devices(slot);
   }
 
-  // Where no device can be made, the node's own are lent. And the kernel lets a user namespace
-  // mount these two only where it sees them already: the container's lie on the node's.
+  // Without mknod, bind the host's devices. A user namespace may mount proc and sysfs only if they
+  // are already visible, so the container's are mounted over the host's.
   void open_devices(std::uint64_t slot) {
     const auto open = [&](std::string_view path, std::uint64_t more = 0) {
       steps_.begin(Step::open_bind).number(slot++).text(path);
@@ -343,8 +344,8 @@ class Compiler {
         .number(user["umask"].is_int() ? static_cast<std::uint64_t>(user["umask"].as_int()) : 0022);
     if (first && !users_.empty()) steps_.begin(Step::join_users);
     const bool no_new_privileges = p["noNewPrivileges"].as_bool();
-    // Without no_new_privs, loading a filter takes privilege: while there is some. With it, as
-    // late as can be, so that the filter need not allow what comes before.
+    // Without no_new_privs, the filter must be loaded before dropping privileges. With it, load the
+    // filter as late as possible, so that it need not allow the setup calls.
     if (!no_new_privileges) SKIFF_CHECK(seccomp());
     credentials(user, uid, p["capabilities"]);
     if (no_new_privileges) {

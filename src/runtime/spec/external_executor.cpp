@@ -20,7 +20,7 @@ class ExternalExecutor final : public OciExecutor {
 
   Result<LaunchPlan> launch(const Value& config, const LaunchContext& context) override {
     LaunchPlan plan;
-    plan.clone_flags = CLONE_NEWNS;  // where the root is mounted and nobody else sees it
+    plan.clone_flags = CLONE_NEWNS;  // keeps the root mount private
     StepWriter steps;
     begin(steps, config["process"], plan);
     add_cgroups(steps, context);

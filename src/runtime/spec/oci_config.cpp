@@ -22,7 +22,7 @@ Value strings(std::initializer_list<const char*> list) {
   return out;
 }
 
-// What a container must not see or change of the host's kernel; the lists engines agree on.
+// Kernel paths to hide or protect from containers, as in other container runtimes.
 const std::vector<std::string>& default_masked_paths() {
   static const std::vector<std::string> paths = {"/proc/acpi",
                                                  "/proc/asound",
@@ -87,7 +87,7 @@ Result<Value> capabilities(const SecurityContext& security) {
     SKIFF_TRY(set, sys::adjust_capabilities(sys::default_capabilities(), security.add_capabilities,
                                             security.drop_capabilities));
   }
-  set &= sys::bounding_capabilities();  // nobody can give what it does not have
+  set &= sys::bounding_capabilities();  // cannot exceed our bounding set
   Value names = capability_names(set);
   return Value::object({{"bounding", names}, {"effective", names}, {"permitted", names}});
 }
@@ -185,7 +185,7 @@ void add_system_mounts(const OciInputs& in, Value& out) {
                       strings({"nosuid", "noexec", "nodev", "relatime", access})));
 }
 
-// What the pod's containers share, unless the container brings its own.
+// Adds the pod's shared mounts, unless the container overrides them.
 void add_pod_mounts(const OciInputs& in, std::vector<Mount>& mounts) {
   auto add = [&](const char* target, std::string source, bool read_only) {
     bool own = std::any_of(mounts.begin(), mounts.end(),
@@ -244,7 +244,8 @@ Value namespaces(const OciInputs& in) {
   } else if (!in.sandbox->host_pid) {
     add("pid");
   }
-  // What has no entry is the shim's, which is the host's for a pod that asked for it.
+  // Unlisted namespaces are inherited from the shim, which uses the host's if the pod requests
+  // that.
   if (!in.sandbox->host_ipc) add("ipc", held_by(in.shim_pid, "ipc"));
   if (!in.sandbox->host_network) {
     add("uts", held_by(in.shim_pid, "uts"));
@@ -270,7 +271,7 @@ Value device_rules(const OciInputs& in) {
     return out;
   }
   out.push_back(device_rule(false, "a", -1, -1, "rwm"));
-  out.push_back(device_rule(true, "c", -1, -1, "m"));  // nodes may be made, not opened
+  out.push_back(device_rule(true, "c", -1, -1, "m"));  // allow mknod, but not open
   out.push_back(device_rule(true, "b", -1, -1, "m"));
   constexpr std::pair<int, int> standard[] = {{1, 3}, {1, 5}, {1, 7}, {1, 8},
                                               {1, 9}, {5, 0}, {5, 2}, {136, -1}};

@@ -9,7 +9,7 @@ void add_root(StepWriter& steps, const RootSource& r) {
     steps.begin(Step::root_directory).text(r.path);
   } else {
     std::string options = sys::overlay_options(r.lower_dirs, r.upper_dir, r.work_dir);
-    // The writable layer dies with its container: nobody needs it synced to disk.
+    // The writable layer is deleted with its container, so it needs no fsync.
     options = sys::with_context(options, r.label) + ",volatile";
     if (options.size() < sys::kMaxMountOptionBytes) {
       steps.begin(Step::root_overlay).text(r.path).text(options);

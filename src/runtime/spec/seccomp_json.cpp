@@ -28,7 +28,7 @@ std::vector<std::string> name_list(const Value& list) {
   return out;
 }
 
-// An includes or excludes object: whether it says anything about us, and whether that holds.
+// The result of evaluating an includes or excludes condition.
 struct Condition {
   bool any_matches = false;
   bool all_match = true;

@@ -6,7 +6,7 @@ using api::Value;
 
 void AllocatedDevices::count(const Value& allocation, int change) {
   for (const Value& result : allocation["devices"]["results"].items()) {
-    // Whoever only looks after a device does not take it from others.
+    // Admin access does not make a device unavailable to others.
     if (result["adminAccess"].as_bool()) continue;
     const std::string id = result["driver"].as_string() + "/" + result["pool"].as_string() + "/" +
                            result["device"].as_string();

@@ -8,7 +8,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::int64_t kMaxAlternatives = 8;  // of a request, as the API has it
+constexpr std::int64_t kMaxAlternatives = 8;  // API limit per request
 
 void copy(const Value& from, const char* field, Value& to) {
   if (!from[field].empty()) to.set(field, from[field]);

@@ -12,8 +12,8 @@ namespace {
 using api::Quantity;
 using api::Value;
 
-constexpr std::size_t kMaxDevices = 32;  // of a claim, as the API has it
-constexpr std::size_t kMaxClaims = 64;   // of a pod, so that the search stays shallow
+constexpr std::size_t kMaxDevices = 32;  // API limit per claim
+constexpr std::size_t kMaxClaims = 64;   // per pod; bounds the search depth
 
 bool has_untolerated_taint(const Device& device, const DeviceRequest& request) {
   const auto tolerations = (*request.document)["tolerations"].items();

@@ -22,7 +22,7 @@ inline constexpr std::size_t kMaxTriesOfPod = 100'000;  // for all nodes togethe
 struct DeviceRequest {
   std::string name;            // "gpu", or "gpu/large" for an alternative
   std::string request;         // "gpu"
-  const api::Value* document;  // what stands in `exactly` or in `firstAvailable`
+  const api::Value* document;  // the `exactly` or `firstAvailable` entry
   api::ObjectPtr device_class;
   bool all = false;    // every device that matches
   bool admin = false;  // also devices that others use

@@ -14,10 +14,10 @@ constexpr const char* kFinalizer = "resource.kubernetes.io/delete-protection";
 constexpr int kMaxConflicts = 5;
 constexpr const char* kByPod = "scheduler: uid of the pod whose extended resources it has";
 
-// Until the claim is made.
+// Placeholder UID until the claim is created.
 std::string extended_uid(const std::string& pod) { return "extended resources of " + pod; }
 
-// "" while the claim of a template has not been made. Empty: none is needed.
+// Returns "" if the template's claim is not created yet, and nullopt if none is needed.
 std::optional<std::string> claim_name(const api::Object& pod, const Value& entry) {
   if (entry["resourceClaimName"].is_string()) return entry["resourceClaimName"].as_string();
   for (const Value& status : pod["status"]["resourceClaimStatuses"].items()) {
@@ -106,7 +106,7 @@ Devices::Devices(Env env, client::Client& client, client::InformerFactory& infor
 void Devices::on_claim(const ObjectPtr& old, const ObjectPtr& now) {
   if (old) allocated_.remove((*old)["status"]["allocation"]);
   if (now) allocated_.add((*now)["status"]["allocation"]);
-  // What it says itself need not be remembered.
+  // Forget an assumed allocation once the claim shows it.
   for (const ObjectPtr& claim : {old, now}) {
     if (!claim) continue;
     const auto promise = promises_.find(claim->uid());
@@ -119,7 +119,8 @@ void Devices::on_claim(const ObjectPtr& old, const ObjectPtr& now) {
   changed_(old, now);
 }
 
-// Each class by its own name, and by the one it was given. Of two with the same the newer counts.
+// Indexes DeviceClasses by implicit and explicit extended resource name. The newer class wins a
+// conflict.
 void Devices::list_resources() {
   resources_.clear();
   std::map<std::string, ObjectPtr> named;
@@ -253,7 +254,7 @@ void Devices::reserve(const PodInfo& pod, const std::string& node, const Allocat
 void Devices::settle(const PodInfo& pod) {
   bool freed = false;
   for (auto at = promises_.begin(); at != promises_.end();) {
-    // What is written counts until the claim is seen with it.
+    // A written allocation stays assumed until the informer shows it.
     if (at->second.pod != pod.uid || at->second.written) {
       ++at;
       continue;
@@ -265,7 +266,7 @@ void Devices::settle(const PodInfo& pod) {
   if (freed) changed_(nullptr, nullptr);
 }
 
-// The claim that stands behind extended resources, and what the pod's status says of it.
+// Creates the ResourceClaim for extended resources and records it in the pod's status.
 Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
   auto promise = promises_.extract(extended_uid(pod->uid));
   Value claim = promise.mapped().claim;
@@ -319,7 +320,7 @@ Task<Result<void>> Devices::bind(PodInfoPtr pod) {
   co_return co_await wait_ready(pod);
 }
 
-// Others may change the claim meanwhile: its user its labels, another pod who uses it.
+// The claim can change concurrently, for example its labels or its consumers.
 Task<Result<void>> Devices::store(PodInfoPtr pod, ObjectPtr claim, Value allocation) {
   const client::Ref at = kResourceClaims.at(claim->key());
   const std::string where = "claim " + claim->key().to_string();

@@ -30,7 +30,7 @@ class Resource {
       if (i >= inits_ || api::is_sidecar(*containers_[i])) lasting_[i] = more(i, 0);
       if (!lasting_[i].name.empty()) map(i, lasting_[i].name);
     }
-    // Init containers run one after another: the hungriest of them asks for all.
+    // Init containers run sequentially, so the largest request covers all of them.
     std::vector<std::size_t> short_of;
     for (std::size_t i = 0; i < inits_; ++i) {
       if (api::is_sidecar(*containers_[i])) continue;
@@ -57,7 +57,7 @@ class Resource {
     return quantity ? quantity->value() : 0;
   }
 
-  // What the container needs beside `have`.
+  // Returns the request for devices that the container needs beyond `have`.
   Request more(std::size_t i, std::int64_t have) const {
     if (wanted(i) <= have) return {};
     std::vector<std::string> names;
@@ -70,7 +70,7 @@ class Resource {
             wanted(i) - have};
   }
 
-  // Takes what later containers will have; how much that is.
+  // Reuses devices of later containers and returns their number.
   std::int64_t reuse(std::size_t i) {
     std::int64_t sum = 0;
     for (std::size_t later = i; later < lasting_.size() && sum < wanted(i); ++later) {
@@ -91,8 +91,8 @@ class Resource {
   std::vector<const Value*> containers_;
   std::size_t inits_;
   std::string name_;
-  std::vector<Request> lasting_;  // of containers that stay, by their place
-  Request passing_;               // of all others together
+  std::vector<Request> lasting_;  // for long-running containers, by index
+  Request passing_;               // shared by all other containers
   std::vector<Value> mappings_;
 };
 

@@ -17,7 +17,7 @@ Amounts amounts(const Value& counters) {
   return out;
 }
 
-// Compiled once, however many devices are asked.
+// Caches compiled expressions.
 const Result<api::DeviceSelector>& compiled(const std::string& expression) {
   constexpr std::size_t kMax = 256;
   static thread_local std::unordered_map<std::string, Result<api::DeviceSelector>> known;

@@ -57,7 +57,7 @@ Status DynamicResources::filter(const CycleState& cycle, const PodInfo& pod,
   auto choice = allocator->allocate(node);
   if (!choice) {
     const std::string& reason = choice.error().message;
-    // Whoever lets it run elsewhere hides what is wrong with a claim or a class.
+    // Trying other nodes would hide an invalid claim or class.
     return choice.error().code == Code::bad_request ? Status::wrong(reason) : Status::never(reason);
   }
   search.found.insert_or_assign(node.name, std::pair(&*allocator, std::move(*choice)));

@@ -15,7 +15,7 @@ struct AffinityState final : PluginState {
   bool matches_self = false;                // the pod matches its own affinity terms
   const Snapshot* snapshot = nullptr;
 
-  // Nobody whom the pod wants to be near to is anywhere, so it may be the first.
+  // No existing pod matches the affinity terms, so this pod may be the first of its group.
   bool first_of_its_group() const {
     return matches_self &&
            std::ranges::all_of(affinity, [](const DomainCounts& d) { return d.total() == 0; });

@@ -7,7 +7,7 @@ namespace {
 const Taint kUnschedulableTaint{"node.kubernetes.io/unschedulable", "", "NoSchedule"};
 
 struct ImageSpread final : PluginState {
-  std::vector<double> share;  // of nodes that hold each image of the pod
+  std::vector<double> share;  // fraction of nodes that have each image
 };
 
 bool is_untolerated(const Taint& taint) {
@@ -39,7 +39,7 @@ Status NodeName::filter(const CycleState&, const PodInfo& pod, const NodeInfo& n
 Status TaintToleration::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
   for (const Taint& taint : node.taints) {
     if (is_untolerated(taint) && !pod.tolerates(taint)) {
-      // Without naming it: taints may say more of a node than users of pods are meant to know.
+      // Do not name the taint, which could disclose node details to the pod's user.
       return Status::never("node(s) had untolerated taint(s)");
     }
   }
@@ -129,8 +129,8 @@ std::string NodePorts::advice(const CycleState&, const PodInfo& pod, const NodeI
 }
 
 void ImageLocality::prepare(CycleState& state, const PodInfo& pod, const Snapshot& snapshot) const {
-  // See score(): an image that every node holds says more than one that a single node holds, so
-  // that one node does not draw every pod.
+  // Weight each image by the fraction of nodes that have it, so that a single node does not attract
+  // every pod. See score().
   auto spread = std::make_unique<ImageSpread>();
   const auto nodes = static_cast<double>(std::max<std::size_t>(1, snapshot.nodes().size()));
   for (const std::string& image : pod.images) {

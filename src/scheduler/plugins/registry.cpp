@@ -24,7 +24,7 @@ Result<PluginPtr> of_volumes(const Value& /*args*/, const Storage* storage) {
   return storage != nullptr ? PluginPtr(std::make_unique<T>(*storage)) : PluginPtr();
 }
 
-// What the scheduler does by itself; a profile can leave it out.
+// Placeholder for behavior built into the scheduler, so that a profile can disable it.
 Result<PluginPtr> inherent(const Value& /*args*/, const Storage* /*storage*/) {
   return PluginPtr();
 }

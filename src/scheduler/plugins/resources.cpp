@@ -10,7 +10,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::int64_t kShapeScores = 10;  // of a shape's points, which go from 0 to 10
+constexpr std::int64_t kShapeScores = 10;  // shape scores range from 0 to 10
 
 std::int64_t amount_of(const Resources& r, const std::string& name) {
   const auto at = r.extended.find(name);
@@ -212,7 +212,8 @@ std::int64_t NodeResourcesFit::rate(std::int64_t used, std::int64_t capacity) co
 
 std::int64_t NodeResourcesFit::score(const CycleState&, const PodInfo& pod,
                                      const NodeInfo& node) const {
-  // A shape is about what was asked for; the others also spread pods that ask for nothing.
+  // RequestedToCapacityRatio uses actual requests. The other strategies also spread pods without
+  // requests.
   const bool exact = strategy_ == Strategy::by_shape;
   const Resources& used = exact ? node.requested : node.nonzero_requested;
   const Resources& want = exact ? pod.requests : pod.nonzero_requests;
@@ -223,7 +224,7 @@ std::int64_t NodeResourcesFit::score(const CycleState&, const PodInfo& pod,
     const std::int64_t capacity = r.of(node.allocatable);
     if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::extended)) continue;
     const std::int64_t rated = rate(r.of(used) + wanted, capacity);
-    if (exact && rated == 0) continue;  // says nothing, as upstream has it
+    if (exact && rated == 0) continue;  // ignored, as upstream
     sum += rated * r.weight;
     weights += r.weight;
   }

@@ -9,7 +9,7 @@ namespace skiff::scheduler::plugins {
 namespace {
 
 constexpr const char* kZone = "topology.kubernetes.io/zone";
-// How many pods more than elsewhere do not matter yet, where nobody has said anything.
+// maxSkew of the default constraints.
 constexpr std::int64_t kSkewOfNodes = 3;
 constexpr std::int64_t kSkewOfZones = 5;
 
@@ -113,7 +113,7 @@ Counted count(const SpreadConstraint& c, const std::vector<SpreadConstraint>& al
   return out;
 }
 
-// Nothing for pods that belong to nobody, or have no choice.
+// Returns null for pods that have no owner or are pinned to one node.
 std::unique_ptr<Family> family_of(const PodInfo& pod, const Snapshot& snapshot) {
   if (pod.pinned_nodes.size() == 1) return nullptr;
   const bool owned = !pod.controller_uid.empty();
@@ -244,7 +244,7 @@ std::int64_t PodTopologySpread::score(const CycleState& state, const PodInfo&,
       sum += penalty(family.zones.at(node), family.zone_weight, kSkewOfZones);
     }
   }
-  constexpr double kFine = 100;  // keeps what rounding would lose
+  constexpr double kFine = 100;  // scale factor to preserve precision
   return static_cast<std::int64_t>(sum * kFine);
 }
 
@@ -252,7 +252,7 @@ void PodTopologySpread::normalize(const CycleState& state, const PodInfo&,
                                   const std::vector<const NodeInfo*>&,
                                   std::vector<std::int64_t>& scores) const {
   const auto* spread = state.get<SpreadState>(slot_);
-  if (spread->soft.empty() && !spread->family) return;  // it has nothing to say
+  if (spread->soft.empty() && !spread->family) return;  // nothing to score
   std::int64_t min = INT64_MAX;
   std::int64_t max = 0;
   for (const std::int64_t s : scores) {

@@ -23,7 +23,7 @@ struct DriverState final : PluginState {
 };
 
 struct ZoneState final : PluginState {
-  std::vector<std::pair<std::string, std::string>> labels;  // of volumes; values by "__"
+  std::vector<std::pair<std::string, std::string>> labels;  // volume labels; "__" separates values
 };
 
 constexpr std::string_view kZoneLabels[][2] = {

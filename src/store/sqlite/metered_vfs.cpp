@@ -97,21 +97,20 @@ const sqlite3_io_methods& io(sqlite3_file* file) { return *real(file)->pMethods;
 // (https://www.sqlite.org/walformat.html).
 void grow(sqlite3_file* f, sqlite3_int64 end) {
   constexpr int kMax = 256 << 10;
-  static char kZeros[kMax];  // not const: the program's file need not hold them
+  static char kZeros[kMax];  // non-const, so that it is placed in .bss
   MeteredFile* file = metered(f);
   if (end <= file->size) return;
   file->size = end;
   const auto more = static_cast<int>(std::clamp<sqlite3_int64>(end / 4, 4096, kMax));
-  if (io(f).xWrite(real(f), kZeros, more, end) != SQLITE_OK) return;  // goes without
+  if (io(f).xWrite(real(f), kZeros, more, end) != SQLITE_OK) return;  // preallocation is optional
   file->size = end + more;
   file->disk->bytes_written += static_cast<std::uint64_t>(more);
   if (file->disk->bytes_counter != nullptr) file->disk->bytes_counter->add(more);
 }
 
-// SQLite writes each frame of the write-ahead log in two pieces, and one frame after the other;
-// here they become one. Nobody is told of a frame before it has been written: the transaction is
-// synced first or, where it is not, each frame is written as soon as it is whole. So is what comes
-// behind the sync, by which SQLite fills up a sector where the disk may tear one.
+// Coalesces WAL writes: SQLite writes each frame in two pieces. A frame is never visible before it
+// is written, because the transaction is synced first or, without sync, each complete frame is
+// written immediately. The same applies to the sector padding that follows a sync.
 int write_gathered(sqlite3_file* f) {
   MeteredFile* file = metered(f);
   if (file->gathered_bytes == 0) return SQLITE_OK;
@@ -138,7 +137,7 @@ int write_wal(sqlite3_file* f, const void* from, int n, sqlite3_int64 at) {
 }
 
 int on_close(sqlite3_file* f) {
-  write_gathered(f);  // of no transaction that anybody knows of: nothing is lost if this fails
+  write_gathered(f);  // uncommitted data, so a failure is harmless
   delete[] metered(f)->gathered;
   if (bool* owned = metered(f)->owned; owned != nullptr) *owned = false;
   return io(f).xClose(real(f));
@@ -182,8 +181,8 @@ int on_size(sqlite3_file* f, sqlite3_int64* size) {
   return io(f).xFileSize(real(f), size);
 }
 
-// The first connection takes everything at its first look and keeps it until it closes: no other
-// process gets in between. Those that join never may believe they are the last one.
+// The first connection holds an exclusive lock until it closes, which keeps other processes out.
+// Later connections must never act as the last one.
 int on_lock(sqlite3_file* f, int level) {
   MeteredFile* file = metered(f);
   if (file->owned == nullptr) return level > SQLITE_LOCK_SHARED ? SQLITE_BUSY : SQLITE_OK;

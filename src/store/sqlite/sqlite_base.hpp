@@ -29,7 +29,7 @@ constexpr unsigned kXxh3 = 16;      // always set
 #define SKIFF_COLUMNS \
   "revision, previous, created, flags, checksum, key, attributes, value, time, author"
 
-// The row counter of `mark`.
+// The single row of the `mark` table.
 struct Mark {
   Revision compacted = 0;  // history() and state() read from here on
   Revision ceiling = 0;    // after a crash, numbering goes on no lower than here

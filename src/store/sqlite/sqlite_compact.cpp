@@ -23,13 +23,13 @@ constexpr std::int64_t kMinHeld = 256 << 20;
 constexpr std::int64_t kDropThreshold = 256 << 10;
 // Free pages are given back when they are many: they would be used again soon enough otherwise.
 constexpr std::int64_t kFreePages = 1024;
-// A step gives back this many: what they cost is mostly looking them up in the list of free pages,
-// which has up to a thousand in each page of its own. Where that takes long a step looks for fewer.
+// Pages freed per vacuum step. The cost is dominated by freelist lookups (up to a thousand entries
+// per page), so a step frees fewer pages when lookups are slow.
 constexpr int kMinVacuum = 2;
 constexpr int kMaxVacuum = 16;
 constexpr std::int64_t kFewLookups = 150;
 constexpr std::int64_t kManyLookups = 300;
-// What may be cut off the file at once: a filesystem takes a millisecond for some megabytes.
+// Pages truncated at once. Truncation takes about a millisecond per few megabytes.
 constexpr int kCutPages = 64;
 
 }  // namespace
@@ -66,7 +66,7 @@ int SqliteFile::read_tail(std::int64_t limit, std::vector<Tail>& tail) {
   return code == SQLITE_DONE ? SQLITE_OK : code;
 }
 
-// Out of `records`, and into the block if that may still be asked for.
+// Deletes a row from `records`, and adds it to the block if it is still retained.
 int SqliteFile::retire(Revision revision, std::int64_t ended, std::int64_t until,
                        Revision compacted, BlockWriter& block) {
   if (ended / 2 > compacted) {

@@ -48,7 +48,7 @@ void SqliteFile::plan(const Record& record, HeldChanges& changes, std::vector<Ro
     return;
   }
   if (record.erase && on_disk == 0) {
-    changes[key] = std::nullopt;  // came and went between two flushes
+    changes[key] = std::nullopt;  // created and deleted between two flushes
     return;
   }
   changes[key] = Held{record, on_disk, held != nullptr};
@@ -127,8 +127,8 @@ int SqliteFile::write_held(const Held& held) {
     previous_of_.reset();
     if (const int code = delete_.bind(1, held.on_disk).run(); code != SQLITE_OK) return code;
   }
-  // An erase is only worth a record in place of one that shows how far the log goes, or while
-  // something older of the key lies about.
+  // A tombstone is needed only to replace the record that marks the end of the log, or while an
+  // older version of the key remains.
   if (held.record.erase && held.on_disk <= mark_.moved) return SQLITE_OK;
   return insert(held.record, inherited);
 }
@@ -140,7 +140,7 @@ int SqliteFile::write_all(const std::vector<Row>& rows, const std::vector<ItemPt
   }
   for (const ItemPtr& item : flush) {
     const Held* held = find_held(changes, item->key);
-    if (held == nullptr) continue;  // superseded by what is on disk, or came and went
+    if (held == nullptr) continue;  // superseded on disk, or created and deleted
     if (const int code = write_held(*held); code != SQLITE_OK) return code;
     changes[item->key] = std::nullopt;
   }
@@ -186,8 +186,7 @@ Result<void> SqliteFile::append(const std::vector<Record>& records, bool flush) 
   return {};
 }
 
-// The file itself says that it is in use, so that a copy of it without its write-ahead log is
-// noticed.
+// Marks the main file as in use, so that a copy without its WAL can be detected.
 Result<void> SqliteFile::begin_use() {
   set_waiting(full());
   SKIFF_CHECK(make_sure());
@@ -200,9 +199,8 @@ Result<void> SqliteFile::begin_use() {
   return {};
 }
 
-// After a failed sync the kernel may have let go of pages it could not write, and would report
-// success next time (https://lwn.net/Articles/752063/). So what the write-ahead log holds is first
-// brought into the database, which writes it anew.
+// After a failed sync, the kernel may drop the dirty pages and report success next time
+// (https://lwn.net/Articles/752063/). Checkpoint the WAL first, which writes the data again.
 Result<void> SqliteFile::make_sure() {
   if (!vfs_->disk().suspect) return {};
   SKIFF_TRY(const Merged m, checkpoint());
@@ -251,7 +249,7 @@ Result<void> SqliteFile::close() {
     SKIFF_CHECK(transaction([&] { return write_mark(mark); }));
     mark_ = mark;
   }
-  // With nothing left in it the write-ahead log goes; a full disk may not let it, and it stays.
+  // Delete the WAL only if it is fully checkpointed, which can fail on a full disk.
   const auto merged = checkpoint();
   if (merged && merged->merged == merged->pages) {
     sqlite3_db_config(db_, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 0, nullptr);

@@ -1,3 +1,4 @@
+// Checks the database format version.
 #include <fstream>
 
 #include "skiff/store/format.hpp"

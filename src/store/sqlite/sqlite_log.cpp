@@ -11,12 +11,13 @@
 namespace skiff::store {
 namespace {
 
-constexpr int kWalPages = 400;                    // merged from here on
-constexpr int kWalBehind = 4000;                  // steps wait for merging
-constexpr int kMaxWalPages = 16'000;              // appends wait for it
-constexpr int kLastPages = 64;                    // few enough to be merged while appends wait
-constexpr int kPasses = 4;                        // of merging while writers go on
-constexpr std::uint64_t kUnsynced = 256U << 10U;  // what steps may leave to the next append's sync
+constexpr int kWalPages = 400;        // merged from here on
+constexpr int kWalBehind = 4000;      // steps wait for merging
+constexpr int kMaxWalPages = 16'000;  // appends wait for it
+constexpr int kLastPages = 64;        // few enough to be merged while appends wait
+constexpr int kPasses = 4;            // checkpoint passes concurrent with writers
+// Maintenance bytes left for the next append's sync.
+constexpr std::uint64_t kUnsynced = 256U << 10U;
 // The pause between background steps that free disk space. It leaves the CPUs mostly to other work
 // and lets one truncation finish before the next.
 constexpr Duration kRest = 500us;
@@ -84,7 +85,7 @@ class SqliteLog final : public Log {
     auto job = [this, records = std::move(records), flush, wall = env_.clock->wall()] {
       now_ = wall;
       auto outcome = file_->append(*records, flush);
-      // Behind this job in the queue: whoever waits for the append does not wait for it.
+      // Maintenance is queued after this job, so that it does not delay the append.
       if (outcome) run_maintenance();
       return outcome;
     };
@@ -182,7 +183,7 @@ class SqliteLog final : public Log {
   }
 
  private:
-  // One who takes steps at a time: an append waits for one of them at most.
+  // Only one compaction step runs at a time, so an append waits for at most one.
   struct StepSlot {
     SqliteLog* log;
     ~StepSlot() {
@@ -269,7 +270,7 @@ class SqliteLog final : public Log {
         rest_.begin = part_->range.end;
         part_.reset();
       }
-      // What was given up meanwhile may be missing.
+      // Records compacted during the read may be missing.
       if (at_ < log_.compacted_) co_return log_.expired(at_);
       co_return all;
     }
@@ -325,7 +326,7 @@ class SqliteLog final : public Log {
     if (!syncs && !rests) return post_step();
     step_posted_ = true;
     auto go_on = [this, syncs] {
-      // So that no append has to wait for much that is not its own to reach the disk.
+      // Sync now, so that the next append does not have to flush maintenance writes.
       if (syncs && reader_) (void)reader_->sync_wal();  // a failure shows at the next append
       thread_.post([this] { step_on(); });
     };
@@ -360,7 +361,7 @@ class SqliteLog final : public Log {
     merging_ = false;
     if (!file_ || stopping_) return;
     if (!merged) return report_error(kNotMerged, merged.error());
-    // Only when nothing is left does the log begin anew, and writers may have gone on.
+    // The WAL restarts only when fully checkpointed, and writers may have appended more.
     const int left = file_->wal_pages() - merged->merged;
     if (left > kLastPages && passes_ < kPasses) return merge_in_background();
     if (left > 0) {
@@ -398,7 +399,7 @@ class SqliteLog final : public Log {
   std::unique_ptr<SqliteFile> file_;
   std::unique_ptr<SqliteReader> reader_;  // the other thread's
   metrics::Gauge* size_ = nullptr;
-  WallTime now_{};  // of the last append
+  WallTime now_{};  // time of the last append
   bool step_posted_ = false;
   int compacting_ = 0;  // calls of compact() that take the steps
   bool merging_ = false;

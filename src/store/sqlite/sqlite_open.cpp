@@ -103,7 +103,7 @@ Result<void> SqliteFile::connect() {
     code = exec(
         "PRAGMA synchronous=FULL; PRAGMA journal_size_limit=8388608; PRAGMA cache_size=-1024; "
         "PRAGMA cell_size_check=ON; PRAGMA temp_store=MEMORY; PRAGMA trusted_schema=OFF; "
-        // Debian's SQLite would write every page anew that it frees.
+        // Debian's SQLite would otherwise overwrite every freed page.
         "PRAGMA secure_delete=OFF");
   }
   if (code != SQLITE_OK) return error(code, "open");
@@ -159,7 +159,7 @@ Result<void> SqliteFile::run_script(const std::string& sql, std::string_view doi
 }
 
 Result<void> SqliteFile::create() {
-  durable_.remove();  // of one that was here before
+  durable_.remove();  // left by a previous database
   SKIFF_CHECK(run_script(
       std::string("CREATE TABLE records(revision INTEGER PRIMARY KEY, previous INTEGER NOT NULL,"
                   " created INTEGER NOT NULL, flags INTEGER NOT NULL, checksum INTEGER NOT NULL,"
@@ -191,7 +191,7 @@ Result<void> SqliteFile::prepare() {
       {&tail_,
        "SELECT revision, previous, time, flags FROM records WHERE revision>?1"
        " ORDER BY revision LIMIT ?2"},
-      // What volatile records superseded durable ones with has no history.
+      // Volatile records have no history.
       {&superseded_, "SELECT " SKIFF_COLUMNS " FROM records WHERE revision=?1 AND (flags & 2)=0"},
       {&insert_block_,
        "INSERT INTO history(ended, until, bytes, checksum, directory, rows)"
@@ -240,7 +240,7 @@ Result<void> SqliteFile::load_mark() {
 
 Result<void> SqliteFile::check_nothing_lost(Revision newest) {
   const auto durable = durable_.read();
-  if (!full()) durable_.remove();  // here the disk may be behind what was acknowledged
+  if (!full()) durable_.remove();  // relaxed durability may lose acknowledged writes
   if (!durable || *durable <= newest) return {};
   return Error{Code::internal, path() + " ends at revision " + std::to_string(newest) + ", but " +
                                    std::to_string(*durable) + " was already on disk: " + path() +

@@ -73,8 +73,7 @@ Result<std::vector<Record>> SqliteReader::read() {
   return records;
 }
 
-// First `records`, then `history`: what moves from one to the other meanwhile is seen at least
-// once.
+// Search `records` before `history`, so that a row that moves concurrently is seen at least once.
 Result<bool> SqliteReader::search(Search& search) {
   auto done = search.records_done ? search_history(search) : search_records(search);
   search.bound();
@@ -135,7 +134,7 @@ Result<SqliteReader::Block> SqliteReader::next_block(std::int64_t ended) {
   return block;
 }
 
-// Every block since then: what a range costs is that of its directories, not of what they hold.
+// Scans all later blocks. The cost depends on their directories, not on their values.
 Result<bool> SqliteReader::search_history(Search& search) {
   std::int64_t seen = 0;
   Result<Block> block = next_block(search.ended);
@@ -152,7 +151,7 @@ Result<bool> SqliteReader::search_history(Search& search) {
   return block->ended == 0;
 }
 
-// Keys that turn out not to exist at that revision count too: what lies behind them is not known.
+// Keys absent at that revision also count, because the keys after them are unknown.
 void SqliteReader::Search::bound() {
   const auto some = static_cast<std::ptrdiff_t>(most);
   if (newest.size() / 2 >= most) {
@@ -210,7 +209,7 @@ Result<void> SqliteReader::fetch_live(FetchRequest& wanted) {
   return outcome;
 }
 
-// What was seen in `records` and has moved to `history` since.
+// Finds rows that moved from `records` to `history` during the search.
 Result<void> SqliteReader::find_moved(std::int64_t ended, std::vector<FetchRequest>& all) {
   std::map<Revision, Search::RowLocation*> missing;
   for (FetchRequest& w : all) {
@@ -276,7 +275,7 @@ Result<std::vector<Record>> SqliteReader::fetch(Search& search, std::size_t limi
   return fetch_all(take(search, limit), search.ended);
 }
 
-// What a record superseded was put away together with it, if it was.
+// A superseded version is archived together with the record that superseded it.
 Result<std::vector<Record>> SqliteReader::superseded_by(std::span<const Record> records) {
   std::vector<FetchRequest> wanted;
   std::int64_t ended = 0;
@@ -297,7 +296,7 @@ Result<std::vector<Record>> SqliteReader::fetch_all(std::vector<FetchRequest> wa
   SKIFF_CHECK(fetch_blocks(wanted));
   std::vector<Record> records;
   for (FetchRequest& w : wanted) {
-    // Gone: trimmed, which the log notices, or a volatile one that was written anew.
+    // A missing record was either compacted, which the log detects, or volatile and overwritten.
     if (w.record) records.push_back(std::move(*w.record));
   }
   return records;

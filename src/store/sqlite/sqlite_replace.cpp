@@ -6,7 +6,7 @@ namespace skiff::store {
 Result<void> SqliteFile::replace(const Log::Recovered& at, const std::vector<Record>& state) {
   SKIFF_CHECK(begin_use());
   Mark mark = mark_;
-  mark.compacted = at.revision;  // only the newest state came: nothing older can be told
+  mark.compacted = at.revision;  // a snapshot has no history
   mark.ceiling = at.revision;
   mark.clean = false;  // watches from before end here
   mark.moved = at.revision;
